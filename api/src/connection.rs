@@ -117,3 +117,13 @@ pub struct Traffic {
     /// Bytes in these frames
     pub received_bytes: u64,
 }
+
+impl Traffic {
+    /// Adds other counts to these
+    pub const fn add(&mut self, other: Self) {
+        self.sent_packets = self.sent_packets.saturating_add(other.sent_packets);
+        self.sent_bytes = self.sent_bytes.saturating_add(other.sent_bytes);
+        self.received_packets = self.received_packets.saturating_add(other.received_packets);
+        self.received_bytes = self.received_bytes.saturating_add(other.received_bytes);
+    }
+}

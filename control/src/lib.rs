@@ -57,4 +57,6 @@ pub use queries::{MAX_ANSWER, QueryId};
 pub use request::{ControlStatus, IpamRequest, MeshRequest, NamesRequest, Request, RequestId, Response};
 pub use routes::TopologyRoutes;
 pub use session::{Ends, Session, Traffic};
-pub use status::{FlowDump, MacLocation, TunnelCounters, flow_entries, mac_entries};
+pub use status::{
+    CounterSample, FlowDump, MacLocation, TrafficMeter, TunnelCounters, flow_entries, mac_entries,
+};

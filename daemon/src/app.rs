@@ -357,7 +357,7 @@ impl App {
         Ok(Report {
             ready: self.health().ready,
             status: self.status().await?,
-            connections: self.control.connections().await?,
+            connections: self.connections().await?,
             peers: self.control.peers(page).await?,
             targets: self.control.targets(MeshRequest::Targets).await?,
             containers: self.containers().await?,
@@ -396,7 +396,7 @@ impl App {
 
     /// Returns the metrics
     pub(crate) async fn metrics(&self) -> anyhow::Result<Registry> {
-        let (status, connections) = (self.status().await?, self.control.connections().await?);
+        let (status, connections) = (self.status().await?, self.connections().await?);
         let dns = self.dns.as_ref().map(View::counters);
         let drops = self.kernel_drops.get().map(kernel_drops::read);
         Ok(metrics::registry(

@@ -87,7 +87,7 @@ fn router(app: App) -> Router {
         |app, ()| async move { app.status().await },
     );
     let router = route(router, &routes::CONNECTIONS, |app, ()| async move {
-        app.control.connections().await
+        app.connections().await
     });
     let router = route(router, &routes::PEERS, |app, page| async move {
         app.control.peers(page).await

@@ -7,7 +7,7 @@ use crate::{
     addresses, api_description, bad_input, bridge, broadcast, clock_jump, completion, cut, dashboard, disk,
     docker, expose, faults, faults_on_hosts, hostile, isolation, lab_itself, lossy_wire, metrics, mtu, names,
     nat, password, ports, prometheus, relay_chain, repairs, reset, restart, signals, sparse_mesh, stranger,
-    systemd, three_hosts, trust, underlay, upcalls, upgrade, waits, why,
+    systemd, three_hosts, traffic, trust, underlay, upcalls, upgrade, waits, why,
 };
 
 /// Scenarios of a normal run, in the order of execution
@@ -24,6 +24,7 @@ const ALL: &[Scenario] = &[
     dashboard::SCENARIO,
     metrics::SCENARIO,
     prometheus::SCENARIO,
+    traffic::SCENARIO,
     password::SEALED,
     password::REFUSED,
     trust::ROTATION,

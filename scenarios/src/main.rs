@@ -40,6 +40,7 @@ mod sparse_mesh;
 mod stranger;
 mod systemd;
 mod three_hosts;
+mod traffic;
 mod trust;
 mod underlay;
 mod upcalls;

@@ -4,6 +4,7 @@ mod allocation;
 mod connectivity;
 mod drops;
 mod flows;
+mod meter;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use gossip::{ConnectionStatus, Topology, Versions};
 use self::allocation::address_problems;
 pub(crate) use self::allocation::{ipam, name_entry, other_range, wait_reason};
 pub use self::flows::{FlowDump, MacLocation, TunnelCounters, flow_entries, mac_entries};
+pub use self::meter::{CounterSample, TrafficMeter};
 use crate::directory::Directory;
 use crate::plane::ControlPlane;
 use crate::request::ControlStatus;

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
-use api::{ApiError, DnsStatus, DropReason, HostStatus, Problem, ProblemKind, StatusReport, StoreStatus};
+use api::{
+    ApiError, Connection, DnsStatus, DropReason, HostStatus, Problem, ProblemKind, StatusReport, StoreStatus,
+};
 
 use super::App;
 use crate::dns_server::View;
@@ -43,6 +45,20 @@ impl App {
             problems: [control.problems, self.repairs.problems(), store_problems(&store)].concat(),
             store: Some(store),
         })
+    }
+
+    /// Returns the connections, with the traffic of the sleeve and of the kernel
+    pub(crate) async fn connections(&self) -> Result<Vec<Connection>, ApiError> {
+        let by_kernel = self.datapath.traffic().await?;
+        let mut connections = self.control.connections().await?;
+        for connection in &mut connections {
+            let traffic = connection
+                .peer
+                .as_ref()
+                .and_then(|peer| by_kernel.get(&peer.name));
+            connection.traffic.add(traffic.copied().unwrap_or_default());
+        }
+        Ok(connections)
     }
 
     async fn host_status(&self) -> HostStatus {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use api::{DatapathStats, DropReason};
+use api::{DatapathStats, DropReason, Traffic};
 use model::{IfName, PeerName};
 use nix::sys::eventfd::EventFd;
 use tokio::sync::oneshot;
@@ -25,6 +25,7 @@ pub(super) enum Message {
     RestoreDatapath(ReplySender<bool>),
     ReadStatus(ReplySender<Status>),
     DumpFlows(ReplySender<FlowDump>),
+    ReadTraffic(oneshot::Sender<BTreeMap<PeerName, Traffic>>),
     ListMacs(oneshot::Sender<Vec<MacLocation>>),
 }
 

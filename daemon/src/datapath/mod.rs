@@ -344,6 +344,14 @@ impl Datapath {
         }
     }
 
+    /// Returns the traffic that the kernel has forwarded, by neighbor
+    pub(crate) async fn traffic(&self) -> Result<BTreeMap<PeerName, api::Traffic>, ApiError> {
+        match &*self.kind {
+            Kind::Kernel(thread) => thread.traffic().await,
+            Kind::Bridge(bridge) => Ok(bridge.traffic().await),
+        }
+    }
+
     /// Returns the location of each station
     pub(crate) async fn macs(&self) -> Result<Vec<MacLocation>, ApiError> {
         match &*self.kind {

@@ -145,6 +145,10 @@ impl SwitchThread {
             .map_err(internal)
     }
 
+    pub(super) async fn traffic(&self) -> Result<BTreeMap<PeerName, api::Traffic>, ApiError> {
+        self.request(Message::ReadTraffic).await.map_err(internal)
+    }
+
     pub(super) async fn macs(&self) -> Result<Vec<MacLocation>, ApiError> {
         self.request(Message::ListMacs).await.map_err(internal)
     }

@@ -7,6 +7,7 @@ mod event_loop;
 mod flows;
 mod ports;
 mod status;
+mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use model::{IfName, PeerName};
 use odp::{Datapath, Dpif, UpcallBuffer, Upcalls};
-use openvswitch_sys::{Action, PortNo, SetTunnel};
+use openvswitch_sys::{Action, PortNo, SetTunnel, Ufid};
 use overlay::{Admission, Config, Path as SwitchPath, Place, PortRole, Switch, Tunnel};
 use tokio::sync::{mpsc, oneshot};
 
@@ -30,7 +31,7 @@ use crate::control_task::Input;
 use crate::switch_drops::SwitchDrops;
 use control::TopologyRoutes;
 use control::{Fastdp, Path};
-use control::{MacLocation, OutgoingHeartbeat};
+use control::{MacLocation, OutgoingHeartbeat, TrafficMeter};
 
 /// Interval of checks of the upcall dispatch, which `ovs-dpctl show` and other programs change
 const DISPATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -65,6 +66,8 @@ pub(super) struct Worker<D, U> {
     moderation: Moderation,
     next_dispatch_check: Instant,
     next_dump: Instant,
+    traffic: TrafficMeter<Ufid>,
+    next_traffic_read: Instant,
 }
 
 impl<D: Dpif, U: Upcalls> Worker<D, U> {
@@ -107,6 +110,8 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             moderation: Moderation::new(now),
             next_dispatch_check: now + DISPATCH_INTERVAL,
             next_dump: now + DUMP_INTERVAL,
+            traffic: TrafficMeter::default(),
+            next_traffic_read: now,
         };
         worker
             .read_ports(now)
@@ -137,6 +142,10 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             Message::RestoreDatapath(reply) => respond(reply, self.restore_datapath(now)),
             Message::ReadStatus(reply) => respond(reply, self.status()),
             Message::DumpFlows(reply) => respond(reply, self.dump()),
+            Message::ReadTraffic(reply) => {
+                self.read_traffic(now);
+                let _requester_gone = reply.send(self.traffic.totals().clone());
+            }
             Message::ListMacs(reply) => {
                 let _requester_gone = reply.send(self.macs(now));
             }

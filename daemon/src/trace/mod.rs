@@ -110,7 +110,7 @@ impl App {
             peer: self.control.directory().await?.own(),
             containers: status.containers,
             problems: status.problems,
-            connections: self.control.connections().await?,
+            connections: self.connections().await?,
         })
     }
 

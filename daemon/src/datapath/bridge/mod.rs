@@ -13,6 +13,7 @@ mod faults;
 mod heartbeats;
 mod neighbors;
 mod oversize;
+mod traffic;
 mod tunnels;
 mod vxlan;
 
@@ -32,6 +33,7 @@ use self::heartbeats::HeartbeatSender;
 pub(in crate::datapath) use self::neighbors::PREFIX;
 use self::neighbors::{Neighbors, OwnEnd, Wanted};
 use self::oversize::Fragments;
+use self::traffic::TunnelMeter;
 use self::tunnels::Tunnels;
 use crate::control_task::Input;
 use crate::datapath::DatapathConfig;
@@ -66,6 +68,7 @@ struct Shared {
     tunnels: tokio::sync::Mutex<Tunnels>,
     /// Locked after the devices
     reporter: tokio::sync::Mutex<FaultReporter>,
+    meter: tokio::sync::Mutex<TunnelMeter>,
     guard: TunnelGuard,
     heartbeat_drops: Arc<HeartbeatDrops>,
     fragments: Arc<Fragments>,
@@ -101,6 +104,7 @@ impl Bridge {
             mtu: config.overlay_mtu,
         };
         let shared = Arc::new(Shared {
+            meter: tokio::sync::Mutex::new(TunnelMeter::start(links.clone()).await),
             neighbors: Mutex::new(Neighbors::new(own, routes)),
             changed: Notify::new(),
             guard,
@@ -208,6 +212,16 @@ impl Bridge {
             Some(paths) => paths.shared.tunnels.lock().await.flows(bridge).await,
             None => Ok(FlowDump::default()),
         }
+    }
+
+    /// Returns the traffic of the tunnels, by neighbor
+    pub(super) async fn traffic(&self) -> BTreeMap<PeerName, api::Traffic> {
+        let Some(KernelPaths { shared, .. }) = &self.kernel_paths else {
+            return BTreeMap::new();
+        };
+        let routes = shared.neighbors().routes().clone();
+        let mut meter = shared.meter.lock().await;
+        meter.read(&routes).await.clone()
     }
 
     /// Returns the location of each station

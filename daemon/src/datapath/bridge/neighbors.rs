@@ -122,6 +122,10 @@ impl Neighbors {
         self.sleeve_floods || !self.is_reconciled
     }
 
+    pub(super) const fn routes(&self) -> &TopologyRoutes {
+        &self.routes
+    }
+
     pub(super) fn set_routes(&mut self, routes: TopologyRoutes) {
         self.routes = routes;
     }

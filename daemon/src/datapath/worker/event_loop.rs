@@ -60,6 +60,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         {
             log::error!("cannot read the datapath's ports: {error:#}");
         }
+        self.read_traffic_before_changes(now);
         self.flush();
         self.read_upcalls(ready.upcalls, now);
         self.housekeeping(now);

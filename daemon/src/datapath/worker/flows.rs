@@ -14,6 +14,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
     /// Has the switch compare the kernel's flows with its own: for their age, and for changes by other programs
     pub(super) fn compare_flows(&mut self, requested: Instant) -> anyhow::Result<()> {
         let flows = self.dpif.dump_flows(&self.datapath)?;
+        self.record_traffic(&flows);
         let clock = monotonic_ms();
         let seen = flows.into_iter().map(|flow| SeenFlow {
             ufid: flow.ufid,

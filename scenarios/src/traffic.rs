@@ -1,0 +1,77 @@
+//! Traffic by peer is counted on every path, as ping counts it.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use lab::requirement::Kernel;
+use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
+use lab::topology::{ETHERNET, Lab};
+use lab::wait::{Look, wait_for};
+use lab::weave::Launch;
+use model::PathKind;
+
+use crate::scenario::{LIMIT, Scenario};
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    name: "traffic",
+    about: "bytes by peer are counted on the kernel's path and on the sleeve, also of a container that is gone",
+    kernel: Kernel::Any,
+    limit: LIMIT,
+    act,
+};
+
+/// Number of echo requests
+const PINGS: u64 = 2000;
+/// Bytes of their frames: 1,000 of data, and the headers of ICMP, IP and Ethernet
+const BYTES: u64 = PINGS * 1042;
+/// Allowance for heartbeats, ARP, and headers of the sleeve
+const TOLERANCE: u64 = BYTES / 10;
+
+fn act(lab: &mut Lab) -> Result<()> {
+    for (names, flag, path) in [
+        (["host1", "host2", "host3"], "--fastdp=auto", PathKind::Fastdp),
+        (["host4", "host5", "host6"], "--fastdp=off", PathKind::Sleeve),
+    ] {
+        let sites = on_one_network(lab, names, ETHERNET)?;
+        launch_and_attach(&sites, &Launch::plain().flag(flag), path)?;
+        ping_all_pairs(&sites)?;
+        bytes_are_counted(&sites).with_context(|| format!("on the path {path}"))?;
+    }
+    Ok(())
+}
+
+fn bytes_are_counted([sender, receiver, idle]: &[Site; 3]) -> Result<()> {
+    let container = sender.container.namespace();
+    let ping = format!("ping -q -f -s 1000 -c {PINGS} {}", receiver.address);
+    container.run(&["sh", "-c", &ping])?.ok()?;
+    // Its flows are deleted before any client has asked for their counters.
+    sender.host.weavectl(&["detach", container.name()])?.ok()?;
+    for (at, peer) in [(sender, receiver), (receiver, sender)] {
+        let (counted, _took) = wait_for("the bytes of ping are counted", Duration::from_secs(10), || {
+            let counted = bytes(at, peer)?;
+            Ok(
+                match counted.iter().all(|bytes| bytes.abs_diff(BYTES) < TOLERANCE) {
+                    true => Look::Done(counted),
+                    false => Look::NotYet(format!("{} counts {counted:?} of {BYTES}", at.host)),
+                },
+            )
+        })?;
+        println!("{} counts {counted:?} of {BYTES} bytes", at.host);
+    }
+    let counted = bytes(sender, idle)?;
+    ensure!(
+        counted.iter().all(|bytes| *bytes < TOLERANCE),
+        "an idle peer has {counted:?} bytes"
+    );
+    Ok(())
+}
+
+/// Returns the bytes sent to a peer, and received from it
+fn bytes(at: &Site, peer: &Site) -> Result<[u64; 2]> {
+    let traffic = at
+        .host
+        .connection_to(&peer.host)?
+        .context("no connection")?
+        .traffic;
+    Ok([traffic.sent_bytes, traffic.received_bytes])
+}
