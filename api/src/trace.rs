@@ -7,7 +7,7 @@ use model::{ContainerId, Mac, PathKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Flow, PeerRef, Problem};
+use crate::{DropReason, Flow, PeerRef, Problem};
 
 /// Follows frames from one container to another, on any hosts, and sends a probe
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -81,12 +81,9 @@ pub struct TraceHost {
     /// Next host on the way; absent on the last one
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<TraceNext>,
-    /// Host at which this one expects the receiver's MAC address; absent before the first frame from it
+    /// Forwarding decision after the probe; absent if the frames do not reach this host, or if its weaved is older
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub station: Option<PeerRef>,
-    /// Flow of the kernel for frames of the sender to the receiver, with its counters
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub flow: Option<Flow>,
+    pub decision: Option<TraceDecision>,
     /// Devices that sent or received the probe or its reply, in the order of time
     #[serde(default)]
     pub sightings: Vec<Sighting>,
@@ -94,6 +91,101 @@ pub struct TraceHost {
     /// does not report them
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drops: Vec<TraceDrop>,
+}
+
+/// Decision of a host for frames from the sender to the receiver, by the functions and tables that forward them
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TraceDecision {
+    /// Input port on the datapath or bridge; absent if the frames do not enter it
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_port: Option<String>,
+    /// Entry for the receiver's MAC address; absent if the address is unknown, and on a relay, which needs none
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub station: Option<TraceStation>,
+    /// Action on the frames
+    pub action: TraceAction,
+    /// Flow of the kernel for the frames, with its counters; on a bridge, that of all frames of the tunnel
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flow: Option<Flow>,
+    /// The flow has other actions than weaved decides
+    #[serde(default)]
+    pub flow_differs: bool,
+}
+
+/// Location of a MAC address, as a host has learned it from frames
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TraceStation {
+    /// Host of the station
+    pub peer: PeerRef,
+    /// Table with the entry
+    pub table: StationTable,
+    /// Time since weaved saw a frame of the station, in milliseconds; absent if not recorded
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seen_ms_ago: Option<u64>,
+}
+
+/// Table of MAC addresses
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum StationTable {
+    /// Table of weaved for the flows of Open vSwitch
+    Datapath,
+    /// Forwarding database of the Linux bridge
+    Bridge,
+    /// Table of the sleeve on a host with a bridge
+    Sleeve,
+}
+
+/// Action of a host on a frame
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum TraceAction {
+    /// Send to a port of this host
+    Deliver {
+        /// Name of the port
+        port: String,
+        /// Container on the port
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        container: Option<ContainerId>,
+    },
+    /// Send to one neighbor
+    Forward {
+        /// The neighbor
+        hop: TraceHop,
+    },
+    /// Send to all ports, and along the broadcast tree
+    Flood {
+        /// Copy for the next host on the route to the receiver
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        hop: Option<TraceHop>,
+    },
+    /// Drop
+    Drop {
+        /// Reason
+        reason: DropReason,
+    },
+}
+
+impl TraceAction {
+    /// Returns the copy for the next host
+    pub const fn hop(&self) -> Option<&TraceHop> {
+        match self {
+            Self::Forward { hop } => Some(hop),
+            Self::Flood { hop } => hop.as_ref(),
+            Self::Deliver { .. } | Self::Drop { .. } => None,
+        }
+    }
+}
+
+/// Frame between two neighbors
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TraceHop {
+    /// The other host
+    pub peer: PeerRef,
+    /// Path of the frame
+    pub path: PathKind,
+    /// Network identifier, with the short ids of the first and the last host
+    pub vni: u32,
 }
 
 /// Packets that the kernel dropped while the probe was on its way
@@ -229,6 +321,12 @@ pub enum TraceCauseKind {
     StaleNeighbor,
     /// Another interface also has the receiver's address
     DuplicateAddress,
+    /// A host on the way decides to drop the frames
+    Dropped,
+    /// A host has learned the receiver's MAC address at another place
+    DuplicateMac,
+    /// A flow of the kernel has other actions than weaved decides
+    WrongFlow,
     /// The probe entered a host and did not leave it
     LostOnHost,
     /// The probe left a host and did not arrive at the next one

@@ -1,6 +1,9 @@
 //! Causes of a lost probe, from what the hosts on its way report.
 
-use api::{Echo, PeerRef, PortState, Probe, Sighting, Trace, TraceCause, TraceCauseKind as Kind, TraceHost};
+use api::{
+    Echo, PeerRef, PortState, Probe, Sighting, Trace, TraceAction, TraceCause, TraceCauseKind as Kind,
+    TraceHost,
+};
 
 /// Returns the causes of a failed trace, the most probable first
 ///
@@ -13,6 +16,7 @@ pub fn trace_causes(trace: &Trace) -> Vec<TraceCause> {
         causes.extend(silent_hosts(trace));
         causes.extend(way_ends(trace));
         causes.extend(sender(trace));
+        causes.extend(trace.hosts.iter().filter_map(|host| wrong_decision(trace, host)));
         causes.extend(host_problems(trace));
         causes.extend(lost(trace));
     }
@@ -86,6 +90,37 @@ fn sender(trace: &Trace) -> Option<TraceCause> {
         trace.from, trace.to, trace.to.mac, trace.to.address
     );
     Some(cause(Kind::StaleNeighbor, host, text))
+}
+
+/// Returns the cause if a host does not forward the frames toward the receiver
+fn wrong_decision(trace: &Trace, host: &TraceHost) -> Option<TraceCause> {
+    let (decision, to) = (host.decision.as_ref()?, &trace.to);
+    let duplicate = |place: String| {
+        let text = format!(
+            "the MAC address {} of {to} was last seen {place}: give the interface there another MAC address, or \
+             remove the bridge that repeats the frames",
+            to.mac
+        );
+        (Kind::DuplicateMac, text)
+    };
+    let (kind, text) = match (&decision.action, &decision.station) {
+        _ if decision.flow_differs => (
+            Kind::WrongFlow,
+            "the kernel's flow differs from the decision of weaved, which restores the flow within 30 s: stop the \
+             program that changes the datapath"
+                .to_owned(),
+        ),
+        (TraceAction::Deliver { port, container }, _) if container.as_ref() != Some(&to.container) => {
+            duplicate(format!("on the port {port}"))
+        }
+        (_, Some(station)) if station.peer.name != to.peer.name => duplicate(format!("on {}", station.peer.nickname)),
+        (TraceAction::Drop { reason }, _) => (
+            Kind::Dropped,
+            format!("weaved drops the frames ({reason}): run weavectl check on this host"),
+        ),
+        (TraceAction::Deliver { .. } | TraceAction::Forward { .. } | TraceAction::Flood { .. }, _) => return None,
+    };
+    Some(cause(kind, &host.peer, text))
 }
 
 fn is_direct_answered(probe: &Probe) -> bool {
@@ -325,6 +360,33 @@ mod tests {
         ] {
             let found = kinds(&hosts, &lost);
             assert_eq!(found.first(), Some(&(kind, at.to_owned())), "{hosts:?}");
+        }
+    }
+
+    #[test]
+    fn names_decisions_that_do_not_lead_to_the_receiver() {
+        let deliver = |container| json!({ "kind": "deliver", "port": "veth", "container": container });
+        let elsewhere = host("h3", &json!({ "table": "bridge" }));
+        for (decision, expected) in [
+            (json!({ "action": deliver("c2") }), Kind::LostOnHost),
+            (json!({ "action": { "kind": "flood" } }), Kind::LostOnHost),
+            (
+                json!({ "action": deliver("c2"), "flow_differs": true }),
+                Kind::WrongFlow,
+            ),
+            (json!({ "action": deliver("c9") }), Kind::DuplicateMac),
+            (
+                json!({ "action": { "kind": "flood" }, "station": elsewhere }),
+                Kind::DuplicateMac,
+            ),
+            (
+                json!({ "action": { "kind": "drop", "reason": "switch_wrong_relay" } }),
+                Kind::Dropped,
+            ),
+        ] {
+            let hosts = [host("h2", &json!({ "decision": decision }))];
+            let found = kinds(&hosts, &json!({ "echo": { "result": "unanswered" } }));
+            assert_eq!(found[0].0, expected, "{decision}");
         }
     }
 

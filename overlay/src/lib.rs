@@ -45,6 +45,6 @@ pub use forwarding::{Forwarding, Inject, Mode, Neighbor};
 pub use mac_table::{LearnResult, MacTable, Station};
 pub use routes::{Path, Routes, Tunnel};
 pub use switch::{
-    Admission, Command, Config, Counters, Decision, ECHO, Event, Oversize, Place, PortRole, SeenFlow, Switch,
-    SwitchOutput, Verdict,
+    Admission, Command, Config, Counters, Decision, DryRun, DryRunInput, ECHO, Event, Oversize, Place,
+    PortRole, SeenFlow, Switch, SwitchOutput, Verdict,
 };

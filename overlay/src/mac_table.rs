@@ -23,6 +23,16 @@ pub enum Station {
     Peer(ShortId),
 }
 
+impl Station {
+    /// Returns the short id of its host; none for this host
+    pub const fn peer(self) -> Option<ShortId> {
+        match self {
+            Self::Local => None,
+            Self::Peer(id) => Some(id),
+        }
+    }
+}
+
 /// Result of learning a station
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LearnResult {

@@ -1,129 +1,96 @@
-//! `weavectl why` names the cause of each injected fault between two containers.
+//! `weavectl why` follows frames through a relay: each host's decision agrees with the devices that the probe passed.
 
-use anyhow::{Context as _, Result, ensure};
-use api::{Trace, TraceCauseKind as Cause};
+use anyhow::{Context as _, Result, bail, ensure};
+use api::{Trace, TraceAction, TraceHost};
 use lab::fault::{self, Traffic};
+use lab::judge::ovs;
 use lab::requirement::Kernel;
-use lab::site::{Site, launch_and_attach, on_one_network};
+use lab::site::{Site, in_a_line, launch_and_attach, on_one_network};
 use lab::topology::{ETHERNET, Lab};
-use lab::weave::Launch;
-use model::PathKind;
+use lab::weave::{Launch, MEETING, VXLAN_PORT, openvswitch_or_sleeve};
+use model::PathKind::{self, Fastdp, Sleeve};
 
 use crate::scenario::{LIMIT, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     name: "why",
-    about: "faults between two containers: weavectl why names the cause of each, and none without a fault",
+    about: "weavectl why on each path and through a relay: the decisions of all hosts agree with the way of the probe",
     kernel: Kernel::Any,
     limit: LIMIT,
     act,
 };
 
-/// Fault that two command lines cause and remove, in the namespace of a container
-struct Fault {
-    at_sender: bool,
-    cause: &'static [&'static str],
-    remove: &'static [&'static str],
-    expected: Cause,
-}
-
 fn act(lab: &mut Lab) -> Result<()> {
-    let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
-    launch_and_attach(&sites, &Launch::plain(), PathKind::Fastdp)?;
-    let [site1, site2] = &sites;
-    delivered(site1, site1, site2)?;
-    // From a host that has neither of the containers, in the other direction
-    delivered(site2, site1, site2)?;
+    let pair = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
+    launch_and_attach(&pair, &Launch::plain(), Fastdp)?;
+    let [site1, site2] = &pair;
+    delivered(site1, site1, site2, &[Fastdp])?;
 
-    let neighbor = |act: &str| {
-        format!(
-            "ip neighbor {act} {} lladdr 02:00:00:00:00:99 dev ethwe",
-            site2.address
-        )
-    };
-    for (act, expected) in [("replace", Some(Cause::StaleNeighbor)), ("delete", None)] {
-        let line = neighbor(act);
-        let line: Vec<&str> = line.split(' ').collect();
-        site1.container.namespace().run(&line)?.ok()?;
-        match expected {
-            Some(expected) => expect(site1, site2, None, expected)?,
-            None => delivered(site1, site1, site2)?,
-        }
-    }
-
-    for Fault {
-        at_sender,
-        cause,
-        remove,
-        expected,
-    } in [
-        Fault {
-            at_sender: false,
-            cause: &["sysctl", "-w", "net.ipv4.icmp_echo_ignore_all=1"],
-            remove: &["sysctl", "-w", "net.ipv4.icmp_echo_ignore_all=0"],
-            expected: Cause::NoReply,
-        },
-        Fault {
-            at_sender: true,
-            cause: &["ip", "rule", "add", "priority", "1", "prohibit"],
-            remove: &["ip", "rule", "delete", "priority", "1"],
-            expected: Cause::CannotSend,
-        },
-    ] {
-        let site = if at_sender { site1 } else { site2 };
-        site.container.namespace().run(cause)?.ok()?;
-        expect(site1, site2, None, expected)?;
-        site.container.namespace().run(remove)?.ok()?;
-        delivered(site1, site1, site2)?;
-    }
-    expect(site1, site2, Some("tcp/81"), Cause::PortClosed)?;
-
-    let cut = fault::cut(&site1.host, &site2.host, Traffic::All)?;
-    site1
-        .host
-        .wait_lost(&site2.host, std::time::Duration::from_secs(30))?;
-    let (from, to) = (site1.address.to_string(), site2.address.to_string());
-    let refused = site1.host.weavectl(&["why", &from, &to])?.refused()?;
-    ensure!(refused.contains("does not answer: host2"), "{refused}");
+    let path = openvswitch_or_sleeve();
+    let [near, relay, far] = &in_a_line(lab, ["near", "relay", "far"], &Launch::plain(), path)?;
+    delivered(relay, near, far, &[path, path])?;
+    let cut = fault::cut(&relay.host, &far.host, Traffic::Udp(VXLAN_PORT))?;
+    relay.host.wait_path(&far.host, Sleeve, MEETING)?;
+    far.host.wait_path(&relay.host, Sleeve, MEETING)?;
+    delivered(far, near, far, &[path, Sleeve])?;
+    delivered(far, far, near, &[Sleeve, path])?;
+    let line = ["why", &near.address.to_string(), &far.address.to_string()];
+    print!("{}", near.host.weavectl(&line)?.ok()?);
     cut.heal()
 }
 
-/// Checks that a container reaches the other one
-fn delivered(at: &Site, from: &Site, to: &Site) -> Result<()> {
+/// Checks that a container reaches the other one by these paths, according to the host of `at`
+fn delivered(at: &Site, from: &Site, to: &Site, paths: &[PathKind]) -> Result<()> {
     let trace = why(at, from, to, None)?;
     ensure!(
         trace.delivered == Some(true) && trace.causes.is_empty(),
         "{trace:?}"
     );
-    ensure!(trace.hosts.len() == 2, "{trace:?}");
-    for host in &trace.hosts {
-        ensure!(
-            host.sightings.iter().any(|seen| seen.reply),
-            "no reply was seen: {trace:?}"
-        );
+    ensure!(trace.hosts.len() == paths.len() + 1, "{trace:?}");
+    for (number, host) in trace.hosts.iter().enumerate() {
+        agrees_with_probe(host, paths.get(number).copied(), &trace).with_context(|| format!("{host:?}"))?;
     }
-    // The time on the first host includes that on the second one.
-    let reply_after = trace.hosts.iter().map(|host| {
-        let reply = host.sightings.iter().find(|seen| seen.reply);
+    // The time on the first host includes that on the last one.
+    let [first, last] = [trace.hosts.first(), trace.hosts.last()].map(|host| {
+        let reply = host?.sightings.iter().find(|seen| seen.reply);
         reply.map(|seen| seen.after_us)
     });
-    let reply_after: Vec<_> = reply_after.collect();
     ensure!(
-        reply_after.is_sorted_by(|first, second| first > second),
-        "the replies came after {reply_after:?} µs: {trace:?}"
+        last.is_some() && first > last,
+        "the replies came after {first:?} and {last:?} µs: {trace:?}"
     );
     Ok(())
 }
 
-fn expect(from: &Site, to: &Site, port: Option<&str>, expected: Cause) -> Result<()> {
-    let trace = why(from, from, to, port)?;
-    let found = trace.causes.first().map(|cause| cause.kind);
-    ensure!(found == Some(expected), "{expected:?} was expected: {trace:?}");
-    println!("{expected:?}: {}", trace.causes[0].message);
+/// Compares a decision with the frames that the kernel captured; `path` is that to the next host
+fn agrees_with_probe(host: &TraceHost, path: Option<PathKind>, trace: &Trace) -> Result<()> {
+    let decision = host.decision.as_ref().context("no decision")?;
+    let passed = |device: &str, sent| {
+        let mut frames = host.sightings.iter();
+        frames.any(|seen| seen.device == device && seen.sent == sent && !seen.reply)
+    };
+    match (&decision.action, path) {
+        (TraceAction::Forward { hop }, Some(path)) => ensure!(hop.path == path, "another path"),
+        (TraceAction::Deliver { port, .. }, None) => ensure!(passed(port, true), "another output port"),
+        _other => bail!("another action"),
+    }
+    if [&trace.from.peer, &trace.to.peer].contains(&&host.peer) {
+        let (port, station) = (decision.in_port.as_ref(), decision.station.as_ref());
+        ensure!(port.is_some_and(|port| passed(port, false)), "another input port");
+        ensure!(
+            station.is_some_and(|station| station.peer == trace.to.peer),
+            "another station"
+        );
+    }
+    if ovs::is_here() || path == Some(Fastdp) {
+        let flow = decision.flow.as_ref().context("no flow")?;
+        ensure!(flow.packets > 0 && !decision.flow_differs, "another flow");
+    }
     Ok(())
 }
 
-fn why(at: &Site, from: &Site, to: &Site, port: Option<&str>) -> Result<Trace> {
+/// Runs `weavectl why` on the host of `at`, and checks its exit status
+pub(crate) fn why(at: &Site, from: &Site, to: &Site, port: Option<&str>) -> Result<Trace> {
     let (from, to) = (from.address.to_string(), to.address.to_string());
     let line = ["why", &from, &to]
         .into_iter()

@@ -2,13 +2,13 @@
 
 use std::fmt::{self, Display};
 
-use api::{Echo, PortState, Sighting, TraceHost};
+use api::{Echo, PortState, Sighting, StationTable, TraceAction, TraceDecision, TraceHost, TraceStation};
 
 use super::Table;
-use super::units::millis;
+use super::units::{bytes, duration, millis};
 use crate::exit::clean;
 
-/// Prints the result, its causes, and one line for each host on the way
+/// Prints the result, its causes, the way of the probe, and the decision of each host
 pub(crate) struct Trace<'a>(pub(crate) &'a api::Trace);
 
 impl Display for Trace<'_> {
@@ -38,6 +38,7 @@ impl Display for Trace<'_> {
             table.row(cells(host));
         }
         write!(f, "\n{table}")?;
+        decisions(f, &trace.hosts)?;
         let echo = |name, echo: &Option<Echo>| echo.as_ref().map(|echo| format!("{name} {}", outcome(echo)));
         let port = trace.probe.tcp.map(|state| {
             let state = match state {
@@ -86,6 +87,70 @@ fn cells(host: &TraceHost) -> [String; 7] {
     ]
 }
 
+fn decisions(f: &mut fmt::Formatter<'_>, hosts: &[TraceHost]) -> fmt::Result {
+    if hosts.iter().all(|host| host.decision.is_none()) {
+        return Ok(());
+    }
+    let mut table = Table::new(["HOST", "INPUT", "RECEIVER LEARNED", "KERNEL FLOW", "DECISION"]);
+    for host in hosts {
+        let Some(decision) = &host.decision else { continue };
+        table.row([
+            host.peer.nickname.to_string(),
+            decision.in_port.as_deref().map(clean).unwrap_or_default(),
+            decision.station.as_ref().map(station).unwrap_or_default(),
+            flow(decision),
+            action(&decision.action, host),
+        ]);
+    }
+    write!(f, "\n{table}")
+}
+
+fn station(station: &TraceStation) -> String {
+    let table = match station.table {
+        StationTable::Datapath => "weaved",
+        StationTable::Bridge => "the bridge",
+        StationTable::Sleeve => "the sleeve",
+    };
+    let age = station
+        .seen_ms_ago
+        .map(|ms| format!(", {} ago", duration(ms / 1000)));
+    format!(
+        "on {} by {table}{}",
+        station.peer.nickname,
+        age.unwrap_or_default()
+    )
+}
+
+fn flow(decision: &TraceDecision) -> String {
+    let Some(flow) = &decision.flow else {
+        return String::new();
+    };
+    let note = match (decision.flow_differs, flow.dst) {
+        (true, _) => " (other actions)",
+        (false, None) => " (whole tunnel)",
+        (false, Some(_)) => "",
+    };
+    format!("{} packets, {}{note}", flow.packets, bytes(flow.bytes))
+}
+
+fn action(action: &TraceAction, host: &TraceHost) -> String {
+    match action {
+        TraceAction::Deliver { port, .. } => format!("deliver to {}", clean(port)),
+        TraceAction::Forward { hop } => {
+            let next = host.next.as_ref().filter(|next| next.peer.name == hop.peer.name);
+            let reason = next.and_then(|next| Some(format!(" ({})", clean(next.reason.as_deref()?))));
+            format!(
+                "forward to {} by {}{}",
+                hop.peer.nickname,
+                hop.path,
+                reason.unwrap_or_default()
+            )
+        }
+        TraceAction::Flood { .. } => "flood".to_owned(),
+        TraceAction::Drop { reason } => format!("drop ({reason})"),
+    }
+}
+
 /// Returns text such as `vethwe1 > vxlan-6784`, without the way of the reply
 fn passed(sightings: &[Sighting]) -> String {
     let mut devices: Vec<String> = Vec::new();
@@ -128,6 +193,15 @@ mod tests {
                 {
                     "peer": peer(1),
                     "next": { "peer": peer(2), "path": "fastdp", "mtu": 1450, "rtt_us": 300 },
+                    "decision": {
+                        "in_port": "vethwe1",
+                        "station": { "peer": peer(2), "table": "datapath", "seen_ms_ago": 3400 },
+                        "action": { "kind": "forward", "hop": { "peer": peer(2), "path": "fastdp", "vni": 8193 } },
+                        "flow": {
+                            "ufid": "1", "in_port": "vethwe1", "dst": "02:00:00:00:00:02", "actions": [],
+                            "packets": 3, "bytes": 138,
+                        },
+                    },
                     "sightings": [
                         { "device": "vethwe1", "sent": false, "reply": false },
                         { "device": "vxlan-6784", "sent": true, "reply": false },
@@ -151,6 +225,9 @@ c1 (10.32.0.1, h1) -> c2 (10.32.0.2, h2): not delivered
 HOST  NEXT  PATH    MTU   RTT      REPLY AFTER  PROBE PASSED
 h1    h2    fastdp  1450  0.30 ms  0.25 ms      vethwe1 > vxlan-6784
 h2    -     -       -     -        -            did not answer
+
+HOST  INPUT    RECEIVER LEARNED         KERNEL FLOW      DECISION
+h1    vethwe1  on h2 by weaved, 3s ago  3 packets, 138B  forward to h2 by fastdp
 
 Probe: echo not answered, echo without ARP not answered, TCP port 80 without response
 "

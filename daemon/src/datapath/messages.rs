@@ -8,6 +8,7 @@ use model::{IfName, PeerName};
 use nix::sys::eventfd::EventFd;
 use tokio::sync::oneshot;
 
+use super::dry_run::{Frame, SwitchDecision};
 use control::TopologyRoutes;
 use control::{Fastdp, Path};
 use control::{FlowDump, MacLocation, OutgoingHeartbeat};
@@ -25,6 +26,7 @@ pub(super) enum Message {
     RestoreDatapath(ReplySender<bool>),
     ReadStatus(ReplySender<Status>),
     DumpFlows(ReplySender<FlowDump>),
+    DryRun(Frame, ReplySender<SwitchDecision>),
     ReadTraffic(oneshot::Sender<BTreeMap<PeerName, Traffic>>),
     ListMacs(oneshot::Sender<Vec<MacLocation>>),
 }

@@ -5,6 +5,7 @@ mod bridge;
 mod config;
 mod counters;
 mod devices;
+mod dry_run;
 mod messages;
 mod moderation;
 mod switch_thread;
@@ -32,6 +33,7 @@ use self::bridge::Bridge;
 pub(crate) use self::config::DatapathConfig;
 use self::devices::DeviceSettings;
 pub(crate) use self::devices::Devices;
+pub(crate) use self::dry_run::{Frame, SwitchDecision};
 use self::switch_thread::SwitchThread;
 use crate::control_task::Input;
 use crate::filter::TunnelGuard;
@@ -341,6 +343,14 @@ impl Datapath {
         match &*self.kind {
             Kind::Kernel(thread) => thread.flows().await,
             Kind::Bridge(bridge) => bridge.flows(&self.settings.name).await.map_err(internal),
+        }
+    }
+
+    /// Returns the decision for a frame without sending one
+    pub(crate) async fn dry_run(&self, frame: Frame) -> Result<SwitchDecision, ApiError> {
+        match &*self.kind {
+            Kind::Kernel(thread) => thread.dry_run(frame).await,
+            Kind::Bridge(bridge) => bridge.dry_run(&self.settings, &frame).await.map_err(internal),
         }
     }
 

@@ -15,6 +15,7 @@ use odp::{Dpif as _, Odp, UpcallSocket, Upcalls as _, VportEvents};
 use tokio::sync::{mpsc, oneshot};
 
 use super::config::DatapathConfig;
+use super::dry_run::{Frame, SwitchDecision};
 use super::messages::{Message, Signals, Status};
 use super::worker::Worker;
 use crate::control_task::Input;
@@ -143,6 +144,11 @@ impl SwitchThread {
             .await
             .and_then(|dump| dump)
             .map_err(internal)
+    }
+
+    pub(super) async fn dry_run(&self, frame: Frame) -> Result<SwitchDecision, ApiError> {
+        let decision = self.request(|reply| Message::DryRun(frame, reply)).await;
+        decision.flatten().map_err(internal)
     }
 
     pub(super) async fn traffic(&self) -> Result<BTreeMap<PeerName, api::Traffic>, ApiError> {

@@ -3,6 +3,7 @@
 //! The worker connects [`Switch`], which decides, with the kernel's datapath. It is generic over the kernel's
 //! interface for the sake of its tests.
 
+mod dry_run;
 mod event_loop;
 mod flows;
 mod ports;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use model::{IfName, PeerName};
+use model::{IfName, Mac, PeerName};
 use odp::{Datapath, Dpif, UpcallBuffer, Upcalls};
 use openvswitch_sys::{Action, PortNo, SetTunnel, Ufid};
 use overlay::{Admission, Config, Path as SwitchPath, Place, PortRole, Switch, Tunnel};
@@ -142,6 +143,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             Message::RestoreDatapath(reply) => respond(reply, self.restore_datapath(now)),
             Message::ReadStatus(reply) => respond(reply, self.status()),
             Message::DumpFlows(reply) => respond(reply, self.dump()),
+            Message::DryRun(frame, reply) => respond(reply, self.dry_run(&frame, now)),
             Message::ReadTraffic(reply) => {
                 self.read_traffic(now);
                 let _requester_gone = reply.send(self.traffic.totals().clone());
@@ -216,15 +218,10 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
     }
 
     fn macs(&self, now: Instant) -> Vec<MacLocation> {
-        let places = self.switch.stations().map(|(mac, place, seen)| MacLocation {
-            mac,
-            peer: match place {
-                Place::Port(_) => None,
-                Place::Peer(id) => Some(id),
-            },
-            seen_ago: Some(now.saturating_duration_since(seen)),
-        });
-        places.collect()
+        let stations = self.switch.stations();
+        stations
+            .map(|(mac, place, seen)| location(mac, place, seen, now))
+            .collect()
     }
 
     /// Does periodic work that is due
@@ -252,6 +249,17 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
 
     fn take_outputs(&mut self) {
         self.batch.append_outputs(&mut self.switch);
+    }
+}
+
+fn location(mac: Mac, place: Place, seen: Instant, now: Instant) -> MacLocation {
+    MacLocation {
+        mac,
+        peer: match place {
+            Place::Port(_) => None,
+            Place::Peer(id) => Some(id),
+        },
+        seen_ago: Some(now.saturating_duration_since(seen)),
     }
 }
 

@@ -11,6 +11,7 @@
 //! channel.
 
 pub(crate) mod counters;
+mod dry_run;
 mod held;
 mod outgoing;
 mod receive;
@@ -38,6 +39,7 @@ use overlay::{Forwarding, MacTable};
 use tokio::sync::mpsc;
 
 use self::counters::{Drop, Drops};
+pub(crate) use self::dry_run::SleeveDryRun;
 use self::outgoing::Wire;
 use self::receive::SessionChange;
 use self::shared::Shared;

@@ -12,15 +12,14 @@ pub(super) fn silent(peer: PeerRef, error: String) -> TraceHost {
         error: Some(error),
         problems: Vec::new(),
         next: None,
-        station: None,
-        flow: None,
+        decision: None,
         sightings: Vec::new(),
         drops: Vec::new(),
     }
 }
 
 impl App {
-    /// Describes what this host does with frames to `station` at the host `to`, and watches for those with a mark
+    /// Describes the next hop to the host `to`, and watches for frames with a mark
     pub(super) async fn examine(
         &self,
         mark: u32,
@@ -37,20 +36,12 @@ impl App {
             None => None,
             Some(peer) => Some(self.next(peer).await?),
         };
-        let macs = control::mac_entries(&self.datapath.macs().await?, &directory);
-        let flows = control::flow_entries(&self.datapath.flows().await?, &directory);
         Ok(TraceHost {
             peer: own,
             error: None,
             problems: self.status().await?.problems,
             next,
-            station: macs
-                .into_iter()
-                .find(|entry| entry.mac == station)
-                .map(|entry| entry.peer),
-            flow: flows
-                .into_iter()
-                .find(|flow| flow.src == Some(source) && flow.dst == Some(station)),
+            decision: None,
             sightings: Vec::new(),
             drops: Vec::new(),
         })

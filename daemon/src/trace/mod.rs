@@ -3,11 +3,13 @@
 //! ```text
 //!  weavectl why ─► this host ─► each host on the way: describe the next hop, and watch for the probe
 //!                           ├─► the sender's host: send the probe from the container
-//!                           └─► each host on the way: return the devices that the probe passed
+//!                           ├─► each host on the way: return the devices that the probe passed
+//!                           └─► each host on the way: decide for the frame that the previous host sends
 //! ```
 //! Hosts ask each other over the control connections ([`control::ControlPlane::answer`]). A host accepts queries of
 //! every member of the network; they change nothing, and a probe goes only to addresses in the container's subnets.
 
+mod decide;
 mod examine;
 mod locate;
 mod probe;
@@ -28,6 +30,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use self::decide::{DecisionQuery, Origin};
 use self::locate::Found;
 pub(crate) use self::watch::Watches;
 use crate::app::App;
@@ -54,6 +57,8 @@ enum Query {
     },
     /// Send a probe: [`Probe`]
     Probe(ProbeQuery),
+    /// Decide for a frame: [`api::TraceDecision`]
+    Decide(DecisionQuery),
     /// Describe yourself: [`PeerStatus`]
     Status,
     /// Return the packets that the kernel dropped since a watch began: list of [`TraceDrop`]
@@ -155,8 +160,34 @@ impl App {
             delivered,
             causes: Vec::new(),
         };
+        self.add_decisions(&mut trace).await;
         trace.causes = control::trace_causes(&trace);
         Ok(trace)
+    }
+
+    /// Asks host after host for its decision, as far as the frames follow the route
+    ///
+    /// After the probe, so that stations are learned and the counters of flows include it.
+    async fn add_decisions(&self, trace: &mut Trace) {
+        let mut origin = Origin::Container(trace.from.container.clone());
+        for host in trace.hosts.iter_mut().take_while(|host| host.error.is_none()) {
+            let query = Query::Decide(DecisionQuery {
+                origin,
+                src: trace.from.mac,
+                dst: trace.to.mac,
+                to: trace.to.peer.name,
+            });
+            host.decision = self.ask(host.peer.name, &query).await.ok();
+            let hop = host.decision.as_ref().and_then(|decision| decision.action.hop());
+            let next = host.next.as_ref().map(|next| next.peer.name);
+            let Some(hop) = hop.filter(|hop| Some(hop.peer.name) == next) else {
+                return;
+            };
+            origin = Origin::Neighbor(api::TraceHop {
+                peer: host.peer.clone(),
+                ..*hop
+            });
+        }
     }
 
     /// Returns the packets that this host and its containers dropped since a watch began: by rules of this host, and by
@@ -218,6 +249,7 @@ impl App {
                 station,
             }) => to_json(self.examine(mark, to, source, station).await),
             Ok(Query::Drops { mark }) => to_json(Ok(self.drops(mark).await)),
+            Ok(Query::Decide(query)) => to_json(self.decide(query).await),
             Ok(Query::Status) => to_json(self.own_peer_status().await),
             Ok(Query::Probe(query)) => to_json(self.probe(query).await),
             Ok(Query::Sightings { mark }) => to_json::<Vec<Sighting>>(Ok(self.watches.take(mark))),

@@ -205,15 +205,10 @@ impl State {
         if is_echo(key) {
             return self.echo(key);
         }
-        let from = match self.ingress(key) {
-            Ok(from) => from,
+        let (from, copies, outcome) = match self.copies(key) {
+            Ok(found) => found,
             Err(reason) => return Decision::drop(reason, false),
         };
-        let mut copies = Copies {
-            pops: from.pops,
-            ..Copies::default()
-        };
-        let outcome = self.add_copies(key, &from, &mut copies);
         // A flow is valid only while its source is at the input port or peer: after the station has moved, its next
         // frame here must cause a miss.
         let is_source_current = from.relay.is_some() || self.macs.place(key.src) == Some(from.place);
@@ -235,6 +230,17 @@ impl State {
             actions,
             further,
         }
+    }
+
+    /// Returns the origin of the frames of a key, and their copies
+    pub(super) fn copies(&self, key: &FlowKey) -> Result<(Ingress, Copies, Outcome), DropReason> {
+        let from = self.ingress(key)?;
+        let mut copies = Copies {
+            pops: from.pops,
+            ..Copies::default()
+        };
+        let outcome = self.add_copies(key, &from, &mut copies);
+        Ok((from, copies, outcome))
     }
 
     fn add_copies(&self, key: &FlowKey, from: &Ingress, copies: &mut Copies) -> Outcome {
@@ -374,7 +380,7 @@ const fn peer_tags(vlans: Vlans) -> usize {
     }
 }
 
-struct Outcome {
+pub(super) struct Outcome {
     target: Target,
     cacheable: bool,
     reason: Option<DropReason>,

@@ -28,6 +28,7 @@ mod adopt;
 mod changes;
 mod cookie;
 mod decide;
+mod dry_run;
 mod echo;
 mod flows;
 mod limit;
@@ -40,6 +41,7 @@ mod stations;
 
 pub use adopt::SeenFlow;
 pub use decide::Decision;
+pub use dry_run::{DryRun, DryRunInput};
 pub use echo::ECHO;
 pub use macs::Place;
 pub use oversize::Oversize;

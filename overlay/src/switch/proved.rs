@@ -69,6 +69,11 @@ impl Proved {
         Ok(())
     }
 
+    /// Returns the address that a neighbor has proved
+    pub(super) fn address(&self, peer: PeerName) -> Option<IpAddr> {
+        self.by_peer.get(&peer).copied()
+    }
+
     /// Returns true if the neighbor has proved this address
     pub(super) fn is_at(&self, peer: PeerName, outer: IpAddr) -> bool {
         self.by_peer.get(&peer) == Some(&outer)

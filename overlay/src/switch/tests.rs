@@ -8,6 +8,7 @@ use crate::sim::net::{Graph, Table, name};
 use crate::{Station, Tunnel};
 
 mod changes;
+mod dry_run;
 mod dumps;
 mod echo;
 mod ingress;

@@ -9,6 +9,7 @@
 //! ```
 //! The kernel learns the stations. It forwards no frame from one neighbor to another; the sleeve does that.
 
+mod dry_run;
 mod faults;
 mod heartbeats;
 mod neighbors;
@@ -24,7 +25,7 @@ use api::DropReason;
 use control::{Fastdp, FlowDump, HeartbeatDrops, MacLocation, OutgoingHeartbeat, Path, TopologyRoutes};
 use link::{Links, NetlinkError};
 use model::{IfName, Mac, PathKind, PeerName};
-use overlay::{FastdpHere, MacTable, Station};
+use overlay::{FastdpHere, MacTable};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 
@@ -236,10 +237,7 @@ impl Bridge {
             if !known.contains(&mac) {
                 places.push(MacLocation {
                     mac,
-                    peer: match station {
-                        Station::Local => None,
-                        Station::Peer(id) => Some(id),
-                    },
+                    peer: station.peer(),
                     seen_ago: None,
                 });
             }
