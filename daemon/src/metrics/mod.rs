@@ -40,7 +40,7 @@ pub(crate) fn registry(
     mesh(&mut families, status, connections);
     peers(&mut families, connections);
     datapath(&mut families, status);
-    kernel(&mut families, kernel_drops);
+    drops(&mut families, status, kernel_drops);
     if let Some(ipam) = &status.ipam {
         addresses(&mut families, ipam);
     }
@@ -56,18 +56,24 @@ pub(crate) fn registry(
     registry
 }
 
-fn kernel(families: &mut Families, drops: &BTreeMap<(Place, String), u64>) {
-    let of_devices = drops.iter().filter_map(|((place, reason), packets)| match place {
-        Place::Device(device) if is_ours(device) => {
-            let labels = [("device", device.as_str()), ("reason", reason.as_str())];
-            Some((labels, *packets as f64))
-        }
-        Place::Device(_) | Place::Other(_) => None,
-    });
+fn drops(families: &mut Families, status: &StatusReport, by_kernel: &BTreeMap<(Place, String), u64>) {
+    let by_weaved = DropReason::ALL
+        .iter()
+        .map(|reason| ("weaved", reason.id(), count_of(&status.drops, *reason)));
+    let by_kernel = by_kernel
+        .iter()
+        .filter_map(|((place, reason), packets)| match place {
+            Place::Device(device) if is_ours(device) => {
+                Some((device.as_str(), reason.as_str(), *packets as f64))
+            }
+            Place::Device(_) | Place::Other(_) => None,
+        });
     families.counters(
-        "weave_kernel_drops_total",
-        "Packets that the kernel dropped on devices of the network, by its own reasons.",
-        of_devices,
+        "weave_drops_total",
+        "Frames, messages and connections that weaved or the kernel dropped.",
+        by_weaved
+            .chain(by_kernel)
+            .map(|(place, reason, count)| ([("where", place), ("reason", reason)], count)),
     );
 }
 
@@ -160,13 +166,6 @@ fn mesh(families: &mut Families, status: &StatusReport, connections: &[Connectio
                 count_of(&router.handshake_failures, *reason),
             )
         }),
-    );
-    families.counters(
-        "weave_drops_total",
-        "Frames, messages and connections that were dropped.",
-        DropReason::ALL
-            .iter()
-            .map(|reason| ([("reason", reason.id())], count_of(&status.drops, *reason))),
     );
 }
 
