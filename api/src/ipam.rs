@@ -45,6 +45,23 @@ pub struct IpamStatus {
     pub limits: Vec<String>,
 }
 
+impl IpamStatus {
+    /// Returns the hosts that own addresses and are not reachable
+    pub fn unreachable(&self) -> impl Iterator<Item = &PeerRef> {
+        // A host that lost its state is listed twice until it has taken over its earlier addresses.
+        let is_reachable = |peer: &PeerRef| {
+            self.owners
+                .iter()
+                .any(|owner| owner.reachable && owner.peer == *peer)
+        };
+        let lost = self
+            .owners
+            .iter()
+            .filter(move |owner| !owner.reachable && !is_reachable(&owner.peer));
+        lost.map(|owner| &owner.peer)
+    }
+}
+
 /// State of the address allocation
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]

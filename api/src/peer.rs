@@ -45,6 +45,16 @@ pub struct Peer {
     pub connections: Vec<PeerConnection>,
 }
 
+impl Peer {
+    /// Returns its name and nickname
+    pub fn reference(&self) -> PeerRef {
+        PeerRef {
+            name: self.name,
+            nickname: self.nickname.clone(),
+        }
+    }
+}
+
 /// One end of a connection between two peers
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PeerConnection {
@@ -72,6 +82,12 @@ pub struct PeerQuery {
 pub struct PeerStatus {
     /// The host
     pub peer: PeerRef,
+    /// Version of its weaved; absent from a version that does not report it
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// Time of its clock, in milliseconds since the Unix epoch; absent from a version that does not report it
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unix_ms: Option<u64>,
     /// Number of containers on the network
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub containers: Option<usize>,

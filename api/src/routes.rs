@@ -11,7 +11,7 @@ use crate::schema::Network;
 use crate::{
     AttachRequest, Attached, Attachment, BanRequest, Banned, ConnectRequest, Connection, ContainerRequest,
     DetachRequest, Detached, DockerCalls, Endpoint, EndpointRequest, ExposeRequest, Exposed, Flow,
-    ForgetRequest, Health, Hidden, HideRequest, IpamStatus, JoinRequest, LookupRequest, NameEntry,
+    ForgetRequest, Health, Hidden, HideRequest, IpamStatus, JoinRequest, LookupRequest, MacEntry, NameEntry,
     NameRequest, PasswordChanged, PasswordRequest, Peer, PeerKey, PeerQuery, PeerStatus, PeersPage,
     RemovePeersRequest, RemovedPeer, RenameRequest, Report, ReserveRequest, StatusReport, Stopping, Trace,
     TraceRequest, UnicastRoute,
@@ -84,6 +84,8 @@ routes! {
     PEERS: GET "/v1/peers", PeersPage => Vec<Peer>;
     /// Status of a peer, as it describes itself; by default that of this host
     PEER_STATUS: GET "/v1/peers/status", PeerQuery => PeerStatus;
+    /// Containers of a peer, without their namespaces and devices; by default those of this host
+    PEER_CONTAINERS: GET "/v1/peers/containers", PeerQuery => Vec<Attachment>;
     /// Next hop to each peer
     ROUTES: GET "/v1/routes", () => Vec<UnicastRoute>;
     /// Keys of all peer names that this host knows, beginning with its own
@@ -96,6 +98,8 @@ routes! {
     FORGET: POST "/v1/forget", ForgetRequest => Vec<Target>;
     /// Flows of the kernel's datapath; empty on a host without one
     FLOWS: GET "/v1/flows", () => Vec<Flow>;
+    /// MAC addresses that this host has learned, with their peers
+    MACS: GET "/v1/macs", () => Vec<MacEntry>;
     /// Attached containers
     CONTAINERS: GET "/v1/containers", () => Vec<Attachment>;
     /// Attaches a container, or adds addresses to an attached one

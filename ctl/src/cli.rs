@@ -76,7 +76,7 @@ pub(crate) enum Command {
     /// Print changes of peers, paths, containers and problems as they happen
     #[command(after_help = EVENTS)]
     Events(EventsArgs),
-    /// Show who sends and receives how much
+    /// Show the traffic by peer, container and pair of containers
     #[command(after_help = TOP)]
     Top(TopArgs),
     /// Serve a web page with all hosts, containers and paths
@@ -142,7 +142,7 @@ pub(crate) enum Command {
     /// Print the `docker run` flags for a container that uses weaved as its DNS server
     #[command(after_help = DNS_ARGS)]
     DnsArgs,
-    /// List attached containers: id, MAC address, addresses
+    /// List attached containers: name, id, MAC address, addresses
     #[command(after_help = PS)]
     Ps(PsArgs),
     /// Print the state of weaved and of this host, for a bug report
@@ -178,6 +178,9 @@ pub(crate) enum FlowsCommand {
     /// Print every flow, one per line
     #[command(after_help = FLOWS)]
     Dump {
+        /// Print the flows every two seconds, until Ctrl-C
+        #[arg(long)]
+        watch: bool,
         /// Format of the output
         #[arg(long, short = 'o', value_enum, default_value_t = Format::Text)]
         format: Format,

@@ -77,6 +77,15 @@ pub(crate) struct PsArgs {
     /// Show only these containers
     #[arg(value_name = "CONTAINER", add = completion::containers())]
     pub(crate) containers: Vec<String>,
+    /// Show the containers of all hosts
+    #[arg(long, short = 'A', conflicts_with = "containers")]
+    pub(crate) all_hosts: bool,
+    /// Print the list every two seconds, until Ctrl-C
+    #[arg(long)]
+    pub(crate) watch: bool,
+    /// Print the list as Weave Net does
+    #[arg(long, hide = true)]
+    pub(crate) weave_net: bool,
     /// Print only the complete ids
     #[arg(long, short, conflicts_with_all = ["format", "no_header"])]
     pub(crate) quiet: bool,
@@ -167,6 +176,42 @@ fn remove_addresses(
 }
 
 pub(crate) fn ps(args: &PsArgs, daemon: &Daemon) -> Result<()> {
+    print::page(args.watch, || match args.all_hosts {
+        true => list_all_hosts(args, daemon),
+        false => list_this_host(args, daemon),
+    })
+}
+
+fn list_all_hosts(args: &PsArgs, daemon: &Daemon) -> Result<()> {
+    let mut peers = daemon.peers()?;
+    peers.sort_by(|a, b| a.nickname.cmp(&b.nickname));
+    let mut rows = Vec::new();
+    for (peer, response) in daemon.ask_peers(&routes::PEER_CONTAINERS, peers.iter().map(api::Peer::reference))
+    {
+        match response {
+            Ok(containers) => rows.extend(containers.into_iter().map(|container| text::ContainerRow {
+                container,
+                peer: Some(peer.clone()),
+            })),
+            Err(error) => print::warning(&format!(
+                "the containers of {} are missing: {error}; run weavectl ps there",
+                peer.nickname
+            )),
+        }
+    }
+    print_rows(args, &rows)
+}
+
+fn print_rows(args: &PsArgs, rows: &[text::ContainerRow]) -> Result<()> {
+    let lines = |line: fn(&Attachment) -> String| rows.iter().map(|row| line(&row.container)).collect();
+    print::answer(&rows, args.format, |rows| match args {
+        PsArgs { quiet: true, .. } => lines(|container| format!("{}\n", container.container)),
+        PsArgs { weave_net: true, .. } => lines(text::weave_net::container),
+        PsArgs { .. } => text::Containers(rows, !args.no_header, args.format).to_string(),
+    })
+}
+
+fn list_this_host(args: &PsArgs, daemon: &Daemon) -> Result<()> {
     let all = daemon.call(&routes::CONTAINERS)?;
     let (_shown, missing) = select(all.clone(), &args.containers);
     let names = args
@@ -178,14 +223,7 @@ pub(crate) fn ps(args: &PsArgs, daemon: &Daemon) -> Result<()> {
         });
     let names: Vec<String> = names.collect();
     let (shown, missing) = select(all, &names);
-    if args.quiet {
-        let ids = shown.iter().map(|container| format!("{}\n", container.container));
-        print::text(&ids.collect::<String>())?;
-    } else {
-        print::answer(&shown, args.format, |shown| {
-            text::Containers(shown, !args.no_header, args.format)
-        })?;
-    }
+    print_rows(args, &shown.into_iter().map(Into::into).collect::<Vec<_>>())?;
     match missing.as_slice() {
         [] => Ok(()),
         [one] => Err(NotFound(format!("container {one} is not attached")).into()),

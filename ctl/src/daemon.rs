@@ -4,8 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use api::{IpamState, IpamStatus, Peer, PeersPage, Report, Route, routes};
+use api::{IpamState, IpamStatus, Peer, PeerQuery, PeerRef, PeersPage, Report, Route, routes};
 use api_client::{Client, ClientError};
+use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::{Builder, Runtime};
@@ -18,6 +19,12 @@ pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time limit for weaved to create its socket, or to create a removed one again
 const SOCKET_LIMIT: Duration = Duration::from_secs(15);
+
+/// Time limit for the response of another host
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Number of hosts that are asked at a time
+pub(crate) const PEERS_AT_ONCE: usize = 32;
 
 /// A blocking client of the weaved behind a socket
 pub(crate) struct Daemon {
@@ -111,6 +118,22 @@ impl Daemon {
     /// Returns all peers
     pub(crate) fn peers(&self) -> Result<Vec<Peer>, ClientError> {
         self.runtime.block_on(self.client.peers())
+    }
+
+    /// Sends a request to each of these peers; returns the responses in the same order
+    pub(crate) fn ask_peers<Response: DeserializeOwned>(
+        &self,
+        route: &Route<PeerQuery, Response>,
+        peers: impl IntoIterator<Item = PeerRef>,
+    ) -> Vec<(PeerRef, Result<Response, ClientError>)> {
+        let client = &self.client.clone().with_timeout(PEER_TIMEOUT);
+        let responses = stream::iter(peers).map(|peer| async move {
+            let query = PeerQuery {
+                peer: Some(peer.name),
+            };
+            (peer, client.call_with(route, &query).await)
+        });
+        self.runtime.block_on(responses.buffered(PEERS_AT_ONCE).collect())
     }
 
     /// Returns the complete state of weaved

@@ -221,6 +221,7 @@ EXAMPLES:
 pub(crate) const PS: &str = "\
 EXAMPLES:
   weavectl ps
+  weavectl ps --all-hosts                  with the host of each container
   weavectl ps c1 4711";
 
 pub(crate) const REPORT: &str = "\

@@ -105,13 +105,10 @@ fn run(cli: Cli) -> Result<()> {
         Command::Why(args) => why::why(&args, &daemon()?),
         Command::Status(args) => status::status(&args, &daemon()?),
         Command::Flows {
-            command: FlowsCommand::Dump { format },
+            command: FlowsCommand::Dump { watch, format },
         } => {
             let daemon = daemon()?;
-            let flows = daemon.call(&routes::FLOWS)?;
-            // Only their names
-            let containers = daemon.call(&routes::CONTAINERS).unwrap_or_default();
-            print::answer(&flows, format, |flows| text::Flows(flows, &containers))
+            print::page(watch, || dump_flows(&daemon, format))
         }
         Command::Attach(args) => containers::attach(&args, &daemon()?),
         Command::Detach(args) => containers::detach(&args, &daemon()?),
@@ -138,6 +135,13 @@ fn run(cli: Cli) -> Result<()> {
         Command::Generate { directory } => generate::generate(&directory),
         Command::Detached { program, args } => launch::become_detached(&program, &args),
     }
+}
+
+fn dump_flows(daemon: &Daemon, format: print::Format) -> Result<()> {
+    let flows = daemon.call(&routes::FLOWS)?;
+    // Only their names
+    let containers = daemon.call(&routes::CONTAINERS).unwrap_or_default();
+    print::answer(&flows, format, |flows| text::Flows(flows, &containers))
 }
 
 fn version(daemon: &Daemon) -> Result<()> {

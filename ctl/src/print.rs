@@ -4,17 +4,21 @@ mod color;
 
 use std::borrow::Cow;
 use std::fmt::Display;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
+use std::time::Duration;
 
 use anstream::{AutoStream, ColorChoice};
 use anyhow::{Context as _, Result};
 use clap::ValueEnum;
 use serde::Serialize;
 
-use crate::exit::clean;
+use crate::exit::{clean, one_line};
 
 /// Moves the cursor to the upper left corner of a terminal, and clears the screen
 pub(crate) const CLEAR: &str = "\x1b[H\x1b[2J";
+
+/// Interval of `--watch`
+const WATCH: Duration = Duration::from_secs(2);
 
 /// Format of the output
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -47,6 +51,22 @@ where
             text(&format_args!("{json}\n"))
         }
     }
+}
+
+/// Prints a page once or, with `--watch`, until the reader is gone
+///
+/// Errors do not end a watch: weaved may be restarting.
+pub(crate) fn page(watch: bool, print: impl Fn() -> Result<()>) -> Result<()> {
+    if !watch {
+        return print();
+    }
+    while part(if io::stdout().is_terminal() { CLEAR } else { "\n" })? {
+        if let Err(error) = print() {
+            notice(&one_line(&error));
+        }
+        std::thread::sleep(WATCH);
+    }
+    Ok(())
 }
 
 /// Sets the choice of the user for all output

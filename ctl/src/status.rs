@@ -1,11 +1,10 @@
 //! `status`: the state of this host, and the details of its parts.
 
-use std::io::{IsTerminal as _, stdout};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use api::routes;
+use api::{Connection, routes};
 use clap::{Args, ValueEnum};
 
 use crate::daemon::Daemon;
@@ -16,8 +15,8 @@ use crate::print::{self, Format};
 use crate::report;
 use crate::text;
 
-/// Interval of `--watch`
-const WATCH: Duration = Duration::from_secs(2);
+/// Time between the two measurements of a rate
+const RATE_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
@@ -30,6 +29,9 @@ pub(crate) struct StatusArgs {
     /// Exit with status 3 if this host is degraded
     #[arg(long, conflicts_with = "part")]
     pub(crate) check: bool,
+    /// Print peers and owners of addresses as Weave Net does
+    #[arg(long, hide = true)]
+    pub(crate) weave_net: bool,
     /// Format of the output
     #[arg(long, short = 'o', value_enum, default_value_t = Format::Text)]
     pub(crate) format: Format,
@@ -37,9 +39,9 @@ pub(crate) struct StatusArgs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum StatusPart {
-    /// Connections of this host: direction, address, state, path, peer, MTU, round trip
+    /// Connections of this host: peer, state, path, MTU, round trip, traffic
     Connections,
-    /// Every peer, with its connections
+    /// Every host: direct, relayed or unreachable, with its neighbors
     Peers,
     /// Keys of peer names, beginning with this host: compare them, or ban one with rmpeer --ban
     Keys,
@@ -52,18 +54,7 @@ pub(crate) enum StatusPart {
 }
 
 pub(crate) fn status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
-    if !args.watch {
-        return print_status(args, daemon);
-    }
-    while print::part(&if stdout().is_terminal() {
-        print::CLEAR
-    } else {
-        "\n"
-    })? {
-        print_status(args, daemon)?;
-        thread::sleep(WATCH);
-    }
-    Ok(())
+    print::page(args.watch, || print_status(args, daemon))
 }
 
 fn print_status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
@@ -79,15 +70,34 @@ fn print_status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
             }
         }
         Some(StatusPart::Connections) => {
-            let mut connections = daemon.call(&routes::CONNECTIONS)?;
-            connections.sort_by(|a, b| (a.state, &a.address).cmp(&(b.state, &b.address)));
             // A weaved of an earlier version has no such route.
             let routes = daemon.call(&routes::ROUTES).unwrap_or_default();
-            print::answer(&connections, format, |connections| {
-                text::Connections(connections, &routes, format)
+            let mut connections = daemon.call(&routes::CONNECTIONS)?;
+            connections.sort_by(|a, b| (a.state, &a.address).cmp(&(b.state, &b.address)));
+            print::answer(&connections, format, |connections| text::Connections {
+                connections,
+                routes: &routes,
+                rates: rates(connections, daemon),
+                format,
             })
         }
-        Some(StatusPart::Peers) => print::answer(&daemon.peers()?, format, |peers| text::Peers(peers)),
+        Some(StatusPart::Peers) if args.weave_net => {
+            print::answer(&daemon.peers()?, format, |peers| text::weave_net::Peers(peers))
+        }
+        Some(StatusPart::Ipam) if args.weave_net => {
+            print::answer(&daemon.call(&routes::IPAM)?, format, text::weave_net::Ipam)
+        }
+        Some(StatusPart::Peers) => {
+            let status = daemon.call(&routes::STATUS)?;
+            let routes = daemon.call(&routes::ROUTES).unwrap_or_default();
+            print::answer(&daemon.peers()?, format, |peers| text::Peers {
+                peers,
+                own: status.router.name,
+                routes: &routes,
+                ipam: status.ipam.as_ref(),
+                format,
+            })
+        }
         Some(StatusPart::Keys) => {
             print::answer(&daemon.call(&routes::KEYS)?, format, |keys| text::Keys(keys))
         }
@@ -102,4 +112,30 @@ fn print_status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
             })
         }
     }
+}
+
+/// Measures the rates of connections that were read a moment ago
+fn rates(before: &[Connection], daemon: &Daemon) -> text::Rates {
+    let totals = |connections: &[Connection]| -> text::Rates {
+        let with_path = connections.iter().filter(|connection| connection.path.is_some());
+        let totals = with_path.filter_map(|Connection { peer, traffic, .. }| {
+            Some((
+                peer.as_ref()?.name,
+                traffic.sent_bytes.saturating_add(traffic.received_bytes),
+            ))
+        });
+        totals.collect()
+    };
+    let (before, start) = (totals(before), Instant::now());
+    if before.is_empty() {
+        return before;
+    }
+    thread::sleep(RATE_INTERVAL);
+    let after = totals(&daemon.call(&routes::CONNECTIONS).unwrap_or_default());
+    let seconds = start.elapsed().as_secs_f64();
+    let rates = after.into_iter().filter_map(|(peer, total)| {
+        let bytes = total.checked_sub(*before.get(&peer)?)?;
+        Some((peer, (bytes as f64 / seconds) as u64))
+    });
+    rates.collect()
 }

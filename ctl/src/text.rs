@@ -1,4 +1,4 @@
-//! Responses as text for people, in the format of Weave Net.
+//! Responses as text for people.
 
 mod checks;
 mod connections;
@@ -14,6 +14,7 @@ mod table;
 mod top;
 mod trace;
 mod units;
+pub(crate) mod weave_net;
 
 pub(crate) use checks::Checks;
 pub(crate) use connections::*;
@@ -32,4 +33,15 @@ pub(crate) use trace::Trace;
 /// Returns an arrow for the direction in which the connection was initiated
 fn direction(outbound: bool) -> &'static str {
     if outbound { "->" } else { "<-" }
+}
+
+/// Returns a sorted list such as `h1, h2 and 3 more`
+fn some_of(mut names: Vec<String>, limit: usize) -> String {
+    names.sort();
+    let more = names.len().saturating_sub(limit);
+    names.truncate(limit);
+    match more {
+        0 => names.join(", "),
+        _ => format!("{} and {more} more", names.join(", ")),
+    }
 }

@@ -27,7 +27,7 @@ const KEEPS_RUNNING: &str = "weave-docker, which is proxy and plugin, waits for 
 
 const NO_DOWNLOAD: &str = "there is nothing to download: weaved is one program";
 
-/// Commands that weavectl does not have
+/// Commands that weavectl does not have, or has in another form
 const COMMANDS: &[(&str, Successor)] = &[
     ("launch-router", Words(&["launch", "--no-docker"])),
     ("launch-proxy", Words(&["launch"])),
@@ -36,7 +36,8 @@ const COMMANDS: &[(&str, Successor)] = &[
     ("stop-proxy", Needless(KEEPS_RUNNING)),
     ("stop-plugin", Needless(KEEPS_RUNNING)),
     ("prime", Words(&["ipam", "prime"])),
-    ("ps", Words(&["ps", "--no-header"])),
+    ("ps", Words(&["ps", "--weave-net"])),
+    ("status", Words(&["status", "--weave-net"])),
     ("setup", Needless(NO_DOWNLOAD)),
     (
         "setup-cni",

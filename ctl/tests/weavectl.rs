@@ -55,10 +55,10 @@ fn sorts_connections_by_state() {
         (
             Some(0),
             "\
-PEER   ADDRESS            STATE        PATH    MTU   RTT      SENT  RECEIVED  SINCE  REASON
-host2  <- 10.0.0.2:40000  established  fastdp  1450  -        0B    0B        -      -
-host3  -> 10.0.0.3:6783   established  sleeve  1438  0.21 ms  0B    0B        -      -
--      -> 10.0.0.9:6783   failed       -       -     -        -     -         -      no route to host
+PEER   ADDRESS            STATE        PATH    MTU   RTT      SENT  RECEIVED  RATE  SINCE  REASON
+host2  <- 10.0.0.2:40000  established  fastdp  1450  -        0B    0B        0B/s  -      -
+host3  -> 10.0.0.3:6783   established  sleeve  1438  0.21 ms  0B    0B        0B/s  -      -
+-      -> 10.0.0.9:6783   failed       -       -     -        -     -         -     -      no route to host
 ",
             ""
         )
@@ -229,7 +229,7 @@ fn missing_container_has_exit_status_4() {
     );
 
     let c1 =
-        "CONTAINER  MAC                ADDRESSES     NAMES\nc1         02:00:00:00:00:01  10.32.1.1/24  -\n";
+        "NAME  CONTAINER  MAC                ADDRESSES\n-     c1         02:00:00:00:00:01  10.32.1.1/24\n";
     assert_eq!(outcome(&mock.run(&["ps"])), (Some(0), c1, ""));
     assert_eq!(
         outcome(&mock.run(&["ps", "c2"])),

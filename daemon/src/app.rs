@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use api::{
     ApiError, AttachRequest, Attached, Attachment, BanRequest, Banned, ContainerRequest, DetachRequest,
     Detached, DockerCalls, Endpoint, EndpointRequest, ErrorKind, ExposeRequest, Exposed, Flow, Health,
-    Hidden, HideRequest, IpamStatus, JoinRequest, LookupRequest, NameEntry, NameRequest, PasswordChanged,
-    PasswordRequest, PeersPage, RemovePeersRequest, RemovedPeer, RenameRequest, Report, ReserveRequest,
-    Stopping, ipv4_addresses,
+    Hidden, HideRequest, IpamStatus, JoinRequest, LookupRequest, MacEntry, NameEntry, NameRequest,
+    PasswordChanged, PasswordRequest, PeersPage, RemovePeersRequest, RemovedPeer, RenameRequest, Report,
+    ReserveRequest, Stopping, ipv4_addresses,
 };
 use control::MeshRequest;
 use ipnetwork::IpNetwork;
@@ -97,6 +97,11 @@ impl App {
         let directory = self.control.directory().await?;
         let dump = self.datapath.flows().await?;
         Ok(control::flow_entries(&dump, &directory))
+    }
+
+    pub(crate) async fn macs(&self) -> Result<Vec<MacEntry>, ApiError> {
+        let directory = self.control.directory().await?;
+        Ok(control::mac_entries(&self.datapath.macs().await?, &directory))
     }
 
     pub(crate) async fn containers(&self) -> Result<Vec<Attachment>, ApiError> {
@@ -353,7 +358,6 @@ impl App {
     pub(crate) async fn report(&self, page: PeersPage) -> Result<Report, ApiError> {
         let directory = self.control.directory().await?;
         let (unicast_routes, broadcast_routes) = directory.routes();
-        let macs = control::mac_entries(&self.datapath.macs().await?, &directory);
         Ok(Report {
             ready: self.health().ready,
             status: self.status().await?,
@@ -364,7 +368,7 @@ impl App {
             flows: self.flows().await?,
             unicast_routes,
             broadcast_routes,
-            macs,
+            macs: self.macs().await?,
             names: self.control.names().await?.unwrap_or_default(),
             ownership: self.control.ownership_history().await?,
         })

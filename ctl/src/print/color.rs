@@ -1,7 +1,7 @@
 //! Colors of verdicts and states in texts for people.
 
 /// Words with their ANSI colors: in the first column, or as a cell of a table
-const COLORS: [(&str, &str); 10] = [
+const COLORS: [(&str, &str); 11] = [
     ("ok:", "32"),
     ("ok", "32"),
     ("degraded:", "1;31"),
@@ -11,6 +11,7 @@ const COLORS: [(&str, &str); 10] = [
     ("reconnecting", "33"),
     ("pending", "33"),
     ("retrying", "1;31"),
+    ("unreachable", "1;31"),
     ("relayed", "36"),
 ];
 
@@ -21,7 +22,7 @@ pub(super) fn paint(text: &str) -> String {
 
 fn line(line: &str) -> String {
     let (text, end) = line.strip_suffix('\n').map_or((line, ""), |text| (text, "\n"));
-    let is_header = text.contains("  ") && text.chars().all(|c| c.is_ascii_uppercase() || " _%".contains(c));
+    let is_header = text.contains("  ") && text.chars().all(|c| c.is_ascii_uppercase() || " _%/".contains(c));
     if is_header {
         return format!("\x1b[1m{text}\x1b[0m{end}");
     }

@@ -1,8 +1,10 @@
 //! `weavectl status connections`.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
 use api::{Connection, ConnectionState, UnicastRoute};
+use model::PeerName;
 
 use super::{Table, direction, units};
 use crate::exit::clean;
@@ -13,15 +15,24 @@ const RELAYED: usize = 32;
 
 /// Prints a row for each connection, then one for each peer that is reached through others; the wide form also has the
 /// unique names of the peers
-pub(crate) struct Connections<'a>(
-    pub(crate) &'a [Connection],
-    pub(crate) &'a [UnicastRoute],
-    pub(crate) Format,
-);
+pub(crate) struct Connections<'a> {
+    pub(crate) connections: &'a [Connection],
+    pub(crate) routes: &'a [UnicastRoute],
+    pub(crate) rates: Rates,
+    pub(crate) format: Format,
+}
+
+/// Bytes per second in both directions together, by neighbor
+pub(crate) type Rates = BTreeMap<PeerName, u64>;
 
 impl Display for Connections<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self(connections, routes, format) = self;
+        let Self {
+            connections,
+            routes,
+            rates,
+            format,
+        } = self;
         let is_direct = |route: &&UnicastRoute| {
             let mut peers = connections
                 .iter()
@@ -36,16 +47,16 @@ impl Display for Connections<'_> {
             return Ok(());
         }
         let mut table = Table::new([
-            "PEER", "ADDRESS", "STATE", "PATH", "MTU", "RTT", "SENT", "RECEIVED", "SINCE", "REASON",
+            "PEER", "ADDRESS", "STATE", "PATH", "MTU", "RTT", "SENT", "RECEIVED", "RATE", "SINCE", "REASON",
         ]);
         for connection in *connections {
-            table.row(row(connection));
+            table.row(row(connection, rates));
         }
         for route in relayed.iter().take(RELAYED) {
-            let mut cells: [String; 10] = Default::default();
+            let mut cells: [String; 11] = Default::default();
             cells[0] = route.destination.nickname.to_string();
             cells[2] = "relayed".to_owned();
-            cells[9] = format!("no direct connection; frames go through {}", route.via.nickname);
+            cells[10] = format!("no direct connection; relayed by {}", route.via.nickname);
             table.row(cells);
         }
         if *format == Format::Wide {
@@ -62,7 +73,7 @@ impl Display for Connections<'_> {
     }
 }
 
-fn row(connection: &Connection) -> [String; 10] {
+fn row(connection: &Connection, rates: &Rates) -> [String; 11] {
     let has_path = matches!(
         connection.state,
         ConnectionState::Established | ConnectionState::Reconnecting | ConnectionState::Pending
@@ -81,6 +92,7 @@ fn row(connection: &Connection) -> [String; 10] {
             String::new()
         }
     };
+    let rate = connection.peer.as_ref().and_then(|peer| rates.get(&peer.name));
     [
         connection
             .peer
@@ -94,6 +106,8 @@ fn row(connection: &Connection) -> [String; 10] {
         connection.rtt_us.map(units::millis).unwrap_or_default(),
         traffic(connection.traffic.sent_bytes),
         traffic(connection.traffic.received_bytes),
+        rate.map(|rate| format!("{}/s", units::bytes(*rate)))
+            .unwrap_or_default(),
         connection
             .path_since_ms
             .map(|ms| units::duration(ms / 1000))
@@ -133,6 +147,17 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    fn text(connections: &[Connection], routes: &[UnicastRoute]) -> String {
+        let rates = Rates::from([("f6:42:b8:5c:0b:04".parse().unwrap(), 2_500_000)]);
+        Connections {
+            connections,
+            routes,
+            rates,
+            format: Format::Text,
+        }
+        .to_string()
+    }
 
     #[test]
     fn prints_each_state_and_relayed_peers() {
@@ -175,21 +200,21 @@ mod tests {
         ]))
         .unwrap();
         assert_eq!(
-            Connections(&connections, &routes, Format::Text).to_string(),
+            text(&connections, &routes),
             "\
-PEER   ADDRESS                 STATE         PATH               MTU   RTT      SENT    RECEIVED  SINCE  REASON
-host1  -> 10.128.0.4:6783      established   fastdp             1450  0.08 ms  12.1MB  340B      2h13m  -
-host3  <- 192.168.48.13:59999  established   sleeve, encrypted  1438  0.21 ms  0B      0B        -      encrypted
-host4  -> 192.168.48.11:6783   reconnecting  fastdp             1450  -        0B      0B        -      routes are kept for 4 s
-host2  <- 192.168.48.12:35659  pending       none               -     -        0B      0B        -      -
--      -> 192.168.48.99:6783   retrying      -                  -     -        -       -         -      no route to host, next attempt in 13 s
-host9  -                       relayed       -                  -     -        -       -         -      no direct connection; frames go through host3
+PEER   ADDRESS                 STATE         PATH               MTU   RTT      SENT    RECEIVED  RATE     SINCE  REASON
+host1  -> 10.128.0.4:6783      established   fastdp             1450  0.08 ms  12.1MB  340B      2.5MB/s  2h13m  -
+host3  <- 192.168.48.13:59999  established   sleeve, encrypted  1438  0.21 ms  0B      0B        -        -      encrypted
+host4  -> 192.168.48.11:6783   reconnecting  fastdp             1450  -        0B      0B        -        -      routes are kept for 4 s
+host2  <- 192.168.48.12:35659  pending       none               -     -        0B      0B        -        -      -
+-      -> 192.168.48.99:6783   retrying      -                  -     -        -       -         -        -      no route to host, next attempt in 13 s
+host9  -                       relayed       -                  -     -        -       -         -        -      no direct connection; relayed by host3
 "
         );
     }
 
     #[test]
     fn prints_nothing_without_connections() {
-        assert_eq!(Connections(&[], &[], Format::Text).to_string(), "");
+        assert_eq!(text(&[], &[]), "");
     }
 }

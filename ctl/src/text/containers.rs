@@ -2,47 +2,70 @@
 
 use std::fmt::{self, Display};
 
-use api::{Attachment, SHORT_ID};
+use api::{Attachment, PeerRef, SHORT_ID};
+use serde::Serialize;
 
 use super::Table;
+use crate::exit::clean;
 use crate::print::Format;
+
+/// A container, with its host in a list of all hosts
+#[derive(Debug, Serialize)]
+pub(crate) struct ContainerRow {
+    #[serde(flatten)]
+    pub(crate) container: Attachment,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) peer: Option<PeerRef>,
+}
+
+impl From<Attachment> for ContainerRow {
+    fn from(container: Attachment) -> Self {
+        Self {
+            container,
+            peer: None,
+        }
+    }
+}
 
 /// Prints a row for each container, with or without a header; the wide form also has whole ids, and the devices on the
 /// host
-pub(crate) struct Containers<'a>(pub(crate) &'a [Attachment], pub(crate) bool, pub(crate) Format);
+pub(crate) struct Containers<'a>(pub(crate) &'a [ContainerRow], pub(crate) bool, pub(crate) Format);
 
 impl Display for Containers<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self(containers, has_header, format) = *self;
+        let Self(rows, has_header, format) = *self;
         let is_wide = format == Format::Wide;
-        if containers.is_empty() {
+        let Some(first) = rows.first() else {
             return Ok(());
-        }
-        let header = ["CONTAINER", "MAC", "ADDRESSES", "NAMES"];
+        };
+        let header = ["NAME", "CONTAINER", "MAC", "ADDRESSES"];
         let mut table = if has_header {
             Table::new(header)
         } else {
             Table::plain()
         };
-        for container in containers {
+        for ContainerRow { container, .. } in rows {
             let addresses: Vec<String> = container.addresses.iter().map(ToString::to_string).collect();
             table.row([
+                clean(&container.names.join(",")),
                 match is_wide {
                     true => container.container.to_string(),
                     false => short_id(container.container.as_str()).to_owned(),
                 },
                 container.mac.to_string(),
                 addresses.join(" "),
-                container.names.join(" "),
             ]);
         }
-        if is_wide {
-            let devices = containers
-                .iter()
-                .map(|container| container.host_interface.as_ref());
-            let devices = devices.map(|device| device.map(ToString::to_string).unwrap_or_default());
-            let header = has_header.then(|| "DEVICE".to_owned());
-            table.column(header.into_iter().chain(devices));
+        let mut column = |header: &str, cell: fn(&ContainerRow) -> Option<String>| {
+            let cells = rows.iter().map(|row| cell(row).unwrap_or_default());
+            table.column(has_header.then(|| header.to_owned()).into_iter().chain(cells));
+        };
+        if first.peer.is_some() {
+            column("HOST", |row| Some(row.peer.as_ref()?.nickname.to_string()));
+        } else if is_wide {
+            column("DEVICE", |row| {
+                Some(row.container.host_interface.as_ref()?.to_string())
+            });
         }
         write!(f, "{table}")
     }
@@ -70,7 +93,7 @@ mod tests {
 
     #[test]
     fn prints_containers_with_addresses() {
-        let containers: Vec<Attachment> = serde_json::from_value(serde_json::json!([
+        let containers: [Attachment; 3] = serde_json::from_value(serde_json::json!([
             {
                 "container": "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef",
                 "names": ["web", "www"], "mac": "02:00:00:00:00:01", "addresses": ["10.32.0.1/12", "10.48.0.1/24"],
@@ -80,12 +103,12 @@ mod tests {
         ]))
         .unwrap();
         assert_eq!(
-            Containers(&containers, true, Format::Text).to_string(),
+            Containers(&containers.map(Into::into), true, Format::Text).to_string(),
             "\
-CONTAINER           MAC                ADDRESSES                  NAMES
-0123456789ab        02:00:00:00:00:01  10.32.0.1/12 10.48.0.1/24  web www
-c1                  02:00:00:00:00:02  10.32.0.2/12               -
-a-rather-long-name  02:00:00:00:00:03  -                          -
+NAME     CONTAINER           MAC                ADDRESSES
+web,www  0123456789ab        02:00:00:00:00:01  10.32.0.1/12 10.48.0.1/24
+-        c1                  02:00:00:00:00:02  10.32.0.2/12
+-        a-rather-long-name  02:00:00:00:00:03  -
 "
         );
     }

@@ -2,48 +2,63 @@
 
 use std::fmt::{self, Display};
 
-use api::IpamStatus;
+use api::{AddressOwner, IpamStatus};
 
+use super::Table;
 use crate::exit::clean;
 
-/// Prints one line for each owner, this host first; then waiting requests and problems
+/// Prints a row for each owner, this host first; then waiting requests and problems
 pub(crate) struct Ipam<'a>(pub(crate) &'a IpamStatus);
 
 impl Display for Ipam<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(status) = self;
-        let all = f64::from(status.range.size().max(1));
+        let mut table = Table::new(["PEER", "NAME", "STATE", "OWNED", "SHARE", "IN USE"]);
         for owner in &status.owners {
-            let note = match (owner.own, owner.reachable) {
-                (true, _) => format!(" ({} in use)", status.active),
-                (_, true) => String::new(),
-                (_, false) => " - unreachable!".to_owned(),
+            let (state, in_use) = match (owner.own, owner.reachable) {
+                (true, _) => ("this host", status.active.to_string()),
+                (_, true) => ("reachable", String::new()),
+                (_, false) => ("unreachable", String::new()),
             };
-            writeln!(
-                f,
-                "{:<37} {:>8} IPs ({:04.1}% of total){note}",
-                owner.peer.to_string(),
-                owner.addresses,
-                100.0 * f64::from(owner.addresses) / all,
-            )?;
+            table.row([
+                owner.peer.nickname.to_string(),
+                owner.peer.name.to_string(),
+                state.to_owned(),
+                owner.addresses.to_string(),
+                format!("{:.1}%", percent(owner, status)),
+                in_use,
+            ]);
         }
-        if let Some(reason) = &status.why {
-            writeln!(f, "{}: {}", status.state, clean(reason))?;
+        if !status.owners.is_empty() {
+            write!(f, "{table}")?;
         }
-        for pending in &status.pending {
-            writeln!(f, "waiting: {} for {}", pending.wanted, clean(&pending.container))?;
-        }
-        for conflict in &status.conflicts {
-            writeln!(f, "conflict: {}", clean(conflict))?;
-        }
-        for inheriting in &status.inheriting {
-            writeln!(f, "taking over: {}", clean(inheriting))?;
-        }
-        for limit in &status.limits {
-            writeln!(f, "limit: {}", clean(limit))?;
-        }
-        Ok(())
+        allocation_notes(f, status)
     }
+}
+
+/// Returns an owner's share of the range
+pub(super) fn percent(owner: &AddressOwner, status: &IpamStatus) -> f64 {
+    100.0 * f64::from(owner.addresses) / f64::from(status.range.size().max(1))
+}
+
+/// Prints waiting requests and problems
+pub(super) fn allocation_notes(f: &mut fmt::Formatter<'_>, status: &IpamStatus) -> fmt::Result {
+    if let Some(reason) = &status.why {
+        writeln!(f, "{}: {}", status.state, clean(reason))?;
+    }
+    for pending in &status.pending {
+        writeln!(f, "waiting: {} for {}", pending.wanted, clean(&pending.container))?;
+    }
+    for conflict in &status.conflicts {
+        writeln!(f, "conflict: {}", clean(conflict))?;
+    }
+    for inheriting in &status.inheriting {
+        writeln!(f, "taking over: {}", clean(inheriting))?;
+    }
+    for limit in &status.limits {
+        writeln!(f, "limit: {}", clean(limit))?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -69,9 +84,10 @@ mod tests {
         assert_eq!(
             Ipam(&status).to_string(),
             "\
-02:00:00:00:00:02(host2)                  8192 IPs (12.5% of total) (1 in use)
-02:00:00:00:00:01(host1)                 24576 IPs (37.5% of total) - unreachable!
-02:00:00:00:00:03(host3)                 32768 IPs (50.0% of total)
+PEER   NAME               STATE        OWNED  SHARE  IN USE
+host2  02:00:00:00:00:02  this host    8192   12.5%  1
+host1  02:00:00:00:00:01  unreachable  24576  37.5%  -
+host3  02:00:00:00:00:03  reachable    32768  50.0%  -
 waiting for IP(s) to become available: no address is free there
 waiting: net:10.2.1.0/24 for c1
 conflict: 10.2.0.9 is in use by container c2 here and by one at 02:00:00:00:00:03(host3)

@@ -1,47 +1,83 @@
 //! `weavectl status peers`, `keys` and `targets`.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
-use api::{Connection, Peer, PeerKey};
-use model::Target;
+use api::{Connection, IpamStatus, Peer, PeerKey, UnicastRoute};
+use model::{PeerName, Target};
 
-use super::{Table, direction};
+use super::{Table, direction, some_of};
 use crate::exit::clean;
+use crate::print::Format;
 
-/// Prints one line for each peer, followed by its connections
-pub(crate) struct Peers<'a>(pub(crate) &'a [Peer]);
+/// Maximum number of neighbors in a row, except in the wide form
+const NEIGHBORS: usize = 6;
+
+/// Prints a row for each host, sorted by nickname
+pub(crate) struct Peers<'a> {
+    pub(crate) peers: &'a [Peer],
+    /// Name of this host
+    pub(crate) own: PeerName,
+    pub(crate) routes: &'a [UnicastRoute],
+    /// Source of the unreachable hosts
+    pub(crate) ipam: Option<&'a IpamStatus>,
+    pub(crate) format: Format,
+}
 
 impl Display for Peers<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for peer in self.0 {
-            writeln!(f, "{}({})", peer.name, peer.nickname)?;
-            for connection in &peer.connections {
-                writeln!(
-                    f,
-                    "   {} {:<21} {:<37} {}",
-                    direction(connection.outbound),
-                    connection.address.to_string(),
-                    connection.peer.to_string(),
-                    if connection.established {
-                        "established"
-                    } else {
-                        "pending"
-                    }
-                )?;
-            }
+        let next_hops: BTreeMap<_, _> = self
+            .routes
+            .iter()
+            .map(|route| (route.destination.name, &route.via))
+            .collect();
+        let lost = self.ipam.into_iter().flat_map(IpamStatus::unreachable);
+        let lost = lost.map(|peer| ((&peer.nickname, peer.name), String::new()));
+        let known = self
+            .peers
+            .iter()
+            .map(|peer| ((&peer.nickname, peer.name), self.neighbors(peer)));
+        let mut table = Table::new(["PEER", "NAME", "ROUTE", "NEIGHBORS"]);
+        for ((nickname, name), neighbors) in lost.chain(known).collect::<BTreeMap<_, _>>() {
+            let route = match next_hops.get(&name) {
+                _ if name == self.own => "this host".to_owned(),
+                Some(via) if via.name == name => "direct".to_owned(),
+                Some(via) => format!("relayed by {}", via.nickname),
+                None => "unreachable".to_owned(),
+            };
+            table.row([nickname.to_string(), name.to_string(), route, neighbors]);
         }
-        Ok(())
+        write!(f, "{table}")
     }
 }
 
-/// Prints one line for each peer name: its key, the name and the nickname
+impl Peers<'_> {
+    fn neighbors(&self, peer: &Peer) -> String {
+        let is_wide = self.format == Format::Wide;
+        let names = peer.connections.iter().map(|connection| {
+            let address =
+                is_wide.then(|| format!(" {} {}", direction(connection.outbound), connection.address));
+            let state = if connection.established { "" } else { " (no path)" };
+            format!(
+                "{}{}{state}",
+                connection.peer.nickname,
+                address.unwrap_or_default()
+            )
+        });
+        some_of(names.collect(), if is_wide { usize::MAX } else { NEIGHBORS })
+    }
+}
+
+/// Prints a row for each peer name, with its key
 pub(crate) struct Keys<'a>(pub(crate) &'a [PeerKey]);
 
 impl Display for Keys<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0
-            .iter()
-            .try_for_each(|PeerKey { peer, key }| writeln!(f, "{key} {peer}"))
+        let mut table = Table::new(["PEER", "NAME", "KEY"]);
+        for PeerKey { peer, key } in self.0 {
+            table.row([peer.nickname.to_string(), peer.name.to_string(), clean(key)]);
+        }
+        write!(f, "{table}")
     }
 }
 
@@ -83,31 +119,44 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prints_peers_with_connections() {
-        let peers: Vec<Peer> = serde_json::from_value(serde_json::json!([
-            {
-                "name": "ce:31:e0:06:45:1a", "nickname": "host1", "uid": "0000000000000001", "short_id": "1", "version": 3,
-                "connections": [
-                    {
-                        "peer": { "name": "ea:2d:b2:e6:e4:f5", "nickname": "host2" },
-                        "address": "192.168.48.12:56069", "outbound": false, "established": true,
-                    },
-                    {
-                        "peer": { "name": "ea:2d:b2:e6:e4:f6", "nickname": "host3" },
-                        "address": "192.168.48.13:6783", "outbound": true, "established": false,
-                    },
-                ],
-            },
-            { "name": "ea:2d:b2:e6:e4:f5", "nickname": "host2", "uid": "0000000000000002", "version": 1, "connections": [] },
-        ]))
-        .unwrap();
+    fn prints_the_route_to_each_host() {
+        use serde_json::{from_value, json};
+
+        let name =
+            |n: u8| json!({ "name": format!("7a:00:00:00:00:0{}", 9 - n), "nickname": format!("h{n}") });
+        let peer = |n, neighbors: &[(u8, bool)]| {
+            let connections = neighbors.iter().map(|(to, is_up)| {
+                json!({ "peer": name(*to), "address": "192.0.2.1:6783", "outbound": true, "established": is_up })
+            });
+            let mut peer = name(n);
+            (peer["uid"], peer["version"]) = ("0000000000000001".into(), 1.into());
+            peer["connections"] = connections.collect();
+            from_value(peer).unwrap()
+        };
+        let route = |to, via| from_value(json!({ "destination": name(to), "via": name(via) })).unwrap();
+        let ipam = from_value(json!({
+            "state": "ready", "range": "10.2.0.0/16", "default_subnet": "10.2.0.0/16", "active": 0,
+            "owners": [{ "peer": name(4), "addresses": 8, "reachable": false }],
+        }));
+        let peers = Peers {
+            peers: &[
+                peer(3, &[(2, true)]),
+                peer(2, &[(3, true), (1, true)]),
+                peer(1, &[(2, true), (3, false)]),
+            ],
+            own: "7a:00:00:00:00:08".parse().unwrap(),
+            routes: &[route(2, 2), route(3, 2)],
+            ipam: Some(&ipam.unwrap()),
+            format: Format::Text,
+        };
         assert_eq!(
-            Peers(&peers).to_string(),
+            peers.to_string(),
             "\
-ce:31:e0:06:45:1a(host1)
-   <- 192.168.48.12:56069   ea:2d:b2:e6:e4:f5(host2)              established
-   -> 192.168.48.13:6783    ea:2d:b2:e6:e4:f6(host3)              pending
-ea:2d:b2:e6:e4:f5(host2)
+PEER  NAME               ROUTE          NEIGHBORS
+h1    7a:00:00:00:00:08  this host      h2, h3 (no path)
+h2    7a:00:00:00:00:07  direct         h1, h3
+h3    7a:00:00:00:00:06  relayed by h2  h2
+h4    7a:00:00:00:00:05  unreachable    -
 "
         );
     }

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display};
 
-use super::{Connections, Containers, Flows, Ipam, Names, Peers, Status, Targets};
+use super::{Connections, Containers, Flows, Ipam, Names, Peers, Rates, Status, Targets};
 
 use crate::exit::clean;
 use crate::print::Format;
@@ -20,15 +20,27 @@ impl Display for Report<'_> {
         section(
             f,
             "connections",
-            Connections(&report.connections, &report.unicast_routes, Format::Wide),
+            Connections {
+                connections: &report.connections,
+                routes: &report.unicast_routes,
+                rates: Rates::new(),
+                format: Format::Wide,
+            },
         )?;
-        section(f, "peers", Peers(&report.peers))?;
-        section(f, "targets", Targets(&report.targets, &report.connections))?;
         section(
             f,
-            "containers",
-            Containers(&report.containers, true, Format::Wide),
+            "peers",
+            Peers {
+                peers: &report.peers,
+                own: report.status.router.name,
+                routes: &report.unicast_routes,
+                ipam: report.status.ipam.as_ref(),
+                format: Format::Wide,
+            },
         )?;
+        section(f, "targets", Targets(&report.targets, &report.connections))?;
+        let containers: Vec<_> = report.containers.iter().cloned().map(Into::into).collect();
+        section(f, "containers", Containers(&containers, true, Format::Wide))?;
         section(f, "flows", Flows(&report.flows, &report.containers))?;
         if let Some(ipam) = &report.status.ipam {
             section(f, "addresses", Ipam(ipam))?;
@@ -136,19 +148,20 @@ mod tests {
         assert_eq!(
             tail,
             "
-PEER   ADDRESS           STATE        PATH    MTU   RTT  SENT  RECEIVED  SINCE  REASON  NAME
-host2  -> 10.0.0.2:6783  established  sleeve  1438  -    0B    0B        -      -       7a:00:00:00:00:02
+PEER   ADDRESS           STATE        PATH    MTU   RTT  SENT  RECEIVED  RATE  SINCE  REASON  NAME
+host2  -> 10.0.0.2:6783  established  sleeve  1438  -    0B    0B        -     -      -       7a:00:00:00:00:02
 
 == peers
-7a:00:00:00:00:01(host1)
+PEER   NAME               ROUTE      NEIGHBORS
+host1  7a:00:00:00:00:01  this host  -
 
 == targets
 TARGET    STATE        PEER   LAST ERROR
 10.0.0.2  established  host2  -
 
 == containers
-CONTAINER  MAC                ADDRESSES     NAMES  DEVICE
-c1         02:00:00:00:00:0a  10.32.0.1/12  -      -
+NAME  CONTAINER  MAC                ADDRESSES     DEVICE
+-     c1         02:00:00:00:00:0a  10.32.0.1/12  -
 
 == flows
 

@@ -19,7 +19,8 @@ mod watch;
 use std::collections::BTreeSet;
 
 use api::{
-    ApiError, ErrorKind, PeerQuery, PeerStatus, Probe, Sighting, Trace, TraceDrop, TraceHost, TraceRequest,
+    ApiError, Attachment, ErrorKind, PeerQuery, PeerStatus, Probe, Sighting, Trace, TraceDrop, TraceHost,
+    TraceRequest,
 };
 use control::QueryId;
 use link::NetnsRef;
@@ -34,7 +35,7 @@ use self::decide::{DecisionQuery, Origin};
 use self::locate::Found;
 pub(crate) use self::watch::Watches;
 use crate::app::App;
-use crate::control_task::Input;
+use crate::control_task::{Input, unix_ms};
 
 /// Maximum number of queries of other hosts that are in progress
 const QUERIES: usize = 16;
@@ -59,6 +60,8 @@ enum Query {
     Probe(ProbeQuery),
     /// Decide for a frame: [`api::TraceDecision`]
     Decide(DecisionQuery),
+    /// List your containers: list of [`Attachment`]
+    Containers,
     /// Describe yourself: [`PeerStatus`]
     Status,
     /// Return the packets that the kernel dropped since a watch began: list of [`TraceDrop`]
@@ -116,7 +119,26 @@ impl App {
             containers: status.containers,
             problems: status.problems,
             connections: self.connections().await?,
+            version: Some(status.version),
+            unix_ms: Some(unix_ms()),
         })
+    }
+
+    /// Returns the containers of a peer, by default of this host
+    pub(crate) async fn peer_containers(&self, query: PeerQuery) -> Result<Vec<Attachment>, ApiError> {
+        match query.peer {
+            Some(peer) => self.ask(peer, &Query::Containers).await,
+            None => self.containers_for_peers().await,
+        }
+    }
+
+    async fn containers_for_peers(&self) -> Result<Vec<Attachment>, ApiError> {
+        let public = |container| Attachment {
+            netns: None,
+            host_interface: None,
+            ..container
+        };
+        Ok(self.containers().await?.into_iter().map(public).collect())
     }
 
     /// Follows frames from one container to another
@@ -250,6 +272,7 @@ impl App {
             }) => to_json(self.examine(mark, to, source, station).await),
             Ok(Query::Drops { mark }) => to_json(Ok(self.drops(mark).await)),
             Ok(Query::Decide(query)) => to_json(self.decide(query).await),
+            Ok(Query::Containers) => to_json(self.containers_for_peers().await),
             Ok(Query::Status) => to_json(self.own_peer_status().await),
             Ok(Query::Probe(query)) => to_json(self.probe(query).await),
             Ok(Query::Sightings { mark }) => to_json::<Vec<Sighting>>(Ok(self.watches.take(mark))),

@@ -59,6 +59,8 @@ fn status(n: u64, paths: &[(u64, Option<PathKind>, u64)]) -> PeerStatus {
         },
     });
     PeerStatus {
+        version: None,
+        unix_ms: None,
         peer: reference(n),
         containers: Some(2),
         problems: Vec::new(),

@@ -52,7 +52,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     })?;
     let text = host1.weavectl(&["status", "ipam"])?.ok()?;
     ensure!(
-        text.contains("(host3)") && text.contains("unreachable!"),
+        text.lines()
+            .any(|row| row.starts_with("host3 ") && row.contains(" unreachable ")),
         "{text}"
     );
     let removed = host1.weavectl(&["rmpeer", "host3"])?.ok()?;

@@ -125,7 +125,7 @@ fn told_alike(
         .ip_json(&["link", "show", Container::INTERFACE])?;
     let mac = link[0]["address"].as_str().unwrap_or_default().to_owned();
     let name = container.namespace().name();
-    let line = host.weavectl(&["ps", "--no-header", name])?.ok()?;
+    let line = host.weavectl(&["ps", "--weave-net", name])?.ok()?;
     let words: Vec<&str> = line.split_whitespace().collect();
     let addresses = words.iter().filter(|word| word.contains('/'));
     let told: BTreeSet<String> = addresses.map(|word| (*word).to_owned()).collect();

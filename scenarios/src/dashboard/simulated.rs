@@ -116,6 +116,8 @@ impl Source for Simulated {
             traffic: Traffic::default(),
         });
         Ok(PeerStatus {
+            version: None,
+            unix_ms: None,
             peer: self.hosts[host].clone(),
             containers: Some(1),
             problems: Vec::new(),

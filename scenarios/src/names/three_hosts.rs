@@ -223,12 +223,12 @@ fn is_listed(same: &Same<'_>, servers: &[Ipv4Addr]) -> Result<()> {
         let mut pairs = lines.iter().zip(expected);
         lines.len() == expected.len() && pairs.all(|(line, expected)| line.starts_with(expected.as_str()))
     };
-    let all = words(host1.weavectl(&["ps", "--no-header"])?.ok()?);
+    let all = words(host1.weavectl(&["ps", "--weave-net"])?.ok()?);
     ensure!(
         begin_with(&all, &[&of_the_host, &of_the_container]),
         "ps says {all:?}, expected {of_the_host:?} and {of_the_container:?}"
     );
-    let some = words(host1.weavectl(&["ps", "--no-header", name])?.ok()?);
+    let some = words(host1.weavectl(&["ps", "--weave-net", name])?.ok()?);
     ensure!(begin_with(&some, &[&of_the_container]), "ps {name} says {some:?}");
     let missing = host1.weavectl(&["ps", "nobody"])?;
     ensure!(missing.status.code() == Some(4), "{missing}");
