@@ -112,6 +112,8 @@ pub enum ProblemKind {
     Peers,
     /// weave-docker was launched but does not run; detected by weavectl
     WeaveDocker,
+    /// weave-docker runs, but Docker is not reachable; detected by weavectl
+    Docker,
     /// Kind unknown to this version
     #[serde(other)]
     Unknown,
@@ -154,6 +156,7 @@ impl ProblemKind {
             Self::DnsAddress => "dns_address",
             Self::Path => "path",
             Self::Peers => "peers",
+            Self::Docker => "docker",
             Self::WeaveDocker => "weave_docker",
             Self::Unknown => "unknown",
         }

@@ -1,7 +1,12 @@
 //! State of this host: the report of weaved, and weave-docker.
 
+use std::fmt;
+
 use api::{Problem, ProblemKind, StatusReport};
 use serde::Serialize;
+
+/// Remedy for a Docker that is not reachable
+pub(crate) const START_DOCKER: &str = "start it with: systemctl start docker";
 
 /// State of weave-docker
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -9,6 +14,29 @@ pub(crate) struct Agent {
     pub(crate) state: AgentState,
     /// Listen addresses, such as `tcp://0.0.0.0:12376 tls`
     pub(crate) listening: Vec<String>,
+    /// Docker's API; absent if this user cannot test it
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) engine: Option<SocketTest>,
+    /// Socket of the network driver; absent if this user cannot test it
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) driver: Option<SocketTest>,
+}
+
+/// Result of a connection attempt
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct SocketTest {
+    pub(crate) address: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) error: Option<String>,
+}
+
+impl fmt::Display for SocketTest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.error {
+            None => write!(f, "reachable at {}", self.address),
+            Some(error) => write!(f, "not reachable at {}: {error}", self.address),
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -42,7 +70,7 @@ pub(crate) struct WeavedProcess {
 }
 
 impl HostStatus {
-    /// Adds weave-docker to the report, and a problem if it does not run
+    /// Adds weave-docker to the report, and a problem if weave-docker or its Docker does not run
     pub(crate) fn new(mut weaved: StatusReport, agent: Option<Agent>) -> Self {
         if agent
             .as_ref()
@@ -55,6 +83,19 @@ impl HostStatus {
                     "was launched but is not running, so Docker containers cannot join the network; start it with: \
                           weavectl launch"
                         .to_owned(),
+            });
+        }
+        if let Some(Agent {
+            state: AgentState::Running,
+            engine: Some(engine),
+            ..
+        }) = &agent
+            && engine.error.is_some()
+        {
+            weaved.problems.push(Problem {
+                kind: ProblemKind::Docker,
+                subject: "Docker".to_owned(),
+                message: format!("{engine}; {START_DOCKER}"),
             });
         }
         Self {

@@ -41,9 +41,28 @@ impl Process {
 
     /// Returns the arguments of the process; None if /proc does not show them
     pub(crate) fn arguments(&self) -> Option<Vec<String>> {
-        let line = std::fs::read(format!("/proc/{}/cmdline", self.pid)).ok()?;
-        // A zero byte ends each word.
-        let words = line.strip_suffix(&[0])?.split(|byte| *byte == 0).skip(1);
+        Some(self.words("cmdline")?.into_iter().skip(1).collect())
+    }
+
+    /// Returns the value of an option, from the command line or the environment; None if /proc does not show these
+    pub(crate) fn option(&self, name: &str, default: &str) -> Option<String> {
+        if let Some(value) = value_of(&self.arguments()?, name) {
+            return Some(value.to_owned());
+        }
+        let (environment, prefix) = (self.words("environ")?, options::variable_of(name) + "=");
+        let value = environment.iter().find_map(|entry| entry.strip_prefix(&prefix));
+        Some(
+            value
+                .filter(|value| !value.is_empty())
+                .unwrap_or(default)
+                .to_owned(),
+        )
+    }
+
+    /// Reads a file of /proc/PID in which a zero byte ends each word
+    fn words(&self, file: &str) -> Option<Vec<String>> {
+        let bytes = std::fs::read(format!("/proc/{}/{file}", self.pid)).ok()?;
+        let words = bytes.strip_suffix(&[0])?.split(|byte| *byte == 0);
         Some(
             words
                 .map(|word| String::from_utf8_lossy(word).into_owned())
@@ -96,18 +115,18 @@ pub(crate) fn find_running(program: &str, socket: &Path) -> Option<Process> {
 
 /// Returns the socket of weaved in a command line
 fn socket_of(arguments: &[String]) -> &Path {
-    let mut words = arguments.iter();
-    let given = words.find_map(|word| match word.strip_prefix("--socket") {
-        Some("") => Some(None),
-        Some(rest) => rest.strip_prefix('=').map(Some),
-        None => None,
-    });
-    let path = match given {
-        Some(None) => words.next().map(String::as_str),
-        Some(path) => path,
-        None => None,
-    };
-    Path::new(path.unwrap_or(api::DEFAULT_SOCKET))
+    Path::new(value_of(arguments, "socket").unwrap_or(api::DEFAULT_SOCKET))
+}
+
+/// Returns the value of a long option in a command line
+fn value_of<'a>(arguments: &'a [String], name: &str) -> Option<&'a str> {
+    arguments
+        .iter()
+        .enumerate()
+        .find_map(|(at, word)| match word.strip_prefix("--")?.strip_prefix(name)? {
+            "" => arguments.get(at + 1).map(String::as_str),
+            rest => rest.strip_prefix('='),
+        })
 }
 
 /// Returns the process at the other end of a connection

@@ -13,6 +13,9 @@ use crate::paths::{line, path, resolve, socket};
 use crate::socket::SocketOption;
 use crate::to_args::{ToArgsError, parse, to_args};
 
+/// Default socket of the network driver
+pub const DEFAULT_PLUGIN: &str = "/run/docker/plugins/weave.sock";
+
 const EXAMPLES: &str = "\
 Examples:
   weave-docker                                        with the default sockets
@@ -64,7 +67,7 @@ pub struct DockerOptions {
     #[arg(short = 'H', long, value_name = "ADDRESS", default_value = api::DEFAULT_DOCKER_SOCKET, value_parser = proxy_host)]
     pub docker_proxy: Vec<DockerHost>,
     /// Socket of the network driver for Docker; the name of the file is the name of the driver
-    #[arg(long, value_name = "PATH", default_value = "/run/docker/plugins/weave.sock", value_parser = socket)]
+    #[arg(long, value_name = "PATH", default_value = DEFAULT_PLUGIN, value_parser = socket)]
     pub docker_plugin: PathBuf,
     /// TLS for TCP clients of the proxy
     #[command(flatten)]

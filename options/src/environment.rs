@@ -37,7 +37,7 @@ pub fn with_variables(command: Command) -> Command {
     command.mut_args(|arg| {
         let name = match arg.get_long() {
             Some(long) if arg.get_env().is_none() && !ONLY_ON_COMMAND_LINE.contains(&long) => {
-                format!("WEAVE_{}", long.replace('-', "_").to_uppercase())
+                variable_of(long)
             }
             Some(_) | None => return arg,
         };
@@ -48,6 +48,11 @@ pub fn with_variables(command: Command) -> Command {
             arg
         }
     })
+}
+
+/// Returns the name of the environment variable for a long option
+pub fn variable_of(option: &str) -> String {
+    format!("WEAVE_{}", option.replace('-', "_").to_uppercase())
 }
 
 /// Commands in the form of options

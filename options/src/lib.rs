@@ -34,8 +34,8 @@ mod to_args;
 mod weaved;
 
 pub use dns_address::DnsAddress;
-pub use docker::{DockerArgs, DockerOptions, TlsFiles, TlsOptions, TlsOptionsError};
-pub use environment::{parse, try_parse_from, with_variables};
+pub use docker::{DEFAULT_PLUGIN, DockerArgs, DockerOptions, TlsFiles, TlsOptions, TlsOptionsError};
+pub use environment::{parse, try_parse_from, variable_of, with_variables};
 pub use given::Given;
 pub use ipalloc::{IpallocInit, IpallocRange};
 pub use logging::{LogFilter, LogFilterError, LogFormat, LogOptions};

@@ -142,7 +142,7 @@ mod tests {
         let text = Report(&report, &[]).to_string();
         let (head, tail) = text.split_once("== connections").unwrap();
         assert!(
-            head.starts_with("weaved is ready\nok: 1 other host, connected\n\n        Version: 0.1.0\n"),
+            head.starts_with("weaved is ready\nok: 1 other host: 1 direct\n\n        Version: 0.1.0\n"),
             "{head}"
         );
         assert_eq!(

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
 use api::{
-    ConnectionCounts, ConnectionState, Datapath, Dispatch, DropReason, MeshKind, PacketFilter, PasswordState,
-    PeerCounts, Protocol, Security, StatusReport,
+    ConnectionCounts, ConnectionState, Datapath, Dispatch, DropReason, IpamStatus, MeshKind, PacketFilter,
+    PasswordState, PeerCounts, Protocol, Security, StatusReport,
 };
 
-use super::units;
+use super::{some_of, units};
 use crate::exit::clean;
 use crate::host_status::{Agent, AgentState, HostStatus, WeavedProcess};
 
@@ -108,6 +108,9 @@ impl Display for Status<'_> {
             field(f, "HandshakeErrors", counts(&router.handshake_failures))?;
         }
         field(f, "Peers", peers(&router.peers))?;
+        if !status.problems.is_empty() {
+            field(f, "Reachability", summary(status))?;
+        }
         field(f, "TrustedSubnets", list(&router.trusted_subnets))?;
         writeln!(f)?;
         field(f, "Service", "datapath")?;
@@ -118,9 +121,8 @@ impl Display for Status<'_> {
             "SleeveThreads",
             format_args!("{} each way", status.sleeve_threads),
         )?;
-        // A frame to nobody is normal on a host with a single container.
         let mut drops = status.drops.clone();
-        drops.remove(&DropReason::SwitchNobody);
+        drops.retain(|reason, _count| !HARMLESS.contains(reason));
         field(f, "Drops", counts(&drops))?;
         if !status.repairs.is_empty() {
             field(f, "Repairs", counts(&status.repairs))?;
@@ -145,6 +147,7 @@ impl Display for Status<'_> {
         if let Some(store) = &status.store {
             writeln!(f)?;
             field(f, "Service", "state")?;
+            field(f, "File", clean(&store.path))?;
             match &store.message {
                 None => field(f, "Status", store.state)?,
                 Some(reason) => field(f, "Status", format_args!("{}: {}", store.state, clean(reason)))?,
@@ -198,22 +201,44 @@ impl Display for Status<'_> {
             if agent.state == AgentState::Running {
                 field(f, "Listening", list(&agent.listening))?;
             }
+            for (label, socket) in [("Docker", &agent.engine), ("Driver", &agent.driver)] {
+                if let Some(socket) = socket {
+                    field(f, label, clean(&socket.to_string()))?;
+                }
+            }
         }
         writeln!(f)
     }
 }
 
-/// Returns text such as `2 of 2 peers connected`
+/// Returns text such as `3 other hosts: 1 direct, 1 relayed, 1 unreachable (h4)`
 fn summary(status: &StatusReport) -> String {
-    let others = status.router.peers.total.saturating_sub(1);
-    let established = status.router.connections.established;
-    match (others, status.router.mesh) {
-        (0, _) => "this host is the only one of its network".to_owned(),
-        (1, _) => "1 other host, connected".to_owned(),
-        (_, MeshKind::Full) => format!("{others} other hosts, {established} connected directly"),
-        (_, MeshKind::Sparse) => {
-            format!("{others} other hosts, {established} connected directly, the others relayed")
-        }
+    let lost = status.ipam.iter().flat_map(IpamStatus::unreachable);
+    let lost: Vec<String> = lost.map(|peer| peer.nickname.to_string()).collect();
+    let ConnectionCounts {
+        established,
+        reconnecting,
+        pending,
+        ..
+    } = status.router.connections;
+    let relayed = status
+        .router
+        .peers
+        .total
+        .saturating_sub(1 + established + reconnecting + pending);
+    let kinds = [
+        (established, "direct"),
+        (relayed, "relayed"),
+        (reconnecting, "reconnecting"),
+        (pending, "pending"),
+        (lost.len(), &format!("unreachable ({})", some_of(lost, NAMED))),
+    ];
+    let present = kinds.iter().filter(|(count, _kind)| *count > 0);
+    let parts: Vec<String> = present.map(|(count, kind)| format!("{count} {kind}")).collect();
+    match kinds.iter().map(|(count, _kind)| count).sum::<usize>() {
+        0 => "this host is the only one of its network".to_owned(),
+        1 => format!("1 other host: {}", list(&parts)),
+        others => format!("{others} other hosts: {}", list(&parts)),
     }
 }
 
@@ -264,6 +289,18 @@ pub(crate) fn security_warning(security: &Security) -> Option<String> {
         (PasswordState::Set | PasswordState::Rotating, false) => None,
     }
 }
+
+/// Maximum number of unreachable hosts to name
+const NAMED: usize = 3;
+
+/// Drops that are part of normal operation; JSON and metrics have them
+const HARMLESS: [DropReason; 5] = [
+    DropReason::SwitchNobody,
+    DropReason::SwitchLinkLocal,
+    DropReason::FastdpTooBigAnswered,
+    DropReason::FastdpTooBigBySleeve,
+    DropReason::SleeveTooBigAnswered,
+];
 
 /// Maximum number of banned keys to print
 const SHOWN: usize = 16;
@@ -330,228 +367,4 @@ fn list<T: Display>(items: &[T]) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn prints_host_with_open_vswitch() {
-        let status: StatusReport = serde_json::from_value(serde_json::json!({
-            "version": "0.1.0",
-            "router": {
-                "protocol": { "min": 1, "max": 2 },
-                "name": "ce:31:e0:06:45:1a",
-                "nickname": "host1",
-                "uid": "0000000000000001",
-                "short_id": "291",
-                "port": 6783,
-                "encryption": true,
-                "peer_discovery": true,
-                "targets": 2,
-                "connections": { "established": 2, "reconnecting": 1, "pending": 1, "retrying": 1, "failed": 1, "connecting": 1 },
-                "peers": { "total": 3, "established": 6, "pending": 0 },
-                "trusted_subnets": ["10.1.0.0/16", "10.2.0.0/16"],
-                "handshake_failures": { "wrong_password": 2 },
-            },
-            "security": {
-                "network": "weave",
-                "password": "rotating",
-                "weak_password": true,
-                "banned": [{ "peer": "7a:00:00:00:00:09", "key": "0909" }],
-                "disputes": [{
-                    "name": "7a:00:00:00:00:08",
-                    "claimant": "0808",
-                    "at": { "name": "7a:00:00:00:00:01", "nickname": "host2" },
-                }],
-            },
-            "datapath": {
-                "kind": "fastdp",
-                "name": "weave",
-                "dispatch": { "mode": "per-cpu", "sockets": 2 },
-                "stats": { "hit": 1000, "missed": 10, "lost": 0, "flows": 12, "masks": 3 },
-            },
-            "overlay_mtu": 1450,
-            "sleeve_threads": 2,
-            "drops": { "switch_no_route": 0, "sleeve_no_key": 3, "of_a_later_version": 1 },
-            "host": {
-                "filter": "nftables",
-                "exposed": ["10.32.0.1/12"],
-                "exposed_to": ["underlay"],
-            },
-            "store": { "state": "failed", "path": "/s/weaved.redb", "reason": "full", "message": "no space" },
-            "repairs": { "port": 2, "tap": 1 },
-            "problems": [{ "kind": "store", "subject": "/s/weaved.redb", "message": "no space" }],
-        }))
-        .unwrap();
-        assert_eq!(
-            Status(&status, None).to_string(),
-            "\
-degraded: /s/weaved.redb: no space
-
-        Version: 0.1.0
-
-        Service: router
-       Protocol: weave 1..2
-           Name: ce:31:e0:06:45:1a(host1)
-        Network: weave
-     Encryption: enabled
-      Passwords: two, while one replaces the other
-        Warning: the password of network weave is weak enough to be guessed; weavectl genkey generates a strong one
-         Banned: 7a:00:00:00:00:09 (key 0909)
-   NameConflict: 7a:00:00:00:00:08 is claimed by the key 0808; refused by 7a:00:00:00:00:01(host2)
-  PeerDiscovery: enabled
-        Targets: 2
-    Connections: 7 (2 established, 1 reconnecting, 1 pending, 1 retrying, 1 failed, 1 connecting)
-HandshakeErrors: 2 wrong password
-          Peers: 3 (with 6 established connections)
- TrustedSubnets: 10.1.0.0/16, 10.2.0.0/16
-
-        Service: datapath
-           Kind: fastdp: datapath weave
-       Dispatch: per CPU (2 sockets)
-        Packets: 1000 hit, 10 missed, 0 lost
-          Flows: 12 (3 masks)
-            MTU: 1450
-  SleeveThreads: 2 each way
-          Drops: 3 sleeve: no key from the peer, 1 unknown reason
-        Repairs: 1 TAP device, 2 port
-
-        Service: host
-         Filter: nftables
-        Exposed: 10.32.0.1/12
-      ExposedTo: host, underlay
-
-        Service: state
-         Status: failed: no space
-
-"
-        );
-    }
-
-    #[test]
-    fn prints_host_without_open_vswitch_and_peers() {
-        let status: StatusReport = serde_json::from_value(serde_json::json!({
-            "version": "0.1.0",
-            "router": {
-                "protocol": { "min": 1, "max": 1 },
-                "name": "ce:31:e0:06:45:1a",
-                "nickname": "host1",
-                "uid": "0000000000000001",
-                "port": 6783,
-                "encryption": false,
-                "peer_discovery": false,
-                "targets": 0,
-                "connections": {},
-                "peers": { "total": 1, "established": 0, "pending": 0 },
-                "trusted_subnets": [],
-            },
-            "security": { "network": "weave", "password": "open", "weak_password": false, "banned": [], "disputes": [] },
-            "datapath": { "kind": "bridge", "name": "weave", "reason": "no openvswitch in this kernel" },
-            "overlay_mtu": 1438,
-            "sleeve_threads": 1,
-            "host": { "filter": "none", "filter_error": "cannot run nft" },
-        }))
-        .unwrap();
-        assert_eq!(
-            Status(&status, None).to_string(),
-            "\
-ok: this host is the only one of its network
-
-        Version: 0.1.0
-
-        Service: router
-       Protocol: weave 1
-           Name: ce:31:e0:06:45:1a(host1)
-        Network: weave
-     Encryption: disabled
-        Warning: network weave has no password: every host that can reach this one can join it and read its traffic
-  PeerDiscovery: disabled
-        Targets: 0
-    Connections: 0
-          Peers: 1
- TrustedSubnets: none
-
-        Service: datapath
-           Kind: bridge weave: no openvswitch in this kernel
-            MTU: 1438
-  SleeveThreads: 1 each way
-          Drops: none
-
-        Service: host
-         Filter: none (cannot run nft)
-        Exposed: none
-
-"
-        );
-    }
-
-    #[test]
-    fn prints_state_of_weave_docker() {
-        let report: StatusReport = serde_json::from_value(serde_json::json!({
-            "version": "0.1.0",
-            "router": {
-                "protocol": { "min": 1, "max": 1 },
-                "name": "ce:31:e0:06:45:1a",
-                "nickname": "host1",
-                "uid": "0000000000000001",
-                "port": 6783,
-                "encryption": false,
-                "peer_discovery": false,
-                "targets": 0,
-                "connections": {},
-                "peers": { "total": 1, "established": 0, "pending": 0 },
-                "trusted_subnets": [],
-            },
-            "security": { "network": "weave", "password": "set", "weak_password": false, "banned": [], "disputes": [] },
-            "datapath": { "kind": "bridge", "name": "weave", "reason": "no openvswitch in this kernel" },
-            "overlay_mtu": 1438,
-        }))
-        .unwrap();
-        let listening = vec!["unix:///p".to_owned(), "tcp://0.0.0.0:1 tls".to_owned()];
-        struct Case {
-            state: AgentState,
-            listening: Vec<String>,
-            first: &'static str,
-            last: &'static str,
-        }
-        for Case {
-            state,
-            listening,
-            first,
-            last,
-        } in [
-            Case {
-                state: AgentState::Running,
-                listening,
-                first: "ok: ",
-                last: "Status: running\n      Listening: unix:///p, tcp://0.0.0.0:1 tls",
-            },
-            Case {
-                state: AgentState::WaitingForDocker,
-                listening: vec![],
-                first: "ok: ",
-                last: "Status: waiting for Docker",
-            },
-            Case {
-                state: AgentState::NotRunning,
-                listening: vec![],
-                first: "degraded: weave-docker: was launched but is not running",
-                last: "Status: not running",
-            },
-        ] {
-            let host = HostStatus::new(report.clone(), Some(Agent { state, listening }));
-            let text = Status(&host.weaved, host.agent.as_ref()).to_string();
-            assert!(text.trim_start().starts_with(first), "{text}");
-            assert!(text.trim_end().ends_with(last), "{text}");
-        }
-    }
-
-    #[test]
-    fn prints_number_of_connections_by_state() {
-        let counts = PeerCounts {
-            total: 3,
-            established: 4,
-            pending: 2,
-        };
-        assert_eq!(peers(&counts), "3 (with 4 established, 2 pending connections)");
-    }
-}
+mod tests;
