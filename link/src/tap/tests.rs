@@ -166,10 +166,11 @@ fn other_users_cannot_open_a_tap() {
         let tap = name("weave-sleeve");
         let options = TapOptions::default();
         make_tun_accessible_to_all_users();
-        tuntap("add");
-        assert_eq!(remove_as_nobody(), "", "a TAP without an owner is open to all");
+        // Some kernels refuse a TAP without an owner as well, which would prove nothing.
+        add_tap(&["user", "65534"]);
+        assert_eq!(remove_as_nobody(), "", "a TAP is open to its owner");
 
-        tuntap("add");
+        add_tap(&["user", "65534"]);
         let adopted = Tap::open(&tap, options).unwrap();
         assert!(adopted.adopted);
         assert!(remove_as_nobody().contains("Operation not permitted"));
@@ -188,7 +189,7 @@ fn replaces_tap_that_another_user_has_open() {
     with_test_host(|_links| async {
         let tap = name("weave-sleeve");
         let options = TapOptions::default();
-        tuntap("add");
+        add_tap(&[]);
         let other_queue = open_queue(&tap, options).unwrap();
 
         let opened = Tap::open(&tap, options).unwrap();
@@ -204,9 +205,9 @@ fn replaces_tap_that_another_user_has_open() {
     });
 }
 
-/// Runs `ip tuntap` for a TAP that [`Tap::open`] can adopt
-fn tuntap(action: &str) {
-    run("ip", &[&["tuntap", action], &TAP[..]].concat());
+/// Creates a TAP that [`Tap::open`] can adopt
+fn add_tap(owner: &[&str]) {
+    run("ip", &[&["tuntap", "add"], &TAP[..], owner].concat());
 }
 
 /// Tries to remove the TAP as another user, which opens a queue; returns the error output
