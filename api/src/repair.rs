@@ -104,7 +104,7 @@ pub enum ProblemKind {
     AddressVoters,
     /// A network of the host overlaps the range of the address allocation
     LocalNetwork,
-    /// A listen address of the DNS server does not exist on the host
+    /// A listen address of the DNS server does not exist on the host, or is in use
     DnsAddress,
     /// No path leads to the containers of a connected peer
     Path,

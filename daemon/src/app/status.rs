@@ -42,7 +42,13 @@ impl App {
             names: Some(control.names),
             host: Some(self.host_status().await),
             repairs: self.repairs.counts(),
-            problems: [control.problems, self.repairs.problems(), store_problems(&store)].concat(),
+            problems: [
+                control.problems,
+                self.repairs.problems(),
+                store_problems(&store),
+                self.dns.as_ref().map(View::problems).unwrap_or_default(),
+            ]
+            .concat(),
             store: Some(store),
         })
     }

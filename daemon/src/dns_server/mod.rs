@@ -22,6 +22,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::{Problem, ProblemKind};
 use dns::Zone;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -46,32 +47,41 @@ pub(crate) struct Server {
     responder: Arc<Responder>,
     wanted: watch::Receiver<Vec<SocketAddr>>,
     listeners: Listeners,
+    problems: watch::Sender<Vec<Problem>>,
     rng: StdRng,
 }
 
 /// Status of a DNS server
 #[derive(Debug, Clone)]
-pub(crate) struct View(Arc<Responder>);
+pub(crate) struct View {
+    responder: Arc<Responder>,
+    problems: watch::Receiver<Vec<Problem>>,
+}
 
 impl View {
     /// Returns the addresses of the server
     pub(crate) fn listening(&self) -> Vec<SocketAddr> {
-        self.0.listening()
+        self.responder.listening()
+    }
+
+    /// Returns a problem for each address that the server cannot bind
+    pub(crate) fn problems(&self) -> Vec<Problem> {
+        self.problems.borrow().clone()
     }
 
     /// Returns the servers for other names
     pub(crate) fn upstreams(&self) -> Vec<SocketAddr> {
-        self.0.upstreams()
+        self.responder.upstreams()
     }
 
     /// Returns the time to live of responses in seconds
     pub(crate) fn ttl(&self) -> u32 {
-        self.0.ttl()
+        self.responder.ttl()
     }
 
     /// Returns the counters
     pub(crate) fn counters(&self) -> &Counters {
-        &self.0.counters
+        &self.responder.counters
     }
 }
 
@@ -94,6 +104,7 @@ impl Server {
             responder: Arc::new(Responder::new(settings, zone)),
             wanted,
             listeners,
+            problems: watch::Sender::default(),
             rng,
         })
     }
@@ -106,7 +117,10 @@ impl Server {
 
     /// Returns the status of the server
     pub(crate) fn view(&self) -> View {
-        View(Arc::clone(&self.responder))
+        View {
+            responder: Arc::clone(&self.responder),
+            problems: self.problems.subscribe(),
+        }
     }
 
     /// Serves the wanted addresses until `stop`
@@ -130,6 +144,13 @@ impl Server {
             for error in remaining.iter().filter(|_| errors.is_empty()) {
                 log::warn!("{error:#}; weaved tries again every {} s", RETRY.as_secs());
             }
+            let problem = |error: &BindError| Problem {
+                kind: ProblemKind::DnsAddress,
+                subject: "DNS server".to_owned(),
+                message: error.to_string(),
+            };
+            self.problems
+                .send_replace(remaining.iter().map(problem).collect());
             errors = remaining;
         }
         tasks.close();
