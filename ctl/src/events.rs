@@ -4,12 +4,15 @@
 //! them.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
-use api::{Attachment, Connection, StatusReport, UnicastRoute, routes};
+use api::{Attachment, Connection, PathReason, PeerRef, StatusReport, UnicastRoute, routes};
 use clap::Args;
+use ipnetwork::IpNetwork;
+use model::PathKind;
 use serde::Serialize;
 
 use crate::daemon::Daemon;
@@ -34,18 +37,65 @@ pub(crate) struct Event {
     kind: &'static str,
     /// Affected peer, container or device
     subject: String,
-    /// State after the change
-    state: String,
+    #[serde(flatten)]
+    state: State,
+}
+
+/// State of an object after a change
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+struct State {
+    /// Identifier, such as `established` or `gone`
+    state: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    path: Option<PathKind>,
+    /// Identifier of the reason for not using fastdp
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<PathReason>,
+    /// Next hop to a relayed peer
+    #[serde(skip_serializing_if = "Option::is_none")]
+    via: Option<PeerRef>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    addresses: Vec<IpNetwork>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    names: Vec<String>,
+}
+
+impl From<&'static str> for State {
+    fn from(state: &'static str) -> Self {
+        Self {
+            state,
+            ..Self::default()
+        }
+    }
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.state)?;
+        self.via
+            .iter()
+            .try_for_each(|via| write!(f, " by {}", via.nickname))?;
+        self.path.iter().try_for_each(|path| write!(f, ", path {path}"))?;
+        self.reason
+            .iter()
+            .try_for_each(|reason| write!(f, " ({reason})"))?;
+        self.names.iter().try_for_each(|name| write!(f, ", {name}"))?;
+        self.addresses
+            .iter()
+            .try_for_each(|address| write!(f, ", {address}"))
+    }
 }
 
 /// Objects of the network with their states, by kind and subject
-type Snapshot = BTreeMap<(&'static str, String), String>;
+type Snapshot = BTreeMap<(&'static str, String), State>;
 
 pub(crate) fn events(args: &EventsArgs, daemon: &Daemon) -> Result<()> {
     let mut before = snapshot(daemon)?;
     loop {
         thread::sleep(INTERVAL);
-        let after = snapshot(daemon)?;
+        // The stream continues across a restart of weaved.
+        let after =
+            snapshot(daemon).unwrap_or_else(|_no_response| with_weaved(before.clone(), "unreachable"));
         for event in changes(&before, &after, unix_ms()) {
             let line = match args.format {
                 Format::Json => serde_json::to_string(&event)?,
@@ -55,7 +105,7 @@ pub(crate) fn events(args: &EventsArgs, daemon: &Daemon) -> Result<()> {
                     time_of_day(event.unix_ms),
                     event.kind,
                     clean(&event.subject),
-                    clean(&event.state)
+                    clean(&event.state.to_string())
                 ),
             };
             if !print::part(&format_args!("{line}\n"))? {
@@ -72,14 +122,22 @@ fn snapshot(daemon: &Daemon) -> Result<Snapshot> {
     add_connections(&mut all, &daemon.call(&routes::CONNECTIONS)?);
     add_containers(&mut all, &daemon.call(&routes::CONTAINERS)?);
     add_problems(&mut all, &daemon.call(&routes::STATUS)?);
-    Ok(all)
+    Ok(with_weaved(all, "running"))
+}
+
+fn with_weaved(mut all: Snapshot, state: &'static str) -> Snapshot {
+    all.insert(("daemon", "weaved".to_owned()), state.into());
+    all
 }
 
 fn add_peers(all: &mut Snapshot, routes: &[UnicastRoute]) {
     all.extend(routes.iter().map(|route| {
         let state = match route.via == route.destination {
-            true => "reachable".to_owned(),
-            false => format!("reachable through {}", route.via.nickname),
+            true => "direct".into(),
+            false => State {
+                via: Some(route.via.clone()),
+                ..State::from("relayed")
+            },
         };
         (("peer", route.destination.to_string()), state)
     }));
@@ -91,45 +149,51 @@ fn add_connections(all: &mut Snapshot, connections: &[Connection]) {
             Some(peer) => peer.to_string(),
             None => connection.address.to_string(),
         };
-        let path = connection.path.map(|path| format!(", path {path}"));
-        // The duration in some reasons changes all the time.
-        let state = format!("{}{}", connection.state, path.unwrap_or_default());
+        let state = State {
+            path: connection.path,
+            reason: connection.reason_id,
+            ..State::from(connection.state.id())
+        };
         (("connection", subject), state)
     }));
 }
 
 fn add_containers(all: &mut Snapshot, containers: &[Attachment]) {
     all.extend(containers.iter().map(|container| {
-        let addresses: Vec<String> = container.addresses.iter().map(ToString::to_string).collect();
-        let state = format!("attached with {}", addresses.join(" "));
+        let state = State {
+            addresses: container.addresses.clone(),
+            names: container.names.clone(),
+            ..State::from("attached")
+        };
         (("container", container.container.to_string()), state)
     }));
 }
 
 fn add_problems(all: &mut Snapshot, status: &StatusReport) {
     let problems = status.problems.iter();
-    all.extend(problems.map(|problem| (("problem", problem.subject.clone()), problem.kind.id().to_owned())));
+    all.extend(problems.map(|problem| (("problem", problem.subject.clone()), problem.kind.id().into())));
     let conflicts = status.ipam.iter().flat_map(|ipam| &ipam.conflicts);
-    all.extend(conflicts.map(|conflict| (("address_conflict", conflict.clone()), "in use twice".to_owned())));
+    all.extend(conflicts.map(|conflict| (("address_conflict", conflict.clone()), "duplicate".into())));
 }
 
 fn changes(before: &Snapshot, after: &Snapshot, unix_ms: u64) -> Vec<Event> {
-    let event = |(kind, subject): &(&'static str, String), state: &str| Event {
+    let event = |(kind, subject): &(&'static str, String), state| Event {
         unix_ms,
         kind,
         subject: subject.clone(),
-        state: state.to_owned(),
+        state,
     };
     let gone = before.keys().filter(|key| !after.contains_key(*key));
     let changed = after
         .iter()
         .filter(|(key, state)| before.get(*key) != Some(state));
-    let gone = gone.map(|key| event(key, "gone"));
-    gone.chain(changed.map(|(key, state)| event(key, state)))
+    let gone = gone.map(|key| event(key, "gone".into()));
+    gone.chain(changed.map(|(key, state)| event(key, state.clone())))
         .collect()
 }
 
-fn unix_ms() -> u64 {
+/// Returns the time of day in milliseconds of Unix time
+pub(crate) fn unix_ms() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     now.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
@@ -151,21 +215,21 @@ mod tests {
 
     #[test]
     fn reports_new_changed_and_removed_objects() {
-        let snapshot = |objects: &[(&'static str, &str, &str)]| -> Snapshot {
+        let snapshot = |objects: &[(&'static str, &str, &'static str)]| -> Snapshot {
             let entries = objects.iter();
             entries
-                .map(|(kind, subject, state)| ((*kind, (*subject).to_owned()), (*state).to_owned()))
+                .map(|(kind, subject, state)| ((*kind, (*subject).to_owned()), (*state).into()))
                 .collect()
         };
         let before = snapshot(&[
-            ("peer", "h2", "reachable"),
-            ("connection", "h2", "established, path fastdp"),
-            ("container", "c1", "attached with 10.32.0.1/12"),
+            ("peer", "h2", "direct"),
+            ("connection", "h2", "established"),
+            ("container", "c1", "attached"),
         ]);
         let after = snapshot(&[
-            ("peer", "h2", "reachable"),
-            ("connection", "h2", "established, path sleeve"),
-            ("container", "c2", "attached with 10.32.0.2/12"),
+            ("peer", "h2", "direct"),
+            ("connection", "h2", "pending"),
+            ("container", "c2", "attached"),
         ]);
         let found: Vec<_> = changes(&before, &after, 7)
             .into_iter()
@@ -173,10 +237,10 @@ mod tests {
             .collect();
         let expected = [
             ("container", "c1", "gone"),
-            ("connection", "h2", "established, path sleeve"),
-            ("container", "c2", "attached with 10.32.0.2/12"),
+            ("connection", "h2", "pending"),
+            ("container", "c2", "attached"),
         ];
-        let expected = expected.map(|(kind, subject, state)| (kind, subject.to_owned(), state.to_owned()));
+        let expected = expected.map(|(kind, subject, state)| (kind, subject.to_owned(), state.into()));
         assert_eq!(found, expected);
         assert_eq!(changes(&after, &after, 7), []);
     }

@@ -30,9 +30,10 @@ pub(crate) struct ReportArgs {
 
 /// Output of `weavectl report`; in JSON the report of weaved with further fields
 #[derive(Debug, Serialize)]
-pub(crate) struct HostReport {
+pub(crate) struct HostReport<'a> {
+    /// None if weaved does not respond; the section `weaved` has the reason
     #[serde(flatten)]
-    pub(crate) weaved: api::Report,
+    pub(crate) weaved: Option<&'a api::Report>,
     pub(crate) host: Vec<Section>,
 }
 
@@ -44,13 +45,19 @@ pub(crate) struct Section {
 }
 
 pub(crate) fn report(args: &ReportArgs, daemon: &Daemon) -> Result<()> {
+    let weaved = daemon.report();
+    let failure = weaved.as_ref().err().map(|error| Section {
+        name: "weaved",
+        text: error.to_string(),
+    });
     let report = HostReport {
-        weaved: daemon.report()?,
-        host: sections(daemon.socket()),
+        weaved: weaved.as_ref().ok(),
+        host: failure.into_iter().chain(sections(daemon.socket())).collect(),
     };
     print::answer(&report, args.format, |report| {
-        text::Report(&report.weaved, &report.host)
-    })
+        text::Report(report.weaved, &report.host)
+    })?;
+    Ok(weaved.map(drop)?)
 }
 
 fn sections(socket: &Path) -> Vec<Section> {
@@ -58,6 +65,7 @@ fn sections(socket: &Path) -> Vec<Section> {
     let options_of = |program| options(program, socket).unwrap_or_else(|| "not running".to_owned());
     let run = |name, line: &[&str]| section(name, output(line));
     let mut all = vec![
+        section("version of weavectl", env!("CARGO_PKG_VERSION").to_owned()),
         section("options of weaved", options_of("weaved")),
         section("options of weave-docker", options_of("weave-docker")),
         section("distribution", distribution()),
@@ -70,6 +78,7 @@ fn sections(socket: &Path) -> Vec<Section> {
         run("routes", &["ip", "route", "show", "table", "all"]),
         run("nftables", &["nft", "list", "ruleset"]),
         run("iptables", &["iptables-save"]),
+        run("iptables-legacy", &["iptables-legacy-save"]),
     ];
     all.extend(
         [

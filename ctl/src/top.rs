@@ -1,12 +1,12 @@
 //! `top`: the rates of peers, containers, and pairs of containers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal as _, stdout};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use api::{Attachment, Flow, routes};
+use api::{Flow, routes};
 use clap::Args;
 use model::Mac;
 
@@ -37,11 +37,12 @@ pub(crate) struct Rate {
 }
 
 pub(crate) fn top(args: &TopArgs, daemon: &Daemon) -> Result<()> {
-    let (mut before, mut at) = (counters(daemon)?, Instant::now());
+    let mut remote = RemoteNames::default();
+    let (mut before, mut at) = (counters(daemon, &mut remote)?, Instant::now());
     let mut left = args.count;
     while left != Some(0) {
         thread::sleep(Duration::from_secs(args.interval));
-        let (after, now) = (counters(daemon)?, Instant::now());
+        let (after, now) = (counters(daemon, &mut remote)?, Instant::now());
         let rates = rates(&before, &after, now.saturating_duration_since(at));
         let clear = if stdout().is_terminal() { print::CLEAR } else { "" };
         if !print::part(&format_args!("{clear}{}\n", text::Top(&rates)))? {
@@ -53,9 +54,15 @@ pub(crate) fn top(args: &TopArgs, daemon: &Daemon) -> Result<()> {
     Ok(())
 }
 
-fn counters(daemon: &Daemon) -> Result<Counters> {
+fn counters(daemon: &Daemon, remote: &mut RemoteNames) -> Result<Counters> {
     let containers = daemon.call(&routes::CONTAINERS)?;
     let mut all = Counters::new();
+    // Peers and containers with the same name share a row.
+    let mut add = |kind, name, counters: [u64; 4]| {
+        for (sum, counter) in all.entry((kind, name)).or_default().iter_mut().zip(counters) {
+            *sum = sum.saturating_add(counter);
+        }
+    };
     for connection in daemon.call(&routes::CONNECTIONS)? {
         if let Some(peer) = connection.peer {
             let traffic = connection.traffic;
@@ -65,7 +72,7 @@ fn counters(daemon: &Daemon) -> Result<Counters> {
                 traffic.sent_packets,
                 traffic.received_packets,
             ];
-            all.insert(("peer", peer.nickname.to_string()), counters);
+            add("peer", peer.nickname.to_string(), counters);
         }
     }
     let devices = net_devices::counters();
@@ -73,29 +80,71 @@ fn counters(daemon: &Daemon) -> Result<Counters> {
         // This end receives what the container sends.
         let device = container.host_interface.as_ref();
         if let Some(counters) = device.and_then(|device| devices.get(device.as_str())) {
-            all.insert(("container", text::name_of(container).to_owned()), *counters);
+            add("container", text::name_of(container).to_owned(), *counters);
         }
     }
     // Only Open vSwitch counts the packets of each pair.
-    for flow in daemon.call(&routes::FLOWS)? {
-        if let Some(pair) = pair(&flow, &containers) {
-            let counters = all.entry(("pair", pair)).or_default();
-            counters[0] += flow.bytes;
-            counters[2] += flow.packets;
+    let flows = daemon.call(&routes::FLOWS)?;
+    remote.look_up(&flows, daemon);
+    let local: BTreeMap<Mac, &str> = containers
+        .iter()
+        .map(|container| (container.mac, text::name_of(container)))
+        .collect();
+    for flow in &flows {
+        let (Some(src), Some(dst)) = (flow.src, flow.dst) else {
+            continue;
+        };
+        let (sent, received) = ([flow.bytes, 0, flow.packets, 0], [0, flow.bytes, 0, flow.packets]);
+        for (own, other, counters) in [(src, dst, sent), (dst, src, received)] {
+            if let Some(own) = local.get(&own) {
+                let other = local
+                    .get(&other)
+                    .map_or_else(|| remote.name(other), ToString::to_string);
+                add("pair", format!("{own} <-> {other}"), counters);
+            }
         }
     }
     Ok(all)
 }
 
-/// Returns the sender and the receiver of a flow from a container of this host
-fn pair(flow: &Flow, containers: &[Attachment]) -> Option<String> {
-    let name = |mac: Mac| {
-        let container = containers.iter().find(|container| container.mac == mac);
-        container.map(|container| text::name_of(container).to_owned())
-    };
-    let (source, destination) = (flow.src?, flow.dst?);
-    let receiver = name(destination).unwrap_or_else(|| destination.to_string());
-    Some(format!("{} -> {receiver}", name(source)?))
+/// Names of containers on other hosts; each MAC address is looked up once, so that its row keeps its name
+#[derive(Debug, Default)]
+struct RemoteNames(BTreeMap<Mac, Option<String>>);
+
+impl RemoteNames {
+    /// Asks the hosts of new MAC addresses for their containers, and forgets addresses without a flow
+    fn look_up(&mut self, flows: &[Flow], daemon: &Daemon) {
+        let in_use = flows.iter().filter(|flow| flow.packets > 0);
+        let mut new: BTreeSet<Mac> = in_use.flat_map(|flow| [flow.src, flow.dst]).flatten().collect();
+        self.0.retain(|mac, _name| new.remove(mac));
+        if new.is_empty() {
+            return;
+        }
+        let stations = daemon.call(&routes::MACS).unwrap_or_default().into_iter();
+        let hosts: BTreeSet<_> = stations
+            .filter(|station| new.contains(&station.mac))
+            .map(|station| station.peer)
+            .collect();
+        self.0.extend(new.iter().map(|mac| (*mac, None)));
+        for (host, containers) in daemon.ask_peers(&routes::PEER_CONTAINERS, hosts) {
+            for container in containers
+                .iter()
+                .flatten()
+                .filter(|container| new.contains(&container.mac))
+            {
+                let name = format!("{} ({})", text::name_of(container), host.nickname);
+                self.0.insert(container.mac, Some(name));
+            }
+        }
+    }
+
+    fn name(&self, mac: Mac) -> String {
+        self.0
+            .get(&mac)
+            .cloned()
+            .flatten()
+            .unwrap_or_else(|| mac.to_string())
+    }
 }
 
 /// Returns the rates of everything that sent or received, the largest first

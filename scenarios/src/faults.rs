@@ -90,7 +90,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     }
     cut.heal()?;
     well(site1)?;
-    for state in ["pending", "established, path sleeve"] {
+    for state in ["pending", "established"] {
         wait_until(
             "weavectl events prints the change and the repair",
             SETTLING,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
@@ -36,6 +37,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         launch_and_attach(&sites, &Launch::plain().flag(flag), path)?;
         ping_all_pairs(&sites)?;
         bytes_are_counted(&sites).with_context(|| format!("on the path {path}"))?;
+        tables_name_both_ends(&sites[1], &sites[2])?;
     }
     Ok(())
 }
@@ -62,6 +64,29 @@ fn bytes_are_counted([sender, receiver, idle]: &[Site; 3]) -> Result<()> {
     ensure!(
         counted.iter().all(|bytes| *bytes < TOLERANCE),
         "an idle peer has {counted:?} bytes"
+    );
+    Ok(())
+}
+
+/// `top` and `ps` name the containers of both hosts
+fn tables_name_both_ends(from: &Site, to: &Site) -> Result<()> {
+    let [near, far] = [from, to].map(|site| site.container.namespace().name());
+    let ping = Ping::to(to.address)
+        .every(Duration::from_millis(20))
+        .start(from.container.namespace())?;
+    let top = from.host.weavectl(&["top", "-n", "1", "--interval", "1"])?.ok()?;
+    ping.stop()?;
+    let has_flows = matches!(from.host.status()?.datapath, api::Datapath::Fastdp { .. });
+    let pair = has_flows.then(|| format!("{near} <-> {far} ({})", to.host));
+    for name in [to.host.name(), near].into_iter().chain(pair.as_deref()) {
+        let is_sending = |row: &str| row.starts_with(&format!("{name}  ")) && !row.contains(" 0B ");
+        ensure!(top.lines().any(is_sending), "top has no traffic of {name}: {top}");
+    }
+    let all = from.host.weavectl(&["ps", "--all-hosts"])?.ok()?;
+    ensure!(
+        all.lines()
+            .any(|row| row.contains(far) && row.ends_with(to.host.name())),
+        "{all}"
     );
     Ok(())
 }

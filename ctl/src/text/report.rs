@@ -9,81 +9,13 @@ use crate::print::Format;
 use crate::report::Section;
 
 /// Prints all other texts with headings
-pub(crate) struct Report<'a>(pub(crate) &'a api::Report, pub(crate) &'a [Section]);
+pub(crate) struct Report<'a>(pub(crate) Option<&'a api::Report>, pub(crate) &'a [Section]);
 
 impl Display for Report<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(report, host) = self;
-        let ready = if report.ready { "ready" } else { "not ready" };
-        writeln!(f, "weaved is {ready}")?;
-        write!(f, "{}", Status(&report.status, None))?;
-        section(
-            f,
-            "connections",
-            Connections {
-                connections: &report.connections,
-                routes: &report.unicast_routes,
-                rates: Rates::new(),
-                format: Format::Wide,
-            },
-        )?;
-        section(
-            f,
-            "peers",
-            Peers {
-                peers: &report.peers,
-                own: report.status.router.name,
-                routes: &report.unicast_routes,
-                ipam: report.status.ipam.as_ref(),
-                format: Format::Wide,
-            },
-        )?;
-        section(f, "targets", Targets(&report.targets, &report.connections))?;
-        let containers: Vec<_> = report.containers.iter().cloned().map(Into::into).collect();
-        section(f, "containers", Containers(&containers, true, Format::Wide))?;
-        section(f, "flows", Flows(&report.flows, &report.containers))?;
-        if let Some(ipam) = &report.status.ipam {
-            section(f, "addresses", Ipam(ipam))?;
-        }
-        writeln!(f, "== allocation history")?;
-        for change in &report.ownership {
-            let from = change
-                .from
-                .as_ref()
-                .map_or_else(|| "none".to_owned(), ToString::to_string);
-            writeln!(
-                f,
-                "{} ms: {} to {} from {from} to {}, {} (epoch {})",
-                change.at_ms,
-                change.first,
-                change.last,
-                change.to,
-                clean(&change.why),
-                change.epoch
-            )?;
-        }
-        writeln!(f)?;
-        section(f, "names", Names(&report.names))?;
-        writeln!(f, "== routes")?;
-        for route in &report.unicast_routes {
-            writeln!(f, "{} via {}", route.destination, route.via)?;
-        }
-        for route in &report.broadcast_routes {
-            let via: Vec<String> = route.via.iter().map(ToString::to_string).collect();
-            let via = if via.is_empty() {
-                "none".to_owned()
-            } else {
-                via.join(", ")
-            };
-            writeln!(f, "flooded by {} via {via}", route.source)?;
-        }
-        writeln!(f, "\n== MAC addresses")?;
-        for entry in &report.macs {
-            write!(f, "{} at {}", entry.mac, entry.peer)?;
-            match entry.seen_ms_ago {
-                None => writeln!(f)?,
-                Some(ms) => writeln!(f, " seen {}.{} s ago", ms / 1000, ms % 1000 / 100)?,
-            }
+        if let Some(report) = report {
+            weaved(f, report)?;
         }
         for Section { name, text } in *host {
             let lines: Vec<String> = text.lines().map(clean).collect();
@@ -91,6 +23,81 @@ impl Display for Report<'_> {
         }
         Ok(())
     }
+}
+
+fn weaved(f: &mut fmt::Formatter<'_>, report: &api::Report) -> fmt::Result {
+    let ready = if report.ready { "ready" } else { "not ready" };
+    writeln!(f, "weaved is {ready}")?;
+    write!(f, "{}", Status(&report.status, None))?;
+    section(
+        f,
+        "connections",
+        Connections {
+            connections: &report.connections,
+            routes: &report.unicast_routes,
+            rates: Rates::new(),
+            format: Format::Wide,
+        },
+    )?;
+    section(
+        f,
+        "peers",
+        Peers {
+            peers: &report.peers,
+            own: report.status.router.name,
+            routes: &report.unicast_routes,
+            ipam: report.status.ipam.as_ref(),
+            format: Format::Wide,
+        },
+    )?;
+    section(f, "targets", Targets(&report.targets, &report.connections))?;
+    let containers: Vec<_> = report.containers.iter().cloned().map(Into::into).collect();
+    section(f, "containers", Containers(&containers, true, Format::Wide))?;
+    section(f, "flows", Flows(&report.flows, &report.containers))?;
+    if let Some(ipam) = &report.status.ipam {
+        section(f, "addresses", Ipam(ipam))?;
+    }
+    writeln!(f, "== allocation history")?;
+    for change in &report.ownership {
+        let from = change
+            .from
+            .as_ref()
+            .map_or_else(|| "none".to_owned(), ToString::to_string);
+        writeln!(
+            f,
+            "{} ms: {} to {} from {from} to {}, {} (epoch {})",
+            change.at_ms,
+            change.first,
+            change.last,
+            change.to,
+            clean(&change.why),
+            change.epoch
+        )?;
+    }
+    writeln!(f)?;
+    section(f, "names", Names(&report.names))?;
+    writeln!(f, "== routes")?;
+    for route in &report.unicast_routes {
+        writeln!(f, "{} via {}", route.destination, route.via)?;
+    }
+    for route in &report.broadcast_routes {
+        let via: Vec<String> = route.via.iter().map(ToString::to_string).collect();
+        let via = if via.is_empty() {
+            "none".to_owned()
+        } else {
+            via.join(", ")
+        };
+        writeln!(f, "flooded by {} via {via}", route.source)?;
+    }
+    writeln!(f, "\n== MAC addresses")?;
+    for entry in &report.macs {
+        write!(f, "{} at {}", entry.mac, entry.peer)?;
+        match entry.seen_ms_ago {
+            None => writeln!(f)?,
+            Some(ms) => writeln!(f, " seen {}.{} s ago", ms / 1000, ms % 1000 / 100)?,
+        }
+    }
+    Ok(())
 }
 
 fn section(f: &mut fmt::Formatter<'_>, title: &str, text: impl Display) -> fmt::Result {
@@ -139,7 +146,7 @@ mod tests {
             }],
         }))
         .unwrap();
-        let text = Report(&report, &[]).to_string();
+        let text = Report(Some(&report), &[]).to_string();
         let (head, tail) = text.split_once("== connections").unwrap();
         assert!(
             head.starts_with("weaved is ready\nok: 1 other host: 1 direct\n\n        Version: 0.1.0\n"),

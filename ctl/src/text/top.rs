@@ -15,20 +15,20 @@ pub(crate) struct Top<'a>(pub(crate) &'a [Rate]);
 impl Display for Top<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut table = Table::new([
-            "KIND",
             "NAME",
+            "KIND",
             "SENT/S",
             "RECEIVED/S",
             "PACKETS SENT/S",
-            "RECEIVED/S",
+            "PACKETS RECEIVED/S",
         ]);
         for kind in ["peer", "container", "pair"] {
             for rate in self.0.iter().filter(|rate| rate.kind == kind).take(ROWS) {
                 let [sent, received, packets_sent, packets_received] = rate.per_second;
                 let bytes = |rate: f64| units::bytes(rate.round() as u64);
                 table.row([
-                    kind.to_owned(),
                     clean(&rate.name),
+                    kind.to_owned(),
                     bytes(sent),
                     bytes(received),
                     format!("{packets_sent:.0}"),
