@@ -75,6 +75,17 @@ impl fmt::Display for RepairKind {
     }
 }
 
+/// A repair by weaved
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Repair {
+    /// Kind of the restored object
+    pub kind: RepairKind,
+    /// The object and its fault, for people
+    pub message: String,
+    /// Time since the repair, in seconds
+    pub age_s: u64,
+}
+
 /// A problem that disturbs the network and that weaved cannot repair
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::schema::Network;
 use crate::{
     ConnectionState, DnsStatus, DropReason, HandshakeFailure, HostStatus, IpamStatus, NamesFill, Problem,
-    RepairKind, Security, StoreStatus,
+    Repair, RepairKind, Security, StoreStatus,
 };
 
 /// The state of this host, as in `weavectl status`
@@ -56,6 +56,9 @@ pub struct StatusReport {
     /// Number of repairs since the start of weaved, by kind of the restored object
     #[serde(default)]
     pub repairs: BTreeMap<RepairKind, u64>,
+    /// Latest repair of each kind
+    #[serde(default)]
+    pub latest_repairs: Vec<Repair>,
     /// Problems that weaved cannot repair; empty if the network works on this host
     #[serde(default)]
     pub problems: Vec<Problem>,

@@ -92,6 +92,7 @@ Each finding that is not ok names its remedy. Without weaved, the command tests 
 EXAMPLES:
   weavectl check                           this host and its connections
   weavectl check 192.168.1.10              also a host that is not a peer yet
+  weavectl check --listen                  on that host, before its launch: also UDP and the MTU are tested
   weavectl check --json
 
 EXIT STATUS:
@@ -99,7 +100,8 @@ EXIT STATUS:
   3  at least one check failed";
 
 pub(crate) const WHY: &str = "\
-Sends ICMP echoes from the first container, and follows them from host to host.
+Sends ICMP echoes from the first container, follows them from host to host, and shows the forwarding \
+decision of each host.
 
 EXAMPLES:
   weavectl why web db                              containers by DNS name, on any hosts
@@ -109,7 +111,8 @@ EXAMPLES:
 EXIT STATUS:
   0  delivered
   1  not delivered; the causes are on standard output
-  2  cannot tell: the probe was not sent";
+  2  cannot tell: the probe was not sent
+  4  no such container";
 
 pub(crate) const FLOWS: &str = "\
 EXAMPLES:

@@ -6,6 +6,7 @@ use std::os::fd::AsFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -129,6 +130,19 @@ fn value_of<'a>(arguments: &'a [String], name: &str) -> Option<&'a str> {
         })
 }
 
+/// Runs a program; returns its output, or its error message
+pub(crate) fn output(program: &str, arguments: &[&str]) -> Result<String, String> {
+    let output = Command::new(program)
+        .args(arguments)
+        .stdin(Stdio::null())
+        .output();
+    let output = output.map_err(|error| error.to_string())?;
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
+    }
+}
+
 /// Returns the process at the other end of a connection
 pub(crate) fn peer_process(stream: &UnixStream) -> Result<Process> {
     let pid = getsockopt(&stream.as_fd(), PeerCredentials)?.pid();
@@ -197,7 +211,7 @@ mod tests {
     fn detects_end_of_process() {
         assert!(!Process::with_id(std::process::id()).is_gone());
 
-        let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
+        let mut child = Command::new("sleep").arg("60").spawn().unwrap();
         let process = Process::with_id(child.id());
         assert!(!process.is_gone());
         child.kill().unwrap();
@@ -220,10 +234,10 @@ mod tests {
     fn finds_process_by_program_and_socket() {
         let socket = format!("/run/weavectl-{}.sock", std::process::id());
         let socket = Path::new(&socket);
-        let mut child = std::process::Command::new("sh")
+        let mut child = Command::new("sh")
             .args(["-c", "read line", "sh", "--socket"])
             .arg(socket)
-            .stdin(std::process::Stdio::piped())
+            .stdin(Stdio::piped())
             .spawn()
             .unwrap();
         // Between fork and exec, the child has the name of this test.

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 use anyhow::Result;
 use clap::Args;
@@ -134,15 +133,7 @@ pub(crate) fn output(line: &[&str]) -> String {
     let Some((program, arguments)) = line.split_first() else {
         return String::new();
     };
-    match Command::new(program)
-        .args(arguments)
-        .stdin(Stdio::null())
-        .output()
-    {
-        Ok(output) if output.status.success() => String::from_utf8_lossy(&output.stdout).into_owned(),
-        Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
-        Err(error) => format!("{program}: {error}"),
-    }
+    process::output(program, arguments).unwrap_or_else(|error| format!("{program} failed: {error}"))
 }
 
 #[cfg(test)]

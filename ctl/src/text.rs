@@ -13,7 +13,7 @@ mod status;
 mod table;
 mod top;
 mod trace;
-mod units;
+pub(crate) mod units;
 pub(crate) mod weave_net;
 
 pub(crate) use checks::Checks;

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 use api::{TraceRequest, routes};
+use api_client::ClientError;
 use clap::Args;
 
 use crate::completion;
 use crate::daemon::Daemon;
-use crate::exit::{CannotTell, Undelivered};
+use crate::exit::{CannotTell, Undelivered, is_not_found};
 use crate::print::{self, Format};
 use crate::text;
 
@@ -45,11 +46,21 @@ pub(crate) fn why(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
     };
     let trace = daemon
         .with_timeout(TIMEOUT)?
-        .call_with(&routes::TRACE, &request)?;
+        .call_with(&routes::TRACE, &request)
+        .map_err(cannot_tell)?;
     print::answer(&trace, args.format, text::Trace)?;
     match trace.delivered {
         Some(true) => Ok(()),
         Some(false) => Err(Undelivered.into()),
         None => Err(CannotTell.into()),
+    }
+}
+
+/// Keeps a failed request from having the exit status of a lost probe
+fn cannot_tell(error: ClientError) -> anyhow::Error {
+    let error = anyhow::Error::from(error);
+    match is_not_found(&error) {
+        true => error,
+        false => error.context(CannotTell),
     }
 }

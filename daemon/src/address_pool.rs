@@ -4,12 +4,9 @@ use api::{AddressSpec, ApiError, ErrorKind};
 use ipnetwork::{IpNetwork, Ipv4Network};
 use link::Links;
 use model::IfName;
-use options::{IpallocRange, WeavedOptions};
+use options::{DEFAULT_RANGE, IpallocRange, WeavedOptions};
 
 use crate::store::{Slot, Store};
-
-/// The default range
-const DEFAULT: &str = "10.32.0.0/12";
 
 /// Alternative ranges in order of preference; the last two are from RFC 6598 and RFC 2544
 const OTHERS: [&str; 16] = [
@@ -117,7 +114,7 @@ fn choose(
                         |free| format!("use --ipalloc-range={free} on all hosts, or auto"),
                     );
                     anyhow::bail!(
-                        "the default range {DEFAULT} overlaps {network}, which this host reaches via {device}: {cure}"
+                        "the default range {DEFAULT_RANGE} overlaps {network}, which this host reaches via {device}: {cure}"
                     )
                 }
             }
@@ -144,7 +141,7 @@ fn overlapping(range: Ipv4Network, routes: &[Routed]) -> Option<&Routed> {
 }
 
 fn candidates() -> impl Iterator<Item = Ipv4Network> {
-    [DEFAULT]
+    [DEFAULT_RANGE]
         .into_iter()
         .chain(OTHERS)
         .filter_map(|text| text.parse().ok())

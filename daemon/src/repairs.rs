@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use api::{Problem, ProblemKind, RepairKind};
+use api::{Problem, ProblemKind, Repair, RepairKind};
 
 /// Minimum interval between log lines about repairs of the same subject
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -17,6 +17,7 @@ pub(crate) struct Repairs(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     counts: BTreeMap<RepairKind, u64>,
+    latest: BTreeMap<RepairKind, (String, Instant)>,
     logged: BTreeMap<(RepairKind, String), Instant>,
     problems: BTreeMap<(ProblemKind, String), String>,
 }
@@ -27,12 +28,24 @@ impl Repairs {
         let (subject, now) = (subject.to_string(), Instant::now());
         let mut state = self.lock();
         *state.counts.entry(kind).or_default() += 1;
+        state.latest.insert(kind, (format!("{subject} {found}"), now));
         state.logged.retain(|_what, logged| now < *logged + LOG_INTERVAL);
         let is_new = state.logged.insert((kind, subject.clone()), now).is_none();
         drop(state);
         if is_new {
             log::warn!("{subject} {found}; weaved restored it");
         }
+    }
+
+    /// Returns the latest repair of each kind
+    pub(crate) fn latest(&self) -> Vec<Repair> {
+        let state = self.lock();
+        let repairs = state.latest.iter().map(|(kind, (message, at))| Repair {
+            kind: *kind,
+            message: message.clone(),
+            age_s: at.elapsed().as_secs(),
+        });
+        repairs.collect()
     }
 
     /// Sets or clears the problem of a subject

@@ -98,7 +98,7 @@ pub use message::{Channel, Hello};
 pub use output::{BanError, ConnId, DialId, DownReason, Event, Output, Refusal, SendError};
 pub use passwords::Passwords;
 pub use pins::Pin;
-pub use prologue::Versions;
+pub use prologue::{Prologue, PrologueError, Versions};
 pub use records::{COUNTER_LIMIT, Dispute, MAX_ADDRESSES, MAX_DISPUTES, MAX_PEERS, PeerRecord};
 pub use reject::Reject;
 pub use routes::Topology;

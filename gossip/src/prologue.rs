@@ -57,16 +57,19 @@ impl fmt::Display for Versions {
 
 /// Prologue of one side
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Prologue {
-    pub(crate) versions: Versions,
-    pub(crate) password: bool,
-    pub(crate) network: NetworkName,
+pub struct Prologue {
+    /// Protocol versions; the other fields have no meaning without a version in common
+    pub versions: Versions,
+    /// True if the side has a password
+    pub password: bool,
+    /// Name of its network
+    pub network: NetworkName,
     pub(crate) puzzle: Option<Puzzle>,
 }
 
 impl Prologue {
     /// Parses the prologue at the start of `bytes`; returns it with its length once it is complete
-    pub(crate) fn parse(bytes: &[u8]) -> Result<Option<(Self, usize)>, PrologueError> {
+    pub fn parse(bytes: &[u8]) -> Result<Option<(Self, usize)>, PrologueError> {
         let magic = &bytes[..bytes.len().min(MAGIC.len())];
         if !MAGIC.starts_with(magic) {
             return Err(PrologueError::Magic);
@@ -144,7 +147,7 @@ impl Prologue {
     }
 
     /// Checks this side's prologue (`self`) against the other side's
-    pub(crate) fn check(&self, theirs: &Self) -> Result<(), Reject> {
+    pub fn check(&self, theirs: &Self) -> Result<(), Reject> {
         let (ours, other) = (self.versions, theirs.versions);
         if ours.max < other.min || other.max < ours.min || other.max < other.min {
             return Err(Reject::Versions { ours, theirs: other });
@@ -165,7 +168,7 @@ impl Prologue {
 
 /// The bytes are not a prologue
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum PrologueError {
+pub enum PrologueError {
     /// The first bytes belong to another protocol
     #[error("the remote does not speak the weave protocol")]
     Magic,

@@ -1,10 +1,13 @@
 //! Addresses of DNS servers.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::str::FromStr;
 
 use serde::{Serialize, Serializer};
+
+/// Listen address of the DNS server for this host
+pub const LOCAL_DNS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6753);
 
 /// The address of a DNS server; without a port in its text form, the port is 53
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

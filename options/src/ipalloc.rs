@@ -8,6 +8,9 @@ use ipnetwork::Ipv4Network;
 use model::PeerName;
 use serde::{Serialize, Serializer};
 
+/// Range without `--ipalloc-range`
+pub const DEFAULT_RANGE: &str = "10.32.0.0/12";
+
 /// Value of `--ipalloc-range`
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IpallocRange {

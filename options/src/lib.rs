@@ -33,14 +33,14 @@ mod subnets;
 mod to_args;
 mod weaved;
 
-pub use dns_address::DnsAddress;
+pub use dns_address::{DnsAddress, LOCAL_DNS};
 pub use docker::{DEFAULT_PLUGIN, DockerArgs, DockerOptions, TlsFiles, TlsOptions, TlsOptionsError};
 pub use environment::{parse, try_parse_from, variable_of, with_variables};
 pub use given::Given;
-pub use ipalloc::{IpallocInit, IpallocRange};
+pub use ipalloc::{DEFAULT_RANGE, IpallocInit, IpallocRange};
 pub use logging::{LogFilter, LogFilterError, LogFormat, LogOptions};
 pub use period::{Period, PeriodError};
 pub use socket::SocketOption;
 pub use subnets::Subnets;
 pub use to_args::{ToArgsError, to_args};
-pub use weaved::{DnsOptions, Fastdp, IpallocOptions, Mesh, OnOff, WeavedArgs, WeavedOptions};
+pub use weaved::{DEFAULT_PORT, DnsOptions, Fastdp, IpallocOptions, Mesh, OnOff, WeavedArgs, WeavedOptions};

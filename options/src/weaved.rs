@@ -25,6 +25,9 @@ const MINUTE: Period = Period::from_secs(60);
 const HOUR: Period = Period::from_secs(3600);
 const YEAR: Period = Period::from_secs(365 * 86_400);
 
+/// Control port without `--port`
+pub const DEFAULT_PORT: u16 = 6783;
+
 const EXAMPLES: &str = "\
 Examples:
   weaved                                 the first host
@@ -60,7 +63,7 @@ pub struct WeavedArgs {
 #[serde(rename_all = "kebab-case")]
 pub struct WeavedOptions {
     /// Control port (TCP) and sleeve port (UDP); VXLAN uses the next port
-    #[arg(long, value_name = "PORT", default_value_t = 6783, env = "WEAVE_PORT",
+    #[arg(long, value_name = "PORT", default_value_t = DEFAULT_PORT, env = "WEAVE_PORT",
         value_parser = from_to(1, 65534))]
     pub port: u16,
     /// Local address for connections to and from peers [default: any]

@@ -111,7 +111,7 @@ fn a_burst_harms_nobody(site1: &Site, site2: &Site, noisy: &Container) -> Result
 }
 
 /// Sends a broadcast from each of these stations
-fn strangers(injector: &Injector, numbers: Range<u32>) -> Result<()> {
+pub(crate) fn strangers(injector: &Injector, numbers: Range<u32>) -> Result<()> {
     for number in numbers {
         let [_, a, b, c] = number.to_be_bytes();
         injector.send(&frame_from([0x02, 0xbb, 0, a, b, c], b"a stranger"))?;
@@ -138,11 +138,6 @@ fn lost_upcalls_are_counted(site: &Site) -> Result<()> {
     ensure!(
         status.drops.contains_key(&DropReason::SwitchRateLimited) || kernel.lost > 0,
         "strangers beyond the limit are not counted"
-    );
-    let check = site.host.weavectl(&["check", "-o", "json"])?.stdout;
-    ensure!(
-        check.contains("a container opens very many connections"),
-        "weavectl check does not name the flood: {check}"
     );
     Ok(())
 }

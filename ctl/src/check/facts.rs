@@ -2,25 +2,35 @@
 
 use std::fs;
 use std::io;
-use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs as _, UdpSocket};
-use std::os::unix::net::UnixStream;
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
-use std::time::Duration;
 
-use api::{Connection, StatusReport, routes};
+use api::{Attachment, Connection, ConnectionState, Datapath, MacEntry, PeerRef, StatusReport, routes};
+use ipnetwork::Ipv4Network;
 use model::Target;
+use options::{DEFAULT_PORT, DEFAULT_RANGE, LOCAL_DNS};
 
-use crate::daemon::Daemon;
+use super::forward_chains::{self, DroppingChain};
+use super::remote::{self, Remote};
+use crate::daemon::{Daemon, PEERS_AT_ONCE};
 use crate::docker;
-use crate::host_status::Agent;
-use crate::launch::find_agent;
+use crate::events::unix_ms;
+use crate::host_status::{Agent, SocketTest};
+use crate::launch::{find_agent, test_socket};
 use crate::net_devices;
 
-/// Control port of weaved
-const PORT: u16 = 6783;
+/// Default name of the datapath or bridge
+const DEVICE: &str = "weave";
 
-/// Time limit for a connection attempt
-const DIAL: Duration = Duration::from_secs(3);
+/// A neighbor, as it describes itself
+#[derive(Debug)]
+pub(super) struct Neighbor {
+    pub(super) peer: PeerRef,
+    pub(super) version: Option<String>,
+    /// Difference between its clock and that of this host, to within the time limit of the request
+    pub(super) clock_offset_s: Option<u64>,
+    pub(super) containers: Vec<Attachment>,
+}
 
 /// Everything that the checks need
 #[derive(Debug, Default)]
@@ -31,8 +41,8 @@ pub(super) struct Facts {
     pub(super) no_status: Option<String>,
     pub(super) connections: Vec<Connection>,
     pub(super) agent: Option<Agent>,
-    /// Docker responds on its socket; none if it is not installed
-    pub(super) docker: Option<bool>,
+    /// Docker's API; none if it is not installed
+    pub(super) docker: Option<SocketTest>,
     pub(super) has_tun: bool,
     pub(super) has_openvswitch: bool,
     pub(super) has_vxlan: bool,
@@ -56,11 +66,27 @@ pub(super) struct Facts {
     /// Ports of weaved that another program uses; only read if weaved does not run
     pub(super) taken_ports: Vec<String>,
     /// Results of connection attempts to the requested peers
-    pub(super) dials: Vec<(Target, Result<(), String>)>,
+    pub(super) dials: Vec<(Target, Result<Remote, String>)>,
+    pub(super) neighbors: Vec<Neighbor>,
+    /// Containers of this host
+    pub(super) containers: Vec<Attachment>,
+    /// Learned MAC addresses
+    pub(super) macs: Vec<MacEntry>,
+    /// Upstream DNS servers; true for each that responds
+    pub(super) resolvers: Vec<(SocketAddr, bool)>,
+    /// Another program has the port of the DNS server; only read if weaved does not run
+    pub(super) is_dns_port_taken: bool,
+    /// Route into the default range of containers, with its device
+    pub(super) overlapping_route: Option<(Ipv4Network, String)>,
+    /// Chains that drop forwarded packets; none if this user cannot read any packet filter
+    pub(super) forward_chains: Option<Vec<DroppingChain>>,
+    /// UDP datagrams with a wrong checksum, before and after the other facts were read
+    pub(super) checksum_errors: [u64; 2],
 }
 
 impl Facts {
-    pub(super) fn read(daemon: &Daemon, peers: &[Target]) -> Self {
+    pub(super) fn read(daemon: &Daemon, peers: &[Target], port: Option<u16>) -> Self {
+        let checksum_errors_before = checksum_errors();
         let status = daemon.call(&routes::STATUS);
         let (status, no_status) = match status {
             Ok(status) => (Some(status), None),
@@ -70,19 +96,39 @@ impl Facts {
         let state = status
             .as_ref()
             .and_then(|status| Some(status.store.as_ref()?.path.clone()));
+        let port = port
+            .or_else(|| Some(status.as_ref()?.router.port))
+            .unwrap_or(DEFAULT_PORT);
+        let connections = daemon.call(&routes::CONNECTIONS).unwrap_or_default();
+        let agent = find_agent(daemon.socket());
+        let upstream = status
+            .iter()
+            .flat_map(|status| &status.dns)
+            .flat_map(|dns| &dns.upstream);
+        let upstream = upstream.filter_map(|server| server.parse().ok());
         Self {
             no_status,
-            connections: daemon.call(&routes::CONNECTIONS).unwrap_or_default(),
-            agent: find_agent(daemon.socket()),
-            docker: Path::new(docker::SOCKET)
-                .exists()
-                .then(|| UnixStream::connect(docker::SOCKET).is_ok()),
+            neighbors: neighbors(daemon, &connections),
+            connections,
+            containers: daemon.call(&routes::CONTAINERS).unwrap_or_default(),
+            macs: daemon.call(&routes::MACS).unwrap_or_default(),
+            resolvers: upstream
+                .map(|server| (server, remote::resolver_responds(server)))
+                .collect(),
+            is_dns_port_taken: !is_running && is_taken(UdpSocket::bind(LOCAL_DNS)),
+            overlapping_route: overlapping_route(),
+            forward_chains: forward_chains::read(device(status.as_ref())),
+            docker: match &agent {
+                Some(agent) => agent.engine.clone(),
+                None => test_socket(docker::SOCKET).filter(|_| Path::new(docker::SOCKET).exists()),
+            },
+            agent,
             has_tun: Path::new("/dev/net/tun").exists(),
             has_openvswitch: Path::new("/sys/module/openvswitch").exists(),
             has_vxlan: Path::new("/sys/module/vxlan").exists(),
             ip_forward: flag("/proc/sys/net/ipv4/ip_forward"),
             bridge_calls_iptables: flag("/proc/sys/net/bridge/bridge-nf-call-iptables"),
-            dropped_by_rp_filter: netstat("IPReversePathFilter"),
+            dropped_by_rp_filter: counter("/proc/net/netstat", "TcpExt:", "IPReversePathFilter"),
             conntrack: number("/proc/sys/net/netfilter/nf_conntrack_count")
                 .zip(number("/proc/sys/net/netfilter/nf_conntrack_max")),
             conntrack_dropped: conntrack_dropped(),
@@ -93,10 +139,22 @@ impl Facts {
             has_state: Path::new("/var/lib/weave/weaved.redb").exists(),
             devices: net_devices::counters().into_keys().collect(),
             clock_synchronized: clock_synchronized(),
-            taken_ports: if is_running { Vec::new() } else { taken_ports() },
-            dials: peers.iter().map(|peer| (peer.clone(), dial(peer))).collect(),
+            taken_ports: if is_running { Vec::new() } else { taken_ports(port) },
+            dials: peers
+                .iter()
+                .map(|peer| (peer.clone(), remote::dial(peer, port)))
+                .collect(),
+            checksum_errors: [checksum_errors_before, checksum_errors()],
             status,
         }
+    }
+}
+
+/// Returns the name of the datapath or bridge
+pub(super) fn device(status: Option<&StatusReport>) -> &str {
+    match status.map(|status| &status.datapath) {
+        Some(Datapath::Fastdp { name, .. } | Datapath::Bridge { name, .. }) => name.as_str(),
+        None => DEVICE,
     }
 }
 
@@ -108,10 +166,10 @@ fn flag(path: &str) -> Option<bool> {
     number(path).map(|value| value != 0)
 }
 
-/// Returns a counter of `/proc/net/netstat`, which has a line of names above each line of values
-fn netstat(name: &str) -> u64 {
-    let text = fs::read_to_string("/proc/net/netstat").unwrap_or_default();
-    let lines: Vec<&str> = text.lines().collect();
+/// Returns a counter of a file in `/proc/net` that has a line of names above each line of values
+fn counter(file: &str, group: &str, name: &str) -> u64 {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    let lines: Vec<&str> = text.lines().filter(|line| line.starts_with(group)).collect();
     let mut pairs = lines.chunks_exact(2).flat_map(|pair| {
         let [names, values] = [pair[0], pair[1]].map(str::split_whitespace);
         names.zip(values)
@@ -152,33 +210,59 @@ fn clock_synchronized() -> Option<bool> {
 /// Returns the ports of weaved that cannot be bound
 ///
 /// The kernel keeps the port of VXLAN open while weaved is stopped, so that one tells nothing.
-fn taken_ports() -> Vec<String> {
-    let any = SocketAddr::from(([0, 0, 0, 0], PORT));
-    let is_taken = |bound: io::Result<()>| bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
-    let tcp = is_taken(TcpListener::bind(any).map(drop)).then(|| format!("TCP {PORT}"));
-    let udp = is_taken(UdpSocket::bind(any).map(drop)).then(|| format!("UDP {PORT}"));
+fn taken_ports(port: u16) -> Vec<String> {
+    let any = SocketAddr::from(([0, 0, 0, 0], port));
+    let tcp = is_taken(TcpListener::bind(any)).then(|| format!("TCP {port}"));
+    let udp = is_taken(UdpSocket::bind(any)).then(|| format!("UDP {port}"));
     tcp.into_iter().chain(udp).collect()
 }
 
-fn dial(peer: &Target) -> Result<(), String> {
-    let port = peer.port.unwrap_or(PORT);
-    let addresses = (peer.host.as_str(), port).to_socket_addrs();
-    let addresses = addresses.map_err(|error| format!("cannot resolve {}: {error}", peer.host))?;
-    let mut error = format!("{} has no address", peer.host);
-    for address in addresses {
-        match TcpStream::connect_timeout(&address, DIAL) {
-            Ok(_connection) => return Ok(()),
-            Err(refused) if refused.kind() == io::ErrorKind::ConnectionRefused => {
-                error = format!("{address} refuses connections: start weaved there, or check the port");
-            }
-            Err(failed) if failed.kind() == io::ErrorKind::TimedOut => {
-                error = format!(
-                    "{address} does not respond within {} s: open TCP port {port} in its firewall",
-                    DIAL.as_secs()
-                );
-            }
-            Err(failed) => error = format!("cannot connect to {address}: {failed}"),
-        }
-    }
-    Err(error)
+fn is_taken<Socket>(bound: io::Result<Socket>) -> bool {
+    bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+}
+
+/// Returns a route that overlaps the default range of containers, with its device
+fn overlapping_route() -> Option<(Ipv4Network, String)> {
+    let range: Ipv4Network = DEFAULT_RANGE.parse().ok()?;
+    let address = |hex| Some(u32::from_str_radix(hex, 16).ok()?.to_ne_bytes().into());
+    let table = fs::read_to_string("/proc/net/route").ok()?;
+    table.lines().find_map(|line| {
+        let [device, destination, _, _, _, _, _, mask, ..] = line.split_whitespace().collect::<Vec<_>>()[..]
+        else {
+            return None;
+        };
+        let network = Ipv4Network::with_netmask(address(destination)?, address(mask)?).ok()?;
+        (device != DEVICE && network.prefix() > 0 && network.overlaps(range))
+            .then(|| (network, device.to_owned()))
+    })
+}
+
+/// Returns the number of received UDP datagrams with a wrong checksum
+fn checksum_errors() -> u64 {
+    counter("/proc/net/snmp", "Udp:", "InCsumErrors")
+}
+
+/// Asks neighbors for their status and their containers; leaves out neighbors that do not respond
+fn neighbors(daemon: &Daemon, connections: &[Connection]) -> Vec<Neighbor> {
+    let established = connections
+        .iter()
+        .filter(|connection| connection.state == ConnectionState::Established);
+    let peers = established
+        .filter_map(|connection| connection.peer.clone())
+        .take(PEERS_AT_ONCE);
+    let responses = daemon.ask_peers(&routes::PEER_STATUS, peers).into_iter();
+    let now = unix_ms();
+    let (peers, statuses): (Vec<_>, Vec<_>) = responses
+        .filter_map(|(peer, status)| Some((peer, status.ok()?)))
+        .unzip();
+    let containers = daemon.ask_peers(&routes::PEER_CONTAINERS, peers).into_iter();
+    containers
+        .zip(statuses)
+        .map(|((peer, containers), status)| Neighbor {
+            peer,
+            version: status.version,
+            clock_offset_s: status.unix_ms.map(|theirs| theirs.abs_diff(now) / 1000),
+            containers: containers.unwrap_or_default(),
+        })
+        .collect()
 }

@@ -3,7 +3,11 @@
 use api::{Datapath, StoreState};
 
 use super::{Check, Facts};
-use crate::host_status::AgentState;
+use crate::host_status::{AgentState, START_DOCKER, SocketTest};
+use crate::text::units::duration;
+
+/// Largest difference between the clocks of two hosts without a warning, in seconds
+const CLOCK_TOLERANCE: u64 = 60;
 
 /// Free disk space below which writes may fail soon
 const LITTLE_DISK: u64 = 64 << 20;
@@ -16,6 +20,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         weaved(facts),
         docker(facts),
         weave_docker(facts),
+        docker_driver(facts),
         tun(facts),
         kernel_path(facts),
         disk(facts),
@@ -40,14 +45,19 @@ fn weaved(facts: &Facts) -> Check {
 }
 
 fn docker(facts: &Facts) -> Check {
-    match (facts.docker, &facts.agent) {
-        (None, None) => Check::skipped("docker", "Docker has no socket on this host"),
-        (Some(true), _) => Check::ok("docker", "Docker responds"),
-        // weave-docker was launched for a Docker that ran here.
-        (Some(false), _) | (None, Some(_)) => Check::failed(
-            "docker",
-            "Docker does not respond; start it: systemctl start docker",
-        ),
+    socket("docker", facts.docker.as_ref(), START_DOCKER)
+}
+
+fn docker_driver(facts: &Facts) -> Check {
+    let driver = facts.agent.as_ref().and_then(|agent| agent.driver.as_ref());
+    socket("docker_driver", driver, "restart weave-docker")
+}
+
+fn socket(id: &'static str, test: Option<&SocketTest>, remedy: &str) -> Check {
+    match test {
+        None => Check::skipped(id, "no socket on this host, or no permission for it"),
+        Some(test) if test.error.is_none() => Check::ok(id, test.to_string()),
+        Some(test) => Check::failed(id, format!("{test}; {remedy}")),
     }
 }
 
@@ -114,13 +124,23 @@ fn disk(facts: &Facts) -> Check {
 }
 
 fn clock(facts: &Facts) -> Check {
-    match facts.clock_synchronized {
-        None => Check::skipped("clock", "no systemd-timesyncd on this host"),
-        Some(true) => Check::ok("clock", "the clock is synchronized"),
-        Some(false) => Check::warning(
-            "clock",
-            "the clock is not synchronized; bans and address leases compare the times of hosts: timedatectl set-ntp true",
+    let (id, remedy) = ("clock", "timedatectl set-ntp true");
+    let offsets = facts
+        .neighbors
+        .iter()
+        .filter_map(|neighbor| Some((neighbor.clock_offset_s?, &neighbor.peer.nickname)));
+    match (offsets.max(), facts.clock_synchronized) {
+        (Some((offset, peer)), _) if offset > CLOCK_TOLERANCE => Check::warning(
+            id,
+            format!(
+                "the clock of {peer} differs by {}; on both hosts: {remedy}",
+                duration(offset)
+            ),
         ),
+        (_, Some(false)) => Check::warning(id, format!("the clock is not synchronized: {remedy}")),
+        (Some(_), _) => Check::ok(id, "the clock agrees with those of the neighbors"),
+        (None, Some(true)) => Check::ok(id, "the clock is synchronized"),
+        (None, None) => Check::skipped(id, "no neighbor to compare with, and no systemd-timesyncd"),
     }
 }
 

@@ -1,11 +1,17 @@
 //! `check`: tests this host and its connections, before and after it joins a network.
 //!
-//! [`facts`] reads the state of the host and of weaved, `host`, `network` and `peers` judge it, and do no I/O.
+//! [`facts`] reads the state of the host, of weaved and of other hosts. `host`, `network`, `containers`, `peers` and
+//! `joining` judge it, and do no I/O.
 
+mod containers;
 mod facts;
+mod forward_chains;
 mod host;
+mod joining;
 mod network;
 mod peers;
+mod port_test;
+mod remote;
 
 use anyhow::Result;
 use clap::Args;
@@ -24,6 +30,12 @@ pub(crate) struct CheckArgs {
     /// Also check the connections to these hosts, which need not be peers yet
     #[arg(value_name = "PEER", add = completion::targets())]
     pub(crate) peers: Vec<Target>,
+    /// Respond to `weavectl check` of other hosts until Ctrl-C, which tests all ports in both directions
+    #[arg(long, conflicts_with_all = ["peers", "format", "json"])]
+    pub(crate) listen: bool,
+    /// Control port [default: that of the running weaved, or 6783]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..65535))]
+    pub(crate) port: Option<u16>,
     /// Format of the output
     #[arg(long, short = 'o', value_enum, default_value_t = Format::Text)]
     pub(crate) format: Format,
@@ -91,7 +103,10 @@ impl Check {
 }
 
 pub(crate) fn check(args: &CheckArgs, daemon: &Daemon) -> Result<()> {
-    let facts = Facts::read(daemon, &args.peers);
+    if args.listen {
+        return port_test::listen(args.port.unwrap_or(options::DEFAULT_PORT));
+    }
+    let facts = Facts::read(daemon, &args.peers, args.port);
     let checks = all(&facts);
     let format = if args.json { Format::Json } else { args.format };
     print::answer(&checks, format, |checks| text::Checks(checks))?;
@@ -104,7 +119,9 @@ pub(crate) fn check(args: &CheckArgs, daemon: &Daemon) -> Result<()> {
 fn all(facts: &Facts) -> Vec<Check> {
     let mut checks = host::checks(facts);
     checks.extend(network::checks(facts));
+    checks.extend(containers::checks(facts));
     checks.extend(peers::checks(facts));
+    checks.extend(joining::checks(facts));
     checks
 }
 

@@ -1,11 +1,20 @@
 //! Checks of the network as this host sees it: packet filters, addresses, names, drops.
 
-use api::{Datapath, DropReason, PacketFilter, PasswordState, ProblemKind, StatusReport};
+use std::net::SocketAddr;
 
+use api::{Datapath, DropReason, PacketFilter, PasswordState, PeerRef, ProblemKind, StatusReport};
+use options::{DEFAULT_RANGE, LOCAL_DNS};
+
+use super::facts::device;
+use super::forward_chains::DroppingChain;
 use super::{Check, Facts};
+use crate::text::units::duration;
 
 /// Number of returned frames that a change of routes may cause
 const SOME_RETURNED: u64 = 100;
+
+/// Time for which a repair is reported, in seconds
+const RECENT: u64 = 600;
 
 /// Share of the connection tracking table above which it may be full soon, in percent
 const FULL: u64 = 90;
@@ -16,6 +25,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         rp_filter(facts),
         conntrack(facts),
         bridge_netfilter(facts),
+        forward(facts),
     ];
     if let Some(status) = &facts.status {
         checks.extend([
@@ -23,20 +33,22 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
             upcalls(status),
             looped(status),
             range(status),
-            duplicate_addresses(status),
+            leases(status),
             dns(status),
             password(status),
         ]);
+        checks.extend(facts.resolvers.iter().map(resolver));
+        checks.extend(repairs(status));
         checks.extend(problems(status));
+    } else {
+        checks.extend(before_launch(facts));
     }
     checks
 }
 
 fn ip_forward(facts: &Facts) -> Check {
     let id = "ip_forward";
-    let host = facts.status.as_ref().and_then(|status| status.host.as_ref());
-    let is_needed = host.is_some_and(|host| !host.exposed.is_empty());
-    match (facts.ip_forward, is_needed) {
+    match (facts.ip_forward, is_exposed(facts)) {
         (Some(false), true) => Check::failed(
             id,
             "this host is exposed, but forwards no packets: sysctl -w net.ipv4.ip_forward=1",
@@ -81,16 +93,50 @@ fn conntrack(facts: &Facts) -> Check {
 
 fn bridge_netfilter(facts: &Facts) -> Check {
     let id = "br_netfilter";
-    let is_bridge = facts
-        .status
-        .as_ref()
-        .is_some_and(|status| matches!(status.datapath, Datapath::Bridge { .. }));
-    match (facts.bridge_calls_iptables, is_bridge) {
-        (Some(true), true) => Check::ok(
+    match filters_frames(facts) {
+        true => Check::ok(
             id,
             "iptables sees the frames of containers; weaved keeps a rule that accepts them",
         ),
-        (Some(_) | None, _) => Check::ok(id, "iptables does not see the frames of containers"),
+        false => Check::ok(id, "iptables does not see the frames of containers"),
+    }
+}
+
+/// Returns true if frames between containers pass the forward hook, or would after a launch
+fn filters_frames(facts: &Facts) -> bool {
+    let is_bridge = facts.status.as_ref().map_or(!facts.has_openvswitch, |status| {
+        matches!(status.datapath, Datapath::Bridge { .. })
+    });
+    is_bridge && facts.bridge_calls_iptables == Some(true)
+}
+
+fn is_exposed(facts: &Facts) -> bool {
+    let host = facts.status.as_ref().and_then(|status| status.host.as_ref());
+    host.is_some_and(|host| !host.exposed.is_empty())
+}
+
+fn forward(facts: &Facts) -> Check {
+    let id = "forward";
+    let Some(chains) = &facts.forward_chains else {
+        return Check::skipped(id, "cannot read the packet filter; run as root");
+    };
+    match chains.iter().max() {
+        None => Check::ok(id, "no chain drops the packets of containers by default"),
+        Some(_) if !filters_frames(facts) && !is_exposed(facts) => {
+            Check::ok(id, "packets of containers do not pass the forward chains")
+        }
+        Some(DroppingChain::Iptables(program)) => Check::ok(
+            id,
+            format!("FORWARD of {program} drops by default; weaved adds rules for containers"),
+        ),
+        Some(DroppingChain::Nftables(chain)) => Check::warning(
+            id,
+            format!(
+                "the chain {chain} of nftables drops packets of containers by default: nft insert rule {chain} \
+                 iifname {} accept",
+                device(facts.status.as_ref())
+            ),
+        ),
     }
 }
 
@@ -122,8 +168,8 @@ fn upcalls(status: &StatusReport) -> Check {
         Datapath::Fastdp { stats, .. } if stats.lost > 0 || limited > 0 => Check::warning(
             id,
             format!(
-                "{} packets of new flows were lost and {limited} limited: a container opens very many connections \
-                 (weavectl flows dump)",
+                "{} packets of new flows were lost and {limited} limited: a container uses very many MAC addresses; \
+                 find it with weavectl top",
                 stats.lost
             ),
         ),
@@ -165,17 +211,58 @@ fn range(status: &StatusReport) -> Check {
             Some(reason) => Check::warning(id, format!("{}: {reason}", ipam.state)),
             None => Check::ok(id, format!("addresses of {} are allocated", ipam.range)),
         },
-        (None, None) => Check::skipped(id, "addresses are not allocated (--no-ipalloc)"),
+        (None, None) => Check::skipped(id, "address allocation is disabled"),
     }
 }
 
-fn duplicate_addresses(status: &StatusReport) -> Check {
-    let id = "duplicate_address";
-    let conflicts = status.ipam.iter().flat_map(|ipam| &ipam.conflicts);
-    match conflicts.into_iter().next() {
-        Some(conflict) => Check::failed(id, format!("{conflict}; stop the younger container")),
-        None => Check::ok(id, "no two containers have the same address"),
-    }
+/// Judges the hosts whose leases are running out
+fn leases(status: &StatusReport) -> Check {
+    let id = "leases";
+    let Some(ipam) = &status.ipam else {
+        return Check::skipped(id, "address allocation is disabled");
+    };
+    match ipam.unreachable().next() {
+None => Check::ok(id, "all owners of addresses are reachable"),
+Some(PeerRef { nickname, .. }) => Check::warning(id, format!(
+"is unreachable, and keeps its addresses until its lease ends: start weaved there, or if the host is \
+                 gone, run weavectl rmpeer {nickname}")).of(nickname.as_str()),
+}
+}
+
+/// Judges the default options of a launch
+fn before_launch(facts: &Facts) -> [Check; 2] {
+    let range = match &facts.overlapping_route {
+        None => Check::ok(
+            "address_range",
+            format!("no route overlaps the default range {DEFAULT_RANGE}"),
+        ),
+        Some((network, device)) => Check::warning(
+            "address_range",
+            format!(
+                "the default range {DEFAULT_RANGE} overlaps the route to {network} via {device}: launch all hosts with \
+                 another --ipalloc-range"
+            ),
+        ),
+    };
+    let dns = match facts.is_dns_port_taken {
+        false => Check::ok("dns", format!("{LOCAL_DNS} is available")),
+        true => Check::failed(
+            "dns",
+            format!("another program uses {LOCAL_DNS}: end it, or launch with --dns-listen-address"),
+        ),
+    };
+    [range, dns]
+}
+
+fn resolver(&(server, responds): &(SocketAddr, bool)) -> Check {
+    let check = match responds {
+        true => Check::ok("dns_upstream", "responds to queries"),
+        false => Check::warning(
+            "dns_upstream",
+            "does not respond: correct /etc/resolv.conf, or launch with --dns-upstream",
+        ),
+    };
+    check.of(server.to_string())
 }
 
 fn dns(status: &StatusReport) -> Check {
@@ -211,6 +298,24 @@ fn password(status: &StatusReport) -> Check {
         }
         (PasswordState::Set | PasswordState::Rotating, false) => Check::ok(id, "the network has a password"),
     }
+}
+
+/// Returns a warning for each recent repair, which may explain a short outage
+fn repairs(status: &StatusReport) -> impl Iterator<Item = Check> {
+    let recent = status
+        .latest_repairs
+        .iter()
+        .filter(|repair| repair.age_s < RECENT);
+    recent.map(|repair| {
+        Check::warning(
+            "repair",
+            format!(
+                "{}; repaired {} ago: if this repeats, stop the program that makes the change",
+                repair.message,
+                duration(repair.age_s)
+            ),
+        )
+    })
 }
 
 /// Returns a failure for each problem that no other check covers

@@ -23,10 +23,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
             format!("weaved started less than {SETTLING} s ago; failures of connections are not shown yet"),
         ));
     }
-    checks.extend(facts.dials.iter().map(|(peer, result)| match result {
-        Ok(()) => Check::ok("tcp", "accepts connections to its control port").of(peer.to_string()),
-        Err(error) => Check::failed("tcp", error.clone()).of(peer.to_string()),
-    }));
+    checks.extend([outer_checksum(facts), versions(facts)]);
     checks.extend(handshakes(facts));
     checks
 }
@@ -58,17 +55,67 @@ fn connection(facts: &Facts, connection: &Connection) -> Vec<Check> {
 fn udp(connection: &Connection) -> Check {
     let id = "path";
     let reason = connection.reason.clone().unwrap_or_default();
-    let is_blocked = matches!(
-        connection.reason_id,
-        Some(PathReason::NoHeartbeatYet | PathReason::Silent | PathReason::SmallMtu | PathReason::HoldOff)
-    );
     match connection.path {
         None => Check::failed(id, format!("no path works in both directions: {reason}")),
-        Some(PathKind::Sleeve) if is_blocked => Check::warning(
+        Some(PathKind::Sleeve) if is_blocked(connection) => Check::warning(
             id,
             format!("frames take the slower path through user space: {reason}"),
         ),
         Some(path) => Check::ok(id, format!("{path} works in both directions")),
+    }
+}
+
+/// Returns true if heartbeats over VXLAN are lost
+const fn is_blocked(connection: &Connection) -> bool {
+    matches!(
+        connection.reason_id,
+        Some(PathReason::NoHeartbeatYet | PathReason::Silent | PathReason::SmallMtu | PathReason::HoldOff)
+    )
+}
+
+/// Judges UDP datagrams with wrong checksums; the counter includes all programs, so old errors alone mean nothing
+fn outer_checksum(facts: &Facts) -> Check {
+    let id = "outer_checksum";
+    let has_loss = facts
+        .connections
+        .iter()
+        .any(|connection| is_blocked(connection) || connection.state == ConnectionState::Pending);
+    match facts.checksum_errors {
+        [_, 0] => Check::ok(id, "no UDP datagram had a wrong checksum"),
+        [before, after] if after > before || has_loss => Check::warning(
+            id,
+            format!(
+                "{after} UDP datagrams had a wrong checksum, as after SNAT of VXLAN: exempt the ports of weaved from \
+                 NAT, or run ethtool -K DEVICE tx off on the sender"
+            ),
+        ),
+        [_, earlier] => Check::ok(
+            id,
+            format!("{earlier} UDP datagrams had a wrong checksum earlier; all paths work"),
+        ),
+    }
+}
+
+fn versions(facts: &Facts) -> Check {
+    let id = "version";
+    let Some(status) = facts.status.as_ref().filter(|_| !facts.neighbors.is_empty()) else {
+        return Check::skipped(id, "no neighbor to compare with");
+    };
+    let own = &status.version;
+    match facts
+        .neighbors
+        .iter()
+        .find(|neighbor| neighbor.version.as_ref() != Some(own))
+    {
+        None => Check::ok(id, format!("the neighbors run weaved {own} as well")),
+        Some(other) => {
+            let theirs = other.version.as_deref().unwrap_or("an older version");
+            Check::warning(
+                id,
+                format!("runs {theirs}, this host {own}: update the older host"),
+            )
+            .of(other.peer.nickname.as_str())
+        }
     }
 }
 

@@ -1,6 +1,20 @@
 use serde_json::json;
 
 use super::*;
+use crate::host_status::SocketTest;
+
+fn socket(error: Option<&str>) -> Option<SocketTest> {
+    Some(SocketTest {
+        address: "unix:///run/docker.sock".to_owned(),
+        error: error.map(str::to_owned),
+    })
+}
+
+fn container(n: u8) -> api::Attachment {
+    let (mac, address) = (format!("02:00:00:00:00:0{n}"), format!("10.7.0.{n}/24"));
+    serde_json::from_value(json!({ "container": format!("c{n}"), "mac": mac, "addresses": [address] }))
+        .unwrap()
+}
 
 /// Returns the facts of a healthy host with one peer
 fn healthy() -> Facts {
@@ -32,7 +46,15 @@ fn healthy() -> Facts {
         status: serde_json::from_value(status).unwrap(),
         connections: serde_json::from_value(connections).unwrap(),
         has_tun: true,
-        docker: Some(true),
+        docker: socket(None),
+        containers: vec![container(1)],
+        neighbors: vec![facts::Neighbor {
+            peer: serde_json::from_value(json!({ "name": "7a:00:00:00:00:02", "nickname": "h2" })).unwrap(),
+            version: Some("0.1.0".to_owned()),
+            clock_offset_s: Some(1),
+            containers: vec![container(2)],
+        }],
+        checksum_errors: [5, 5],
         ip_forward: Some(true),
         conntrack: Some((10, 1000)),
         free_disk: Some(1 << 30),
@@ -56,8 +78,28 @@ fn a_healthy_host_has_neither_warnings_nor_failures() {
 #[test]
 fn each_fault_has_its_check() {
     type Change = fn(&mut Facts);
-    let changes: [(&str, Outcome, Change); 16] = [
-        ("docker", Outcome::Failed, |facts| facts.docker = Some(false)),
+    let changes: [(&str, Outcome, Change); 22] = [
+        ("docker", Outcome::Failed, |facts| {
+            facts.docker = socket(Some("refused"))
+        }),
+        ("version", Outcome::Warning, |facts| {
+            facts.neighbors[0].version = None
+        }),
+        ("clock", Outcome::Warning, |facts| {
+            facts.neighbors[0].clock_offset_s = Some(61)
+        }),
+        ("outer_checksum", Outcome::Warning, |facts| {
+            facts.checksum_errors = [5, 6]
+        }),
+        ("dns_upstream", Outcome::Warning, |facts| {
+            facts.resolvers = vec![(options::LOCAL_DNS, false)]
+        }),
+        ("duplicate_mac", Outcome::Failed, |facts| {
+            facts.containers[0].mac = container(2).mac
+        }),
+        ("duplicate_address", Outcome::Failed, |facts| {
+            facts.containers[0].addresses = container(2).addresses
+        }),
         ("tun", Outcome::Failed, |facts| facts.has_tun = false),
         ("disk", Outcome::Failed, |facts| facts.free_disk = Some(1000)),
         ("clock", Outcome::Warning, |facts| {

@@ -9,8 +9,6 @@ mod network;
 mod proxy;
 mod run;
 
-use std::process::{Command, Stdio};
-
 pub(crate) use self::container::{DockerContainer, find};
 pub(crate) use self::environment::{EnvArgs, config, dns_args, env};
 pub(crate) use self::network::{remove as remove_networks, report as report_networks};
@@ -25,10 +23,5 @@ pub(crate) const SOCKET: &str = "/var/run/docker.sock";
 
 /// Returns the output of Docker's client, or its error message
 pub(crate) fn docker(line: &[&str]) -> Result<String, String> {
-    let output = Command::new(CLIENT).args(line).stdin(Stdio::null()).output();
-    let output = output.map_err(|error| error.to_string())?;
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
-    }
+    crate::process::output(CLIENT, line)
 }

@@ -42,6 +42,7 @@ impl App {
             names: Some(control.names),
             host: Some(self.host_status().await),
             repairs: self.repairs.counts(),
+            latest_repairs: self.repairs.latest(),
             problems: [
                 control.problems,
                 self.repairs.problems(),

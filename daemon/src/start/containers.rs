@@ -1,12 +1,12 @@
 //! Containers of the previous run, and what lets them reach this host: its own address, packet filter, DNS.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use control::ControlPlane;
 use ipnetwork::Ipv4Network;
-use options::{DnsAddress, DnsOptions, WeavedOptions};
+use options::{DnsAddress, DnsOptions, LOCAL_DNS, WeavedOptions};
 use tokio::sync::watch;
 
 use super::resources::Resources;
@@ -23,8 +23,6 @@ use crate::repairs::Repairs;
 /// Time limit for the packet filter: a restart that takes seconds costs paths, and `nft` takes some tens of
 /// milliseconds
 const FILTER_TIMEOUT: Duration = Duration::from_millis(250);
-/// Listen address of the DNS server for this host
-const LOCAL_DNS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6753);
 
 /// Everything between containers and this host
 pub(super) struct Containers {

@@ -1,0 +1,85 @@
+//! Requests to other machines: hosts that are not peers yet, and upstream DNS servers.
+
+use std::io::{self, Read as _};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _, UdpSocket};
+use std::time::Duration;
+
+use gossip::Prologue;
+use model::{Target, unspecified_like};
+
+use super::port_test::{self, GREETING, PortTest};
+
+/// Time limit for a connection attempt, and for the first bytes
+const DIAL: Duration = Duration::from_secs(3);
+
+/// Time limit for a DNS response
+const DNS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Recursive query for the name servers of the root zone (RFC 1035 section 4.1)
+const ROOT_QUERY: [u8; 17] = [0x77, 0x63, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1];
+
+/// Program on the control port of another host
+#[derive(Debug)]
+pub(super) enum Remote {
+    Weaved(Prologue),
+    /// `weavectl check --listen`
+    Listener(PortTest),
+}
+
+/// Identifies the program on the control port of a host; the error has the cause and the remedy
+pub(super) fn dial(peer: &Target, default_port: u16) -> Result<Remote, String> {
+    identify(&connect(peer, default_port)?).map_err(|error| {
+format!("accepts connections, but does not respond as weaved ({error}): look for another program on the port")
+})
+}
+
+fn identify(mut stream: &TcpStream) -> io::Result<Remote> {
+    stream.set_read_timeout(Some(DIAL))?;
+    let (mut received, mut byte) = (Vec::new(), [0]);
+    while received != GREETING {
+        stream.read_exact(&mut byte)?;
+        received.extend(byte);
+        if !GREETING.starts_with(&received)
+            && let Some((prologue, _length)) = Prologue::parse(&received).map_err(io::Error::other)?
+        {
+            return Ok(Remote::Weaved(prologue));
+        }
+    }
+    port_test::run(stream).map(Remote::Listener)
+}
+
+fn connect(peer: &Target, default_port: u16) -> Result<TcpStream, String> {
+    let port = peer.port.unwrap_or(default_port);
+    let addresses = (peer.host.as_str(), port).to_socket_addrs();
+    let addresses = addresses.map_err(|error| format!("cannot resolve {}: {error}", peer.host))?;
+    let mut error = format!("{} has no address", peer.host);
+    for address in addresses {
+        match TcpStream::connect_timeout(&address, DIAL) {
+            Ok(stream) => return Ok(stream),
+            Err(refused) if refused.kind() == io::ErrorKind::ConnectionRefused => {
+                error =
+                    format!("{address} refuses connections: start weaved there, or weavectl check --listen");
+            }
+            Err(failed) if failed.kind() == io::ErrorKind::TimedOut => {
+                error = format!(
+                    "{address} does not respond within {} s: open TCP port {port} in its firewall",
+                    DIAL.as_secs()
+                );
+            }
+            Err(failed) => error = format!("cannot connect to {address}: {failed}"),
+        }
+    }
+    Err(error)
+}
+
+/// Returns true if a DNS server sends any response to a query
+pub(super) fn resolver_responds(server: SocketAddr) -> bool {
+    let query = || {
+        let socket = UdpSocket::bind((unspecified_like(server.ip()), 0))?;
+        socket.connect(server)?;
+        socket.set_read_timeout(Some(DNS_TIMEOUT))?;
+        socket.send(&ROOT_QUERY)?;
+        socket.recv(&mut [0; 512])
+    };
+    query().is_ok()
+}
