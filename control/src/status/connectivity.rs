@@ -2,18 +2,19 @@
 
 use std::time::Instant;
 
-use api::{Connection, ConnectionState, Problem, ProblemKind};
+use api::{Connection, ConnectionState, IpamStatus, Problem, ProblemKind};
 
 use crate::plane::ControlPlane;
 
 /// Returns a problem for each connected peer without a path, and one if no peer is connected at all
-pub(super) fn problems(plane: &ControlPlane, now: Instant) -> Vec<Problem> {
+pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Instant) -> Vec<Problem> {
     let connections = super::connections(plane, now);
     let mut problems: Vec<Problem> = connections
         .iter()
         .filter_map(|connection| without_path(connection, plane))
         .collect();
     problems.extend(alone(&connections));
+    problems.extend(ipam.filter(|_| connections.is_empty()).and_then(deserted));
     problems
 }
 
@@ -41,3 +42,24 @@ fn alone(connections: &[Connection]) -> Option<Problem> {
         message: format!("{}: {}", first.address, first.error.clone().unwrap_or_default()),
     })
 }
+
+/// Returns the problem of a host without targets, to which none of the other hosts connects
+fn deserted(ipam: &IpamStatus) -> Option<Problem> {
+    let lost = ipam.unreachable().count();
+    let names: Vec<&str> = ipam
+        .unreachable()
+        .take(NAMED)
+        .map(|peer| peer.nickname.as_str())
+        .collect();
+    (lost > 0).then(|| Problem {
+        kind: ProblemKind::Peers,
+        subject: format!("0 of {lost} peers connected"),
+        message: format!(
+            "no connection from {}: run weavectl check there, or weavectl rmpeer for a host that is gone",
+            names.join(", ")
+        ),
+    })
+}
+
+/// Maximum number of hosts in a message
+const NAMED: usize = 3;

@@ -31,15 +31,20 @@ impl ControlPlane {
     }
 
     pub(crate) fn status(&self, now: Instant) -> ControlStatus {
+        let ipam = ipam(self, now);
         ControlStatus {
             router: router(self, now),
             security: security(self),
             overlay_mtu: self.config.overlay_mtu,
             drops: drops::drops(self),
-            ipam: ipam(self, now),
             names: names_fill(self),
             name_count: self.names.state.count(),
-            problems: [address_problems(self), connectivity::problems(self, now)].concat(),
+            problems: [
+                connectivity::problems(self, ipam.as_ref(), now),
+                address_problems(self),
+            ]
+            .concat(),
+            ipam,
         }
     }
 }

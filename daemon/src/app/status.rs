@@ -43,11 +43,12 @@ impl App {
             host: Some(self.host_status().await),
             repairs: self.repairs.counts(),
             latest_repairs: self.repairs.latest(),
+            // Problems of this host first: they may be the cause of those with peers.
             problems: [
-                control.problems,
                 self.repairs.problems(),
                 store_problems(&store),
                 self.dns.as_ref().map(View::problems).unwrap_or_default(),
+                control.problems,
             ]
             .concat(),
             store: Some(store),
