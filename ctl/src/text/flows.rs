@@ -54,10 +54,12 @@ fn line(f: &mut fmt::Formatter<'_>, flow: &Flow, names: &Names<'_>) -> fmt::Resu
         write!(f, " dst={dst}")?;
     }
     write!(f, " actions={}", Actions(&flow.actions, names))?;
-    write!(f, " packets={} bytes={} used=", flow.packets, flow.bytes)?;
+    write!(f, " packets={} bytes={}", flow.packets, flow.bytes)?;
     match flow.used_ms_ago {
-        None => writeln!(f, "never"),
-        Some(ms) => writeln!(f, "{}.{:03}s", ms / 1000, ms % 1000),
+        // Tunnels of a bridge have counters, but no time.
+        None if flow.packets > 0 => writeln!(f),
+        None => writeln!(f, " used=never"),
+        Some(ms) => writeln!(f, " used={}.{:03}s", ms / 1000, ms % 1000),
     }
 }
 
