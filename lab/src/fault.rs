@@ -4,7 +4,9 @@
 //! sees an error. `iptables` (legacy) and `nft` can both do this; the first one that works in this kernel is used.
 //! Delay needs the netem queue. [`wire`] provides counted loss and reordering.
 
+pub mod clock;
 pub mod disk;
+mod preload;
 pub mod wire;
 
 use std::net::Ipv4Addr;

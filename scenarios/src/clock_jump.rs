@@ -14,7 +14,7 @@ use model::PathKind;
 use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, clock_settime};
 
-use crate::faults::verdict;
+use crate::faults::reports::verdict;
 use crate::scenario::{LIMIT, Scenario, is_guest};
 
 pub(crate) const SCENARIO: Scenario = Scenario {

@@ -5,9 +5,9 @@ use lab::docker::Release;
 use crate::scenario::{Run, Scenario, When};
 use crate::{
     addresses, api_description, bad_input, bridge, broadcast, clock_jump, completion, cut, dashboard, disk,
-    docker, expose, faults, faults_on_hosts, hostile, isolation, lab_itself, lossy_wire, metrics, mtu, names,
-    nat, password, ports, prometheus, relay_chain, repairs, reset, restart, signals, sparse_mesh, stranger,
-    systemd, three_hosts, traffic, trust, underlay, upcalls, upgrade, waits, why,
+    docker, expose, faults, hostile, isolation, lab_itself, lossy_wire, metrics, mtu, names, nat, password,
+    ports, prometheus, relay_chain, repairs, reset, restart, signals, sparse_mesh, stranger, systemd,
+    three_hosts, traffic, trust, underlay, upcalls, upgrade, waits, why,
 };
 
 /// Scenarios of a normal run, in the order of execution
@@ -18,8 +18,6 @@ const ALL: &[Scenario] = &[
     sparse_mesh::SCENARIO,
     cut::SCENARIO,
     cut::LARGE_PACKETS,
-    faults::SCENARIO,
-    faults_on_hosts::SCENARIO,
     api_description::SCENARIO,
     dashboard::SCENARIO,
     metrics::SCENARIO,
@@ -185,4 +183,5 @@ pub(crate) fn runs() -> impl Iterator<Item = Run> {
         .chain(with_docker(DOCKER_NAMED_WHOLE, |_is_usual| When::NamedWhole))
         .chain(plain(SLOW, When::Named))
         .chain(plain(ALL, When::Always))
+        .chain(plain(faults::SCENARIOS, When::Always))
 }

@@ -16,7 +16,6 @@ mod disk;
 mod docker;
 mod expose;
 mod faults;
-mod faults_on_hosts;
 mod hostile;
 mod isolation;
 mod lab_itself;

@@ -10,6 +10,7 @@ use lab::topology::{ETHERNET, Lab};
 use lab::weave::{Launch, MEETING, Version};
 use model::PathKind;
 
+use crate::faults::reports::check_names;
 use crate::restart::LOST;
 use crate::scenario::{LIMIT, Scenario};
 
@@ -58,7 +59,8 @@ fn upgrade(lab: &mut Lab) -> Result<()> {
         &sites,
         &launch(Version::Previous),
         (Version::This, Version::Previous),
-    )
+    )?;
+    check_names(&first.host, &[], "version", "update the older host")
 }
 
 /// Waits until a host has paths to all others

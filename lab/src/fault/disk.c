@@ -1,18 +1,8 @@
-// A slow disk: fdatasync and fsync wait for the number of milliseconds in the file DELAY.
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <stdio.h>
-#include <time.h>
+// A slow disk: fdatasync and fsync wait for setting() milliseconds.
 
 static void wait_for_the_disk(void)
 {
-	FILE *file = fopen(DELAY, "re");
-	long milliseconds = 0;
-	if (!file)
-		return;
-	if (fscanf(file, "%ld", &milliseconds) != 1)
-		milliseconds = 0;
-	fclose(file);
+	long milliseconds = setting();
 	struct timespec left = { milliseconds / 1000, milliseconds % 1000 * 1000000 };
 	while (nanosleep(&left, &left) != 0)
 		;

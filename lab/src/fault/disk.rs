@@ -3,51 +3,33 @@
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 
-use crate::command::{DEADLINE, run, run_here};
+use super::preload::Preload;
+use crate::command::run_here;
 use crate::topology::Host;
 use crate::weave::Launch;
 
 /// A disk with delayed `fdatasync`, for a single weaved
 #[derive(Debug)]
-pub struct SlowDisk {
-    library: PathBuf,
-    delay: PathBuf,
-}
+pub struct SlowDisk(Preload);
 
 impl SlowDisk {
     /// Creates a disk without a delay
     pub fn create(host: &Host) -> Result<Self> {
-        let [source, library, delay] = ["disk.c", "disk.so", "delay"].map(|name| host.files().join(name));
-        fs::write(&source, include_str!("disk.c"))?;
-        let mut compiler = Command::new("cc");
-        compiler
-            .args(["-O2", "-Wall", "-shared", "-fPIC", "-o"])
-            .args([&library, &source])
-            .arg(format!("-DDELAY=\"{}\"", delay.display()))
-            .arg("-ldl");
-        run(compiler, DEADLINE)?.ok()?;
-        let disk = Self { library, delay };
-        disk.take(Duration::ZERO)?;
-        Ok(disk)
+        Preload::compile(host, "disk", include_str!("disk.c")).map(Self)
     }
 
     /// Returns launch options for the weaved with this disk
     pub fn under(&self, launch: &Launch) -> Launch {
-        launch
-            .clone()
-            .environment("LD_PRELOAD", &self.library.to_string_lossy())
+        self.0.under(launch)
     }
 
     /// Sets the delay of each `fdatasync`
     pub fn take(&self, delay: Duration) -> Result<()> {
-        let new = self.delay.with_extension("new");
-        fs::write(&new, delay.as_millis().to_string())?;
-        fs::rename(new, &self.delay).context("cannot set the delay of the disk")
+        self.0.set(delay.as_millis())
     }
 }
 

@@ -194,7 +194,7 @@ fn without_loss<T>([site1, site2]: &[Site; 2], act: impl FnOnce() -> Result<T>) 
 }
 
 /// Makes weaved store more than its file has room for, or removes it again
-fn weigh_down(host: &Host, verb: &str) -> Result<()> {
+pub(crate) fn weigh_down(host: &Host, verb: &str) -> Result<()> {
     let targets = (1..=TARGETS).map(|number| format!("192.0.2.1:{number}"));
     let targets: Vec<String> = targets.collect();
     let line: Vec<&str> = [verb]

@@ -96,7 +96,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
     (
         "check",
-        "its examples name hosts that do not exist, which fails: see faults",
+        "its examples name hosts that do not exist, which fails: see fault-before-joining",
     ),
     (
         "dashboard",

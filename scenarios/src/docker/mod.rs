@@ -64,7 +64,7 @@ fn two_hosts(lab: &mut Lab, launch: &Launch) -> Result<[Docker; 2]> {
 }
 
 /// Creates one host with Docker, weaved and weave-docker
-fn one_host(lab: &mut Lab) -> Result<Docker> {
+pub(crate) fn one_host(lab: &mut Lab) -> Result<Docker> {
     let host = lab.host("host1")?;
     let [mut docker] = Docker::boot([&host])?;
     host.launch(&Launch::plain())?;

@@ -1,0 +1,184 @@
+//! Faults of a host: its kernel, disk, clock, and other programs.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use api::TraceCauseKind as Cause;
+use lab::command::Background;
+use lab::fault::clock::Clock;
+use lab::fault::disk::SmallDisk;
+use lab::judge::ovs;
+use lab::requirement::Skip;
+use lab::topology::{Host, Lab};
+use lab::wait::wait_until;
+use lab::weave::Launch;
+use nix::sys::signal::Signal;
+
+use super::reports::{PATIENCE, check_names, checks, pair, sh, status_names, verdict, well, why_names};
+use crate::disk::full::weigh_down;
+use crate::docker::one_host;
+use crate::scenario::is_guest;
+use crate::why::why;
+
+pub(super) fn flows_changed(lab: &mut Lab) -> Result<()> {
+    let [from, to] = &pair(lab)?;
+    let host = from.host.namespace();
+    // The next frame installs its flow again.
+    sh(host, "ovs-dpctl del-flows")?;
+    well(from, to)?;
+    let mac = to.host.attachments()?.first().context("no container")?.mac;
+    // weaved may restore the flow before the probe.
+    wait_until("why names a flow that drops", PATIENCE, || {
+        let flows = host.run(&["ovs-dpctl", "-m", "--no-names", "dump-flows"])?.ok()?;
+        let flow = flows.lines().find(|flow| flow.contains(&format!("dst={mac})")));
+        let (key, _counters) = flow
+            .and_then(|flow| flow.split_once(", packets:"))
+            .with_context(|| flows.clone())?;
+        // ovs-dpctl cannot parse the fields that it prints with an empty mask.
+        let key: Vec<&str> = key.split(',').filter(|field| !field.ends_with("(0/0)")).collect();
+        host.run(&["ovs-dpctl", "mod-flow", &key.join(","), "drop"])?
+            .ok()?;
+        let causes = why(from, from, to, None)?.causes;
+        Ok(causes.first().is_some_and(|cause| cause.kind == Cause::WrongFlow))
+    })
+    .map(drop)
+}
+
+pub(super) fn device_down(lab: &mut Lab) -> Result<()> {
+    let [from, to] = &pair(lab)?;
+    sh(
+        from.host.namespace(),
+        "ip link set $(ip -o link | grep -o 'vethwepl[^@]*') down",
+    )?;
+    check_names(&from.host, &[], "repair", "on the host down")?;
+    well(from, to)
+}
+
+pub(super) fn forward_drop(lab: &mut Lab) -> Result<()> {
+    let [from, to] = &pair(lab)?;
+    let host = to.host.namespace();
+    // User Mode Linux has no tables of nftables for iptables.
+    let has_both = host.run(&["iptables", "-N", "lab"])?.status.success();
+    for program in has_both
+        .then_some("iptables")
+        .into_iter()
+        .chain(["iptables-legacy"])
+    {
+        sh(host, &format!("{program} -P FORWARD DROP"))?;
+        well(from, to).with_context(|| format!("weaved adds no rule to {program}"))?;
+    }
+    if ovs::is_here() || !Path::new("/proc/sys/net/bridge").exists() {
+        println!("frames of containers do not pass nftables on this kernel");
+        return Ok(());
+    }
+    sh(
+        host,
+        "nft 'add table inet lab; add chain inet lab forward { type filter hook forward priority 0; policy drop; }'",
+    )?;
+    why_names(from, to, Cause::LostOnHost, "weavectl check")?;
+    let remedy = "nft insert rule inet lab forward iifname weave accept";
+    check_names(&to.host, &[], "forward", remedy)?;
+    sh(host, remedy)?;
+    let after = checks(&to.host, &[])?;
+    ensure!(
+        after
+            .iter()
+            .any(|check| check.id == "forward" && !check.is_finding()),
+        "{after:?}"
+    );
+    well(from, to)
+}
+
+pub(super) fn conntrack_full(lab: &mut Lab) -> Result<()> {
+    ensure!(
+        is_guest(),
+        Skip("would change the limit of this machine; runs only in a guest".to_owned())
+    );
+    let [from, to] = &pair(lab)?;
+    sh(
+        from.host.namespace(),
+        "iptables-legacy -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT",
+    )?;
+    let limit = "/proc/sys/net/netfilter/nf_conntrack_max";
+    let before = fs::read_to_string(limit)?;
+    fs::write(limit, "1")?;
+    let named = check_names(&from.host, &[], "conntrack", "nf_conntrack_max");
+    fs::write(limit, before)?;
+    named.and_then(|()| well(from, to))
+}
+
+pub(super) fn full_disk(lab: &mut Lab) -> Result<()> {
+    let host = &lab.host("host1")?;
+    let disk = SmallDisk::mount(host)?;
+    host.launch(&Launch::plain())?;
+    disk.fill()?;
+    weigh_down(host, "connect")?;
+    check_names(host, &[], "disk", "No space left on device")?;
+    status_names(host, "No space left on device")
+}
+
+pub(super) fn docker_stopped(lab: &mut Lab) -> Result<()> {
+    let mut docker = one_host(lab)?;
+    let host = &docker.host().clone();
+    let all = checks(host, &[])?;
+    for id in ["docker", "weave_docker", "docker_driver"] {
+        ensure!(
+            all.iter().any(|check| check.id == id && check.outcome == "ok"),
+            "{id}: {all:?}"
+        );
+    }
+    docker.end_dockerd(Signal::SIGTERM)?;
+    status_names(host, "systemctl start docker")?;
+    check_names(host, &[], "docker", "not reachable")?;
+    docker.start_dockerd()?;
+    recovers(host)
+}
+
+pub(super) fn dns_port_taken(lab: &mut Lab) -> Result<()> {
+    let host = &lab.host("host1")?;
+    let server = name_server(host, 6753)?;
+    check_names(host, &[], "dns", "127.0.0.1:6753")?;
+    let refused = host.try_launch(&Launch::plain())?.refused()?;
+    ensure!(refused.contains("127.0.0.1:6753"), "{refused}");
+    server.stop(Signal::SIGTERM)?;
+
+    host.launch(&Launch::plain())?;
+    let socket = host
+        .namespace()
+        .enter(|| Ok(std::net::UdpSocket::bind("0.0.0.0:53")?))?;
+    host.weavectl(&["expose", "10.32.0.9/24"])?.ok()?;
+    status_names(host, "10.32.0.9:53 is in use")?;
+    drop(socket);
+    recovers(host)
+}
+
+/// The scenario `clock-jump` sets the kernel's clock, which all hosts share
+pub(super) fn clock_jump(lab: &mut Lab) -> Result<()> {
+    let [from, to] = &pair(lab)?;
+    let clock = Clock::create(&to.host)?;
+    let launch = clock.under(&Launch::plain().peer(from.host.address()?));
+    to.host.stop()?;
+    to.host.launch(&launch)?;
+    well(from, to)?;
+    clock.set_ahead(Duration::from_secs((30 * 24 + 1) * 3600))?;
+    check_names(&from.host, &[], "clock", "the clock of host2 differs by 30d")?;
+    well(from, to)
+}
+
+/// Starts dnsmasq on the loopback address
+pub(super) fn name_server(host: &Host, port: u16) -> Result<Background> {
+    let line = format!(
+        "exec dnsmasq --keep-in-foreground --conf-file=/dev/null --pid-file= --port={port} --bind-interfaces \
+         --listen-address=127.0.0.1 --no-resolv --user=root"
+    );
+    host.namespace().start(&["sh", "-c", &line])
+}
+
+fn recovers(host: &Host) -> Result<()> {
+    wait_until("the status is ok again", PATIENCE, || {
+        Ok(verdict(host)?.starts_with("ok"))
+    })
+    .map(drop)
+}

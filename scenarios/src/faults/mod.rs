@@ -1,0 +1,188 @@
+//! One scenario for each injected fault: `weavectl status`, `check` or `why` names the cause, and none without a fault.
+
+mod containers;
+mod healthy;
+mod host;
+mod joining;
+pub(crate) mod reports;
+mod underlay;
+
+use anyhow::Result;
+use lab::requirement::Kernel::{self, Any, AnyInAll, OpenVswitch, Own};
+use lab::topology::Lab;
+
+use crate::scenario::{LIMIT, Scenario};
+
+pub(crate) const SCENARIOS: &[Scenario] = &[
+    fault(
+        "fault-none",
+        "no command reports a fault on healthy hosts, and the report has no secret",
+        Any,
+        healthy::none,
+    ),
+    fault(
+        "fault-before-joining",
+        "ports, MTU and routes of a host without weaved",
+        Own,
+        joining::ports,
+    ),
+    fault(
+        "fault-ports-closed",
+        "UDP is blocked in both directions",
+        AnyInAll,
+        underlay::closed_both_ways,
+    ),
+    fault(
+        "fault-ports-closed-one-way",
+        "VXLAN, then all traffic, is blocked in one direction",
+        AnyInAll,
+        underlay::closed_one_way,
+    ),
+    fault(
+        "fault-large-packets",
+        "large VXLAN packets are lost without an ICMP error",
+        AnyInAll,
+        underlay::mtu_hole,
+    ),
+    fault(
+        "fault-checksum",
+        "VXLAN packets arrive with a wrong UDP checksum",
+        Own,
+        underlay::wrong_checksum,
+    ),
+    fault(
+        "fault-rp-filter",
+        "a reverse path filter drops the packets of a peer",
+        AnyInAll,
+        underlay::reverse_path_filter,
+    ),
+    fault(
+        "fault-relay-gone",
+        "the only host between two others ends",
+        AnyInAll,
+        underlay::relay_gone,
+    ),
+    fault(
+        "fault-password",
+        "a host has another password",
+        Own,
+        joining::wrong_password,
+    ),
+    fault(
+        "fault-range",
+        "a host has another address range",
+        Own,
+        joining::other_range,
+    ),
+    fault(
+        "fault-old-version",
+        "a peer has the protocol versions of Weave Net",
+        Own,
+        joining::old_version,
+    ),
+    fault(
+        "fault-stale-neighbor",
+        "a container has a wrong neighbor entry",
+        AnyInAll,
+        containers::stale_neighbor,
+    ),
+    fault(
+        "fault-interface-gone",
+        "a container's interface is down, or deleted",
+        AnyInAll,
+        containers::interface_gone,
+    ),
+    fault(
+        "fault-container-filter",
+        "rules, routes and closed ports in containers",
+        AnyInAll,
+        containers::filters,
+    ),
+    fault(
+        "fault-duplicate-address",
+        "two containers have the same address",
+        AnyInAll,
+        containers::duplicate_address,
+    ),
+    fault(
+        "fault-duplicate-mac",
+        "two containers have the same MAC address",
+        AnyInAll,
+        containers::duplicate_mac,
+    ),
+    fault(
+        "fault-loop",
+        "two containers bridge the network a second time",
+        OpenVswitch,
+        containers::second_bridge,
+    ),
+    fault(
+        "fault-upcall-flood",
+        "a container sends from thousands of MAC addresses",
+        OpenVswitch,
+        containers::upcall_flood,
+    ),
+    fault(
+        "fault-flow",
+        "another program deletes flows, or changes one",
+        OpenVswitch,
+        host::flows_changed,
+    ),
+    fault(
+        "fault-device-down",
+        "a container's device on the host is down",
+        AnyInAll,
+        host::device_down,
+    ),
+    fault(
+        "fault-forward-drop",
+        "forward chains of iptables and nftables drop by default",
+        AnyInAll,
+        host::forward_drop,
+    ),
+    fault(
+        "fault-conntrack",
+        "the connection tracking table is full",
+        OpenVswitch,
+        host::conntrack_full,
+    ),
+    fault(
+        "fault-disk",
+        "the disk with the state is full",
+        Own,
+        host::full_disk,
+    ),
+    fault(
+        "fault-docker-stopped",
+        "Docker is stopped",
+        Own,
+        host::docker_stopped,
+    ),
+    fault(
+        "fault-dns-port",
+        "another name server has a port of weaved",
+        Own,
+        host::dns_port_taken,
+    ),
+    fault(
+        "fault-clock",
+        "the clock of one host jumps by a month",
+        Own,
+        host::clock_jump,
+    ),
+];
+
+const fn fault(
+    name: &'static str,
+    about: &'static str,
+    kernel: Kernel,
+    act: fn(&mut Lab) -> Result<()>,
+) -> Scenario {
+    Scenario {
+        name,
+        about,
+        kernel,
+        limit: LIMIT,
+        act,
+    }
+}

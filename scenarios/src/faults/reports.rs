@@ -1,0 +1,130 @@
+//! Healthy hosts to start from, and the reports of `weavectl status`, `check` and `why`.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use api::TraceCauseKind;
+use lab::namespace::Namespace;
+use lab::site::{Site, launch_and_attach, on_one_network};
+use lab::topology::{ETHERNET, Host, Lab};
+use lab::wait::{Look, wait_for};
+use lab::weave::{Launch, usual_path};
+use serde::Deserialize;
+
+use crate::why::why;
+
+/// Time limit for a cause to be named, and for the network to recover
+pub(super) const PATIENCE: Duration = Duration::from_secs(40);
+
+/// A row of `weavectl check`
+#[derive(Debug, Deserialize)]
+pub(super) struct Check {
+    pub(super) id: String,
+    pub(super) outcome: String,
+    pub(super) message: String,
+}
+
+impl Check {
+    pub(super) fn is_finding(&self) -> bool {
+        ["failed", "warning"].contains(&self.outcome.as_str())
+    }
+}
+
+/// Returns two connected hosts that report no failure
+pub(super) fn pair(lab: &mut Lab) -> Result<[Site; 2]> {
+    let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
+    launch_and_attach(&sites, &Launch::plain(), usual_path())?;
+    well(&sites[0], &sites[1])?;
+    Ok(sites)
+}
+
+/// Runs a script that has to succeed
+pub(super) fn sh(namespace: &Namespace, script: &str) -> Result<()> {
+    namespace.run(&["sh", "-e", "-c", script])?.ok().map(drop)
+}
+
+/// Waits until a container reaches another one, and neither host reports a failure
+pub(super) fn well(from: &Site, to: &Site) -> Result<()> {
+    wait_for("no failure is reported", PATIENCE, || {
+        let mut failures = match why(from, from, to, None) {
+            Ok(trace) if trace.delivered == Some(true) && trace.causes.is_empty() => Vec::new(),
+            other => vec![format!("{other:?}")],
+        };
+        for host in [&from.host, &to.host] {
+            failures.extend(Some(verdict(host)?).filter(|verdict| !verdict.starts_with("ok")));
+            let failed = checks(host, &[])?
+                .into_iter()
+                .filter(|check| check.outcome == "failed");
+            failures.extend(failed.map(|check| check.message));
+        }
+        Ok(match failures.is_empty() {
+            true => Look::Done(()),
+            false => Look::NotYet(failures.join("; ")),
+        })
+    })
+    .map(drop)
+}
+
+/// Waits until the first line of `weavectl status` is `degraded` with this text
+pub(super) fn status_names(host: &Host, text: &str) -> Result<()> {
+    named(&format!("status on {host}"), "degraded", text, || {
+        Ok(vec![verdict(host)?])
+    })?;
+    let finished = host.weavectl(&["status", "--check"])?;
+    let expected = if finished.stdout.starts_with("ok") { 0 } else { 3 };
+    ensure!(finished.status.code() == Some(expected), "{finished}");
+    Ok(())
+}
+
+/// Waits until `weavectl check` has a warning or failure with this id and text
+pub(crate) fn check_names(host: &Host, peers: &[&str], id: &str, text: &str) -> Result<()> {
+    named(&format!("check on {host}"), id, text, || {
+        let findings = checks(host, peers)?.into_iter().filter(Check::is_finding);
+        Ok(findings
+            .map(|check| format!("{}: {}", check.id, check.message))
+            .collect())
+    })
+}
+
+/// Waits until the first cause of `weavectl why` has this kind and text
+pub(super) fn why_names(from: &Site, to: &Site, kind: TraceCauseKind, text: &str) -> Result<()> {
+    named("why", &format!("{kind:?}"), text, || {
+        let first = why(from, from, to, None)?.causes.into_iter().take(1);
+        Ok(first
+            .map(|cause| format!("{:?}: {}", cause.kind, cause.message))
+            .collect())
+    })
+}
+
+/// Waits for a line `ID: …TEXT…`, and prints it
+fn named(command: &str, id: &str, text: &str, lines: impl Fn() -> Result<Vec<String>>) -> Result<()> {
+    let (line, took) = wait_for(&format!("{command} has {id} with {text:?}"), PATIENCE, || {
+        let lines = lines()?;
+        let found = lines
+            .iter()
+            .find(|line| line.starts_with(&format!("{id}: ")) && line.contains(text));
+        Ok(found
+            .cloned()
+            .map_or_else(|| Look::NotYet(lines.join("; ")), Look::Done))
+    })?;
+    println!("{command}, after {took:.1?}: {line}");
+    Ok(())
+}
+
+/// Returns the first line of `weavectl status`
+pub(crate) fn verdict(host: &Host) -> Result<String> {
+    let text = host.weavectl(&["status"])?.ok()?;
+    text.lines().next().map(str::to_owned).context("an empty status")
+}
+
+/// Returns all rows of `weavectl check`, and checks its exit status
+pub(super) fn checks(host: &Host, peers: &[&str]) -> Result<Vec<Check>> {
+    let finished = host.weavectl(&[&["check", "--json"], peers].concat())?;
+    let checks: Vec<Check> = serde_json::from_str(&finished.stdout).with_context(|| finished.to_string())?;
+    let has_failed = checks.iter().any(|check| check.outcome == "failed");
+    ensure!(
+        finished.status.code() == Some(if has_failed { 3 } else { 0 }),
+        "{finished}"
+    );
+    Ok(checks)
+}

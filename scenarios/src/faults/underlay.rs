@@ -1,0 +1,103 @@
+//! Faults between hosts.
+
+use anyhow::{Result, ensure};
+use lab::fault::{self, Traffic};
+use lab::judge::ping::Ping;
+use lab::site::in_a_line;
+use lab::topology::Lab;
+use lab::wait::wait_until;
+use lab::weave::{Launch, PORT, VXLAN_PORT, openvswitch_or_sleeve};
+
+use super::reports::{PATIENCE, check_names, pair, sh, status_names, verdict, well};
+
+pub(super) fn closed_both_ways(lab: &mut Lab) -> Result<()> {
+    let [site1, site2] = &pair(lab)?;
+    let events = site1.host.weavectl_beside(&["events", "-o", "json"])?;
+    let _vxlan = fault::cut(&site1.host, &site2.host, Traffic::Udp(VXLAN_PORT))?;
+    let sleeve = fault::cut(&site1.host, &site2.host, Traffic::Udp(PORT))?;
+    for host in [&site1.host, &site2.host] {
+        status_names(host, "6783")?;
+        check_names(host, &[], "path", "6783")?;
+    }
+    sleeve.heal()?;
+    for state in [r#""state":"pending""#, r#""state":"established","path":"sleeve""#] {
+        wait_until(state, PATIENCE, || Ok(events.printed().contains(state)))?;
+    }
+    well(site1, site2)
+}
+
+pub(super) fn closed_one_way(lab: &mut Lab) -> Result<()> {
+    let [site1, site2] = &pair(lab)?;
+    let _vxlan = fault::deafen(&site1.host, &site2.host, Traffic::Udp(VXLAN_PORT), 1000)?;
+    for host in [&site1.host, &site2.host] {
+        check_names(host, &[], "path", "6784")?;
+    }
+    let all = fault::deafen(&site1.host, &site2.host, Traffic::All, 1000)?;
+    status_names(&site2.host, "0 of 1 peers connected")?;
+    check_names(&site2.host, &[], "tcp", "6783")?;
+    let line = ["why", &site2.address.to_string(), &site1.address.to_string()];
+    let finished = site2.host.weavectl(&line)?;
+    ensure!(
+        finished.status.code() == Some(2) && finished.stderr.contains("does not answer: host1"),
+        "{finished}"
+    );
+    all.heal()?;
+    well(site1, site2)
+}
+
+pub(super) fn mtu_hole(lab: &mut Lab) -> Result<()> {
+    let [site1, site2] = &pair(lab)?;
+    let _large = fault::cut(&site1.host, &site2.host, Traffic::LargeUdp(VXLAN_PORT))?;
+    // Only a path with traffic gets large heartbeats often.
+    let _ping = Ping::to(site2.address).start(site1.container.namespace())?;
+    check_names(&site1.host, &[], "path", "MTU")?;
+    well(site1, site2)
+}
+
+pub(super) fn wrong_checksum(lab: &mut Lab) -> Result<()> {
+    let [site1, site2] = &pair(lab)?;
+    // With offloads, veth devices neither compute nor verify checksums.
+    for (host, other) in [(&site1.host, &site2.host), (&site2.host, &site1.host)] {
+        sh(
+            host.namespace(),
+            &format!("ethtool -K {} tx off rx off", host.leg_towards(other)?.device),
+        )?;
+    }
+    sh(
+        site2.host.namespace(),
+        "nft 'add table ip lab; add chain ip lab in { type filter hook prerouting priority -300; }; \
+         add rule ip lab in udp dport 6784 @th,48,16 set 1'",
+    )?;
+    check_names(&site2.host, &[], "outer_checksum", "SNAT")
+}
+
+pub(super) fn reverse_path_filter(lab: &mut Lab) -> Result<()> {
+    let [site1, site2] = &pair(lab)?;
+    let host = site2.host.namespace();
+    sh(
+        host,
+        "ip link add lab up type bridge; echo 1 > /proc/sys/net/ipv4/conf/all/rp_filter",
+    )?;
+    host.ip(&["route", "add", &site1.host.address()?.to_string(), "dev", "lab"])?;
+    check_names(&site2.host, &[], "rp_filter", "reverse path filters dropped")?;
+    sh(host, "ip link delete lab")?;
+    well(site1, site2)
+}
+
+pub(super) fn relay_gone(lab: &mut Lab) -> Result<()> {
+    let [near, relay, far] = &in_a_line(
+        lab,
+        ["near", "relay", "far"],
+        &Launch::plain(),
+        openvswitch_or_sleeve(),
+    )?;
+    well(near, far)?;
+    let before = verdict(&near.host)?;
+    ensure!(before == "ok: 2 other hosts: 1 direct, 1 relayed", "{before}");
+    relay.host.kill_weaved()?;
+    let _gone = fault::filter(&relay.host, Traffic::All)?;
+    status_names(&far.host, &relay.host.address_for(&far.host)?.to_string())?;
+    // This host has no target that could fail.
+    status_names(&near.host, "relay")?;
+    check_names(&near.host, &[], "leases", "unreachable")
+}
