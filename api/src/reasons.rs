@@ -168,6 +168,7 @@ reasons! {
         NoDevice "no_device" "the kernel refuses the VXLAN device"
         NoHeartbeatYet "no_heartbeat_yet" "no heartbeat yet"
         Silent "silent" "heartbeats have stopped"
+        OneWay "one_way" "heartbeats to the peer are lost"
         OtherMtu "other_mtu" "MTU of containers differs, which a bridge cannot handle"
         SmallMtu "small_mtu" "path MTU too small"
         HoldOff "hold_off" "waiting after a failure"

@@ -233,7 +233,9 @@ mod tests {
             let reject = OURS.check(&theirs).unwrap_err();
             assert_eq!(
                 reject.text(true),
-                format!("remote version range {range} is incompatible with ours [5,7]")
+                format!(
+                    "remote version range {range} is incompatible with ours [5,7]; update the older host"
+                )
             );
         }
     }
@@ -259,11 +261,11 @@ mod tests {
         let reject = OURS.check(&theirs).unwrap_err();
         assert_eq!(
             reject.text(true),
-            "the remote belongs to network staging, this host to weave"
+            "the remote belongs to network staging, this host to weave; see --network-name"
         );
         assert_eq!(
             reject.text(false),
-            "the remote belongs to network weave, this host to staging"
+            "the remote belongs to network weave, this host to staging; see --network-name"
         );
     }
 

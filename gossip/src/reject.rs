@@ -60,8 +60,8 @@ impl Reject {
 
     /// Returns the text for the operator: on the refusing side (`by_us`) or on the refused one
     pub fn text(self, by_us: bool) -> String {
-        const EXPECTED: &str = "password specified, but peer requested an unencrypted connection";
-        const UNEXPECTED: &str = "no password specified, but peer requested an encrypted connection";
+        const EXPECTED: &str = "password specified, but peer requested an unencrypted connection; give all hosts the same password";
+        const UNEXPECTED: &str = "no password specified, but peer requested an encrypted connection; give all hosts the same password";
         match (self, by_us) {
             (Self::Versions { ours, theirs }, true)
             | (
@@ -71,11 +71,15 @@ impl Reject {
                 },
                 false,
             ) => {
-                format!("remote version range {theirs} is incompatible with ours {ours}")
+                format!(
+                    "remote version range {theirs} is incompatible with ours {ours}; update the older host"
+                )
             }
             (Self::PasswordMissing, true) | (Self::PasswordUnexpected, false) => EXPECTED.to_owned(),
             (Self::PasswordMissing, false) | (Self::PasswordUnexpected, true) => UNEXPECTED.to_owned(),
-            (Self::PasswordWrong, _) => "authentication failed: the passwords differ".to_owned(),
+            (Self::PasswordWrong, _) => {
+                "authentication failed: the passwords differ; give all hosts the same password".to_owned()
+            }
             (Self::ConnectionLimit(limit), true) => format!("connection limit reached ({limit})"),
             (Self::ConnectionLimit(limit), false) => {
                 format!("connection limit of the remote reached ({limit})")
@@ -88,7 +92,7 @@ impl Reject {
                     theirs: ours,
                 },
                 false,
-            ) => format!("the remote belongs to network {theirs}, this host to {ours}"),
+            ) => format!("the remote belongs to network {theirs}, this host to {ours}; see --network-name"),
             (Self::Banned, true) => "the key of the remote is banned".to_owned(),
             (Self::Banned, false) => "the key of this host is banned from the network".to_owned(),
             (Self::NameCollision(name), _) => format!("duplicate peer name: another host is {name}"),
@@ -108,11 +112,11 @@ mod tests {
         };
         assert_eq!(
             versions.text(true),
-            "remote version range [1,2] is incompatible with ours [3,4]"
+            "remote version range [1,2] is incompatible with ours [3,4]; update the older host"
         );
         assert_eq!(
             versions.text(false),
-            "remote version range [3,4] is incompatible with ours [1,2]"
+            "remote version range [3,4] is incompatible with ours [1,2]; update the older host"
         );
         assert_eq!(
             Reject::PasswordMissing.text(true),

@@ -59,6 +59,8 @@ pub enum Health {
         /// Round-trip time
         rtt: Option<Duration>,
     },
+    /// Heartbeats of the neighbor arrive, but those of this host get no reply
+    OneWay,
     /// Heartbeats have stopped
     Down {
         /// Time since the last heartbeat
@@ -205,6 +207,11 @@ pub enum Reason {
         /// VXLAN port
         port: u16,
     },
+    /// Only heartbeats to the neighbor are lost
+    OneWay {
+        /// VXLAN port
+        port: u16,
+    },
     /// Containers of both hosts have different MTUs, and a bridge at one end answers no packet that is too large for
     /// the other
     OtherMtu {
@@ -250,6 +257,10 @@ impl fmt::Display for Reason {
                 let silent = silent.as_secs_f64();
                 write!(f, "fastdp: no heartbeat for {silent:.1}s (UDP {port} blocked?)")
             }
+            Self::OneWay { port } => write!(
+                f,
+                "fastdp: no heartbeat reaches the peer (UDP {port} blocked on the way there?)"
+            ),
             Self::OtherMtu { here, there } => write!(
                 f,
                 "containers have an MTU of {here} here and {there} there, which a bridge cannot handle: use one --mtu"
@@ -365,7 +376,7 @@ impl PathChooser {
                 reason: None,
                 mtu: match self.inputs.fastdp {
                     Health::Up { mtu, .. } => mtu.map(|mtu| self.inputs.usable_mtu(mtu)),
-                    Health::Unproven | Health::Down { .. } => None,
+                    Health::Unproven | Health::OneWay | Health::Down { .. } => None,
                 },
             },
         }
@@ -427,6 +438,7 @@ fn fastdp_excluded(config: &ChooserConfig, inputs: &Inputs) -> Option<Reason> {
     }
     match inputs.fastdp {
         Health::Unproven => Some(Reason::NoHeartbeatYet { port }),
+        Health::OneWay => Some(Reason::OneWay { port }),
         Health::Down { silent } => Some(Reason::Silent { silent, port }),
         Health::Up { mtu: Some(mtu), .. } => {
             let of_kernel = inputs.kernel_mtu.unwrap_or(0).min(inputs.container_mtu);
@@ -444,7 +456,7 @@ fn fastdp_excluded(config: &ChooserConfig, inputs: &Inputs) -> Option<Reason> {
 const fn sleeve(inputs: &Inputs) -> Option<Option<u16>> {
     match inputs.sleeve {
         Health::Up { mtu, .. } => Some(mtu),
-        Health::Unproven | Health::Down { .. } => None,
+        Health::Unproven | Health::OneWay | Health::Down { .. } => None,
     }
 }
 

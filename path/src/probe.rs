@@ -106,6 +106,7 @@ pub struct PathProbe {
     /// Smoothed deviation of the round trips from `rtt`
     variance: Duration,
     last_heard: Option<Instant>,
+    /// Heartbeats arrive although the path is down; those from before a failure say nothing about its direction
     receives_pings: bool,
     frozen: bool,
     path_use: PathUse,
@@ -262,7 +263,7 @@ impl PathProbe {
         if self.frozen {
             return;
         }
-        self.receives_pings = self.last_heard.is_some_and(|at| {
+        self.receives_pings &= self.last_heard.is_some_and(|at| {
             now.saturating_duration_since(at) < self.config.interval.saturating_mul(self.config.missed)
         });
         let starved = self.poll_timeout().is_some_and(|(due, _)| {
@@ -446,7 +447,7 @@ impl PathProbe {
 
     fn received(&mut self, now: Instant) {
         self.last_heard = Some(now);
-        self.receives_pings = true;
+        self.receives_pings = !self.liveness.is_up();
     }
 
     fn answered(&mut self, sent: &Sent, size: u16, now: Instant) {

@@ -69,6 +69,7 @@ pub(super) const fn reason_id(reason: Reason) -> PathReason {
         Reason::NoTunnel(TunnelFault::NoFilter) => PathReason::NoFilter,
         Reason::NoTunnel(TunnelFault::Refused(_)) => PathReason::NoDevice,
         Reason::NoHeartbeatYet { .. } => PathReason::NoHeartbeatYet,
+        Reason::OneWay { .. } => PathReason::OneWay,
         Reason::Silent { .. } => PathReason::Silent,
         Reason::OtherMtu { .. } => PathReason::OtherMtu,
         Reason::SmallMtu { .. } => PathReason::SmallMtu,

@@ -71,7 +71,9 @@ impl KernelMtu {
 pub(super) fn too_small_mtu(offer: &Offer, settings: &Settings, fastdp: Health) -> Option<u16> {
     let path_mtu = match fastdp {
         Health::Up { mtu: Some(mtu), .. } => mtu,
-        Health::Up { mtu: None, .. } | Health::Unproven | Health::Down { .. } => settings.underlay_mtu,
+        Health::Up { mtu: None, .. } | Health::Unproven | Health::OneWay | Health::Down { .. } => {
+            settings.underlay_mtu
+        }
     };
     let here = (settings.fastdp == FastdpHere::Bridge, settings.overlay_mtu);
     let there = (offer.kernel_path == KernelPath::Bridge, offer.overlay_mtu);

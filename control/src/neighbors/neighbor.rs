@@ -497,8 +497,10 @@ impl Neighbor {
             self.echoes.are_returned(now) && self.probes.last_fastdp_reply().is_some_and(recently);
         let overhead = self.overhead(PathKind::Fastdp, settings);
         let fastdp = match self.probes.fastdp_health(overhead, now) {
-            Health::Down { .. } if without_weaved => self.probes.health_without_weaved(overhead, now),
-            health @ (Health::Unproven | Health::Up { .. } | Health::Down { .. }) => health,
+            Health::OneWay | Health::Down { .. } if without_weaved => {
+                self.probes.health_without_weaved(overhead, now)
+            }
+            health @ (Health::Unproven | Health::Up { .. } | Health::OneWay | Health::Down { .. }) => health,
         };
         let before = self.chooser.choice().path;
         let sleeve_overhead = self.overhead(PathKind::Sleeve, settings);

@@ -194,6 +194,10 @@ fn health(status: &ProbeStatus, kind: PathKind, overhead: u16, now: Instant) -> 
             }
         }
         ProbeStatus {
+            reason: Some(ProbeReason::OneWay),
+            ..
+        } => Health::OneWay,
+        ProbeStatus {
             last_heard: Some(at), ..
         } => Health::Down {
             silent: now.saturating_duration_since(at),

@@ -120,8 +120,8 @@ fn chooses_the_best_working_path() {
             setups: [PASSWORD, NO_OPENVSWITCH],
             cuts: &[],
             lines: [
-                "retrying (password specified, but peer requested an unencrypted connection)",
-                "failed (no password specified, but peer requested an encrypted connection)",
+                "retrying (password specified, but peer requested an unencrypted connection; give all hosts the same password)",
+                "failed (no password specified, but peer requested an encrypted connection; give all hosts the same password)",
             ],
         },
     ];

@@ -1,7 +1,7 @@
 //! Checks of the hosts on the command line, which need not be peers yet.
 
 use api::StatusReport;
-use gossip::{Prologue, Reject, Versions};
+use gossip::{Prologue, Versions};
 
 use super::port_test::{Arrival, PortTest, udp_ports};
 use super::remote::Remote;
@@ -51,20 +51,7 @@ fn compatibility(theirs: &Prologue, status: Option<&StatusReport>) -> Check {
                 ),
             )
         }
-        Err(reject @ Reject::Versions { .. }) => Check::failed(
-            id,
-            format!(
-                "{}: update the older host; versions 1 and 2 are Weave Net",
-                reject.text(true)
-            ),
-        ),
-        Err(reject) => Check::failed(
-            id,
-            format!(
-                "{}: launch both hosts with the same password and --network-name",
-                reject.text(true)
-            ),
-        ),
+        Err(reject) => Check::failed(id, reject.text(true)),
     }
 }
 

@@ -69,7 +69,13 @@ fn udp(connection: &Connection) -> Check {
 const fn is_blocked(connection: &Connection) -> bool {
     matches!(
         connection.reason_id,
-        Some(PathReason::NoHeartbeatYet | PathReason::Silent | PathReason::SmallMtu | PathReason::HoldOff)
+        Some(
+            PathReason::NoHeartbeatYet
+                | PathReason::Silent
+                | PathReason::OneWay
+                | PathReason::SmallMtu
+                | PathReason::HoldOff
+        )
     )
 }
 

@@ -118,7 +118,7 @@ fn chooses_path_for_every_combination_of_inputs() {
                     );
                     let sleeve_mtu = match sleeve {
                         Health::Up { mtu, .. } => Some(mtu),
-                        Health::Unproven | Health::Down { .. } => None,
+                        Health::Unproven | Health::OneWay | Health::Down { .. } => None,
                     };
                     let expected = match (expected, sleeve_mtu) {
                         (None, _) => (

@@ -29,9 +29,8 @@ pub(super) fn closed_both_ways(lab: &mut Lab) -> Result<()> {
 pub(super) fn closed_one_way(lab: &mut Lab) -> Result<()> {
     let [site1, site2] = &pair(lab)?;
     let _vxlan = fault::deafen(&site1.host, &site2.host, Traffic::Udp(VXLAN_PORT), 1000)?;
-    for host in [&site1.host, &site2.host] {
-        check_names(host, &[], "path", "6784")?;
-    }
+    check_names(&site1.host, &[], "path", "UDP 6784 blocked?")?;
+    check_names(&site2.host, &[], "path", "UDP 6784 blocked on the way there?")?;
     let all = fault::deafen(&site1.host, &site2.host, Traffic::All, 1000)?;
     status_names(&site2.host, "0 of 1 peers connected")?;
     check_names(&site2.host, &[], "tcp", "6783")?;

@@ -20,15 +20,15 @@ fn refuses_different_passwords_and_reports_the_reason() {
     };
     assert_eq!(
         errors(Some(1), None),
-        "password specified, but peer requested an unencrypted connection"
+        "password specified, but peer requested an unencrypted connection; give all hosts the same password"
     );
     assert_eq!(
         errors(None, Some(1)),
-        "no password specified, but peer requested an encrypted connection"
+        "no password specified, but peer requested an encrypted connection; give all hosts the same password"
     );
     assert_eq!(
         errors(Some(1), Some(2)),
-        "authentication failed: the passwords differ"
+        "authentication failed: the passwords differ; give all hosts the same password"
     );
 }
 
