@@ -173,7 +173,12 @@ impl Attachments {
             return Ok(());
         }
         let attached = plan.apply(&inner.links).await?;
-        for (kind, found) in plan.steps().iter().filter_map(repair_of) {
+        // The steps after the creation of an interface are no faults of their own.
+        let faults = plan
+            .steps()
+            .iter()
+            .filter(|step| !attached.created || matches!(step, Step::CreatePair));
+        for (kind, found) in faults.filter_map(repair_of) {
             repairs.done(kind, format_args!("container {id}"), found);
         }
         inner.locations.set(id, attached.netns(), attached.host_index);
