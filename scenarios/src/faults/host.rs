@@ -30,16 +30,15 @@ pub(super) fn flows_changed(lab: &mut Lab) -> Result<()> {
     well(from, to)?;
     let mac = to.host.attachments()?.first().context("no container")?.mac;
     // weaved may restore the flow before the probe.
-    wait_until("why names a flow that drops", PATIENCE, || {
+    wait_until("why names a flow to the wrong port", PATIENCE, || {
         let flows = host.run(&["ovs-dpctl", "-m", "--no-names", "dump-flows"])?.ok()?;
         let flow = flows.lines().find(|flow| flow.contains(&format!("dst={mac})")));
         let (key, _counters) = flow
             .and_then(|flow| flow.split_once(", packets:"))
             .with_context(|| flows.clone())?;
         // ovs-dpctl cannot parse the fields that it prints with an empty mask.
-        let key: Vec<&str> = key.split(',').filter(|field| !field.ends_with("(0/0)")).collect();
-        host.run(&["ovs-dpctl", "mod-flow", &key.join(","), "drop"])?
-            .ok()?;
+        let key: Vec<&str> = key.split(',').filter(|field| !field.contains('/')).collect();
+        host.run(&["ovs-dpctl", "mod-flow", &key.join(","), "0"])?.ok()?;
         let causes = why(from, from, to, None)?.causes;
         Ok(causes.first().is_some_and(|cause| cause.kind == Cause::WrongFlow))
     })
