@@ -108,7 +108,9 @@ fn act(lab: &mut Lab) -> Result<()> {
 fn docker_is_stopped(machine: &Machine) -> Result<()> {
     let reports = || -> Result<bool> {
         let checks = machine.run(&["weavectl", "check"])?.stdout;
-        Ok(checks.contains("Docker does not respond"))
+        Ok(checks
+            .lines()
+            .any(|row| row.split_whitespace().take(2).eq(["failed", "docker"])))
     };
     ensure!(!reports()?, "Docker runs, but weavectl check says otherwise");
     machine
