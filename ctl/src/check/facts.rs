@@ -1,13 +1,15 @@
 //! State of the host and of weaved that the checks judge.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use api::{Attachment, Connection, ConnectionState, Datapath, MacEntry, PeerRef, StatusReport, routes};
 use ipnetwork::Ipv4Network;
-use model::Target;
+use model::{Mac, Target};
 use options::{DEFAULT_PORT, DEFAULT_RANGE, LOCAL_DNS};
 
 use super::forward_chains::{self, DroppingChain};
@@ -21,6 +23,9 @@ use crate::net_devices;
 
 /// Default name of the datapath or bridge
 const DEVICE: &str = "weave";
+
+/// Time between the two measurements of a rate
+const RATE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A neighbor, as it describes itself
 #[derive(Debug)]
@@ -70,6 +75,8 @@ pub(super) struct Facts {
     pub(super) neighbors: Vec<Neighbor>,
     /// Containers of this host
     pub(super) containers: Vec<Attachment>,
+    /// Broadcast frames per second; none without flows for them, as on a bridge
+    pub(super) broadcast_rate: Option<u64>,
     /// Learned MAC addresses
     pub(super) macs: Vec<MacEntry>,
     /// Upstream DNS servers; true for each that responds
@@ -111,6 +118,7 @@ impl Facts {
             neighbors: neighbors(daemon, &connections),
             connections,
             containers: daemon.call(&routes::CONTAINERS).unwrap_or_default(),
+            broadcast_rate: broadcast_rate(daemon),
             macs: daemon.call(&routes::MACS).unwrap_or_default(),
             resolvers: upstream
                 .map(|server| (server, remote::resolver_responds(server)))
@@ -265,4 +273,24 @@ fn neighbors(daemon: &Daemon, connections: &[Connection]) -> Vec<Neighbor> {
             containers: containers.unwrap_or_default(),
         })
         .collect()
+}
+
+/// Measures the broadcast frames per second with the counters of the kernel's flows
+fn broadcast_rate(daemon: &Daemon) -> Option<u64> {
+    let counters = || -> BTreeMap<String, u64> {
+        let flows = daemon.call(&routes::FLOWS).unwrap_or_default().into_iter();
+        flows
+            .filter(|flow| flow.dst == Some(Mac::BROADCAST))
+            .map(|flow| (flow.ufid, flow.packets))
+            .collect()
+    };
+    let (start, before) = (Instant::now(), counters());
+    if before.is_empty() {
+        return None;
+    }
+    std::thread::sleep(RATE_INTERVAL);
+    let growth =
+        |(ufid, packets): (String, u64)| packets.saturating_sub(before.get(&ufid).copied().unwrap_or(0));
+    let frames: u64 = counters().into_iter().map(growth).sum();
+    Some((frames as f64 / start.elapsed().as_secs_f64()) as u64)
 }

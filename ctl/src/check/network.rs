@@ -13,6 +13,9 @@ use crate::text::units::duration;
 /// Number of returned frames that a change of routes may cause
 const SOME_RETURNED: u64 = 100;
 
+/// Broadcast frames per second that count as a storm
+const STORM: u64 = 1000;
+
 /// Time for which a repair is reported, in seconds
 const RECENT: u64 = 600;
 
@@ -31,7 +34,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         checks.extend([
             packet_filter(status),
             upcalls(status),
-            looped(status),
+            looped(facts, status),
             range(status),
             leases(status),
             dns(status),
@@ -178,20 +181,23 @@ fn upcalls(status: &StatusReport) -> Check {
     }
 }
 
-/// Judges frames that came back to the port or the host from which they were sent
-fn looped(status: &StatusReport) -> Check {
+/// Judges the signs of a loop: a broadcast storm, or frames that come back to their port or host
+fn looped(facts: &Facts, status: &StatusReport) -> Check {
     let id = "loop";
     let count = |reason| status.drops.get(&reason).copied().unwrap_or(0);
-    match count(DropReason::SwitchOwnSource) + count(DropReason::SwitchSamePort) {
-        0..SOME_RETURNED => Check::ok(id, "frames do not come back to their sender"),
-        count => Check::warning(
-            id,
-            format!(
-                "{count} frames came back and were dropped: a bridge in a container may connect the network a second \
-                 time; remove that connection"
-            ),
-        ),
-    }
+    let returned = count(DropReason::SwitchOwnSource) + count(DropReason::SwitchSamePort);
+    let sign = match (facts.broadcast_rate, returned, &status.datapath) {
+        (Some(rate @ STORM..), ..) => format!("{rate} broadcast frames per second"),
+        (_, SOME_RETURNED.., _) => format!("{returned} frames came back and were dropped"),
+        (.., Datapath::Fastdp { .. }) => return Check::ok(id, "no broadcast storm, and no frames come back"),
+        (.., Datapath::Bridge { .. }) => {
+            return Check::skipped(id, "only with Open vSwitch; see weavectl top");
+        }
+    };
+    Check::warning(
+        id,
+        format!("{sign}: a bridge in a container may form a loop; find it with weavectl top, and remove it"),
+    )
 }
 
 fn range(status: &StatusReport) -> Check {

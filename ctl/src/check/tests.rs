@@ -78,7 +78,7 @@ fn a_healthy_host_has_neither_warnings_nor_failures() {
 #[test]
 fn each_fault_has_its_check() {
     type Change = fn(&mut Facts);
-    let changes: [(&str, Outcome, Change); 22] = [
+    let changes: [(&str, Outcome, Change); 23] = [
         ("docker", Outcome::Failed, |facts| {
             facts.docker = socket(Some("refused"))
         }),
@@ -99,6 +99,9 @@ fn each_fault_has_its_check() {
         }),
         ("duplicate_address", Outcome::Failed, |facts| {
             facts.containers[0].addresses = container(2).addresses
+        }),
+        ("loop", Outcome::Warning, |facts| {
+            facts.broadcast_rate = Some(7000)
         }),
         ("tun", Outcome::Failed, |facts| facts.has_tun = false),
         ("disk", Outcome::Failed, |facts| facts.free_disk = Some(1000)),

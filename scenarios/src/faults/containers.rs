@@ -121,7 +121,7 @@ pub(super) fn duplicate_mac(lab: &mut Lab) -> Result<()> {
     check_names(&to.host, &[], "duplicate_mac", "on host1")
 }
 
-/// A cable between two containers that forward frames: with Open vSwitch, weaved ends the loop
+/// A cable between two containers that forward frames
 pub(super) fn second_bridge(lab: &mut Lab) -> Result<()> {
     let [from, to] = &pair(lab)?;
     let [one, other] = [from, to].map(|site| site.container.namespace());
@@ -138,8 +138,10 @@ pub(super) fn second_bridge(lab: &mut Lab) -> Result<()> {
             "ip link add loop up type bridge; ip link set cable up master loop; ip link set ethwe master loop",
         )?;
     }
+    // The next packet needs a broadcast.
+    sh(one, "ip neighbor flush all")?;
     let ping = Ping::to(to.address).start(one)?;
-    check_names(&from.host, &[], "loop", "came back")?;
+    check_names(&from.host, &[], "loop", "may form a loop")?;
     drop(ping);
     sh(one, "ip link delete cable; ip link delete loop")?;
     sh(other, "ip link delete loop")?;
