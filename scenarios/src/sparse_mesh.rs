@@ -15,7 +15,7 @@ use crate::scenario::{LIMIT, Scenario};
 pub(crate) const SCENARIO: Scenario = Scenario {
     name: "sparse-mesh",
     about: "twelve hosts with four connections each reach all containers, and again after two of them are killed",
-    kernel: Kernel::Any,
+    kernel: Kernel::AnyInAll,
     limit: LIMIT,
     act,
 };

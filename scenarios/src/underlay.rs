@@ -21,7 +21,7 @@ use crate::three_hosts::the_kernel_has_tunnel_flows;
 pub(crate) const CHANGES: Scenario = Scenario {
     name: "underlay-changes",
     about: "addresses and devices of the underlay change: the path follows",
-    kernel: Kernel::Any,
+    kernel: Kernel::AnyInAll,
     limit: LIMIT,
     act: changes,
 };

@@ -8,7 +8,7 @@ pub(crate) mod reports;
 mod underlay;
 
 use anyhow::Result;
-use lab::requirement::Kernel::{self, Any, AnyInAll, OpenVswitch, Own};
+use lab::requirement::Kernel::{self, AnyInAll, OpenVswitch, Own};
 use lab::topology::Lab;
 
 use crate::scenario::{LIMIT, Scenario};
@@ -17,7 +17,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     fault(
         "fault-none",
         "no command reports a fault on healthy hosts, and the report has no secret",
-        Any,
+        AnyInAll,
         healthy::none,
     ),
     fault(
@@ -111,12 +111,6 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         containers::duplicate_mac,
     ),
     fault(
-        "fault-loop",
-        "two containers bridge the network a second time",
-        OpenVswitch,
-        containers::second_bridge,
-    ),
-    fault(
         "fault-upcall-flood",
         "a container sends from thousands of MAC addresses",
         OpenVswitch,
@@ -171,6 +165,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         host::clock_jump,
     ),
 ];
+
+/// Its storm takes a whole CPU from parallel scenarios
+pub(crate) const LOOP: Scenario = fault(
+    "fault-loop",
+    "two containers bridge the network a second time",
+    OpenVswitch,
+    containers::second_bridge,
+);
 
 const fn fault(
     name: &'static str,

@@ -27,7 +27,7 @@ use crate::scenario::{LIMIT, Scenario};
 pub(crate) const CLEAR: Scenario = Scenario {
     name: "stranger-clear",
     about: "an attacker without keys cannot inject frames or change paths in a network without a password",
-    kernel: Kernel::Any,
+    kernel: Kernel::AnyInAll,
     limit: LIMIT,
     act: clear,
 };
