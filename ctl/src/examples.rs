@@ -55,7 +55,7 @@ EXAMPLES:
   weavectl status connections
   weavectl status connections --watch
   weavectl status peers --format json
-  weavectl status --check >/dev/null || alert      1 if weaved does not answer, 3 if this host is degraded
+  weavectl status --check >/dev/null || alert      1 without weaved, 3 if this host is degraded
 
 Connections are established, reconnecting (routes are kept for some seconds), pending (no path works \
 yet), connecting, retrying, or failed (no further attempt).";
@@ -92,7 +92,7 @@ Each finding that is not ok names its remedy. Without weaved, the command tests 
 EXAMPLES:
   weavectl check                           this host and its connections
   weavectl check 192.168.1.10              also a host that is not a peer yet
-  weavectl check --listen                  on that host, before its launch: also UDP and the MTU are tested
+  weavectl check --listen                  on that host, to test UDP and the MTU as well
   weavectl check --json
 
 EXIT STATUS:
