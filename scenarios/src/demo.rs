@@ -110,7 +110,7 @@ impl Round {
         }
         row("containers", &named(&sites)?);
         for line in site1.host.weavectl(&["status", "ipam"])?.ok()?.lines() {
-            row("addresses of", line);
+            row("addresses", line);
         }
         row(
             "ping",
