@@ -227,12 +227,14 @@ fn leases(status: &StatusReport) -> Check {
     let Some(ipam) = &status.ipam else {
         return Check::skipped(id, "address allocation is disabled");
     };
-    match ipam.unreachable().next() {
-None => Check::ok(id, "all owners of addresses are reachable"),
-Some(PeerRef { nickname, .. }) => Check::warning(id, format!(
-"is unreachable, and keeps its addresses until its lease ends: start weaved there, or if the host is \
-                 gone, run weavectl rmpeer {nickname}")).of(nickname.as_str()),
-}
+    let Some(PeerRef { nickname, .. }) = ipam.unreachable().next() else {
+        return Check::ok(id, "all owners of addresses are reachable");
+    };
+    let text = format!(
+        "is unreachable, and keeps its addresses until its lease ends: start weaved there, or if the host is \
+         gone, run weavectl rmpeer {nickname}"
+    );
+    Check::warning(id, text).of(nickname.as_str())
 }
 
 /// Judges the default options of a launch

@@ -28,9 +28,9 @@ pub(super) enum Remote {
 
 /// Identifies the program on the control port of a host; the error has the cause and the remedy
 pub(super) fn dial(peer: &Target, default_port: u16) -> Result<Remote, String> {
-    identify(&connect(peer, default_port)?).map_err(|error| {
-format!("accepts connections, but does not respond as weaved ({error}): look for another program on the port")
-})
+    let remedy = "look for another program on the port";
+    identify(&connect(peer, default_port)?)
+        .map_err(|error| format!("accepts connections, but does not respond as weaved ({error}): {remedy}"))
 }
 
 fn identify(mut stream: &TcpStream) -> io::Result<Remote> {
