@@ -24,6 +24,7 @@
 // A program for people: it prints.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
+pub mod backend;
 mod cgroup;
 pub mod command;
 pub mod diagnose;
@@ -34,6 +35,7 @@ mod inside;
 pub mod judge;
 pub mod member;
 pub mod namespace;
+pub mod ordinary;
 pub mod requirement;
 pub mod resolving;
 pub mod signals;

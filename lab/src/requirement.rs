@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::backend::Backend;
 use crate::judge::ovs;
 
 /// Kernel required by a scenario
@@ -9,7 +10,7 @@ use crate::judge::ovs;
 pub enum Kernel {
     /// A kernel with Open vSwitch
     OpenVswitch,
-    /// A kernel without Open vSwitch
+    /// Any kernel, with a bridge as the back end
     Plain,
     /// Either; the scenario is useful on both
     Any,
@@ -32,12 +33,15 @@ impl Kernel {
 
     /// Returns the reason if this kernel is not suitable
     pub fn lacks(self) -> Option<&'static str> {
-        match (self, ovs::is_here()) {
-            (Self::OpenVswitch, false) => Some("this kernel has no Open vSwitch"),
-            (Self::Plain, true) => Some("this kernel has Open vSwitch"),
-            (Self::OpenVswitch, true)
-            | (Self::Plain, false)
-            | (Self::Any | Self::AnyInAll | Self::Own, _) => None,
+        (self == Self::OpenVswitch && !ovs::is_here()).then_some("this kernel has no Open vSwitch")
+    }
+
+    /// Returns the required back end; none if either suits
+    pub const fn backend(self) -> Option<Backend> {
+        match self {
+            Self::OpenVswitch => Some(Backend::OpenVswitch),
+            Self::Plain => Some(Backend::Bridge),
+            Self::Any | Self::AnyInAll | Self::Own => None,
         }
     }
 }
@@ -52,6 +56,11 @@ impl fmt::Display for Kernel {
             Self::Own => "own",
         })
     }
+}
+
+/// Returns true on a machine that exists only for the lab
+pub fn is_guest() -> bool {
+    std::env::var_os("WEAVE_LAB_GUEST").is_some()
 }
 
 /// The machine lacks a requirement of the scenario

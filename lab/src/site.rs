@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result};
 use model::PathKind;
 
 use crate::judge::iperf::{self, Rate};
+use crate::judge::path::Witness;
 use crate::judge::ping::{Ping, Pings};
 use crate::topology::{Container, ETHERNET, Host, Lab};
 use crate::weave::{Launch, MEETING, launch_mesh};
@@ -48,6 +49,20 @@ impl Site {
         ping(Ping::to(other.address))
             .run(self.container.namespace())
             .with_context(|| format!("{} pings {}", self.container, other.container))
+    }
+
+    /// Starts traffic to another site's container for later judgments of its path, and waits until it flows
+    pub fn witness(&self, other: &Self) -> Result<Witness> {
+        let witness = self.early_witness(other)?;
+        witness
+            .flows()
+            .with_context(|| format!("{} pings {}", self.container, other.container))?;
+        Ok(witness)
+    }
+
+    /// Starts such traffic to a container that is not reachable yet
+    pub fn early_witness(&self, other: &Self) -> Result<Witness> {
+        Witness::start(&self.host, &self.container, other.address)
     }
 
     /// Runs one TCP stream from this site's container to another's

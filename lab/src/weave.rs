@@ -19,9 +19,9 @@ use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::Pid;
 use serde::de::DeserializeOwned;
 
+use crate::backend;
 use crate::command::{Background, DEADLINE, Finished, run};
 use crate::download::downloaded;
-use crate::judge::ovs;
 use crate::namespace::{has_ended, status_field};
 use crate::requirement::Skip;
 use crate::topology::{Container, Host};
@@ -46,7 +46,7 @@ pub const fn usual_path() -> PathKind {
 
 /// Returns the path where a bridge has none through the kernel: to a host that relays, and without nftables
 pub fn openvswitch_or_sleeve() -> PathKind {
-    if ovs::is_here() {
+    if backend::is_openvswitch() {
         PathKind::Fastdp
     } else {
         PathKind::Sleeve
@@ -113,10 +113,13 @@ impl Launch {
         self
     }
 
-    /// Adds a target
+    /// Adds a target, unless it is one already
     #[must_use]
     pub fn peer(mut self, address: Ipv4Addr) -> Self {
-        self.peers.push(address.to_string());
+        let address = address.to_string();
+        if !self.peers.contains(&address) {
+            self.peers.push(address);
+        }
         self
     }
 

@@ -6,13 +6,14 @@ use crate::scenario::{Run, Scenario, When};
 use crate::{
     addresses, api_description, bad_input, bridge, broadcast, clock_jump, completion, cut, dashboard, disk,
     docker, expose, faults, hostile, isolation, lab_itself, lossy_wire, metrics, mtu, names, nat, password,
-    ports, prometheus, relay_chain, repairs, reset, restart, signals, sparse_mesh, stranger, systemd,
-    three_hosts, traffic, trust, underlay, upcalls, upgrade, waits, why,
+    ports, prometheus, relay_chain, repairs, reset, restart, signals, sparse_mesh, stays_in_kernel, stranger,
+    systemd, three_hosts, traffic, trust, underlay, upcalls, upgrade, waits, why,
 };
 
 /// Scenarios of a normal run, in the order of execution
 const ALL: &[Scenario] = &[
     lab_itself::SCENARIO,
+    stays_in_kernel::SCENARIO,
     three_hosts::SCENARIO,
     relay_chain::SCENARIO,
     sparse_mesh::SCENARIO,

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use lab::backend;
 use lab::fault::wire::{Counts, Rough, Roughness, Wire};
 use lab::judge::datagrams::{self, Tally};
 use lab::judge::netstat::Netstat;
-use lab::judge::{ovs, sockets, stream};
+use lab::judge::{sockets, stream};
 use lab::requirement::Kernel;
 use lab::site::{Site, ping_all_pairs};
 use lab::topology::Lab;
@@ -76,12 +77,12 @@ fn by_fastdp(lab: &mut Lab) -> Result<()> {
 }
 
 fn by_the_sleeve(lab: &mut Lab) -> Result<()> {
-    let bytes = if ovs::is_here() { LESS } else { MUCH };
+    let bytes = if backend::is_openvswitch() { LESS } else { MUCH };
     arrives(lab, &Launch::plain().flag("--no-fastdp"), PathKind::Sleeve, bytes)
 }
 
 fn sealed(lab: &mut Lab, bytes: u64) -> Result<()> {
-    let bytes = if ovs::is_here() { LESS } else { bytes };
+    let bytes = if backend::is_openvswitch() { LESS } else { bytes };
     arrives(lab, &Launch::plain().password("rough"), PathKind::Sleeve, bytes)
 }
 

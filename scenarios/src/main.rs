@@ -36,6 +36,7 @@ mod run;
 mod scenario;
 mod signals;
 mod sparse_mesh;
+mod stays_in_kernel;
 mod stranger;
 mod systemd;
 mod three_hosts;
@@ -51,6 +52,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
+use lab::backend::Backend;
 use lab::requirement::Kernel;
 
 use crate::run::Selection;
@@ -61,6 +63,9 @@ use crate::run::Selection;
 struct Args {
     #[command(subcommand)]
     command: Command,
+    /// Back end of the hosts, openvswitch or bridge; scenarios for the other one are left out
+    #[arg(long, global = true, value_parser = parse_backend)]
+    backend: Option<Backend>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -106,7 +111,7 @@ enum Choice {
     Here,
     /// Scenarios for a kernel with Open vSwitch
     Openvswitch,
-    /// Scenarios for a kernel without Open vSwitch
+    /// Scenarios for a bridge, on any kernel
     Plain,
 }
 
@@ -114,11 +119,19 @@ const EXAMPLES: &str = "\
 Examples:
   weave-lab list
   weave-lab run --filter three-hosts
+  weave-lab run --filter cut --backend bridge
 
 `cargo xtask test` brings a kernel with Open vSwitch along. Root only.";
 
+fn parse_backend(name: &str) -> Result<Backend, &'static str> {
+    let mut all = [Backend::OpenVswitch, Backend::Bridge].into_iter();
+    all.find(|backend| backend.name() == name)
+        .ok_or("expected openvswitch or bridge")
+}
+
 fn main() -> ExitCode {
-    let done = match Args::parse().command {
+    let Args { command, backend } = Args::parse();
+    let done = match command {
         Command::List => {
             run::list();
             Ok(ExitCode::SUCCESS)
@@ -138,13 +151,14 @@ fn main() -> ExitCode {
                     Choice::Openvswitch => Some(Kernel::OpenVswitch),
                     Choice::Plain => Some(Kernel::Plain),
                 },
+                backend,
                 queue: queue.as_deref(),
             },
             report.as_deref(),
         ),
         Command::Demo => demo::run(),
-        Command::Hold { name } => run::act(&name, true),
-        Command::Act { name } => run::act(&name, false),
+        Command::Hold { name } => run::act(&name, backend, true),
+        Command::Act { name } => run::act(&name, backend, false),
     };
     done.unwrap_or_else(|error| {
         eprintln!("weave-lab: {error:#}");

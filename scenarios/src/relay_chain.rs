@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use api::PathReason;
 use lab::fault::{self, Traffic};
 use lab::judge::ovs;
+use lab::judge::path::carried;
 use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
 use lab::site::{Site, in_a_line, ping_all_pairs};
@@ -92,17 +93,7 @@ fn relays_work_in_the_kernel(a: &Site, d: &Site, relays: &[&Site]) -> Result<()>
 
 /// Returns the kernel's packet counts of the sleeve's device, in both directions
 fn sleeve_packets(site: &Site) -> Result<u64> {
-    let links = site
-        .host
-        .namespace()
-        .ip_json(&["-s", "link", "show", "dev", "weave-sleeve"])?;
-    let counters = &links[0]["stats64"];
-    let count = |way: &str| {
-        counters[way]["packets"]
-            .as_u64()
-            .with_context(|| format!("no counters: {links}"))
-    };
-    Ok(count("rx")? + count("tx")?)
+    carried(site.host.namespace(), "weave-sleeve", "packets")
 }
 
 fn a_new_link_takes_over(lab: &mut Lab, a: &Site, d: &Site, middle: [&Site; 2]) -> Result<()> {

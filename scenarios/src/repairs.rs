@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use api::RepairKind;
-use lab::judge::ovs;
+use lab::backend;
 use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
@@ -115,7 +115,7 @@ fn harms(site: &Site, elsewhere: &Container) -> Result<Vec<String>> {
         format!("{container} del ethwe"),
         format!("{container} set ethwe netns {elsewhere}"),
     ];
-    match ovs::is_here() {
+    match backend::is_openvswitch() {
         true => harms.extend([
             "ovs-dpctl del-dp weave".to_owned(),
             format!("ovs-dpctl del-if weave {port}"),

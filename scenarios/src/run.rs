@@ -2,12 +2,14 @@
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, ErrorKind, Write as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use lab::backend::{self, Backend};
 use lab::diagnose::diagnosis;
 use lab::judge::ovs;
 use lab::namespace::{sweep_dead, sweep_process};
@@ -37,6 +39,7 @@ enum Outcome {
 #[derive(Debug, Serialize)]
 struct Report {
     scenario: String,
+    backend: &'static str,
     outcome: Outcome,
     seconds: f32,
     /// Lines with the reason for a failure or skip
@@ -52,6 +55,8 @@ pub(crate) struct Selection<'a> {
     pub(crate) all: bool,
     /// Kernel of the scenarios
     pub(crate) kernel: Option<Kernel>,
+    /// Back end of the hosts
+    pub(crate) backend: Option<Backend>,
     /// Directory of scenarios that parallel runs claimed
     pub(crate) queue: Option<&'a Path>,
 }
@@ -62,6 +67,11 @@ impl Selection<'_> {
             && self
                 .kernel
                 .is_none_or(|kernel| run.kernel().suits(kernel, self.all))
+            && self.backend.is_none_or(|backend| backend == self.backend_of(run))
+    }
+
+    fn backend_of(&self, run: &Run) -> Backend {
+        run.backend(self.backend.or_else(|| self.kernel?.backend()))
     }
 }
 
@@ -91,7 +101,7 @@ pub(crate) fn run_all(selection: Selection<'_>, report: Option<&Path>) -> Result
         {
             continue;
         }
-        let report = run_apart(run, &current)?;
+        let report = run_apart(run, selection.backend_of(&run), &current)?;
         match report.outcome {
             Outcome::Passed => passed += 1,
             Outcome::Failed => failed += 1,
@@ -113,19 +123,10 @@ pub(crate) fn run_all(selection: Selection<'_>, report: Option<&Path>) -> Result
     Ok(ExitCode::from(u8::from(failed > 0)))
 }
 
-fn run_apart(run: Run, current: &Mutex<Option<u32>>) -> Result<Report> {
-    if let Some(why) = run.kernel().lacks() {
-        println!("test {run} ... skipped: {why}");
-        return Ok(Report {
-            scenario: run.to_string(),
-            outcome: Outcome::Skipped,
-            seconds: 0.0,
-            reason: vec![why.to_owned()],
-        });
-    }
+fn run_apart(run: Run, backend: Backend, current: &Mutex<Option<u32>>) -> Result<Report> {
     let begun = Instant::now();
     let mut child = Command::new(std::env::current_exe()?)
-        .args(["act", &run.to_string()])
+        .args(["act", &run.to_string(), "--backend", backend.name()])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -163,9 +164,9 @@ fn run_apart(run: Run, current: &Mutex<Option<u32>>) -> Result<Report> {
         Some(_) | None => Outcome::Failed,
     };
     match outcome {
-        Outcome::Passed => println!("test {run} ... ok ({took:.1} s)"),
-        Outcome::Skipped => println!("test {run} ... skipped: {}", complaints.join(" ")),
-        Outcome::Failed => println!("test {run} ... FAILED ({took:.1} s)"),
+        Outcome::Passed => println!("test {run} ({backend}) ... ok ({took:.1} s)"),
+        Outcome::Skipped => println!("test {run} ({backend}) ... skipped: {}", complaints.join(" ")),
+        Outcome::Failed => println!("test {run} ({backend}) ... FAILED ({took:.1} s)"),
     }
     for note in notes {
         println!("    {note}");
@@ -177,6 +178,7 @@ fn run_apart(run: Run, current: &Mutex<Option<u32>>) -> Result<Report> {
     }
     Ok(Report {
         scenario: run.to_string(),
+        backend: backend.name(),
         outcome,
         seconds: took,
         reason: complaints,
@@ -195,10 +197,18 @@ fn collect(source: Option<impl std::io::Read + Send + 'static>) -> Reader {
 }
 
 /// Runs one scenario in its own process; a failed scenario can be kept for inspection
-pub(crate) fn act(name: &str, hold: bool) -> Result<ExitCode> {
+pub(crate) fn act(name: &str, backend: Option<Backend>, hold: bool) -> Result<ExitCode> {
     let run = runs()
         .find(|run| run.to_string() == name)
         .with_context(|| format!("no scenario {name}; see weave-lab list"))?;
+    let backend = run.backend(backend);
+    if backend == Backend::OpenVswitch
+        && let Some(why) = Kernel::OpenVswitch.lacks()
+    {
+        eprintln!("{why}");
+        return Ok(ExitCode::from(SKIPPED));
+    }
+    select(backend)?;
     clean_up_on_signals()?;
     let mut lab = Lab::with_docker(run.docker)?;
     let Err(error) = (run.scenario.act)(&mut lab) else {
@@ -227,6 +237,20 @@ pub(crate) fn act(name: &str, hold: bool) -> Result<ExitCode> {
     }
     eprintln!("{}", diagnosis(&lab));
     Ok(ExitCode::FAILURE)
+}
+
+/// Starts this program again with the environment for a back end, unless it has it; changing it in place is unsafe
+fn select(backend: Backend) -> Result<()> {
+    let setting = backend.setting();
+    if std::env::var(backend::VARIABLE).ok().as_deref() == setting {
+        return Ok(());
+    }
+    let mut again = Command::new(std::env::current_exe()?);
+    again
+        .args(std::env::args_os().skip(1))
+        .env_remove(backend::VARIABLE);
+    again.envs(setting.map(|value| (backend::VARIABLE, value)));
+    Err(again.exec()).context("cannot start the scenario's process")
 }
 
 /// Prints the list of scenarios

@@ -4,8 +4,10 @@ use std::fmt;
 use std::time::Duration;
 
 use anyhow::Result;
+use lab::backend::Backend;
 use lab::docker::Release;
 use lab::requirement::Kernel;
+pub(crate) use lab::requirement::is_guest;
 use lab::topology::Lab;
 use lab::wait::scaled;
 
@@ -71,6 +73,14 @@ impl Run {
         }
     }
 
+    /// Returns the back end: the required one, else the wanted one, else the default here
+    pub(crate) fn backend(&self, wanted: Option<Backend>) -> Backend {
+        self.kernel()
+            .backend()
+            .or(wanted)
+            .unwrap_or_else(Backend::of_this_run)
+    }
+
     /// Returns the time limit here
     pub(crate) fn limit(&self) -> Duration {
         scaled(match self.kernel() {
@@ -87,11 +97,6 @@ const GUEST_PACE: u32 = 6;
 /// Factor for the time of Docker here, compared with a dedicated machine
 pub(crate) fn docker_pace() -> u32 {
     if is_guest() { GUEST_PACE } else { 1 }
-}
-
-/// Returns true on a machine that exists only for the lab
-pub(crate) fn is_guest() -> bool {
-    std::env::var_os("WEAVE_LAB_GUEST").is_some()
 }
 
 impl fmt::Display for Run {

@@ -4,8 +4,8 @@ use std::net::Ipv6Addr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use lab::backend;
 use lab::fault::{self, Traffic};
-use lab::judge::ovs;
 use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
@@ -195,7 +195,7 @@ fn mtu_by_ipv6([site1, site2]: &[Site; 2], path: PathKind) -> Result<u16> {
 }
 
 fn frames_take_ipv6([site1, site2]: &[Site; 2]) -> Result<()> {
-    if ovs::is_here() {
+    if backend::is_openvswitch() {
         return the_kernel_has_tunnel_flows([site1, site2], IPV6_ADDRESSES.map(Into::into));
     }
     let [_own, far] = IPV6_ADDRESSES.map(|address| address.to_string());

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use api::{Datapath, DropReason};
+use lab::backend;
 use lab::judge::frames::{Injector, frame_from};
 use lab::judge::{cpu, ovs, ping::Ping};
 use lab::requirement::Kernel;
@@ -48,7 +49,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     launch_and_attach(&sites, &Launch::plain(), PathKind::Fastdp)?;
     ping_all_pairs(&sites)?;
     let [site1, site2] = &sites;
-    if ovs::is_here() {
+    if backend::is_openvswitch() {
         for site in [site1, site2].into_iter().cycle().take(6) {
             ovs::show(site.host.namespace())?.context("no datapath")?;
         }
@@ -67,7 +68,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let noisy = lab.container("noisy")?;
     site1.host.attach(&noisy, &["10.32.0.103/24"])?;
     a_burst_harms_nobody(site1, site2, &noisy)?;
-    if ovs::is_here() {
+    if backend::is_openvswitch() {
         lost_upcalls_are_counted(site1)?;
     } else {
         a_bridge_learns_a_limited_number(site1, &noisy)?;
@@ -93,7 +94,7 @@ fn a_burst_harms_nobody(site1: &Site, site2: &Site, noisy: &Container) -> Result
         let (began, ran) = (Instant::now(), cpu::time_of(weaved)?);
         strangers(&injector, round * BURST..(round + 1) * BURST)?;
         let took = began.elapsed();
-        if ovs::is_here() {
+        if backend::is_openvswitch() {
             std::thread::sleep(REST);
         }
         let ran = cpu::time_of(weaved)?.saturating_sub(ran);

@@ -2,8 +2,8 @@
 
 use anyhow::{Context as _, Result, bail, ensure};
 use api::{Trace, TraceAction, TraceHost};
+use lab::backend;
 use lab::fault::{self, Traffic};
-use lab::judge::ovs;
 use lab::requirement::Kernel;
 use lab::site::{Site, in_a_line, launch_and_attach, on_one_network};
 use lab::topology::{ETHERNET, Lab};
@@ -82,7 +82,7 @@ fn agrees_with_probe(host: &TraceHost, path: Option<PathKind>, trace: &Trace) ->
             "another station"
         );
     }
-    if ovs::is_here() || path == Some(Fastdp) {
+    if backend::is_openvswitch() || path == Some(Fastdp) {
         let flow = decision.flow.as_ref().context("no flow")?;
         ensure!(flow.packets > 0 && !decision.flow_differs, "another flow");
     }

@@ -39,6 +39,22 @@ pub fn start_incoming(
     begin(namespace, device, &["-Q", "in"], filter, directory)
 }
 
+/// Captures on all devices, also on later ones; a small `longest` packet lets the kernel buffer many of them
+pub(super) fn start_on_all_devices(
+    namespace: &Namespace,
+    longest: usize,
+    filter: &str,
+    directory: &Path,
+) -> Result<Capturing> {
+    begin(
+        namespace,
+        "any",
+        &["-s", &longest.to_string(), "-B", "4096"],
+        filter,
+        directory,
+    )
+}
+
 fn begin(
     namespace: &Namespace,
     device: &str,

@@ -58,6 +58,18 @@ pub fn start_paced(
     start_with(from, to, address, lasts, &["-b", &format!("{gigabits}G")])
 }
 
+/// Starts one TCP stream that sends at most this many Mbit/s until it is stopped
+pub fn start_slow(from: &Namespace, to: &Namespace, address: Ipv4Addr, megabits: u32) -> Result<Stream> {
+    // Paced by the kernel: iperf3's own pacing makes up for a pause at full speed.
+    start_with(
+        from,
+        to,
+        address,
+        ENDLESS,
+        &["--fq-rate", &format!("{megabits}M")],
+    )
+}
+
 fn start_with(
     from: &Namespace,
     to: &Namespace,

@@ -11,6 +11,7 @@ pub mod iperf;
 pub mod netstat;
 pub mod nft;
 pub mod ovs;
+pub mod path;
 pub mod ping;
 pub mod sha256sum;
 pub mod sockets;

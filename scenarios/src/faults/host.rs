@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use api::TraceCauseKind as Cause;
+use lab::backend;
 use lab::command::Background;
 use lab::fault::clock::Clock;
 use lab::fault::disk::SmallDisk;
-use lab::judge::ovs;
 use lab::requirement::Skip;
 use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
@@ -68,7 +68,7 @@ pub(super) fn forward_drop(lab: &mut Lab) -> Result<()> {
         sh(host, &format!("{program} -P FORWARD DROP"))?;
         well(from, to).with_context(|| format!("weaved adds no rule to {program}"))?;
     }
-    if ovs::is_here() || !Path::new("/proc/sys/net/bridge").exists() {
+    if backend::is_openvswitch() || !Path::new("/proc/sys/net/bridge").exists() {
         println!("frames of containers do not pass nftables on this kernel");
         return Ok(());
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use api::{PasswordState, StatusReport};
-use lab::judge::ovs;
+use lab::backend;
 use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network};
@@ -267,7 +267,7 @@ fn killed(machine: &Machine, site1: &Site, site2: &Site) -> Result<()> {
         pings.sent
     );
     ensure!(
-        pings.lost() <= LOST || !ovs::is_here(),
+        pings.lost() <= LOST || !backend::is_openvswitch(),
         "{} pings lost by a restart",
         pings.lost()
     );
