@@ -23,9 +23,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use self::release_kernel::ReleaseKernel;
-pub(crate) use self::release_kernel::is_accelerated;
+pub(crate) use self::release_kernel::{KernelOf, is_accelerated};
 use crate::build::Workspace;
-use crate::release::Release;
 
 /// Time limit for all scenarios together
 pub(crate) const WHOLE_RUN: Duration = Duration::from_secs(40 * 60);
@@ -54,7 +53,7 @@ const EMULATED: u32 = 10;
 pub(crate) struct Guest {
     limit: Duration,
     label: String,
-    kernel_of: Option<Release>,
+    kernel_of: Option<KernelOf>,
 }
 
 impl Guest {
@@ -74,7 +73,7 @@ impl Guest {
     }
 
     /// Selects the kernel of this release, in a virtual machine
-    pub(crate) fn with_kernel_of(mut self, release: Option<Release>) -> Self {
+    pub(crate) fn with_kernel_of(mut self, release: Option<KernelOf>) -> Self {
         self.kernel_of = release;
         self
     }
@@ -92,7 +91,8 @@ impl Guest {
             Some(kernel) => kernel.modules(),
             None => user_mode::MODULES.into(),
         };
-        let script = format!("export WEAVE_LAB_SLOWNESS={slowness}\n{script}");
+        let tools = kernel.as_ref().map(ReleaseKernel::tools).unwrap_or_default();
+        let script = format!("export WEAVE_LAB_SLOWNESS={slowness}\n{tools}{script}");
         let files = Files::create(&script, &modules)?;
         let command = match kernel {
             Some(kernel) => kernel.command(&files),

@@ -19,6 +19,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
+mod apt;
 mod bench;
 mod build;
 mod circles;
@@ -38,14 +39,15 @@ mod python;
 mod release;
 mod report;
 mod setup;
+mod skips;
 mod stage;
 mod systems;
 mod test;
 mod threads;
 mod vagrant;
 
-use self::guest::{Guest, WHOLE_RUN};
-use self::release::Release;
+use self::guest::{Guest, KernelOf, WHOLE_RUN};
+use self::test::Backend;
 
 /// Set up, test and demonstrate this project
 #[derive(Debug, Parser)]
@@ -65,12 +67,15 @@ enum Task {
         /// Run only scenarios whose names contain one of these, and no unit tests
         #[arg(value_name = "SCENARIO")]
         scenarios: Vec<String>,
-        /// Include slow scenarios, those about the datapath on the kernels of Debian, and a minute of each fuzz target
+        /// Include slow scenarios, those about the datapath on the kernels of releases, and a minute of each fuzz target
         #[arg(long, conflicts_with = "scenarios")]
         all: bool,
         /// Run scenarios in a virtual machine with the kernel of this release, by default those about the datapath
         #[arg(long, value_name = "RELEASE", conflicts_with = "all")]
-        kernel_of: Option<Release>,
+        kernel_of: Option<KernelOf>,
+        /// Run scenarios only with this back end; default: with both
+        #[arg(long)]
+        backend: Option<Backend>,
     },
     /// Measure every path between two hosts, compared with the kernel's own VXLAN
     Bench(bench::Args),
@@ -94,7 +99,7 @@ enum Task {
     Guest {
         /// Use the kernel of this release, in a virtual machine; default: User Mode Linux
         #[arg(long, value_name = "RELEASE")]
-        kernel_of: Option<Release>,
+        kernel_of: Option<KernelOf>,
         /// The command
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
         command: Vec<String>,
@@ -105,7 +110,7 @@ const TEST_EXAMPLES: &str = "\
 Examples:
   cargo xtask test                      all tests required for a change
   cargo xtask test --all                also slow scenarios, and fuzzing
-  cargo xtask test mtu restart          scenarios with one of these texts in their names, on every suitable kernel
+  cargo xtask test mtu restart          scenarios with one of these texts in their names, on both back ends
   cargo xtask test --kernel-of=trixie   scenarios about the datapath, on the kernel of Debian 13";
 
 fn main() -> ExitCode {
@@ -115,12 +120,14 @@ fn main() -> ExitCode {
             scenarios,
             all,
             kernel_of: None,
-        } => test::test(&scenarios, all),
+            backend,
+        } => test::test(&scenarios, all, Backend::selected(backend)),
         Task::Test {
             scenarios,
             kernel_of: Some(release),
+            backend,
             ..
-        } => test::test_on(release, &scenarios),
+        } => test::test_on(release, &scenarios, Backend::selected(backend)),
         Task::Bench(args) => bench::bench(&args),
         Task::Fuzz(args) => fuzz::fuzz(&args),
         Task::Lint => lint::lint(),
@@ -139,7 +146,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn in_guest(kernel_of: Option<Release>, command: &[String]) -> Result<()> {
+fn in_guest(kernel_of: Option<KernelOf>, command: &[String]) -> Result<()> {
     setup::setup()?;
     let words: Vec<String> = command.iter().map(|word| command::quoted(word)).collect();
     Guest::new(WHOLE_RUN)

@@ -10,12 +10,12 @@ use crate::build::Workspace;
 use crate::command::{cargo, run};
 
 /// Commit of that version; a release sets it to the release before
-const COMMIT: &str = "0b9d9dcb53f3de4557839a6722f9507bf04f2732";
+const COMMIT: &str = "49a954c299f8be669b0f2cc7ecbbb8db343d2ed5";
 /// Directory beside cargo's output, used by the lab
 const DIRECTORY: &str = "previous";
 const PROGRAMS: [&str; 2] = ["weaved", "weavectl"];
 
-/// Builds the programs, unless they exist; prints the reason if that is not possible
+/// Builds the programs, unless they exist
 pub(crate) fn programs() -> Result<()> {
     let workspace = Workspace::find()?;
     let directory = workspace.directory(DIRECTORY)?;
@@ -24,10 +24,7 @@ pub(crate) fn programs() -> Result<()> {
         return Ok(());
     }
     println!("building the version before this one in {}", directory.display());
-    if let Err(error) = build(&workspace, &directory) {
-        println!("  not available, the scenario about upgrades will be skipped: {error:#}");
-        return Ok(());
-    }
+    build(&workspace, &directory).with_context(|| format!("cannot build the release {COMMIT}"))?;
     fs::write(stamp, COMMIT).context("cannot write the commit of the version before")
 }
 

@@ -39,14 +39,6 @@ impl Release {
         }
     }
 
-    /// Returns the package with a kernel that has the drivers of any machine
-    pub(crate) const fn kernel_for_any_machine(self) -> &'static str {
-        match self {
-            Self::Bookworm | Self::Trixie => "linux-image-amd64",
-            Self::Noble => "linux-image-generic",
-        }
-    }
-
     /// Returns the packages of Docker
     pub(crate) const fn docker(self) -> &'static [&'static str] {
         match self {
@@ -65,23 +57,17 @@ impl Release {
     /// Installs the release with these packages into a directory; each hook is a shell command for the new system,
     /// which is `$1`
     pub(crate) fn install(self, packages: &[&str], hooks: &[&str], directory: &Path) -> Result<()> {
-        let mut command = self.mmdebstrap("minbase", &packages.join(","))?;
+        let mut command = self.mmdebstrap(&packages.join(","))?;
         for hook in hooks {
             command.arg(format!("--customize-hook={hook}"));
         }
         run_quietly(command.arg(self.name()).arg(directory))
     }
 
-    /// Unpacks a package and its dependencies into a directory, without installing them
-    pub(crate) fn unpack(self, package: &str, directory: &Path) -> Result<()> {
-        let mut command = self.mmdebstrap("extract", package)?;
-        run_quietly(command.arg(self.name()).arg(directory))
-    }
-
-    fn mmdebstrap(self, variant: &str, packages: &str) -> Result<Command> {
+    fn mmdebstrap(self, packages: &str) -> Result<Command> {
         let mut command = Command::new("mmdebstrap");
         command.arg("--format=directory");
-        command.arg(format!("--variant={variant}"));
+        command.arg("--variant=minbase");
         command.arg(format!("--components={}", self.components()));
         command.arg(format!("--include={packages}"));
         command.arg("--aptopt=APT::Install-Recommends \"false\"");
@@ -100,7 +86,7 @@ const UBUNTU_KEYRING: &str =
 const UBUNTU_KEYRING_HASH: &str = "SHA256:36de43b15853ccae0028e9a767613770c704833f82586f28eb262f0311adb8a8";
 
 /// Returns the file with the keys of Ubuntu's archive; downloads it unless it exists
-fn ubuntu_keys() -> Result<PathBuf> {
+pub(crate) fn ubuntu_keys() -> Result<PathBuf> {
     let own = PathBuf::from(UBUNTU_KEYS);
     if own.exists() {
         return Ok(own);

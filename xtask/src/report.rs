@@ -4,10 +4,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 
 use crate::build::Workspace;
+use crate::skips;
 
 const RESULTS: &str = "results";
 const QUEUES: &str = "queues";
@@ -29,9 +30,16 @@ pub(crate) struct Reports {
 #[derive(Debug, Deserialize)]
 struct Report {
     scenario: String,
+    backend: String,
     outcome: Outcome,
     seconds: f32,
     reason: Vec<String>,
+}
+
+impl Report {
+    fn name(&self) -> String {
+        format!("{} ({})", self.scenario, self.backend)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -73,13 +81,21 @@ impl Reports {
     }
 
     /// Prints the slowest and the skipped scenarios and, last, the failed ones with their reasons
-    pub(crate) fn print(&self) -> Result<()> {
+    ///
+    /// Fails if there is no result, or an unexpected skip.
+    pub(crate) fn conclude(&self) -> Result<()> {
         let mut reports = Vec::new();
         for entry in fs::read_dir(self.directory.join(RESULTS))? {
             reports.extend(read(&entry?.path())?);
         }
+        ensure!(
+            !reports.is_empty(),
+            "no scenario ran; weave-lab list has their names"
+        );
+        let skipped = reports.iter().filter(|report| report.outcome == Outcome::Skipped);
+        let verdict = skips::are_expected(skipped.map(Report::name));
         print!("{}", summary(reports));
-        Ok(())
+        verdict
     }
 }
 
@@ -111,18 +127,14 @@ fn summary(mut reports: Vec<Report>) -> String {
         ),
     ];
     for report in reports.iter().take(SLOWEST) {
-        lines.push(format!("{:>7.1} s  {}", report.seconds, report.scenario));
+        lines.push(format!("{:>7.1} s  {}", report.seconds, report.name()));
     }
     let of = |outcome| reports.iter().filter(move |report| report.outcome == outcome);
     for report in of(Outcome::Skipped) {
-        lines.push(format!(
-            "skipped {}: {}",
-            report.scenario,
-            report.reason.join(" ")
-        ));
+        lines.push(format!("skipped {}: {}", report.name(), report.reason.join(" ")));
     }
     for report in of(Outcome::Failed) {
-        lines.push(format!("FAILED {} ({:.1} s)", report.scenario, report.seconds));
+        lines.push(format!("FAILED {} ({:.1} s)", report.name(), report.seconds));
         let reason = report.reason.iter().take(REASON);
         lines.extend(reason.map(|line| format!("    {line}")));
     }
@@ -135,19 +147,19 @@ mod tests {
 
     #[test]
     fn summary_ends_with_failures_and_reasons() {
-        let lines = r#"{"scenario":"line","outcome":"failed","seconds":3.25,"reason":["lost 3","seen: 4"]}
-{"scenario":"cut","outcome":"passed","seconds":9.0,"reason":[]}
-{"scenario":"expose","outcome":"skipped","seconds":0.0,"reason":["no","nft"]}
+        let lines = r#"{"scenario":"line","backend":"bridge","outcome":"failed","seconds":3.25,"reason":["lost 3","seen: 4"]}
+{"scenario":"cut","backend":"bridge","outcome":"passed","seconds":9.0,"reason":[]}
+{"scenario":"expose","backend":"bridge","outcome":"skipped","seconds":0.0,"reason":["no","nft"]}
 "#;
         let reports = lines.lines().map(|line| serde_json::from_str(line).unwrap());
         let expected = "
 === scenarios
 1 passed, 1 failed, 1 skipped
-    9.0 s  cut
-    3.2 s  line
-    0.0 s  expose
-skipped expose: no nft
-FAILED line (3.2 s)
+    9.0 s  cut (bridge)
+    3.2 s  line (bridge)
+    0.0 s  expose (bridge)
+skipped expose (bridge): no nft
+FAILED line (bridge) (3.2 s)
     lost 3
     seen: 4
 ";

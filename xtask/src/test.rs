@@ -1,23 +1,43 @@
 //! All tests: unit tests, tests of the kernel interfaces, and scenarios with whole hosts.
 
-use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
+use clap::ValueEnum;
 
 use crate::build::{self, Profile, Workspace};
 use crate::command::{cargo, is_installed, quoted, run, run_labeled};
 use crate::fuzz;
-use crate::guest::{Guest, WHOLE_RUN};
-use crate::release::Release;
+use crate::guest::{Guest, KernelOf, WHOLE_RUN};
 use crate::report::Reports;
 use crate::setup::setup_for_tests;
+use crate::skips;
 use crate::stage::Stages;
 use crate::threads;
 
+/// The kernel's switch on the hosts of scenarios
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Backend {
+    /// A datapath of Open vSwitch
+    Openvswitch,
+    /// A Linux bridge with VXLAN devices
+    Bridge,
+}
+
+impl Backend {
+    /// Returns this back end, or both
+    pub(crate) fn selected(only: Option<Self>) -> &'static [Self] {
+        match only {
+            Some(Self::Openvswitch) => &[Self::Openvswitch],
+            Some(Self::Bridge) => &[Self::Bridge],
+            None => Self::value_variants(),
+        }
+    }
+}
+
 /// Runs all tests, optionally with slow scenarios and fuzzing, or only the scenarios with these names
-pub(crate) fn test(filters: &[String], all: bool) -> Result<()> {
+pub(crate) fn test(filters: &[String], all: bool, backends: &[Backend]) -> Result<()> {
     let workspace = Workspace::find()?;
     let mut stages = Stages::default();
     stages.run("setup", || setup_for_tests(filters, all))?;
@@ -33,18 +53,13 @@ pub(crate) fn test(filters: &[String], all: bool) -> Result<()> {
         let kernel_tests = stages.run("build of the datapath's kernel tests", || {
             build::test_program("kernel")
         })?;
+        stages.run("skipped unit tests", || skips::unit_tests(&kernel_tests))?;
         stages.run("the datapath against a kernel with Open vSwitch", || {
             Guest::new(WHOLE_RUN).run(&quoted(&kernel_tests.to_string_lossy()))
         })?;
     }
-    scenarios(&mut stages, &workspace, filters, all)?;
+    scenarios(&mut stages, &workspace, filters, all, backends)?;
     if all {
-        stages.run("hosts with the kernel of Debian 12", || {
-            on_kernel_of(Release::Bookworm, &workspace, &DATAPATH)
-        })?;
-        stages.run("hosts with the kernel of Debian 13", || {
-            on_kernel_of(Release::Trixie, &workspace, &DATAPATH)
-        })?;
         stages.run("a network of a thousand simulated hosts", thousand_hosts)?;
         stages.run("a minute of each fuzz target", fuzz::a_minute_of_each)?;
     }
@@ -52,8 +67,12 @@ pub(crate) fn test(filters: &[String], all: bool) -> Result<()> {
     Ok(())
 }
 
+/// Scenario that every run has on the newest kernel
+const MAIN_JOB: &str = "kernel-path";
+
 /// Scenarios that depend most on the kernel's datapath, for the kernels of releases
-const DATAPATH: [&str; 8] = [
+const DATAPATH: [&str; 9] = [
+    MAIN_JOB,
     "three-hosts",
     "bridge-with-datapaths",
     "line",
@@ -65,7 +84,7 @@ const DATAPATH: [&str; 8] = [
 ];
 
 /// Runs the scenarios with these names, by default those about the datapath, on the kernel of a release
-pub(crate) fn test_on(release: Release, filters: &[String]) -> Result<()> {
+pub(crate) fn test_on(release: KernelOf, filters: &[String], backends: &[Backend]) -> Result<()> {
     let workspace = Workspace::find()?;
     let mut stages = Stages::default();
     let filters = match filters {
@@ -74,73 +93,113 @@ pub(crate) fn test_on(release: Release, filters: &[String]) -> Result<()> {
     };
     stages.run("setup", || setup_for_tests(filters, false))?;
     stages.run("build", build::all_programs)?;
-    stages.run("scenarios", || on_kernel_of(release, &workspace, filters))?;
+    let runs = Runs::create(&workspace)?;
+    let result = stages.run("scenarios", || Ok(runs.on_kernel_of(release, backends, filters)))?;
+    let concluded = runs.reports.conclude();
+    result.and(concluded)?;
     stages.summary();
     Ok(())
 }
 
-fn on_kernel_of(release: Release, workspace: &Workspace, filters: &[impl fmt::Display]) -> Result<()> {
-    let lab = workspace.program(Profile::Dev, "weave-lab");
-    let mut words = vec![lab.to_string_lossy().into_owned(), "run".to_owned()];
-    words.push("--kernel=openvswitch".to_owned());
-    words.extend(filters.iter().map(|name| format!("--filter={name}")));
-    let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
-    let guest = Guest::new(WHOLE_RUN).with_kernel_of(Some(release));
-    guest.run(&words.join(" "))
+fn scenarios(
+    stages: &mut Stages,
+    workspace: &Workspace,
+    filters: &[String],
+    all: bool,
+    backends: &[Backend],
+) -> Result<()> {
+    let runs = Runs::create(workspace)?;
+    // Run everything before reporting a failure.
+    let mut results = Vec::new();
+    for &backend in backends {
+        let name = match backend {
+            Backend::Openvswitch => "hosts with Open vSwitch",
+            Backend::Bridge => "hosts with a bridge",
+        };
+        results.push(stages.run(name, || Ok(runs.on_usual_kernel(backend, filters, all)))?);
+    }
+    if all {
+        for &release in KernelOf::value_variants() {
+            let run = || Ok(runs.on_kernel_of(release, backends, &DATAPATH.map(str::to_owned)));
+            results.push(stages.run(release.name(), run)?);
+        }
+    } else if filters.is_empty() {
+        let run = || Ok(runs.on_kernel_of(KernelOf::Newest, backends, &[MAIN_JOB.to_owned()]));
+        results.push(stages.run("hosts with the newest kernel", run)?);
+    }
+    results.push(runs.reports.conclude());
+    results.into_iter().collect()
 }
 
-fn scenarios(stages: &mut Stages, workspace: &Workspace, filters: &[String], all: bool) -> Result<()> {
-    let lab = workspace.program(Profile::Dev, "weave-lab");
-    let reports = Reports::create(workspace)?;
-    let words = |kernel: &str| {
-        // Scenarios selected by name run on every suitable kernel.
-        let kernel = if filters.is_empty() { kernel } else { "here" };
-        let report = format!("--report={}", reports.file().display());
-        let mut words = vec!["run".to_owned(), format!("--kernel={kernel}"), report];
-        words.extend(all.then(|| "--all".to_owned()));
+/// Runs of the lab, with one report for all
+#[derive(Debug)]
+struct Runs {
+    lab: PathBuf,
+    reports: Reports,
+}
+
+impl Runs {
+    fn create(workspace: &Workspace) -> Result<Self> {
+        Ok(Self {
+            lab: workspace.program(Profile::Dev, "weave-lab"),
+            reports: Reports::create(workspace)?,
+        })
+    }
+
+    /// Runs scenarios on this machine's kernel or, if it lacks the back end, in User Mode Linux
+    fn on_usual_kernel(&self, backend: Backend, filters: &[String], all: bool) -> Result<()> {
+        let in_guest = backend == Backend::Openvswitch && !has_open_vswitch();
+        let count = match (filters, in_guest) {
+            // Selected scenarios are few: a second guest would only add the time of a boot.
+            ([_, ..], _) => 1,
+            ([], true) => GUESTS,
+            ([], false) => RUNS,
+        };
+        let queue = format!("--queue={}", self.reports.queue()?.display());
+        let results = threads::run(count, |number| {
+            let label = if count > 1 {
+                format!("{number}| ")
+            } else {
+                String::new()
+            };
+            let mut arguments = self.arguments(backend, filters);
+            arguments.push(queue.clone());
+            arguments.extend(all.then(|| "--all".to_owned()));
+            match in_guest {
+                true => Guest::new(WHOLE_RUN).labeled(&label).run(&self.line(&arguments)),
+                false => run_labeled(Command::new(&self.lab).args(arguments), &label),
+            }
+        });
+        results.into_iter().collect()
+    }
+
+    /// Runs scenarios with each back end in turn, in one virtual machine
+    fn on_kernel_of(&self, release: KernelOf, backends: &[Backend], filters: &[String]) -> Result<()> {
+        let line = |&backend| self.line(&self.arguments(backend, filters)) + " || failed=1\n";
+        let lines: String = backends.iter().map(line).collect();
+        let guest = Guest::new(WHOLE_RUN).with_kernel_of(Some(release));
+        guest.run(&format!("failed=0\n{lines}exit $failed"))
+    }
+
+    fn arguments(&self, backend: Backend, filters: &[String]) -> Vec<String> {
+        // Scenarios selected by name also run with a back end that makes no difference to them.
+        let selection = match (backend, filters) {
+            (Backend::Openvswitch, []) => "--kernel=openvswitch",
+            (Backend::Bridge, []) => "--kernel=plain",
+            (Backend::Openvswitch, [_, ..]) => "--backend=openvswitch",
+            (Backend::Bridge, [_, ..]) => "--backend=bridge",
+        };
+        let report = format!("--report={}", self.reports.file().display());
+        let mut words = vec!["run".to_owned(), selection.to_owned(), report];
         words.extend(filters.iter().map(|filter| format!("--filter={filter}")));
         words
-    };
-    // Run on both kernels before reporting a failure of either.
-    let with = stages.run("hosts with Open vSwitch", || {
-        if has_open_vswitch() {
-            return Ok(run(Command::new(&lab).args(words("here"))));
-        }
-        let line = || {
-            let words = words("openvswitch");
-            let words = words.iter().map(|word| quoted(word));
-            let line: Vec<String> = [quoted(&lab.to_string_lossy())]
-                .into_iter()
-                .chain(words)
-                .collect();
-            line.join(" ")
-        };
-        // Selected scenarios are few: a second guest would only add the time of a boot.
-        if filters.is_empty() {
-            // A guest has one CPU.
-            in_parallel(&reports, GUESTS, |queue, label| {
-                let guest = Guest::new(WHOLE_RUN).labeled(label);
-                guest.run(&format!("{} {}", line(), quoted(queue)))
-            })
-        } else {
-            Ok(Guest::new(WHOLE_RUN).run(&line()))
-        }
-    })?;
-    let without = stages.run("hosts without Open vSwitch", || {
-        if has_open_vswitch() {
-            println!("this kernel has Open vSwitch: what suits any kernel ran");
-            return Ok(Ok(()));
-        }
-        // Most scenarios spend most of their time waiting.
-        if filters.is_empty() {
-            return in_parallel(&reports, RUNS, |queue, label| {
-                run_labeled(Command::new(&lab).args(words("plain")).arg(queue), label)
-            });
-        }
-        Ok(run(Command::new(&lab).args(words("plain"))))
-    })?;
-    reports.print()?;
-    with.and(without)
+    }
+
+    /// Returns the command line for the shell of a guest
+    fn line(&self, arguments: &[String]) -> String {
+        let words: Vec<String> = arguments.iter().map(|word| quoted(word)).collect();
+        format!("{} {}", quoted(&self.lab.to_string_lossy()), words.join(" "))
+    }
 }
 
 /// Number of parallel guests, which have one CPU each
@@ -148,20 +207,6 @@ const GUESTS: usize = 2;
 
 /// Number of parallel runs on this machine: most scenarios spend most of their time waiting
 const RUNS: usize = 3;
-
-/// Runs scenarios in parallel; the calls of `run` share a queue, which they get as an argument for the lab
-///
-/// The inner result is that of the scenarios.
-fn in_parallel(
-    reports: &Reports,
-    count: usize,
-    run: impl Fn(&str, &str) -> Result<()> + Sync,
-) -> Result<Result<()>> {
-    let queue = format!("--queue={}", reports.queue()?.display());
-    let results = threads::run(count, |number| run(&queue, &format!("{number}| ")));
-    // Wait for all before reporting the failure of one.
-    Ok(results.into_iter().collect())
-}
 
 /// Returns true if this machine's own kernel has Open vSwitch, already loaded
 pub(crate) fn has_open_vswitch() -> bool {

@@ -25,6 +25,12 @@ INIT
 chmod 755 "$files/init"
 cp "$(command -v busybox)" "$files/bin/busybox"
 
+# depmod would spend most of its time on drivers of hardware that the guest does not have.
+(
+    cd "$tree/lib/modules/$version/kernel"
+    find drivers -mindepth 1 -maxdepth 1 ! -name virtio ! -name net ! -name block -exec rm -r {} +
+    rm -rf sound drivers/net/ethernet drivers/net/wireless
+)
 depmod --basedir "$tree" "$version"
 number=10
 for module in virtio_pci 9pnet_virtio 9p; do
@@ -41,6 +47,8 @@ done
 
 (cd "$files" && find . | cpio --quiet --create --format=newc) | gzip -1 >"$result/initramfs"
 rm -r "$files"
-mv "$(readlink -f "$tree/boot/vmlinuz-$version")" "$result/vmlinuz"
+image=$tree/lib/modules/$version/vmlinuz
+[ -f "$image" ] || image=$tree/boot/vmlinuz-$version
+mv "$(readlink -f "$image")" "$result/vmlinuz"
 mkdir "$result/modules"
 mv "$tree/lib/modules/$version" "$result/modules/"

@@ -1,7 +1,7 @@
 //! The kernel of a release, in a virtual machine with several CPUs.
 //!
 //! ```text
-//!  mmdebstrap ─► kernel, modules ─► initramfs that mounts this machine's files ─► QEMU
+//!  apt ─► kernel, modules, nft, iptables ─► initramfs that mounts this machine's files ─► QEMU
 //! ```
 
 use std::fs;
@@ -9,12 +9,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
+use clap::ValueEnum;
 
 use super::Files;
+use crate::apt::{Apt, Archive};
 use crate::build::Workspace;
-use crate::command::run_quietly;
-use crate::release::Release;
-use crate::setup::{NEEDED_FOR_RELEASES, Needed, setup_only};
+use crate::command::{quoted, run_quietly};
+use crate::setup::{Needed, setup_only};
 
 /// Requirements of these guests
 const NEEDED: &[Needed] = &[
@@ -28,6 +29,11 @@ const NEEDED: &[Needed] = &[
 /// Directory beside cargo's output
 const DIRECTORY: &str = "kernels";
 
+/// Directory of a kernel with the nft and iptables of its release
+const TOOLS: &str = "tools";
+/// Beginnings of the names of the packages into which releases divide a kernel
+const KERNEL_PARTS: [&str; 4] = ["linux-image-", "linux-binary-", "linux-modules-", "linux-base-"];
+
 const CPUS: &str = "2";
 const MEMORY: &str = "2G";
 
@@ -38,6 +44,59 @@ pub(crate) fn is_accelerated() -> bool {
     Path::new("/dev/kvm").exists() && (has("vmx") || has("svm"))
 }
 
+/// A release whose kernel, nft and iptables a guest can have
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum KernelOf {
+    /// Debian 11, Linux 5.10
+    Bullseye,
+    /// Debian 12, Linux 6.1
+    Bookworm,
+    /// Debian 13, Linux 6.12
+    Trixie,
+    /// The highest version in Debian unstable and experimental at the time of the download
+    Newest,
+    /// Ubuntu 22.04 LTS, Linux 5.15
+    Jammy,
+    /// Ubuntu 24.04 LTS, Linux 6.8
+    Noble,
+}
+
+impl KernelOf {
+    /// Returns the name on the command line
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Bullseye => "bullseye",
+            Self::Bookworm => "bookworm",
+            Self::Trixie => "trixie",
+            Self::Newest => "newest",
+            Self::Jammy => "jammy",
+            Self::Noble => "noble",
+        }
+    }
+
+    /// Returns the release's packages, and the one with a kernel that has 9P
+    fn packages(self, directory: &Path) -> Result<(Apt, &'static str)> {
+        let debian = |suites| {
+            Ok((
+                Apt::open(directory, Archive::Debian, suites)?,
+                "linux-image-amd64",
+            ))
+        };
+        let own = [self.name()];
+        match self {
+            Self::Bullseye | Self::Bookworm | Self::Trixie => debian(&own),
+            Self::Newest => debian(&["sid", "experimental"]),
+            Self::Jammy | Self::Noble => {
+                let suites = [self.name(), &format!("{}-updates", self.name())];
+                Ok((
+                    Apt::open(directory, Archive::Ubuntu, &suites)?,
+                    "linux-image-virtual",
+                ))
+            }
+        }
+    }
+}
+
 /// A kernel, its modules and its initramfs
 #[derive(Debug)]
 pub(super) struct ReleaseKernel {
@@ -46,24 +105,19 @@ pub(super) struct ReleaseKernel {
 
 impl ReleaseKernel {
     /// Returns the kernel of this release; downloads it unless it exists
-    pub(super) fn of(release: Release) -> Result<Self> {
+    pub(super) fn of(release: KernelOf) -> Result<Self> {
         setup_only(NEEDED)?;
         let directory = Workspace::find()?.directory(DIRECTORY)?;
         let kernel = Self {
             directory: directory.join(release.name()),
         };
-        if !kernel.directory.exists() {
-            setup_only(NEEDED_FOR_RELEASES)?;
+        if !kernel.directory.join(TOOLS).exists() {
             println!("downloading the kernel of {}", release.name());
-            let (tree, scratch) = (directory.join("tree"), directory.join("scratch"));
-            remove(&[&tree, &scratch]);
-            let built = download(release, &tree, &scratch);
+            let (apt, package) = release.packages(&directory)?;
+            let unpacked = download(&apt, package)?;
+            fs::remove_dir_all(&kernel.directory).ok();
             // This name exists only after a complete download.
-            let kept = built.and_then(|()| {
-                fs::rename(&scratch, &kernel.directory).context("cannot rename the unpacked kernel")
-            });
-            remove(&[&tree, &scratch]);
-            kept?;
+            fs::rename(unpacked, &kernel.directory).context("cannot rename the unpacked kernel")?;
         }
         Ok(kernel)
     }
@@ -71,6 +125,12 @@ impl ReleaseKernel {
     /// Returns the directory with the modules of each version
     pub(super) fn modules(&self) -> PathBuf {
         self.directory.join("modules")
+    }
+
+    /// Returns the commands that give the guest the nft and iptables of the release
+    pub(super) fn tools(&self) -> String {
+        let tools = quoted(&self.directory.join(TOOLS).to_string_lossy());
+        format!("tools={tools}\n{}", include_str!("tools.sh"))
     }
 
     /// Returns the command that runs the guest, with its console on standard output
@@ -109,16 +169,17 @@ impl ReleaseKernel {
     }
 }
 
-fn download(release: Release, tree: &Path, scratch: &Path) -> Result<()> {
-    release.unpack(release.kernel_for_any_machine(), tree)?;
-    fs::create_dir_all(scratch).context("cannot create a directory for the kernel")?;
-    let script = tree.join("initramfs.sh");
+/// Returns a new directory with the kernel of this package, and the tools
+fn download(apt: &Apt, package: &str) -> Result<PathBuf> {
+    let [tree, result, script] = ["tree", "result", "initramfs.sh"].map(|name| apt.path(name));
+    let mut parts = apt.with_dependencies(&[package])?;
+    parts.retain(|name| KERNEL_PARTS.iter().any(|part| name.starts_with(part)));
+    apt.unpack(&parts, &tree)?;
+    apt.unpack(
+        &apt.with_dependencies(&["nftables", "iptables"])?,
+        &result.join(TOOLS),
+    )?;
     fs::write(&script, include_str!("initramfs.sh")).context("cannot write a script")?;
-    run_quietly(Command::new("sh").args([&script, tree, scratch]))
-}
-
-fn remove(directories: &[&Path]) {
-    for directory in directories {
-        fs::remove_dir_all(directory).ok();
-    }
+    run_quietly(Command::new("sh").args([&script, &tree, &result]))?;
+    Ok(result)
 }

@@ -1,0 +1,63 @@
+//! Tests that may be skipped; any other skip fails the run.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+
+use crate::command::{cargo, output};
+
+/// Unit tests, and scenarios with their back end
+const EXPECTED: &[&str] = &[
+    // Not every kernel describes its types for BPF.
+    "kernel_drops::tests::counts_packets_to_a_closed_port",
+    // User Mode Linux lacks parts of nftables, and guests have no terminals.
+    "bridge-with-datapaths (openvswitch)",
+    "expose-masquerade (openvswitch)",
+    "completion (openvswitch)",
+    // These change the whole kernel, which they do only in a guest.
+    "clock-jump (openvswitch)",
+    "fault-conntrack (openvswitch)",
+];
+
+/// Fails unless all these skipped tests are on the list
+pub(crate) fn are_expected(skipped: impl Iterator<Item = String>) -> Result<()> {
+    let others: Vec<String> = skipped
+        .filter(|name| !EXPECTED.contains(&name.as_str()))
+        .collect();
+    ensure!(
+        others.is_empty(),
+        "skipped: {}; provide what they need, or list them in {}",
+        others.join(", "),
+        file!()
+    );
+    Ok(())
+}
+
+/// Prints and checks the ignored unit tests, except those of this program, which runs in a guest
+pub(crate) fn unit_tests(in_guest: &Path) -> Result<()> {
+    let elsewhere = ignored(&mut Command::new(in_guest))?;
+    let mut skipped = ignored(cargo().args(["test", "--quiet", "--workspace", "--tests", "--"]))?;
+    skipped.retain(|name| !elsewhere.contains(name));
+    println!("{} skipped {}", skipped.len(), skipped.join(" "));
+    are_expected(skipped.into_iter())
+}
+
+fn ignored(tests: &mut Command) -> Result<Vec<String>> {
+    let list = output(tests.args(["--list", "--ignored"]))?;
+    let names = list.lines().filter_map(|line| line.strip_suffix(": test"));
+    Ok(names.map(str::to_owned).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skip_is_expected_only_with_its_back_end() {
+        let check = |name: &str| are_expected([name.to_owned()].into_iter());
+        check("bridge-with-datapaths (openvswitch)").unwrap();
+        let error = check("bridge-with-datapaths (bridge)").unwrap_err();
+        assert!(error.to_string().contains("(bridge)"), "{error}");
+    }
+}
