@@ -54,6 +54,9 @@ pub struct Attached {
     #[serde(default)]
     #[schemars(with = "Vec<Network>")]
     pub granted: Vec<IpNetwork>,
+    /// Parts of the request without effect, such as a DNS name beyond the limit; one line each
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Removes addresses from a container

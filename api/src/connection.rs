@@ -56,6 +56,15 @@ pub struct Connection {
     pub traffic: Traffic,
 }
 
+impl Connection {
+    /// Returns true for a target that is this host, as when all hosts have the same list of peers
+    ///
+    /// No other target is ever given up.
+    pub const fn is_to_itself(&self) -> bool {
+        self.outbound && matches!(self.state, ConnectionState::Failed)
+    }
+}
+
 /// State of a connection
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]

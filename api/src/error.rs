@@ -15,10 +15,10 @@ pub struct ApiError {
 }
 
 impl ApiError {
-    /// Returns an error of this kind
+    /// Returns an error of this kind; a long message, which may repeat a request, loses its middle
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self {
-            message: message.into(),
+            message: shortened(message.into()),
             kind,
         }
     }
@@ -27,6 +27,17 @@ impl ApiError {
     pub fn status(&self) -> StatusCode {
         self.kind.status()
     }
+}
+
+/// Number of characters that stay at each end of a long message
+const KEPT: usize = 1000;
+
+fn shortened(mut message: String) -> String {
+    let mut places = message.char_indices().map(|(at, _character)| at);
+    if let (Some(start), Some(end)) = (places.nth(KEPT), places.nth_back(KEPT)) {
+        message.replace_range(start..end, "…");
+    }
+    message
 }
 
 /// Kind of an error
@@ -108,5 +119,13 @@ mod tests {
             assert_eq!(error.status().as_u16(), status);
             assert_eq!(serde_json::to_value(&error).unwrap()["kind"], id);
         }
+    }
+
+    #[test]
+    fn long_message_keeps_its_ends() {
+        let text = format!("unknown field {}, expected name", "ä".repeat(450_000));
+        let message = ApiError::new(ErrorKind::BadInput, text).message;
+        assert!(message.len() < 5000);
+        assert!(message.starts_with("unknown field") && message.ends_with("expected name"));
     }
 }

@@ -121,6 +121,10 @@ pub enum ProblemKind {
     Path,
     /// No peer is connected
     Peers,
+    /// A packet filter rule of another program cuts containers off
+    Firewall,
+    /// A table of the kernel or of weaved is full
+    TableFull,
     /// weave-docker was launched but does not run; detected by weavectl
     WeaveDocker,
     /// weave-docker runs, but Docker is not reachable; detected by weavectl
@@ -132,7 +136,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// Every kind that weaved reports
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 12] = [
         Self::Switch,
         Self::Tap,
         Self::Container,
@@ -143,6 +147,8 @@ impl ProblemKind {
         Self::DnsAddress,
         Self::Path,
         Self::Peers,
+        Self::Firewall,
+        Self::TableFull,
     ];
 
     /// Returns true for a problem between hosts or with a setting of all hosts, which a restart of this host does not
@@ -152,6 +158,12 @@ impl ProblemKind {
             self,
             Self::AddressRange | Self::AddressVoters | Self::LocalNetwork | Self::Path | Self::Peers
         )
+    }
+
+    /// Returns true if the health probe fails with this problem: a restart of weaved changes neither peers, nor rules
+    /// of others, nor limits
+    pub const fn fails_probe(self) -> bool {
+        !self.is_with_peers() && !matches!(self, Self::Firewall | Self::TableFull)
     }
 
     /// Returns the id in JSON and metrics
@@ -167,6 +179,8 @@ impl ProblemKind {
             Self::DnsAddress => "dns_address",
             Self::Path => "path",
             Self::Peers => "peers",
+            Self::Firewall => "firewall",
+            Self::TableFull => "table_full",
             Self::Docker => "docker",
             Self::WeaveDocker => "weave_docker",
             Self::Unknown => "unknown",

@@ -133,6 +133,9 @@ pub(crate) fn attach_one(args: &AttachArgs, daemon: &Daemon) -> Result<Vec<IpNet
         .with_timeout(ADDRESS_TIMEOUT)?
         .call_with_progress(&routes::ATTACH, &request)
         .map_err(|error| not_found(&request.container, error))?;
+    for warning in &attached.warnings {
+        print::warning(warning);
+    }
     if let Some(found) = found {
         docker_container::configure_files(args, &found, &attached.addresses, dns.as_ref());
     }

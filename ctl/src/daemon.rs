@@ -163,7 +163,28 @@ impl Daemon {
 fn waits_for(ipam: IpamStatus) -> Option<String> {
     let is_waiting = !matches!(ipam.state, IpamState::Idle | IpamState::Ready);
     is_waiting.then(|| match ipam.why {
+        // The reason of weaved counts the seconds, so each report would be a new one.
+        Some(_) if ipam.state == IpamState::Fenced => {
+            "waiting for an address: too few peers are reachable; see weavectl status ipam".to_owned()
+        }
         Some(why) => format!("waiting for an address: {why}"),
         None => format!("waiting for an address: {}", ipam.state),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reason_of_a_wait_does_not_change_with_time() {
+        let after = |seconds: u32| {
+            let ipam = serde_json::json!({
+                "state": IpamState::Fenced, "why": format!("too few peers were reachable for {seconds} s"),
+                "range": "10.32.0.0/12", "default_subnet": "10.32.0.0/12", "active": 0, "owners": [],
+            });
+            waits_for(serde_json::from_value(ipam).unwrap()).unwrap()
+        };
+        assert_eq!(after(61), after(62));
+    }
 }

@@ -47,7 +47,7 @@ pub(crate) fn add(args: &NameArgs, daemon: &Daemon) -> Result<()> {
     if requests.len() > 1 {
         requests = distribute_addresses(requests, &daemon.call(&routes::CONTAINERS)?)?;
     }
-    for request in requests {
+    for request in requests.into_iter().flat_map(in_parts) {
         daemon.call_with(&routes::ADD_NAMES, &request)?;
     }
     Ok(())
@@ -57,7 +57,10 @@ pub(crate) fn remove(args: &NameArgs, daemon: &Daemon) -> Result<()> {
     let request = request(args).map_err(wrong_usage)?;
     let found = find_container(&request, daemon)?;
     let mut removed = 0;
-    for request in for_each_network(request, found.as_ref()) {
+    for request in for_each_network(request, found.as_ref())
+        .into_iter()
+        .flat_map(in_parts)
+    {
         removed += daemon.call_with(&routes::REMOVE_NAMES, &request)?;
     }
     if removed == 0 {
@@ -77,6 +80,19 @@ pub(crate) fn lookup(args: &LookupArgs, daemon: &Daemon) -> Result<()> {
     }
     let lines: Vec<String> = addresses.iter().map(|address| format!("{address}\n")).collect();
     print::text(&lines.concat())
+}
+
+/// Splits a request with more addresses than weaved accepts at once
+fn in_parts(request: NameRequest) -> Vec<NameRequest> {
+    if request.addresses.is_empty() {
+        return vec![request];
+    }
+    let part = |addresses: &[Ipv4Addr]| NameRequest {
+        addresses: addresses.to_vec(),
+        container: request.container.clone(),
+        name: request.name.clone(),
+    };
+    request.addresses.chunks(api::ADDRESSES_LIMIT).map(part).collect()
 }
 
 /// Returns the container of a request if it belongs to Docker

@@ -83,6 +83,11 @@ impl Names {
         }
     }
 
+    /// Returns true if this host has reached the limit of its own names
+    pub fn is_full(&self) -> bool {
+        self.own.is_full()
+    }
+
     /// Adds an own entry; returns true if it is new
     ///
     /// # Errors

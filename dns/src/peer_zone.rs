@@ -120,6 +120,16 @@ impl PeerZone {
         Ok(added)
     }
 
+    /// Returns true if an entry with a long name and container id does not fit
+    pub(crate) fn is_full(&self) -> bool {
+        const LONG_TEXT: usize = 512;
+        fits(
+            self.entries.len().saturating_add(1),
+            self.text.saturating_add(LONG_TEXT),
+        )
+        .is_err()
+    }
+
     /// Removes an entry from the own zone
     pub(crate) fn remove(&mut self, added: u64) -> Option<Entry> {
         let entry = self.entries.remove(&added)?;

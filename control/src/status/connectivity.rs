@@ -8,7 +8,8 @@ use crate::plane::ControlPlane;
 
 /// Returns a problem for each connected peer without a path, and one if no peer is connected at all
 pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Instant) -> Vec<Problem> {
-    let connections = super::connections(plane, now);
+    let mut connections = super::connections(plane, now);
+    connections.retain(|connection| !connection.is_to_itself());
     let mut problems: Vec<Problem> = connections
         .iter()
         .filter_map(|connection| without_path(connection, plane))

@@ -42,6 +42,7 @@ impl ControlPlane {
             problems: [
                 connectivity::problems(self, ipam.as_ref(), now),
                 address_problems(self),
+                Vec::from_iter(names_problem(self)),
             ]
             .concat(),
             ipam,
@@ -121,6 +122,14 @@ fn security(plane: &ControlPlane) -> Security {
             .collect(),
         disputes: disputes.collect(),
     }
+}
+
+fn names_problem(plane: &ControlPlane) -> Option<api::Problem> {
+    plane.names.state.is_full().then(|| api::Problem {
+        kind: api::ProblemKind::TableFull,
+        subject: "names".to_owned(),
+        message: format!("new containers get none, because {}", dns::AddError::Full),
+    })
 }
 
 fn names_fill(plane: &ControlPlane) -> NamesFill {

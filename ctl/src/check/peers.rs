@@ -36,6 +36,7 @@ fn connection(facts: &Facts, connection: &Connection) -> Vec<Check> {
     let error = connection.error.clone().unwrap_or_default();
     let checks = match connection.state {
         ConnectionState::Connecting => return Vec::new(),
+        ConnectionState::Failed if connection.is_to_itself() => vec![Check::skipped("tcp", error)],
         ConnectionState::Retrying | ConnectionState::Failed => vec![Check::failed("tcp", error)],
         ConnectionState::Reconnecting => {
             vec![Check::warning(

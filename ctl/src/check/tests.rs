@@ -172,3 +172,16 @@ fn failures_of_connections_are_quiet_after_a_start() {
     let is_failed = |check: &Check| check.outcome == Outcome::Failed;
     assert!(!all(&facts).iter().any(is_failed));
 }
+
+#[test]
+fn own_address_among_the_peers_is_no_failure() {
+    for (outbound, is_failure) in [(true, false), (false, true)] {
+        let mut facts = healthy();
+        let given_up = json!({ "outbound": outbound, "address": "10.0.0.1", "state": "failed" });
+        facts.connections.push(serde_json::from_value(given_up).unwrap());
+        assert_eq!(
+            all(&facts).iter().any(|check| check.outcome == Outcome::Failed),
+            is_failure
+        );
+    }
+}

@@ -226,6 +226,9 @@ fn summary(status: &StatusReport) -> String {
         .peers
         .total
         .saturating_sub(1 + established + reconnecting + pending);
+    // After a boot, a former neighbor is expected back before it is a peer again, so it is among the lost ones too.
+    let unknown = (1 + established + reconnecting + pending).saturating_sub(status.router.peers.total);
+    let reconnecting = reconnecting.saturating_sub(unknown.min(lost.len()));
     let kinds = [
         (established, "direct"),
         (relayed, "relayed"),

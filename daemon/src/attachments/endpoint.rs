@@ -170,6 +170,7 @@ impl Attachments {
         }
         log::info!("container {id} has {} by {found}", text(&addresses));
         Ok(Attached {
+            warnings: Vec::new(),
             container: id,
             interface: found,
             mac: attached.mac,
@@ -271,19 +272,23 @@ impl Attachments {
         }
     }
 
-    /// Adds a DNS name for addresses of a container
-    pub(super) async fn add_name(&self, id: &ContainerId, name: Option<String>, addresses: &[IpNetwork]) {
-        let Some(name) = name else { return };
+    /// Adds a DNS name for addresses of a container; returns a warning if that fails
+    pub(super) async fn add_name(
+        &self,
+        id: &ContainerId,
+        name: Option<String>,
+        addresses: &[IpNetwork],
+    ) -> Option<String> {
+        let name = name?;
         let named = self
             .0
             .network
             .add_name(name, id.clone(), ipv4_addresses(addresses))
             .await;
-        if let Err(error) = named
-            && error.kind != ErrorKind::NotReady
-        {
-            log::warn!("cannot add a DNS name for container {id}: {}", error.message);
-        }
+        let error = named.err().filter(|error| error.kind != ErrorKind::NotReady)?;
+        let warning = format!("cannot add a DNS name for container {id}: {}", error.message);
+        log::warn!("{warning}");
+        Some(warning)
     }
 }
 

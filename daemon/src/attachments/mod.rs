@@ -223,11 +223,11 @@ impl Attachments {
                 return Err(error);
             }
         };
-        self.add_name(&id, name, addresses).await;
+        let warnings = Vec::from_iter(self.add_name(&id, name, addresses).await);
         if let Err(error) = self.store_names(&id, false).await {
             log::error!("container {id} may lose names after a restart: {}", error.message);
         }
-        Ok(attached)
+        Ok(Attached { warnings, ..attached })
     }
 
     /// Returns the id of an attached container: several names, and several containers of one pod, can have the same
@@ -314,6 +314,7 @@ impl Attachments {
         }
         log::info!("container {id} attached with {}", text(&addresses));
         Ok(Attached {
+            warnings: Vec::new(),
             container: id,
             interface: attached.container_if.clone(),
             mac: attached.mac,

@@ -151,7 +151,7 @@ async fn health(State(app): State<App>) -> (StatusCode, String) {
     let ids = match tokio::time::timeout(ANSWER, app.status()).await {
         Ok(Ok(status)) => {
             let kinds = status.problems.iter().map(|problem| problem.kind);
-            let mut kinds: Vec<_> = kinds.filter(|kind| !kind.is_with_peers()).collect();
+            let mut kinds: Vec<_> = kinds.filter(|kind| kind.fails_probe()).collect();
             kinds.sort_unstable();
             kinds.dedup();
             kinds.into_iter().map(api::ProblemKind::id).collect()

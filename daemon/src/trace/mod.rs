@@ -9,6 +9,7 @@
 //! Hosts ask each other over the control connections ([`control::ControlPlane::answer`]). A host accepts queries of
 //! every member of the network; they change nothing, and a probe goes only to addresses in the container's subnets.
 
+mod container_pages;
 mod decide;
 mod examine;
 mod locate;
@@ -62,6 +63,8 @@ enum Query {
     Decide(DecisionQuery),
     /// List your containers: list of [`Attachment`]
     Containers,
+    /// List those of your containers that follow this one and fit an answer: [`container_pages::Page`]
+    ContainersAfter { after: Option<ContainerId> },
     /// Describe yourself: [`PeerStatus`]
     Status,
     /// Return the packets that the kernel dropped since a watch began: list of [`TraceDrop`]
@@ -127,8 +130,17 @@ impl App {
     /// Returns the containers of a peer, by default of this host
     pub(crate) async fn peer_containers(&self, query: PeerQuery) -> Result<Vec<Attachment>, ApiError> {
         match query.peer {
-            Some(peer) => self.ask(peer, &Query::Containers).await,
+            Some(peer) => self.containers_of(peer).await,
             None => self.containers_for_peers().await,
+        }
+    }
+
+    async fn containers_of(&self, peer: PeerName) -> Result<Vec<Attachment>, ApiError> {
+        let ask = |after| async move { self.ask(peer, &Query::ContainersAfter { after }).await };
+        match container_pages::collect(ask).await {
+            // An earlier version has no pages.
+            Err(error) if error.kind == ErrorKind::BadInput => self.ask(peer, &Query::Containers).await,
+            result => result,
         }
     }
 
@@ -273,6 +285,10 @@ impl App {
             Ok(Query::Drops { mark }) => to_json(Ok(self.drops(mark).await)),
             Ok(Query::Decide(query)) => to_json(self.decide(query).await),
             Ok(Query::Containers) => to_json(self.containers_for_peers().await),
+            Ok(Query::ContainersAfter { after }) => {
+                let all = self.containers_for_peers().await;
+                to_json(all.map(|all| container_pages::page(all, after.as_ref())))
+            }
             Ok(Query::Status) => to_json(self.own_peer_status().await),
             Ok(Query::Probe(query)) => to_json(self.probe(query).await),
             Ok(Query::Sightings { mark }) => to_json::<Vec<Sighting>>(Ok(self.watches.take(mark))),
