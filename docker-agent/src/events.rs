@@ -15,6 +15,7 @@ use api_client::Client;
 use docker::connected::{Connected, Network, Networks};
 use model::ContainerId;
 use serde::Deserialize;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::body::error_line;
@@ -29,6 +30,8 @@ use crate::weaved::user_message;
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 /// Delay before a removed network is created again: `weavectl reset` also removes it, and then stops this program
 const RESTORE_DELAY: Duration = Duration::from_secs(2);
+/// Longest pause between attempts to complete the synchronization
+const MAX_RESTORE_DELAY: Duration = Duration::from_secs(30);
 /// Number of further attempts to inspect a container after a timeout
 const INSPECT_RETRIES: u32 = 5;
 /// Event filters
@@ -47,6 +50,8 @@ pub(crate) struct DockerWatcher {
     pub(crate) policies: Arc<Policies>,
     /// Name of the Docker network
     pub(crate) network: String,
+    /// Notified if Docker or weaved failed, so that everything is read again
+    pub(crate) incomplete: Notify,
 }
 
 impl DockerWatcher {
@@ -85,19 +90,17 @@ impl DockerWatcher {
         self.load().await?;
         log::info!("synchronized with Docker at {}", self.docker.host());
         let handle_events = async {
-            let mut restore_at = None;
+            let (mut restore_at, mut pause) = (None, RESTORE_DELAY);
             loop {
                 tokio::select! {
                     event = events.next() => match event {
                         Some(event) => self.on_event(&event, &mut restore_at).await,
                         None => return,
                     },
-                    () = wait_until(restore_at) => {
-                        restore_at = None;
-                        if let Err(error) = self.load().await {
-                            log::warn!("cannot restore Docker's network {}: {}", self.network, error_line(&error));
-                        }
+                    () = self.incomplete.notified() => {
+                        restore_at.get_or_insert_with(|| Instant::now() + RESTORE_DELAY);
                     }
+                    () = wait_until(restore_at) => restore_at = self.restore(&mut pause).await,
                 }
             }
         };
@@ -111,6 +114,25 @@ impl DockerWatcher {
         }
     }
 
+    /// Reads everything again; returns the time of the next attempt, after a growing pause, if something failed
+    async fn restore(&self, pause: &mut Duration) -> Option<Instant> {
+        let loaded = self.load().await;
+        if let Err(error) = &loaded {
+            log::warn!(
+                "cannot restore Docker's network {}: {}",
+                self.network,
+                error_line(error)
+            );
+        }
+        let has_failed = std::pin::pin!(self.incomplete.notified()).enable() || loaded.is_err();
+        *pause = if has_failed {
+            MAX_RESTORE_DELAY.min(2 * *pause)
+        } else {
+            RESTORE_DELAY
+        };
+        has_failed.then(|| Instant::now() + *pause)
+    }
+
     /// Handles an event; one that removes the network sets the time to restore it
     async fn on_event(&self, event: &Event, restore_at: &mut Option<Instant>) {
         let attribute = |name| event.actor.attributes.get(name).map_or("", String::as_str);
@@ -121,6 +143,7 @@ impl DockerWatcher {
                     .on_container_renamed(&event.actor.id, attribute("oldName"))
                     .await
                 {
+                    self.incomplete.notify_one();
                     log::warn!(
                         "container {} keeps its previous DNS name: {}",
                         attribute("name"),
@@ -138,6 +161,7 @@ impl DockerWatcher {
                     .on_container_connected(attribute("container"), &event.actor.id)
                     .await
                 {
+                    self.incomplete.notify_one();
                     log::warn!(
                         "no DNS name for container {}: {}",
                         attribute("container"),
@@ -168,7 +192,7 @@ impl DockerWatcher {
 
     /// Adds the DNS names of a container that joined a network
     async fn on_container_connected(&self, id: &str, network: &str) -> Result<(), DockerError> {
-        let Some(domain) = self.policies.names_domain().await else {
+        let Some(domain) = self.names_domain().await else {
             return Ok(());
         };
         let Some(container) = self.container(id).await? else {
@@ -229,7 +253,7 @@ impl DockerWatcher {
     async fn load_containers(&self, network: Option<&str>) -> Result<(), DockerError> {
         let networks = self.networks().await?;
         let containers: Vec<ListedContainer> = self.docker.get("/containers/json?all=1").await?;
-        let domain = self.policies.names_domain().await;
+        let domain = self.names_domain().await;
         for ListedContainer { id } in containers {
             let Some(container) = self.container(&id).await? else {
                 continue;

@@ -71,6 +71,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     let network = settings.network.clone();
     let policies = Arc::new(Policies::new(settings, weaved.clone()));
     let watcher = DockerWatcher {
+        incomplete: tokio::sync::Notify::new(),
         docker: docker.clone(),
         weaved: weaved.clone(),
         cache: Arc::clone(&cache),

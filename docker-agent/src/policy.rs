@@ -65,16 +65,19 @@ impl Policies {
 
     /// Returns the domain of the containers' names; nothing if they have none
     pub(crate) async fn names_domain(&self) -> Option<String> {
+        self.try_names_domain()
+            .await
+            .inspect_err(|error| log::debug!("unknown DNS domain: {}", user_message(error)))
+            .ok()
+            .flatten()
+    }
+
+    /// Same as [`Self::names_domain`], but fails if weaved has not told the domain yet
+    pub(crate) async fn try_names_domain(&self) -> Result<Option<String>, ClientError> {
         if !self.settings.dns {
-            return None;
+            return Ok(None);
         }
-        match self.dns_settings().await {
-            Ok(settings) => Some(settings?.domain),
-            Err(error) => {
-                log::debug!("unknown DNS domain: {}", user_message(&error));
-                None
-            }
-        }
+        Ok(self.dns_settings().await?.map(|settings| settings.domain))
     }
 
     /// Returns the full DNS name in a domain of a container with this Docker name; nothing if it is not a valid name

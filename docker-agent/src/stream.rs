@@ -1,6 +1,7 @@
 //! Byte streams over unix sockets, TCP and TLS.
 
 use std::io;
+use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -30,6 +31,18 @@ pub(crate) fn tune(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
+}
+
+/// Connects to the first address that responds; each gets its share of the time, so a silent one does not hide the rest
+pub(crate) async fn connect_to_any(addresses: &[SocketAddr], limit: Duration) -> io::Result<TcpStream> {
+    let (last, earlier) = addresses.split_last().ok_or(io::ErrorKind::NotFound)?;
+    let share = limit / u32::try_from(addresses.len()).unwrap_or(u32::MAX);
+    for address in earlier {
+        if let Ok(Ok(stream)) = tokio::time::timeout(share, TcpStream::connect(address)).await {
+            return Ok(stream);
+        }
+    }
+    TcpStream::connect(last).await
 }
 
 impl AsFd for Stream {
@@ -103,5 +116,25 @@ impl AsyncWrite for Stream {
             Self::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn silent_address_does_not_hide_the_next() {
+        let listeners = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let addresses = listeners
+            .each_ref()
+            .map(|listener| listener.local_addr().unwrap());
+        // A listener with a full queue ignores further clients.
+        SockRef::from(&listeners[0]).listen(0).unwrap();
+        let _queued = TcpStream::connect(addresses[0]).await.unwrap();
+        let stream = connect_to_any(&addresses, Duration::from_millis(200))
+            .await
+            .unwrap();
+        assert_eq!(stream.peer_addr().unwrap(), addresses[1]);
     }
 }

@@ -10,12 +10,12 @@ use hyper::header::{CONTENT_TYPE, HOST};
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::{UnixStream, lookup_host};
 
 use super::DockerError;
 use crate::body::{Body, empty, full, read_all};
 use crate::call_times::CallTimes;
-use crate::stream::{Stream, tune};
+use crate::stream::{Stream, connect_to_any, tune};
 
 /// Time limit of a request
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,7 +59,8 @@ impl Dockerd {
             match &*self.host {
                 DockerHost::Unix(path) => UnixStream::connect(path).await.map(Stream::Unix),
                 DockerHost::Tcp { host, port } => {
-                    let stream = TcpStream::connect((host.as_str(), *port)).await?;
+                    let addresses: Vec<_> = lookup_host((host.as_str(), *port)).await?.collect();
+                    let stream = connect_to_any(&addresses, CONNECT_TIMEOUT).await?;
                     tune(&stream)?;
                     Ok(Stream::Tcp(stream))
                 }

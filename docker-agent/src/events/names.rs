@@ -12,9 +12,24 @@ use crate::dockerd::DockerError;
 use crate::weaved::user_message;
 
 impl DockerWatcher {
+    /// Returns the domain of the containers' names; nothing if they have none, or if it is not known yet
+    pub(super) async fn names_domain(&self) -> Option<String> {
+        let domain = self.policies.try_names_domain().await;
+        domain
+            .inspect_err(|error| self.repeat_if_away(error))
+            .ok()
+            .flatten()
+    }
+
+    fn repeat_if_away(&self, error: &ClientError) {
+        if !matches!(error, ClientError::Refused(_) | ClientError::Status { .. }) {
+            self.incomplete.notify_one();
+        }
+    }
+
     /// Changes the DNS name of a renamed container, on every network and for its next start
     pub(super) async fn on_container_renamed(&self, id: &str, former: &str) -> Result<(), DockerError> {
-        let Some(domain) = self.policies.names_domain().await else {
+        let Some(domain) = self.names_domain().await else {
             return Ok(());
         };
         let Some(container) = self.container(id).await? else {
@@ -78,12 +93,15 @@ impl DockerWatcher {
         match self.weaved.call_with(&routes::RENAME, &request).await {
             Ok(()) => {}
             Err(ClientError::Refused(refusal)) if refusal.kind == ErrorKind::NotFound => {}
-            Err(error) => log::warn!(
-                "cannot change the DNS name of {} to {}: {}",
-                request.container,
-                request.name,
-                user_message(&error)
-            ),
+            Err(error) => {
+                self.repeat_if_away(&error);
+                log::warn!(
+                    "cannot change the DNS name of {} to {}: {}",
+                    request.container,
+                    request.name,
+                    user_message(&error)
+                );
+            }
         }
     }
 
@@ -104,6 +122,7 @@ impl DockerWatcher {
                 name: Some(name),
             };
             if let Err(error) = self.weaved.call_with(&routes::ADD_NAMES, &request).await {
+                self.repeat_if_away(&error);
                 let name = request.name.unwrap_or_default();
                 log::warn!(
                     "cannot add the DNS name {name} to {key}: {}",

@@ -19,6 +19,7 @@ fn watcher(directory: &Directory) -> DockerWatcher {
         dns_domain: Some("weave.local.".to_owned()),
     };
     DockerWatcher {
+        incomplete: Notify::new(),
         docker: Dockerd::new(DockerHost::Unix(directory.path("docker.sock"))),
         weaved: weaved.clone(),
         cache: Arc::new(EndpointCache::default()),
@@ -317,4 +318,24 @@ async fn removes_interfaces_unknown_to_docker() {
         .map(|id| ("/v1/endpoints/abandon".to_owned(), json!({"container": id})))
         .collect();
     assert_eq!(requests[3..], expected);
+}
+
+#[tokio::test]
+async fn repeats_synchronization_until_docker_and_weaved_are_back() {
+    let directory = Directory::new();
+    let (watcher, mut pause) = (watcher(&directory), RESTORE_DELAY);
+    assert!(watcher.restore(&mut pause).await.is_some());
+    let _docker = mock_server(&directory.path("docker.sock"), |path| match path {
+        "/networks/weave" => json!({"Id": "n1", "Driver": "weave"}),
+        _other => docker(path),
+    });
+    assert!(watcher.restore(&mut pause).await.is_some());
+    let mut weaved = mock_server(&directory.path("weaved.sock"), |path| {
+        match path == routes::ADD_NAMES.path {
+            true => json!([]),
+            false => Value::Null,
+        }
+    });
+    assert_eq!(watcher.restore(&mut pause).await, None);
+    assert_eq!(next_name(&mut weaved).await[2], "a2.weave.local");
 }

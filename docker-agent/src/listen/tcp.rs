@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use api::{DockerHost, DockerListener};
@@ -22,7 +23,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(500);
 /// A bound TCP port
 #[derive(Debug)]
 pub(crate) struct Port {
-    listener: TcpListener,
+    /// One for each address of the name
+    listeners: Vec<TcpListener>,
     address: DockerListener,
     tls: Option<Arc<Tls>>,
     permits: Arc<Semaphore>,
@@ -38,7 +40,7 @@ pub(crate) struct IncomingConnection {
 }
 
 impl Port {
-    /// Listens on a port of an IP address, or of the first local address of a name
+    /// Listens on a port of an IP address, or of each local address of a name
     pub(crate) async fn bind(name: &str, port: u16, tls: Option<Arc<Tls>>) -> Result<Self, TcpError> {
         let host = |port| DockerHost::Tcp {
             host: name.to_owned(),
@@ -52,8 +54,7 @@ impl Port {
                 source,
             })?
             .collect();
-        let listener = TcpListener::bind(found.as_slice()).await.map_err(failed)?;
-        let port = listener.local_addr().map_err(failed)?.port();
+        let (listeners, port) = bind_all(&found, port).await.map_err(failed)?;
         let address = DockerListener {
             host: host(port),
             tls: tls.is_some(),
@@ -66,7 +67,7 @@ impl Port {
             );
         }
         Ok(Self {
-            listener,
+            listeners,
             address,
             tls,
             permits: Arc::new(Semaphore::new(CLIENTS)),
@@ -96,13 +97,40 @@ impl Port {
     async fn try_accept(&self) -> io::Result<IncomingConnection> {
         let permits = Arc::clone(&self.permits);
         let permit = permits.acquire_owned().await.map_err(io::Error::other)?;
-        let (stream, peer) = self.listener.accept().await?;
+        let accepted = std::future::poll_fn(|context| {
+            let mut all = self
+                .listeners
+                .iter()
+                .map(|listener| listener.poll_accept(context));
+            all.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        });
+        let (stream, peer) = accepted.await?;
         Ok(IncomingConnection {
             stream,
             peer,
             tls: self.tls.clone(),
             permit,
         })
+    }
+}
+
+/// Binds one port on all addresses that permit it, and returns its number; fails if none does
+async fn bind_all(addresses: &[SocketAddr], mut port: u16) -> io::Result<(Vec<TcpListener>, u16)> {
+    let (mut listeners, mut failure) = (Vec::new(), io::ErrorKind::AddrNotAvailable.into());
+    for mut address in addresses.iter().copied() {
+        address.set_port(port);
+        match TcpListener::bind(address).await {
+            Ok(listener) => {
+                port = listener.local_addr()?.port();
+                listeners.push(listener);
+            }
+            Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {}
+            Err(error) => failure = error,
+        }
+    }
+    match listeners.is_empty() {
+        true => Err(failure),
+        false => Ok((listeners, port)),
     }
 }
 
@@ -201,5 +229,14 @@ mod tests {
         assert!(error.contains("is not an address of this host"), "{error}");
         let error = Port::bind("no..host", port, None).await.unwrap_err().to_string();
         assert!(error.contains("no..host"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn listens_on_every_address_of_a_name() {
+        let addresses = [1, 2].map(|last| SocketAddr::from(([127, 0, 0, last], 0)));
+        let (_listeners, port) = bind_all(&addresses, 0).await.unwrap();
+        for address in addresses {
+            TcpStream::connect((address.ip(), port)).await.unwrap();
+        }
     }
 }
