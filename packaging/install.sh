@@ -24,8 +24,8 @@ if [ "${1:-}" = --uninstall ]; then
 fi
 
 tar -C usr -cf - . | tar -C /usr --no-same-owner -xf -
-mkdir -p /etc/weave
-[ -e /etc/weave/weave.conf ] || cp etc/weave/weave.conf /etc/weave/weave.conf
+find etc -type f | while read -r file; do [ -e "/$file" ] || install -D -m 644 "$file" "/$file"; done
+/usr/lib/weave/configure-host
 if command -v systemd-sysusers >/dev/null; then
     systemd-sysusers weave.conf
 else

@@ -18,9 +18,14 @@ cp -a @TREE@/. %{buildroot}
 %files
 @CONFIGURATION@
 /usr/bin/*
+/usr/lib/NetworkManager/conf.d/*
+/usr/lib/firewalld/*/*.xml
+/usr/lib/sysctl.d/*
+/usr/lib/systemd/network/*
 /usr/lib/systemd/system/*
 /usr/lib/sysusers.d/*
 /usr/lib/tmpfiles.d/*
+/usr/lib/weave
 /usr/share/bash-completion/completions/*
 /usr/share/fish/vendor_completions.d/*
 /usr/share/zsh/vendor-completions/*
@@ -29,6 +34,7 @@ cp -a @TREE@/. %{buildroot}
 
 %post
 systemd-sysusers weave.conf
+/usr/lib/weave/configure-host
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
     if [ "$1" -gt 1 ]; then

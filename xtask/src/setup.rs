@@ -95,6 +95,9 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
         package::package(&[])?;
         systems::systems()?;
     }
+    if all || named.iter().any(|name| name.starts_with("beside")) {
+        systems::managers()?;
+    }
     if named.is_empty() || named.iter().any(|name| name.starts_with("api")) {
         python::packages("schemathesis")?;
     }

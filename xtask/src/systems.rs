@@ -34,7 +34,8 @@ pub(crate) fn systems() -> Result<()> {
     for release in Release::value_variants() {
         if !directory.join(release.name()).exists() {
             println!("installing {} in {}", release.name(), directory.display());
-            if let Err(error) = install(*release, &directory) {
+            let packages = [PACKAGES, release.docker()].concat();
+            if let Err(error) = install(*release, &packages, &[], &directory.join(release.name())) {
                 println!("  not available, the scenario about packages will be skipped: {error:#}");
             }
         }
@@ -42,11 +43,29 @@ pub(crate) fn systems() -> Result<()> {
     Ok(())
 }
 
-fn install(release: Release, directory: &Path) -> Result<()> {
+fn install(release: Release, packages: &[&str], hooks: &[&str], system: &Path) -> Result<()> {
     setup_only(NEEDED_FOR_RELEASES)?;
-    let scratch = directory.join("scratch");
+    let scratch = system.with_file_name("scratch");
     fs::remove_dir_all(&scratch).ok();
-    release.install(&[PACKAGES, release.docker()].concat(), &[], &scratch)?;
+    release.install(packages, hooks, &scratch)?;
     // This name exists only after a complete installation.
-    fs::rename(scratch, directory.join(release.name())).context("cannot rename the new system")
+    fs::rename(scratch, system).context("cannot rename the new system")
+}
+
+/// Installs a system with firewalls and network managers, none of which starts by itself, unless it exists
+pub(crate) fn managers() -> Result<()> {
+    const PACKAGES: &str = "systemd-sysv,dbus,procps,iproute2,kmod,iptables,nftables,busybox-static";
+    const DISABLE: &str = r#"rm -rf "$1"/etc/systemd/system/*.wants "$1"/etc/systemd/system/dbus-org.*"#;
+    let system = Workspace::find()?.directory(DIRECTORY)?.join("managers");
+    if !system.exists()
+        && let Err(error) = install(
+            Release::Trixie,
+            &[PACKAGES, "firewalld", "ufw", "network-manager"],
+            &[DISABLE],
+            &system,
+        )
+    {
+        println!("no system with firewalld, whose scenarios will be skipped: {error:#}");
+    }
+    Ok(())
 }

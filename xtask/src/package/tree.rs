@@ -14,7 +14,8 @@ use crate::command::{run, run_quietly};
 pub(super) const PROGRAMS: [&str; 3] = ["weaved", "weavectl", "weave-docker"];
 
 /// Files of the repository, and their places
-const FILES: [(&str, &str); 10] = [
+const FILES: [(&str, &str); 11] = [
+    ("packaging/host", ""),
     (
         "packaging/weaved.service",
         "usr/lib/systemd/system/weaved.service",
@@ -40,7 +41,8 @@ const FILES: [(&str, &str); 10] = [
 ];
 
 /// Configuration files, which an upgrade does not replace if they were changed
-pub(super) const CONFIGURATION: [&str; 1] = ["etc/weave/weave.conf"];
+pub(super) const CONFIGURATION: [&str; 2] = [OPTIONS, "etc/ufw/applications.d/weave"];
+const OPTIONS: &str = "etc/weave/weave.conf";
 
 /// Directory with the files of all packages
 #[derive(Debug)]
@@ -71,10 +73,9 @@ impl Tree {
             .arg("generate")
             .arg(&generated))?;
         copy(&generated.join("share"), &root.join("usr/share"), 0o644)?;
-        for path in CONFIGURATION {
-            let name = Path::new(path).file_name().context("a path without a name")?;
-            copy(&generated.join(name), &root.join(path), 0o644)?;
-        }
+        copy(&generated.join("weave.conf"), &root.join(OPTIONS), 0o644)?;
+        let script = workspace.root.join("packaging/configure-host.sh");
+        copy(&script, &root.join("usr/lib/weave/configure-host"), 0o755)?;
         let manual = root.join("usr/share/man/man8");
         for entry in fs::read_dir(&generated)? {
             let page = entry?.path();
