@@ -62,7 +62,10 @@ pub(crate) fn hide(args: &HideArgs, daemon: &Daemon) -> Result<()> {
     let request = HideRequest {
         addresses: specs(&args.addresses).map_err(wrong_usage)?,
     };
-    let hidden = daemon.call_with(&routes::HIDE, &request)?.addresses;
+    let hidden = daemon
+        .with_timeout(ADDRESS_TIMEOUT)?
+        .call_with(&routes::HIDE, &request)?
+        .addresses;
     if hidden.is_empty() && !args.addresses.is_empty() {
         let text = format!(
             "this host has no address {} on the network",

@@ -26,7 +26,7 @@ use crate::container_side::PortGuard;
 use crate::control_client::ControlClient;
 use crate::datapath::Datapath;
 use crate::dns_server::{ListenAddresses, View};
-use crate::filter::FilterStatus;
+use crate::filter::{FilterStatus, InForce};
 use crate::host_leg::{HOST_CONTAINER, HostLeg};
 use crate::kernel_drops;
 use crate::latency::Latencies;
@@ -58,6 +58,8 @@ pub(crate) struct App {
     pub(crate) port_guard: PortGuard,
     /// Status of the packet filter
     pub(crate) filter_status: watch::Receiver<FilterStatus>,
+    /// Waits for the rules of the packet filter
+    pub(crate) rules_in_force: InForce,
     /// Addresses of the DNS server
     pub(crate) listen_addresses: ListenAddresses,
     /// DNS domain of containers
@@ -218,6 +220,7 @@ impl App {
                 Err(error) => warnings.push(format!("the addresses have no name: {}", error.message)),
             }
         }
+        warnings.extend(self.rules_in_force.wait(&addresses, true).await?);
         let addresses = addresses.to_vec();
         Ok(Exposed { addresses, warnings })
     }
@@ -237,7 +240,9 @@ impl App {
             .filter(|address| !left.contains(address))
             .collect();
         self.control.release_with_names(&host()?, &gone).await;
-        Ok(Hidden { addresses: hidden? })
+        let addresses = hidden?;
+        self.rules_in_force.wait(&gone, false).await?;
+        Ok(Hidden { addresses })
     }
 
     pub(crate) async fn ipam(&self) -> Result<IpamStatus, ApiError> {

@@ -70,7 +70,8 @@ fn has(tables: &str, family: &str, name: &IfName) -> bool {
     tables.lines().any(|line| line.split_whitespace().eq(words))
 }
 
-async fn run(args: &[&str], input: &str) -> Result<String, SubprocessError> {
+/// Runs `nft`, and returns its output
+pub(crate) async fn run(args: &[&str], input: &str) -> Result<String, SubprocessError> {
     subprocess::run("nft", args, input, TIMEOUT).await
 }
 

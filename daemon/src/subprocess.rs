@@ -50,7 +50,10 @@ pub(crate) async fn run(
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let text = String::from_utf8_lossy(&output.stderr);
-    let first = text.lines().find(|line| !line.trim().is_empty());
+    // Warnings of nft and iptables precede the error, as comments.
+    let first = text
+        .lines()
+        .find(|line| !line.trim().is_empty() && !line.starts_with('#'));
     Err(SubprocessError::Refused(
         first.unwrap_or("no reason given").trim().to_owned(),
     ))
@@ -113,5 +116,14 @@ mod tests {
         let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
         let (_name, fields) = stat.rsplit_once(") ").unwrap();
         fields.split(' ').nth(7).unwrap().parse().unwrap()
+    }
+
+    #[tokio::test]
+    async fn reports_error_that_follows_a_warning() {
+        let script = "echo '# Warning: legacy tables' >&2; echo 'no chain' >&2; false";
+        let error = run("sh", &["-c", script], "", Duration::from_secs(5))
+            .await
+            .unwrap_err();
+        assert_eq!(error.to_string(), "it reports: no chain");
     }
 }

@@ -31,6 +31,14 @@ impl<'a> Message<'a> {
     }
 }
 
+/// Returns the value of the first attribute of a type
+pub(crate) fn attribute(attributes: &[u8], kind: u16) -> Option<&[u8]> {
+    let mut all = rtnetlink::packet_core::NlasIterator::new(attributes).map_while(Result::ok);
+    let found = all.find(|attribute| attribute.kind() == kind)?;
+    let (end, length) = (usize::from(found.length()), found.value_length());
+    found.into_inner().get(end - length..end)
+}
+
 impl<'a> Iterator for Messages<'a> {
     type Item = Result<Message<'a>, Truncated>;
 

@@ -23,8 +23,10 @@ pub struct RulesetWatch {
 /// Watched tables and chains, in every address family
 #[derive(Debug)]
 struct WatchedRules {
-    table: String,
-    chain: Option<String>,
+    /// None: all tables
+    table: Option<String>,
+    /// Empty: all chains
+    chains: Vec<String>,
 }
 
 impl fmt::Debug for RulesetWatch {
@@ -43,10 +45,7 @@ impl RulesetWatch {
     ///
     /// If the kernel does not support the socket, or rejects the subscription.
     pub fn of_table(table: &str) -> io::Result<Self> {
-        Self::open(WatchedRules {
-            table: table.to_owned(),
-            chain: None,
-        })
+        Self::of_chains(table, &[])
     }
 
     /// Watches the chains of this name in tables of this name, like [`RulesetWatch::of_table`]
@@ -55,9 +54,22 @@ impl RulesetWatch {
     ///
     /// Like [`RulesetWatch::of_table`].
     pub fn of_chain(table: &str, chain: &str) -> io::Result<Self> {
+        Self::of_chains(table, &[chain.to_owned()])
+    }
+
+    /// Watches several chains, like [`RulesetWatch::of_chain`]
+    pub fn of_chains(table: &str, chains: &[String]) -> io::Result<Self> {
         Self::open(WatchedRules {
-            table: table.to_owned(),
-            chain: Some(chain.to_owned()),
+            table: Some(table.to_owned()),
+            chains: chains.to_vec(),
+        })
+    }
+
+    /// Watches all tables, like [`RulesetWatch::of_table`]; elements of sets do not count
+    pub fn of_all() -> io::Result<Self> {
+        Self::open(WatchedRules {
+            table: None,
+            chains: Vec::new(),
         })
     }
 
@@ -131,6 +143,11 @@ impl WatchedRules {
         if message.kind == of_nftables(NFT_MSG_NEWGEN) {
             return false;
         }
+        let Some(table) = &self.table else {
+            return ![NFT_MSG_NEWSETELEM, NFT_MSG_DELSETELEM]
+                .map(of_nftables)
+                .contains(&message.kind);
+        };
         let attributes = message.payload().get(NFGENMSG..).unwrap_or_default();
         // A message without a name may match.
         let is = |kind: u16, name: &str| {
@@ -139,10 +156,10 @@ impl WatchedRules {
                 .find(|attribute| attribute.kind() == kind);
             found.is_none_or(|found| found.value().strip_suffix(&[0]) == Some(name.as_bytes()))
         };
-        let is_chain = |kind: u16| self.chain.as_ref().is_none_or(|chain| is(kind, chain));
+        let is_chain = |kind: u16| self.chains.is_empty() || self.chains.iter().any(|chain| is(kind, chain));
         let rules = [NFT_MSG_NEWRULE, NFT_MSG_DELRULE].map(of_nftables);
         let chains = [NFT_MSG_NEWCHAIN, NFT_MSG_DELCHAIN].map(of_nftables);
-        is(NFTA_TABLE, &self.table)
+        is(NFTA_TABLE, table)
             && (!rules.contains(&message.kind) || is_chain(NFTA_RULE_CHAIN))
             && (!chains.contains(&message.kind) || is_chain(NFTA_CHAIN_NAME))
     }
@@ -161,6 +178,8 @@ const NFT_MSG_NEWCHAIN: u16 = 3;
 const NFT_MSG_DELCHAIN: u16 = 5;
 const NFT_MSG_NEWRULE: u16 = 6;
 const NFT_MSG_DELRULE: u16 = 8;
+const NFT_MSG_NEWSETELEM: u16 = 12;
+const NFT_MSG_DELSETELEM: u16 = 14;
 const NFT_MSG_NEWGEN: u16 = 15;
 /// Name of the table, in messages about tables and their content
 const NFTA_TABLE: u16 = 1;
@@ -245,8 +264,8 @@ mod tests {
     #[test]
     fn truncated_message_counts_as_a_change() {
         let watched = WatchedRules {
-            table: "filter".to_owned(),
-            chain: None,
+            table: Some("filter".to_owned()),
+            chains: Vec::new(),
         };
         assert!(watched.may_concern(&[0; 3]));
         assert!(!watched.may_concern(&[]));
@@ -255,7 +274,7 @@ mod tests {
     proptest! {
         #[test]
         fn arbitrary_bytes_never_panic(datagram in prop::collection::vec(any::<u8>(), 0..200)) {
-            let watched = WatchedRules { table: "filter".to_owned(), chain: Some("FORWARD".to_owned()) };
+            let watched = WatchedRules { table: Some("filter".to_owned()), chains: vec!["FORWARD".to_owned()] };
             let _either = watched.may_concern(&datagram);
         }
     }

@@ -51,6 +51,8 @@ pub(super) struct Facts {
     pub(super) has_tun: bool,
     pub(super) has_openvswitch: bool,
     pub(super) has_vxlan: bool,
+    /// This host has a VRF
+    pub(super) has_vrf: bool,
     pub(super) ip_forward: Option<bool>,
     pub(super) bridge_calls_iptables: Option<bool>,
     /// Packets that reverse path filters dropped since the start of the host
@@ -134,6 +136,8 @@ impl Facts {
             has_tun: Path::new("/dev/net/tun").exists(),
             has_openvswitch: Path::new("/sys/module/openvswitch").exists(),
             has_vxlan: Path::new("/sys/module/vxlan").exists(),
+            has_vrf: crate::process::output("ip", &["-o", "link", "show", "type", "vrf"])
+                .is_ok_and(|devices| !devices.trim().is_empty()),
             ip_forward: flag("/proc/sys/net/ipv4/ip_forward"),
             bridge_calls_iptables: flag("/proc/sys/net/bridge/bridge-nf-call-iptables"),
             dropped_by_rp_filter: counter("/proc/net/netstat", "TcpExt:", "IPReversePathFilter"),

@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use crate::process::output;
 
-/// A chain whose policy, or a rule without conditions, drops forwarded packets; ordered by severity
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+/// A chain whose policy, or a rule without conditions, drops forwarded packets
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum DroppingChain {
     /// FORWARD of this program, to which weaved adds its own rules
     Iptables(&'static str),
@@ -15,6 +15,10 @@ pub(super) enum DroppingChain {
     ///
     /// weaved cannot override it: a packet has to pass the chains of all tables.
     Nftables(String),
+    /// Rule in FORWARD of this program, which weaved does not override for routed packets
+    LastRule(&'static str),
+    /// firewalld without the policy of the packages; the network's device may be in another zone
+    Firewalld { has_zone: bool },
 }
 
 /// Returns the chains of this host; none if no packet filter can be read
@@ -26,11 +30,8 @@ pub(super) fn read(device: &str) -> Option<Vec<DroppingChain>> {
         .into_iter()
         .chain(has_legacy.then_some("iptables-legacy"));
     let iptables = programs.filter_map(|program| {
-        let drops = output(program, &["-w", "2", "-S", "FORWARD"])
-            .ok()?
-            .lines()
-            .any(drops_all);
-        Some(Vec::from_iter(drops.then_some(DroppingChain::Iptables(program))))
+        let listing = output(program, &["-w", "2", "-S", "FORWARD"]).ok()?;
+        Some(Vec::from_iter(of_iptables(program, &listing, device)))
     });
     let nftables = output("nft", &["--json", "--terse", "list", "ruleset"])
         .ok()
@@ -38,10 +39,17 @@ pub(super) fn read(device: &str) -> Option<Vec<DroppingChain>> {
     iptables.chain(nftables).reduce(|all, more| [all, more].concat())
 }
 
-fn drops_all(rule: &str) -> bool {
-    ["-P FORWARD DROP", "-A FORWARD -j DROP", "-A FORWARD -j REJECT"]
+fn of_iptables(program: &'static str, listing: &str, device: &str) -> Option<DroppingChain> {
+    let last_rule = ["-A FORWARD -j DROP", "-A FORWARD -j REJECT"]
         .iter()
-        .any(|start| rule.starts_with(start))
+        .filter_map(|rule| listing.find(rule))
+        .min();
+    if last_rule.is_some_and(|at| !listing[..at].contains(&format!("-i {device} "))) {
+        return Some(DroppingChain::LastRule(program));
+    }
+    listing
+        .contains("-P FORWARD DROP")
+        .then_some(DroppingChain::Iptables(program))
 }
 
 /// Reads a ruleset in the format of libnftables-json(5)
@@ -61,6 +69,12 @@ fn of_nftables(json: &str, device: &str) -> Option<Vec<DroppingChain>> {
             let is_foreign =
                 matches!(family, "ip" | "inet") && (family, table, name) != ("ip", "filter", "FORWARD");
             let knows_device = rules().any(|rule| rule["expr"].to_string().contains(&device));
+            if table == "firewalld" {
+                let has_policy = rules().any(|rule| rule["expr"].to_string().contains("to-weave"));
+                return (drops && !has_policy).then_some(DroppingChain::Firewalld {
+                    has_zone: knows_device,
+                });
+            }
             (drops && is_foreign && !knows_device)
                 .then(|| DroppingChain::Nftables(format!("{family} {table} {name}")))
         });

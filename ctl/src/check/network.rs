@@ -19,7 +19,10 @@ const STORM: u64 = 1000;
 /// Time for which a repair is reported, in seconds
 const RECENT: u64 = 600;
 
-/// Share of the connection tracking table above which it may be full soon, in percent
+/// Number of MAC addresses that the sleeve remembers
+const STATIONS: u64 = 16 << 10;
+
+/// Share of a table above which it may be full soon, in percent
 const FULL: u64 = 90;
 
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
@@ -28,21 +31,27 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         rp_filter(facts),
         conntrack(facts),
         bridge_netfilter(facts),
-        forward(facts),
     ];
+    checks.extend(forward(facts));
     if let Some(status) = &facts.status {
         checks.extend([
             packet_filter(status),
             upcalls(status),
             looped(facts, status),
             range(status),
-            leases(status),
+            stations(facts),
             dns(status),
             password(status),
         ]);
+        checks.extend(leases(status));
         checks.extend(facts.resolvers.iter().map(resolver));
         checks.extend(repairs(status));
         checks.extend(problems(status));
+        checks.extend(
+            [ProblemKind::Firewall, ProblemKind::TableFull]
+                .into_iter()
+                .filter_map(|kind| Some(Check::failed(kind.id(), problems_of(status, &[kind])?))),
+        );
     } else {
         checks.extend(before_launch(facts));
     }
@@ -99,7 +108,7 @@ fn bridge_netfilter(facts: &Facts) -> Check {
     match filters_frames(facts) {
         true => Check::ok(
             id,
-            "iptables sees the frames of containers; weaved keeps a rule that accepts them",
+            "iptables sees the frames of containers; weaved tests that they pass",
         ),
         false => Check::ok(id, "iptables does not see the frames of containers"),
     }
@@ -118,29 +127,61 @@ fn is_exposed(facts: &Facts) -> bool {
     host.is_some_and(|host| !host.exposed.is_empty())
 }
 
-fn forward(facts: &Facts) -> Check {
+fn forward(facts: &Facts) -> Vec<Check> {
     let id = "forward";
-    let Some(chains) = &facts.forward_chains else {
-        return Check::skipped(id, "cannot read the packet filter; run as root");
-    };
-    match chains.iter().max() {
-        None => Check::ok(id, "no chain drops the packets of containers by default"),
-        Some(_) if !filters_frames(facts) && !is_exposed(facts) => {
-            Check::ok(id, "packets of containers do not pass the forward chains")
-        }
-        Some(DroppingChain::Iptables(program)) => Check::ok(
+    match facts.forward_chains.as_deref() {
+        None => vec![Check::skipped(id, "cannot read the packet filter; run as root")],
+        Some([]) => vec![Check::ok(
             id,
-            format!("FORWARD of {program} drops by default; weaved adds rules for containers"),
-        ),
-        Some(DroppingChain::Nftables(chain)) => Check::warning(
+            "no chain drops the packets of containers by default",
+        )],
+        Some(_) if !filters_frames(facts) && !is_exposed(facts) => vec![Check::ok(
             id,
-            format!(
-                "the chain {chain} of nftables drops packets of containers by default: nft insert rule {chain} \
-                 iifname {} accept",
-                device(facts.status.as_ref())
-            ),
-        ),
+            "packets of containers do not pass the forward chains",
+        )],
+        Some(chains) => chains.iter().map(|chain| dropping_chain(facts, chain)).collect(),
     }
+}
+
+fn dropping_chain(facts: &Facts, chain: &DroppingChain) -> Check {
+    let (id, device) = ("forward", device(facts.status.as_ref()));
+    let host = facts.status.as_ref().and_then(|status| status.host.as_ref());
+    let is_open_to_others = host.is_some_and(|host| !host.exposed_to.scopes().is_empty());
+    let warning = match chain {
+        DroppingChain::LastRule(program) if is_exposed(facts) => format!(
+            "a rule in FORWARD of {program} drops all routed packets of containers: accept them before it, or \
+             replace it by {program} -P FORWARD DROP"
+        ),
+        DroppingChain::Iptables(program) | DroppingChain::LastRule(program) => {
+            let text = format!("FORWARD of {program} drops by default; weaved adds rules for containers");
+            return Check::ok(id, text);
+        }
+        DroppingChain::Nftables(chain) => format!(
+            "the chain {chain} of nftables drops packets of containers by default: nft insert rule {chain} \
+             iifname {device} accept; add the rule to /etc/nftables.conf as well"
+        ),
+        DroppingChain::Firewalld { has_zone: true } if !is_open_to_others => {
+            return Check::ok(id, format!("firewalld has a zone for {device}"));
+        }
+        DroppingChain::Firewalld { .. } => format!(
+            "firewalld rejects packets that this host forwards to containers: firewall-cmd --permanent \
+             --zone=weave --change-interface={device}; firewall-cmd --reload"
+        ),
+    };
+    Check::warning(id, warning)
+}
+
+/// Judges the table of MAC addresses, whose sets begin to overflow before all of it is in use
+fn stations(facts: &Facts) -> Check {
+    let (id, count) = ("stations", facts.macs.len() as u64);
+    if count * 100 < STATIONS * FULL {
+        return Check::ok(id, format!("{count} MAC addresses are known"));
+    }
+    let text = format!(
+        "{count} MAC addresses are known, and the sleeve has room for {STATIONS}; it floods frames to the \
+         others: look for a container with very many in weavectl report"
+    );
+    Check::warning(id, text)
 }
 
 fn packet_filter(status: &StatusReport) -> Check {
@@ -207,12 +248,9 @@ fn range(status: &StatusReport) -> Check {
         ProblemKind::LocalNetwork,
         ProblemKind::AddressVoters,
     ];
-    let problem = status
-        .problems
-        .iter()
-        .find(|problem| kinds.contains(&problem.kind));
+    let problem = problems_of(status, &kinds);
     match (problem, &status.ipam) {
-        (Some(problem), _) => Check::failed(id, format!("{}: {}", problem.subject, problem.message)),
+        (Some(problem), _) => Check::failed(id, problem),
         (None, Some(ipam)) => match &ipam.why {
             Some(reason) => Check::warning(id, format!("{}: {reason}", ipam.state)),
             None => Check::ok(id, format!("addresses of {} are allocated", ipam.range)),
@@ -222,19 +260,37 @@ fn range(status: &StatusReport) -> Check {
 }
 
 /// Judges the hosts whose leases are running out
-fn leases(status: &StatusReport) -> Check {
+fn leases(status: &StatusReport) -> Vec<Check> {
     let id = "leases";
     let Some(ipam) = &status.ipam else {
-        return Check::skipped(id, "address allocation is disabled");
+        return vec![Check::skipped(id, "address allocation is disabled")];
     };
-    let Some(PeerRef { nickname, .. }) = ipam.unreachable().next() else {
-        return Check::ok(id, "all owners of addresses are reachable");
+    let warning = |PeerRef { name, nickname }: &PeerRef| {
+        let mut text = format!(
+            "is unreachable, and keeps its addresses until its lease ends: start weaved there, or if the host is \
+             gone, run weavectl rmpeer {nickname}"
+        );
+        if nickname.as_str() == name.to_string() {
+            text.push_str("; weavectl status ipam on a host that has met it shows its nickname");
+        }
+        Check::warning(id, text).of(nickname.as_str())
     };
-    let text = format!(
-        "is unreachable, and keeps its addresses until its lease ends: start weaved there, or if the host is \
-         gone, run weavectl rmpeer {nickname}"
-    );
-    Check::warning(id, text).of(nickname.as_str())
+    let warnings: Vec<Check> = ipam.unreachable().map(warning).collect();
+    match warnings.is_empty() {
+        true => vec![Check::ok(id, "all owners of addresses are reachable")],
+        false => warnings,
+    }
+}
+
+/// Returns all problems of these kinds in one text
+fn problems_of(status: &StatusReport, kinds: &[ProblemKind]) -> Option<String> {
+    let problems = status
+        .problems
+        .iter()
+        .filter(|problem| kinds.contains(&problem.kind));
+    problems
+        .map(|problem| format!("{}: {}", problem.subject, problem.message))
+        .reduce(|all, next| format!("{all}; {next}"))
 }
 
 /// Judges the default options of a launch
@@ -275,13 +331,10 @@ fn resolver(&(server, responds): &(SocketAddr, bool)) -> Check {
 
 fn dns(status: &StatusReport) -> Check {
     let id = "dns";
-    let problem = status
-        .problems
-        .iter()
-        .find(|problem| problem.kind == ProblemKind::DnsAddress);
+    let problem = problems_of(status, &[ProblemKind::DnsAddress]);
     match (&status.dns, problem) {
         (None, _) => Check::skipped(id, "the DNS server is disabled (--no-dns)"),
-        (Some(_), Some(problem)) => Check::failed(id, format!("{}: {}", problem.subject, problem.message)),
+        (Some(_), Some(problem)) => Check::failed(id, problem),
         (Some(dns), None) if dns.listening.is_empty() => Check::failed(
             id,
             "the DNS server listens on no address; see weavectl launch --dns-listen-address",

@@ -46,17 +46,21 @@ fn connection(facts: &Facts, connection: &Connection) -> Vec<Check> {
         }
         ConnectionState::Pending | ConnectionState::Established => {
             let tcp = Check::ok("tcp", "control connection established");
-            vec![tcp, udp(connection), mtu(facts, connection)]
+            vec![tcp, udp(facts, connection), mtu(facts, connection)]
         }
     };
     checks.into_iter().map(|check| check.of(peer.clone())).collect()
 }
 
 /// Judges the path of frames; its heartbeats are answered only if both directions work
-fn udp(connection: &Connection) -> Check {
+fn udp(facts: &Facts, connection: &Connection) -> Check {
     let id = "path";
     let reason = connection.reason.clone().unwrap_or_default();
     match connection.path {
+        None if facts.has_vrf => {
+            let limit = "weaved does not support an underlay in a VRF: route to peers by the main table";
+            Check::failed(id, format!("no path works in both directions: {reason}; {limit}"))
+        }
         None => Check::failed(id, format!("no path works in both directions: {reason}")),
         Some(PathKind::Sleeve) if is_blocked(connection) => Check::warning(
             id,

@@ -185,3 +185,52 @@ fn own_address_among_the_peers_is_no_failure() {
         );
     }
 }
+
+#[test]
+fn names_every_element_of_a_list() {
+    let mut facts = healthy();
+    let chains = ["inet first forward", "inet second forward"].map(str::to_owned);
+    facts.forward_chains = Some(chains.map(forward_chains::DroppingChain::Nftables).into());
+    let status = facts.status.as_mut().unwrap();
+    status.host.as_mut().unwrap().exposed = container(3).addresses;
+    for name in ["first", "second"] {
+        for kind in ["address_range", "dns_address", "table_full"] {
+            let problem = json!({ "kind": kind, "subject": name, "message": "" });
+            status.problems.push(serde_json::from_value(problem).unwrap());
+        }
+        let peer = json!({ "name": "7a:00:00:00:00:09", "nickname": name });
+        let owner = json!({ "peer": peer, "addresses": 8, "reachable": false, "own": false });
+        status
+            .ipam
+            .as_mut()
+            .unwrap()
+            .owners
+            .push(serde_json::from_value(owner).unwrap());
+    }
+    let checks = all(&facts);
+    for id in ["forward", "address_range", "dns", "table_full", "leases"] {
+        for name in ["first", "second"] {
+            assert!(
+                checks
+                    .iter()
+                    .any(|check| check.id == id && check.message.contains(name)),
+                "{id}: {name}"
+            );
+        }
+    }
+}
+
+#[test]
+fn names_full_table_of_stations_and_vrf() {
+    let mut facts = healthy();
+    let station = json!({ "mac": "02:00:00:00:00:09", "peer": facts.neighbors[0].peer });
+    facts.macs = vec![serde_json::from_value(station).unwrap(); 16_000];
+    (facts.has_vrf, facts.connections[0].path) = (true, None);
+    let checks = all(&facts);
+    assert!(
+        checks
+            .iter()
+            .any(|check| check.id == "stations" && check.outcome == Outcome::Warning)
+    );
+    assert!(checks.iter().any(|check| check.message.contains("VRF")));
+}

@@ -230,6 +230,15 @@ impl Attachments {
         Ok(Attached { warnings, ..attached })
     }
 
+    /// Returns the addresses of all containers
+    pub(crate) fn addresses(&self) -> Vec<IpNetwork> {
+        let records = self.0.published.load();
+        records
+            .values()
+            .flat_map(|record| record.addresses.iter().copied())
+            .collect()
+    }
+
     /// Returns the id of an attached container: several names, and several containers of one pod, can have the same
     /// network namespace
     fn known_as(&self, reference: &NetnsRef, id: ContainerId) -> ContainerId {

@@ -16,13 +16,22 @@ pub(crate) async fn dropped_by_rules() -> BTreeMap<(&'static str, String), u64> 
     for program in Family::V4.programs_in_use() {
         match subprocess::run(program, &["-w", "-v", "-S"], "", TIMEOUT).await {
             Ok(listing) => {
-                let rules = listing.lines().filter_map(parse);
+                let rules = counters(&listing).into_iter();
                 dropped.extend(rules.map(|(rule, packets)| ((program, rule), packets)));
             }
             Err(error) => log::debug!("no counters of {program}: {error}"),
         }
     }
     dropped
+}
+
+/// Returns the packets that each rule of a listing of `iptables -v -S` dropped; a rule may occur several times
+pub(super) fn counters(listing: &str) -> BTreeMap<String, u64> {
+    let mut counters = BTreeMap::new();
+    for (rule, packets) in listing.lines().filter_map(parse) {
+        *counters.entry(rule).or_default() += packets;
+    }
+    counters
 }
 
 /// Parses a line such as `-A FORWARD -i eth0 -c 3 252 -j DROP`; none if the rule drops nothing
@@ -61,5 +70,13 @@ mod tests {
         ] {
             assert_eq!(found(line).as_deref(), expected, "{line}");
         }
+    }
+
+    #[test]
+    fn copy_of_a_rule_does_not_hide_its_counter() {
+        assert_eq!(
+            counters("-A INPUT -c 3 9 -j DROP\n-A INPUT -c 0 0 -j DROP")["-A INPUT -j DROP"],
+            3
+        );
     }
 }

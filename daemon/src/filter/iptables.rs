@@ -2,20 +2,24 @@
 //! that program knows which of the kernel's two filters is in use.
 //!
 //! Docker makes the chain FORWARD drop all packets that no rule accepts, and administrators do the same with INPUT; no
-//! other table can accept these packets. So a chain of weaved precedes all other rules, except where the built-in chain
-//! accepts everything. Without nftables, the chain always exists. Its verdicts precede those of all later rules.
+//! other table can accept these packets. Chains of weaved override such a policy, after the rules of others.
 
 use std::fmt::Write as _;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use model::IfName;
 
+use super::placement::{self, Chain, FORWARD, Hook, INPUT};
 use super::policy::{Device, Rule, Traffic, Verdict};
 use super::{DOMAIN_PORT, Ports};
 use crate::subprocess::{self, SubprocessError};
 
 /// Time limit for a program; another `iptables` may hold the lock for a moment
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Pauses before the legacy program is chosen anew, because the usual one may have failed only once: the first, and the
+/// longest
+const CHOICE_PAUSES: (Duration, Duration) = (Duration::from_secs(4), Duration::from_secs(300));
 
 /// A version of IP
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +32,7 @@ impl Family {
     pub(super) const ALL: [Self; 2] = [Self::V4, Self::V6];
 
     /// Returns the programs for these rules: without nftables in the kernel, the first one may not work
-    const fn programs(self) -> [&'static str; 2] {
+    pub(super) const fn programs(self) -> [&'static str; 2] {
         match self {
             Self::V4 => ["iptables", "iptables-legacy"],
             Self::V6 => ["ip6tables", "ip6tables-legacy"],
@@ -54,11 +58,16 @@ impl Family {
 
     /// Returns true if the table of the legacy program is in use
     fn has_older_table(self) -> bool {
+        self.legacy_tables().lines().any(|name| name == "filter")
+    }
+
+    /// Returns the names of the legacy tables in use, one on each line
+    pub(super) fn legacy_tables(self) -> String {
         let tables = match self {
             Self::V4 => "/proc/thread-self/net/ip_tables_names",
             Self::V6 => "/proc/thread-self/net/ip6_tables_names",
         };
-        std::fs::read_to_string(tables).is_ok_and(|names| names.lines().any(|name| name == "filter"))
+        std::fs::read_to_string(tables).unwrap_or_default()
     }
 
     /// Returns true if the kernel filters bridged frames with these rules
@@ -71,15 +80,12 @@ impl Family {
     }
 }
 
-/// Wanted rules of the chain for a built-in chain
+/// Wanted rules of a chain
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Wanted {
-    /// `INPUT` or `FORWARD`
-    pub(super) hook: &'static str,
+    pub(super) chain: Chain,
     /// Empty if there should be no chain of weaved
     pub(super) rules: Vec<Rule>,
-    /// The chain is unnecessary while the built-in one accepts everything
-    pub(super) unless_open: bool,
 }
 
 /// Rules of one IP version, and their listing after the last change
@@ -91,7 +97,12 @@ pub(super) struct Filter {
     program: Option<&'static str>,
     /// The kernel reports changes of these rules
     reports_changes: bool,
-    written: Vec<(&'static str, Vec<String>, Vec<Rule>)>,
+    written: Vec<(Wanted, Vec<String>)>,
+    is_legacy: bool,
+    /// Time of the choice of the program, and the pause until the next one
+    chosen: Option<(Instant, Duration)>,
+    /// Rule of FORWARD that drops all routed packets, as a command
+    barrier: Option<String>,
 }
 
 impl Filter {
@@ -102,6 +113,9 @@ impl Filter {
             program: None,
             reports_changes: false,
             written: Vec::new(),
+            is_legacy: false,
+            chosen: None,
+            barrier: None,
         }
     }
 
@@ -109,6 +123,7 @@ impl Filter {
     pub(super) const fn legacy(family: Family) -> Self {
         let mut filter = Self::new(family);
         filter.first = 1;
+        filter.is_legacy = true;
         filter
     }
 
@@ -126,7 +141,31 @@ impl Filter {
         self.reports_changes
     }
 
-    /// Writes the chains if they differ from the wanted ones; returns true if they did
+    /// Returns true if a program can list the rules
+    pub(super) const fn has_program(&self) -> bool {
+        self.program.is_some()
+    }
+
+    /// Returns the rule that drops all routed packets before those of weaved
+    pub(super) fn barrier(&self) -> Option<&str> {
+        self.barrier.as_deref()
+    }
+
+    /// Forgets the choice of the legacy program from time to time
+    fn reconsider(&mut self) {
+        if self.is_legacy || self.reports_changes {
+            self.chosen = None;
+            return;
+        }
+        let (first, longest) = CHOICE_PAUSES;
+        let (at, pause) = *self.chosen.get_or_insert_with(|| (Instant::now(), first));
+        if at.elapsed() >= pause {
+            (self.first, self.program) = (0, None);
+            self.chosen = Some((Instant::now(), longest.min(2 * pause)));
+        }
+    }
+
+    /// Writes the chains if they differ from the wanted ones; returns true if another program damaged them
     ///
     /// After an error, nothing is changed, because a program applies all changes or none. If the first program can
     /// only list rules, as on a kernel with partial nftables support, the legacy one is used.
@@ -136,8 +175,12 @@ impl Filter {
         ports: Ports,
         wanted: &[Wanted],
     ) -> Result<bool, SubprocessError> {
+        self.reconsider();
         let done = self.try_reconcile(device, ports, wanted).await;
-        let may_be_unusable = self.first == 0 && wanted.iter().any(|wanted| !wanted.unless_open);
+        let may_be_unusable = self.first == 0
+            && wanted
+                .iter()
+                .any(|wanted| !wanted.chain.accepts() && !wanted.rules.is_empty());
         let Err(error @ SubprocessError::Refused(_)) = done else {
             return done;
         };
@@ -161,31 +204,42 @@ impl Filter {
         wanted: &[Wanted],
     ) -> Result<bool, SubprocessError> {
         let (program, listing) = self.list().await?;
-        let mut script = String::new();
-        let mut written = Vec::new();
+        let family = self.family;
+        let lines = |wanted: &Wanted| -> Vec<String> {
+            wanted
+                .rules
+                .iter()
+                .flat_map(|rule| lines(rule, ports, family))
+                .collect()
+        };
+        let [mut input, mut forward] = [INPUT, FORWARD].map(|hook| Hook::of(&listing, hook, device));
+        self.barrier = forward
+            .barrier()
+            .map(|rule| format!("{program} -A {FORWARD} {rule}"));
+        let (mut script, mut written, mut is_damaged) = (String::new(), Vec::new(), false);
         for wanted in wanted {
-            let chain = chain(device, wanted.hook);
-            let found = Found::of(&listing, wanted.hook, &chain);
-            let is_open = wanted.unless_open && found.others_let_all_pass;
-            if wanted.rules.is_empty() || is_open {
-                found.remove(wanted.hook, &chain, &mut script);
+            let hook = if wanted.chain.hook() == INPUT {
+                &mut input
+            } else {
+                &mut forward
+            };
+            let name = wanted.chain.name(device);
+            let found = placement::listed(&listing, &name);
+            if wanted.rules.is_empty() || !hook.needs(wanted.chain) {
+                script.push_str(&hook.remove(wanted.chain));
+                script.extend(found.map(|_rules| format!("-F {name}\n-X {name}\n")));
                 continue;
             }
-            written.push((wanted.hook, wanted.rules.clone()));
-            let last = self.written.iter().find(|(hook, ..)| *hook == wanted.hook);
-            let is_intact = last.is_some_and(|(_, lines, rules)| {
-                *rules == wanted.rules && lines.iter().eq(found.ours.iter().flatten())
-            });
-            if !is_intact || found.jumps != 1 || !found.is_first {
-                found.put(wanted.hook, &chain, &mut script);
-                for line in wanted
-                    .rules
-                    .iter()
-                    .flat_map(|rule| lines(rule, ports, self.family))
-                {
-                    let _infallible = writeln!(script, "-A {chain} {line}");
-                }
+            written.push(wanted);
+            let last = self.written.iter().find(|(last, _listed)| last == wanted);
+            let is_intact = last.is_some_and(|(_wanted, listed)| Some(listed) == found.as_ref());
+            is_damaged |= last.is_some() && !(is_intact && hook.calls(wanted.chain));
+            if !is_intact {
+                // Declaring a chain empties it.
+                script.insert_str(0, &format!(":{name} - [0:0]\n"));
+                script.extend(lines(wanted).iter().map(|line| format!("-A {name} {line}\n")));
             }
+            script.push_str(&hook.place(wanted.chain));
         }
         if script.is_empty() {
             return Ok(false);
@@ -193,14 +247,13 @@ impl Filter {
         let script = format!("*filter\n{script}COMMIT\n");
         run(Family::restore(program), &["-w", "--noflush"], &script).await?;
         let (_program, listing) = self.list().await?;
-        let listed = written.into_iter().filter_map(|(hook, rules): (_, Vec<Rule>)| {
-            let ours = Found::of(&listing, hook, &chain(device, hook)).ours?;
-            let expected = rules.iter().flat_map(|rule| lines(rule, ports, self.family));
+        let listed = written.into_iter().filter_map(|wanted| {
+            let ours = placement::listed(&listing, &wanted.chain.name(device))?;
             // A different count means that another program changed the chain; the next check writes it again.
-            (ours.len() == expected.count()).then_some((hook, ours, rules))
+            (ours.len() == lines(wanted).len()).then(|| (wanted.clone(), ours))
         });
         self.written = listed.collect();
-        Ok(true)
+        Ok(is_damaged)
     }
 
     /// Returns the listing of the table, and the program that created it
@@ -246,81 +299,14 @@ pub(super) async fn remove(device: &IfName) -> Result<(), SubprocessError> {
             log::debug!("{:?} has no rules: {error}", filter.family());
             continue;
         }
-        let none = ["INPUT", "FORWARD"].map(|hook| Wanted {
-            hook,
+        let none = Chain::ALL.map(|chain| Wanted {
+            chain,
             rules: Vec::new(),
-            unless_open: true,
         });
         let ports = Ports::default();
         filter.reconcile(device, ports, &none).await?;
     }
     Ok(())
-}
-
-/// State of a built-in chain and of the chain of weaved, from a listing
-struct Found {
-    /// Rules of the chain of weaved; none if it does not exist
-    ours: Option<Vec<String>>,
-    /// Number of jumps to the chain
-    jumps: usize,
-    /// The jump precedes all other rules
-    is_first: bool,
-    /// The built-in chain has no other rules, and its policy is to accept
-    others_let_all_pass: bool,
-}
-
-impl Found {
-    fn of(listing: &str, hook: &str, chain: &str) -> Self {
-        let rules = |chain: &str| {
-            let head = format!("-A {chain} ");
-            let lines = listing.lines().map(str::trim);
-            lines
-                .filter(move |line| line.starts_with(&head))
-                .map(str::to_owned)
-        };
-        let has = |line: &str| listing.lines().any(|found| found.trim() == line);
-        let jump = jump(hook, chain);
-        let hooked: Vec<String> = rules(hook).collect();
-        let jumps = hooked.iter().filter(|line| **line == jump).count();
-        Self {
-            ours: has(&format!("-N {chain}")).then(|| rules(chain).collect()),
-            jumps,
-            is_first: hooked.first() == Some(&jump),
-            others_let_all_pass: hooked.len() == jumps && has(&format!("-P {hook} ACCEPT")),
-        }
-    }
-
-    /// Removes all jumps to the chain
-    fn unhook(&self, hook: &str, chain: &str, script: &mut String) {
-        for _ in 0..self.jumps {
-            let _infallible = writeln!(script, "{}", jump(hook, chain).replacen("-A", "-D", 1));
-        }
-    }
-
-    /// Creates or empties the chain, and inserts a jump before all other rules
-    fn put(&self, hook: &str, chain: &str, script: &mut String) {
-        // Declaring a chain empties it.
-        let _infallible = writeln!(script, ":{chain} - [0:0]");
-        self.unhook(hook, chain, script);
-        let _infallible = writeln!(script, "{}", jump(hook, chain).replacen("-A", "-I", 1));
-    }
-
-    fn remove(&self, hook: &str, chain: &str, script: &mut String) {
-        self.unhook(hook, chain, script);
-        if self.ours.is_some() {
-            let _infallible = writeln!(script, "-F {chain}\n-X {chain}");
-        }
-    }
-}
-
-/// Returns the name of the chain for a built-in chain
-pub(super) fn chain(device: &IfName, hook: &str) -> String {
-    format!("{device}-{}", hook.to_ascii_lowercase())
-}
-
-/// Returns the jump as `iptables -S` prints it
-fn jump(hook: &str, chain: &str) -> String {
-    format!("-A {hook} -j {chain}")
 }
 
 /// Returns a rule without its chain; empty for rules of the other IP version
@@ -380,29 +366,6 @@ mod tests {
     use super::super::policy::{HostState, tests::container_side};
     use super::super::{PORTS, policy};
     use super::*;
-
-    #[test]
-    fn finds_own_chain_and_its_jumps_among_others() {
-        let docker = "-P INPUT ACCEPT\n-P FORWARD DROP\n-N DOCKER\n-A FORWARD -j DOCKER-USER\n\
-                      -A FORWARD -i docker0 -o docker0 -j ACCEPT\n";
-        let found = Found::of(docker, "FORWARD", "weave-forward");
-        assert!(found.ours.is_none() && found.jumps == 0 && !found.is_first && !found.others_let_all_pass);
-        assert!(Found::of(docker, "INPUT", "weave-input").others_let_all_pass);
-        let ours = format!(
-            "{docker}-N weave-forward\n-A FORWARD -j weave-forward\n-A weave-forward -i weave -j ACCEPT\n"
-        );
-        let found = Found::of(&ours, "FORWARD", "weave-forward");
-        assert_eq!(
-            found.ours.as_deref(),
-            Some(&["-A weave-forward -i weave -j ACCEPT".to_owned()][..])
-        );
-        assert!(found.jumps == 1 && !found.is_first);
-        let found = Found::of(&ours, "FORWARD", "weave2-forward");
-        assert!(found.ours.is_none() && found.jumps == 0);
-        let alone = "-P FORWARD ACCEPT\n-N weave-forward\n-A FORWARD -j weave-forward\n";
-        let found = Found::of(alone, "FORWARD", "weave-forward");
-        assert!(found.is_first && found.others_let_all_pass);
-    }
 
     #[test]
     fn writes_each_rule_for_its_ip_versions() {

@@ -5,8 +5,11 @@
 //! FORWARD policy would drop always needs `iptables`, because a packet must pass all tables.
 
 mod dropping_rules;
+mod foreign;
+mod in_force;
 mod iptables;
 mod nft;
+mod placement;
 mod policy;
 mod tunnel_guard;
 
@@ -21,11 +24,16 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::dropping_rules::dropped_by_rules;
+use self::foreign::ForeignRules;
+pub(crate) use self::in_force::InForce;
+use self::in_force::{Outcome, Requests};
 use self::iptables::{Family, Filter, Wanted};
-use self::policy::{HostState, Rule, Traffic, Verdict};
+use self::placement::{Chain, FORWARD, INPUT};
+use self::policy::{HostState, Rule, Traffic};
 pub(crate) use self::tunnel_guard::{Accepted, TunnelGuard, TunnelSources};
 use crate::container_side::ContainerSide;
 use crate::repairs::Repairs;
+use crate::rule_changes::RuleChanges;
 use crate::subprocess::SubprocessError;
 
 /// Delay after a change: Docker makes dozens of changes when it starts
@@ -37,9 +45,6 @@ const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Standard port of DNS servers
 const DOMAIN_PORT: u16 = 53;
-
-const INPUT: &str = "INPUT";
-const FORWARD: &str = "FORWARD";
 
 /// Ports of weaved
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -93,6 +98,9 @@ pub(crate) struct FilterReconciler {
     /// Chains of the legacy program, on a host with both tables
     legacy_filters: [Chains; 2],
     has_warned: bool,
+    requests: Requests,
+    /// Time of the failure of the table after which its earlier version was removed
+    cleared_at: Option<Instant>,
 }
 
 /// Chains of weaved for one IP version
@@ -163,12 +171,31 @@ impl FilterReconciler {
             filters: Family::ALL.map(|family| Chains::new(Filter::new(family))),
             legacy_filters: Family::ALL.map(|family| Chains::new(Filter::legacy(family))),
             has_warned: false,
+            requests: Requests::new(),
+            cleared_at: None,
         }
     }
 
     /// Returns a receiver for the status
     pub(crate) fn status(&self) -> watch::Receiver<FilterStatus> {
         self.status.subscribe()
+    }
+
+    /// Returns a handle that waits for the rules
+    pub(crate) fn in_force(&self) -> InForce {
+        self.requests.handle(self.container_side.clone())
+    }
+
+    /// Returns the task that deals with the rules of other programs
+    pub(crate) fn foreign_rules(&self, links: link::Links) -> ForeignRules {
+        ForeignRules::new(foreign::Host {
+            links,
+            device: self.device.clone(),
+            is_bridge: self.is_bridge,
+            vxlan: self.ports.vxlan,
+            own_rules: self.in_force(),
+            repairs: self.repairs.clone(),
+        })
     }
 
     /// Writes the rules before any client can connect; [`Self::run`] completes a cancelled call
@@ -178,46 +205,39 @@ impl FilterReconciler {
 
     /// Restores the rules until `stop`
     pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let own = chain_names(&self.device);
-        let mut table = RulesetWatch::of_table(self.device.as_str()).ok();
-        let mut chains =
-            [FORWARD, INPUT, &own[0], &own[1]].map(|chain| RulesetWatch::of_chain("filter", chain).ok());
+        let device = self.device.clone();
+        let own = Chain::ALL.map(|chain| chain.name(&device));
+        let names = [&own[..], &[FORWARD, INPUT].map(str::to_owned)].concat();
+        let mut table = RuleChanges::new(|| RulesetWatch::of_table(device.as_str()));
+        let mut chains = RuleChanges::new(|| RulesetWatch::of_chains("filter", &names));
         // Changes may precede the watches.
         let mut reported = Reported {
             table: true,
             chains: true,
         };
         loop {
-            self.reconcile(reported).await;
-            let [forward, input, own_forward, own_input] = &mut chains;
+            let outcome = self.reconcile(std::mem::take(&mut reported)).await;
+            self.requests.reply(&outcome);
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(CHECK_INTERVAL) => reported = Reported::default(),
+                () = tokio::time::sleep(CHECK_INTERVAL) => {}
+                () = self.requests.wait() => {}
                 // A sender that was dropped means that weaved is stopping.
                 result = self.container_side.changed() => if result.is_err() { return },
                 result = self.exposed.changed() => if result.is_err() { return },
                 () = required(&mut self.tunnels) => {}
-                () = changed(&mut table) => reported = Reported { table: true, chains: false },
-                () = async {
-                    tokio::select! {
-                        () = changed(forward) => {}
-                        () = changed(input) => {}
-                        () = changed(own_forward) => {}
-                        () = changed(own_input) => {}
-                    }
-                } => reported = Reported { table: false, chains: true },
+                () = table.changed() => reported.table = true,
+                () = chains.changed() => reported.chains = true,
             }
             if reported.table || reported.chains {
                 tokio::time::sleep(BURST_DELAY).await;
             }
-            reported.table |= table.as_mut().is_some_and(RulesetWatch::forget);
-            for watch in chains.iter_mut().flatten() {
-                reported.chains |= watch.forget();
-            }
+            reported.table |= table.forget();
+            reported.chains |= chains.forget();
         }
     }
 
-    async fn reconcile(&mut self, reported: Reported) {
+    async fn reconcile(&mut self, reported: Reported) -> Outcome {
         let container_side = Arc::clone(&self.container_side.borrow_and_update());
         let exposed = self.exposed.borrow_and_update().clone();
         let device = self.device.clone();
@@ -229,6 +249,7 @@ impl FilterReconciler {
         let table = self.reconcile_table(&host, reported.table).await;
         let by_table = table.is_ok();
         let mut filtered = Ok(());
+        let mut outcome = Outcome::default();
         for (chains, legacy) in self.filters.iter_mut().zip(&mut self.legacy_filters) {
             let family = chains.filter.family();
             let write = Write {
@@ -240,11 +261,22 @@ impl FilterReconciler {
             let result = chains.reconcile(&write, wanted(by_table), reported.chains).await;
             if chains.filter.has_second_table() {
                 // The usual chains protect weaved, so these only accept what others would drop.
-                let _logged = legacy.reconcile(&write, wanted(true), reported.chains).await;
+                let result = legacy.reconcile(&write, wanted(true), reported.chains).await;
+                outcome.add(&legacy.filter, &result);
+            } else {
+                legacy.checked = None;
             }
+            outcome.add(&chains.filter, &result);
             // A host may have no IPv6.
             if family == Family::V4 {
                 filtered = result;
+            }
+        }
+        // Beside the chains, a table that cannot be replaced would drop packets by outdated rules.
+        if !by_table && filtered.is_ok() && self.cleared_at != self.table.checked_at {
+            self.cleared_at = self.table.checked_at;
+            if let Err(error) = nft::remove(&device).await {
+                log::debug!("cannot remove the outdated table {device}: {error}");
             }
         }
         let status = match (table, filtered) {
@@ -262,7 +294,11 @@ impl FilterReconciler {
                 error: Some(format!("nft: {nft}; iptables: {iptables}")),
             },
         };
+        if let (PacketFilter::None, Some(error)) = (status.filter, &status.error) {
+            outcome.add_missing_filter(error);
+        }
         self.set_status(status);
+        outcome
     }
 
     fn set_status(&mut self, status: FilterStatus) {
@@ -364,21 +400,21 @@ fn wanted(
     by_table: bool,
 ) -> Vec<Wanted> {
     let bridged = is_bridge && family.filters_bridges();
-    let mut forward = policy::forward(host, bridged);
-    if by_table && !forward.iter().any(|rule| rule.verdict == Verdict::Accept) {
-        forward.clear();
-    }
-    let chain = |hook, rules| Wanted {
-        hook,
-        rules,
-        unless_open: by_table,
+    let rules = |chain| match chain {
+        Chain::Input if !by_table => policy::input(host),
+        Chain::Forward if !by_table => policy::only_drops(policy::forward(host, bridged)),
+        // Containers use only IPv4 addresses of the DNS server.
+        Chain::Dns if has_names && family == Family::V4 => policy::dns_queries(host),
+        Chain::Bridged if bridged => vec![policy::between_containers(host)],
+        Chain::Exposed if host.exposed.is_some() => policy::forward(host, false),
+        Chain::Input | Chain::Forward | Chain::Dns | Chain::Bridged | Chain::Exposed => Vec::new(),
     };
-    let mut input = if by_table { Vec::new() } else { policy::input(host) };
-    // Containers use only IPv4 addresses of the DNS server.
-    if has_names && family == Family::V4 {
-        input.extend(policy::dns_queries(host));
-    }
-    vec![chain(INPUT, input), chain(FORWARD, forward)]
+    Chain::ALL
+        .map(|chain| Wanted {
+            chain,
+            rules: rules(chain),
+        })
+        .into()
 }
 
 /// Context of writing chains
@@ -416,8 +452,8 @@ impl Chains {
             }
         }
         match filter.reconcile(write.device, write.ports, &wanted).await {
-            Ok(has_changed) => {
-                if has_changed && matches!(&self.checked, Some((last, _checked)) if *last == wanted) {
+            Ok(was_damaged) => {
+                if was_damaged {
                     let subject = format_args!("{:?} rules of {}", filter.family(), write.device);
                     write
                         .repairs
@@ -442,13 +478,12 @@ pub(crate) async fn remove(device: &IfName) -> anyhow::Result<()> {
     nft::remove(device)
         .await
         .context("cannot remove the nftables rules")?;
+    foreign::remove(device)
+        .await
+        .context("cannot remove the exemptions from the rules of others")?;
     iptables::remove(device)
         .await
         .context("cannot remove the iptables rules")
-}
-
-fn chain_names(device: &IfName) -> [String; 2] {
-    [FORWARD, INPUT].map(|hook| iptables::chain(device, hook))
 }
 
 /// Waits for other sources of VXLAN packets; forever on a host without them
@@ -457,20 +492,6 @@ async fn required(tunnels: &mut Option<Tunnels>) {
         && tunnels.required.changed().await.is_ok()
     {
         return;
-    }
-    std::future::pending().await
-}
-
-/// Waits for a change; forever if the watch has failed
-async fn changed(watch: &mut Option<RulesetWatch>) {
-    if let Some(open) = watch {
-        match open.changed().await {
-            Ok(()) => return,
-            Err(error) => {
-                log::warn!("changes of the packet filter are detected late: {error}");
-                *watch = None;
-            }
-        }
     }
     std::future::pending().await
 }

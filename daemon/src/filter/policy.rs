@@ -56,7 +56,7 @@ pub(super) enum Traffic {
 /// Decision about a packet
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// Accept the packet, whatever later rules say
+    /// Accept the packet, unless a rule of others drops it
     Accept,
     /// Leave the decision to rules of others
     Pass,
@@ -126,6 +126,20 @@ pub(super) fn dns_queries(host: &HostState<'_>) -> Vec<Rule> {
     devices.map(by).collect()
 }
 
+/// Returns the rule that accepts frames that a bridge forwards between containers
+pub(super) fn between_containers(host: &HostState<'_>) -> Rule {
+    let is = Device::Is(host.device.clone());
+    Rule::between(is.clone(), is, Traffic::All, Verdict::Accept)
+}
+
+/// Returns rules that drop the same packets, and leave the rest to others
+pub(super) fn only_drops(mut rules: Vec<Rule>) -> Vec<Rule> {
+    for rule in rules.iter_mut().filter(|rule| rule.verdict == Verdict::Accept) {
+        rule.verdict = Verdict::Pass;
+    }
+    rules
+}
+
 /// Returns the rules for packets that this host forwards
 ///
 /// Containers cannot reach weaved on other hosts under the masqueraded address of this host. On an exposed host, they
@@ -140,12 +154,7 @@ pub(super) fn forward(host: &HostState<'_>, bridged: bool) -> Vec<Rule> {
     let mut rules = Vec::new();
     if bridged {
         // First, because these are most packets, and each evaluated rule delays them.
-        rules.push(Rule::between(
-            is.clone(),
-            is.clone(),
-            Traffic::All,
-            Verdict::Accept,
-        ));
+        rules.push(between_containers(host));
     }
     rules.extend(container_side.devices().map(|device| {
         let (is, not) = (Device::Is(device.clone()), Device::Not(device.clone()));

@@ -7,6 +7,7 @@ mod rules;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -23,6 +24,7 @@ use self::nft::NftError;
 use self::rules::Wanted;
 use crate::dns_server::ListenAddresses;
 use crate::repairs::Repairs;
+use crate::rule_changes::RuleChanges;
 use crate::store::{self, Slot, Store, Written};
 
 /// Container id that owns the addresses of this host
@@ -57,6 +59,8 @@ struct Inner {
     /// Addresses of the DNS server, which include the exposed ones
     listen_addresses: ListenAddresses,
     repairs: Repairs,
+    /// The table was written and not removed since, whatever a failing `nft` says
+    has_table: AtomicBool,
     /// Locked during a change
     state: Mutex<State>,
     /// Addresses after the last change, for readers that must not wait
@@ -72,6 +76,8 @@ struct State {
     to: ExposeTo,
     /// Listing of the rules after they were written; none without rules
     rules: Option<String>,
+    /// The rules are those of earlier addresses, because a write failed
+    is_outdated: bool,
     name: Option<String>,
 }
 
@@ -99,10 +105,12 @@ impl HostLeg {
             range,
             listen_addresses,
             repairs,
+            has_table: AtomicBool::new(false),
             state: Mutex::new(State {
                 exposures: exposures.collect(),
                 to,
                 rules: None,
+                is_outdated: false,
                 name,
             }),
             published,
@@ -249,6 +257,7 @@ impl HostLeg {
         state.exposures = wanted;
         inner.publish(&state);
         let rules = inner.write_rules(&state.exposures).await;
+        state.is_outdated = rules.is_err();
         if let Ok(rules) = &rules {
             state.rules.clone_from(rules);
         }
@@ -324,45 +333,46 @@ impl HostLeg {
 
     /// Restores changes by other programs until `stop`
     pub(crate) async fn watch(self, stop: CancellationToken) {
-        let watches = async {
-            let links = self.0.links.watch().await.context("cannot watch addresses")?;
-            let rules = RulesetWatch::of_table(self.0.device.as_str()).context("cannot watch nftables")?;
-            anyhow::Ok((links, rules))
-        };
-        let (mut links, mut rules) = match watches.await {
-            Ok(watches) => watches,
-            Err(error) => {
-                log::warn!("changes of this host's addresses and rules are not repaired: {error:#}");
-                return;
+        let forever = async {
+            loop {
+                match self.0.links.watch().await {
+                    Ok(links) => self.follow(links).await,
+                    Err(error) => log::warn!(
+                        "cannot watch the addresses of this host: {:#}",
+                        anyhow::Error::from(error)
+                    ),
+                }
+                tokio::time::sleep(RETRY).await;
             }
         };
-        let mut complete = true;
+        stop.run_until_cancelled(forever).await;
+    }
+
+    /// Restores changes until the watch of addresses ends
+    async fn follow(&self, mut links: link::Watch) {
+        let mut rules = RuleChanges::new(|| RulesetWatch::of_table(self.0.device.as_str()));
+        // Changes and failures may precede the watches.
+        let mut complete = self.repair().await;
+        let retry = tokio::time::sleep(RETRY);
+        tokio::pin!(retry);
         loop {
-            let retry = async {
-                match complete {
-                    true => std::future::pending().await,
-                    false => tokio::time::sleep(RETRY).await,
-                }
-            };
             tokio::select! {
-                () = stop.cancelled() => return,
-                () = retry => {}
-                changed = rules.changed() => if let Err(error) = changed {
-                    log::warn!("changes of nftables are not repaired: {error}");
-                    return;
-                },
+                () = &mut retry, if !complete => {}
+                () = rules.changed() => {}
                 event = links.next() => match event {
                     Some(LinkEvent::AddressRemoved { .. } | LinkEvent::Overrun) => {}
                     Some(_other) => continue,
                     None => return,
                 },
             }
-            if self.0.state.lock().await.exposures.is_empty() {
+            let is_unused = |state: &State| state.exposures.is_empty() && !state.is_outdated;
+            if complete && is_unused(&*self.0.state.lock().await) {
                 continue;
             }
             tokio::time::sleep(QUIET).await;
             rules.forget();
             complete = self.repair().await;
+            retry.as_mut().reset(tokio::time::Instant::now() + RETRY);
         }
     }
 }
@@ -425,7 +435,10 @@ impl Inner {
         exposures: &BTreeMap<IpNetwork, Exposure>,
     ) -> Result<Option<String>, NftError> {
         let wanted = self.wanted_rules(exposures);
-        if wanted.masqueraded.is_empty() && !nft::exists(&self.device).await {
+        if wanted.masqueraded.is_empty()
+            && !self.has_table.load(Ordering::Relaxed)
+            && !nft::exists(&self.device).await
+        {
             return Ok(None);
         }
         // Repeated until two listings are equal, because another program may have changed the rules in between.
@@ -433,6 +446,8 @@ impl Inner {
         let mut listed = None;
         for _ in 0..ATTEMPTS {
             nft::apply(&script).await?;
+            self.has_table
+                .store(!wanted.masqueraded.is_empty(), Ordering::Relaxed);
             let last = listed.replace(nft::table(&self.device).await?);
             if last == listed {
                 break;
@@ -443,6 +458,10 @@ impl Inner {
 
     /// Writes the rules if they differ from their listing; returns true if they did
     async fn restore_rules(&self, state: &mut State) -> Result<bool, NftError> {
+        if state.is_outdated {
+            state.rules = self.write_rules(&state.exposures).await?;
+            state.is_outdated = false;
+        }
         if self.wanted_rules(&state.exposures).masqueraded.is_empty() {
             return Ok(false);
         }

@@ -83,6 +83,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         dns: dns.as_ref().map(Dns::view),
         port_guard: containers.port_guard.clone(),
         filter_status: packet_filter.status(),
+        rules_in_force: packet_filter.in_force(),
         listen_addresses: containers.listen_addresses.clone(),
         dns_domain: options.dns.dns_domain.clone(),
         control: client,

@@ -18,6 +18,7 @@ use crate::container_side;
 use crate::control_task::{self, Control, Input, unix_ms};
 use crate::datapath::Datapath;
 use crate::filter::FilterReconciler;
+use crate::neighbor_tables;
 use crate::reconcile::Reconciler;
 use crate::server::Server;
 use crate::shutdown::{Ending, Shutdown};
@@ -104,6 +105,15 @@ impl Daemon {
             self.inputs.clone(),
             stop.clone(),
         ));
+        let attached = attachments.clone();
+        let addresses = move || attached.addresses();
+        let foreign_rules = self
+            .packet_filter
+            .foreign_rules(self.links.clone())
+            .run(addresses);
+        tasks.spawn(stop.clone().run_until_cancelled_owned(foreign_rules));
+        let overflows = neighbor_tables::watch(repairs.clone());
+        tasks.spawn(stop.clone().run_until_cancelled_owned(overflows));
         tasks.spawn(self.packet_filter.run(stop.clone()));
         tasks.spawn(self.server.serve(self.app.clone(), stop.clone()));
         if let Some(listener) = self.listeners.metrics {

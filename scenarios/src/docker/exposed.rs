@@ -24,7 +24,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The rule that accepts packets of containers
-const OUT: &str = "-A weave-forward -i weave ! -o weave -j ACCEPT";
+const OUT: &str = "-A weave-exposed -i weave ! -o weave -j ACCEPT";
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [docker1, docker2] = two_hosts(lab, &Launch::plain())?;
@@ -65,8 +65,14 @@ fn act(lab: &mut Lab) -> Result<()> {
         forward(docker1.host())?.contains(OUT),
         "an exposed host has no rule: {OUT}"
     );
-    iptables(docker1.host(), &["-I", "FORWARD", "-j", "DROP"])?;
-    reaches(outside.namespace(), *own).context("after a rule that drops everything")?;
+    iptables(
+        docker1.host(),
+        &["-I", "DOCKER-USER", "-o", "weave", "-j", "DROP"],
+    )?;
+    ensure!(
+        Ping::to(*own).count(1).run(outside.namespace())?.lost() == 1,
+        "a rule in DOCKER-USER has no effect"
+    );
     docker1.host().weavectl(&["hide"])?.ok()?;
     wait_until("the rules are gone", PATIENCE, || {
         Ok(!forward(docker1.host())?.contains(OUT))

@@ -17,7 +17,13 @@ const REPAIRED: Duration = Duration::from_secs(1);
 pub(super) fn act(place: &Place) -> Result<()> {
     let namespace = place.near.namespace();
     let tables = nft::tables(namespace)?;
-    ensure!(tables.iter().eq(TABLES), "an exposed host has {tables:?}");
+    ensure!(
+        tables
+            .iter()
+            .filter(|table| *table != "inet weave-notrack")
+            .eq(TABLES),
+        "an exposed host has {tables:?}"
+    );
     let both = || {
         TABLES
             .map(|name| nft::table(namespace, name))

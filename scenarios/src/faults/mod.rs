@@ -174,7 +174,7 @@ pub(crate) const LOOP: Scenario = fault(
     containers::second_bridge,
 );
 
-const fn fault(
+pub(crate) const fn fault(
     name: &'static str,
     about: &'static str,
     kernel: Kernel,

@@ -18,14 +18,14 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(40);
 
 /// A row of `weavectl check`
 #[derive(Debug, Deserialize)]
-pub(super) struct Check {
-    pub(super) id: String,
+pub(crate) struct Check {
+    pub(crate) id: String,
     pub(super) outcome: String,
     pub(super) message: String,
 }
 
 impl Check {
-    pub(super) fn is_finding(&self) -> bool {
+    pub(crate) fn is_finding(&self) -> bool {
         ["failed", "warning"].contains(&self.outcome.as_str())
     }
 }
@@ -39,7 +39,7 @@ pub(super) fn pair(lab: &mut Lab) -> Result<[Site; 2]> {
 }
 
 /// Runs a script that has to succeed
-pub(super) fn sh(namespace: &Namespace, script: &str) -> Result<()> {
+pub(crate) fn sh(namespace: &Namespace, script: &str) -> Result<()> {
     namespace.run(&["sh", "-e", "-c", script])?.ok().map(drop)
 }
 
@@ -66,7 +66,7 @@ pub(super) fn well(from: &Site, to: &Site) -> Result<()> {
 }
 
 /// Waits until the first line of `weavectl status` is `degraded` with this text
-pub(super) fn status_names(host: &Host, text: &str) -> Result<()> {
+pub(crate) fn status_names(host: &Host, text: &str) -> Result<()> {
     named(&format!("status on {host}"), "degraded", text, || {
         Ok(vec![verdict(host)?])
     })?;
@@ -118,7 +118,7 @@ pub(crate) fn verdict(host: &Host) -> Result<String> {
 }
 
 /// Returns all rows of `weavectl check`, and checks its exit status
-pub(super) fn checks(host: &Host, peers: &[&str]) -> Result<Vec<Check>> {
+pub(crate) fn checks(host: &Host, peers: &[&str]) -> Result<Vec<Check>> {
     let finished = host.weavectl(&[&["check", "--json"], peers].concat())?;
     let checks: Vec<Check> = serde_json::from_str(&finished.stdout).with_context(|| finished.to_string())?;
     let has_failed = checks.iter().any(|check| check.outcome == "failed");

@@ -247,14 +247,14 @@ impl Computer {
 }
 
 /// Returns the system of this release that `cargo xtask test` installed
-pub(super) fn installed(release: &str) -> Result<PathBuf> {
+pub(crate) fn installed(release: &str) -> Result<PathBuf> {
     let directory = downloaded("WEAVE_SYSTEMS", "systems").context("no directory for systems")?;
     let system = directory.join(release);
     if system.is_dir() {
         return Ok(system);
     }
     let missing = format!(
-        "{} is missing; cargo xtask test package installs it",
+        "{} is missing; cargo xtask test --all installs it",
         system.display()
     );
     Err(Skip(missing).into())

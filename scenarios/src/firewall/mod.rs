@@ -1,0 +1,72 @@
+//! weaved beside the rules of others, and beside real firewalls and network managers.
+
+mod bridged;
+mod managers;
+mod order;
+mod traffic;
+
+use lab::requirement::Kernel::{Own, Plain};
+
+use crate::faults::fault;
+use crate::scenario::Scenario;
+
+pub(crate) const SCENARIOS: &[Scenario] = &[
+    fault(
+        "firewall-order",
+        "explicit rules of others precede the accepts of weaved",
+        Own,
+        order::explicit_rules,
+    ),
+    fault(
+        "firewall-in-force",
+        "expose and hide wait for their rules, and failed writes are repeated",
+        Own,
+        order::in_force,
+    ),
+    fault(
+        "firewall-nat",
+        "NAT and connection tracking leave the traffic of containers alone",
+        Plain,
+        bridged::nat,
+    ),
+    fault(
+        "firewall-drops",
+        "a rule of nftables that cuts containers off is named, with a remedy",
+        Plain,
+        bridged::nftables_drops,
+    ),
+];
+
+/// Scenarios of a run of all
+pub(crate) const SLOW: &[Scenario] = &[
+    fault(
+        "firewall-iptables",
+        "a rule of either iptables that cuts containers off is named, with a remedy",
+        Plain,
+        bridged::iptables_drops,
+    ),
+    fault(
+        "firewall-fallback",
+        "no outdated table stays, and one failure does not select iptables-legacy for good",
+        Own,
+        order::fallback,
+    ),
+    fault(
+        "beside-firewalld",
+        "firewalld with the service, zone and policy of the packages",
+        Plain,
+        managers::firewalld,
+    ),
+    fault(
+        "beside-ufw",
+        "ufw with the profile of the packages",
+        Plain,
+        managers::ufw,
+    ),
+    fault(
+        "beside-managers",
+        "systemd-networkd and NetworkManager leave the devices of weaved alone",
+        Own,
+        managers::unmanaged,
+    ),
+];

@@ -1,0 +1,192 @@
+//! The rules of an exposed host: their place among those of others, and the time from which they hold.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+use lab::judge::nft;
+use lab::site::{Site, on_one_network};
+use lab::topology::{ETHERNET, Host, Lab};
+use lab::wait::wait_until;
+use lab::weave::Launch;
+
+use super::traffic::{PATIENCE, connects};
+use crate::faults::reports::{check_names, sh};
+
+const EXPOSE: [&str; 2] = ["expose", "10.32.0.100/24"];
+
+/// A host whose policies drop packets, with a container, and a machine outside the network
+struct Place {
+    site: Site,
+    outside: Host,
+}
+
+impl Place {
+    fn new(lab: &mut Lab) -> Result<Self> {
+        let [site, outside] = on_one_network(lab, ["host1", "outside"], ETHERNET)?;
+        site.host.namespace().sysctl("ipv4/ip_forward", "1")?;
+        sh(
+            site.host.namespace(),
+            "iptables -P FORWARD DROP; iptables -P INPUT DROP",
+        )?;
+        Ok(Self {
+            site,
+            outside: outside.host,
+        })
+    }
+
+    fn launch(&self) -> Result<()> {
+        let path = format!("{}:{}", self.site.host.files().display(), std::env::var("PATH")?);
+        self.site.host.launch(&Launch::plain().path(path.as_ref()))?;
+        self.site.attach()?;
+        sh(
+            self.site.container.namespace(),
+            "ip route add default via 10.32.0.100",
+        )
+    }
+
+    /// Lets a script precede each call of a program by weaved, as long as the returned file exists
+    fn precede(&self, program: &str, script: &str) -> Result<PathBuf> {
+        let file = self.site.host.files().join(program);
+        let new = file.with_extension("new");
+        fs::write(
+            &new,
+            format!("#!/bin/sh\nPATH=${{PATH#*:}}\n{script}\nexec {program} \"$@\"\n"),
+        )?;
+        fs::set_permissions(&new, Permissions::from_mode(0o755))?;
+        fs::rename(new, &file)?;
+        Ok(file)
+    }
+
+    fn reaches_outside(&self) -> Result<bool> {
+        connects(
+            self.site.container.namespace(),
+            self.outside.namespace(),
+            self.outside.address()?,
+        )
+    }
+
+    fn reaches_dns(&self) -> Result<bool> {
+        let query = ["dig", "+time=1", "+tries=1", "@10.32.0.100", "none.weave.local"];
+        Ok(self.site.container.namespace().run(&query)?.status.success())
+    }
+
+    fn has_chain(&self, program: &str, chain: &str) -> Result<bool> {
+        Ok(self
+            .site
+            .host
+            .namespace()
+            .run(&[program, "-w", "-S"])?
+            .ok()?
+            .contains(chain))
+    }
+}
+
+pub(super) fn explicit_rules(lab: &mut Lab) -> Result<()> {
+    let place = Place::new(lab)?;
+    let (host, namespace) = (&place.site.host, place.site.host.namespace());
+    sh(
+        namespace,
+        "iptables -N DOCKER-USER; iptables -A FORWARD -j DOCKER-USER",
+    )?;
+    place.launch()?;
+    host.weavectl(&EXPOSE)?.ok()?;
+    for (command, chain) in [
+        ("-I", "FORWARD"),
+        ("-A", "FORWARD"),
+        ("-A", "DOCKER-USER"),
+        ("-I", "INPUT"),
+        ("-A", "INPUT"),
+    ] {
+        let passes = || {
+            if chain == "INPUT" {
+                place.reaches_dns()
+            } else {
+                place.reaches_outside()
+            }
+        };
+        wait_until("weaved overrides the policy", PATIENCE, passes)?;
+        let rule = format!("{chain} -s 10.32.0.0/24 -j REJECT");
+        sh(namespace, &format!("iptables {command} {rule}"))?;
+        wait_until(&format!("{command} {rule} holds"), PATIENCE, || Ok(!passes()?))?;
+        host.weavectl(&EXPOSE)?.ok()?;
+        ensure!(!passes()?, "weaved overrides {command} {rule}");
+        sh(namespace, &format!("iptables -D {rule}"))?;
+    }
+    let repairs = host.status()?.repairs;
+    ensure!(
+        !repairs.contains_key(&api::RepairKind::PacketFilter),
+        "rules of others count as damage"
+    );
+    sh(namespace, "iptables -A FORWARD -j DROP")?;
+    let exposed = host.weavectl(&EXPOSE)?;
+    ensure!(
+        exposed.stderr.contains("-A FORWARD -j DROP") && !place.reaches_outside()?,
+        "{exposed}"
+    );
+    check_names(host, &[], "forward", "-P FORWARD DROP")
+}
+
+pub(super) fn in_force(lab: &mut Lab) -> Result<()> {
+    let place = Place::new(lab)?;
+    let host = &place.site.host;
+    let ruleset = || host.namespace().run(&["nft", "list", "ruleset"])?.ok();
+    place.launch()?;
+    place.precede("iptables-restore", "sleep 0.5")?;
+    host.weavectl(&EXPOSE)?.ok()?;
+    let rules = ruleset()?;
+    ensure!(
+        rules.contains("weave-exposed") && rules.contains("10.32.0.100"),
+        "after expose: {rules}"
+    );
+    host.weavectl(&["hide"])?.ok()?;
+    let rules = ruleset()?;
+    ensure!(
+        !rules.contains("weave-exposed") && !rules.contains("10.32.0.100"),
+        "after hide: {rules}"
+    );
+
+    let failing = place.precede("iptables-restore", "exit 4")?;
+    let refusal = host.weavectl(&EXPOSE)?.refused()?;
+    ensure!(refusal.contains("not in force"), "{refusal}");
+    fs::remove_file(failing)?;
+    host.weavectl(&EXPOSE)?.ok()?;
+
+    let failing = place.precede("nft", "exit 1")?;
+    host.weavectl(&["hide"])?.refused()?;
+    fs::remove_file(failing)?;
+    wait_until("masquerading ends", PATIENCE, || {
+        Ok(!ruleset()?.contains("masquerade"))
+    })
+    .map(drop)
+}
+
+pub(super) fn fallback(lab: &mut Lab) -> Result<()> {
+    let place = Place::new(lab)?;
+    let host = &place.site.host;
+    let failing = place.precede("iptables", "exit 4")?;
+    place.launch()?;
+    host.weavectl(&EXPOSE)?.ok()?;
+    fs::remove_file(failing)?;
+    wait_until("weaved returns to iptables", 2 * PATIENCE, || {
+        place.reaches_outside()
+    })?;
+
+    let refuse =
+        r#"[ "$1" != -f ] || { s=$(cat); case $s in *6783*) exit 1; esac; echo "$s" | nft -f -; exit; }"#;
+    place.precede("nft", refuse)?;
+    host.weavectl(&["hide"])?.ok()?;
+    ensure!(
+        place.has_chain("iptables", "weave-input")?,
+        "no chain replaces the table"
+    );
+    ensure!(
+        !nft::tables(host.namespace())?.contains("inet weave"),
+        "the outdated table stays"
+    );
+    host.weavectl(&EXPOSE)?.ok()?;
+    wait_until("the chains pass packets", PATIENCE, || place.reaches_outside())?;
+    sh(host.namespace(), "iptables -A FORWARD -i weave -j REJECT")?;
+    wait_until("a later rule holds", PATIENCE, || Ok(!place.reaches_outside()?)).map(drop)
+}
