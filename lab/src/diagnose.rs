@@ -50,7 +50,8 @@ fn host_state(text: &mut String, host: &Host) {
     }
     for line in [
         &["ip", "-d", "address"][..],
-        &["ip", "route"],
+        // Without the thousands of an ordinary host
+        &["sh", "-c", "ip route | grep -v vpn0"],
         &["ip", "-s", "neighbor"],
     ] {
         section(

@@ -54,7 +54,7 @@ pub fn wait_for<T>(
         if late {
             bail!("not within {deadline:?}: {what}; instead: {state}");
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(scaled(POLL));
     }
 }
 

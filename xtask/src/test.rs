@@ -173,12 +173,15 @@ impl Runs {
         results.into_iter().collect()
     }
 
-    /// Runs scenarios with each back end in turn, in one virtual machine
+    /// Runs scenarios in parallel virtual machines, one for each back end
     fn on_kernel_of(&self, release: KernelOf, backends: &[Backend], filters: &[String]) -> Result<()> {
-        let line = |&backend| self.line(&self.arguments(backend, filters)) + " || failed=1\n";
-        let lines: String = backends.iter().map(line).collect();
-        let guest = Guest::new(WHOLE_RUN).with_kernel_of(Some(release));
-        guest.run(&format!("failed=0\n{lines}exit $failed"))
+        release.fetch()?;
+        let results = threads::run(backends.len(), |number| {
+            let guest = Guest::new(WHOLE_RUN).labeled(&format!("{number}| "));
+            let arguments = self.arguments(backends[number - 1], filters);
+            guest.with_kernel_of(Some(release)).run(&self.line(&arguments))
+        });
+        results.into_iter().collect()
     }
 
     fn arguments(&self, backend: Backend, filters: &[String]) -> Vec<String> {

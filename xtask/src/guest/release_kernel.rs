@@ -1,4 +1,4 @@
-//! The kernel of a release, in a virtual machine with several CPUs.
+//! The kernel of a release, in a virtual machine.
 //!
 //! ```text
 //!  apt ─► kernel, modules, nft, iptables ─► initramfs that mounts this machine's files ─► QEMU
@@ -34,7 +34,8 @@ const TOOLS: &str = "tools";
 /// Beginnings of the names of the packages into which releases divide a kernel
 const KERNEL_PARTS: [&str; 4] = ["linux-image-", "linux-binary-", "linux-modules-", "linux-base-"];
 
-const CPUS: &str = "2";
+/// Options of the kernel that save the emulator work; it translates a program again for each random address
+const ECONOMY: &str = "mitigations=off norandmaps init_on_alloc=0 cryptomgr.notests";
 const MEMORY: &str = "2G";
 
 /// Returns true if the processor runs virtual machines; /dev/kvm may exist without, and hangs
@@ -42,6 +43,20 @@ pub(crate) fn is_accelerated() -> bool {
     let cpu = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let has = |flag| cpu.split_ascii_whitespace().any(|word| word == flag);
     Path::new("/dev/kvm").exists() && (has("vmx") || has("svm"))
+}
+
+/// Returns the options of QEMU for the guest's CPUs
+///
+/// The clock of an emulated guest counts instructions, so the timers of weaved hold however busy this machine is.
+/// That leaves no parallelism; `WEAVE_GUEST_SMP` selects two CPUs in real time instead.
+fn processors() -> &'static str {
+    if is_accelerated() {
+        "-accel kvm -cpu max -smp 2"
+    } else if std::env::var_os("WEAVE_GUEST_SMP").is_some() {
+        "-accel tcg,thread=multi -cpu Westmere -smp 2"
+    } else {
+        "-accel tcg -cpu Westmere -smp 1 -icount shift=1,sleep=on"
+    }
 }
 
 /// A release whose kernel, nft and iptables a guest can have
@@ -62,6 +77,11 @@ pub(crate) enum KernelOf {
 }
 
 impl KernelOf {
+    /// Downloads the kernel unless it exists, which parallel guests must not do at once
+    pub(crate) fn fetch(self) -> Result<()> {
+        ReleaseKernel::of(self).map(drop)
+    }
+
     /// Returns the name on the command line
     pub(crate) const fn name(self) -> &'static str {
         match self {
@@ -136,15 +156,8 @@ impl ReleaseKernel {
     /// Returns the command that runs the guest, with its console on standard output
     pub(super) fn command(&self, files: &Files) -> Command {
         let mut command = Command::new("qemu-system-x86_64");
-        command.args(["-machine", "q35", "-cpu", "max", "-smp", CPUS, "-m", MEMORY]);
-        command.args([
-            "-accel",
-            if is_accelerated() {
-                "kvm"
-            } else {
-                "tcg,thread=multi"
-            },
-        ]);
+        command.args(["-machine", "q35", "-m", MEMORY]);
+        command.args(processors().split(' '));
         command.args([
             "-nodefaults",
             "-display",
@@ -160,10 +173,7 @@ impl ReleaseKernel {
         command.arg("-kernel").arg(self.directory.join("vmlinuz"));
         command.arg("-initrd").arg(self.directory.join("initramfs"));
         let init = files.init();
-        let line = format!(
-            "console=ttyS0 quiet panic=-1 mitigations=off init={}",
-            init.display()
-        );
+        let line = format!("console=ttyS0 quiet panic=-1 {ECONOMY} init={}", init.display());
         command.args(["-append", &line]);
         command
     }
