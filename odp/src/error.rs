@@ -53,6 +53,14 @@ impl RequestError {
     }
 }
 
+/// Turns the error for a missing datapath or port into success
+pub(crate) fn ignore_gone(result: Result<(), RequestError>) -> Result<(), RequestError> {
+    match result {
+        Err(RequestError::DatapathGone) => Ok(()),
+        other => other,
+    }
+}
+
 /// Open vSwitch cannot be used
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -142,7 +150,7 @@ pub enum VportError {
         /// Requested UDP port
         udp_port: u16,
     },
-    /// The kernel does not support ports of this type: module vport-vxlan or vxlan is missing
+    /// The kernel does not support ports of this type: module vxlan is missing
     #[error("this kernel has no ports of type {kind:?}")]
     NoSuchKind {
         /// Requested type

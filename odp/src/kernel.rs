@@ -10,13 +10,17 @@ use openvswitch_sys::{Action, Flow, FlowKey, PortNo, Ufid, UserFeatures, Vport};
 
 use crate::DatapathState;
 use crate::dpif::{BatchResults, Datapath, Dpif, Execute, UpcallPid, VportSpec};
-use crate::error::{DatapathError, DelVportError, OpenError, RequestError, VportError, no_family};
+use crate::error::{
+    DatapathError, DelVportError, OpenError, RequestError, VportError, ignore_gone, no_family,
+};
 use crate::request::{Call, Requests};
+use crate::vxlan::VxlanDevices;
 
 /// Request socket for Open vSwitch, in the network namespace of the thread that opened it
 pub struct Odp {
     requests: Requests,
     families: Families,
+    vxlan: VxlanDevices,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -38,7 +42,12 @@ impl Odp {
             flow: family(OVS_FLOW_FAMILY)?,
             packet: family(OVS_PACKET_FAMILY)?,
         };
-        let mut odp = Self { requests, families };
+        let vxlan = VxlanDevices::open().map_err(OpenError::Socket)?;
+        let mut odp = Self {
+            requests,
+            families,
+            vxlan,
+        };
         // The kernel checks the permission before it looks for the datapath, and no datapath has index 0.
         match odp.requests.run(odp.datapath_call(OVS_DP_CMD_SET, 0), |_none| {}) {
             Ok(()) | Err(RequestError::DatapathGone) => Ok(odp),
@@ -117,7 +126,8 @@ impl Dpif for Odp {
         let deleted = self
             .requests
             .run(call, |w| w.put_u32(OVS_VPORT_ATTR_PORT_NO, port.0));
-        Ok(ignore_gone(deleted)?)
+        ignore_gone(deleted)?;
+        Ok(self.vxlan.reconcile(&dp.name)?)
     }
 
     fn install_and_execute(
@@ -136,13 +146,5 @@ impl Dpif for Odp {
     fn dump_flows(&mut self, dp: &Datapath) -> Result<Vec<Flow>, RequestError> {
         let call = self.flow_call(OVS_FLOW_CMD_GET, dp);
         self.requests.dump(call, |generic| Flow::decode(generic.ovs()?.1))
-    }
-}
-
-/// Turns the error for a missing datapath or port into success
-fn ignore_gone(result: Result<(), RequestError>) -> Result<(), RequestError> {
-    match result {
-        Err(RequestError::DatapathGone) => Ok(()),
-        other => other,
     }
 }

@@ -9,7 +9,8 @@
 //! The traits [`Dpif`] and [`Upcalls`] are the parts that the switch thread uses, so that its tests need no kernel.
 //!
 //! Not here: the decision which flows should exist (crate `overlay`), the encoding of messages (`openvswitch-sys`),
-//! devices and addresses (`link`). There is no async and no thread: the caller owns the sockets and polls their
+//! other devices than those of VXLAN ports (`link`).
+//! There is no async and no thread: the caller owns the sockets and polls their
 //! descriptors. The sockets stay in the network namespace in which they were opened.
 //!
 //! All requests are idempotent: adding an existing datapath or port adopts it, deleting a missing one succeeds, and
@@ -40,6 +41,7 @@ mod kernel;
 mod raw;
 mod request;
 mod upcall;
+mod vxlan;
 
 pub use dpif::{
     BatchResults, Datapath, Dpif, Execute, PacketKey, UpcallPid, Upcalls, UpcallsReceived, VportSpec,

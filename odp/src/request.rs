@@ -15,7 +15,7 @@ use std::time::Duration;
 use neli::consts::socket::{Msg, NlFamily};
 use neli::socket::NlSocket;
 use neli::utils::Groups;
-use openvswitch_sys::netlink::{Family, Generic, Messages, Payload, Request};
+use openvswitch_sys::netlink::{Family, Generic, Message, Messages, Payload, Request};
 use openvswitch_sys::uapi::*;
 use openvswitch_sys::{AttrWriter, DecodeError, TooLong};
 
@@ -44,7 +44,11 @@ pub(crate) struct Call {
 
 impl Requests {
     pub(crate) fn open() -> io::Result<Self> {
-        let socket = NlSocket::connect(NlFamily::Generic, None, Groups::empty())?;
+        Self::open_for(NlFamily::Generic)
+    }
+
+    pub(crate) fn open_for(protocol: NlFamily) -> io::Result<Self> {
+        let socket = NlSocket::connect(protocol, None, Groups::empty())?;
         raw::set_receive_buffer(raw::borrow(&socket), RECEIVE_BUFFER)?;
         raw::set_receive_timeout(raw::borrow(&socket), REPLY_TIMEOUT)?;
         // Only saves memory; kernels before 4.3 do not support it.
@@ -71,6 +75,17 @@ impl Requests {
     ) -> Result<(), RequestError> {
         self.push(call, 0, fill)?;
         self.exchange(|_reply| Ok(())).and_then(|refused| first(&refused))
+    }
+
+    /// Sends one complete message that has no reply but an acknowledgement
+    pub(crate) fn run_message(&mut self, message: Message<'_>) -> Result<(), RequestError> {
+        self.push_message(message);
+        self.exchange(|_reply| Ok(())).and_then(|refused| first(&refused))
+    }
+
+    fn push_message(&mut self, message: Message<'_>) {
+        self.starts.push(self.batch.len());
+        message.encode(&mut self.batch);
     }
 
     /// Sends one request that has one reply
@@ -152,18 +167,30 @@ impl Requests {
         call: Call,
         decode: impl Fn(&Generic<'_>) -> Result<T, DecodeError>,
     ) -> Result<Vec<T>, RequestError> {
-        for _attempt in 0..DUMP_ATTEMPTS {
-            self.push(call, NLM_F_DUMP, |_none| {})?;
-            let dumped = self.dump_once(&decode);
-            self.batch.clear();
-            self.starts.clear();
-            if let Some(items) = dumped? {
-                return Ok(items);
-            }
-        }
-        Err(RequestError::DumpInterrupted {
+        self.push(call, NLM_F_DUMP, |_none| {})?;
+        self.dump_batch(decode)
+    }
+
+    /// Dumps the table that a complete message requests
+    pub(crate) fn dump_message<T>(
+        &mut self,
+        message: Message<'_>,
+        decode: impl Fn(&Generic<'_>) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, RequestError> {
+        self.push_message(message);
+        self.dump_batch(decode)
+    }
+
+    fn dump_batch<T>(
+        &mut self,
+        decode: impl Fn(&Generic<'_>) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, RequestError> {
+        let dumped = (0..DUMP_ATTEMPTS).find_map(|_attempt| self.dump_once(&decode).transpose());
+        self.batch.clear();
+        self.starts.clear();
+        dumped.unwrap_or(Err(RequestError::DumpInterrupted {
             attempts: DUMP_ATTEMPTS,
-        })
+        }))
     }
 
     /// Dumps a table; returns none if changes to the table interrupted the dump

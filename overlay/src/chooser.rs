@@ -248,7 +248,7 @@ impl fmt::Display for Reason {
             Self::NoPort { port } => {
                 write!(
                     f,
-                    "fastdp: cannot make the VXLAN port (UDP {port} in use by another program or device?)"
+                    "fastdp: cannot make the VXLAN port (UDP {port} in use by another program or device)"
                 )
             }
             Self::NoTunnel(fault) => write!(f, "fastdp: {fault}"),

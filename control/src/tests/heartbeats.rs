@@ -190,7 +190,7 @@ fn reports_failed_vxlan_port_as_the_reason_for_the_sleeve() {
     world.run(ms(3000));
     assert_eq!(
         world.line(0),
-        "established sleeve 1438 (fastdp: cannot make the VXLAN port (UDP 6784 in use by another program or device?))"
+        "established sleeve 1438 (fastdp: cannot make the VXLAN port (UDP 6784 in use by another program or device))"
     );
     world.heal();
     world.fail_vxlan_ports(0, [].into());

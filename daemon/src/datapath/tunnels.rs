@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use nix::errno::Errno;
 use openvswitch_sys::PortNo;
 
 /// Time between attempts to create a port whose UDP port another device has
@@ -16,8 +17,8 @@ pub(super) struct Tunnels {
     /// True if any neighbor can ever use fastdp
     is_possible: bool,
     ports: BTreeMap<u16, PortNo>,
-    /// UDP ports whose VXLAN ports cannot be created
-    failing: BTreeSet<u16>,
+    /// UDP ports whose VXLAN ports cannot be created, with the cause
+    failing: BTreeMap<u16, Errno>,
     retry_at: Option<Instant>,
 }
 
@@ -27,7 +28,7 @@ impl Tunnels {
             own,
             is_possible,
             ports: BTreeMap::new(),
-            failing: BTreeSet::new(),
+            failing: BTreeMap::new(),
             retry_at: None,
         }
     }
@@ -61,26 +62,38 @@ impl Tunnels {
     /// Returns the UDP ports for which to create a VXLAN port
     pub(super) fn missing(&mut self, needed: &BTreeSet<u16>, now: Instant) -> Vec<u16> {
         let required = self.required(needed);
-        self.failing.retain(|udp_port| required.contains(udp_port));
+        self.failing.retain(|udp_port, _| required.contains(udp_port));
         let is_retry_due = self.retry_at.is_none_or(|at| at <= now);
         let missing = required.into_iter().filter(|udp_port| {
-            !self.ports.contains_key(udp_port) && (is_retry_due || !self.failing.contains(udp_port))
+            !self.ports.contains_key(udp_port) && (is_retry_due || !self.failing.contains_key(udp_port))
         });
         missing.collect()
     }
 
     /// Records an attempt to create a port; returns whether its outcome differs from the last
-    pub(super) fn record_attempt(&mut self, udp_port: u16, is_created: bool, now: Instant) -> bool {
-        if is_created {
-            return self.failing.remove(&udp_port);
-        }
+    pub(super) fn record_attempt(&mut self, udp_port: u16, failure: Option<Errno>, now: Instant) -> bool {
+        let Some(errno) = failure else {
+            return self.failing.remove(&udp_port).is_some();
+        };
         self.retry_at = Some(now + RETRY);
-        self.failing.insert(udp_port)
+        self.failing.insert(udp_port, errno) != failure
     }
 
-    /// Returns the UDP ports whose VXLAN ports cannot be created
-    pub(super) const fn failing(&self) -> &BTreeSet<u16> {
-        &self.failing
+    /// Returns the UDP ports that other programs or devices have
+    pub(super) fn taken(&self) -> BTreeSet<u16> {
+        let taken = self
+            .failing
+            .iter()
+            .filter(|(_, errno)| **errno == Errno::EADDRINUSE);
+        taken.map(|(udp_port, _)| *udp_port).collect()
+    }
+
+    /// Returns any other cause for which a neighbor with this UDP port lacks a VXLAN port
+    pub(super) fn refusal(&self, udp_port: u16) -> Option<Errno> {
+        let mut causes = [self.own, udp_port]
+            .into_iter()
+            .filter_map(|port| self.failing.get(&port).copied());
+        causes.find(|errno| *errno != Errno::EADDRINUSE)
     }
 
     fn required(&self, needed: &BTreeSet<u16>) -> BTreeSet<u16> {
@@ -137,19 +150,31 @@ mod tests {
     }
 
     #[test]
+    fn only_a_port_in_use_is_reported_as_one() {
+        let mut tunnels = tunnels(true, &[]);
+        tunnels.record_attempt(OWN, Some(Errno::EADDRINUSE), Instant::now());
+        assert_eq!((tunnels.taken(), tunnels.refusal(OTHER)), ([OWN].into(), None));
+        assert!(tunnels.record_attempt(OWN, Some(Errno::EOPNOTSUPP), Instant::now()));
+        assert_eq!(
+            (tunnels.taken(), tunnels.refusal(OTHER)),
+            ([].into(), Some(Errno::EOPNOTSUPP))
+        );
+    }
+
+    #[test]
     fn a_failure_is_reported_once_and_the_port_is_tried_again() {
         let now = Instant::now();
         let needed = BTreeSet::from([OWN]);
         let mut tunnels = tunnels(true, &[]);
-        assert!(tunnels.record_attempt(OWN, false, now));
-        assert!(!tunnels.record_attempt(OWN, false, now));
+        assert!(tunnels.record_attempt(OWN, Some(Errno::EADDRINUSE), now));
+        assert!(!tunnels.record_attempt(OWN, Some(Errno::EADDRINUSE), now));
         assert!(tunnels.missing(&needed, now).is_empty());
-        assert_eq!(tunnels.failing().len(), 1);
+        assert_eq!(tunnels.taken().len(), 1);
         assert_eq!(tunnels.missing(&needed, now + RETRY), [OWN]);
-        assert!(tunnels.record_attempt(OWN, true, now));
-        assert!(tunnels.failing().is_empty());
-        assert!(tunnels.record_attempt(OWN, false, now));
+        assert!(tunnels.record_attempt(OWN, None, now));
+        assert!(tunnels.taken().is_empty());
+        assert!(tunnels.record_attempt(OWN, Some(Errno::EADDRINUSE), now));
         assert!(tunnels.missing(&BTreeSet::new(), now).is_empty());
-        assert!(tunnels.failing().is_empty(), "no neighbor needs the port");
+        assert!(tunnels.taken().is_empty(), "no neighbor needs the port");
     }
 }

@@ -18,10 +18,10 @@ use anyhow::Context as _;
 use model::{IfName, Mac, PeerName};
 use odp::{Datapath, Dpif, UpcallBuffer, Upcalls};
 use openvswitch_sys::{Action, PortNo, SetTunnel, Ufid};
-use overlay::{Admission, Config, Path as SwitchPath, Place, PortRole, Switch, Tunnel};
+use overlay::{Admission, Config, Path as SwitchPath, Place, PortRole, Switch, Tunnel, TunnelFault};
 use tokio::sync::{mpsc, oneshot};
 
-pub(super) use self::ports::VXLAN_PREFIX;
+pub(super) use self::ports::{VXLAN_PREFIX, vxlan};
 use super::batch::{Batch, Packet};
 use super::config::DatapathConfig;
 use super::counters::Counters;
@@ -59,6 +59,8 @@ pub(super) struct Worker<D, U> {
     paths: BTreeMap<PeerName, Path>,
     /// UDP ports last reported to the control task as failing
     reported_failing: BTreeSet<u16>,
+    /// Neighbors last reported as lacking a VXLAN port for another cause
+    reported_faults: BTreeMap<PeerName, TunnelFault>,
     csum: bool,
     /// Changes for the next request to the kernel
     batch: Batch,
@@ -104,6 +106,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             fastdp: BTreeMap::new(),
             paths: BTreeMap::new(),
             reported_failing: BTreeSet::new(),
+            reported_faults: BTreeMap::new(),
             csum: config.csum,
             batch: Batch::default(),
             drops: Arc::clone(&config.drops),

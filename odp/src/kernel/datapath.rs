@@ -5,9 +5,9 @@ use openvswitch_sys::netlink::{DecodeError, Generic};
 use openvswitch_sys::uapi::*;
 use openvswitch_sys::{AttrWriter, Datapath as DatapathState, UserFeatures, Vport};
 
-use super::{Odp, ignore_gone};
+use super::Odp;
 use crate::dpif::{Datapath, UpcallPid};
-use crate::error::{DatapathError, RequestError};
+use crate::error::{DatapathError, RequestError, ignore_gone};
 
 impl Odp {
     /// Deletes a datapath with its ports and flows, also one of another program; succeeds if there is none of this name
@@ -16,7 +16,8 @@ impl Odp {
         let deleted = self
             .requests
             .run(call, |w| w.put_str(OVS_DP_ATTR_NAME, name.as_str()));
-        ignore_gone(deleted)
+        ignore_gone(deleted)?;
+        self.vxlan.reconcile(name)
     }
 
     pub(super) fn find_datapath(&mut self, name: &IfName) -> Result<Option<DatapathState>, RequestError> {
@@ -53,6 +54,7 @@ impl Odp {
             name: name.clone(),
             upcalls: upcalls.to_vec(),
         };
+        self.vxlan.reconcile(name)?;
         self.set_dispatch(&dp)?;
         Ok(dp)
     }

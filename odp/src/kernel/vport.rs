@@ -5,7 +5,7 @@ use openvswitch_sys::uapi::*;
 use openvswitch_sys::{AttrWriter, PortNo, Vport, VportKind};
 
 use super::Odp;
-use crate::dpif::{Datapath, VportSpec};
+use crate::dpif::{Datapath, Dpif as _, VportSpec};
 use crate::error::{RequestError, VportError};
 
 impl Odp {
@@ -14,7 +14,10 @@ impl Odp {
             .requests
             .dump(self.vport_call(OVS_VPORT_CMD_GET, dp), decode)?;
         ports.sort_by_key(|vport| vport.port);
-        Ok(ports)
+        Ok(ports
+            .into_iter()
+            .map(|vport| self.vxlan.classify(vport))
+            .collect())
     }
 
     pub(super) fn add_or_adopt_vport(
@@ -22,23 +25,51 @@ impl Odp {
         dp: &Datapath,
         spec: &VportSpec,
     ) -> Result<PortNo, VportError> {
-        // The kernel creates a VXLAN device's socket only after the device, and then reports EEXIST for
-        // an existing port: so look first.
+        // Also a port of `OVS_VPORT_TYPE_VXLAN`: it works alike, and replacing it would lose packets.
         if let Some(port) = self.adopt_vport(dp, spec)? {
             return Ok(port);
         }
+        let added = match spec.kind {
+            VportKind::Vxlan { udp_port } => self.add_vxlan(dp, spec, udp_port),
+            VportKind::Netdev | VportKind::Internal | VportKind::Other(_) => {
+                self.new_vport(dp, spec, spec.kind)
+            }
+        };
+        added.or_else(|error| self.explain(dp, spec, error))
+    }
+
+    /// Adds a port that has the type `kind` in the kernel
+    fn new_vport(
+        &mut self,
+        dp: &Datapath,
+        spec: &VportSpec,
+        kind: VportKind,
+    ) -> Result<PortNo, RequestError> {
         let pid = dp.upcall_pid(spec.name.as_str(), spec.kind);
         let fill = |w: &mut AttrWriter<'_>| {
-            w.put_u32(OVS_VPORT_ATTR_TYPE, spec.kind.number());
+            w.put_u32(OVS_VPORT_ATTR_TYPE, kind.number());
             w.put_str(OVS_VPORT_ATTR_NAME, spec.name.as_str());
             w.put_u32(OVS_VPORT_ATTR_UPCALL_PID, pid.0);
-            spec.kind.write_options(w);
         };
         let call = self.vport_call(OVS_VPORT_CMD_NEW, dp);
-        match self.requests.query(call, fill, decode) {
-            Ok(vport) => Ok(vport.port),
-            Err(error) => self.explain(dp, spec, error),
+        Ok(self.requests.query(call, fill, decode)?.port)
+    }
+
+    /// Creates a device and its port; the device goes up last, or it would pass frames of any sender to the host
+    fn add_vxlan(&mut self, dp: &Datapath, spec: &VportSpec, udp_port: u16) -> Result<PortNo, RequestError> {
+        self.vxlan.discard(&spec.name)?;
+        self.vxlan.create(&spec.name, udp_port)?;
+        let added = self.new_vport(dp, spec, VportKind::Netdev).and_then(|port| {
+            let activated = self.vxlan.activate(&spec.name, &dp.name);
+            if activated.is_err() {
+                let _first_error_counts = self.del_vport(dp, port);
+            }
+            activated.map(|()| port)
+        });
+        if added.is_err() {
+            let _first_error_counts = self.vxlan.discard(&spec.name);
         }
+        added
     }
 
     /// Directs the upcalls of an existing port to this process; returns none if there is no port of this name
@@ -48,7 +79,7 @@ impl Odp {
             .requests
             .query(self.vport_call(OVS_VPORT_CMD_GET, dp), name, decode)
         {
-            Ok(vport) => vport,
+            Ok(vport) => self.vxlan.classify(vport),
             Err(RequestError::DatapathGone) => return Ok(None), // ENODEV: no such port
             Err(e) => return Err(e.into()),
         };

@@ -30,11 +30,7 @@ pub(crate) fn ports_are_added_adopted_and_removed() {
     ];
     assert_eq!(listed, expected);
     let show = sh("ovs-dpctl show");
-    for line in [
-        "port 0: weave (internal)",
-        "port 1: near",
-        "port 3: vxlan-6784 (vxlan: packet_type=ptap)",
-    ] {
+    for line in ["port 0: weave (internal)", "port 1: near", "port 3: vxlan-6784\n"] {
         assert!(show.contains(line), "{line}\nis not in\n{show}");
     }
 
@@ -47,6 +43,17 @@ pub(crate) fn ports_are_added_adopted_and_removed() {
     assert!(matches!(local, Err(DelVportError::Local(PortNo(0)))));
     sh("ip link show near"); // a netdev port's device stays
     assert!(!sh("ip link").contains("vxlan-6784"));
+
+    // The kernel leaves the device of a deleted datapath; that of another program stays.
+    host.odp.add_vport(&host.dp, &vxlan()).unwrap();
+    assert!(sh("ip -d link show vxlan-6784 up").contains("external"));
+    sh("ovs-dpctl del-dp weave; ip link add vxlan-4789 type vxlan external dstport 4789");
+    host.odp.delete_datapath(&host.dp.name).unwrap();
+    let left = sh("ip link");
+    assert!(
+        !left.contains("vxlan-6784") && left.contains("vxlan-4789"),
+        "{left}"
+    );
 }
 
 pub(crate) fn a_port_that_cannot_be_added_gives_the_reason() {

@@ -295,7 +295,7 @@ fn uses_sleeve_while_a_device_cannot_be_created() {
         (
             failing_port,
             Reason::NoPort { port: PORT },
-            "fastdp: cannot make the VXLAN port (UDP 6784 in use by another program or device?)",
+            "fastdp: cannot make the VXLAN port (UDP 6784 in use by another program or device)",
         ),
         (
             failing(TunnelFault::Limit(512)),

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use model::IfName;
-use odp::{Dpif, Upcalls, Vport, VportKind, VportSpec};
+use nix::errno::Errno;
+use odp::{Dpif, RequestError, Upcalls, Vport, VportError, VportKind, VportSpec};
 use openvswitch_sys::PortNo;
-use overlay::PortRole;
+use overlay::{PortRole, TunnelFault};
 
 use super::Worker;
 use crate::control_task::Input;
@@ -98,9 +99,11 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         let missing = self.tunnels.missing(&needed, now);
         let mut is_any_added = false;
         for udp_port in missing {
-            let added = self.add_tunnel(udp_port);
+            let added = self.dpif.add_vport(&self.datapath, &vxlan(udp_port)).map(drop);
             is_any_added |= added.is_ok();
-            let is_change = self.tunnels.record_attempt(udp_port, added.is_ok(), now);
+            let is_change = self
+                .tunnels
+                .record_attempt(udp_port, added.as_ref().err().map(errno), now);
             match added {
                 Err(error) if is_change => log::error!(
                     "cannot create the VXLAN port on UDP port {udp_port}, neighbors that need it use the sleeve: \
@@ -114,11 +117,6 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             self.tunnels_added(now);
         }
         self.report_failing_tunnels();
-    }
-
-    fn add_tunnel(&mut self, udp_port: u16) -> anyhow::Result<()> {
-        self.dpif.add_vport(&self.datapath, &vxlan(udp_port)?)?;
-        Ok(())
     }
 
     /// Enables the paths that had no VXLAN port before
@@ -136,26 +134,53 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
     /// Reports to the control task which VXLAN ports cannot be created; the status shows them as the reason for
     /// sleeve paths
     fn report_failing_tunnels(&mut self) {
-        let failing = self.tunnels.failing();
-        if *failing != self.reported_failing
+        let taken = self.tunnels.taken();
+        if taken != self.reported_failing
             && self
                 .control
-                .try_send(Input::VxlanPortsFailing(failing.clone()))
+                .try_send(Input::VxlanPortsFailing(taken.clone()))
                 .is_ok()
         {
-            self.reported_failing = failing.clone();
+            self.reported_failing = taken;
         }
+        let faults = self.fastdp.iter().filter_map(|(peer, fastdp)| {
+            Some((
+                *peer,
+                TunnelFault::Refused(self.tunnels.refusal(fastdp.udp_port)?.desc()),
+            ))
+        });
+        let faults: BTreeMap<_, _> = faults.collect();
+        if faults != self.reported_faults
+            && self.control.try_send(Input::TunnelFaults(faults.clone())).is_ok()
+        {
+            self.reported_faults = faults;
+        }
+    }
+}
+
+const fn errno(error: &VportError) -> Errno {
+    match error {
+        VportError::PortInUse { .. } => Errno::EADDRINUSE,
+        VportError::DeviceExists { .. } | VportError::OtherKind { .. } => Errno::EEXIST,
+        VportError::NoSuchKind { .. } => Errno::EOPNOTSUPP,
+        VportError::DeviceBusy { .. } => Errno::EBUSY,
+        VportError::Unsuitable { .. } => Errno::EINVAL,
+        VportError::NoDevice { .. } | VportError::Request(RequestError::DatapathGone) => Errno::ENODEV,
+        VportError::Request(RequestError::PermissionDenied) => Errno::EPERM,
+        VportError::Request(RequestError::Refused { errno }) => Errno::from_raw(*errno),
+        VportError::Request(_) => Errno::EIO,
     }
 }
 
 /// Start of the name of each VXLAN port
 pub(in crate::datapath) const VXLAN_PREFIX: &str = "vxlan-";
 
-fn vxlan(udp_port: u16) -> anyhow::Result<VportSpec> {
-    Ok(VportSpec {
-        name: format!("{VXLAN_PREFIX}{udp_port}").parse()?,
+pub(in crate::datapath) fn vxlan(udp_port: u16) -> VportSpec {
+    let name = format!("{VXLAN_PREFIX}{udp_port}").parse();
+    VportSpec {
+        name: name.expect("a prefix and five digits are a valid name"),
         kind: VportKind::Vxlan { udp_port },
-    })
+    }
 }
 
 pub(super) fn netdev(device: &IfName) -> VportSpec {
