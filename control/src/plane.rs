@@ -132,6 +132,7 @@ impl ControlPlane {
                         FastdpHere::NoOpenVSwitch
                         | FastdpHere::NoVxlan
                         | FastdpHere::NoNftables
+                        | FastdpHere::Refused
                         | FastdpHere::Disabled => KernelPath::None,
                     },
                     vxlan_port: config.vxlan_port(),

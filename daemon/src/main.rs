@@ -41,6 +41,7 @@ mod shutdown;
 mod sleeve;
 mod start;
 mod store;
+mod strays;
 mod subprocess;
 mod switch_drops;
 #[cfg(test)]

@@ -57,12 +57,10 @@ pub(crate) async fn counted(family: Family, table: &IfName, chain: &str) -> Resu
         .sum())
 }
 
-/// Returns true if `nft` exists, and the kernel has tables for IPv4 and IPv6
-pub(crate) async fn is_usable() -> bool {
+/// Fails unless `nft` exists, and the kernel has tables for IPv4 and IPv6
+pub(crate) async fn probe() -> Result<(), SubprocessError> {
     // One transaction, so the table never exists for others.
-    apply("table inet weave-probe {}\ndelete table inet weave-probe\n")
-        .await
-        .is_ok()
+    apply("table inet weave-probe {}\ndelete table inet weave-probe\n").await
 }
 
 fn has(tables: &str, family: &str, name: &IfName) -> bool {

@@ -58,6 +58,7 @@ mod rtnl;
 mod rule_trace;
 mod rulesets;
 mod socket_option;
+mod source_policy;
 mod state;
 pub mod sysctl;
 pub mod tap;
@@ -84,10 +85,13 @@ pub use names::{HOST_END_PREFIX, PENDING_END_PREFIX, host_end, pending_end};
 pub use namespaces::{NamespaceChange, NamespacesWatch};
 pub use neighbor_table::NeighborTable;
 pub use netns::{EnterError, Netns, NetnsError, NetnsId, NetnsRef};
-pub use packet::{FrameReader, MarkReader, MarkedFrame, OversizeSocket, PacketSocket};
+pub use packet::{
+    FrameReader, MarkReader, MarkedFrame, OffloadSocket, OversizeSocket, PacketSocket, TunnelReader,
+};
 pub use rule_trace::{RuleTrace, TracedDrop};
 pub use rulesets::RulesetWatch;
+pub use source_policy::SourcePolicy;
 pub use state::{LinkKind, LinkState, RouteState};
 pub use tap::{Tap, TapError, TapOptions};
-pub use tunnels::{Counter, Tunnel, TunnelState, TunnelUse};
+pub use tunnels::{BridgeStation, Counter, Tunnel, TunnelState, TunnelUse};
 pub use watch::{LinkEvent, Watch};

@@ -1,6 +1,8 @@
 //! Packet sockets for complete Ethernet frames.
 #![allow(unsafe_code)]
 
+mod probes;
+
 use std::io::{self, IoSliceMut};
 use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
@@ -14,6 +16,7 @@ use nix::sys::socket::{ControlMessageOwned, LinkAddr, MsgFlags, recvmsg, setsock
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
+pub use self::probes::{OffloadSocket, TunnelReader};
 use crate::socket_option::{get_option, set_option};
 
 /// `AF_PACKET` socket of one device, for a thread that may block

@@ -13,6 +13,9 @@
     reason = "the enums of the kernel's messages are open: other variants are ignored"
 )]
 
+mod reflection;
+mod stations;
+
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
@@ -27,6 +30,7 @@ use rtnetlink::packet_route::neighbour::{
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::{LinkBridgePort, LinkUnspec, LinkVxlan};
 
+pub use self::stations::BridgeStation;
 use crate::error::NetlinkError;
 use crate::links::Links;
 use crate::state::{self, LinkKind};
@@ -74,6 +78,8 @@ pub struct TunnelState {
     pub master: Option<u32>,
     /// Network identifier of received packets
     pub receive: Option<Vni>,
+    /// UDP port of this host
+    pub port: Option<u16>,
     /// Network identifier of sent packets, and the address of the remote host; none if other programs changed it
     pub send: Option<(Vni, IpAddr)>,
     /// Use by the bridge; none if the settings of the port match no use
@@ -100,7 +106,12 @@ impl Links {
         let index = self.existing(name).await?;
         let set_up = async {
             let _ipv6_is_optional = self.write_sysctls(vec![sysctl::ipv6_off(name)]).await;
-            let entry = RouteNetlinkMessage::NewNeighbour(default_destination(index, tunnel));
+            let entry = RouteNetlinkMessage::NewNeighbour(entry_to_remote(
+                index,
+                Mac::ZERO,
+                tunnel.send,
+                tunnel.remote,
+            ));
             self.rtnl.change(entry, NLM_F_CREATE | NLM_F_APPEND).await?;
             self.set(LinkUnspec::new_with_index(index).up().build()).await
         };
@@ -204,33 +215,13 @@ impl Links {
     ///
     /// Reads only this entry: a bridge can have many others, which change all the time.
     async fn destination(&self, tunnel: &TunnelState) -> Result<Option<(Vni, IpAddr)>, NetlinkError> {
-        let request = RouteNetlinkMessage::GetNeighbour(default_entry(tunnel.index));
+        let request = RouteNetlinkMessage::GetNeighbour(entry_key(tunnel.index, Mac::ZERO));
         match self.rtnl.fetch(request).await {
             Ok(RouteNetlinkMessage::NewNeighbour(entry)) => Ok(destination(&entry, tunnel.receive)),
             Ok(_) => Err(NetlinkError::Unreadable),
             Err(error) if error.is_absent() => Ok(None),
             Err(error) => Err(error),
         }
-    }
-
-    /// Returns the stations that the bridge with this index has learned, with the index of their port
-    pub async fn bridge_stations(&self, bridge: u32) -> Result<Vec<(Mac, u32)>, NetlinkError> {
-        let mut request = NeighbourMessage::default();
-        request.header.family = AddressFamily::Bridge;
-        let entries = self.rtnl.dump(RouteNetlinkMessage::GetNeighbour(request)).await?;
-        let stations = entries.into_iter().filter_map(|message| {
-            let RouteNetlinkMessage::NewNeighbour(entry) = message else {
-                return None;
-            };
-            let is_learned = entry.header.state != NeighbourState::Permanent
-                && entry.attributes.contains(&NeighbourAttribute::Controller(bridge));
-            let mac = entry.attributes.iter().find_map(|attribute| match attribute {
-                NeighbourAttribute::LinkLayerAddress(mac) => <[u8; 6]>::try_from(mac.as_slice()).ok(),
-                _ => None,
-            })?;
-            is_learned.then_some((Mac::new(mac), entry.header.ifindex))
-        });
-        Ok(stations.collect())
     }
 }
 
@@ -253,28 +244,28 @@ fn device(name: &IfName, tunnel: &Tunnel) -> LinkMessage {
     .build()
 }
 
-/// Returns the forwarding entry for all frames of a device, which has its own identifier for sent packets
-fn default_destination(index: u32, tunnel: &Tunnel) -> NeighbourMessage {
-    let mut entry = default_entry(index);
+/// Returns the forwarding entry of a device for frames to `mac`; that of the zero address applies to all other frames
+fn entry_to_remote(index: u32, mac: Mac, vni: Vni, remote: SocketAddr) -> NeighbourMessage {
+    let mut entry = entry_key(index, mac);
     entry.header.state = NeighbourState::Permanent;
     entry.attributes.extend([
-        NeighbourAttribute::Destination(match tunnel.remote.ip() {
+        NeighbourAttribute::Destination(match remote.ip() {
             IpAddr::V4(ip) => NeighbourAddress::Inet(ip),
             IpAddr::V6(ip) => NeighbourAddress::Inet6(ip),
         }),
-        NeighbourAttribute::Port(tunnel.remote.port()),
-        NeighbourAttribute::Vni(tunnel.send.into()),
+        NeighbourAttribute::Port(remote.port()),
+        NeighbourAttribute::Vni(vni.into()),
     ]);
     entry
 }
 
-/// Returns the key of the forwarding entry for all frames of a device
-fn default_entry(index: u32) -> NeighbourMessage {
+/// Returns the key of a forwarding entry of a device
+fn entry_key(index: u32, mac: Mac) -> NeighbourMessage {
     let mut entry = NeighbourMessage::default();
     entry.header.family = AddressFamily::Bridge;
     entry.header.ifindex = index;
     entry.header.flags = NeighbourFlags::Own;
-    entry.attributes = vec![NeighbourAttribute::LinkLayerAddress(Mac::ZERO.octets().to_vec())];
+    entry.attributes = vec![NeighbourAttribute::LinkLayerAddress(mac.octets().to_vec())];
     entry
 }
 
@@ -284,6 +275,7 @@ fn tunnel(link: &state::LinkState, message: &LinkMessage) -> TunnelState {
         up: link.up,
         master: link.master,
         receive: None,
+        port: None,
         send: None,
         purpose: None,
         received: Counter::default(),
@@ -304,6 +296,10 @@ fn tunnel(link: &state::LinkState, message: &LinkMessage) -> TunnelState {
                 if let LinkInfo::Data(InfoData::Vxlan(settings)) = info {
                     found.receive = settings.iter().find_map(|setting| match setting {
                         InfoVxlan::Id(id) => Some(Vni::truncated(*id)),
+                        _ => None,
+                    });
+                    found.port = settings.iter().find_map(|setting| match setting {
+                        InfoVxlan::Port(port) => Some(*port),
                         _ => None,
                     });
                 } else if let LinkInfo::PortData(InfoPortData::BridgePort(settings)) = info {

@@ -84,6 +84,8 @@ pub enum FastdpHere {
     NoNftables,
     /// Disabled by the operator
     Disabled,
+    /// The kernel refuses a tunnel for another reason
+    Refused,
 }
 
 impl FastdpHere {
@@ -101,6 +103,7 @@ impl FastdpHere {
             Self::NoNftables => Some(
                 "no openvswitch in this kernel, and vxlan needs nftables: install it, and restart weaved",
             ),
+            Self::Refused => Some("the kernel refuses VXLAN tunnels: see weavectl status"),
             Self::Disabled => Some("fastdp disabled (--fastdp=off)"),
         }
     }

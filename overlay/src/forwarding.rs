@@ -63,6 +63,8 @@ pub struct Forwarding<S> {
     neighbors: Box<[Entry<S>]>,
     /// By short id: index into `neighbors`, or one of the special values below
     next_hops: Box<[u16]>,
+    /// Some neighbor has fastdp as its path
+    has_fastdp: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -107,6 +109,7 @@ impl<S> Forwarding<S> {
             own: routes.own_short_id(),
             own_name: routes.own(),
             next_hops: (0..ShortId::COUNT).map(hop).collect(),
+            has_fastdp: neighbors.iter().any(|entry| entry.path == Some(PathKind::Fastdp)),
             neighbors: neighbors.into(),
             routes,
         }
@@ -126,6 +129,20 @@ impl<S> Forwarding<S> {
     pub fn needs_floods(&self) -> bool {
         let mut neighbors = self.neighbors.iter();
         neighbors.any(|neighbor| neighbor.path != Some(PathKind::Fastdp))
+    }
+
+    /// Returns true if a bridge should not have a station on the TAP: it is unknown, or on a neighbor with fastdp
+    pub fn is_stray(&self, macs: &MacTable, station: Mac) -> bool {
+        let is_by_fastdp = |id| {
+            self.next_hop(id)
+                .is_ok_and(|hop| hop.id == Some(id) && hop.path == Some(PathKind::Fastdp))
+        };
+        self.has_fastdp
+            && !station.is_group()
+            && macs
+                .lookup(station)
+                .and_then(Station::peer)
+                .is_none_or(is_by_fastdp)
     }
 
     /// Forwards a frame that the datapath sent to the TAP
@@ -168,9 +185,7 @@ impl<S> Forwarding<S> {
         }
         // The bridge has sent it to the neighbors with fastdp.
         let by_bridge = |path| path == Some(PathKind::Fastdp);
-        if self.flood(self.own, self.own_name, None, |path| !by_bridge(path), &mut send)
-            || self.neighbors.iter().any(|neighbor| by_bridge(neighbor.path))
-        {
+        if self.flood(self.own, self.own_name, None, |path| !by_bridge(path), &mut send) || self.has_fastdp {
             Ok(())
         } else {
             Err(DropReason::Nobody)

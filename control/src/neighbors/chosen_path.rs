@@ -67,7 +67,7 @@ pub(super) const fn reason_id(reason: Reason) -> PathReason {
         Reason::NoPort { .. } => PathReason::PortInUse,
         Reason::NoTunnel(TunnelFault::Limit(_)) => PathReason::NeighborLimit,
         Reason::NoTunnel(TunnelFault::NoFilter) => PathReason::NoFilter,
-        Reason::NoTunnel(TunnelFault::Refused(_)) => PathReason::NoDevice,
+        Reason::Here(FastdpHere::Refused) | Reason::NoTunnel(TunnelFault::Refused(_)) => PathReason::NoDevice,
         Reason::NoHeartbeatYet { .. } => PathReason::NoHeartbeatYet,
         Reason::OneWay { .. } => PathReason::OneWay,
         Reason::Silent { .. } => PathReason::Silent,

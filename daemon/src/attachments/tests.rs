@@ -380,12 +380,13 @@ impl Host {
             csum: true,
             overlay_mtu: 1400,
             macs: Arc::new(MacTable::new(16, 1)),
+            strays: Arc::default(),
             drops: Arc::default(),
         };
         let routes = TopologyRoutes::new(topology(), Arc::default());
         let opened = datapath::open(
             plan,
-            Kernel::Bridge(FastdpHere::NoOpenVSwitch),
+            Kernel::Bridge(FastdpHere::NoOpenVSwitch, None),
             &links,
             routes,
             sender,

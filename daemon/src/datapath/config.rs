@@ -5,6 +5,7 @@ use std::sync::Arc;
 use model::{IfName, PeerName};
 use overlay::MacTable;
 
+use crate::strays::Strays;
 use crate::switch_drops::SwitchDrops;
 
 /// Configuration of the switch
@@ -24,5 +25,6 @@ pub(crate) struct DatapathConfig {
     pub(crate) csum: bool,
     pub(crate) overlay_mtu: u16,
     pub(crate) macs: Arc<MacTable>,
+    pub(crate) strays: Arc<Strays>,
     pub(crate) drops: Arc<SwitchDrops>,
 }

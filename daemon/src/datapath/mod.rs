@@ -8,6 +8,7 @@ mod devices;
 mod dry_run;
 mod messages;
 mod moderation;
+mod selection;
 mod switch_thread;
 #[cfg(test)]
 mod testing;
@@ -25,7 +26,6 @@ use api::{ApiError, DropReason, ErrorKind};
 use link::tap::{Tap, TapOptions};
 use link::{LinkKind, Links};
 use model::{IfName, PeerName};
-use options::Fastdp;
 use overlay::FastdpHere;
 use tokio::sync::mpsc;
 
@@ -34,10 +34,10 @@ pub(crate) use self::config::DatapathConfig;
 use self::devices::DeviceSettings;
 pub(crate) use self::devices::Devices;
 pub(crate) use self::dry_run::{Frame, SwitchDecision};
+pub(crate) use self::selection::Kernel;
 use self::switch_thread::SwitchThread;
 use crate::control_task::Input;
 use crate::filter::TunnelGuard;
-use crate::nft;
 use control::Path;
 use control::{FlowDump, MacLocation, OutgoingHeartbeat, TopologyRoutes};
 
@@ -67,43 +67,6 @@ enum Kind {
     Bridge(Bridge),
 }
 
-/// Kernel features for the switch
-pub(crate) enum Kernel {
-    /// Open vSwitch
-    Datapath(odp::Odp),
-    /// Linux bridge, with or without paths through the kernel
-    Bridge(FastdpHere),
-}
-
-impl Kernel {
-    /// Selects the switch for this choice of the operator
-    pub(crate) async fn select(choice: Fastdp, links: &Links) -> anyhow::Result<Self> {
-        if matches!(choice, Fastdp::Auto | Fastdp::Datapath) {
-            match odp::Odp::open() {
-                Ok(odp) => return Ok(Self::Datapath(odp)),
-                Err(odp::OpenError::NoOpenVSwitch) => {}
-                Err(error) => return Err(anyhow::Error::from(error).context("cannot use Open vSwitch")),
-            }
-        }
-        Ok(Self::Bridge(match choice {
-            Fastdp::Off => FastdpHere::Disabled,
-            Fastdp::Datapath => FastdpHere::NoOpenVSwitch,
-            Fastdp::Auto | Fastdp::Bridge if !links.has_vxlan().await => FastdpHere::NoVxlan,
-            // The kernel's devices accept packets from any address; only the packet filter distinguishes them.
-            Fastdp::Auto | Fastdp::Bridge if !nft::is_usable().await => FastdpHere::NoNftables,
-            Fastdp::Auto | Fastdp::Bridge => FastdpHere::Bridge,
-        }))
-    }
-
-    /// Returns the support of fastdp
-    pub(crate) const fn fastdp(&self) -> FastdpHere {
-        match self {
-            Self::Datapath(_) => FastdpHere::Datapath,
-            Self::Bridge(fastdp) => *fastdp,
-        }
-    }
-}
-
 /// Creates or adopts the switch
 pub(crate) async fn open(
     config: DatapathConfig,
@@ -113,8 +76,8 @@ pub(crate) async fn open(
     control: mpsc::Sender<Input>,
 ) -> anyhow::Result<Opened> {
     match kernel {
-        Kernel::Datapath(odp) => open_kernel(config, odp, links, routes, control).await,
-        Kernel::Bridge(fastdp) => open_bridge(config, fastdp, links, routes, control).await,
+        Kernel::Datapath(odp) => open_kernel(config, *odp, links, routes, control).await,
+        Kernel::Bridge(fastdp, _) => open_bridge(config, fastdp, links, routes, control).await,
     }
 }
 
@@ -137,6 +100,7 @@ async fn open_kernel(
         );
         links.delete(&config.name).await?;
     }
+    bridge::remove_tunnels(links).await?;
     let tap = open_tap(&config)?;
     let thread = SwitchThread::start(odp, &config, routes, control)?;
     let datapath = Datapath::new(Kind::Kernel(thread), &config, links).await?;
@@ -151,7 +115,9 @@ async fn open_bridge(
     control: mpsc::Sender<Input>,
 ) -> anyhow::Result<Opened> {
     // An earlier run may have used Open vSwitch.
-    remove_datapath(&config.name)?;
+    if let Err(error) = remove_datapath(&config.name) {
+        log::warn!("{error:#}");
+    }
     links
         .ensure_bridge(&config.name, config.overlay_mtu, Some(config.peer.mac()))
         .await
@@ -398,6 +364,7 @@ fn remove_datapath(name: &IfName) -> anyhow::Result<()> {
 pub(crate) async fn remove(name: &IfName, tap: &IfName, links: &Links) -> Vec<anyhow::Error> {
     let mut failed = Vec::new();
     failed.extend(remove_datapath(name).err());
+    failed.extend(bridge::remove_tunnels(links).await.err());
     release_tap();
     if let Err(error) = Tap::remove(tap) {
         failed.push(anyhow::Error::from(error).context(format!("cannot remove {tap}")));
@@ -413,8 +380,7 @@ pub(crate) async fn remove(name: &IfName, tap: &IfName, links: &Links) -> Vec<an
         let container =
             state.kind == LinkKind::Veth && state.name.as_str().starts_with(link::HOST_END_PREFIX);
         let bridge = state.kind == LinkKind::Bridge && state.name == *name;
-        let tunnel = state.kind == LinkKind::Vxlan && state.name.as_str().starts_with(bridge::PREFIX);
-        if (container || bridge || tunnel)
+        if (container || bridge)
             && let Err(error) = links.delete(&state.name).await
         {
             failed.push(anyhow::Error::from(error).context(format!("cannot remove {}", state.name)));

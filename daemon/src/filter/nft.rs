@@ -55,6 +55,7 @@ fn script(
 ) -> String {
     let mut script = removal(device);
     let _infallible = writeln!(script, "table inet {device} {{");
+    script.extend(tunnels.map(tunnel_guard::chains));
     let tunnels = tunnels.map(|sources| tunnel_guard::rules(ports.vxlan, sources));
     // Of a container's packets, whatever their source address
     let (of_devices, others) = input.split_at(input.partition_point(|rule| rule.ingress != Device::Any));
@@ -168,7 +169,7 @@ mod tests {
         let sources = [("192.0.2.2".parse().unwrap(), model::Vni::truncated(5))].into();
         let script = script(&device, PORTS, [&policy::input(&host), &[]], Some(&sources));
         let at = |wanted: &str| script.lines().position(|line| line.contains(wanted)).unwrap();
-        assert!(at("iifname \"docker0\" udp") < at("@th,96,24 { 192.0.2.2 . 0x5 } accept"));
+        assert!(at("iifname \"docker0\" udp") < at("192.0.2.2 : jump"));
         assert!(at("udp dport 6784 counter drop") < at("ip daddr 10.32.0.1"));
     }
 }

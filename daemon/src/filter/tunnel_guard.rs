@@ -1,10 +1,10 @@
 //! Sources of VXLAN packets that a host with a bridge accepts.
 //!
 //! The kernel's VXLAN devices accept packets from any address. The packet filter accepts them only from neighbors, each
-//! with its own network identifier.
+//! with its own network identifier. While it is flushed, the policies of the bridge's tunnels check the addresses.
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -84,20 +84,46 @@ fn replace<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
 pub(super) fn rules(port: u16, sources: &TunnelSources) -> Vec<String> {
     let mut rules = Vec::new();
     for (family, is_ipv4) in [("ip", true), ("ip6", false)] {
-        // The identifier is in the fifth to seventh byte of the VXLAN header, which follows the eight bytes of UDP.
-        let elements = sources.iter().filter(|(address, _)| address.is_ipv4() == is_ipv4);
-        let elements: Vec<String> = elements
-            .map(|(address, vni)| format!("{address} . {:#x}", u32::from(*vni)))
+        let addresses = by_address(sources).into_keys().enumerate();
+        let jumps: Vec<String> = addresses
+            .filter(|(_, address)| address.is_ipv4() == is_ipv4)
+            .map(|(number, address)| format!("{address} : jump source{number}"))
             .collect();
-        if !elements.is_empty() {
-            let elements = elements.join(", ");
-            rules.push(format!(
-                "udp dport {port} {family} saddr . @th,96,24 {{ {elements} }} accept"
-            ));
-        }
+        rules.push(format!(
+            "udp dport {port} {family} saddr vmap {{ {} }}",
+            jumps.join(", ")
+        ));
     }
     rules.push(format!("udp dport {port} counter drop"));
     rules
+}
+
+/// Returns a chain for each address of [`rules`]: nft has sets of addresses with raw fields only from version 1.0.3
+pub(super) fn chains(sources: &TunnelSources) -> String {
+    // The identifier is in the fifth to seventh byte of the VXLAN header, which follows the eight bytes of UDP.
+    let accept = |vni| format!("\t\t@th,96,24 {:#x} accept\n", u32::from(vni));
+    let chains = by_address(sources)
+        .into_values()
+        .enumerate()
+        .map(|(number, identifiers)| {
+            let rules: String = identifiers.into_iter().map(accept).collect();
+            format!("\tchain source{number} {{\n{rules}\t}}\n")
+        });
+    chains.collect()
+}
+
+/// Returns the identifiers to accept from each address
+///
+/// Two sources that no tunnel has are always among them, so that a host without neighbors tries the same rules.
+fn by_address(sources: &TunnelSources) -> BTreeMap<IpAddr, Vec<Vni>> {
+    let nowhere = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+    let mut identifiers = BTreeMap::from(nowhere.map(|address| (address, vec![Vni::truncated(0)])));
+    for (address, vni) in sources {
+        // The second is that of this host's echoes, which the neighbor returns unchanged.
+        let both = [*vni, Vni::new(vni.destination(), vni.source())];
+        identifiers.entry(*address).or_default().extend(both);
+    }
+    identifiers
 }
 
 #[cfg(test)]
@@ -111,10 +137,17 @@ mod tests {
         assert_eq!(
             rules(6784, &sources),
             [
-                "udp dport 6784 ip saddr . @th,96,24 { 192.0.2.2 . 0x1e35a1 } accept",
-                "udp dport 6784 ip6 saddr . @th,96,24 { 2001:db8::3 . 0x1 } accept",
+                "udp dport 6784 ip saddr vmap { 0.0.0.0 : jump source0, 192.0.2.2 : jump source1 }",
+                "udp dport 6784 ip6 saddr vmap { :: : jump source2, 2001:db8::3 : jump source3 }",
                 "udp dport 6784 counter drop",
             ]
         );
+        let chains = chains(&sources).split_whitespace().collect::<Vec<_>>().join(" ");
+        for chain in [
+            "chain source1 { @th,96,24 0x1e35a1 accept @th,96,24 0x5a11e3 accept }",
+            "chain source3 { @th,96,24 0x1 accept @th,96,24 0x1000 accept }",
+        ] {
+            assert!(chains.contains(chain), "{chains}");
+        }
     }
 }

@@ -46,6 +46,7 @@ use self::shared::Shared;
 pub(crate) use self::socket::UdpSocket;
 use self::steering::socket_of;
 use crate::control_task::Input;
+use crate::strays::Strays;
 use crate::switch_drops::SwitchDrops;
 use control::HeartbeatDrops;
 
@@ -74,6 +75,7 @@ impl Sleeve {
         tap: Tap,
         forwarding: Forwarding<Arc<Session>>,
         macs: Arc<MacTable>,
+        strays: Arc<Strays>,
         switch_drops: Arc<SwitchDrops>,
         control: mpsc::Sender<Input>,
     ) -> io::Result<Self> {
@@ -83,6 +85,7 @@ impl Sleeve {
             tap,
             forwarding: ArcSwap::from_pointee(forwarding),
             macs,
+            strays,
             drops: Drops::default(),
             heartbeat_drops: HeartbeatDrops::default(),
             switch_drops,

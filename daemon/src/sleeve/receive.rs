@@ -286,7 +286,12 @@ impl ReceiveThread {
         );
         match injected {
             Ok(Inject::No) => None,
-            Ok(Inject::Plain) => Some(Tags::NONE),
+            Ok(Inject::Plain) => {
+                if forwarding.is_stray(&shared.macs, src) {
+                    shared.strays.report(src);
+                }
+                Some(Tags::NONE)
+            }
             Ok(Inject::Tagged(peers)) => Some(Tags::from(peers)),
             Err(reason) => {
                 shared.switch_drops.count(reason);

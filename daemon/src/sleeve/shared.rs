@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use super::counters::{Drop, Drops};
 use super::socket::UdpSocket;
 use crate::control_task::Input;
+use crate::strays::Strays;
 use crate::switch_drops::SwitchDrops;
 
 /// Milliseconds between attempts to read a deleted TAP, which is always readable, with an error
@@ -35,6 +36,7 @@ pub(super) struct Shared {
     pub(super) tap: Tap,
     pub(super) forwarding: ArcSwap<Forwarding<Arc<Session>>>,
     pub(super) macs: Arc<MacTable>,
+    pub(super) strays: Arc<Strays>,
     pub(super) drops: Drops,
     pub(super) heartbeat_drops: HeartbeatDrops,
     pub(super) switch_drops: Arc<SwitchDrops>,

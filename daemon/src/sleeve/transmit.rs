@@ -73,6 +73,9 @@ fn from_tap(shared: &Shared, outgoing: &mut Outgoing, read: &[u8], tick: u32) {
             let Some((dst, src)) = addresses(frame) else {
                 return shared.drops.count(Drop::Malformed);
             };
+            if forwarding.is_stray(&shared.macs, dst) {
+                shared.strays.report(dst);
+            }
             forwarding.egress_bridge(&shared.macs, src, dst, tick, |vni, session| {
                 outgoing.send(vni, session, vnet, frame, 0);
             })

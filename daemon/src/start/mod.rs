@@ -54,7 +54,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let now = Instant::now();
     let mut rng = StdRng::try_from_rng(&mut SysRng).context("cannot read random numbers from the kernel")?;
     let mut resources = Resources::open(args).await?;
-    let kernel = Kernel::select(options.fastdp(), &resources.links).await?;
+    let kernel = Kernel::select(options.fastdp(), &options.datapath, &resources.links).await;
     let mut plane = control_plane(options, &resources, kernel.fastdp(), Uid(rng.next_u64()), now).await?;
 
     let (inputs, input_queue) = mpsc::channel(INPUT_QUEUE);
@@ -186,6 +186,7 @@ fn datapath_config(
         csum: options.vxlan_csum == OnOff::On,
         overlay_mtu: config.overlay_mtu,
         macs: Arc::new(MacTable::new(MAX_MACS, seed)),
+        strays: Arc::default(),
         drops: Arc::default(),
     }
 }
@@ -199,6 +200,7 @@ async fn data_plane(
     heartbeats: &mpsc::Sender<Input>,
 ) -> anyhow::Result<(Datapath, Sleeve)> {
     let (macs, drops) = (Arc::clone(&config.macs), Arc::clone(&config.drops));
+    let strays = Arc::clone(&config.strays);
     let opened = datapath::open(
         config,
         kernel,
@@ -213,6 +215,7 @@ async fn data_plane(
         opened.tap,
         plane.forwarding(),
         macs,
+        strays,
         drops,
         heartbeats.clone(),
     )

@@ -10,16 +10,20 @@
 //! The kernel learns the stations. It forwards no frame from one neighbor to another; the sleeve does that.
 
 mod dry_run;
+mod echoes;
 mod faults;
 mod heartbeats;
 mod neighbors;
 mod oversize;
+mod sources;
+mod steering;
 mod traffic;
 mod tunnels;
 mod vxlan;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use api::DropReason;
 use control::{Fastdp, FlowDump, HeartbeatDrops, MacLocation, OutgoingHeartbeat, Path, TopologyRoutes};
@@ -34,14 +38,20 @@ use self::heartbeats::HeartbeatSender;
 pub(in crate::datapath) use self::neighbors::PREFIX;
 use self::neighbors::{Neighbors, OwnEnd, Wanted};
 use self::oversize::Fragments;
+use self::steering::{HOLD, Steering};
 use self::traffic::TunnelMeter;
 use self::tunnels::Tunnels;
+pub(super) use self::tunnels::remove_tunnels;
 use crate::control_task::Input;
 use crate::datapath::DatapathConfig;
 use crate::datapath::tunnels::RETRY;
 use crate::filter::{TunnelGuard, TunnelSources};
 use crate::repairs::Repairs;
+use crate::strays::Strays;
 use crate::switch_drops::SwitchDrops;
+
+/// Delay after the report of a stray station, in which the bridge learns it and other reports add up
+const STEER_DELAY: Duration = Duration::from_millis(20);
 
 /// Bridge whose neighbors are reached by the sleeve, and by the kernel if possible
 #[derive(Debug)]
@@ -58,7 +68,8 @@ pub(super) struct Bridge {
 struct KernelPaths {
     shared: Arc<Shared>,
     sender: HeartbeatSender,
-    task: AbortHandle,
+    control: mpsc::Sender<Input>,
+    tasks: [AbortHandle; 2],
 }
 
 /// State shared by the control task, and the tasks that change devices
@@ -73,6 +84,8 @@ struct Shared {
     guard: TunnelGuard,
     heartbeat_drops: Arc<HeartbeatDrops>,
     fragments: Arc<Fragments>,
+    macs: Arc<MacTable>,
+    strays: Arc<Strays>,
 }
 
 impl Bridge {
@@ -92,11 +105,19 @@ impl Bridge {
             drops: Arc::clone(&config.drops),
             kernel_paths: None,
         };
-        let tunnels = Tunnels::adopt([&config.name, &config.tap], links.clone(), control.clone()).await?;
+        if fastdp != FastdpHere::Bridge || !config.clear_neighbors {
+            remove_tunnels(links).await?;
+        }
         if fastdp != FastdpHere::Bridge {
-            tunnels.remove_all().await?;
             return Ok(bridge);
         }
+        let tunnels = Tunnels::adopt(
+            [&config.name, &config.tap],
+            config.vxlan_port,
+            links.clone(),
+            control.clone(),
+        )
+        .await?;
         let guard = TunnelGuard::default();
         guard.require(tunnels.sources());
         let own = OwnEnd {
@@ -112,13 +133,19 @@ impl Bridge {
             heartbeat_drops: tunnels.heartbeat_drops(),
             fragments: tunnels.fragments(),
             tunnels: tokio::sync::Mutex::new(tunnels),
-            reporter: tokio::sync::Mutex::new(FaultReporter::new(control)),
+            reporter: tokio::sync::Mutex::new(FaultReporter::new(control.clone())),
+            macs: Arc::clone(&config.macs),
+            strays: Arc::clone(&config.strays),
         });
-        let task = tokio::spawn(Arc::clone(&shared).run());
+        let tasks = [
+            tokio::spawn(Arc::clone(&shared).run()),
+            tokio::spawn(Arc::clone(&shared).steer(links.clone())),
+        ];
         bridge.kernel_paths = Some(KernelPaths {
             shared,
             sender: HeartbeatSender::default(),
-            task: task.abort_handle(),
+            control,
+            tasks: tasks.map(|task| task.abort_handle()),
         });
         Ok(bridge)
     }
@@ -175,7 +202,14 @@ impl Bridge {
 
     /// Sends a heartbeat; returns the size of the longest packet that the kernel sends to the neighbor, if it is read
     pub(super) fn send_heartbeat(&self, heartbeat: &OutgoingHeartbeat) -> Option<u16> {
-        self.kernel_paths.as_ref()?.sender.send(heartbeat)
+        let paths = self.kernel_paths.as_ref()?;
+        if heartbeat.frame.starts_with(&overlay::ECHO.octets())
+            && let Some(filter) = paths.shared.neighbors().echo_filter(heartbeat.peer)
+            && let Err(error) = echoes::expect(heartbeat, filter, paths.control.clone())
+        {
+            log::debug!("cannot receive the echo of {}: {error}", heartbeat.peer);
+        }
+        paths.sender.send(heartbeat)
     }
 
     /// Restores devices after changes by other programs; a failure is logged, as the sleeve replaces the path
@@ -248,7 +282,7 @@ impl Bridge {
     /// Stops changes of devices; the kernel keeps forwarding
     pub(super) fn stop(&self) {
         if let Some(paths) = &self.kernel_paths {
-            paths.task.abort();
+            paths.tasks.iter().for_each(AbortHandle::abort);
         }
     }
 }
@@ -272,6 +306,27 @@ impl Shared {
         }
     }
 
+    /// Moves stations from the sleeve's port to the devices of their hosts
+    async fn steer(self: Arc<Self>, links: Links) {
+        let mut steering = Steering::new(links, Arc::clone(&self.macs));
+        loop {
+            tokio::select! {
+                () = self.strays.wait() => tokio::time::sleep(STEER_DELAY).await,
+                () = tokio::time::sleep(HOLD), if steering.is_pending() => {}
+            }
+            // Locked throughout, so that no entry is moved to a device that has stopped sending.
+            let tunnels = self.tunnels.lock().await;
+            let strays = self.strays.take();
+            let steered = match tunnels.ports().await {
+                Ok(Some(ports)) => steering.steer(strays, &ports, Instant::now()).await,
+                other => other.map(drop),
+            };
+            if let Err(error) = steered {
+                log::debug!("cannot move stations to their VXLAN devices: {error}");
+            }
+        }
+    }
+
     /// Makes the devices as wanted; with `repairs`, also checks those that should be so already
     ///
     /// Returns false if some have to be tried again.
@@ -287,9 +342,20 @@ impl Shared {
             // Before a neighbor's device no longer receives them
             tunnels.set_sleeve_floods(true).await;
         }
+        let sending = tunnels.sending();
         let synced = tunnels
             .sync(&plan.devices, &accepted.sources, plan.is_reconciled, repairs)
             .await;
+        let mut started = tunnels.sending();
+        started.retain(|id, _device| !sending.contains_key(id));
+        if !started.is_empty() {
+            // Silent stations as well, whose next frame should not depend on weaved
+            self.macs.for_each(|mac, station, _tick| {
+                if station.peer().is_some_and(|id| started.contains_key(&id)) {
+                    self.strays.report(mac);
+                }
+            });
+        }
         if !plan.sleeve_floods {
             tunnels.set_sleeve_floods(false).await;
         }

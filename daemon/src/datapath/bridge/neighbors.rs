@@ -61,7 +61,7 @@ pub(super) struct Wanted {
     pub(super) port: Option<TunnelUse>,
     /// MTU of the path, if packets of containers can be larger
     pub(super) narrow: Option<u16>,
-    /// True if the control task has chosen a path to the neighbor
+    /// True if the control task has chosen a path to the neighbor, other than the sleeve that comes first after a start
     pub(super) has_path: bool,
     /// Authenticates heartbeats
     pub(super) filter: Arc<HeartbeatFilter>,
@@ -104,6 +104,10 @@ impl Neighbors {
     pub(super) fn unserved(&self) -> impl Iterator<Item = PeerName> {
         let peers = self.fastdp.keys().copied();
         peers.filter(|peer| !self.served.contains(peer))
+    }
+
+    pub(super) fn echo_filter(&self, peer: PeerName) -> Option<Arc<HeartbeatFilter>> {
+        Some(Arc::clone(&self.fastdp.get(&peer)?.echo_filter))
     }
 
     pub(super) fn set_path(&mut self, peer: PeerName, path: Option<Path>) {
@@ -171,7 +175,10 @@ impl Neighbors {
                 tunnel,
                 port,
                 narrow,
-                has_path: self.paths.contains_key(peer),
+                has_path: self
+                    .paths
+                    .get(peer)
+                    .is_some_and(|path| *path != Path::Sleeve || self.is_reconciled),
                 filter: Arc::clone(&fastdp.heartbeat_filter),
             };
             Some((device_name(*peer), wanted))

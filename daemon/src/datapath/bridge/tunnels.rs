@@ -6,14 +6,16 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use api::RepairKind;
-use control::{FlowDump, HeartbeatDrops, HeartbeatFilter, MacLocation, TunnelCounters};
+use control::{FlowDump, HEARTBEAT_ETHERTYPE, HeartbeatDrops, HeartbeatFilter, MacLocation, TunnelCounters};
 use link::{Links, NetlinkError, Tunnel, TunnelState, TunnelUse};
-use model::{IfName, PeerName, Vni};
+use model::{IfName, PeerName, ShortId, Vni};
 use tokio::sync::mpsc;
 
 use super::heartbeats::HeartbeatReceiver;
 use super::neighbors::{PREFIX, Wanted};
 use super::oversize::{Fragmenter, Fragments};
+use super::sources::SourcePolicies;
+use super::steering::Ports;
 use crate::control_task::Input;
 use crate::filter::TunnelSources;
 use crate::repairs::Repairs;
@@ -29,6 +31,9 @@ pub(super) struct Tunnels {
     sleeve_floods: Option<bool>,
     control: mpsc::Sender<Input>,
     devices: BTreeMap<IfName, Device>,
+    /// UDP port of all devices
+    port: u16,
+    policies: SourcePolicies,
     heartbeat_drops: Arc<HeartbeatDrops>,
     fragments: Arc<Fragments>,
 }
@@ -61,6 +66,7 @@ impl Tunnels {
     /// Returns the devices of an earlier run, which forward as before
     pub(super) async fn adopt(
         [bridge, tap]: [&IfName; 2],
+        port: u16,
         links: Links,
         control: mpsc::Sender<Input>,
     ) -> anyhow::Result<Self> {
@@ -68,7 +74,7 @@ impl Tunnels {
         let mut devices = BTreeMap::new();
         for (name, state) in found {
             match (state.receive, state.send) {
-                (Some(receive), Some((_, remote))) if state.up => {
+                (Some(receive), Some((_, remote))) if state.up && state.port == Some(port) => {
                     let device = Device {
                         index: state.index,
                         receive,
@@ -88,18 +94,37 @@ impl Tunnels {
             sleeve_floods: None,
             control,
             devices,
+            port,
+            policies: SourcePolicies::adopt()
+                .await
+                .context("cannot read xfrm policies")?,
             heartbeat_drops: Arc::default(),
             fragments: Arc::default(),
         })
     }
 
-    /// Removes all devices
-    pub(super) async fn remove_all(mut self) -> anyhow::Result<()> {
-        let names: Vec<IfName> = self.devices.keys().cloned().collect();
-        for name in names {
-            self.delete(&name).await?;
-        }
-        Ok(())
+    /// Returns the index of each device by which the bridge sends, by the neighbor
+    pub(super) fn sending(&self) -> BTreeMap<ShortId, u32> {
+        let sending = self
+            .devices
+            .values()
+            .filter(|device| device.port == Some(TunnelUse::Send));
+        sending
+            .map(|device| (device.receive.source(), device.index))
+            .collect()
+    }
+
+    /// Returns the ports to other hosts; none while the bridge or the TAP is missing
+    pub(super) async fn ports(&self) -> Result<Option<Ports>, NetlinkError> {
+        let (bridge, tap) = (
+            self.links.index(&self.bridge).await?,
+            self.links.index(&self.tap).await?,
+        );
+        Ok(bridge.zip(tap).map(|(bridge, tap)| Ports {
+            bridge,
+            tap,
+            tunnels: self.sending(),
+        }))
     }
 
     /// Sets whether the bridge floods frames to the sleeve, each of which weaved has to read
@@ -161,6 +186,13 @@ impl Tunnels {
         for name in surplus {
             self.delete(&name).await?;
         }
+        let sources = self
+            .sources()
+            .into_iter()
+            .chain(wanted.values().map(Wanted::source));
+        let addresses: Vec<IpAddr> = sources.map(|(address, _vni)| address).collect();
+        let admitted = self.policies.admit(self.port, addresses).await;
+        admitted.context("cannot change the xfrm policies for VXLAN")?;
         let mut failed = BTreeMap::new();
         for (name, wanted) in wanted {
             if accepted.contains(&wanted.source())
@@ -175,6 +207,13 @@ impl Tunnels {
 
     /// Forgets what other programs changed, so that it is made again
     async fn check(&mut self, bridge: u32, repairs: &Repairs) -> anyhow::Result<()> {
+        if self.policies.restore().await? {
+            repairs.done(
+                RepairKind::PacketFilter,
+                "an xfrm policy for VXLAN",
+                "was deleted",
+            );
+        }
         let found = self.links.tunnels(PREFIX).await?;
         let mut changed = Vec::new();
         let is_there = |name: &IfName, device: &Device| {
@@ -230,6 +269,18 @@ impl Tunnels {
         let Some(device) = self.devices.get_mut(name) else {
             return Ok(());
         };
+        if device.owner.is_none()
+            && let Err(error) = self
+                .links
+                .reflect(device.index, tunnel, overlay::ECHO, HEARTBEAT_ETHERTYPE)
+                .await
+        {
+            log::warn!(
+                "{name} returns no echoes, so its neighbor leaves fastdp whenever this weaved stalls: load the kernel \
+                 modules sch_ingress, cls_u32 and act_mirred ({:#})",
+                anyhow::Error::from(error)
+            );
+        }
         let is_heard = |owner: &Owner| Arc::ptr_eq(&owner.filter, &wanted.filter);
         if !device.owner.as_ref().is_some_and(is_heard) {
             let heartbeats = HeartbeatReceiver::start(
@@ -321,6 +372,18 @@ impl Tunnels {
         });
         Ok(located.collect())
     }
+}
+
+/// Removes all devices, then their policies
+pub(in crate::datapath) async fn remove_tunnels(links: &Links) -> anyhow::Result<()> {
+    for (name, state) in links.tunnels(PREFIX).await.context("cannot read VXLAN devices")? {
+        links
+            .delete_index(state.index)
+            .await
+            .with_context(|| format!("cannot remove {name}"))?;
+    }
+    let removed = async { SourcePolicies::adopt().await?.admit(0, []).await };
+    removed.await.context("cannot remove the xfrm policies for VXLAN")
 }
 
 fn is_intact(state: &TunnelState, tunnel: &Tunnel) -> bool {

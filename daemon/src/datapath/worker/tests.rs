@@ -50,6 +50,7 @@ impl Host {
             csum: true,
             overlay_mtu: 1400,
             macs: Arc::new(MacTable::new(16, 1)),
+            strays: Arc::default(),
             drops: Arc::default(),
         };
         let datapath = kernel.create_or_adopt(&config.name, &[socket.pid()]).unwrap();

@@ -21,8 +21,13 @@ impl Host {
         let bridge: IfName = "weave".parse().unwrap();
         links.ensure_bridge(&bridge, 1438, None).await.unwrap();
         let (inputs, _queue) = mpsc::channel(1);
-        let tunnels =
-            Tunnels::adopt([&bridge, &"weave-sleeve".parse().unwrap()], links.clone(), inputs).await;
+        let tunnels = Tunnels::adopt(
+            [&bridge, &"weave-sleeve".parse().unwrap()],
+            OWN_PORT,
+            links.clone(),
+            inputs,
+        )
+        .await;
         let routes: TopologyRoutes = routes();
         Self {
             links: links.clone(),
@@ -81,6 +86,13 @@ fn a_restart_keeps_the_path_until_another_is_chosen() {
         host.connect(false).await;
         assert_eq!(host.port().await, Some(Some(TunnelUse::Send)));
         host.neighbors.set_path(NEIGHBOR.name(), Some(Path::Sleeve));
+        host.sync(None).await;
+        assert_eq!(
+            host.port().await,
+            Some(Some(TunnelUse::Send)),
+            "fastdp may follow"
+        );
+        host.neighbors.reconcile();
         host.sync(None).await;
         assert_eq!(host.port().await, Some(Some(TunnelUse::Receive)));
         drop(host);
