@@ -77,6 +77,17 @@ pub struct PeerQuery {
     pub peer: Option<PeerName>,
 }
 
+/// Result of a test with TCP segments that are left to the offloads of the network cards
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OffloadTest {
+    /// Packets without offloads passed in both directions; otherwise the test shows nothing
+    pub plain: bool,
+    /// The segments of this host reached the peer intact
+    pub sent: bool,
+    /// The segments of the peer reached this host intact
+    pub received: bool,
+}
+
 /// A host, as it describes itself
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PeerStatus {

@@ -175,6 +175,21 @@ reasons! {
     }
 }
 
+impl PathReason {
+    /// Returns true unless a setting, the kernel or the peer rules fastdp out
+    pub const fn is_fallback(self) -> bool {
+        !matches!(
+            self,
+            Self::Disabled
+                | Self::NotOffered
+                | Self::Encrypted
+                | Self::NoOpenVSwitch
+                | Self::NoVxlan
+                | Self::NoNftables
+        )
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;

@@ -125,6 +125,10 @@ pub enum ProblemKind {
     Firewall,
     /// A table of the kernel or of weaved is full
     TableFull,
+    /// This host cannot make the VXLAN tunnels of fastdp
+    KernelPath,
+    /// Counters show frames on another path than the chosen one
+    WrongPath,
     /// weave-docker was launched but does not run; detected by weavectl
     WeaveDocker,
     /// weave-docker runs, but Docker is not reachable; detected by weavectl
@@ -136,7 +140,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// Every kind that weaved reports
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 14] = [
         Self::Switch,
         Self::Tap,
         Self::Container,
@@ -149,6 +153,8 @@ impl ProblemKind {
         Self::Peers,
         Self::Firewall,
         Self::TableFull,
+        Self::KernelPath,
+        Self::WrongPath,
     ];
 
     /// Returns true for a problem between hosts or with a setting of all hosts, which a restart of this host does not
@@ -161,9 +167,13 @@ impl ProblemKind {
     }
 
     /// Returns true if the health probe fails with this problem: a restart of weaved changes neither peers, nor rules
-    /// of others, nor limits
+    /// of others, nor limits, and the sleeve replaces a kernel path
     pub const fn fails_probe(self) -> bool {
-        !self.is_with_peers() && !matches!(self, Self::Firewall | Self::TableFull)
+        !self.is_with_peers()
+            && !matches!(
+                self,
+                Self::Firewall | Self::TableFull | Self::KernelPath | Self::WrongPath
+            )
     }
 
     /// Returns the id in JSON and metrics
@@ -181,6 +191,8 @@ impl ProblemKind {
             Self::Peers => "peers",
             Self::Firewall => "firewall",
             Self::TableFull => "table_full",
+            Self::KernelPath => "kernel_path",
+            Self::WrongPath => "wrong_path",
             Self::Docker => "docker",
             Self::WeaveDocker => "weave_docker",
             Self::Unknown => "unknown",

@@ -12,9 +12,9 @@ use crate::{
     AttachRequest, Attached, Attachment, BanRequest, Banned, ConnectRequest, Connection, ContainerRequest,
     DetachRequest, Detached, DockerCalls, Endpoint, EndpointRequest, ExposeRequest, Exposed, Flow,
     ForgetRequest, Health, Hidden, HideRequest, IpamStatus, JoinRequest, LookupRequest, MacEntry, NameEntry,
-    NameRequest, PasswordChanged, PasswordRequest, Peer, PeerKey, PeerQuery, PeerStatus, PeersPage,
-    RemovePeersRequest, RemovedPeer, RenameRequest, Report, ReserveRequest, StatusReport, Stopping, Trace,
-    TraceRequest, UnicastRoute,
+    NameRequest, OffloadTest, PasswordChanged, PasswordRequest, Peer, PeerKey, PeerQuery, PeerStatus,
+    PeersPage, RemovePeersRequest, RemovedPeer, RenameRequest, Report, ReserveRequest, StatusReport,
+    Stopping, Trace, TraceRequest, UnicastRoute,
 };
 use model::Target;
 
@@ -86,6 +86,8 @@ routes! {
     PEER_STATUS: GET "/v1/peers/status", PeerQuery => PeerStatus;
     /// Containers of a peer, without their namespaces and devices; by default those of this host
     PEER_CONTAINERS: GET "/v1/peers/containers", PeerQuery => Vec<Attachment>;
+    /// Exchanges offloaded TCP segments with another host, for at most 2 s
+    TEST_OFFLOADS: POST "/v1/peers/test-offloads", PeerQuery => OffloadTest;
     /// Next hop to each peer
     ROUTES: GET "/v1/routes", () => Vec<UnicastRoute>;
     /// Keys of all peer names that this host knows, beginning with its own

@@ -94,6 +94,9 @@ pub struct RouterStatus {
     pub targets: usize,
     /// Number of connections in each state
     pub connections: ConnectionCounts,
+    /// Number of neighbors that use the sleeve although the settings of both hosts allow fastdp
+    #[serde(default)]
+    pub fallbacks: usize,
     /// Number of ended connections to neighbors since the start of weaved
     #[serde(default)]
     pub terminations: u64,

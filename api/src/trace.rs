@@ -341,6 +341,8 @@ pub enum TraceCauseKind {
     PortClosed,
     /// A packet filter drops packets to the TCP port
     PortFiltered,
+    /// Frames take another path to the next host than the chosen one
+    WrongPath,
     /// Kind unknown to this version
     #[serde(other)]
     Unknown,

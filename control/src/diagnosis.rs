@@ -12,6 +12,7 @@ pub fn trace_causes(trace: &Trace) -> Vec<TraceCause> {
     let mut causes: Vec<TraceCause> = rivals(trace).collect();
     if trace.probe.echo.is_answered() {
         causes.extend(large_packets(trace));
+        causes.extend(trace.hosts.iter().filter_map(|host| wrong_path(trace, host)));
     } else {
         causes.extend(silent_hosts(trace));
         causes.extend(way_ends(trace));
@@ -121,6 +122,31 @@ fn wrong_decision(trace: &Trace, host: &TraceHost) -> Option<TraceCause> {
         (TraceAction::Deliver { .. } | TraceAction::Forward { .. } | TraceAction::Flood { .. }, _) => return None,
     };
     Some(cause(kind, &host.peer, text))
+}
+
+/// Returns the cause if the counters or the tables of a host contradict its choice of a path
+fn wrong_path(trace: &Trace, host: &TraceHost) -> Option<TraceCause> {
+    let counted = host.problems.iter().find(|problem| {
+        problem.kind == api::ProblemKind::WrongPath
+            && trace
+                .hosts
+                .iter()
+                .any(|other| other.peer.to_string() == problem.subject)
+    });
+    let text = match counted {
+        Some(problem) => format!("{}: {}", problem.subject, problem.message),
+        None => {
+            let (next, hop) = (host.next.as_ref()?, host.decision.as_ref()?.action.hop()?);
+            let chosen = next
+                .path
+                .filter(|path| hop.peer == next.peer && hop.path != *path)?;
+            format!(
+                "the path to {} is {chosen}, but these frames leave by {}: run weavectl check on this host",
+                next.peer.nickname, hop.path
+            )
+        }
+    };
+    Some(cause(Kind::WrongPath, &host.peer, text))
 }
 
 fn is_direct_answered(probe: &Probe) -> bool {

@@ -25,6 +25,7 @@ mod directory;
 mod durability;
 mod mesh_events;
 mod neighbors;
+mod offload_probe;
 mod outputs;
 mod pending;
 mod persisted;
@@ -51,6 +52,7 @@ pub use diagnosis::trace_causes;
 pub use directory::Directory;
 pub use neighbors::{Fastdp, HEARTBEAT_ETHERTYPE, Path};
 pub use neighbors::{HeartbeatDrop, HeartbeatDrops, HeartbeatFilter};
+pub use offload_probe::OffloadProbe;
 pub use persisted::{Persist, Persisted};
 pub use plane::{ControlPlane, PasswordStatus, Randomness};
 pub use queries::{MAX_ANSWER, QueryId};
@@ -58,5 +60,5 @@ pub use request::{ControlStatus, IpamRequest, MeshRequest, NamesRequest, Request
 pub use routes::TopologyRoutes;
 pub use session::{Ends, Session, Traffic};
 pub use status::{
-    CounterSample, FlowDump, MacLocation, TrafficMeter, TunnelCounters, flow_entries, mac_entries,
+    CounterSample, FlowDump, MacLocation, PathAudit, TrafficMeter, TunnelCounters, flow_entries, mac_entries,
 };

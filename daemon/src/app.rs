@@ -1,5 +1,6 @@
 //! Handlers of API requests, one for each route.
 
+mod path_audit;
 mod status;
 
 use std::net::Ipv4Addr;

@@ -178,6 +178,9 @@ fn router(app: App) -> Router {
     let router = route(router, &routes::REPORT, |app, page| async move {
         app.report(page).await
     });
+    let router = route(router, &routes::TEST_OFFLOADS, |app, query| async move {
+        app.test_offloads(query).await
+    });
     let router = route(router, &routes::TRACE, |app, request| async move {
         app.trace(request).await
     });

@@ -333,6 +333,18 @@ impl Neighbors {
         Some(self.all.get(&peer)?.view())
     }
 
+    /// Returns the number of neighbors that use the sleeve although the settings of both hosts allow fastdp
+    pub(crate) fn fallbacks(&self) -> usize {
+        let by_sleeve = self
+            .all
+            .values()
+            .map(Neighbor::view)
+            .filter(|view| view.path == Some(PathKind::Sleeve));
+        by_sleeve
+            .filter(|view| view.reason_id.is_some_and(PathReason::is_fallback))
+            .count()
+    }
+
     /// Changes a neighbor, collects its outputs, and reports a changed path
     fn with(&mut self, peer: PeerName, now: Instant, change: impl FnOnce(&mut Neighbor, &mut dyn CryptoRng)) {
         if let Some(neighbor) = self.all.get_mut(&peer) {

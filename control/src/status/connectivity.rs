@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use api::{Connection, ConnectionState, IpamStatus, Problem, ProblemKind};
+use api::{Connection, ConnectionState, IpamStatus, PathReason, Problem, ProblemKind};
 
 use crate::plane::ControlPlane;
 
@@ -14,6 +14,9 @@ pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Ins
         .iter()
         .filter_map(|connection| without_path(connection, plane))
         .collect();
+    if plane.config.fastdp.is_supported() {
+        problems.extend(connections.iter().find_map(without_tunnel));
+    }
     problems.extend(alone(&connections));
     problems.extend(ipam.filter(|_| connections.is_empty()).and_then(deserted));
     problems
@@ -27,6 +30,26 @@ fn without_path(connection: &Connection, plane: &ControlPlane) -> Option<Problem
         kind: ProblemKind::Path,
         subject: peer.to_string(),
         message: format!("no path to its containers: {}", view.reason.unwrap_or_default()),
+    })
+}
+
+/// Returns the problem if this host cannot make the tunnel of a connection
+fn without_tunnel(connection: &Connection) -> Option<Problem> {
+    let remedies = [
+        (
+            PathReason::PortInUse,
+            "free the port, or launch all hosts with another --port",
+        ),
+        (PathReason::NoFilter, "nft 0.9.8 or later is needed"),
+        (PathReason::NoDevice, "see weavectl logs"),
+    ];
+    let (_id, remedy) = remedies
+        .iter()
+        .find(|(id, _)| connection.reason_id == Some(*id))?;
+    Some(Problem {
+        kind: ProblemKind::KernelPath,
+        subject: format!("no kernel path to {}", connection.peer.as_ref()?.nickname),
+        message: format!("{}; {remedy}", connection.reason.as_ref()?),
     })
 }
 

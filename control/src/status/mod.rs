@@ -5,6 +5,7 @@ mod connectivity;
 mod drops;
 mod flows;
 mod meter;
+mod path_audit;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use self::allocation::address_problems;
 pub(crate) use self::allocation::{ipam, name_entry, other_range, wait_reason};
 pub use self::flows::{FlowDump, MacLocation, TunnelCounters, flow_entries, mac_entries};
 pub use self::meter::{CounterSample, TrafficMeter};
+pub use self::path_audit::PathAudit;
 use crate::directory::Directory;
 use crate::plane::ControlPlane;
 use crate::request::ControlStatus;
@@ -78,6 +80,7 @@ fn router(plane: &ControlPlane, now: Instant) -> RouterStatus {
         },
         targets: plane.mesh.targets().len(),
         connections,
+        fallbacks: plane.neighbors.fallbacks(),
         terminations: plane.mesh.counters().terminations,
         handshake_failures: drops::handshake_failures(plane),
         peers: peer_counts(&plane.topology),

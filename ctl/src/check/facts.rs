@@ -7,9 +7,12 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use api::{Attachment, Connection, ConnectionState, Datapath, MacEntry, PeerRef, StatusReport, routes};
+use api::{
+    Attachment, Connection, ConnectionState, Datapath, MacEntry, OffloadTest, PeerRef, Problem, ProblemKind,
+    StatusReport, routes,
+};
 use ipnetwork::Ipv4Network;
-use model::{Mac, Target};
+use model::{Mac, PathKind, Target};
 use options::{DEFAULT_PORT, DEFAULT_RANGE, LOCAL_DNS};
 
 use super::forward_chains::{self, DroppingChain};
@@ -75,6 +78,8 @@ pub(super) struct Facts {
     /// Results of connection attempts to the requested peers
     pub(super) dials: Vec<(Target, Result<Remote, String>)>,
     pub(super) neighbors: Vec<Neighbor>,
+    /// Tests of offloads with the neighbors on fastdp
+    pub(super) offloads: Vec<(PeerRef, Result<OffloadTest, String>)>,
     /// Containers of this host
     pub(super) containers: Vec<Attachment>,
     /// Broadcast frames per second; none without flows for them, as on a bridge
@@ -94,6 +99,12 @@ pub(super) struct Facts {
 }
 
 impl Facts {
+    /// Returns the problems of one kind that weaved reports
+    pub(super) fn problems(&self, kind: ProblemKind) -> impl Iterator<Item = &Problem> {
+        let all = self.status.iter().flat_map(|status| &status.problems);
+        all.filter(move |problem| problem.kind == kind)
+    }
+
     pub(super) fn read(daemon: &Daemon, peers: &[Target], port: Option<u16>) -> Self {
         let checksum_errors_before = checksum_errors();
         let status = daemon.call(&routes::STATUS);
@@ -118,6 +129,7 @@ impl Facts {
         Self {
             no_status,
             neighbors: neighbors(daemon, &connections),
+            offloads: offloads(daemon, &connections),
             connections,
             containers: daemon.call(&routes::CONTAINERS).unwrap_or_default(),
             broadcast_rate: broadcast_rate(daemon),
@@ -276,6 +288,17 @@ fn neighbors(daemon: &Daemon, connections: &[Connection]) -> Vec<Neighbor> {
             clock_offset_s: status.unix_ms.map(|theirs| theirs.abs_diff(now) / 1000),
             containers: containers.unwrap_or_default(),
         })
+        .collect()
+}
+
+fn offloads(daemon: &Daemon, connections: &[Connection]) -> Vec<(PeerRef, Result<OffloadTest, String>)> {
+    let by_fastdp = connections.iter().filter(|connection| {
+        connection.state == ConnectionState::Established && connection.path == Some(PathKind::Fastdp)
+    });
+    let peers = by_fastdp.filter_map(|connection| connection.peer.clone());
+    let tests = daemon.ask_peers(&routes::TEST_OFFLOADS, peers).into_iter();
+    tests
+        .map(|(peer, test)| (peer, test.map_err(|error| error.to_string())))
         .collect()
 }
 

@@ -1,6 +1,6 @@
 //! Checks of this host: its kernel, disk, clock, and programs.
 
-use api::{Datapath, StoreState};
+use api::{Datapath, ProblemKind, StoreState};
 
 use super::{Check, Facts};
 use crate::host_status::{AgentState, START_DOCKER, SocketTest};
@@ -85,6 +85,9 @@ fn tun(facts: &Facts) -> Check {
 
 fn kernel_path(facts: &Facts) -> Check {
     let id = "kernel_path";
+    if let Some(problem) = facts.problems(ProblemKind::KernelPath).next() {
+        return Check::failed(id, format!("{}: {}", problem.subject, problem.message));
+    }
     match facts.status.as_ref().map(|status| &status.datapath) {
         Some(Datapath::Fastdp { .. }) => Check::ok(id, "the kernel forwards frames with Open vSwitch"),
         Some(Datapath::Bridge { fastdp: true, .. }) => Check::ok(

@@ -1,6 +1,6 @@
 //! Checks of the connections to other hosts.
 
-use api::{Connection, ConnectionState, HandshakeFailure, PathReason};
+use api::{Connection, ConnectionState, HandshakeFailure, OffloadTest, PathReason, ProblemKind};
 use model::PathKind;
 
 use super::{Check, Facts};
@@ -23,6 +23,12 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
             format!("weaved started less than {SETTLING} s ago; failures of connections are not shown yet"),
         ));
     }
+    checks.extend(
+        facts
+            .offloads
+            .iter()
+            .map(|(peer, test)| offloads(test).of(peer.nickname.as_str())),
+    );
     checks.extend([outer_checksum(facts), versions(facts)]);
     checks.extend(handshakes(facts));
     checks
@@ -55,6 +61,13 @@ fn connection(facts: &Facts, connection: &Connection) -> Vec<Check> {
 /// Judges the path of frames; its heartbeats are answered only if both directions work
 fn udp(facts: &Facts, connection: &Connection) -> Check {
     let id = "path";
+    let subject = connection.peer.as_ref().map(ToString::to_string);
+    if let Some(problem) = facts
+        .problems(ProblemKind::WrongPath)
+        .find(|problem| Some(&problem.subject) == subject.as_ref())
+    {
+        return Check::failed(id, problem.message.clone());
+    }
     let reason = connection.reason.clone().unwrap_or_default();
     match connection.path {
         None if facts.has_vrf => {
@@ -62,12 +75,34 @@ fn udp(facts: &Facts, connection: &Connection) -> Check {
             Check::failed(id, format!("no path works in both directions: {reason}; {limit}"))
         }
         None => Check::failed(id, format!("no path works in both directions: {reason}")),
-        Some(PathKind::Sleeve) if is_blocked(connection) => Check::warning(
-            id,
-            format!("frames take the slower path through user space: {reason}"),
-        ),
+        Some(PathKind::Sleeve) if connection.reason_id.is_some_and(PathReason::is_fallback) => {
+            Check::warning(
+                id,
+                format!("frames take the slower path through user space: {reason}"),
+            )
+        }
         Some(path) => Check::ok(id, format!("{path} works in both directions")),
     }
+}
+
+/// Judges packets that network cards segment, unlike heartbeats and pings
+fn offloads(test: &Result<OffloadTest, String>) -> Check {
+    let id = "offloads";
+    let (direction, sender) = match test.as_ref().map(|test| (test.plain, test.sent, test.received)) {
+        Err(error) => return Check::skipped(id, format!("not tested: {error}")),
+        Ok((false, _, _)) => return Check::skipped(id, "not tested: packets without offloads were lost too"),
+        Ok((true, true, true)) => return Check::ok(id, "offloaded TCP passes in both directions"),
+        Ok((true, false, true)) => ("to it", "this host"),
+        Ok((true, true, false)) => ("from it", "that host"),
+        Ok((true, false, false)) => ("in both directions", "both hosts"),
+    };
+    Check::failed(
+        id,
+        format!(
+            "ping passes, but offloaded TCP in VXLAN is lost {direction}: on {sender}, run ethtool -K DEVICE \
+             tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off for the network card, or use --fastdp=off"
+        ),
+    )
 }
 
 /// Returns true if heartbeats over VXLAN are lost

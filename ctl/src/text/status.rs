@@ -35,7 +35,11 @@ impl Display for Status<'_> {
         let Self(status, agent) = self;
         let router = &status.router;
         if status.problems.is_empty() {
-            writeln!(f, "ok: {}", summary(status))?;
+            write!(f, "ok: {}", summary(status))?;
+            match router.fallbacks {
+                0 => writeln!(f)?,
+                count => writeln!(f, "; no kernel path to {count}, see weavectl status connections")?,
+            }
         }
         for problem in &status.problems {
             writeln!(

@@ -25,7 +25,7 @@ use anyhow::Context as _;
 use api::{ApiError, DropReason, ErrorKind};
 use link::tap::{Tap, TapOptions};
 use link::{LinkKind, Links};
-use model::{IfName, PeerName};
+use model::{IfName, Mac, PeerName};
 use overlay::FastdpHere;
 use tokio::sync::mpsc;
 
@@ -206,6 +206,15 @@ impl Datapath {
             Kind::Kernel(_) => None,
             Kind::Bridge(_) => Some(self.settings.switch_index.load(Ordering::Relaxed)),
         }
+    }
+
+    /// Returns the MAC address of this host on the network
+    pub(crate) async fn mac(&self) -> Result<Mac, ApiError> {
+        let DeviceSettings { links, name, .. } = &*self.settings;
+        let device = links.link(name).await.map_err(|error| internal(error.into()))?;
+        let mac = device.and_then(|device| device.mac);
+        mac.with_context(|| format!("device {name} is gone"))
+            .map_err(internal)
     }
 
     /// Makes a device a port; succeeds if it is one already

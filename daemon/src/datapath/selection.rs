@@ -60,11 +60,13 @@ impl Kernel {
         }
     }
 
-    /// Returns the cause if the operator wants fastdp, and no back end has it
+    /// Returns the cause and the remedy if the operator wants fastdp, and no back end has it
     pub(crate) fn failure(&self) -> Option<String> {
         match self {
             Self::Datapath(_) => None,
-            Self::Bridge(_, errors) => errors.clone(),
+            Self::Bridge(_, errors) => errors.as_ref().map(|errors| {
+ format!("{errors}. All traffic takes the slower sleeve: correct this and restart weaved, or set --fastdp=off")
+}),
         }
     }
 }

@@ -18,6 +18,7 @@ use std::time::Instant;
 
 use ::dns::Zone;
 use anyhow::Context as _;
+use api::ProblemKind;
 use control::{ControlConfig, ControlPlane, Randomness};
 use gossip::Entropy;
 use model::Uid;
@@ -59,6 +60,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
 
     let (inputs, input_queue) = mpsc::channel(INPUT_QUEUE);
     let config = datapath_config(options, &resources, plane.config(), rng.next_u64());
+    let no_kernel_path = kernel.failure().filter(|_cause| config.clear_neighbors);
     let (heartbeats, heartbeat_queue) = mpsc::channel(INPUT_QUEUE);
     let (datapath, sleeve) = data_plane(config, kernel, &mut resources, &plane, &heartbeats).await?;
     let overlay_mtu = plane.config().overlay_mtu;
@@ -74,6 +76,9 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let pool = resources.pool;
     let client = ControlClient::new(requests, pool.map(|pool| pool.default_subnet));
     let containers = Containers::open(options, &resources, &datapath, &client, overlay_mtu).await?;
+    containers
+        .repairs
+        .set_problem(ProblemKind::KernelPath, "no kernel path", no_kernel_path);
     containers.restore(&mut plane, now).await?;
     let packet_filter = containers.packet_filter(options, &datapath).await;
     let (zone, zones) = watch::channel(Zone::new(options.dns.dns_domain.clone()));

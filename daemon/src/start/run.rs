@@ -84,6 +84,8 @@ impl Daemon {
             repairs,
             ..
         } = self.containers;
+        let overlay_mtu = self.control.plane.config().overlay_mtu;
+        tasks.spawn(self.app.clone().audit_paths(overlay_mtu, stop.clone()));
         tasks.spawn(self.control.run(shutdown.clone()));
         tasks.spawn(control_task::accept(
             self.listeners.control,

@@ -13,6 +13,7 @@ mod container_pages;
 mod decide;
 mod examine;
 mod locate;
+mod offloads;
 mod probe;
 mod rules;
 mod watch;
@@ -20,8 +21,8 @@ mod watch;
 use std::collections::BTreeSet;
 
 use api::{
-    ApiError, Attachment, ErrorKind, PeerQuery, PeerStatus, Probe, Sighting, Trace, TraceDrop, TraceHost,
-    TraceRequest,
+    ApiError, Attachment, ErrorKind, OffloadTest, PeerQuery, PeerStatus, Probe, Sighting, Trace, TraceDrop,
+    TraceHost, TraceRequest,
 };
 use control::QueryId;
 use link::NetnsRef;
@@ -65,6 +66,8 @@ enum Query {
     Containers,
     /// List those of your containers that follow this one and fit an answer: [`container_pages::Page`]
     ContainersAfter { after: Option<ContainerId> },
+    /// Test offloads with the host that has this address: [`control::OffloadProbe::outcome`]
+    Offloads { mark: u32, station: Mac },
     /// Describe yourself: [`PeerStatus`]
     Status,
     /// Return the packets that the kernel dropped since a watch began: list of [`TraceDrop`]
@@ -151,6 +154,26 @@ impl App {
             ..container
         };
         Ok(self.containers().await?.into_iter().map(public).collect())
+    }
+
+    /// Exchanges offloaded TCP segments with another host
+    pub(crate) async fn test_offloads(&self, query: PeerQuery) -> Result<OffloadTest, ApiError> {
+        let own = self.control.directory().await?.own().name;
+        let Some(peer) = query.peer.filter(|peer| *peer != own) else {
+            return Err(ApiError::new(
+                ErrorKind::NotFound,
+                "no other host is named: set peer to the name of one",
+            ));
+        };
+        let (mark, station) = (rand::random(), self.datapath.mac().await?);
+        let query = Query::Offloads { mark, station };
+        let (received, sent): (_, Option<bool>) =
+            tokio::try_join!(self.probe_offloads(mark, None), self.ask(peer, &query))?;
+        Ok(OffloadTest {
+            plain: sent.and(received).is_some(),
+            sent: sent == Some(true),
+            received: received == Some(true),
+        })
     }
 
     /// Follows frames from one container to another
@@ -289,6 +312,7 @@ impl App {
                 let all = self.containers_for_peers().await;
                 to_json(all.map(|all| container_pages::page(all, after.as_ref())))
             }
+            Ok(Query::Offloads { mark, station }) => to_json(self.probe_offloads(mark, Some(station)).await),
             Ok(Query::Status) => to_json(self.own_peer_status().await),
             Ok(Query::Probe(query)) => to_json(self.probe(query).await),
             Ok(Query::Sightings { mark }) => to_json::<Vec<Sighting>>(Ok(self.watches.take(mark))),
