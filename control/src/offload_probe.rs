@@ -49,7 +49,7 @@ impl OffloadProbe {
     pub fn receive(&mut self, read: &[u8]) -> Option<()> {
         let (vnet, frame) = VnetHeader::split(read)?;
         let source = frame.strip_prefix(&self.own.octets())?.first_chunk()?;
-        self.other.get_or_insert(Mac::new(*source));
+        self.other.get_or_insert_with(|| Mac::new(*source));
         let transport = frame.get(TRANSPORT..)?;
         let number = long(transport, tcp::SEQUENCE)?;
         if frame.get(ETHERNET + ipv4::PROTOCOL) == Some(&IPPROTO_ICMP) {

@@ -5,9 +5,9 @@ use lab::docker::Release;
 use crate::scenario::{Run, Scenario, When};
 use crate::{
     addresses, api_description, bad_input, bridge, broadcast, clock_jump, completion, cut, dashboard, disk,
-    docker, expose, faults, hostile, isolation, lab_itself, lossy_wire, metrics, mtu, names, nat, password,
-    ports, prometheus, relay_chain, repairs, reset, restart, signals, sparse_mesh, stays_in_kernel, stranger,
-    systemd, three_hosts, traffic, trust, underlay, upcalls, upgrade, waits, why,
+    docker, expose, faults, hostile, isolation, kernel_path, lab_itself, lossy_wire, metrics, mtu, names,
+    nat, password, ports, prometheus, relay_chain, repairs, reset, restart, signals, sparse_mesh,
+    stays_in_kernel, stranger, systemd, three_hosts, traffic, trust, underlay, upcalls, upgrade, waits, why,
 };
 
 /// Scenarios of a normal run, in the order of execution
@@ -31,6 +31,11 @@ const ALL: &[Scenario] = &[
     trust::BANNED,
     trust::CLAIMED,
     trust::FLOODED,
+    kernel_path::JOIN,
+    kernel_path::STALLS,
+    kernel_path::SOURCES,
+    kernel_path::OFFLOADS,
+    kernel_path::BACK_ENDS,
     bridge::ALL_HOSTS,
     bridge::ONE_HOST,
     bridge::MIXED,

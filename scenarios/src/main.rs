@@ -19,6 +19,7 @@ mod faults;
 mod firewall;
 mod hostile;
 mod isolation;
+mod kernel_path;
 mod lab_itself;
 mod limits;
 mod list;

@@ -39,7 +39,7 @@ fn tunnel_is_an_isolated_port_that_sends_or_only_receives() {
                 up: true,
                 master: None,
                 receive: Some(tunnel.receive),
-port: Some(tunnel.port),
+                port: Some(tunnel.port),
                 send: Some((tunnel.send, tunnel.remote.ip())),
                 purpose: None,
                 received: Counter::default(),

@@ -14,14 +14,14 @@ use serde::Deserialize;
 use crate::why::why;
 
 /// Time limit for a cause to be named, and for the network to recover
-pub(super) const PATIENCE: Duration = Duration::from_secs(40);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
 
 /// A row of `weavectl check`
 #[derive(Debug, Deserialize)]
 pub(crate) struct Check {
     pub(crate) id: String,
-    pub(super) outcome: String,
-    pub(super) message: String,
+    pub(crate) outcome: String,
+    pub(crate) message: String,
 }
 
 impl Check {
@@ -31,7 +31,7 @@ impl Check {
 }
 
 /// Returns two connected hosts that report no failure
-pub(super) fn pair(lab: &mut Lab) -> Result<[Site; 2]> {
+pub(crate) fn pair(lab: &mut Lab) -> Result<[Site; 2]> {
     let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
     launch_and_attach(&sites, &Launch::plain(), usual_path())?;
     well(&sites[0], &sites[1])?;
@@ -44,7 +44,7 @@ pub(crate) fn sh(namespace: &Namespace, script: &str) -> Result<()> {
 }
 
 /// Waits until a container reaches another one, and neither host reports a failure
-pub(super) fn well(from: &Site, to: &Site) -> Result<()> {
+pub(crate) fn well(from: &Site, to: &Site) -> Result<()> {
     wait_for("no failure is reported", PATIENCE, || {
         let mut failures = match why(from, from, to, None) {
             Ok(trace) if trace.delivered == Some(true) && trace.causes.is_empty() => Vec::new(),
@@ -87,7 +87,7 @@ pub(crate) fn check_names(host: &Host, peers: &[&str], id: &str, text: &str) -> 
 }
 
 /// Waits until the first cause of `weavectl why` has this kind and text
-pub(super) fn why_names(from: &Site, to: &Site, kind: TraceCauseKind, text: &str) -> Result<()> {
+pub(crate) fn why_names(from: &Site, to: &Site, kind: TraceCauseKind, text: &str) -> Result<()> {
     named("why", &format!("{kind:?}"), text, || {
         let first = why(from, from, to, None)?.causes.into_iter().take(1);
         Ok(first
