@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use lab::judge::iperf;
 use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network, ping_all_pairs};
@@ -10,14 +11,13 @@ use lab::topology::{ETHERNET, Lab};
 use lab::weave::{Launch, MEETING, Version};
 use model::PathKind;
 
-use crate::faults::reports::check_names;
 use crate::restart::LOST;
 use crate::scenario::{LIMIT, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     name: "upgrade",
     about: "three hosts are upgraded from the version before, and one is downgraded again: traffic continues",
-    kernel: Kernel::OpenVswitch,
+    kernel: Kernel::Any,
     limit: LIMIT,
     act: upgrade,
 };
@@ -43,6 +43,14 @@ fn upgrade(lab: &mut Lab) -> Result<()> {
         site.host.weavectl_of(Version::Previous, &attach)?.ok()?;
     }
     ping_all_pairs(&sites)?;
+    let [first, .., last] = &sites;
+    let witness = first.witness(last)?;
+    let stream = iperf::start_slow(
+        first.container.namespace(),
+        last.container.namespace(),
+        last.address,
+        1,
+    )?;
     for site in &sites {
         change(
             site,
@@ -51,7 +59,10 @@ fn upgrade(lab: &mut Lab) -> Result<()> {
             (Version::Previous, Version::This),
         )?;
     }
-    let [first, .., last] = &sites;
+    witness.takes(PathKind::Fastdp)?;
+    stream
+        .stop_after(Duration::ZERO)
+        .context("a connection from before the upgrade")?;
     first.host.attach(&first.container, &[OF_ANOTHER])?;
     ping_all_pairs(&sites)?;
     change(
@@ -60,7 +71,7 @@ fn upgrade(lab: &mut Lab) -> Result<()> {
         &launch(Version::Previous),
         (Version::This, Version::Previous),
     )?;
-    check_names(&first.host, &[], "version", "update the older host")
+    witness.takes(PathKind::Fastdp)
 }
 
 /// Waits until a host has paths to all others

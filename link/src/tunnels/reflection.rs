@@ -80,7 +80,7 @@ fn selector(destination: Mac) -> TcU32Selector {
     let [a, b, c, d, e, f] = destination.octets();
     let keys = [(-14, [a, b, c, d]), (-10, [e, f, 0, 0]), (-6, [0; 4])].map(|(offset, bytes)| {
         let mut key = TcU32Key::default();
-        (key.off, key.val, key.mask) = (offset, u32::from_ne_bytes(bytes), u32::MAX);
+        (key.off, key.val, key.mask) = (offset, u32::from_be_bytes(bytes), u32::MAX);
         key
     });
     let mut selector = TcU32Selector::default();

@@ -9,6 +9,7 @@ use lab::weave::{MEETING, VXLAN_PORT};
 use model::PathKind::{Fastdp, Sleeve};
 
 use crate::faults::reports::{check_names, checks, sh, status_names, well};
+use crate::ports::without_filters;
 
 pub(super) fn offloads(lab: &mut Lab) -> Result<()> {
     let [near, far] = &ordinary::mesh(lab, ["host1", "host2"])?;
@@ -43,7 +44,10 @@ pub(super) fn back_ends(lab: &mut Lab) -> Result<()> {
     let ([near, far], launch) = (&sites, ordinary::launch(&sites)?);
     let witness = near.witness(far)?;
     far.host.stop()?;
-    let without_nft = launch.clone().flag("--fastdp=bridge").path(far.host.files());
+    let without_nft = launch
+        .clone()
+        .flag("--fastdp=bridge")
+        .path(&without_filters(&lab.files())?);
     far.host.launch(&without_nft)?;
     status_names(&far.host, "no kernel path: VXLAN on a bridge needs nftables")?;
     check_names(&far.host, &[], "kernel_path", "nftables")?;

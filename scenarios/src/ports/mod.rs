@@ -353,7 +353,7 @@ fn remove_rules(host: &Host) -> Result<()> {
 }
 
 /// Creates a directory with the programs that a launch needs, except those of packet filters
-fn without_filters(files: &Path) -> Result<PathBuf> {
+pub(crate) fn without_filters(files: &Path) -> Result<PathBuf> {
     let directory = files.join("bin");
     fs::create_dir_all(&directory)?;
     for program in ["nsenter", "ip", "modprobe"] {

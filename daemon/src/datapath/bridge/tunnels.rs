@@ -1,6 +1,7 @@
 //! The VXLAN devices of the kernel, compared with those that should exist.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -191,8 +192,11 @@ impl Tunnels {
             .into_iter()
             .chain(wanted.values().map(Wanted::source));
         let addresses: Vec<IpAddr> = sources.map(|(address, _vni)| address).collect();
-        let admitted = self.policies.admit(self.port, addresses).await;
-        admitted.context("cannot change the xfrm policies for VXLAN")?;
+        if let Err(error) = self.policies.admit(self.port, addresses).await {
+            log::error!("cannot change the xfrm policies for VXLAN: {error}");
+            let cause = || io::Error::from_raw_os_error(error.raw_os_error().unwrap_or(libc::EIO)).into();
+            return Ok(wanted.values().map(|wanted| (wanted.peer, cause())).collect());
+        }
         let mut failed = BTreeMap::new();
         for (name, wanted) in wanted {
             if accepted.contains(&wanted.source())
@@ -317,8 +321,9 @@ impl Tunnels {
     }
 
     async fn delete(&mut self, name: &IfName) -> anyhow::Result<()> {
-        if let Some(device) = self.devices.remove(name) {
+        if let Some(device) = self.devices.get(name) {
             self.links.delete_index(device.index).await?;
+            self.devices.remove(name);
         }
         Ok(())
     }
