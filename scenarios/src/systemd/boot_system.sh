@@ -26,6 +26,8 @@ if [ ! -s etc/machine-id ] || [ ! -e etc/systemd/system/lab.target ]; then
     # Without a machine id, systemd assumes a first boot.
     tr -d - </proc/sys/kernel/random/uuid >etc/machine-id
     cp "$directory/units/lab.target" etc/systemd/system
+    # dpkg starts this unit for a package with sysctls, and it would set those of the machine.
+    ln -sf /dev/null etc/systemd/system/systemd-sysctl.service
     # For a system without a bus, on a disk that is an overlay itself.
     mkdir -p etc/docker
     echo '{"storage-driver": "vfs", "exec-opts": ["native.cgroupdriver=cgroupfs"]}' >etc/docker/daemon.json
