@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::judge::nft;
 use lab::namespace::Namespace;
 use lab::requirement::Kernel;
 use lab::topology::{Container, ETHERNET, Host, Lab};
@@ -73,7 +72,7 @@ impl State {
         Ok(Self {
             addresses: addresses_of(host.namespace(), "weave")?,
             routes: host.namespace().ip(&["route"])?,
-            tables: nft::tables(host.namespace())?,
+            tables: super::tables(host.namespace())?,
             listed: host.weavectl(&["ps", "--format", "json"])?.ok()?,
         })
     }

@@ -203,7 +203,7 @@ impl Place {
         nft::apply(namespace, "add table ip others; add chain ip others theirs")?;
         let cidr = format!("{}/12", self.exposed);
         near.weavectl(&["expose", "--without-masquerade", &cidr])?.ok()?;
-        let tables = nft::tables(namespace)?;
+        let tables = super::tables(namespace)?;
         ensure!(
             tables.iter().eq(["inet weave", "ip others"]),
             "without masquerading there is {tables:?}"
@@ -224,7 +224,7 @@ impl Place {
         near.weavectl(&["expose", &cidr])?.ok()?;
         self.leaves_as_its_host("masqueraded again")?;
         near.weavectl(&["hide"])?.ok()?;
-        let tables = nft::tables(namespace)?;
+        let tables = super::tables(namespace)?;
         ensure!(
             tables.iter().eq(["inet weave", "ip others"]),
             "hide leaves {tables:?}"

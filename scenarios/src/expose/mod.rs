@@ -5,6 +5,7 @@ pub(crate) mod masquerade;
 mod rules;
 pub(crate) mod to;
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
@@ -48,4 +49,11 @@ fn addresses_of(namespace: &Namespace, device: &str) -> Result<Vec<String>> {
     let mut texts: Vec<String> = all.filter_map(text).collect();
     texts.sort();
     Ok(texts)
+}
+
+/// Returns the tables of nftables, without the one that follows connection tracking in its own time
+fn tables(namespace: &Namespace) -> Result<BTreeSet<String>> {
+    let mut tables = lab::judge::nft::tables(namespace)?;
+    tables.remove("inet weave-notrack");
+    Ok(tables)
 }

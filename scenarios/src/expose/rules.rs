@@ -16,14 +16,8 @@ const REPAIRED: Duration = Duration::from_secs(1);
 
 pub(super) fn act(place: &Place) -> Result<()> {
     let namespace = place.near.namespace();
-    let tables = nft::tables(namespace)?;
-    ensure!(
-        tables
-            .iter()
-            .filter(|table| *table != "inet weave-notrack")
-            .eq(TABLES),
-        "an exposed host has {tables:?}"
-    );
+    let tables = super::tables(namespace)?;
+    ensure!(tables.iter().eq(TABLES), "an exposed host has {tables:?}");
     let both = || {
         TABLES
             .map(|name| nft::table(namespace, name))
@@ -51,7 +45,7 @@ pub(super) fn act(place: &Place) -> Result<()> {
     place.leaves_as_its_host("after a flush")?;
     place.among_themselves()?;
     ensure!(
-        nft::tables(namespace)?.contains("ip others"),
+        super::tables(namespace)?.contains("ip others"),
         "somebody else's table is gone"
     );
 

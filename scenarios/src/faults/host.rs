@@ -76,7 +76,7 @@ pub(super) fn forward_drop(lab: &mut Lab) -> Result<()> {
         host,
         "nft 'add table inet lab; add chain inet lab forward { type filter hook forward priority 0; policy drop; }'",
     )?;
-    why_names(from, to, Cause::LostOnHost, "weavectl check")?;
+    why_names(from, to, Cause::HostProblem, "inet lab forward")?;
     let remedy = "nft insert rule inet lab forward iifname weave accept";
     check_names(&to.host, &[], "forward", remedy)?;
     sh(host, remedy)?;

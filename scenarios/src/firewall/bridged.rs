@@ -52,7 +52,27 @@ pub(super) fn nat(lab: &mut Lab) -> Result<()> {
     all_pass().context("after a flush")?;
     sh(host, "iptables-legacy -w -t nat -F")?;
     untracked(&sites)?;
-    service(&sites)
+    service(&sites)?;
+    among_many_rules(&sites)
+}
+
+/// The exemption returns at once, although so many rules are read only once a minute
+fn among_many_rules(sites: &[Site; 2]) -> Result<()> {
+    let host = sites[0].host.namespace();
+    let rules = format!("-A MANY -m comment --comment {:0200}\n", 0).repeat(5000);
+    let file = sites[0].host.files().join("rules");
+    std::fs::write(&file, format!("*raw\n:MANY -\n{rules}COMMIT\n"))?;
+    sh(host, &format!("iptables-legacy-restore -w <{}", file.display()))?;
+    for _ in 0..3 {
+        sh(
+            host,
+            "iptables -t nat -A POSTROUTING -j MASQUERADE; nft delete table inet weave-nonat",
+        )?;
+        wait_until("the exemption is back", PATIENCE, || {
+            Ok(nft::tables(host)?.contains("inet weave-nonat"))
+        })?;
+    }
+    Ok(())
 }
 
 /// VXLAN takes no entries of the connection table, unless a rule accepts it by its state

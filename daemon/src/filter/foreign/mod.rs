@@ -140,7 +140,11 @@ impl ForeignRules {
                 log::debug!("cannot read the rules of other programs: nft: {error}");
                 self.survey.assume_the_worst();
                 match error {
-                    SubprocessError::Slow(_) => (5 * AUDIT_INTERVAL, 5 * AUDIT_INTERVAL),
+                    SubprocessError::Slow(_) => {
+                        // A host with so many rules has NAT as well.
+                        self.survey.translates = true;
+                        (5 * AUDIT_INTERVAL, 5 * AUDIT_INTERVAL)
+                    }
                     SubprocessError::Run(_) | SubprocessError::Refused(_) => (RETRY, INTERVAL),
                 }
             }
@@ -166,19 +170,17 @@ impl ForeignRules {
     }
 
     async fn write_tables(&mut self) {
-        let Host {
-            links, device, vxlan, ..
-        } = &self.host;
+        let Host { device, vxlan, .. } = &self.host;
         for (at, purpose) in Purpose::ALL.into_iter().enumerate() {
             let (table, survey) = (purpose.table(device), &self.survey);
             let content = match purpose {
                 Purpose::NoNat
                     if survey.translates && Family::ALL.iter().any(|family| self.is_at_risk(*family)) =>
                 {
-                    let Ok(Some(bridge)) = links.link(device).await else {
+                    let Ok(content) = self.no_nat().await else {
                         continue;
                     };
-                    bridge.mac.map(|mac| tables::no_nat(device, mac))
+                    content
                 }
                 Purpose::NoTrack if survey.tracks && !survey.needs_tracking => Some(tables::no_track(*vxlan)),
                 Purpose::Ipv6 if self.is_at_risk(Family::V6) => Some(tables::ipv6_use(device)),
@@ -201,6 +203,11 @@ impl ForeignRules {
                 }
             }
         }
+    }
+
+    async fn no_nat(&self) -> Result<Option<String>, link::NetlinkError> {
+        let bridge = self.host.links.link(&self.host.device).await?;
+        Ok(bridge.and_then(|bridge| Some(tables::no_nat(&self.host.device, bridge.mac?))))
     }
 
     fn sources(&self, addresses: impl Fn() -> Vec<IpNetwork>) -> Sources {
@@ -235,7 +242,13 @@ impl ForeignRules {
         };
         let mut cut = prober.first_cut(&sources).await?;
         if cut.is_some() && self.reported.is_none() {
-            // The cause may be a new policy, which weaved overrides.
+            // The cause may be a new policy, which weaved overrides, or a flush that no survey has seen yet.
+            let table = Purpose::NoNat.table(device);
+            if self.survey.own.contains_key(&table)
+                && let Ok(Some(content)) = self.no_nat().await
+            {
+                let _repeated_after_next_survey = tables::write(&table, Some(&content)).await;
+            }
             self.host.own_rules.reconcile().await;
             cut = prober.first_cut(&sources).await?;
         }
