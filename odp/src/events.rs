@@ -6,6 +6,8 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use neli::consts::socket::NlFamily;
 use neli::socket::NlSocket;
 use neli::utils::Groups;
+use openvswitch_sys::Vport;
+use openvswitch_sys::netlink::{Messages, Payload};
 use openvswitch_sys::uapi::*;
 
 use crate::error::{OpenError, no_family};
@@ -35,16 +37,31 @@ impl VportEvents {
             .map_err(OpenError::Socket)?;
         Ok(Self {
             fd: raw::into_fd(socket),
-            slots: Slots::new(1),
+            slots: Slots::new(NOTIFICATION),
         })
     }
 
     /// Discards a batch of notifications; returns whether there was any, after which the ports have to be listed
     /// again
     pub fn clear(&mut self) -> io::Result<bool> {
-        let filled = self.slots.fill_all(self.fd.as_fd())?;
-        Ok(filled.count > 0 || filled.overrun)
+        self.clear_known(|_port| false)
     }
+
+    /// Like [`VportEvents::clear`], but ignores the addition or change of a port that the caller knows
+    pub fn clear_known(&mut self, is_known: impl Fn(&Vport) -> bool) -> io::Result<bool> {
+        let filled = self.slots.fill_all(self.fd.as_fd())?;
+        let mut ports = self.slots.datagrams().map(existing_port);
+        Ok(filled.overrun || !ports.all(|port| port.as_ref().is_some_and(&is_known)))
+    }
+}
+
+/// Returns the port of a notification, unless it was removed
+fn existing_port(datagram: &[u8]) -> Option<Vport> {
+    let Payload::Generic(generic) = Messages::new(datagram).next()?.ok()?.decode().ok()? else {
+        return None;
+    };
+    let port = Vport::decode(generic.ovs().ok()?.1).ok()?;
+    (generic.command != OVS_VPORT_CMD_DEL).then_some(port)
 }
 
 impl AsFd for VportEvents {
@@ -56,3 +73,5 @@ impl AsFd for VportEvents {
 /// Notifications of some hundred ports at once
 const RECEIVE_BUFFER: usize = 1024 * 1024;
 const FAMILY_REPLY: usize = 16 * 1024;
+/// A longer notification counts as a change
+const NOTIFICATION: usize = 1024;

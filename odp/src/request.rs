@@ -143,8 +143,19 @@ impl Requests {
         reply: impl FnMut(Generic<'_>) -> Result<(), DecodeError>,
     ) -> Result<BTreeMap<usize, i32>, RequestError> {
         let result = self.send_and_receive(reply);
+        self.finish(result)
+    }
+
+    /// Prepares for the next exchange
+    ///
+    /// After an overflow the kernel drops all replies until the socket is empty, and it starts no dump before the
+    /// previous one was read.
+    fn finish<T>(&mut self, result: Result<T, RequestError>) -> Result<T, RequestError> {
         self.batch.clear();
         self.starts.clear();
+        if result.is_err() {
+            while self.socket.recv(&mut self.reply, Msg::DONTWAIT).is_ok() {}
+        }
         result
     }
 
@@ -186,11 +197,9 @@ impl Requests {
         decode: impl Fn(&Generic<'_>) -> Result<T, DecodeError>,
     ) -> Result<Vec<T>, RequestError> {
         let dumped = (0..DUMP_ATTEMPTS).find_map(|_attempt| self.dump_once(&decode).transpose());
-        self.batch.clear();
-        self.starts.clear();
-        dumped.unwrap_or(Err(RequestError::DumpInterrupted {
+        self.finish(dumped.unwrap_or(Err(RequestError::DumpInterrupted {
             attempts: DUMP_ATTEMPTS,
-        }))
+        })))
     }
 
     /// Dumps a table; returns none if changes to the table interrupted the dump
@@ -290,3 +299,31 @@ const REPLY: usize = 128 * 1024;
 /// Only a broken kernel needs any time: replies are there before the request's system call returns
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 const DUMP_ATTEMPTS: u32 = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_replies_do_not_affect_the_next_exchange() {
+        // No kernel has this family, so each request is refused.
+        let call = Call {
+            family: u16::MAX,
+            version: 1,
+            command: 1,
+            dp_ifindex: 0,
+        };
+        let mut requests = Requests::open().unwrap();
+        raw::set_receive_buffer(raw::borrow(&requests.socket), 4096).unwrap();
+        while !requests.is_full() {
+            requests.push(call, 0, |_none| {}).unwrap();
+        }
+        let lost = requests.exchange(|_reply| Ok(()));
+        assert!(matches!(lost, Err(RequestError::RepliesLost)), "{lost:?}");
+        requests.push(call, 0, |_none| {}).unwrap();
+        assert_eq!(
+            requests.exchange(|_reply| Ok(())).unwrap(),
+            [(0, libc::ENOENT)].into()
+        );
+    }
+}

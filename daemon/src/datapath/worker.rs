@@ -51,6 +51,8 @@ pub(super) struct Worker<D, U> {
     tap: IfName,
     /// Names and roles of all ports
     ports: BTreeMap<PortNo, (String, PortRole)>,
+    /// The last read of the ports failed
+    are_ports_stale: bool,
     /// VXLAN ports
     tunnels: Tunnels,
     /// Neighbors that may use fastdp
@@ -102,6 +104,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             control,
             tap: config.tap.clone(),
             ports: BTreeMap::new(),
+            are_ports_stale: false,
             tunnels: Tunnels::new(config.vxlan_port, config.clear_neighbors),
             fastdp: BTreeMap::new(),
             paths: BTreeMap::new(),

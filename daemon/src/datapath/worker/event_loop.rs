@@ -6,7 +6,7 @@ use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use odp::{Dpif, Upcalls, UpcallsReceived, VportEvents};
+use odp::{Dpif, Upcalls, UpcallsReceived, Vport, VportEvents};
 use overlay::DropReason;
 
 use super::Worker;
@@ -55,7 +55,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         while let Ok(message) = messages.try_recv() {
             self.handle(message, now);
         }
-        if ready.ports_changed
+        if (ready.ports_changed || self.are_ports_stale && now >= self.next_dispatch_check)
             && let Err(error) = self.read_ports(now)
         {
             log::error!("cannot read the datapath's ports: {error:#}");
@@ -89,10 +89,15 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         if is_woken {
             let _empty = signals.wake.read();
         }
+        let is_known = |vport: &Vport| {
+            self.ports
+                .get(&vport.port)
+                .is_some_and(|(name, _)| *name == vport.name)
+        };
         let ports_changed = is_notified
-            && port_events.clear().unwrap_or_else(|error| {
+            && port_events.clear_known(is_known).unwrap_or_else(|error| {
                 log::error!("cannot watch the datapath's ports: {error}");
-                false
+                true
             });
         Ready {
             ports_changed,

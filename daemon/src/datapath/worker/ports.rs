@@ -15,8 +15,15 @@ use crate::control_task::Input;
 impl<D: Dpif, U: Upcalls> Worker<D, U> {
     /// Makes a device a port
     pub(super) fn add_port(&mut self, device: &IfName, now: Instant) -> anyhow::Result<()> {
-        self.dpif.add_vport(&self.datapath, &netdev(device))?;
-        self.read_ports(now)
+        let port = self.dpif.add_vport(&self.datapath, &netdev(device))?;
+        match self.ports.get(&port) {
+            Some((name, _)) if name == device.as_str() => {}
+            None if *device != self.tap => {
+                self.port_added(port, device.to_string(), PortRole::Container, now)
+            }
+            Some(_) | None => self.read_ports(now)?,
+        }
+        Ok(())
     }
 
     /// Creates the datapath again if it was deleted; returns whether it was
@@ -44,12 +51,9 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
     ///
     /// A port with another name is a new port: the kernel reuses numbers, and the TAP is known by its name.
     pub(super) fn read_ports(&mut self, now: Instant) -> anyhow::Result<()> {
-        let found: BTreeMap<PortNo, Vport> = self
-            .dpif
-            .vports(&self.datapath)?
-            .into_iter()
-            .map(|vport| (vport.port, vport))
-            .collect();
+        let found = self.dpif.vports(&self.datapath);
+        self.are_ports_stale = found.is_err();
+        let found: BTreeMap<PortNo, Vport> = found?.into_iter().map(|vport| (vport.port, vport)).collect();
         let removed: Vec<PortNo> = self
             .ports
             .iter()
@@ -73,11 +77,15 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
                 VportKind::Netdev => PortRole::Container,
                 VportKind::Other(_) => continue,
             };
-            self.ports.insert(port, (vport.name, role));
-            self.switch.port_added(port, role, now);
+            self.port_added(port, vport.name, role, now);
         }
         self.take_outputs();
         Ok(())
+    }
+
+    fn port_added(&mut self, port: PortNo, name: String, role: PortRole, now: Instant) {
+        self.ports.insert(port, (name, role));
+        self.switch.port_added(port, role, now);
     }
 
     fn port_removed(&mut self, port: PortNo, now: Instant) {

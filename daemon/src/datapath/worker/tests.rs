@@ -222,6 +222,20 @@ fn replaces_a_renamed_port_and_deletes_its_flows() {
 }
 
 #[test]
+fn adds_a_port_without_a_dump_and_repeats_a_failed_dump() {
+    let mut host = Host::new();
+    host.kernel.fail_next_port_dump();
+    let port = host.add_container("vethwepl1");
+
+    host.kernel.rename_device(port, "vethwepl2");
+    host.turn(true);
+    host.turn_after(DISPATCH_INTERVAL);
+
+    let dump = host.request(Message::DumpFlows).unwrap();
+    assert_eq!(dump.ports.get(&port).map(String::as_str), Some("vethwepl2"));
+}
+
+#[test]
 fn creates_vxlan_ports_when_a_neighbor_needs_them() {
     let mut host = Host::new();
     let port = host.add_container("vethwepl1");

@@ -31,6 +31,7 @@ struct Kernel {
     datapath: Option<Table>,
     sent: Vec<Sent>,
     is_vxlan_blocked: bool,
+    fails_next_port_dump: bool,
 }
 
 struct Table {
@@ -55,6 +56,10 @@ impl FakeKernel {
     /// Sets whether another program uses the UDP ports of VXLAN
     pub(super) fn block_vxlan(&self, is_blocked: bool) {
         self.0.borrow_mut().is_vxlan_blocked = is_blocked;
+    }
+
+    pub(super) fn fail_next_port_dump(&self) {
+        self.0.borrow_mut().fails_next_port_dump = true;
     }
 
     pub(super) fn delete_datapath(&self) {
@@ -166,6 +171,9 @@ impl Dpif for FakeKernel {
     }
 
     fn vports(&mut self, dp: &Datapath) -> Result<Vec<Vport>, RequestError> {
+        if std::mem::take(&mut self.0.borrow_mut().fails_next_port_dump) {
+            return Err(RequestError::RepliesLost);
+        }
         let vport = |(port, (name, kind)): (&PortNo, &(String, VportKind))| Vport {
             port: *port,
             name: name.clone(),
