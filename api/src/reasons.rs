@@ -89,6 +89,7 @@ reasons! {
         SleeveNoKey "sleeve_no_key" "sleeve: no key from the peer"
         SleeveMalformed "sleeve_malformed" "sleeve: malformed frame"
         SleeveSendFull "sleeve_send_full" "sleeve: send buffer full"
+        SleeveReceiveFull "sleeve_receive_full" "sleeve: receive buffer full"
         SleeveSendFailed "sleeve_send_failed" "sleeve: send failed"
         SleeveTapRefused "sleeve_tap_refused" "sleeve: frame refused by the TAP device"
         SleeveControlFull "sleeve_control_full" "sleeve: control queue full"
@@ -130,6 +131,8 @@ reasons! {
         DnsRefusedClient "dns_refused_client" "dns: query of a client that is not allowed"
         DnsConnectionLimit "dns_connection_limit" "dns: connection beyond the limit"
         DnsDropped "dns_dropped" "dns: malformed query, or query beyond the limit"
+        DnsReceiveFull "dns_receive_full" "dns: receive buffer full"
+        NetlinkReceiveFull "netlink_receive_full" "netlink: receive buffer full, devices and routes read again"
         RefusedFromContainers "refused_from_containers" "connection of a container to a port of weaved"
     }
 }

@@ -46,12 +46,22 @@ impl AddressPool {
         own_devices: &[IfName],
     ) -> anyhow::Result<Option<Self>> {
         let last = store.value::<Ipv4Network>(Slot::RANGE)?;
-        let Some(range) = choose(
-            options.ipalloc.ipalloc_range,
-            last,
-            &routed(links, own_devices).await?,
-        )?
-        else {
+        let option = options.ipalloc.ipalloc_range;
+        let ranges = match option {
+            Some(IpallocRange::Off) => Vec::new(),
+            Some(IpallocRange::Auto) if last.is_some() => Vec::new(),
+            Some(IpallocRange::Range(range)) => vec![range],
+            Some(IpallocRange::Auto) | None => candidates().collect(),
+        };
+        // One route for each range before the first free one
+        let mut routes = Vec::new();
+        for range in ranges {
+            match overlapping(range, &routed(links, own_devices, &[range]).await?) {
+                Some(route) => routes.push(route.clone()),
+                None => break,
+            }
+        }
+        let Some(range) = choose(option, last, &routes)? else {
             return Ok(None);
         };
         if options.ipalloc.ipalloc_range == Some(IpallocRange::Auto) {
@@ -169,7 +179,7 @@ pub(crate) async fn refuse_routed(
     if given.is_empty() {
         return Ok(());
     }
-    let routes = routed(links, own_devices)
+    let routes = routed(links, own_devices, &given)
         .await
         .map_err(|error| ApiError::new(ErrorKind::Internal, format!("{error:#}")))?;
     let overlap = |address: Ipv4Network| Some((address, overlapping(address, &routes)?));
@@ -184,22 +194,28 @@ pub(crate) async fn refuse_routed(
     }
 }
 
-/// Returns the networks that this host reaches through other devices than its own
-async fn routed(links: &Links, own_devices: &[IfName]) -> anyhow::Result<Vec<Routed>> {
-    let devices = links.list().await?;
+/// Returns the networks that this host reaches through other devices than its own, as far as they overlap `ranges`
+async fn routed(
+    links: &Links,
+    own_devices: &[IfName],
+    ranges: &[Ipv4Network],
+) -> anyhow::Result<Vec<Routed>> {
+    let devices = links.devices().await?;
     let name = |index: &u32| {
         devices
             .iter()
             .find(|device| device.index == *index)
             .map(|device| &device.name)
     };
-    let routes = links.routes().await?;
+    let ranges: Vec<IpNetwork> = ranges.iter().copied().map(IpNetwork::V4).collect();
+    let routes = links.routes_overlapping(&ranges).await?;
     let theirs = routes.iter().filter_map(|route| {
-        let device = route.devices.iter().find_map(name)?;
-        (!own_devices.contains(device)).then(|| Routed {
-            network: route.destination,
-            device: device.to_string(),
-        })
+        let mut hops = route.devices.iter().filter_map(name);
+        hops.find(|device| !own_devices.contains(device))
+            .map(|device| Routed {
+                network: route.destination,
+                device: device.to_string(),
+            })
     });
     Ok(theirs.collect())
 }
@@ -207,6 +223,7 @@ async fn routed(links: &Links, own_devices: &[IfName]) -> anyhow::Result<Vec<Rou
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{on_a_host, sh};
 
     fn routes(networks: &[&str]) -> Vec<Routed> {
         let route = |network: &&str| Routed {
@@ -284,5 +301,16 @@ mod tests {
             choose(Some(IpallocRange::Auto), None, &routed).unwrap(),
             range("172.20.0.0/14")
         );
+    }
+
+    #[test]
+    fn considers_all_hops_of_a_multipath_route() {
+        on_a_host(|links| async move {
+            sh("ip link add weave up type veth peer eth0; ip link set eth0 up");
+            sh("ip route add 10.5.0.0/16 nexthop dev weave nexthop dev eth0");
+            let address = AddressSpec::Address("10.5.0.1/24".parse().unwrap());
+            let refused = refuse_routed(&links, &["weave".parse().unwrap()], &[address]).await;
+            assert!(refused.unwrap_err().message.contains("via eth0"));
+        });
     }
 }

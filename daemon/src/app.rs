@@ -16,7 +16,7 @@ use api::{
 };
 use control::MeshRequest;
 use ipnetwork::IpNetwork;
-use link::KernelDrops;
+use link::{KernelDrops, Links};
 use model::{ContainerId, Domain, NetworkName};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
@@ -69,6 +69,7 @@ pub(crate) struct App {
     pub(crate) datapath: Datapath,
     /// Packet threads
     pub(crate) sleeve: Sleeve,
+    pub(crate) links: Links,
     /// Repairs on this host
     pub(crate) repairs: Repairs,
     /// Persistent state

@@ -5,23 +5,23 @@
 //! handles as any other loss.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use gossip::{ConnId, Disconnect};
-use model::{Bucket, Rate, Target};
+use model::{Bucket, Rate};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio_util::task::TaskTracker;
 
 use crate::control_task::Input;
+use crate::dial::ShortLived;
 
 /// Maximum number of messages in the queue to one peer; a full table of a large mesh has a few hundred
 const WRITE_QUEUE: usize = 1024;
@@ -37,8 +37,6 @@ const READ: Rate = Rate {
 };
 /// Longest delay after a read
 const MAX_READ_DELAY: Duration = Duration::from_secs(1);
-/// Time limit for a connection attempt; a host that drops the packets never responds
-const DIAL_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time limit for the acknowledgment of sent data; heartbeats prove only that the data path works
 const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for a closing connection to send its queue
@@ -110,6 +108,9 @@ impl Writer {
 #[derive(Debug)]
 pub(crate) struct Connections {
     writers: BTreeMap<ConnId, Writer>,
+    /// Remote address and start of each outgoing connection
+    dialed: BTreeMap<ConnId, (SocketAddr, Instant)>,
+    short_lived: ShortLived,
     /// Size of all queues
     queued: Arc<AtomicUsize>,
     inputs: mpsc::Sender<Input>,
@@ -121,6 +122,8 @@ impl Connections {
     pub(crate) fn new(inputs: mpsc::Sender<Input>) -> Self {
         Self {
             writers: BTreeMap::new(),
+            dialed: BTreeMap::new(),
+            short_lived: ShortLived::default(),
             queued: Arc::default(),
             inputs,
             tasks: TaskTracker::new(),
@@ -153,6 +156,17 @@ impl Connections {
         self.writers.insert(conn, writer);
     }
 
+    /// Like [`Connections::adopt`], for an outgoing connection to `remote`
+    pub(crate) fn adopt_dialed(&mut self, conn: ConnId, stream: TcpStream, remote: SocketAddr) {
+        self.dialed.insert(conn, (remote, Instant::now()));
+        self.adopt(conn, stream);
+    }
+
+    /// Returns the addresses whose last outgoing connection ended at once
+    pub(crate) fn short_lived(&self) -> ShortLived {
+        self.short_lived.clone()
+    }
+
     /// Queues bytes
     ///
     /// # Errors
@@ -174,14 +188,14 @@ impl Connections {
 
     /// Closes a connection without sending its queue
     pub(crate) fn abort(&mut self, conn: ConnId) {
-        if let Some(writer) = self.writers.remove(&conn) {
+        if let Some(writer) = self.remove(conn) {
             writer.tasks.iter().for_each(AbortHandle::abort);
         }
     }
 
     /// Sends the queue of a connection, then closes it
     pub(crate) fn close(&mut self, conn: ConnId) {
-        self.writers.remove(&conn);
+        self.remove(conn);
     }
 
     /// Sends all queues, then closes all connections
@@ -190,51 +204,13 @@ impl Connections {
         self.tasks.close();
         self.tasks.wait().await;
     }
-}
 
-/// Connects to `target`; returns an error message for operators
-pub(crate) async fn dial(target: Target, default_port: u16, from: IpAddr) -> Result<TcpStream, String> {
-    let address = resolve(&target, default_port).await?;
-    let connect = async {
-        let socket = if address.is_ipv4() {
-            TcpSocket::new_v4()
-        } else {
-            TcpSocket::new_v6()
-        }?;
-        if !from.is_unspecified() && from.is_ipv4() == address.is_ipv4() {
-            socket.bind(SocketAddr::new(from, 0))?;
+    fn remove(&mut self, conn: ConnId) -> Option<Writer> {
+        if let Some((remote, start)) = self.dialed.remove(&conn) {
+            self.short_lived.ended(remote, start.elapsed());
         }
-        socket.connect(address).await
-    };
-    match tokio::time::timeout(DIAL_TIMEOUT, connect).await {
-        Ok(result) => result.map_err(|error: io::Error| {
-            let cause = if error.kind() == io::ErrorKind::ConnectionRefused {
-                "connection refused (is weaved running there?)".to_owned()
-            } else {
-                error.to_string()
-            };
-            format!("cannot connect to {address}: {cause}")
-        }),
-        Err(_elapsed) => Err(format!(
-            "cannot connect to {address}: no reply within {} s (is TCP port {} open there?)",
-            DIAL_TIMEOUT.as_secs(),
-            address.port()
-        )),
+        self.writers.remove(&conn)
     }
-}
-
-async fn resolve(target: &Target, default_port: u16) -> Result<SocketAddr, String> {
-    if let Some(address) = target.address(default_port) {
-        return Ok(address);
-    }
-    let port = target.port.unwrap_or(default_port);
-    let found = tokio::net::lookup_host((target.host.as_str(), port))
-        .await
-        .map_err(|error| format!("cannot resolve {}: {error}", target.host))?;
-    // Packets over IPv4 have the shorter headers.
-    found
-        .min_by_key(SocketAddr::is_ipv6)
-        .ok_or_else(|| format!("{} has no address", target.host))
 }
 
 async fn read(conn: ConnId, mut reader: OwnedReadHalf, inputs: mpsc::Sender<Input>) {

@@ -24,8 +24,9 @@ use tokio::sync::{mpsc, watch};
 pub(crate) use self::accept::accept;
 pub(crate) use self::input::{Input, Reply};
 pub(crate) use self::queues::Queues;
-use crate::connections::{self, Connections};
+use crate::connections::Connections;
 use crate::datapath::Datapath;
+use crate::dial;
 use crate::kernel_traffic::{self, TrafficTimer};
 use crate::network::{self, Keys};
 use crate::shutdown::{Ending, Shutdown};
@@ -174,9 +175,9 @@ impl Control {
             Err(error) => Err(error.to_string()),
         });
         match connected {
-            Ok((stream, addresses)) => {
+            Ok((stream, addresses @ (_local, remote))) => {
                 if let Some(conn) = self.plane.dialed(dial, Ok(addresses), now) {
-                    self.connections.adopt(conn, stream);
+                    self.connections.adopt_dialed(conn, stream, remote);
                 }
             }
             Err(error) => {
@@ -208,9 +209,10 @@ impl Control {
     fn act(&mut self, command: Command, now: Instant) {
         match command {
             Command::Dial { dial, target } => {
-                let (inputs, port, host) = (self.inputs_sender.clone(), self.port, self.host);
+                let (inputs, short_lived) = (self.inputs_sender.clone(), self.connections.short_lived());
+                let own = SocketAddr::new(self.host, self.port);
                 tokio::spawn(async move {
-                    let result = connections::dial(target, port, host).await;
+                    let result = dial::dial(target, own, short_lived).await;
                     let _stopping = inputs.send(Input::Dialed { dial, result }).await;
                 });
             }

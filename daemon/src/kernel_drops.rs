@@ -1,8 +1,11 @@
 //! Packets of the network that the kernel drops, with its reasons.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use link::{KernelDrops, Netns};
+
+use crate::transient::{RETRY, is_transient};
 
 /// Reasons of packets that the kernel drops on each host: places in its code without a reason, heartbeats after weaved
 /// has read them, and IPv6 on devices without it
@@ -19,14 +22,22 @@ pub(crate) enum Place {
 
 /// Starts to count; none if the kernel does not report its reasons
 pub(crate) async fn open() -> Option<KernelDrops> {
-    match tokio::task::spawn_blocking(KernelDrops::open).await {
-        Ok(Ok(drops)) => Some(drops),
-        Ok(Err(error)) => {
-            log::debug!("the kernel does not report the packets that it drops: {error}");
-            None
+    try_to_open().await.ok()
+}
+
+/// Like [`open`], but waits for the end of a transient error
+pub(crate) async fn open_patiently() -> Option<KernelDrops> {
+    loop {
+        match try_to_open().await {
+            Err(error) if is_transient(&error) => tokio::time::sleep(RETRY).await,
+            opened => return opened.ok(),
         }
-        Err(_stopping) => None,
     }
+}
+
+async fn try_to_open() -> io::Result<KernelDrops> {
+    let opened = tokio::task::spawn_blocking(KernelDrops::open).await?;
+    opened.inspect_err(|error| log::debug!("the kernel does not report the packets that it drops: {error}"))
 }
 
 /// Returns the dropped packets by place and reason, without the usual reasons

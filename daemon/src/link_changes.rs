@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use link::{LinkEvent, Links, Watch};
+use link::{LinkEvent, Links, NetlinkError, Watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
+
+use crate::transient::until_read;
 
 /// Subscription to changes, until weaved stops
 pub(crate) struct LinkChanges {
@@ -29,6 +31,14 @@ impl LinkChanges {
         self.stop.run_until_cancelled(self.watch.next()).await.flatten()
     }
 
+    /// Repeats a read of `what` until it succeeds, because no further event may come; none when weaved stops
+    pub(crate) async fn read<T, F>(&self, what: &str, read: impl FnMut() -> F) -> Option<T>
+    where
+        F: Future<Output = Result<T, NetlinkError>>,
+    {
+        self.stop.run_until_cancelled(until_read(what, read)).await
+    }
+
     /// Waits for a change that matters to the caller; returns false when weaved stops
     pub(crate) async fn wait_for(&mut self, concerns: impl Fn(&LinkEvent) -> bool) -> bool {
         while let Some(event) = self.next().await {
@@ -42,6 +52,8 @@ impl LinkChanges {
     /// Skips the rest of a burst for this time
     pub(crate) async fn skip(&mut self, burst: Duration) {
         let end = Instant::now() + burst;
-        while let Ok(Some(_event)) = timeout_at(end, self.watch.next()).await {}
+        while Instant::now() < end
+            && let Ok(Some(_event)) = timeout_at(end, self.watch.next()).await
+        {}
     }
 }

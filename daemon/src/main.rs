@@ -17,6 +17,7 @@ mod container_side;
 mod control_client;
 mod control_task;
 mod datapath;
+mod dial;
 mod dns_server;
 mod filter;
 mod host_leg;
@@ -47,6 +48,7 @@ mod switch_drops;
 #[cfg(test)]
 mod testing;
 mod trace;
+mod transient;
 
 use std::process::ExitCode;
 

@@ -1,7 +1,8 @@
 //! Restores the devices of the network on this host after changes by other programs.
 //!
 //! Each event of the kernel, in the namespace of the host or of a container, starts a check of the affected devices; a
-//! complete check follows every 30 s. A check reads the state and changes only differences.
+//! complete check follows every 30 s. A check reads the state and changes only differences. One that fails for a
+//! transient reason changes no verdict, and is repeated.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -20,11 +21,14 @@ use crate::datapath::{Datapath, Devices};
 use crate::host_leg::HostLeg;
 use crate::repairs::Repairs;
 use crate::sleeve::Sleeve;
+use crate::transient::{RETRY, is_transient};
 
 /// Delay after a change, because changes come in bursts
 const BURST_DELAY: Duration = Duration::from_millis(50);
 /// Interval of complete checks
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// Number of containers that a complete check enters in turn, if events report the changes in all
+const AUDITED: usize = 64;
 
 /// Compares the actual state with the wanted state, and restores it
 #[derive(Debug)]
@@ -53,24 +57,20 @@ impl Reconciler {
                 return;
             }
         };
-        let mut containers = match self.links.watch_others().await {
-            Ok(watch) => Some(watch),
-            Err(error) => {
-                let error = anyhow::Error::from(error);
-                log::warn!(
-                    "changes inside containers are repaired after up to {CHECK_INTERVAL:?}: {error:#}"
-                );
-                None
-            }
-        };
+        let mut containers = self.watch_containers(log::Level::Warn).await;
         // The first check is complete, because containers may have changed while weaved was not running.
-        let mut scope = Scope::All;
+        let (mut scope, mut is_complete) = (Scope::All, true);
         let mut next_complete = Instant::now() + CHECK_INTERVAL;
+        let mut last_audited = -1;
         loop {
-            self.check(&scope).await;
-            scope = Scope::In(BTreeSet::new());
+            let is_done = self.check(&scope, is_complete).await;
             // Ends with the next complete check, or with the end of a burst of changes.
             let mut deadline = next_complete;
+            if is_done {
+                (scope, is_complete) = (Scope::In(BTreeSet::new()), false);
+            } else {
+                deadline = Instant::now() + RETRY;
+            }
             loop {
                 tokio::select! {
                     () = stop.cancelled() => return,
@@ -86,23 +86,62 @@ impl Reconciler {
                 }
             }
             if Instant::now() >= next_complete {
-                scope = Scope::All;
+                if containers.is_none() {
+                    containers = self.watch_containers(log::Level::Debug).await;
+                    scope = Scope::All;
+                }
+                self.audit(&mut scope, &mut last_audited).await;
+                is_complete = true;
                 next_complete = Instant::now() + CHECK_INTERVAL;
             }
         }
     }
 
-    async fn check(&self, scope: &Scope) {
-        let name = self.host_leg.device();
-        let switch = self.restore_switch(*scope == Scope::All).await;
-        let problem = |error: &anyhow::Error| format!("cannot restore it, containers are cut off: {error:#}");
-        self.repairs
-            .set_problem(ProblemKind::Switch, name, switch.as_ref().err().map(problem));
-        if let Ok(devices) = switch {
-            self.check_range(&devices);
-            self.check_dns_address(&devices);
-            self.attachments.reconcile(&devices, scope, &self.repairs).await;
+    /// Subscribes to changes inside containers; logs a failure with this level
+    async fn watch_containers(&self, level: log::Level) -> Option<NamespacesWatch> {
+        let opened = self.links.watch_others().await.map_err(anyhow::Error::from);
+        if let Err(error) = &opened {
+            log::log!(
+                level,
+                "changes inside containers are repaired after up to {CHECK_INTERVAL:?}: {error:#}"
+            );
         }
+        opened.ok()
+    }
+
+    /// Prepares a complete check: reads all devices, and adds the containers after the namespace `last` to the scope
+    async fn audit(&self, scope: &mut Scope, last: &mut i32) {
+        if let Err(error) = self.links.verify_cache().await {
+            log::debug!("cannot read all devices: {error}");
+        }
+        let devices = self.links.devices().await.unwrap_or_default();
+        let ports = devices.iter().filter(|device| self.datapath.has_port(device));
+        let all: BTreeSet<i32> = ports.filter_map(|port| port.peer_netns).collect();
+        for netns in all.range(last.saturating_add(1)..).chain(&all).take(AUDITED) {
+            scope.add(NamespaceChange::In(*netns));
+            *last = *netns;
+        }
+    }
+
+    /// Returns false if the check has to be repeated
+    async fn check(&self, scope: &Scope, is_complete: bool) -> bool {
+        let name = self.host_leg.device();
+        match self.restore_switch(is_complete).await {
+            Ok(devices) => {
+                self.repairs.set_problem(ProblemKind::Switch, name, None);
+                self.check_range(&devices);
+                self.check_dns_address(&devices);
+                return self.attachments.reconcile(&devices, scope, &self.repairs).await;
+            }
+            Err(error) if is_transient(&*error) => {
+                log::warn!("cannot check {name}: {error:#}; weaved tries again")
+            }
+            Err(error) => {
+                let problem = format!("cannot restore it, containers are cut off: {error:#}");
+                self.repairs.set_problem(ProblemKind::Switch, name, Some(problem));
+            }
+        }
+        false
     }
 
     /// Reports a network of this host that has addresses of the containers
@@ -133,11 +172,10 @@ impl Reconciler {
     /// Restores the switch or bridge and the TAP
     async fn restore_switch(&self, complete: bool) -> anyhow::Result<Devices> {
         let is_new = self.datapath.restore(&self.repairs).await?;
-        let tap = self
-            .datapath
-            .restore_tap(self.sleeve.tap(), &self.repairs)
-            .await
-            .err();
+        let tap = match self.datapath.restore_tap(self.sleeve.tap(), &self.repairs).await {
+            Err(error) if is_transient(&*error) => return Err(error),
+            restored => restored.err(),
+        };
         let problem =
             tap.map(|error| format!("cannot restore it, no host is reachable by the sleeve: {error:#}"));
         self.repairs.set_problem(ProblemKind::Tap, &self.tap, problem);

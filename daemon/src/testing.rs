@@ -154,3 +154,9 @@ pub(crate) fn run(program: &str, arguments: &[&str]) -> String {
     assert!(output.status.success(), "{program} {arguments:?}: {error}");
     String::from_utf8(output.stdout).unwrap()
 }
+
+/// Returns the output of a shell script, which ends at its first error
+#[track_caller]
+pub(crate) fn sh(script: &str) -> String {
+    run("sh", &["-ec", script])
+}

@@ -17,6 +17,7 @@ mod apply;
 mod detach;
 mod pending;
 mod plan;
+mod repair;
 
 use std::fmt;
 
@@ -66,6 +67,8 @@ pub enum Step {
     CreatePair,
     /// Set the MTU of both ends
     SetMtu(u16),
+    /// Set the MTU of the host's end
+    SetHostMtu(u16),
     /// Set the sysctls of both ends
     SetSysctls,
     /// Make the host's end a port of the bridge with this index
@@ -86,7 +89,7 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::CreatePair => f.write_str("create the veth pair"),
-            Self::SetMtu(mtu) => write!(f, "set the MTU to {mtu}"),
+            Self::SetMtu(mtu) | Self::SetHostMtu(mtu) => write!(f, "set the MTU to {mtu}"),
             Self::SetSysctls => f.write_str("set the sysctls"),
             Self::SetMaster(index) => write!(f, "add the interface to bridge {index}"),
             Self::HostUp => f.write_str("activate the host's end"),

@@ -8,11 +8,9 @@ use nix::errno::Errno;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NetlinkError {
     /// Rejected by the kernel; nothing was changed
-    #[error("the kernel rejected the request")]
+    #[error("{}", rejection(*.0))]
     Kernel(#[source] Errno),
-    /// The task of the socket has ended; the effect of the request is unknown. Open new [`Links`].
-    ///
-    /// [`Links`]: crate::Links
+    /// The runtime is ending; the effect of the request is unknown
     #[error("the netlink connection is closed")]
     Closed,
     /// No reply in time; the effect of the request is unknown
@@ -29,6 +27,16 @@ pub enum NetlinkError {
     NoDevice(String),
 }
 
+const fn rejection(errno: Errno) -> &'static str {
+    // Only bridges use this number.
+    if matches!(errno, Errno::EXFULL) {
+        "the bridge has 1,023 ports, the limit of Linux; detach a container, or use Open vSwitch \
+         (--fastdp=datapath), which has room for more"
+    } else {
+        "the kernel rejected the request"
+    }
+}
+
 impl NetlinkError {
     /// Returns the errno in the kernel's reply, if any
     pub const fn errno(&self) -> Option<Errno> {
@@ -36,6 +44,27 @@ impl NetlinkError {
             Self::Kernel(errno) => Some(*errno),
             Self::Closed | Self::TimedOut | Self::Unsettled | Self::Unreadable | Self::NoDevice(_) => None,
         }
+    }
+
+    /// Returns true if a bridge has no room for another port
+    pub fn is_bridge_full(&self) -> bool {
+        self.is(Errno::EXFULL)
+    }
+
+    /// Returns true if the error tells nothing about the object of the request, and a later attempt may succeed
+    pub const fn is_transient(&self) -> bool {
+        match self {
+            Self::Kernel(errno) => matches!(
+                errno,
+                Errno::ENOBUFS | Errno::ENOMEM | Errno::EAGAIN | Errno::EINTR
+            ),
+            Self::Closed | Self::TimedOut | Self::Unsettled => true,
+            Self::Unreadable | Self::NoDevice(_) => false,
+        }
+    }
+
+    pub(crate) fn of_io(error: io::Error) -> Self {
+        Self::Kernel(Errno::from_raw(error.raw_os_error().unwrap_or(0)))
     }
 
     pub(crate) fn is(&self, errno: Errno) -> bool {

@@ -8,7 +8,7 @@
 //!
 //! Other crates handle Open vSwitch (`odp`), address allocation, iptables and packet I/O.
 //!
-//! I/O happens on the rtnetlink socket, by a task of the caller's Tokio runtime; on a short-lived thread for
+//! I/O happens on the rtnetlink socket, by Tokio's threads for blocking calls; on a short-lived thread for
 //! sockets and `/proc/sys` in another namespace, because a namespace is a property of a thread; and by
 //! synchronous ioctls in [`tap`].
 //!
@@ -41,6 +41,7 @@
 mod announce;
 pub mod arp;
 mod attach;
+mod cache;
 mod environment;
 mod error;
 mod ioctl;
@@ -53,14 +54,17 @@ mod names;
 mod namespaces;
 mod neighbor_table;
 mod netns;
+mod nexthops;
 mod packet;
 mod rtnl;
 mod rule_trace;
 mod rulesets;
+mod socket_buffers;
 mod socket_option;
 mod source_policy;
 mod state;
 pub mod sysctl;
+mod tables;
 pub mod tap;
 mod tunnels;
 mod underlay;
@@ -75,6 +79,7 @@ pub use attach::{
     DetachPlan, DetachStep, Detached, End, FailedUndo, PendingPair, PendingPairError, Step, StepError,
     UndoStep, Warning, are_pair,
 };
+pub use cache::overlap;
 pub use environment::take_variable;
 pub use error::{EnsureError, NetlinkError, OpenError};
 pub use kernel_drops::{KernelDrop, KernelDrops};
@@ -90,6 +95,7 @@ pub use packet::{
 };
 pub use rule_trace::{RuleTrace, TracedDrop};
 pub use rulesets::RulesetWatch;
+pub use socket_buffers::{set_receive_buffer, set_send_buffer, socket_drops};
 pub use source_policy::SourcePolicy;
 pub use state::{LinkKind, LinkState, RouteState};
 pub use tap::{Tap, TapError, TapOptions};

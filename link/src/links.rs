@@ -1,6 +1,6 @@
 //! Reads and changes the devices of one network namespace.
 
-use std::collections::BTreeMap;
+use std::io;
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Arc;
 
@@ -12,15 +12,17 @@ use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::address::{AddressHeaderFlags, AddressMessage};
 use rtnetlink::packet_route::link::{InfoBridge, LinkAttribute, LinkMessage, Prop};
 use rtnetlink::packet_route::nsid::{NsidAttribute, NsidMessage};
-use rtnetlink::packet_route::route::RouteMessage;
 use rtnetlink::{AddressMessageBuilder, LinkBridge, LinkBridgePort, LinkUnspec, LinkVeth};
+use tokio::sync::OnceCell;
 
+use crate::cache::Cache;
 use crate::error::{EnsureError, NetlinkError, OpenError, Tolerant};
 use crate::namespaces::NamespacesWatch;
 use crate::netns::{EnterError, Netns, NetnsId};
 use crate::rtnl::Rtnl;
 use crate::state::{self, LinkKind, LinkState, RouteState};
 use crate::sysctl::{self, Sysctl, Written};
+use crate::tables;
 use crate::watch::Watch;
 
 /// Maximum number of stations that a bridge learns; otherwise one container could fill the memory of the kernel
@@ -29,21 +31,25 @@ const MAX_STATIONS: u32 = 16_384;
 /// Devices, addresses and routes of one network namespace
 ///
 /// The namespace is fixed when the socket is opened, independently of the calling thread. Clones share one
-/// netlink socket. Requests without anything to change succeed.
+/// netlink socket and one cache. Requests without anything to change succeed.
 #[derive(Debug, Clone)]
 pub struct Links {
     pub(crate) rtnl: Rtnl,
     netns: Arc<Netns>,
+    /// Opened at its first use
+    cache: Arc<OnceCell<Arc<Cache>>>,
 }
 
 impl Links {
     /// Opens the calling thread's network namespace
-    ///
-    /// Must be called in the context of a Tokio runtime, which runs the task for the socket.
     pub fn open() -> Result<Self, OpenError> {
         let netns = Arc::new(Netns::current()?);
         let rtnl = Rtnl::open().map_err(OpenError::Socket)?;
-        Ok(Self { rtnl, netns })
+        Ok(Self {
+            rtnl,
+            netns,
+            cache: Arc::default(),
+        })
     }
 
     /// Opens another network namespace
@@ -71,31 +77,53 @@ impl Links {
         let Some(mut state) = self.bare_link(name).await? else {
             return Ok(None);
         };
-        state.addresses = self
-            .addresses_by_index()
-            .await?
-            .remove(&state.index)
-            .unwrap_or_default();
+        state.addresses = self.addresses_at(state.index).await?;
         Ok(Some(state))
     }
 
-    /// Returns all devices with their addresses
+    /// Returns all devices with their addresses, from a dump; repeated reads use [`Links::devices`]
     pub async fn list(&self) -> Result<Vec<LinkState>, NetlinkError> {
-        let table = self
-            .rtnl
-            .dump(RouteNetlinkMessage::GetLink(LinkMessage::default()))
-            .await?;
-        let mut addresses = self.addresses_by_index().await?;
-        let mut links = Vec::new();
-        for message in &table {
-            if let RouteNetlinkMessage::NewLink(message) = message
-                && let Some(mut link) = state::link(message)
-            {
-                link.addresses = addresses.remove(&link.index).unwrap_or_default();
-                links.push(link);
-            }
-        }
-        Ok(links)
+        self.rtnl.run(tables::devices).await
+    }
+
+    /// Returns all devices with their addresses, in the order of their indexes, from the cache
+    ///
+    /// It has all completed changes, except that the kernel reports that of a carrier up to a second late, and the
+    /// settings of a bridge port only once it is up.
+    pub async fn devices(&self) -> Result<Arc<Vec<LinkState>>, NetlinkError> {
+        self.cache_for_read().await?.devices().await
+    }
+
+    /// Returns the default routes, and the routes that overlap one of the networks, from the cache
+    ///
+    /// The first call for a network reads the main table.
+    pub async fn routes_overlapping(&self, networks: &[IpNetwork]) -> Result<Vec<RouteState>, NetlinkError> {
+        self.cache_for_read().await?.routes(networks.to_vec()).await
+    }
+
+    /// Corrects the cache for changes that the kernel does not report; it stays usable after a failure
+    pub async fn verify_cache(&self) -> Result<(), NetlinkError> {
+        self.cache_for_read().await?.verify().await
+    }
+
+    /// Returns the number of events that the kernel dropped because the socket of the cache was full
+    pub fn dropped_events(&self) -> u64 {
+        self.cache.get().map_or(0, |cache| cache.dropped_events())
+    }
+
+    /// Returns how often a device has lost its carrier, which a veth does when either end goes down
+    pub async fn carrier_losses(&self, name: &IfName) -> Result<Option<u32>, NetlinkError> {
+        let mut attributes = self
+            .link_message(name)
+            .await?
+            .into_iter()
+            .flat_map(|link| link.attributes);
+        Ok(attributes.find_map(|attribute| {
+            let LinkAttribute::CarrierDownCount(count) = attribute else {
+                return None;
+            };
+            Some(count)
+        }))
     }
 
     /// Returns the addresses of a device; empty if it does not exist
@@ -107,19 +135,18 @@ impl Links {
             .unwrap_or_default())
     }
 
-    /// Returns the unicast routes of the main table for IPv4 and IPv6
+    /// Returns the unicast routes of the main table for IPv4 and IPv6; see also [`Links::routes_overlapping`]
     pub async fn routes(&self) -> Result<Vec<RouteState>, NetlinkError> {
-        let table = self
-            .rtnl
-            .dump(RouteNetlinkMessage::GetRoute(RouteMessage::default()))
-            .await?;
-        let mut routes = Vec::new();
-        for message in &table {
-            if let RouteNetlinkMessage::NewRoute(message) = message {
-                routes.extend(state::route(message));
-            }
-        }
-        Ok(routes)
+        self.routes_to(|_destination| true).await
+    }
+
+    pub(crate) async fn routes_to(
+        &self,
+        is_wanted: fn(IpNetwork) -> bool,
+    ) -> Result<Vec<RouteState>, NetlinkError> {
+        self.rtnl
+            .run(move |socket| Ok(tables::routes(socket, is_wanted)?.routes))
+            .await
     }
 
     /// Creates and activates a bridge with this MTU, without spanning tree and multicast snooping, because
@@ -272,7 +299,8 @@ impl Links {
     ///
     /// Start to watch before you read the state; otherwise changes in between are missed.
     pub async fn watch(&self) -> Result<Watch, OpenError> {
-        self.netns.run(Watch::open).await?.map_err(OpenError::Socket)
+        let watch = self.cache().await?.watch().await;
+        watch.map_err(|error| OpenError::Socket(io::Error::other(error)))
     }
 
     /// Watches changes in other namespaces; needs `CAP_NET_BROADCAST`
@@ -336,11 +364,9 @@ impl Links {
     }
 
     pub(crate) async fn addresses_at(&self, index: u32) -> Result<Vec<IpNetwork>, NetlinkError> {
-        Ok(self
-            .addresses_by_index()
-            .await?
-            .remove(&index)
-            .unwrap_or_default())
+        self.rtnl
+            .run(move |socket| tables::addresses(socket, index))
+            .await
     }
 
     /// Returns the kernel's id of another namespace in this one, if it has any
@@ -379,34 +405,41 @@ impl Links {
         index.ok_or_else(|| NetlinkError::NoDevice(name.to_string()))
     }
 
-    async fn bare_link(&self, name: &IfName) -> Result<Option<LinkState>, NetlinkError> {
-        let mut message = LinkMessage::default();
-        message.attributes.push(LinkAttribute::IfName(name.to_string()));
-        match self.rtnl.fetch(RouteNetlinkMessage::GetLink(message)).await {
-            // The kernel also finds devices by alternative names.
-            Ok(RouteNetlinkMessage::NewLink(found)) => {
-                Ok(state::link(&found).filter(|state| state.name == *name))
-            }
-            Ok(_) => Ok(None),
-            Err(error) if error.is_absent() => Ok(None),
-            Err(error) => Err(error),
-        }
+    /// Returns a device without its addresses, if it exists
+    pub(crate) async fn bare_link(&self, name: &IfName) -> Result<Option<LinkState>, NetlinkError> {
+        let found = self.link_message(name).await?;
+        // The kernel also finds devices by alternative names.
+        Ok(found
+            .as_ref()
+            .and_then(state::link)
+            .filter(|state| state.name == *name))
     }
 
-    async fn addresses_by_index(&self) -> Result<BTreeMap<u32, Vec<IpNetwork>>, NetlinkError> {
-        let table = self
-            .rtnl
-            .dump(RouteNetlinkMessage::GetAddress(AddressMessage::default()))
-            .await?;
-        let mut addresses: BTreeMap<u32, Vec<IpNetwork>> = BTreeMap::new();
-        for message in &table {
-            if let RouteNetlinkMessage::NewAddress(message) = message
-                && let Some((index, address)) = state::address(message)
-            {
-                addresses.entry(index).or_default().push(address);
+    pub(crate) async fn link_message(&self, name: &IfName) -> Result<Option<LinkMessage>, NetlinkError> {
+        let mut request = LinkMessage::default();
+        request.attributes.push(LinkAttribute::IfName(name.to_string()));
+        self.rtnl.run(|socket| socket.link(request)).await
+    }
+
+    async fn cache(&self) -> Result<&Arc<Cache>, OpenError> {
+        let open = || async {
+            self.netns
+                .run(Cache::open)
+                .await?
+                .map(Arc::new)
+                .map_err(OpenError::Socket)
+        };
+        self.cache.get_or_try_init(open).await
+    }
+
+    async fn cache_for_read(&self) -> Result<&Arc<Cache>, NetlinkError> {
+        self.cache().await.map_err(|error| match error {
+            OpenError::Socket(error) | OpenError::Enter(EnterError::Thread(error)) => {
+                NetlinkError::of_io(error)
             }
-        }
-        Ok(addresses)
+            OpenError::Enter(EnterError::Setns(errno)) => NetlinkError::Kernel(errno),
+            OpenError::Enter(EnterError::Panicked) | OpenError::Netns(_) => NetlinkError::Closed,
+        })
     }
 }
 

@@ -1,5 +1,7 @@
 //! Messages of a netlink datagram (netlink(7)).
 
+use rtnetlink::packet_core::{NLA_HEADER_SIZE, NlasIterator};
+
 /// Iterator over the remaining messages of a datagram
 #[derive(Debug, Clone)]
 pub(crate) struct Messages<'a>(&'a [u8]);
@@ -29,14 +31,25 @@ impl<'a> Message<'a> {
     pub(crate) fn payload(&self) -> &'a [u8] {
         self.bytes.get(HEADER..).unwrap_or_default()
     }
+
+    /// Returns `nlmsg_flags`
+    pub(crate) const fn flags(&self) -> u16 {
+        u16::from_ne_bytes([self.bytes[6], self.bytes[7]])
+    }
+
+    /// Returns `nlmsg_seq`
+    pub(crate) const fn sequence(&self) -> u32 {
+        u32::from_ne_bytes([self.bytes[8], self.bytes[9], self.bytes[10], self.bytes[11]])
+    }
 }
 
-/// Returns the value of the first attribute of a type
+/// Returns the value of the attribute of this type
 pub(crate) fn attribute(attributes: &[u8], kind: u16) -> Option<&[u8]> {
-    let mut all = rtnetlink::packet_core::NlasIterator::new(attributes).map_while(Result::ok);
-    let found = all.find(|attribute| attribute.kind() == kind)?;
-    let (end, length) = (usize::from(found.length()), found.value_length());
-    found.into_inner().get(end - length..end)
+    let found = NlasIterator::new(attributes)
+        .map_while(Result::ok)
+        .find(|found| found.kind() == kind)?;
+    let length = usize::from(found.length());
+    found.into_inner().get(NLA_HEADER_SIZE..length)
 }
 
 impl<'a> Iterator for Messages<'a> {

@@ -12,7 +12,9 @@ use rtnetlink::sys::{Socket, SocketAddr};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Watches devices, addresses and IPv4 routes in all namespaces that have an id in this one
+use crate::socket_buffers::set_receive_buffer;
+
+/// Watches devices and addresses in all namespaces that have an id in this one
 ///
 /// One socket serves all namespaces. It reports only that something changed; the reader then reads the state
 /// there.
@@ -33,7 +35,7 @@ impl NamespacesWatch {
     pub(crate) fn open() -> io::Result<Self> {
         let mut socket = Socket::new(NETLINK_ROUTE)?;
         socket.set_non_blocking(true)?;
-        socket.set_rx_buf_sz(RECEIVE_BUFFER)?;
+        set_receive_buffer(&socket, RECEIVE_BUFFER)?;
         socket.set_listen_all_namespaces(true)?;
         let groups = GROUPS
             .iter()
@@ -96,11 +98,10 @@ fn receive(socket: RawFd) -> io::Result<Option<i32>> {
     }))
 }
 
-const GROUPS: [MulticastGroup; 4] = [
+const GROUPS: [MulticastGroup; 3] = [
     MulticastGroup::Link,
     MulticastGroup::Ipv4Ifaddr,
     MulticastGroup::Ipv6Ifaddr,
-    MulticastGroup::Ipv4Route,
 ];
 const RECEIVE_BUFFER: usize = 1 << 20;
 

@@ -17,6 +17,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 pub use self::probes::{OffloadSocket, TunnelReader};
+use crate::socket_buffers::set_receive_buffer;
 use crate::socket_option::{get_option, set_option};
 
 /// `AF_PACKET` socket of one device, for a thread that may block
@@ -110,7 +111,7 @@ impl OversizeSocket {
         let fd = socket(libc::SOCK_NONBLOCK)?;
         attach_filter(&fd, &oversize(mtu, remote.is_ipv4()))?;
         set_option(&fd, libc::SOL_PACKET, PACKET_VNET_HDR, &1_i32)?;
-        set_option(&fd, libc::SOL_SOCKET, libc::SO_RCVBUF, &OVERSIZE_QUEUE)?;
+        set_receive_buffer(&fd, OVERSIZE_QUEUE)?;
         bind(&fd, index, libc::ETH_P_ALL as u16)?;
         // SAFETY: the descriptor stays open until it is dropped with the `AsyncFd`.
         let fd = unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?;
@@ -262,12 +263,12 @@ const fn oversize(mtu: u16, kernel_fragments: bool) -> [libc::sock_filter; 15] {
     ]
 }
 
-const fn step(code: u32, jt: u8, jf: u8, k: u32) -> libc::sock_filter {
+pub(crate) const fn step(code: u32, jt: u8, jf: u8, k: u32) -> libc::sock_filter {
     let code = code as u16;
     libc::sock_filter { code, jt, jf, k }
 }
 
-fn attach_filter(fd: &OwnedFd, filter: &[libc::sock_filter]) -> Result<(), Errno> {
+pub(crate) fn attach_filter(fd: &impl AsRawFd, filter: &[libc::sock_filter]) -> Result<(), Errno> {
     let program = libc::sock_fprog {
         len: filter.len() as libc::c_ushort,
         filter: filter.as_ptr().cast_mut(),
@@ -302,16 +303,16 @@ fn bind(fd: &OwnedFd, index: u32, protocol: u16) -> Result<(), Errno> {
 }
 
 const LOAD_WORD: u32 = libc::BPF_LD | libc::BPF_W | libc::BPF_ABS;
-const LOAD_HALF: u32 = libc::BPF_LD | libc::BPF_H | libc::BPF_ABS;
-const LOAD_BYTE: u32 = libc::BPF_LD | libc::BPF_B | libc::BPF_ABS;
+pub(crate) const LOAD_HALF: u32 = libc::BPF_LD | libc::BPF_H | libc::BPF_ABS;
+pub(crate) const LOAD_BYTE: u32 = libc::BPF_LD | libc::BPF_B | libc::BPF_ABS;
 const LOAD_LENGTH: u32 = libc::BPF_LD | libc::BPF_W | libc::BPF_LEN;
-const IF_EQUAL: u32 = libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K;
+pub(crate) const IF_EQUAL: u32 = libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K;
 const IF_GREATER: u32 = libc::BPF_JMP | libc::BPF_JGT | libc::BPF_K;
 const IF_AT_LEAST: u32 = libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K;
 const IF_ANY: u32 = libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K;
-const RETURN: u32 = libc::BPF_RET | libc::BPF_K;
-const ACCEPT: u32 = u32::MAX;
-const DROP: u32 = 0;
+pub(crate) const RETURN: u32 = libc::BPF_RET | libc::BPF_K;
+pub(crate) const ACCEPT: u32 = u32::MAX;
+pub(crate) const DROP: u32 = 0;
 /// Offsets of the data of an ICMP echo over IPv4: alone, with one and two VLAN tags, and in VXLAN over IPv4 and IPv6
 const MARK_OFFSETS: [u32; 5] = [42, 46, 50, 92, 112];
 /// Offset at which filters find the direction of a frame
@@ -331,7 +332,7 @@ const GROUP_V6: u32 = 0xff;
 ///
 /// The kernel of the receiver drops a datagram if 64 fragments of others arrive between two of its own
 /// (`ipfrag_max_dist`), and its last fragment is not too large and therefore not in this queue.
-const OVERSIZE_QUEUE: c_int = 64 << 10;
+const OVERSIZE_QUEUE: usize = 64 << 10;
 const PACKET_STATISTICS: c_int = 6;
 const PACKET_VNET_HDR: c_int = 15;
 const PACKET_QDISC_BYPASS: c_int = 20;

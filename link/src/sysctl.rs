@@ -4,11 +4,13 @@
 //! namespace. None of them is essential: a failure, for example because of a read-only `/proc/sys` in a
 //! container, is only a warning.
 
-use std::fs;
-use std::io;
-use std::path::PathBuf;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
 
 use model::IfName;
+use nix::fcntl::{AT_FDCWD, OFlag, openat};
+use nix::sys::stat::Mode;
 
 /// File under `/proc/sys/net` with its required value
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +21,13 @@ pub struct Sysctl {
     pub value: &'static str,
     /// The file exists only if IPv6 is enabled; a missing file is not an error
     pub ipv6: bool,
+}
+
+impl Sysctl {
+    /// Returns true if the file has the value in the calling thread's namespace
+    pub(crate) fn is_set(&self) -> bool {
+        fs::read_to_string(&self.path).is_ok_and(|content| content.trim_end() == self.value)
+    }
 }
 
 /// Sysctl not set; everything else works
@@ -64,8 +73,10 @@ pub fn endpoint(device: &IfName) -> Vec<Sysctl> {
 }
 
 /// Returns the sysctls of a device that only carries frames: the host's end of a veth pair, or the TAP
+///
+/// With IPv6, each would add an address and three routes to the host.
 pub fn port(device: &IfName) -> Vec<Sysctl> {
-    vec![no_router_advertisements(device)]
+    vec![no_router_advertisements(device), ipv6_off(device)]
 }
 
 /// Returns the sysctl that disables IPv6 on a device, so that the host sends no packets of its own on it
@@ -107,8 +118,9 @@ pub struct Written {
 /// Use [`Links::write_sysctls`](crate::Links::write_sysctls) in asynchronous tasks; it selects the namespace.
 pub fn write(sysctls: &[Sysctl]) -> Written {
     let mut written = Written::default();
+    let mut directories = Directories::default();
     for sysctl in sysctls {
-        match write_one(sysctl) {
+        match write_one(sysctl, &mut directories) {
             Ok(false) => {}
             Ok(true) => written.changed.push(sysctl.path.clone()),
             Err(warning) => written.warnings.push(warning),
@@ -118,18 +130,41 @@ pub fn write(sysctls: &[Sysctl]) -> Written {
 }
 
 /// Writes a sysctl; returns true if the value changed
-fn write_one(sysctl: &Sysctl) -> Result<bool, SysctlWarning> {
-    let result = match fs::read_to_string(&sysctl.path) {
+fn write_one(sysctl: &Sysctl, directories: &mut Directories) -> Result<bool, SysctlWarning> {
+    let mut open = |access| directories.open(&sysctl.path, access);
+    let result = match open(OFlag::O_RDONLY).and_then(io::read_to_string) {
         // A correct value is sufficient, even on a read-only file system.
         Ok(content) if content.trim_end() == sysctl.value => Ok(false),
         Err(error) if sysctl.ipv6 && error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Ok(_) | Err(_) => fs::write(&sysctl.path, sysctl.value).map(|()| true),
+        Ok(_) | Err(_) => open(OFlag::O_WRONLY)
+            .and_then(|mut file| file.write_all(sysctl.value.as_bytes()))
+            .map(|()| true),
     };
     result.map_err(|source| SysctlWarning {
         path: sysctl.path.clone(),
         value: sysctl.value,
         source,
     })
+}
+
+/// The directories of IPv4 and IPv6, opened once: to find one, the kernel compares those of all namespaces
+#[derive(Default)]
+struct Directories([Option<File>; 2]);
+
+impl Directories {
+    fn open(&mut self, path: &Path, access: OFlag) -> io::Result<File> {
+        let flags = access | OFlag::O_CLOEXEC;
+        for (name, opened) in [IPV4, IPV6].into_iter().zip(&mut self.0) {
+            if let Ok(rest) = path.strip_prefix(name) {
+                let directory = match opened {
+                    Some(directory) => directory,
+                    None => opened.insert(File::open(name)?),
+                };
+                return Ok(openat(directory, rest, flags, Mode::empty())?.into());
+            }
+        }
+        Ok(openat(AT_FDCWD, path, flags, Mode::empty())?.into())
+    }
 }
 
 const IPV4: &str = "/proc/sys/net/ipv4";

@@ -290,3 +290,9 @@ pub(crate) fn many_addresses(count: u32) -> impl Iterator<Item = String> {
 pub(crate) fn name(text: &str) -> IfName {
     text.parse().unwrap()
 }
+
+/// Runs many commands of `ip` in one process
+pub(crate) fn ip_batch(lines: impl Iterator<Item = String>) {
+    fs::write("/run/batch", lines.map(|line| line + "\n").collect::<String>()).unwrap();
+    run("ip", &["-batch", "/run/batch"]);
+}

@@ -194,15 +194,14 @@ impl Links {
 
     /// Returns all VXLAN devices with names that begin with `prefix`
     pub async fn tunnels(&self, prefix: &str) -> Result<BTreeMap<IfName, TunnelState>, NetlinkError> {
-        let links = RouteNetlinkMessage::GetLink(LinkMessage::default());
         let mut tunnels = BTreeMap::new();
-        for message in &self.rtnl.dump(links).await? {
-            if let RouteNetlinkMessage::NewLink(message) = message
-                && let Some(link) = state::link(message)
-                && link.kind == LinkKind::Vxlan
-                && link.name.as_str().starts_with(prefix)
+        for device in self.devices().await?.iter() {
+            if matches!(device.kind, LinkKind::Vxlan)
+                && device.name.as_str().starts_with(prefix)
+                && let Some(message) = self.link_message(&device.name).await?
+                && let Some(link) = state::link(&message)
             {
-                tunnels.insert(link.name.clone(), tunnel(&link, message));
+                tunnels.insert(link.name.clone(), tunnel(&link, &message));
             }
         }
         for state in tunnels.values_mut() {

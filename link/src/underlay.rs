@@ -12,8 +12,8 @@ use crate::state::{LinkKind, LinkState, RouteState, is_link_local};
 impl Links {
     /// Returns the current underlay; `exclude` names the overlay devices of this host
     pub async fn underlay(&self, exclude: &[IfName]) -> Result<Underlay, NetlinkError> {
-        let links = self.list().await?;
-        let routes = self.routes().await?;
+        let links = self.devices().await?;
+        let routes = self.routes_overlapping(&[]).await?;
         let running = links.iter().filter(|link| link.up && link.running);
         let addresses = running.flat_map(|link| &link.addresses);
         Ok(Underlay {
@@ -27,8 +27,8 @@ impl Links {
     /// Bridges without a default route are ignored, because Docker's bridge has an IPv4 address on every
     /// host.
     pub async fn is_ipv6_only(&self, exclude: &[IfName]) -> Result<bool, NetlinkError> {
-        let links = self.list().await?;
-        let routes = self.routes().await?;
+        let links = self.devices().await?;
+        let routes = self.routes_overlapping(&[]).await?;
         Ok(is_ipv6_only(&links, &routes, exclude))
     }
 }
@@ -62,9 +62,11 @@ fn underlay_mtu(links: &[LinkState], routes: &[RouteState], exclude: &[IfName]) 
         };
         let mut candidates: Vec<_> = defaults.map(|r| (r.metric, usable_devices(r))).collect();
         candidates.retain(|(_, devices)| !devices.is_empty());
-        let (_, devices) = candidates.into_iter().min_by_key(|(metric, _)| *metric)?;
-        // Packets to one peer may use any hop of a multipath route.
-        devices.into_iter().map(|link| link.mtu).min()
+        let best = candidates.iter().map(|(metric, _)| *metric).min()?;
+        candidates.retain(|(metric, _)| *metric == best);
+        // Packets to one peer may use any of these routes, and any hop of a multipath route.
+        let devices = candidates.into_iter().flat_map(|(_, devices)| devices);
+        devices.map(|link| link.mtu).min()
     };
     let largest = || {
         let addressed = |link: &&LinkState| link.addresses.iter().any(is_global_ipv4);
@@ -120,6 +122,8 @@ mod tests {
         let mut route = default(2, 0);
         route.devices.push(3);
         assert_eq!(underlay_mtu(&links, &[route], &[]), Some(1400));
+        let equal_routes = [default(3, 0), default(2, 0)];
+        assert_eq!(underlay_mtu(&links, &equal_routes, &[]), Some(1400));
     }
 
     #[test]

@@ -7,7 +7,7 @@
     reason = "the enums of the kernel's messages are open: other variants are ignored"
 )]
 
-use std::io;
+use std::fmt::Debug;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,18 +16,11 @@ use std::task::{Context, Poll};
 use futures_util::Stream;
 use ipnetwork::IpNetwork;
 use model::IfName;
-use nix::errno::Errno;
-use rtnetlink::MulticastGroup;
-use rtnetlink::packet_core::{
-    NLMSG_DONE, NLMSG_ERROR, NLMSG_NOOP, NLMSG_OVERRUN, NetlinkMessage, NetlinkPayload,
-};
 use rtnetlink::packet_route::RouteNetlinkMessage;
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
-use rtnetlink::sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket};
 use tokio::sync::mpsc;
-use tokio::task::AbortHandle;
 
-use crate::messages::{Message, Messages};
+use crate::messages::Message;
+use crate::rtnl::decode;
 use crate::state::{self, LinkState, RouteState};
 
 /// Event in a network namespace
@@ -74,27 +67,12 @@ pub enum LinkEvent {
 pub struct Watch {
     events: mpsc::Receiver<LinkEvent>,
     lost: Arc<AtomicU64>,
-    task: AbortHandle,
+    /// Keeps the socket open
+    _source: Arc<dyn Debug + Send + Sync>,
 }
 
 impl Watch {
-    /// Opens a watch in the calling thread's namespace; needs the context of a Tokio runtime
-    pub(crate) fn open() -> io::Result<Self> {
-        let mut socket = TokioSocket::new(NETLINK_ROUTE)?;
-        // Larger than the default, so that a burst is buffered instead of lost. The kernel limits the size to
-        // net.core.rmem_max.
-        socket.socket_ref().set_rx_buf_sz(RECEIVE_BUFFER)?;
-        let groups = GROUPS
-            .iter()
-            .fold(0, |mask, group| mask | 1 << (*group as u32 - 1));
-        socket.socket_mut().bind(&SocketAddr::new(0, groups))?;
-        let (sender, events) = mpsc::channel(QUEUE_DEPTH);
-        let lost = Arc::new(AtomicU64::new(0));
-        let task = tokio::spawn(forward(socket, sender, Arc::clone(&lost))).abort_handle();
-        Ok(Self { events, lost, task })
-    }
-
-    /// Returns the next event; `None` if the socket has failed: open a new watch and read the state again
+    /// Returns the next event; errors of the socket do not end the watch, but cause [`LinkEvent::Overrun`]
     ///
     /// Cancel-safe: an event is not lost if the future is dropped.
     pub async fn next(&mut self) -> Option<LinkEvent> {
@@ -116,108 +94,41 @@ impl Stream for Watch {
     }
 }
 
-impl Drop for Watch {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
+/// Queues of all watches, with the numbers of their lost events
+#[derive(Debug, Default)]
+pub(crate) struct Subscribers(Vec<(mpsc::Sender<LinkEvent>, Arc<AtomicU64>)>);
 
-async fn forward(socket: TokioSocket, sender: mpsc::Sender<LinkEvent>, lost: Arc<AtomicU64>) {
-    let mut buffer = Vec::with_capacity(DATAGRAM);
-    let mut overrun = false;
-    loop {
-        if overrun {
-            // Until the reader has caught up, the kernel buffers further events.
-            if sender.send(LinkEvent::Overrun).await.is_err() {
-                return;
-            }
-            overrun = false;
+impl Subscribers {
+    /// Returns a new watch, which keeps the source of its events alive
+    pub(crate) fn add(&mut self, source: Arc<dyn Debug + Send + Sync>) -> Watch {
+        let (sender, events) = mpsc::channel(QUEUE_DEPTH);
+        let lost = Arc::default();
+        self.0.push((sender, Arc::clone(&lost)));
+        Watch {
+            events,
+            lost,
+            _source: source,
         }
-        buffer.clear();
-        match socket.recv_from(&mut buffer).await {
-            // Only the kernel has port 0; other processes can send to this socket as well.
-            Ok(from) if from.port_number() == 0 => {
-                let mut events = Vec::new();
-                overrun |= !decode(&buffer, &mut events);
-                for event in events {
-                    if let Err(mpsc::error::TrySendError::Full(_)) = sender.try_send(event) {
-                        lost.fetch_add(1, Ordering::Relaxed);
-                        overrun = true;
-                    }
-                }
-                if sender.is_closed() {
-                    return;
-                }
-            }
-            Ok(_other_sender) => {}
-            Err(error) if is(&error, Errno::ENOBUFS) => {
-                if !drain(&socket, &mut buffer, &lost) {
-                    return;
-                }
-                overrun = true;
-            }
-            Err(error) => {
-                log::warn!("stopped watching network devices: {error}");
-                return;
-            }
+    }
+
+    /// Sends an event to each watch; the last place in a queue is for the report of a loss
+    pub(crate) fn send(&mut self, event: &LinkEvent) {
+        self.0.retain(|(queue, _lost)| !queue.is_closed());
+        for (queue, lost) in &self.0 {
+            let fits = queue.capacity() > 1;
+            lost.fetch_add(u64::from(!fits), Ordering::Relaxed);
+            let _ends_with_overrun = queue.try_send(if fits { event.clone() } else { LinkEvent::Overrun });
         }
     }
 }
 
-/// Discards the messages in the kernel's queue; `false` if the socket has failed
-///
-/// After an overflow the kernel queues and reports nothing until its queue is empty. A reader that reads the
-/// state earlier may miss later changes.
-fn drain(socket: &TokioSocket, buffer: &mut Vec<u8>, lost: &AtomicU64) -> bool {
-    loop {
-        buffer.clear();
-        match socket.socket_ref().recv(buffer, 0) {
-            Ok(_length) => {
-                lost.fetch_add(1, Ordering::Relaxed);
-            }
-            Err(error) if is(&error, Errno::EAGAIN) => return true,
-            Err(error) if is(&error, Errno::ENOBUFS) || is(&error, Errno::EINTR) => {}
-            Err(error) => {
-                log::warn!("stopped watching network devices: {error}");
-                return false;
-            }
-        }
-    }
-}
-
-fn is(error: &io::Error, errno: Errno) -> bool {
-    error.raw_os_error() == Some(errno as i32)
-}
-
-/// Appends the events of one datagram; `false` if a part of it is invalid
-fn decode(datagram: &[u8], events: &mut Vec<LinkEvent>) -> bool {
-    for message in Messages::of(datagram) {
-        let Ok(Message { kind, bytes }) = message else {
-            return false;
-        };
-        if matches!(kind, NLMSG_NOOP | NLMSG_ERROR | NLMSG_DONE) {
-            continue;
-        }
-        if kind == NLMSG_OVERRUN {
-            return false;
-        }
-        match NetlinkMessage::<RouteNetlinkMessage>::deserialize(bytes) {
-            Ok(message) => {
-                if let NetlinkPayload::InnerMessage(inner) = message.payload {
-                    events.extend(event(&inner));
-                }
-            }
-            Err(error) => {
-                log::debug!("invalid rtnetlink event of type {kind}: {error}");
-                return false;
-            }
-        }
-    }
-    true
-}
-
-fn event(message: &RouteNetlinkMessage) -> Option<LinkEvent> {
-    match message {
+/// Returns the event in a message of the kernel, if any
+pub(crate) fn event(message: Message<'_>) -> Option<LinkEvent> {
+    let Some(decoded) = decode(message.bytes) else {
+        let is_about_a_device = (libc::RTM_NEWLINK..=libc::RTM_DELADDR).contains(&message.kind);
+        return is_about_a_device.then_some(LinkEvent::Overrun);
+    };
+    match &decoded {
         RouteNetlinkMessage::NewLink(link) => {
             let port = || state::bridge_port(link).map(|name| LinkEvent::BridgePort { name });
             state::link(link).map(LinkEvent::Link).or_else(port)
@@ -238,18 +149,8 @@ fn event(message: &RouteNetlinkMessage) -> Option<LinkEvent> {
     }
 }
 
-const GROUPS: [MulticastGroup; 5] = [
-    MulticastGroup::Link,
-    MulticastGroup::Ipv4Ifaddr,
-    MulticastGroup::Ipv6Ifaddr,
-    MulticastGroup::Ipv4Route,
-    MulticastGroup::Ipv6Route,
-];
 /// A host that starts a hundred containers at once causes about ten events for each
 const QUEUE_DEPTH: usize = 1024;
-const RECEIVE_BUFFER: usize = 2 << 20;
-/// Maximum length of a datagram (NLMSG_GOODSIZE is a page; a link with many virtual functions takes 32 KiB)
-const DATAGRAM: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests;

@@ -22,6 +22,7 @@ impl App {
         drops.extend(self.sleeve.drops());
         drops.insert(DropReason::RefusedFromContainers, self.port_guard.refused());
         drops.extend(self.dns.iter().flat_map(dns_drops));
+        drops.insert(DropReason::NetlinkReceiveFull, self.links.dropped_events());
         drops.retain(|_, count| *count > 0);
         Ok(StatusReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -99,6 +100,7 @@ fn dns_drops(dns: &View) -> BTreeMap<DropReason, u64> {
         (DropReason::DnsRefusedClient, &counters.refused),
         (DropReason::DnsConnectionLimit, &counters.closed),
         (DropReason::DnsDropped, &counters.dropped),
+        (DropReason::DnsReceiveFull, &counters.overflowed),
     ]
     .map(|(reason, counter)| (reason, counter.load(Ordering::Relaxed)))
     .into()

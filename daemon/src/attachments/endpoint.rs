@@ -142,6 +142,7 @@ impl Attachments {
             moved_in: true,
         };
         let plan = attach.plan(&inner.links).await.map_err(attach_error)?;
+        let plan = plan.without_announcement();
         let attached = plan.apply(&inner.links).await.map_err(attach_error)?;
         for warning in &attached.warnings {
             log::warn!("container {id}: {warning}");
@@ -245,6 +246,7 @@ impl Attachments {
         })?;
         let written = inner.store.remove_attachment(id.as_str());
         records.remove(id);
+        inner.locations.forget(id);
         inner.publish(&records);
         drop(records);
         log::info!("container {id} has left");

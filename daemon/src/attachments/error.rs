@@ -1,7 +1,7 @@
 //! Conversion of errors to those of the API.
 
 use api::{ApiError, ErrorKind};
-use link::{AttachError, DetachError, NetnsError, PendingPairError};
+use link::{AttachError, DetachError, NetnsError, PendingPairError, StepError};
 
 use crate::store::StoreError;
 
@@ -49,6 +49,10 @@ pub(super) fn attach_error(error: AttachError) -> ApiError {
         | AttachError::OtherInterface { .. }
         | AttachError::OtherHostInterface { .. }
         | AttachError::OtherMac { .. } => ErrorKind::Conflict,
+        AttachError::Step {
+            source: StepError::Netlink(full),
+            ..
+        } if full.is_bridge_full() => return ApiError::new(ErrorKind::Internal, full.to_string()),
         AttachError::Open(_) | AttachError::Read(_) | AttachError::Step { .. } => ErrorKind::Internal,
     };
     ApiError::new(kind, line(error))

@@ -8,6 +8,7 @@ mod address_hold;
 mod container;
 mod endpoint;
 mod error;
+mod locations;
 mod naming;
 mod repair;
 mod subnets;
@@ -29,7 +30,7 @@ use api::{
 use arc_swap::ArcSwap;
 use control::RestoredContainer;
 use ipnetwork::IpNetwork;
-use link::{Attach, Detach, Links, NetnsRef};
+use link::{Attach, Detach, DetachStep, Links, NetnsRef};
 use model::{ContainerId, IfName, Mac};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
@@ -37,7 +38,7 @@ use tokio::sync::Mutex;
 use self::address_hold::HeldAddresses;
 use self::container::{container, default_name};
 use self::error::{attach_error, detach_error, done_but, netns_error, store_error};
-use self::repair::Locations;
+use self::locations::Locations;
 pub(crate) use self::repair::Scope;
 use self::subnets::DnsClients;
 pub(crate) use self::watch::watch_links;
@@ -123,7 +124,7 @@ impl Attachments {
             records.insert(record.id.clone(), record);
         }
         let known = records.values().map(|record| record.host_if.clone()).collect();
-        for record in unrecorded::find(&links, &known).await {
+        for record in unrecorded::find(&links, &known).await? {
             log::info!(
                 "container {} was not in the state and has {}",
                 record.id,
@@ -282,6 +283,7 @@ impl Attachments {
             moved_in: false,
         };
         let plan = attach.plan(&inner.links).await.map_err(attach_error)?;
+        let plan = plan.without_announcement();
         let attached = plan.apply(&inner.links).await.map_err(attach_error)?;
         for warning in &attached.warnings {
             log::warn!("container {id}: {warning}");
@@ -362,10 +364,16 @@ impl Attachments {
             netns: NetnsRef::Path(netns),
             container_if: record.container_if.clone(),
             host_if: record.host_if.clone(),
-            addresses: wanted,
+            addresses: wanted.clone(),
         };
         let plan = detach.plan(&inner.links).await.map_err(detach_error)?;
-        let detached = plan.apply(&inner.links).await.map_err(detach_error)?;
+        if inner.locations.is_running(record) {
+            refuse_moved(record, &wanted, plan.steps())?;
+        }
+        let mut detached = plan.apply(&inner.links).await.map_err(detach_error)?;
+        if detached.interface_removed && detached.removed.is_empty() {
+            detached.removed.clone_from(&record.addresses);
+        }
         let mut record = record.clone();
         let stays = |address: &IpNetwork| !detached.removed.contains(address);
         record.addresses.retain(stays);
@@ -375,7 +383,10 @@ impl Attachments {
         let written = inner.persist(&id, record.as_ref());
         match record {
             Some(record) => drop(records.insert(id.clone(), record)),
-            None => drop(records.remove(&id)),
+            None => {
+                records.remove(&id);
+                inner.locations.forget(&id);
+            }
         }
         inner.publish(&records);
         drop(records);
@@ -402,15 +413,17 @@ impl Attachments {
         })
     }
 
-    /// Handles the removal of a device, which may have belonged to a container that ended
-    async fn device_removed(&self, name: &IfName, repairs: &Repairs) {
+    /// Handles the removal of a device, which may have belonged to a container that ended; returns false after a
+    /// transient error
+    async fn device_removed(&self, name: &IfName, repairs: &Repairs) -> bool {
         let mut records = self.0.records.lock().await;
         let Some(record) = records.values().find(|record| record.host_if == *name).cloned() else {
-            return;
+            return true;
         };
         // The event may arrive after another device has got this name: a container was detached and attached again.
-        if !matches!(self.0.links.index(name).await, Ok(None)) {
-            return;
+        let found = self.0.links.index(name).await;
+        if found != Ok(None) {
+            return found.is_ok();
         }
         if self.0.locations.is_running(&record) {
             drop(records);
@@ -426,6 +439,7 @@ impl Attachments {
         drop(records);
         self.0.store.remove_attachment(record.id.as_str()).later();
         self.end(&record).await;
+        true
     }
 
     /// Returns the containers with their addresses and names
@@ -501,6 +515,21 @@ fn refuse_taken(
         }
     }
     Ok(())
+}
+
+/// Returns an error if these steps would not remove exactly the addresses, unless they rightly remove the interface
+fn refuse_moved(record: &Record, addresses: &[IpNetwork], steps: &[DetachStep]) -> Result<(), ApiError> {
+    let is_removed = |address: &IpNetwork| steps.contains(&DetachStep::RemoveAddress(*address));
+    let are_all = record.addresses.iter().all(|address| addresses.contains(address));
+    if addresses.iter().all(is_removed) || are_all && matches!(steps, [DetachStep::RemovePair(_)]) {
+        return Ok(());
+    }
+    let (id, interface) = (&record.id, &record.container_if);
+    let text = format!(
+        "container {id} has moved addresses from {interface} to other devices; move them back, or detach the \
+         container without naming addresses"
+    );
+    Err(ApiError::new(ErrorKind::Conflict, text))
 }
 
 fn text(addresses: &[IpNetwork]) -> String {

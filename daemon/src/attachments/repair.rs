@@ -1,17 +1,17 @@
 //! Repair of container interfaces after changes by other programs.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
+use std::collections::BTreeSet;
 
 use api::{ProblemKind, RepairKind};
-use link::{
-    Attach, AttachError, AttachPlan, LinkKind, LinkState, Links, NamespaceChange, NetnsId, NetnsRef, Step,
-};
+use ipnetwork::IpNetwork;
+use link::{Attach, AttachError, AttachPlan, LinkKind, LinkState, Links, NamespaceChange, NetnsRef, Step};
 use model::{ContainerId, IfName};
 
+use super::locations::Location;
 use super::{Attachments, Record, text};
 use crate::datapath::Devices;
 use crate::repairs::Repairs;
+use crate::transient::is_transient;
 
 /// Containers to check inside
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,88 +40,53 @@ impl Scope {
     }
 }
 
-/// Latest known namespaces and interfaces of containers
-#[derive(Debug, Default)]
-pub(super) struct Locations(Mutex<BTreeMap<ContainerId, Location>>);
-
-#[derive(Debug, Clone, Copy)]
-struct Location {
-    netns: NetnsId,
-    /// Index of the end on the host
-    host_index: u32,
-}
-
-impl Locations {
-    /// Sets the namespace of an attached container, and the index of its end on the host
-    pub(super) fn set(&self, id: &ContainerId, netns: NetnsId, host_index: u32) {
-        self.with(|locations| locations.insert(id.clone(), Location { netns, host_index }));
-    }
-
-    /// Returns the container in this namespace
-    pub(super) fn container_in(&self, netns: NetnsId) -> Option<ContainerId> {
-        self.with(|locations| {
-            let mut all = locations.iter();
-            all.find(|(_, location)| location.netns == netns)
-                .map(|(id, _)| id.clone())
-        })
-    }
-
-    pub(super) fn forget(&self, id: &ContainerId) {
-        self.with(|locations| locations.remove(id));
-    }
-
-    /// Returns true if the container still runs in the namespace where it was attached
-    pub(super) fn is_running(&self, record: &Record) -> bool {
-        let location = self.get(&record.id);
-        let netns = record.netns.clone().map(|path| NetnsRef::Path(path).open());
-        matches!((location, netns), (Some(location), Some(Ok(netns))) if netns.id() == location.netns)
-    }
-
-    fn get(&self, id: &ContainerId) -> Option<Location> {
-        self.with(|locations| locations.get(id).copied())
-    }
-
-    fn with<T>(&self, act: impl FnOnce(&mut BTreeMap<ContainerId, Location>) -> T) -> T {
-        act(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-}
-
 impl Attachments {
     /// Checks the host end of each container, and the container itself if that end has a fault or `scope` includes it
-    pub(crate) async fn reconcile(&self, devices: &Devices, scope: &Scope, repairs: &Repairs) {
+    ///
+    /// Returns false if a transient error prevented a check.
+    pub(crate) async fn reconcile(&self, devices: &Devices, scope: &Scope, repairs: &Repairs) -> bool {
         let inner = &*self.0;
         let records = inner.published.load_full();
-        let by_name: BTreeMap<&IfName, &LinkState> =
-            devices.all.iter().map(|device| (&device.name, device)).collect();
         for record in records.values() {
-            let Some(host) = by_name.get(&record.host_if) else {
-                self.restore_missing(record, devices, repairs).await;
+            let index = inner
+                .locations
+                .get(&record.id)
+                .map(|location| location.host_index);
+            let Some(host) = devices.find(&record.host_if, index) else {
+                if !self.restore_missing(record, devices, repairs).await {
+                    return false;
+                }
                 continue;
             };
             let is_intact = host.running
                 && host.master == Some(devices.switch)
                 && host.mtu == u32::from(inner.mtu)
-                && inner.locations.get(&record.id).is_some();
-            if record.netns.is_some() && (!is_intact || scope.includes(host.peer_netns)) {
-                self.repair(&record.id, repairs).await;
+                && index.is_some();
+            if record.netns.is_some()
+                && (!is_intact || scope.includes(host.peer_netns))
+                && !self.repair(&record.id, repairs).await
+            {
+                return false;
             }
         }
         let records = inner.published.load_full();
         repairs.retain_problems(ProblemKind::Container, |id| {
             records.keys().any(|known| known.as_str() == id)
         });
+        true
     }
 
-    /// Restores a host end that does not exist under its name
-    async fn restore_missing(&self, record: &Record, devices: &Devices, repairs: &Repairs) {
+    /// Restores a host end that does not exist under its name; returns false after a transient error
+    async fn restore_missing(&self, record: &Record, devices: &Devices, repairs: &Repairs) -> bool {
         let inner = &*self.0;
         match self.find_renamed(record, devices).await {
-            None => self.device_removed(&record.host_if, repairs).await,
+            None => return self.device_removed(&record.host_if, repairs).await,
             Some(device) => match inner.links.rename(device.index, &record.host_if).await {
                 Ok(()) => repairs.done(RepairKind::Port, &record.host_if, "was renamed"),
                 Err(error) => log::warn!("{} cannot be renamed to {}: {error}", device.name, record.host_if),
             },
         }
+        true
     }
 
     /// Returns the host end of a container under its current name; after a deletion, another device may have its index
@@ -136,9 +101,16 @@ impl Attachments {
         are_pair.is_ok_and(|are_pair| are_pair).then_some(device)
     }
 
-    /// Restores the interface of a container, and reports a failure as a problem
-    pub(super) async fn repair(&self, id: &ContainerId, repairs: &Repairs) {
+    /// Restores the interface of a container, and reports a failure as a problem; returns false after a transient error
+    pub(super) async fn repair(&self, id: &ContainerId, repairs: &Repairs) -> bool {
         let problem = match self.try_to_repair(id, repairs).await {
+            Err(error) if is_transient(&error) => {
+                log::warn!(
+                    "cannot check container {id}: {:#}; weaved tries again",
+                    anyhow::Error::from(error)
+                );
+                return false;
+            }
             // The container ended meanwhile.
             Ok(()) | Err(AttachError::Netns(_) | AttachError::OtherNetns(_)) => None,
             Err(error) => {
@@ -149,6 +121,7 @@ impl Attachments {
             }
         };
         repairs.set_problem(ProblemKind::Container, id, problem);
+        true
     }
 
     async fn try_to_repair(&self, id: &ContainerId, repairs: &Repairs) -> Result<(), AttachError> {
@@ -160,7 +133,25 @@ impl Attachments {
         let Some(netns) = record.netns.clone().map(NetnsRef::Path) else {
             return Ok(());
         };
-        let Some(plan) = self.plan(&record, &netns).await? else {
+        let last = inner.locations.get(id);
+        let (earlier_losses, mut restored) = last
+            .map(|last| (last.carrier_losses, last.restored))
+            .unwrap_or_default();
+        withdraw_moved(&record, &netns, &mut restored).await?;
+        let carrier_losses = inner.links.carrier_losses(&record.host_if).await?;
+        let was_down = earlier_losses.is_some() && earlier_losses != carrier_losses;
+        let locate = |netns, host_index, restored| {
+            inner.locations.insert(
+                id,
+                Location {
+                    netns,
+                    host_index,
+                    carrier_losses,
+                    restored,
+                },
+            );
+        };
+        let Some(plan) = self.plan(&record, &netns, was_down).await? else {
             return Ok(());
         };
         let host = inner.links.link(&record.host_if).await?;
@@ -169,7 +160,7 @@ impl Attachments {
             && *plan.container_if() == record.container_if
             && inner.datapath.has_port(host)
         {
-            inner.locations.set(id, plan.netns(), host.index);
+            locate(plan.netns(), host.index, restored);
             return Ok(());
         }
         let attached = plan.apply(&inner.links).await?;
@@ -181,7 +172,9 @@ impl Attachments {
         for (kind, found) in faults.filter_map(repair_of) {
             repairs.done(kind, format_args!("container {id}"), found);
         }
-        inner.locations.set(id, attached.netns(), attached.host_index);
+        restored.retain(|address| !attached.added.contains(address));
+        restored.extend(&attached.added);
+        locate(attached.netns(), attached.host_index, restored);
         // A datapath needs separate requests for its ports.
         let joined = match host.filter(|_host| !attached.created) {
             Some(host) => inner.datapath.restore_port(&host, repairs).await,
@@ -210,7 +203,12 @@ impl Attachments {
     }
 
     /// Plans the missing steps; returns none while the runtime of the container changes the interface
-    async fn plan(&self, record: &Record, netns: &NetnsRef) -> Result<Option<AttachPlan>, AttachError> {
+    async fn plan(
+        &self,
+        record: &Record,
+        netns: &NetnsRef,
+        was_down: bool,
+    ) -> Result<Option<AttachPlan>, AttachError> {
         let inner = &*self.0;
         let attach = |mac| Attach {
             netns: netns.clone(),
@@ -224,24 +222,25 @@ impl Attachments {
             hairpin: false,
             moved_in: false,
         };
-        match attach(record.mac).plan(&inner.links).await {
+        let plan = |mac| attach(mac).plan_repair(&inner.links, was_down);
+        match plan(record.mac).await {
             // A program in the container changed the MAC address.
-            Err(AttachError::OtherMac { found, .. }) => attach(found).plan(&inner.links).await.map(Some),
+            Err(AttachError::OtherMac { found, .. }) => plan(found).await.map(Some),
             // One end has moved. An end in the host's namespace belongs to a runtime that removes it or will move it
-            // in.
+            // in. A move leaves it down, so one that is up elsewhere is in use.
             Err(AttachError::OtherHostInterface { name, .. }) => {
                 let host = inner.links.link(&name).await?;
-                if host.is_none_or(|host| host.peer_netns.is_none()) {
+                if host.is_none_or(|host| host.peer_netns.is_none() || host.running) {
                     return Ok(None);
                 }
                 inner.links.delete(&name).await?;
-                attach(record.mac).plan(&inner.links).await.map(Some)
+                plan(record.mac).await.map(Some)
             }
             Err(AttachError::OtherInterface { name, .. }) => {
                 if !self.delete_orphan(record, netns, &name).await? {
                     return Ok(None);
                 }
-                attach(record.mac).plan(&inner.links).await.map(Some)
+                plan(record.mac).await.map(Some)
             }
             other => other.map(Some),
         }
@@ -263,6 +262,38 @@ impl Attachments {
     }
 }
 
+/// Removes the addresses of earlier repairs that a device on top of the interface has now
+///
+/// Such a repair came between two commands of the container's owner, and its route would win.
+async fn withdraw_moved(
+    record: &Record,
+    netns: &NetnsRef,
+    restored: &mut Vec<IpNetwork>,
+) -> Result<(), AttachError> {
+    if restored.is_empty() {
+        return Ok(());
+    }
+    let inside = Links::open_in(&netns.open()?).await?;
+    let devices = inside.list().await?;
+    let Some(end) = devices.iter().find(|device| device.name == record.container_if) else {
+        return Ok(());
+    };
+    let on_top = devices.iter().filter(|device| {
+        Some(device.index) == end.master || (device.peer, device.peer_netns) == (Some(end.index), None)
+    });
+    let theirs: Vec<_> = on_top
+        .flat_map(|device| &device.addresses)
+        .map(IpNetwork::ip)
+        .collect();
+    let moved: Vec<_> = restored
+        .extract_if(.., |address| theirs.contains(&address.ip()))
+        .collect();
+    for address in moved {
+        inside.remove_address(&end.name, address).await?;
+    }
+    Ok(())
+}
+
 /// Returns the kind of repair and the fault for a step
 const fn repair_of(step: &Step) -> Option<(RepairKind, &'static str)> {
     match step {
@@ -271,7 +302,7 @@ const fn repair_of(step: &Step) -> Option<(RepairKind, &'static str)> {
         Step::HostUp => Some((RepairKind::Port, "had its interface on the host down")),
         Step::ContainerUp => Some((RepairKind::ContainerInterface, "had its interface down")),
         Step::AddAddress(_) => Some((RepairKind::ContainerAddress, "had lost an address")),
-        Step::SetMtu(_) => Some((RepairKind::Port, "had another MTU")),
+        Step::SetMtu(_) | Step::SetHostMtu(_) => Some((RepairKind::Port, "had another MTU")),
         Step::SetSysctls | Step::AddMulticastRoute | Step::Announce => None,
     }
 }

@@ -15,6 +15,7 @@ use model::{ContainerId, Mac};
 use tokio::time::Instant;
 
 use super::{Attachments, Record};
+use crate::transient::is_transient;
 
 /// Minimum interval between two complete reads, which forged addresses could otherwise cause without limit
 const PAUSE: Duration = Duration::from_millis(100);
@@ -106,7 +107,11 @@ impl Attachments {
         for record in records.values() {
             let is_known = self.0.dns_clients.known().inside(record).is_some();
             if let Some(netns) = record.netns.as_deref().filter(|_| all || !is_known) {
-                let addresses = addresses_in(netns, &self.0.links).await.unwrap_or_default();
+                let addresses = match addresses_in(netns, &self.0.links).await {
+                    Err(error) if is_transient(&*error) => continue,
+                    // A container that has ended has none.
+                    found => found.unwrap_or_default(),
+                };
                 read.push((record.id.clone(), (record.mac, addresses)));
             }
         }
@@ -130,13 +135,13 @@ fn subnets_in(records: &BTreeMap<ContainerId, Record>, container: &Record) -> Ve
     addresses.filter_map(subnet).collect()
 }
 
-/// Returns all addresses in a network namespace; none if the container has ended
-async fn addresses_in(netns: &Path, host: &Links) -> Option<Vec<IpAddr>> {
+/// Returns all addresses in a network namespace
+async fn addresses_in(netns: &Path, host: &Links) -> anyhow::Result<Vec<IpAddr>> {
     let netns = NetnsRef::Path(netns.to_owned());
-    let netns = netns.open_container(host.netns().id()).ok()?;
-    let devices = Links::open_in(&netns).await.ok()?.list().await.ok()?;
+    let netns = netns.open_container(host.netns().id())?;
+    let devices = Links::open_in(&netns).await?.list().await?;
     let addresses = devices.into_iter().flat_map(|device| device.addresses);
-    Some(addresses.map(|address| address.ip()).collect())
+    Ok(addresses.map(|address| address.ip()).collect())
 }
 
 #[cfg(test)]

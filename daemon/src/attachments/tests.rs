@@ -16,10 +16,12 @@ use crate::control_task::Input;
 use crate::datapath::Kernel;
 use crate::datapath::{self, Datapath, DatapathConfig};
 use crate::repairs::Repairs;
-use crate::testing::{mesh, on_a_host, run};
+use crate::testing::{mesh, on_a_host, run, sh};
 use control::TopologyRoutes;
 
 mod endpoint;
+mod limits;
+mod owner;
 
 const STATE: &str = "/run/state";
 
@@ -436,16 +438,9 @@ impl Host {
     }
 
     async fn attach(&self, container: &str, addresses: &[&str]) -> Result<Attached, ApiError> {
-        let request = AttachRequest {
-            container: ContainerSpec::Name(container.to_owned()),
-            addresses: asked(addresses),
-            multicast_route: false,
-            dns: false,
-            name: None,
-            id: None,
-            force: false,
-        };
-        self.attachments.attach(request).await
+        self.attachments
+            .attach(attach_request(container, addresses))
+            .await
     }
 
     async fn detach(&self, container: &str, addresses: &[&str]) -> Result<Detached, ApiError> {
@@ -542,4 +537,16 @@ fn texts(addresses: &[IpNetwork]) -> Vec<String> {
 
 fn asked(addresses: &[&str]) -> AddressSpecs {
     serde_json::from_value(serde_json::json!(addresses)).unwrap()
+}
+
+fn attach_request(container: &str, addresses: &[&str]) -> AttachRequest {
+    AttachRequest {
+        container: ContainerSpec::Name(container.to_owned()),
+        addresses: asked(addresses),
+        multicast_route: false,
+        dns: false,
+        name: None,
+        id: None,
+        force: false,
+    }
 }

@@ -21,22 +21,13 @@ use super::{Record, container_if};
 const NAMED: &str = "/run/netns";
 
 /// Returns records for containers whose host ends are not in `known`
-pub(super) async fn find(links: &Links, known: &BTreeSet<IfName>) -> Vec<Record> {
-    let devices = match links.list().await {
-        Ok(devices) => devices,
-        Err(error) => {
-            log::warn!(
-                "cannot search for containers without a record: {:#}",
-                anyhow::Error::from(error)
-            );
-            return Vec::new();
-        }
-    };
+pub(super) async fn find(links: &Links, known: &BTreeSet<IfName>) -> Result<Vec<Record>, link::NetlinkError> {
+    let devices = links.devices().await?;
     let mut ends = host_ends(&devices);
     ends.retain(|end| !known.contains(end));
     let mut found = Vec::new();
     if ends.is_empty() {
-        return found;
+        return Ok(found);
     }
     let names = entries(Path::new(NAMED)).map(ContainerSpec::Name);
     for spec in names.chain(processes().map(ContainerSpec::Pid)) {
@@ -51,7 +42,7 @@ pub(super) async fn find(links: &Links, known: &BTreeSet<IfName>) -> Vec<Record>
     for end in ends {
         log::warn!("{end} belongs to an unknown container: attach the container again, or remove {end}");
     }
-    found
+    Ok(found)
 }
 
 fn host_ends(devices: &[LinkState]) -> BTreeSet<IfName> {
@@ -124,9 +115,10 @@ async fn find_by_process(links: &Links, ends: &mut BTreeSet<IfName>, devices: &[
             continue;
         };
         for device in inside.list().await.unwrap_or_default() {
+            // The index on the host is unique; most containers have the same one for their end.
             let other = devices
                 .iter()
-                .find(|other| ends.contains(&other.name) && other.peer == Some(device.index));
+                .find(|other| ends.contains(&other.name) && device.peer == Some(other.index));
             let Some(end) = other else { continue };
             let addresses: Vec<_> = device.addresses.iter().copied().filter(is_assigned).collect();
             let is_pair = link::are_pair(links, &netns, end, &device).await;

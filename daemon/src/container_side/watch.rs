@@ -22,8 +22,10 @@ pub(crate) async fn read(
     own: &IfName,
     range: Option<Ipv4Network>,
 ) -> Result<ContainerSide, NetlinkError> {
-    let devices = links.list().await?;
-    let routes = links.routes().await?;
+    let devices = links.devices().await?;
+    // Routes only remove networks from the result.
+    let networks = Vec::from_iter(ContainerSide::of(own, range, &devices, &[]).networks);
+    let routes = links.routes_overlapping(&networks).await?;
     Ok(ContainerSide::of(own, range, &devices, &routes))
 }
 
@@ -41,24 +43,32 @@ pub(crate) async fn watch(
     else {
         return;
     };
-    loop {
-        match read(&links, &own, range).await {
-            Ok(found) => {
-                let networks = found.unadvertised();
-                container_side.send_if_modified(|last| {
-                    let differs = **last != found;
-                    if differs {
-                        *last = Arc::new(found);
-                    }
-                    differs
-                });
-                if inputs.send(Input::InternalNetworks(networks)).await.is_err() {
-                    return;
-                }
-            }
-            Err(error) => log::warn!("cannot read this host's devices: {error}"),
+    let mut reported = None;
+    while let Some(found) = changes
+        .read("this host's devices", || read(&links, &own, range))
+        .await
+    {
+        let networks = found.unadvertised();
+        if **container_side.borrow() != found {
+            container_side.send_replace(Arc::new(found));
         }
-        let concerns = |event: &LinkEvent| !matches!(event, LinkEvent::BridgePort { .. });
+        if reported.replace(networks.clone()).as_ref() != Some(&networks)
+            && inputs
+                .send(Input::InternalNetworks(networks.clone()))
+                .await
+                .is_err()
+        {
+            return;
+        }
+        let concerns = |event: &LinkEvent| {
+            let (LinkEvent::Route(route) | LinkEvent::RouteRemoved(route)) = event else {
+                return !matches!(event, LinkEvent::BridgePort { .. });
+            };
+            route.is_default()
+                || networks
+                    .iter()
+                    .any(|network| link::overlap(*network, route.destination))
+        };
         if !changes.wait_for(concerns).await {
             return;
         }

@@ -1,5 +1,6 @@
 //! The network devices of the switch: their settings, and repairs after other programs changed them.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::Context as _;
@@ -35,7 +36,19 @@ pub(super) struct DeviceSettings {
 pub(crate) struct Devices {
     /// Index of the bridge, or of the datapath's internal port
     pub(crate) switch: u32,
-    pub(crate) all: Vec<LinkState>,
+    pub(crate) all: Arc<Vec<LinkState>>,
+}
+
+impl Devices {
+    /// Returns the device of this name; its last known index saves a search
+    pub(crate) fn find(&self, name: &IfName, index: Option<u32>) -> Option<&LinkState> {
+        let at = index.and_then(|index| self.all.binary_search_by_key(&index, |device| device.index).ok());
+        let likely = at.and_then(|at| self.all.get(at));
+        likely
+            .into_iter()
+            .chain(&*self.all)
+            .find(|device| device.name == *name)
+    }
 }
 
 impl Datapath {
@@ -104,7 +117,7 @@ impl Datapath {
                 repairs.done(kind, subject, found);
             }
         };
-        let all = links.list().await?;
+        let all = links.devices().await?;
         let find = |name: &IfName| all.iter().find(|device| device.name == *name);
         let switch = find(name).with_context(|| format!("device {name} is gone"))?;
         let is_new = settings.switch_index.swap(switch.index, Ordering::Relaxed) != switch.index;
@@ -126,7 +139,6 @@ impl Datapath {
             let mut sysctls = host_sysctls(switch);
             if tap_state.is_some() {
                 sysctls.extend(sysctl::port(tap));
-                sysctls.push(sysctl::ipv6_off(tap));
             }
             let written = links.write_sysctls(sysctls).await?;
             for warning in written.warnings {
@@ -235,7 +247,7 @@ impl Datapath {
 
 /// Restores the name of a renamed device; returns false if no device of these kinds has this index
 async fn rename_back(links: &Links, index: u32, name: &IfName, kinds: &[LinkKind]) -> anyhow::Result<bool> {
-    let devices = links.list().await?;
+    let devices = links.devices().await?;
     let is_renamed = devices
         .iter()
         .any(|device| device.index == index && kinds.contains(&device.kind));

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ipnetwork::{IpNetwork, Ipv4Network};
-use link::{LinkEvent, Links};
+use link::{LinkEvent, LinkState, Links};
 use model::IfName;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
@@ -135,7 +135,7 @@ impl Clients {
         allowed: Vec<IpNetwork>,
         container_side: watch::Receiver<Arc<ContainerSide>>,
     ) -> Self {
-        let clients = Self(Arc::new(Inner {
+        Self(Arc::new(Inner {
             device,
             range,
             allowed,
@@ -144,9 +144,7 @@ impl Clients {
             container_side,
             known: ArcSwap::default(),
             unknown_client: Notify::new(),
-        }));
-        clients.read();
-        clients
+        }))
     }
 
     /// Returns a classifier that treats some addresses of this host as unknown clients
@@ -188,7 +186,7 @@ impl Clients {
         let mut changes = LinkChanges::watch(&links, stop.clone(), effect).await;
         let mut container_side = self.0.container_side.clone();
         loop {
-            self.read_in_background().await;
+            self.read(&links).await;
             let next_read = Instant::now() + MAX_AGE;
             let unknown_client = async {
                 sleep_until(next_read).await;
@@ -209,27 +207,21 @@ impl Clients {
             };
             if is_change && let Some(changes) = &mut changes {
                 // Once for the current clients, and again after the last event.
-                self.read_in_background().await;
+                self.read(&links).await;
                 changes.skip(BURST).await;
             }
         }
     }
 
-    /// Reads the addresses of this host on a thread that may wait for the kernel
-    async fn read_in_background(&self) {
-        let clients = self.clone();
-        let read = tokio::task::spawn_blocking(move || clients.read());
-        let _runtime_ends = read.await;
-    }
-
-    fn read(&self) {
+    /// Reads the addresses of this host; after a failure, the next unknown client causes another read
+    pub(crate) async fn read(&self, links: &Links) {
         let inner = &*self.0;
-        match host_addresses() {
-            Ok(addresses) => {
+        match links.devices().await {
+            Ok(devices) => {
                 let container_side = Arc::clone(&inner.container_side.borrow());
                 let device = inner.device.as_str();
                 let known = known_addresses(
-                    &addresses,
+                    &host_addresses(&devices),
                     device,
                     &container_side.bridges,
                     inner.range,
@@ -257,24 +249,20 @@ const fn concerns(event: &LinkEvent) -> bool {
 }
 
 /// Returns all addresses of this host
-fn host_addresses() -> nix::Result<Vec<HostAddress>> {
-    let all = nix::ifaddrs::getifaddrs()?.filter_map(|interface| {
-        let ip = |storage: nix::sys::socket::SockaddrStorage| -> Option<IpAddr> {
-            let v4 = storage.as_sockaddr_in().map(|address| address.ip().into());
-            v4.or_else(|| storage.as_sockaddr_in6().map(|address| address.ip().into()))
-        };
-        let (address, mask) = (ip(interface.address?)?, ip(interface.netmask?)?);
-        Some(HostAddress {
-            device: interface.interface_name,
-            network: IpNetwork::with_netmask(address, mask).ok()?,
+fn host_addresses(devices: &[LinkState]) -> Vec<HostAddress> {
+    let all = devices.iter().flat_map(|device| {
+        device.addresses.iter().map(|network| HostAddress {
+            device: device.name.to_string(),
+            network: *network,
         })
     });
-    Ok(all.collect())
+    all.collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{on_a_host, sh};
 
     fn at(device: &str, network: &str) -> HostAddress {
         HostAddress {
@@ -337,17 +325,25 @@ mod tests {
     }
 
     #[test]
-    fn reads_addresses_of_this_host() {
-        let loopback: IpNetwork = "127.0.0.1/8".parse().unwrap();
-        let has_loopback = host_addresses()
-            .unwrap()
-            .iter()
-            .any(|address| address.network == loopback);
-        assert!(has_loopback, "no loopback");
-        let container_side = watch::channel(Arc::default()).1;
-        let clients = Clients::new("weave".parse().unwrap(), None, Vec::new(), container_side);
-        assert_eq!(clients.kind([127, 0, 0, 1].into()), Client::ThisHost);
-        assert_eq!(clients.kind([203, 0, 113, 1].into()), Client::Unknown);
+    fn reads_all_addresses_of_a_device_whatever_their_labels() {
+        on_a_host(|links| async move {
+            sh("ip link add weave type bridge; ip address add 10.1.0.1/24 dev weave");
+            sh("ip address add 10.2.0.1/24 dev weave label weave:1");
+            let container_side = watch::channel(Arc::default()).1;
+            let clients = Clients::new("weave".parse().unwrap(), None, Vec::new(), container_side);
+            clients.read(&links).await;
+            let kinds = ["10.1.0.1", "10.1.0.2", "10.2.0.2", "10.3.0.2"]
+                .map(|from| clients.kind(from.parse().unwrap()));
+            assert_eq!(
+                kinds,
+                [
+                    Client::ThisHost,
+                    Client::Container,
+                    Client::Container,
+                    Client::Unknown
+                ]
+            );
+        });
     }
 
     #[test]

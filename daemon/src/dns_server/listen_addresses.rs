@@ -1,4 +1,4 @@
-//! Addresses of the DNS server: those of `--dns-listen-address`, or the exposed addresses of this host and that of
+//! Addresses of the DNS server: those of `--dns-listen-address`, or the exposed addresses of this host and those of
 //! Docker's bridge, on which containers reach the host.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -39,7 +39,7 @@ struct Inner {
 #[derive(Debug, Default)]
 struct Dynamic {
     exposed: Vec<IpAddr>,
-    bridge: Option<Ipv4Addr>,
+    bridge: Vec<Ipv4Addr>,
 }
 
 impl ListenAddresses {
@@ -68,7 +68,7 @@ impl ListenAddresses {
         }
         let mut dynamic = inner.dynamic.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut dynamic);
-        let bridge = dynamic.bridge.map(IpAddr::V4);
+        let bridge = dynamic.bridge.iter().copied().map(IpAddr::V4);
         let addresses = dynamic.exposed.iter().copied().chain(bridge);
         let sockets = addresses.map(|address| SocketAddr::new(address, DOMAIN_PORT));
         let mut wanted: Vec<SocketAddr> = inner.fixed.iter().copied().chain(sockets).collect();
@@ -89,10 +89,11 @@ impl ListenAddresses {
             }
             IpAddr::V4(_) | IpAddr::V6(_) => None,
         };
-        dynamic.bridge.or_else(|| self.0.fixed.iter().find_map(reachable))
+        let bridge = dynamic.bridge.first().copied();
+        bridge.or_else(|| self.0.fixed.iter().find_map(reachable))
     }
 
-    /// Updates the address of Docker's bridge until `stop`
+    /// Updates the addresses of Docker's bridge until `stop`
     pub(crate) async fn watch_bridge(self, links: Links, stop: CancellationToken) {
         let Ok(bridge) = BRIDGE.parse::<IfName>() else {
             return;
@@ -105,12 +106,13 @@ impl ListenAddresses {
             return;
         };
         loop {
-            match links.addresses(&bridge).await {
-                Ok(addresses) => {
-                    self.change(|dynamic| dynamic.bridge = ipv4_addresses(&addresses).first().copied())
-                }
-                Err(error) => log::warn!("cannot read the addresses of {bridge}: {error}"),
-            }
+            let Some(addresses) = changes
+                .read("the addresses of Docker's bridge", || links.addresses(&bridge))
+                .await
+            else {
+                return;
+            };
+            self.change(|dynamic| dynamic.bridge = ipv4_addresses(&addresses));
             if !changes.wait_for(|event| concerns(event, &bridge)).await {
                 return;
             }
@@ -133,6 +135,7 @@ fn concerns(event: &LinkEvent, bridge: &IfName) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{on_a_host, sh};
 
     #[test]
     fn listens_on_fixed_and_dynamic_addresses() {
@@ -144,12 +147,12 @@ mod tests {
         );
         let exposed: IpNetwork = "10.32.0.1/12".parse().unwrap();
         listen_addresses.set_exposed([exposed].iter());
-        listen_addresses.change(|dynamic| dynamic.bridge = Some([172, 17, 0, 1].into()));
+        listen_addresses.change(|dynamic| dynamic.bridge = vec![[172, 17, 0, 1].into()]);
         let all = ["127.0.0.1:6753", "10.32.0.1:53", "172.17.0.1:53"].map(|text| text.parse().unwrap());
         assert_eq!(*wanted.borrow(), all);
         assert_eq!(listen_addresses.for_containers(), Some([172, 17, 0, 1].into()));
         listen_addresses.set_exposed([].iter());
-        listen_addresses.change(|dynamic| dynamic.bridge = None);
+        listen_addresses.change(|dynamic| dynamic.bridge.clear());
         assert_eq!(*wanted.borrow(), [local]);
     }
 
@@ -157,7 +160,7 @@ mod tests {
     fn given_address_is_the_only_one() {
         let given: SocketAddr = "192.0.2.1:53".parse().unwrap();
         let (listen_addresses, wanted) = ListenAddresses::new(vec![given], false);
-        listen_addresses.change(|dynamic| dynamic.bridge = Some([172, 17, 0, 1].into()));
+        listen_addresses.change(|dynamic| dynamic.bridge = vec![[172, 17, 0, 1].into()]);
         assert_eq!(*wanted.borrow(), [given]);
         assert_eq!(listen_addresses.for_containers(), Some([192, 0, 2, 1].into()));
         let (listen_addresses, _wanted) =
@@ -167,5 +170,20 @@ mod tests {
             None,
             "resolvers support only port 53"
         );
+    }
+
+    #[test]
+    fn listens_on_all_addresses_of_the_bridge() {
+        on_a_host(|links| async move {
+            sh("ip link add docker0 type bridge; ip address add 169.254.1.1/32 scope link dev docker0");
+            sh("ip address add 172.17.0.1/16 dev docker0");
+            let (addresses, mut wanted) = ListenAddresses::new(Vec::new(), true);
+            tokio::spawn(addresses.watch_bridge(links, CancellationToken::new()));
+            wanted.changed().await.unwrap();
+            assert_eq!(
+                *wanted.borrow(),
+                ["169.254.1.1:53", "172.17.0.1:53"].map(|text| text.parse().unwrap())
+            );
+        });
     }
 }

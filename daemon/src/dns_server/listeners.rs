@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 /// Maximum number of connections that wait to be accepted
 const BACKLOG: i32 = 64;
 
-/// Size of the receive buffer, for some thousand queries; the kernel may grant less
+/// Size of the receive buffer, for some thousand queries
 const RECEIVE_BUFFER: usize = 1 << 20;
 
 /// Sockets by their requested address
@@ -127,7 +127,7 @@ fn socket(address: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Soc
         // Connections of the previous run may still occupy the port.
         socket.set_reuse_address(true)?;
     } else {
-        let _best_effort = socket.set_recv_buffer_size(RECEIVE_BUFFER);
+        link::set_receive_buffer(&socket, RECEIVE_BUFFER)?;
     }
     socket.bind(&address.into())?;
     Ok(socket)

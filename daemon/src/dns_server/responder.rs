@@ -54,6 +54,8 @@ pub(crate) struct Counters {
     pub(crate) closed: AtomicU64,
     /// Malformed queries, and responses that did not fit into a socket buffer
     pub(crate) dropped: AtomicU64,
+    /// Queries that did not fit into a socket buffer
+    pub(crate) overflowed: AtomicU64,
 }
 
 impl Counters {

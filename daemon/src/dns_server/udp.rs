@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dns::Transport;
@@ -25,6 +26,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(super) async fn serve(mut task: Task, socket: UdpSocket) {
     let socket = Arc::new(socket);
     let mut buffer = [0; MAX_QUESTION_BYTES];
+    let mut counted_drops = 0;
     loop {
         // Both branches are cancel-safe: a datagram is read only when it is handled.
         let readable = tokio::select! {
@@ -32,19 +34,32 @@ pub(super) async fn serve(mut task: Task, socket: UdpSocket) {
             readable = socket.readable() => readable,
         };
         let turn = readable.and_then(|()| handle_some(&mut task, &socket, &mut buffer));
-        if let Err(error) = turn {
-            log::debug!("DNS socket: {error}");
-            tokio::time::sleep(PAUSE).await;
+        match turn {
+            // The buffer was not full.
+            Ok(0 | 1) => {}
+            Ok(_several) => {
+                let drops = link::socket_drops(&socket);
+                let new = drops.saturating_sub(std::mem::replace(&mut counted_drops, drops));
+                task.responder
+                    .counters
+                    .overflowed
+                    .fetch_add(new, Ordering::Relaxed);
+            }
+            Err(error) => {
+                log::debug!("DNS socket: {error}");
+                tokio::time::sleep(PAUSE).await;
+            }
         }
         tokio::task::yield_now().await;
     }
 }
 
-fn handle_some(task: &mut Task, socket: &Arc<UdpSocket>, buffer: &mut [u8]) -> io::Result<()> {
-    for _ in 0..BUDGET {
+/// Handles waiting queries; returns their number
+fn handle_some(task: &mut Task, socket: &Arc<UdpSocket>, buffer: &mut [u8]) -> io::Result<usize> {
+    for handled in 0..BUDGET {
         let (length, from) = match socket.try_recv_from(buffer) {
             Ok(received) => received,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(handled),
             Err(error) => return Err(error),
         };
         let query = &buffer[..length];
@@ -70,7 +85,7 @@ fn handle_some(task: &mut Task, socket: &Arc<UdpSocket>, buffer: &mut [u8]) -> i
             Outcome::Drop => {}
         }
     }
-    Ok(())
+    Ok(BUDGET)
 }
 
 /// Sends a response, or drops it if the socket buffer is full; the client will repeat the query

@@ -63,6 +63,7 @@ const STATION_AGE: u32 = 600;
 #[derive(Debug, Clone)]
 pub(crate) struct Sleeve {
     shared: Arc<Shared>,
+    sockets: Arc<[Arc<UdpSocket>]>,
     /// One channel for each receive thread
     changes: Arc<[SyncSender<SessionChange>]>,
     threads: Arc<Mutex<Vec<JoinHandle<()>>>>,
@@ -99,7 +100,7 @@ impl Sleeve {
         let depth = CHANGES.div_ceil(udp.len());
         let memory = (FRAGMENTS / udp.len()).max(Reassembler::MAX_BYTES);
         let (mut changes, mut threads) = (Vec::new(), Vec::new());
-        for (number, socket) in udp.into_iter().enumerate().take(shared.tap.queues.len()) {
+        for (number, socket) in udp.iter().cloned().enumerate().take(shared.tap.queues.len()) {
             let (sender, receiver) = sync_channel(depth);
             changes.push(sender);
             let transmitting = Wire {
@@ -120,6 +121,7 @@ impl Sleeve {
         }
         Ok(Self {
             shared,
+            sockets: udp.into(),
             changes: changes.into(),
             threads: Arc::new(Mutex::new(threads)),
         })
@@ -205,6 +207,8 @@ impl Sleeve {
     pub(crate) fn drops(&self) -> std::collections::BTreeMap<api::DropReason, u64> {
         let mut drops = self.shared.drops.by_reason();
         drops.extend(self.shared.heartbeat_drops.by_reason(PathKind::Sleeve));
+        let by_kernel = self.sockets.iter().map(link::socket_drops).sum();
+        drops.extend((by_kernel > 0).then_some((api::DropReason::SleeveReceiveFull, by_kernel)));
         drops
     }
 

@@ -22,6 +22,8 @@ const BUFFER: usize = 8 << 20;
 pub(crate) struct UdpSocket {
     socket: Socket,
     state: UdpSocketState,
+    /// Limit of the kernel; that in `state` stays 1 after a single `EINVAL` or `EIO`, for whichever destination
+    max_segments: usize,
 }
 
 impl UdpSocket {
@@ -64,14 +66,31 @@ impl UdpSocket {
     fn with_offloads(socket: Socket) -> io::Result<Self> {
         let state = UdpSocketState::new(UdpSockRef::from(&socket))?;
         without_details(&socket);
-        // The kernel limits the size by net.core.*mem_max; a smaller buffer only costs speed.
-        let _best_effort = socket.set_recv_buffer_size(BUFFER);
-        let _best_effort = socket.set_send_buffer_size(BUFFER);
-        Ok(Self { socket, state })
+        link::set_receive_buffer(&socket, BUFFER)?;
+        link::set_send_buffer(&socket, BUFFER)?;
+        Ok(Self {
+            socket,
+            max_segments: state.max_gso_segments(),
+            state,
+        })
     }
 
-    /// Sends `datagrams`, each `stride` bytes long except the last, in one system call
+    /// Sends `datagrams`, each `stride` bytes long except the last, in one system call if their route allows that
     pub(crate) fn send(&self, ends: Ends, datagrams: &[u8], stride: usize) -> io::Result<()> {
+        match self.send_at_once(ends, datagrams, stride) {
+            // Kernels refuse a batch for IPsec, and older ones for devices without checksum offload.
+            Err(error)
+                if datagrams.len() > stride
+                    && matches!(error.raw_os_error(), Some(libc::EIO | libc::EINVAL)) =>
+            {
+                let mut each = datagrams.chunks(stride);
+                each.try_for_each(|datagram| self.send_at_once(ends, datagram, stride))
+            }
+            sent => sent,
+        }
+    }
+
+    fn send_at_once(&self, ends: Ends, datagrams: &[u8], stride: usize) -> io::Result<()> {
         self.state.try_send(
             UdpSockRef::from(&self.socket),
             &Transmit {
@@ -85,8 +104,8 @@ impl UdpSocket {
     }
 
     /// Returns the maximum number of datagrams per system call
-    pub(crate) fn max_segments(&self) -> usize {
-        self.state.max_gso_segments()
+    pub(crate) const fn max_segments(&self) -> usize {
+        self.max_segments
     }
 
     /// Receives a batch; fails with `WouldBlock` if there is none
@@ -115,5 +134,79 @@ fn without_details(socket: &Socket) {
 impl AsFd for UdpSocket {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::testing::{on_a_host, sh};
+
+    fn open() -> UdpSocket {
+        sh("ip link set lo up");
+        UdpSocket::bind("127.0.0.1:0".parse().unwrap(), 1)
+            .unwrap()
+            .remove(0)
+    }
+
+    const fn to(remote: SocketAddr) -> Ends {
+        Ends { local: None, remote }
+    }
+
+    #[test]
+    fn error_for_one_destination_keeps_batches_for_all() {
+        on_a_host(|_links| async move {
+            let socket = open();
+            sh("ip route add blackhole 192.0.2.1");
+            let error = socket.send(to("192.0.2.1:6783".parse().unwrap()), &[0; 100], 100);
+            assert_eq!(error.unwrap_err().raw_os_error(), Some(libc::EINVAL));
+            assert!(socket.max_segments() > 1);
+        });
+    }
+
+    #[test]
+    fn sends_the_datagrams_of_a_refused_batch_one_by_one() {
+        on_a_host(|_links| async move {
+            let socket = open();
+            let receiver = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+            receiver.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+            // Kernels take 64 or 128 at once.
+            let datagrams: Vec<u8> = (0..150).collect();
+            socket
+                .send(to(receiver.local_addr().unwrap()), &datagrams, 1)
+                .unwrap();
+            for sent in datagrams {
+                let mut buffer = [0; 2];
+                assert_eq!((receiver.recv(&mut buffer).unwrap(), buffer[0]), (1, sent));
+            }
+        });
+    }
+
+    #[test]
+    fn has_its_buffers_whatever_the_sysctls_are_and_counts_drops() {
+        on_a_host(|_links| async move {
+            let socket = open();
+            let datagram = vec![0; 60_000];
+            for _ in 0..4 * BUFFER / datagram.len() {
+                socket
+                    .send(to(socket.address()), &datagram, datagram.len())
+                    .unwrap();
+            }
+            let (shown, drops) = (
+                sh("ss --udp --all --memory --numeric"),
+                link::socket_drops(&socket),
+            );
+            assert!(drops > 0);
+            // The kernel doubles the sizes.
+            for field in [
+                format!("rb{},", 2 * BUFFER),
+                format!("tb{},", 2 * BUFFER),
+                format!("d{drops})"),
+            ] {
+                assert!(shown.contains(&field), "{field} in {shown}");
+            }
+        });
     }
 }

@@ -76,7 +76,16 @@ impl Dns {
 
     /// Starts the server, and the tasks that follow the addresses of this host
     pub(super) fn spawn(self, tasks: &TaskTracker, links: &Links, stop: &CancellationToken) {
-        tasks.spawn(self.server.serve(stop.clone()));
+        let (clients, host, serve) = (
+            self.clients.clone(),
+            links.clone(),
+            self.server.serve(stop.clone()),
+        );
+        tasks.spawn(async move {
+            // Otherwise the first queries of containers would be refused.
+            clients.read(&host).await;
+            serve.await;
+        });
         tasks.spawn(self.listen_addresses.watch_bridge(links.clone(), stop.clone()));
         tasks.spawn(self.clients.watch(links.clone(), stop.clone()));
     }

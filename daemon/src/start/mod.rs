@@ -98,6 +98,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         host_leg: containers.host_leg.clone(),
         datapath: datapath.clone(),
         sleeve: sleeve.clone(),
+        links: resources.links.clone(),
         repairs: containers.repairs.clone(),
         store: Arc::clone(&resources.store),
         watches: Watches::default(),
@@ -110,7 +111,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         // The start does not wait: the kernel's description of its types has some megabytes.
         let drops = Arc::clone(&app.kernel_drops);
         tokio::spawn(async move {
-            if let Some(opened) = kernel_drops::open().await {
+            if let Some(opened) = kernel_drops::open_patiently().await {
                 drops.get_or_init(|| opened);
             }
         });

@@ -153,11 +153,15 @@ impl Execution<'_> {
     async fn run(&mut self, step: Step) -> Result<(), StepError> {
         match step {
             Step::CreatePair => self.create_pair().await?,
-            Step::SetMtu(mtu) => self.set_mtu(mtu).await?,
+            Step::SetMtu(mtu) => {
+                self.set_mtu(End::Host, mtu).await?;
+                self.set_mtu(End::Container, mtu).await?;
+            }
+            Step::SetHostMtu(mtu) => self.set_mtu(End::Host, mtu).await?,
             Step::SetSysctls => self.set_sysctls().await?,
             Step::SetMaster(master) => self.set_master(master).await?,
             Step::HostUp => {
-                let (host, _) = self.ends().await?;
+                let host = self.end(End::Host).await?;
                 self.host
                     .set(LinkUnspec::new_with_index(host.index).up().build())
                     .await?;
@@ -168,7 +172,7 @@ impl Execution<'_> {
             }
             Step::AddAddress(address) => self.add_address(address).await?,
             Step::ContainerUp => {
-                let (_, container) = self.ends().await?;
+                let container = self.end(End::Container).await?;
                 self.inside
                     .set(LinkUnspec::new_with_index(container.index).up().build())
                     .await?;
@@ -179,7 +183,7 @@ impl Execution<'_> {
             }
             Step::AddMulticastRoute => self.add_multicast_route().await?,
             Step::Announce => {
-                let (_, container) = self.ends().await?;
+                let container = self.end(End::Container).await?;
                 let mac = container.mac.unwrap_or_default();
                 if let Err(error) = announce(self.netns, &container.name, mac, &self.added).await {
                     self.warnings.push(error.into());
@@ -210,21 +214,11 @@ impl Execution<'_> {
         Ok(())
     }
 
-    async fn set_mtu(&mut self, mtu: u16) -> Result<(), NetlinkError> {
-        let (host, container) = self.ends().await?;
-        let message = |index| LinkUnspec::new_with_index(index).mtu(u32::from(mtu)).build();
-        self.host.set(message(host.index)).await?;
-        self.record(UndoStep::RestoreMtu {
-            end: End::Host,
-            index: host.index,
-            mtu: host.mtu,
-        });
-        self.inside.set(message(container.index)).await?;
-        self.record(UndoStep::RestoreMtu {
-            end: End::Container,
-            index: container.index,
-            mtu: container.mtu,
-        });
+    async fn set_mtu(&mut self, end: End, wanted: u16) -> Result<(), NetlinkError> {
+        let LinkState { index, mtu, .. } = self.end(end).await?;
+        let message = LinkUnspec::new_with_index(index).mtu(u32::from(wanted));
+        self.place(end).0.set(message.build()).await?;
+        self.record(UndoStep::RestoreMtu { end, index, mtu });
         Ok(())
     }
 
@@ -241,7 +235,7 @@ impl Execution<'_> {
     }
 
     async fn set_master(&mut self, master: u32) -> Result<(), NetlinkError> {
-        let (host, _) = self.ends().await?;
+        let host = self.end(End::Host).await?;
         self.host
             .set(LinkUnspec::new_with_index(host.index).controller(master).build())
             .await?;
@@ -253,7 +247,7 @@ impl Execution<'_> {
     }
 
     async fn add_address(&mut self, address: IpNetwork) -> Result<(), StepError> {
-        let (_, container) = self.ends().await?;
+        let container = self.end(End::Container).await?;
         if address.is_ipv6() {
             // IPv6 may be disabled on a pair that was attached without IPv6 addresses.
             let ipv6_on = vec![sysctl::ipv6_on(&container.name)];
@@ -271,7 +265,7 @@ impl Execution<'_> {
     }
 
     async fn add_multicast_route(&mut self) -> Result<(), NetlinkError> {
-        let (_, container) = self.ends().await?;
+        let container = self.end(End::Container).await?;
         let message = RouteNetlinkMessage::NewRoute(multicast_route(container.index));
         let flags = NLM_F_CREATE | NLM_F_EXCL;
         if self.inside.rtnl.change(message, flags).await.unless_exists()? {
@@ -290,13 +284,20 @@ impl Execution<'_> {
     }
 
     async fn ends(&self) -> Result<(LinkState, LinkState), NetlinkError> {
-        let missing = |name: &IfName| NetlinkError::NoDevice(name.to_string());
-        let host = self.host.link(&self.attach.host_if).await?;
-        let container = self.inside.link(&self.attach.container_if).await?;
-        Ok((
-            host.ok_or_else(|| missing(&self.attach.host_if))?,
-            container.ok_or_else(|| missing(&self.attach.container_if))?,
-        ))
+        Ok((self.end(End::Host).await?, self.end(End::Container).await?))
+    }
+
+    async fn end(&self, end: End) -> Result<LinkState, NetlinkError> {
+        let (links, name) = self.place(end);
+        let found = links.bare_link(name).await?;
+        found.ok_or_else(|| NetlinkError::NoDevice(name.to_string()))
+    }
+
+    const fn place(&self, end: End) -> (&Links, &IfName) {
+        match end {
+            End::Host => (self.host, &self.attach.host_if),
+            End::Container => (&self.inside, &self.attach.container_if),
+        }
     }
 
     async fn undo(&mut self) -> Vec<FailedUndo> {

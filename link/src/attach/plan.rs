@@ -7,7 +7,7 @@ use super::{Attach, AttachError, Step};
 use crate::error::NetlinkError;
 use crate::links::Links;
 use crate::netns::{Netns, NetnsId};
-use crate::state::{self, LinkKind, LinkState, RouteState};
+use crate::state::{self, LinkKind, LinkState};
 
 /// Steps to attach a container
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +21,13 @@ impl AttachPlan {
     /// Returns the steps in order; empty if the container is already attached
     pub fn steps(&self) -> &[Step] {
         &self.steps
+    }
+
+    /// Leaves the announcement to the caller; each one is copied to all ports
+    #[must_use]
+    pub fn without_announcement(mut self) -> Self {
+        self.steps.retain(|step| *step != Step::Announce);
+        self
     }
 
     /// Returns the interface in the container, which may have been renamed
@@ -39,43 +46,47 @@ impl Attach {
     pub async fn plan(mut self, links: &Links) -> Result<AttachPlan, AttachError> {
         let netns = self.netns.open_container(links.netns().id())?;
         let inside = Links::open_in(&netns).await?;
-        let host_end = links.link(&self.host_if).await?;
-        let mut container_end = inside.link(&self.container_if).await?;
-        if container_end.is_none()
-            && let Some(host) = &host_end
-            && let Some(renamed) = other_end(&inside, host).await?
-        {
-            // Keep the new name, because renaming the interface would delete routes of the container.
-            self.container_if = renamed.name.clone();
-            container_end = Some(renamed);
-        }
-        let steps = match (host_end, container_end) {
-            (None, None) => {
-                let addresses = missing_addresses(&self.addresses, &[])?;
-                self.steps_for_new_pair(&addresses)
-            }
-            (Some(host), None) => {
-                return Err(AttachError::OtherHostInterface {
-                    name: host.name,
-                    kind: host.kind,
-                });
-            }
-            (host, Some(container)) => {
-                let Some(host) = peers(links, &netns, host, &container).await? else {
-                    return Err(AttachError::OtherInterface {
-                        name: container.name,
-                        kind: container.kind,
-                    });
-                };
-                let routes = inside.routes().await?;
-                self.steps_for_existing_pair(&host, &container, &routes)?
-            }
+        let steps = match self.find_pair(links, &inside).await? {
+            Some((host, container)) => self.steps_for_existing_pair(&host, &container, &inside).await?,
+            None => self.steps_for_new_pair(&missing_addresses(&self.addresses, &[])?),
         };
         Ok(AttachPlan {
             attach: self,
             netns: netns.id(),
             steps,
         })
+    }
+
+    /// Returns the ends on the host and in the container; `None` if neither exists
+    pub(super) async fn find_pair(
+        &mut self,
+        links: &Links,
+        inside: &Links,
+    ) -> Result<Option<(LinkState, LinkState)>, AttachError> {
+        let host_end = links.bare_link(&self.host_if).await?;
+        let mut container_end = inside.link(&self.container_if).await?;
+        if container_end.is_none()
+            && let Some(host) = &host_end
+            && let Some(renamed) = other_end(inside, host).await?
+        {
+            // Keep the new name, because renaming the interface would delete routes of the container.
+            self.container_if = renamed.name.clone();
+            container_end = Some(renamed);
+        }
+        match (host_end, container_end) {
+            (None, None) => Ok(None),
+            (Some(host), None) => Err(AttachError::OtherHostInterface {
+                name: host.name,
+                kind: host.kind,
+            }),
+            (host, Some(container)) => match peers(links, inside.netns(), host, &container).await? {
+                Some(host) => Ok(Some((host, container))),
+                None => Err(AttachError::OtherInterface {
+                    name: container.name,
+                    kind: container.kind,
+                }),
+            },
+        }
     }
 
     fn steps_for_new_pair(&self, addresses: &[IpNetwork]) -> Vec<Step> {
@@ -94,11 +105,11 @@ impl Attach {
         steps
     }
 
-    fn steps_for_existing_pair(
+    pub(super) async fn steps_for_existing_pair(
         &self,
         host: &LinkState,
         container: &LinkState,
-        routes: &[RouteState],
+        inside: &Links,
     ) -> Result<Vec<Step>, AttachError> {
         if let (Some(requested), Some(found)) = (self.mac, container.mac)
             && requested != found
@@ -128,11 +139,14 @@ impl Attach {
         if unfinished {
             steps.push(Step::ContainerUp);
         }
-        let routed = routes
-            .iter()
-            .any(|r| is_multicast(r) && r.devices.contains(&container.index));
-        if self.multicast_route && !routed {
-            steps.push(Step::AddMulticastRoute);
+        if self.multicast_route {
+            let routes = inside.routes_to(is_multicast).await?;
+            if !routes
+                .iter()
+                .any(|route| route.devices.contains(&container.index))
+            {
+                steps.push(Step::AddMulticastRoute);
+            }
         }
         if !addresses.is_empty() {
             steps.push(Step::Announce);
@@ -224,8 +238,8 @@ fn is_assignable(address: IpNetwork) -> bool {
     !ip.is_unspecified() && !ip.is_multicast() && !broadcast
 }
 
-fn is_multicast(route: &RouteState) -> bool {
-    route.destination.prefix() == 4 && route.destination.is_ipv4() && route.destination.ip().is_multicast()
+fn is_multicast(destination: IpNetwork) -> bool {
+    destination.prefix() == 4 && destination.is_ipv4() && destination.ip().is_multicast()
 }
 
 #[cfg(test)]

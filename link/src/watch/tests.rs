@@ -1,7 +1,8 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::{ethernet_card, many_addresses, name, run, with_test_host};
+use crate::messages::Messages;
+use crate::testing::{ethernet_card, ip_batch, many_addresses, name, run, with_test_host};
 
 #[test]
 fn reports_changes_of_devices_addresses_and_routes() {
@@ -106,9 +107,7 @@ fn slow_reader_receives_overrun_and_later_events() {
         for some in addresses.chunks(100) {
             add_all(some, "d0");
             // Moves the events to the queue, which has no reader yet.
-            for _ in 0..500 {
-                tokio::task::yield_now().await;
-            }
+            links.devices().await.unwrap();
         }
         assert!(watch.lost() > 0);
         wait_for(&mut watch, |e| *e == LinkEvent::Overrun).await;
@@ -136,12 +135,11 @@ async fn receives_new_events(watch: &mut Watch) {
 }
 
 fn add_all(addresses: &[String], device: &str) {
-    let batch: String = addresses
-        .iter()
-        .map(|a| format!("addr add {a} dev {device}\n"))
-        .collect();
-    std::fs::write("/run/batch", batch).unwrap();
-    run("ip", &["-batch", "/run/batch"]);
+    ip_batch(addresses.iter().map(|a| format!("addr add {a} dev {device}")));
+}
+
+fn events(datagram: &[u8]) -> Vec<LinkEvent> {
+    Messages::of(datagram).flatten().filter_map(event).collect()
 }
 
 /// Reads events until one matches
@@ -159,15 +157,12 @@ fn removal_of_a_bridge_port_is_not_a_removed_device() {
         7, 0,  3, 0,  b'd', b'0', 0, 0,                            // IFLA_IFNAME d0, padded
         4, 0, 0, 0,                                                // an empty attribute
     ];
-    let mut events = Vec::new();
-    assert!(decode(&datagram, &mut events));
-    assert_eq!(events, []);
+    assert_eq!(events(&datagram), []);
     // The same message about the device itself reports its removal.
     let mut own = datagram;
     own[16] = 0;
-    assert!(decode(&own, &mut events));
     assert_eq!(
-        events,
+        events(&own),
         [LinkEvent::LinkRemoved {
             index: 3,
             name: name("d0")
@@ -176,18 +171,15 @@ fn removal_of_a_bridge_port_is_not_a_removed_device() {
 }
 
 #[test]
-fn truncated_datagram_counts_as_loss() {
-    let mut events = Vec::new();
-    assert!(!decode(&[0x2c, 0, 0, 0, 17, 0, 0, 0], &mut events));
-    assert!(!decode(&[1], &mut events));
-    assert!(decode(&[], &mut events));
-    assert_eq!(events, []);
+fn invalid_message_counts_as_loss() {
+    let without_body = [16, 0, 0, 0, 17, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    assert_eq!(events(&without_body), [LinkEvent::Overrun]);
 }
 
 proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..256)) {
-        decode(&bytes, &mut Vec::new());
+        events(&bytes);
     }
 
     #[test]
@@ -209,6 +201,6 @@ proptest! {
         datagram.extend(kind.to_ne_bytes());
         datagram.resize(16, 0);
         datagram.extend(body);
-        decode(&datagram, &mut Vec::new());
+        events(&datagram);
     }
 }
