@@ -6,7 +6,7 @@ use crate::scenario::{Run, Scenario, When};
 use crate::{
     addresses, api_description, bad_input, bridge, broadcast, clock_jump, completion, cut, dashboard, disk,
     docker, expose, faults, hostile, isolation, kernel_path, lab_itself, lossy_wire, metrics, mtu, names,
-    nat, password, ports, prometheus, relay_chain, repairs, reset, restart, signals, sparse_mesh,
+    nat, password, ports, prometheus, relay_chain, repairs, reset, restart, shortages, signals, sparse_mesh,
     stays_in_kernel, stranger, systemd, three_hosts, traffic, trust, underlay, upcalls, upgrade, waits, why,
 };
 
@@ -84,6 +84,7 @@ const ALL: &[Scenario] = &[
     ports::SCENARIO,
     isolation::SCENARIO,
     repairs::SCENARIO,
+    shortages::SCENARIO,
     signals::SCENARIO,
     completion::SCENARIO,
     waits::SCENARIO,

@@ -37,6 +37,7 @@ mod reset;
 mod restart;
 mod run;
 mod scenario;
+mod shortages;
 mod signals;
 mod sparse_mesh;
 mod stays_in_kernel;
