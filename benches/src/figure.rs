@@ -55,6 +55,8 @@ pub enum Measure {
     Names,
     /// Starts of Docker containers, on the machine's own kernel
     Containers,
+    /// A weaved beside many routes or containers
+    Growth,
 }
 
 impl Figure {
@@ -77,7 +79,7 @@ impl Figure {
 
 impl Measure {
     /// All, in order of execution
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Stream,
         Self::PacedStream,
         Self::Streams,
@@ -90,6 +92,7 @@ impl Measure {
         Self::Rest,
         Self::Names,
         Self::Containers,
+        Self::Growth,
     ];
 
     /// Returns the text for progress reports
@@ -107,6 +110,7 @@ impl Measure {
             Self::Rest => "an idle weaved",
             Self::Names => "responses of a DNS server",
             Self::Containers => "starts of Docker containers",
+            Self::Growth => "a weaved beside many routes or containers",
         }
     }
 
@@ -119,7 +123,13 @@ impl Measure {
     pub const fn is_of_ways(self) -> bool {
         !matches!(
             self,
-            Self::Newcomers | Self::Flood | Self::Setups | Self::Rest | Self::Names | Self::Containers
+            Self::Newcomers
+                | Self::Flood
+                | Self::Setups
+                | Self::Rest
+                | Self::Names
+                | Self::Containers
+                | Self::Growth
         )
     }
 }

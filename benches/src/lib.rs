@@ -18,6 +18,7 @@
 //! | [`measure`], [`figure`] | measurements of each path |
 //! | [`load`] | generated traffic, both ends |
 //! | [`idle`] | an idle weaved |
+//! | [`growth`] | a weaved beside many routes or containers |
 //! | [`names`] | DNS queries to a weaved |
 //! | [`containers`] | starts of Docker containers |
 //! | [`report`], [`target`], [`plot`] | results: tables, verdicts, a chart |
@@ -25,7 +26,7 @@
 //!
 //! Not here: tests. No result is a failure; `docs/benchmarks.md` has measured results, and the targets.
 //!
-//! [`path`], [`load`], [`idle`], [`names`] and [`containers`] do I/O, all of it in namespaces of a
+//! [`path`], [`load`], [`idle`], [`growth`], [`names`] and [`containers`] do I/O, all of it in namespaces of a
 //! [`Lab`](lab::topology::Lab). [`series`], [`table`] and [`report`] are pure.
 //!
 //! ```
@@ -38,6 +39,7 @@
 
 pub mod containers;
 pub mod figure;
+pub mod growth;
 pub mod idle;
 pub mod load;
 pub mod machine;

@@ -57,7 +57,8 @@ impl Lengths {
             | Measure::Setups
             | Measure::Rest
             | Measure::Names
-            | Measure::Containers => Duration::ZERO,
+            | Measure::Containers
+            | Measure::Growth => Duration::ZERO,
         }
     }
 }
@@ -121,7 +122,8 @@ pub fn measure_path(measure: Measure, path: &Path, lengths: &Lengths) -> Result<
         | Measure::Setups
         | Measure::Rest
         | Measure::Names
-        | Measure::Containers => Vec::new(),
+        | Measure::Containers
+        | Measure::Growth => Vec::new(),
     };
     Ok(figures)
 }

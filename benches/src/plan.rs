@@ -49,7 +49,9 @@ impl Plan {
             setups: 1,
             measures: Measure::ALL
                 .into_iter()
-                .filter(|measure| !matches!(measure, Measure::Streams | Measure::Containers))
+                .filter(|measure| {
+                    !matches!(measure, Measure::Streams | Measure::Containers | Measure::Growth)
+                })
                 .collect(),
             lengths: Lengths::QUICK,
             idle: Durations::QUICK,
@@ -124,6 +126,7 @@ impl Plan {
             if_wanted(Measure::Newcomers, true, NEWCOMERS * u32::from(self.newcomers())),
             if_wanted(Measure::Flood, true, FLOOD * setups),
             if_wanted(Measure::Setups, has_open_vswitch, SETUPS * setups),
+            if_wanted(Measure::Growth, true, GROWTH),
             if_wanted(Measure::Rest, true, self.idle.expected()),
             if_wanted(Measure::Names, true, names::expected(self.setups, self.names)),
             if_wanted(
@@ -148,3 +151,6 @@ const FLOOD: Duration = Duration::from_secs(6);
 
 /// Expected duration of one measurement of flow setups
 const SETUPS: Duration = Duration::from_secs(7);
+
+/// Expected duration of the measurements with many routes and containers
+const GROWTH: Duration = Duration::from_secs(100);

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::containers::{self, Starts};
 use crate::figure::Figure;
+use crate::growth::Growth;
 use crate::idle::Idle;
 use crate::load::flood::Flood;
 use crate::load::setups::Setups;
@@ -42,6 +43,9 @@ pub struct Report {
     /// Starts of Docker containers, one sample per round, if measured
     #[serde(default)]
     pub containers: Vec<Starts>,
+    /// A weaved beside many routes or containers, if measured
+    #[serde(default)]
+    pub growth: Option<Growth>,
 }
 
 /// Results of one path
@@ -154,6 +158,9 @@ impl fmt::Display for Report {
                 writeln!(f, "{table}")?;
             }
         }
+        if let Some(growth) = &self.growth {
+            writeln!(f, "{}", growth.table())?;
+        }
         if let Some(rest) = &self.rest {
             write!(f, "{}", rest.table())?;
         }
@@ -222,6 +229,7 @@ pub(crate) mod tests {
             missing: None,
         };
         Report {
+            growth: None,
             machine: some_machine(false),
             has_open_vswitch: false,
             rounds: 3,

@@ -12,6 +12,7 @@ use lab::topology::Lab;
 
 use crate::containers;
 use crate::figure::{Figure, Measure};
+use crate::growth;
 use crate::idle;
 use crate::load::setups;
 use crate::load::{flood, newcomers};
@@ -37,6 +38,7 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
         rest: None,
         names: Vec::new(),
         containers: Vec::new(),
+        growth: None,
     };
     if plan.measures.iter().any(|measure| measure.is_of_ways()) {
         report.ways = ways(plan, plan.tail(report.has_open_vswitch), &mut log)?;
@@ -81,6 +83,13 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
                 Ok(samples) => report.containers.extend(samples),
                 Err(error) => log(&format!("  {docker}: failed: {error:#}")),
             }
+        }
+    }
+    if plan.wants(Measure::Growth) {
+        log(Measure::Growth.label());
+        match growth::measure(&mut log) {
+            Ok(growth) => report.growth = Some(growth),
+            Err(error) => log(&format!("  failed: {error:#}")),
         }
     }
     Ok(report)

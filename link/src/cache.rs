@@ -14,6 +14,7 @@ mod routes;
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ipnetwork::IpNetwork;
 use nix::errno::Errno;
@@ -74,6 +75,7 @@ impl Cache {
             while let Ok(mut ready) = readiness.readable().await {
                 ready.clear_ready();
                 let _runtime_ends = current(&followed, |_state| Ok(())).await;
+                tokio::time::sleep(BATCH_INTERVAL).await;
             }
         });
         let task = task.abort_handle();
@@ -209,6 +211,8 @@ const GROUPS: [u32; 6] = [
     libc::RTNLGRP_IPV6_ROUTE,
     RTNLGRP_NEXTHOP,
 ];
+/// Pause after events, so that those of a burst share one wake-up
+const BATCH_INTERVAL: Duration = Duration::from_millis(1);
 /// Room for a burst of some thousand events
 const RECEIVE_BUFFER: usize = 2 << 20;
 /// More events than the socket holds; an endless stream of them must not keep readers waiting

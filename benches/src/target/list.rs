@@ -12,7 +12,7 @@ use crate::path::Way;
 use crate::report::Report;
 use crate::series::Series;
 
-pub(super) const TARGETS: [Target; 30] = [
+pub(super) const TARGETS: [Target; 34] = [
     Target {
         what: "fastdp, one stream, relative to kernel VXLAN + bridge",
         place: Place::OpenVswitch,
@@ -264,7 +264,46 @@ pub(super) const TARGETS: [Target; 30] = [
         aim: None,
         unit: " ms",
     },
+    Target {
+        what: "CPU time of a route change with 50,000 foreign routes, relative to 10",
+        place: Place::Everywhere,
+        measured: Source::Other(|report| Some(large_to_small(&report.growth.as_ref()?.route_ms))),
+        bound: Bound::AtMost(2.0),
+        aim: None,
+        unit: "×",
+    },
+    Target {
+        what: "CPU time of an attach at 1,000 containers, relative to 25",
+        place: Place::Native,
+        measured: Source::Other(|report| Some(large_to_small(&report.growth.as_ref()?.attach_ms))),
+        bound: Bound::AtMost(2.0),
+        aim: None,
+        unit: "×",
+    },
+    Target {
+        what: "CPU time of an attach at 1,000 containers, relative to 25, Open vSwitch",
+        place: Place::OpenVswitch,
+        measured: Source::Other(|report| Some(large_to_small(&report.growth.as_ref()?.attach_ms))),
+        bound: Bound::AtMost(2.0),
+        aim: None,
+        unit: "×",
+    },
+    Target {
+        what: "peak memory added by a million foreign routes",
+        place: Place::Native,
+        measured: Source::Other(|report| {
+            let [small, large] = report.growth.as_ref()?.peak_mb?;
+            Some([large - small].into_iter().collect())
+        }),
+        bound: Bound::AtMost(5.0),
+        aim: None,
+        unit: " MB",
+    },
 ];
+
+fn large_to_small([small, large]: &[Series; 2]) -> Series {
+    large.ratios_to(small)
+}
 
 fn floods(report: &Report) -> Option<Series> {
     Some(report.floods.iter().map(Flood::kept).collect())
