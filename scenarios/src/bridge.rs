@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use api::{Datapath, PathReason, RepairKind};
 use lab::judge::transfer::Ear;
+use lab::ordinary;
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
@@ -71,8 +72,7 @@ printf '%s\\n' \"$input\" | exec nft \"$@\"
 const HAIRPIN: Duration = Duration::from_secs(2);
 
 fn all_hosts(lab: &mut Lab) -> Result<()> {
-    let sites = on_one_network(lab, ["host1", "host2", "host3"], ETHERNET)?;
-    launch_and_attach(&sites, &Launch::plain(), PathKind::Fastdp)?;
+    let sites = ordinary::mesh(lab, ["host1", "host2", "host3"])?;
     ping_all_pairs(&sites)?;
 
     let [site1, site2, site3] = &sites;
@@ -159,10 +159,9 @@ fn port_in_use(lab: &mut Lab) -> Result<()> {
         })?;
     println!("{:?} after {took:.1?}", connection.reason.unwrap_or_default());
     ping_all_pairs(&sites)?;
+    let witness = site1.witness(site2)?;
     drop(program);
-    for (near, far) in [(site1, site2), (site2, site1)] {
-        near.host.wait_path(&far.host, PathKind::Fastdp, MEETING)?;
-    }
+    witness.follows(&site2.host, PathKind::Fastdp)?;
     ping_all_pairs(&sites).map(drop)
 }
 
@@ -190,11 +189,10 @@ fn rules_refused(lab: &mut Lab) -> Result<()> {
         error.as_ref().is_some_and(|error| error.contains(NFT_ERROR)),
         "the status has no cause: {error:?}"
     );
+    sites.iter().try_for_each(Site::attach)?;
+    let witness = site1.witness(site2)?;
     std::fs::remove_file(&nft)?;
-    for (near, far) in [(site1, site2), (site2, site1)] {
-        near.host.wait_path(&far.host, PathKind::Fastdp, MEETING)?;
-    }
-    Ok(())
+    witness.follows(&site2.host, PathKind::Fastdp)
 }
 
 fn mixed(lab: &mut Lab) -> Result<()> {
@@ -212,6 +210,7 @@ fn mixed(lab: &mut Lab) -> Result<()> {
         let rate = from.iperf(to, Duration::from_secs(2))?;
         println!("{} to {}: {:.2} Gbit/s", from.host, to.host, rate.gigabits());
     }
+    site3.witness(site1)?.takes(PathKind::Fastdp)?;
     let flows = site3.host.weavectl(&["flows", "dump"])?.ok()?;
     ensure!(
         flows.lines().filter(|line| line.contains("tunnel(")).count() == 4,

@@ -9,11 +9,12 @@ use lab::judge::capture;
 use lab::judge::ping::Ping;
 use lab::judge::transfer::{Ear, speak};
 use lab::namespace::Namespace;
+use lab::ordinary;
 use lab::requirement::Kernel;
-use lab::site::{Site, in_a_line, launch_and_attach, on_one_network};
-use lab::topology::{Container, ETHERNET, Host, Lab};
+use lab::site::{Site, in_a_line};
+use lab::topology::{Container, Host, Lab};
 use lab::wait::wait_until;
-use lab::weave::{Launch, openvswitch_or_sleeve, usual_path};
+use lab::weave::{Launch, openvswitch_or_sleeve};
 use model::PathKind;
 
 use crate::scenario::{LIMIT, Scenario};
@@ -48,9 +49,7 @@ const ALL: Ipv4Addr = Ipv4Addr::new(10, 32, 0, 255);
 const WORDS: u8 = 20;
 
 fn in_a_mesh(lab: &mut Lab) -> Result<()> {
-    let sites = on_one_network(lab, ["host1", "host2", "host3"], ETHERNET)?;
-    let path = usual_path();
-    launch_and_attach(&sites, &Launch::plain(), path)?;
+    let sites = ordinary::mesh(lab, ["host1", "host2", "host3"])?;
     everybody_hears(lab, &sites)
 }
 

@@ -35,7 +35,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     let sites = on_one_network(lab, ["host1", "host2", "host3"], ETHERNET)?;
     launch_and_attach(&sites, &Launch::plain(), PathKind::Fastdp)?;
     ping_all_pairs(&sites)?;
-    let [site1, site2, _] = &sites;
+    let [site1, site2, site3] = &sites;
+    let witness = site1.witness(site3)?;
     let ping = Ping::to(site2.address).start(site1.container.namespace())?;
     ping.wait_answers(5, Duration::from_secs(10))?;
 
@@ -46,7 +47,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     jumped?;
     let pings = ping.finish()?;
     ensure!(pings.lost() == 0, "{pings:?}");
-    Ok(())
+    witness.follows(&site3.host, PathKind::Fastdp)
 }
 
 fn jumps(lab: &mut Lab, sites: &[Site; 3], ping: &Pinging, time: SystemTime) -> Result<()> {

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::fault::{self, Traffic};
+use lab::judge::path::Witness;
 use lab::judge::ping::Ping;
 use lab::judge::transfer;
+use lab::ordinary;
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
@@ -38,15 +40,15 @@ const LOST: Duration = Duration::from_secs(3);
 const ARP_RETRY: Duration = Duration::from_secs(1);
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let sites = on_one_network(lab, ["host1", "host2", "host3"], ETHERNET)?;
-    launch_and_attach(&sites, &Launch::plain(), PathKind::Fastdp)?;
+    let sites = ordinary::mesh(lab, ["host1", "host2", "host3"])?;
     ping_all_pairs(&sites)?;
-    let [site1, site2, site3] = &sites;
-    vxlan_alone(site1, site2, site3)?;
-    everything(site1, site2, site3)
+    let [site1, site2, _site3] = &sites;
+    let witness = site1.witness(site2)?;
+    vxlan_alone(&sites, &witness)?;
+    everything(&sites, &witness)
 }
 
-fn vxlan_alone(site1: &Site, site2: &Site, site3: &Site) -> Result<()> {
+fn vxlan_alone([site1, site2, site3]: &[Site; 3], witness: &Witness) -> Result<()> {
     let ping = Ping::to(site2.address)
         .every(Duration::from_millis(50))
         .start(site1.container.namespace())?;
@@ -71,6 +73,7 @@ fn vxlan_alone(site1: &Site, site2: &Site, site3: &Site) -> Result<()> {
             connection.reason
         );
     }
+    witness.takes(PathKind::Sleeve)?;
     site1.ping(site2, |ping| ping.count(10))?.all_answered()?;
     cut.heal()?;
     let (_connection, back) = site1
@@ -79,6 +82,7 @@ fn vxlan_alone(site1: &Site, site2: &Site, site3: &Site) -> Result<()> {
     site2
         .host
         .wait_path(&site1.host, PathKind::Fastdp, BACK_TO_FASTDP)?;
+    witness.takes(PathKind::Fastdp)?;
     site1.ping(site2, |ping| ping)?.all_answered()?;
     let pings = ping.stop()?;
     println!(
@@ -93,7 +97,7 @@ fn vxlan_alone(site1: &Site, site2: &Site, site3: &Site) -> Result<()> {
     Ok(())
 }
 
-fn everything(site1: &Site, site2: &Site, site3: &Site) -> Result<()> {
+fn everything([site1, site2, site3]: &[Site; 3], witness: &Witness) -> Result<()> {
     let cut = fault::cut(&site1.host, &site2.host, Traffic::All)?;
     let (state, took) = site1.host.wait_lost(&site2.host, LOST)?;
     println!("everything cut: lost after {took:.1?} ({state})");
@@ -113,6 +117,7 @@ fn everything(site1: &Site, site2: &Site, site3: &Site) -> Result<()> {
         .host
         .wait_path(&site2.host, PathKind::Fastdp, Duration::from_secs(30))?;
     println!("connected again {back:.1?} after healing");
+    witness.follows(&site2.host, PathKind::Fastdp)?;
     site1.ping(site2, |ping| ping)?.all_answered()?;
     Ok(())
 }
@@ -123,6 +128,7 @@ fn large_packets(lab: &mut Lab) -> Result<()> {
     let [site1, site2] = &sites;
     site1.ping(site2, |ping| ping)?.all_answered()?;
 
+    let witness = site1.witness(site2)?;
     let cut = fault::cut(&site1.host, &site2.host, Traffic::LargeUdp(VXLAN_PORT))?;
     let bytes = transfer::pattern(1 << 20);
     let (moved, took) = std::thread::scope(|scope| -> Result<_> {
@@ -138,5 +144,7 @@ fn large_packets(lab: &mut Lab) -> Result<()> {
     let (connection, moved) = moved;
     let reason = connection.reason.context("no reason for the sleeve in status")?;
     println!("large packets cut: sleeve after {moved:.1?} (\"{reason}\"), 1 MiB arrived within {took:.1?}");
-    cut.heal()
+    witness.follows(&site2.host, PathKind::Sleeve)?;
+    cut.heal()?;
+    witness.follows(&site2.host, PathKind::Fastdp)
 }

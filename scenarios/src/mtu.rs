@@ -97,6 +97,7 @@ fn on_a_bridge(lab: &mut Lab) -> Result<()> {
 
 /// All kernels forget the MTU that the routers have reported, and receive no other report
 fn routers_become_silent(a: &Site, c: &Site) -> Result<()> {
+    let witness = a.witness(c)?;
     for site in [a, c] {
         // In place until the lab ends.
         let _filtered = fault::filter(&site.host, Traffic::IcmpUnreachable)?;
@@ -114,6 +115,7 @@ fn routers_become_silent(a: &Site, c: &Site) -> Result<()> {
                     && connection.reason_id == Some(PathReason::SmallMtu)
             })?;
     }
+    witness.takes(PathKind::Sleeve)?;
     for (near, far) in [(a, c), (c, a)] {
         every_size_arrives(near, far, path_mtu(near, far, a)?.min(mtu_of(far)?))?;
     }

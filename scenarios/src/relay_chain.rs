@@ -98,6 +98,7 @@ fn sleeve_packets(site: &Site) -> Result<u64> {
 
 fn a_new_link_takes_over(lab: &mut Lab, a: &Site, d: &Site, middle: [&Site; 2]) -> Result<()> {
     lab.link(&a.host, &d.host, ETHERNET)?;
+    let witness = a.witness(d)?;
     let stream = a.stream(d)?;
     let ping = Ping::to(d.address)
         .every(Duration::from_millis(50))
@@ -122,5 +123,6 @@ fn a_new_link_takes_over(lab: &mut Lab, a: &Site, d: &Site, middle: [&Site; 2]) 
         "traffic paused for {:?}",
         pings.longest_silence
     );
+    witness.follows(&d.host, openvswitch_or_sleeve())?;
     cut.heal()
 }

@@ -32,17 +32,19 @@ fn act(lab: &mut Lab) -> Result<()> {
     let elsewhere = lab.container("elsewhere")?;
     let before = sites[0].host.namespace().devices()?;
     launch_and_attach(&sites, &Launch::plain(), usual_path())?;
-    let [site1, _site2] = &sites;
+    let [site1, site2] = &sites;
     site1
         .host
         .weavectl(&["expose", "--without-masquerade", "10.32.0.100/24"])?
         .ok()?;
     ping_all_pairs(&sites)?;
 
+    let witness = site2.witness(site1)?;
     for harm in harms(site1, &elsewhere)? {
         let silence = measure_silence(&sites, &harm).with_context(|| harm.clone())?;
         println!("{harm}: {silence:.0?} without a reply");
         ensure!(silence <= scaled(SILENCE), "{harm}: {silence:?} without a reply");
+        witness.follows(&site1.host, usual_path()).context(harm)?;
     }
 
     // Includes state that the ping did not need.

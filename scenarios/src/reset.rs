@@ -41,10 +41,13 @@ fn act(lab: &mut Lab) -> Result<()> {
     site2.host.wait_peers(2, 2, Duration::from_secs(3))?;
     site2.ping(site3, |ping| ping)?.all_answered()?;
 
+    let witness = site2.early_witness(site1)?;
     // A host joins as a new one after a reset.
     site1.host.launch(&Launch::plain().peer(site2.host.address()?))?;
     site1.host.wait_path(&site2.host, path, lab::weave::MEETING)?;
     site1.attach()?;
+    witness.follows(&site1.host, path)?;
+    drop(witness);
     site1.ping(site2, |ping| ping)?.all_answered()?;
 
     // After weaved was killed, a reset of its remains needs --force.

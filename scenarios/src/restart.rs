@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::ping::Ping;
+use lab::ordinary;
 use lab::requirement::Kernel;
 use lab::site::{Site, in_a_line, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
@@ -70,13 +71,10 @@ fn for_an_update(lab: &mut Lab) -> Result<()> {
 }
 
 fn mesh(lab: &mut Lab, end: End) -> Result<()> {
-    let sites = on_one_network(lab, ["host1", "host2", "host3"], ETHERNET)?;
-    launch_and_attach(&sites, &Launch::plain(), PathKind::Fastdp)?;
+    let sites = ordinary::mesh(lab, ["host1", "host2", "host3"])?;
     ping_all_pairs(&sites)?;
     let [site1, site2, site3] = &sites;
-    let again = Launch::plain()
-        .peer(site1.host.address()?)
-        .peer(site3.host.address()?);
+    let again = ordinary::launch(&sites)?;
     goes_on(
         site2,
         end,
@@ -111,6 +109,7 @@ fn goes_on(
     [first, second]: [(&Site, &Site); 2],
     neighbors: &[&Site],
 ) -> Result<()> {
+    let witness = first.0.witness(first.1)?;
     let mut lost = u32::MAX;
     for _round in 0..ROUNDS {
         lost = round(ended, end, again, [first, second], neighbors)?;
@@ -119,7 +118,7 @@ fn goes_on(
         }
     }
     ensure!(lost <= LOST, "{lost} packets lost at each of {ROUNDS} restarts");
-    Ok(())
+    witness.follows(&ended.host, PathKind::Fastdp)
 }
 
 /// Restarts weaved during two pings and a stream; returns the greater number of lost packets
@@ -184,10 +183,7 @@ fn for_long(lab: &mut Lab) -> Result<()> {
     launch_and_attach(&sites, &Launch::plain(), PathKind::Fastdp)?;
     ping_all_pairs(&sites)?;
     let [site1, site2] = &sites;
-    let meet = || {
-        site1.host.wait_path(&site2.host, PathKind::Fastdp, MEETING)?;
-        site2.host.wait_path(&site1.host, PathKind::Fastdp, MEETING)
-    };
+    let witness = site1.witness(site2)?;
     let again = Launch::plain().peer(site1.host.address()?);
     let [stop, launch, suspend, resume]: [&dyn Fn() -> Result<()>; 4] = [
         &|| site2.host.stop(),
@@ -205,7 +201,7 @@ fn for_long(lab: &mut Lab) -> Result<()> {
             .with_context(|| format!("weaved is {change}"))?;
         let lost_before = ping.answers();
         end()?;
-        meet()?;
+        witness.follows(&site2.host, PathKind::Fastdp)?;
         let pings = ping.finish()?;
         println!(
             "weaved {change}: {} of {} packets lost, longest silence {:.0?} ({lost_before} answers before)",
@@ -252,6 +248,7 @@ fn for_long_on_a_bridge(lab: &mut Lab) -> Result<()> {
     let local = Ping::to(site2.address).every(often).start(beside.namespace())?;
     local.wait_answers(5, MEETING)?;
 
+    let witness = site1.witness(site2)?;
     let remote = Ping::to(site2.address)
         .every(often)
         .start(site1.container.namespace())?;
@@ -264,7 +261,7 @@ fn for_long_on_a_bridge(lab: &mut Lab) -> Result<()> {
         is_dropped(site1, site2)?
     );
     site2.host.launch(&again)?;
-    site1.host.wait_path(&site2.host, PathKind::Fastdp, MEETING)?;
+    witness.follows(&site2.host, PathKind::Fastdp)?;
     remote.wait_answers(10, MEETING)?;
 
     site2.host.signal_weaved(Signal::SIGSTOP)?;
@@ -273,7 +270,7 @@ fn for_long_on_a_bridge(lab: &mut Lab) -> Result<()> {
         is_dropped(site1, site2)?
     );
     site2.host.signal_weaved(Signal::SIGCONT)?;
-    site1.host.wait_path(&site2.host, PathKind::Fastdp, MEETING)?;
+    witness.follows(&site2.host, PathKind::Fastdp)?;
     remote.wait_answers(10, MEETING)?;
 
     let pings = local.finish()?;

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::{capture, ovs};
+use lab::ordinary;
 use lab::requirement::Kernel;
-use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
-use lab::topology::{ETHERNET, Lab};
-use lab::weave::{Launch, VXLAN_PORT};
-use model::{PathKind, Vni};
+use lab::site::{Site, ping_all_pairs};
+use lab::topology::Lab;
+use lab::weave::VXLAN_PORT;
+use model::Vni;
 
 use crate::scenario::{LIMIT, Scenario};
 
@@ -28,8 +29,7 @@ const WINDOW: Duration = Duration::from_secs(3);
 const COUNT: u32 = 5;
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let sites = on_one_network(lab, ["host1", "host2", "host3"], ETHERNET)?;
-    launch_and_attach(&sites, &Launch::plain(), PathKind::Fastdp)?;
+    let sites = ordinary::mesh(lab, ["host1", "host2", "host3"])?;
     ping_all_pairs(&sites)?;
 
     let [site1, site2, _site3] = &sites;

@@ -74,6 +74,7 @@ fn changes(lab: &mut Lab) -> Result<()> {
         "ip route add {near}.0/24 dev {} src {} metric 500",
         spare.device, spare.address
     );
+    let witness = site1.witness(site2)?;
     for (change, line) in [
         (
             "another address",
@@ -97,6 +98,7 @@ fn changes(lab: &mut Lab) -> Result<()> {
             silence < scaled(SILENCE),
             "{change}: {silence:.1?} without a reply"
         );
+        witness.follows(&site2.host, usual_path()).context(change)?;
     }
     Ok(())
 }
@@ -120,7 +122,9 @@ fn ipv6(lab: &mut Lab) -> Result<()> {
         every_size_arrives(near, far, mtu.into())?;
     }
     frames_take_ipv6(&sites)?;
-    measures_a_narrow_route(site1, site2)
+    let witness = site1.witness(site2)?;
+    measures_a_narrow_route(site1, site2)?;
+    witness.follows(&site2.host, usual_path())
 }
 
 /// Heartbeats measure the path although IPv6 has no bit that forbids fragments
@@ -146,6 +150,7 @@ fn dual_stack(lab: &mut Lab) -> Result<()> {
         .every(Duration::from_millis(100))
         .start(site1.container.namespace())?;
     ping.wait_answers(5, MEETING)?;
+    let witness = site1.witness(site2)?;
     // In place until the lab ends.
     let _cut = fault::cut(&site1.host, &site2.host, Traffic::All)?;
     // Containers keep the MTU of the path over IPv4.
@@ -154,6 +159,7 @@ fn dual_stack(lab: &mut Lab) -> Result<()> {
     let silence = ping.finish()?.longest_silence;
     println!("IPv4 cut: {silence:.1?} without a reply");
     ensure!(silence < FAILOVER, "IPv4 cut: {silence:.1?} without a reply");
+    witness.follows(&site2.host, usual_path())?;
     for (near, far) in [(site1, site2), (site2, site1)] {
         every_size_arrives(near, far, mtu.into())?;
     }

@@ -7,7 +7,7 @@ use lab::fault::{self, Traffic};
 use lab::requirement::Kernel;
 use lab::site::{Site, in_a_line, launch_and_attach, on_one_network};
 use lab::topology::{ETHERNET, Lab};
-use lab::weave::{Launch, MEETING, VXLAN_PORT, openvswitch_or_sleeve};
+use lab::weave::{Launch, VXLAN_PORT, openvswitch_or_sleeve};
 use model::PathKind::{self, Fastdp, Sleeve};
 
 use crate::scenario::{LIMIT, Scenario};
@@ -29,14 +29,15 @@ fn act(lab: &mut Lab) -> Result<()> {
     let path = openvswitch_or_sleeve();
     let [near, relay, far] = &in_a_line(lab, ["near", "relay", "far"], &Launch::plain(), path)?;
     delivered(relay, near, far, &[path, path])?;
+    let witness = far.witness(relay)?;
     let cut = fault::cut(&relay.host, &far.host, Traffic::Udp(VXLAN_PORT))?;
-    relay.host.wait_path(&far.host, Sleeve, MEETING)?;
-    far.host.wait_path(&relay.host, Sleeve, MEETING)?;
+    witness.follows(&relay.host, Sleeve)?;
     delivered(far, near, far, &[path, Sleeve])?;
     delivered(far, far, near, &[Sleeve, path])?;
     let line = ["why", &near.address.to_string(), &far.address.to_string()];
     print!("{}", near.host.weavectl(&line)?.ok()?);
-    cut.heal()
+    cut.heal()?;
+    witness.follows(&relay.host, path)
 }
 
 /// Checks that a container reaches the other one by these paths, according to the host of `at`

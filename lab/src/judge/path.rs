@@ -154,3 +154,43 @@ fn describe(exchanges: &[[PathKind; 2]]) -> String {
     let all = exchanges.len();
     format!("of {all} answered pings, VXLAN carried {requests} requests and {replies} replies")
 }
+
+#[cfg(test)]
+mod tests {
+    use PathKind::{Fastdp, Sleeve};
+
+    use super::*;
+
+    const FAR: Ipv4Addr = Ipv4Addr::new(10, 32, 0, 2);
+    const REQUEST: u8 = 8;
+    const REPLY: u8 = 0;
+
+    fn frame(headers: &[u8], kind: u8, sequence: u8) -> Vec<u8> {
+        let mut packet = [0; PACKET];
+        (packet[0], packet[9], packet[20], packet[27]) = (0x45, 1, kind, sequence);
+        let address = if kind == REQUEST { 16..20 } else { 12..16 };
+        packet[address].copy_from_slice(&FAR.octets());
+        [&[0; 20], headers, &packet].concat()
+    }
+
+    #[test]
+    fn judges_each_direction_of_complete_exchanges() {
+        let mut vxlan = [0; TUNNEL];
+        vxlan[4..9].copy_from_slice(&[0x02, 0x2e, 0, 0, 8]);
+        let frames = [
+            frame(&[], REPLY, 1),
+            frame(&[], REQUEST, 2),
+            frame(&vxlan, REQUEST, 2),
+            frame(&[1; 42], REPLY, 2),
+            frame(&[], REPLY, 2),
+            frame(&[], REQUEST, 3),
+            frame(&vxlan, REPLY, 3),
+            frame(&[], REPLY, 3),
+            // The host drops the reply.
+            frame(&[], REQUEST, 4),
+            frame(&vxlan, REPLY, 4),
+        ];
+        assert_eq!(exchanges(&frames, FAR), [[Fastdp, Sleeve], [Sleeve, Fastdp]]);
+        assert!(exchanges(&frames, Ipv4Addr::LOCALHOST).is_empty());
+    }
+}

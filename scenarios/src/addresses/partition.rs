@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use lab::fault::{self, Traffic};
+use lab::judge::path::Witness;
 use lab::requirement::Kernel;
 use lab::site::on_one_network;
 use lab::topology::{ETHERNET, Lab};
@@ -40,9 +41,16 @@ fn while_apart(lab: &mut Lab) -> Result<()> {
     launch_mesh(&hosts, &Launch::plain(), usual_path())?;
     let mut given = BTreeSet::new();
     let [site1, site2, site3] = &sites;
+    let mut first = Vec::new();
     for site in &sites {
-        attach_all(&site.host, std::slice::from_ref(&site.container), &mut given)?;
+        first.extend(attach_all(
+            &site.host,
+            std::slice::from_ref(&site.container),
+            &mut given,
+        )?);
     }
+    let witness = Witness::start(&site3.host, &site3.container, first[0])?;
+    witness.flows()?;
     let cuts = [
         fault::cut(&site1.host, &site3.host, Traffic::All)?,
         fault::cut(&site2.host, &site3.host, Traffic::All)?,
@@ -73,7 +81,7 @@ fn while_apart(lab: &mut Lab) -> Result<()> {
         ping(&from[0], to[0])?;
         ping(&from[1], to[EACH - 1])?;
     }
-    Ok(())
+    witness.follows(&site1.host, usual_path())
 }
 
 /// Two separately started networks with the same range

@@ -73,10 +73,13 @@ fn act(lab: &mut Lab) -> Result<()> {
     browser.open(here, PAGE, "three", 3, &[&direct, "relayed=0", "down=0"])?;
     refuses_other_names(host)?;
 
+    let witness = site2.witness(site3)?;
     // The third host relays.
     let fault = fault::cut(&site2.host, &site3.host, Traffic::All)?;
     browser.open(here, PAGE, "cut", 3, &["relayed=1", "down=0"])?;
     fault.heal()?;
+    site2.host.wait_path(&site3.host, usual_path(), 3 * PATIENCE)?;
+    witness.follows(&site3.host, usual_path())?;
 
     for hosts in [3, 50, 1000] {
         let cut = browser.files.join("cut");

@@ -2,16 +2,17 @@
 
 use anyhow::{Result, ensure};
 use lab::fault::{self, Traffic};
-use lab::judge::ping::Ping;
 use lab::site::in_a_line;
 use lab::topology::Lab;
 use lab::wait::wait_until;
 use lab::weave::{Launch, PORT, VXLAN_PORT, openvswitch_or_sleeve};
+use model::PathKind;
 
 use super::reports::{PATIENCE, check_names, pair, sh, status_names, verdict, well};
 
 pub(super) fn closed_both_ways(lab: &mut Lab) -> Result<()> {
     let [site1, site2] = &pair(lab)?;
+    let witness = site1.witness(site2)?;
     let events = site1.host.weavectl_beside(&["events", "-o", "json"])?;
     let _vxlan = fault::cut(&site1.host, &site2.host, Traffic::Udp(VXLAN_PORT))?;
     let sleeve = fault::cut(&site1.host, &site2.host, Traffic::Udp(PORT))?;
@@ -23,11 +24,13 @@ pub(super) fn closed_both_ways(lab: &mut Lab) -> Result<()> {
     for state in [r#""state":"pending""#, r#""state":"established","path":"sleeve""#] {
         wait_until(state, PATIENCE, || Ok(events.printed().contains(state)))?;
     }
-    well(site1, site2)
+    well(site1, site2)?;
+    witness.follows(&site2.host, PathKind::Sleeve)
 }
 
 pub(super) fn closed_one_way(lab: &mut Lab) -> Result<()> {
     let [site1, site2] = &pair(lab)?;
+    let witness = site1.witness(site2)?;
     let _vxlan = fault::deafen(&site1.host, &site2.host, Traffic::Udp(VXLAN_PORT), 1000)?;
     check_names(&site1.host, &[], "path", "UDP 6784 blocked?")?;
     check_names(&site2.host, &[], "path", "UDP 6784 blocked on the way there?")?;
@@ -41,20 +44,23 @@ pub(super) fn closed_one_way(lab: &mut Lab) -> Result<()> {
         "{finished}"
     );
     all.heal()?;
-    well(site1, site2)
+    well(site1, site2)?;
+    witness.follows(&site2.host, PathKind::Sleeve)
 }
 
 pub(super) fn mtu_hole(lab: &mut Lab) -> Result<()> {
     let [site1, site2] = &pair(lab)?;
-    let _large = fault::cut(&site1.host, &site2.host, Traffic::LargeUdp(VXLAN_PORT))?;
     // Only a path with traffic gets large heartbeats often.
-    let _ping = Ping::to(site2.address).start(site1.container.namespace())?;
+    let witness = site1.witness(site2)?;
+    let _large = fault::cut(&site1.host, &site2.host, Traffic::LargeUdp(VXLAN_PORT))?;
     check_names(&site1.host, &[], "path", "MTU")?;
-    well(site1, site2)
+    well(site1, site2)?;
+    witness.follows(&site2.host, PathKind::Sleeve)
 }
 
 pub(super) fn wrong_checksum(lab: &mut Lab) -> Result<()> {
     let [site1, site2] = &pair(lab)?;
+    let witness = site1.witness(site2)?;
     // With offloads, veth devices neither compute nor verify checksums.
     for (host, other) in [(&site1.host, &site2.host), (&site2.host, &site1.host)] {
         sh(
@@ -67,11 +73,13 @@ pub(super) fn wrong_checksum(lab: &mut Lab) -> Result<()> {
         "nft 'add table ip lab; add chain ip lab in { type filter hook prerouting priority -300; }; \
          add rule ip lab in udp dport 6784 @th,48,16 set 1'",
     )?;
-    check_names(&site2.host, &[], "outer_checksum", "SNAT")
+    check_names(&site2.host, &[], "outer_checksum", "SNAT")?;
+    witness.follows(&site2.host, PathKind::Sleeve)
 }
 
 pub(super) fn reverse_path_filter(lab: &mut Lab) -> Result<()> {
     let [site1, site2] = &pair(lab)?;
+    let witness = site1.witness(site2)?;
     let host = site2.host.namespace();
     sh(
         host,
@@ -80,6 +88,8 @@ pub(super) fn reverse_path_filter(lab: &mut Lab) -> Result<()> {
     host.ip(&["route", "add", &site1.host.address()?.to_string(), "dev", "lab"])?;
     check_names(&site2.host, &[], "rp_filter", "reverse path filters dropped")?;
     sh(host, "ip link delete lab")?;
+    // Before `why`, whose probes make the switches learn again
+    witness.follows(&site2.host, PathKind::Fastdp)?;
     well(site1, site2)
 }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use lab::fault::{Traffic, cut};
+use lab::judge::path::Witness;
 use lab::requirement::Kernel;
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::wait_until;
@@ -42,9 +43,15 @@ fn act(lab: &mut Lab) -> Result<()> {
     let stays = BTreeSet::from([address]);
     wait_set(&hosts, STAYS, &stays, AT_ONCE)?;
 
+    let sender = lab.container("sender")?;
+    attach_one(hosts[0], &sender, "sender", &[])?;
+    let witness = Witness::start(hosts[0], &sender, address)?;
+    witness.flows()?;
+
     around_a_cut_link(lab, hosts)?;
     while_cut_off(lab, hosts, &stays)?;
     while_cut_off_shortly(lab, hosts)?;
+    witness.follows(hosts[2], usual_path())?;
     with_its_peer(lab, hosts)?;
     Ok(())
 }

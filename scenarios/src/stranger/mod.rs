@@ -18,7 +18,7 @@ use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
 use lab::wait::wait_until;
-use lab::weave::{Launch, MEETING, VXLAN_PORT, usual_path};
+use lab::weave::{Launch, VXLAN_PORT, usual_path};
 
 use self::attack::{Stranger, capture_heartbeats};
 use self::network::Network;
@@ -190,6 +190,7 @@ fn moved(lab: &mut Lab) -> Result<()> {
     let leg = site2.host.leg_towards(&site1.host)?;
     let [a, b, c, _] = leg.address.octets();
     let namespace = site2.host.namespace();
+    let witness = site1.witness(site2)?;
     // The old address first: with a network's first address the kernel removes the others of that network as well.
     let (old, new) = (format!("{}/24", leg.address), format!("{a}.{b}.{c}.77/24"));
     namespace.ip(&["address", "del", &old, "dev", &leg.device])?;
@@ -198,7 +199,7 @@ fn moved(lab: &mut Lab) -> Result<()> {
         let pings = Ping::to(site2.address).count(3).run(site1.container.namespace());
         Ok(pings.is_ok_and(|pings| pings.lost() == 0))
     })?;
-    site1.host.wait_path(&site2.host, usual_path(), MEETING)?;
+    witness.follows(&site2.host, usual_path())?;
     ping_all_pairs(&sites)?;
     Ok(())
 }

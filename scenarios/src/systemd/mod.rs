@@ -242,6 +242,7 @@ fn killed(machine: &Machine, site1: &Site, site2: &Site) -> Result<()> {
         .every(Duration::from_millis(10))
         .start(site1.container.namespace())?;
     wait_until("the ping runs", PATIENCE, || Ok(ping.answers() > 20))?;
+    let witness = site2.witness(site1)?;
     let old = Unit::of(machine)?;
     machine
         .run(&["sh", "-c", &format!("kill -9 {}", old.pid)])?
@@ -258,6 +259,7 @@ fn killed(machine: &Machine, site1: &Site, site2: &Site) -> Result<()> {
     })?;
     is_attached(machine, site1)?;
     connected(site1, site2)?;
+    witness.takes(usual_path())?;
     let answers = ping.answers();
     wait_until("the ping goes on", PATIENCE, || Ok(ping.answers() > answers + 20))?;
     let pings = ping.stop()?;
