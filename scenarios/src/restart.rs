@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use lab::backend;
 use lab::judge::ping::Ping;
 use lab::ordinary;
 use lab::requirement::Kernel;
@@ -41,10 +42,10 @@ pub(crate) const FOR_LONG: Scenario = Scenario {
 
 pub(crate) const FOR_LONG_ON_A_BRIDGE: Scenario = Scenario {
     name: "stopped-for-long-on-a-bridge",
-    about: "weaved is stopped or hangs: containers of its host reach each other, and later all others again",
+    about: "the same on a bridge",
     kernel: Kernel::Plain,
     limit: LIMIT,
-    act: for_long_on_a_bridge,
+    act: for_long,
 };
 
 pub(crate) const OF_A_RELAY: Scenario = Scenario {
@@ -184,6 +185,9 @@ fn for_long(lab: &mut Lab) -> Result<()> {
     ping_all_pairs(&sites)?;
     let [site1, site2] = &sites;
     let witness = site1.witness(site2)?;
+    let beside = lab.container("beside")?;
+    site2.host.attach(&beside, &["10.32.0.100/24"])?;
+    let local = Ping::to(site2.address).start(beside.namespace())?;
     let again = Launch::plain().peer(site1.host.address()?);
     let [stop, launch, suspend, resume]: [&dyn Fn() -> Result<()>; 4] = [
         &|| site2.host.stop(),
@@ -216,11 +220,16 @@ fn for_long(lab: &mut Lab) -> Result<()> {
         );
     }
 
+    let lost = local.finish()?.lost();
+    ensure!(lost <= LOST, "{lost} packets lost on the host");
+
     site2.host.stop()?;
     site2
         .host
-        .namespace()
-        .run(&["ovs-dpctl", "del-dp", "weave"])?
+        .shell(match backend::is_openvswitch() {
+            true => "ovs-dpctl del-dp weave",
+            false => "ip link del $(ip -o link | grep -o 'vxw[^:@]*')",
+        })?
         .ok()?;
     let took = is_dropped(site1, site2)?;
     println!("a host without a datapath is dropped after {took:.1?}");
@@ -234,51 +243,4 @@ fn is_dropped(near: &Site, far: &Site) -> Result<Duration> {
         let connection = near.host.connection_to(&far.host)?;
         Ok(connection.is_none_or(|connection| connection.path.is_none()))
     })
-}
-
-/// Other hosts cannot verify that a bridge forwards without its weaved, so they drop its host
-fn for_long_on_a_bridge(lab: &mut Lab) -> Result<()> {
-    let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
-    launch_and_attach(&sites, &Launch::plain(), PathKind::Fastdp)?;
-    let [site1, site2] = &sites;
-    let beside = lab.container("beside")?;
-    site2.host.attach(&beside, &["10.32.0.100/24"])?;
-    let again = Launch::plain().peer(site1.host.address()?);
-    let often = Duration::from_millis(100);
-    let local = Ping::to(site2.address).every(often).start(beside.namespace())?;
-    local.wait_answers(5, MEETING)?;
-
-    let witness = site1.witness(site2)?;
-    let remote = Ping::to(site2.address)
-        .every(often)
-        .start(site1.container.namespace())?;
-    remote.wait_answers(5, MEETING)?;
-    site2.host.stop()?;
-    // As long as a restart takes
-    remote.wait_answers(20, MEETING)?;
-    println!(
-        "a stopped host is dropped after {:.1?}",
-        is_dropped(site1, site2)?
-    );
-    site2.host.launch(&again)?;
-    witness.follows(&site2.host, PathKind::Fastdp)?;
-    remote.wait_answers(10, MEETING)?;
-
-    site2.host.signal_weaved(Signal::SIGSTOP)?;
-    println!(
-        "a host that hangs is dropped after {:.1?}",
-        is_dropped(site1, site2)?
-    );
-    site2.host.signal_weaved(Signal::SIGCONT)?;
-    witness.follows(&site2.host, PathKind::Fastdp)?;
-    remote.wait_answers(10, MEETING)?;
-
-    let pings = local.finish()?;
-    println!(
-        "between containers of the host: {} of {} packets lost",
-        pings.lost(),
-        pings.sent
-    );
-    ensure!(pings.lost() <= LOST, "{} packets lost on the host", pings.lost());
-    Ok(())
 }

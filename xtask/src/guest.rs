@@ -48,6 +48,9 @@ const BOOT: Duration = Duration::from_secs(60);
 /// Factor for the time of everything on emulated CPUs
 const EMULATED: u32 = 10;
 
+/// The same by a clock that counts instructions
+const COUNTED: u32 = 4;
+
 /// Options of a guest
 #[derive(Debug)]
 pub(crate) struct Guest {
@@ -91,8 +94,12 @@ impl Guest {
             Some(kernel) => kernel.modules(),
             None => user_mode::MODULES.into(),
         };
+        let by_own_clock = match &kernel {
+            Some(_) if release_kernel::counts_instructions() => COUNTED,
+            Some(_) | None => slowness,
+        };
         let tools = kernel.as_ref().map(ReleaseKernel::tools).unwrap_or_default();
-        let script = format!("export WEAVE_LAB_SLOWNESS={slowness}\n{tools}{script}");
+        let script = format!("export WEAVE_LAB_SLOWNESS={by_own_clock}\n{tools}{script}");
         let files = Files::create(&script, &modules)?;
         let command = match kernel {
             Some(kernel) => kernel.command(&files),

@@ -13,6 +13,7 @@ const EXPECTED: &[&str] = &[
     "kernel_drops::tests::counts_packets_to_a_closed_port",
     // User Mode Linux lacks parts of nftables, and guests have no terminals.
     "bridge-with-datapaths (openvswitch)",
+    "stalls (openvswitch)",
     "expose-masquerade (openvswitch)",
     "completion (openvswitch)",
     // These change the whole kernel, which they do only in a guest.

@@ -71,7 +71,7 @@ pub(crate) fn test(filters: &[String], all: bool, backends: &[Backend]) -> Resul
 const MAIN_JOB: &str = "kernel-path";
 
 /// Scenarios that depend most on the kernel's datapath, for the kernels of releases
-const DATAPATH: [&str; 9] = [
+const DATAPATH: [&str; 14] = [
     MAIN_JOB,
     "three-hosts",
     "bridge-with-datapaths",
@@ -81,6 +81,11 @@ const DATAPATH: [&str; 9] = [
     "stop-and-start",
     "upcalls",
     "mtu",
+    "join-under-traffic",
+    "stalls",
+    "vxlan-sources",
+    "lost-offloads",
+    "change-of-back-end",
 ];
 
 /// Runs the scenarios with these names, by default those about the datapath, on the kernel of a release

@@ -45,6 +45,11 @@ pub(crate) fn is_accelerated() -> bool {
     Path::new("/dev/kvm").exists() && (has("vmx") || has("svm"))
 }
 
+/// Returns true if the guest's clock counts instructions instead of real time
+pub(super) fn counts_instructions() -> bool {
+    !is_accelerated() && std::env::var_os("WEAVE_GUEST_SMP").is_none()
+}
+
 /// Returns the options of QEMU for the guest's CPUs
 ///
 /// The clock of an emulated guest counts instructions, so the timers of weaved hold however busy this machine is.
@@ -52,7 +57,7 @@ pub(crate) fn is_accelerated() -> bool {
 fn processors() -> &'static str {
     if is_accelerated() {
         "-accel kvm -cpu max -smp 2"
-    } else if std::env::var_os("WEAVE_GUEST_SMP").is_some() {
+    } else if !counts_instructions() {
         "-accel tcg,thread=multi -cpu Westmere -smp 2"
     } else {
         "-accel tcg -cpu Westmere -smp 1 -icount shift=1,sleep=on"
