@@ -91,7 +91,8 @@ fn all_hosts(lab: &mut Lab) -> Result<()> {
             .host
             .namespace()
             .ip_json(&["link", "show", "master", name.as_str()])?;
-        let count = ports.as_array().map_or(0, Vec::len);
+        let all = ports.as_array().into_iter().flatten();
+        let count = all.filter(|port| port["ifname"] != "vethwe-probe").count();
         // The container, the sleeve's device, and the devices to both neighbors.
         ensure!(
             count == 4,

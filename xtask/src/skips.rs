@@ -18,6 +18,7 @@ const EXPECTED: &[&str] = &[
     "completion (openvswitch)",
     // These change the whole kernel, which they do only in a guest.
     "clock-jump (openvswitch)",
+    "limit-neighbors (openvswitch)",
     "fault-conntrack (openvswitch)",
 ];
 

@@ -58,8 +58,9 @@ impl Witness {
         let what = format!("traffic of {} with {} takes {path}", self.host.name(), self.to);
         let longest = PACKET + TUNNEL + OUTER;
         let filter = format!("(icmp or udp) and greater {PACKET} and less {longest}");
-        let capturing =
-            capture::start_on_all_devices(self.host.namespace(), longest, &filter, self.host.files())?;
+        // Not among the files of the host, which scenarios compare
+        let files = self.host.files().parent().context("a host outside of a lab")?;
+        let capturing = capture::start_on_all_devices(self.host.namespace(), longest, &filter, files)?;
         let (strays, _took) = wait_for(&what, PATIENCE, || {
             let all = exchanges(&capturing.frames_so_far()?, self.to);
             let on_path = all.iter().rev().take_while(|paths| **paths == [path; 2]).count();
