@@ -152,8 +152,10 @@ fn with_its_peer(lab: &mut Lab, hosts: [&Host; 3]) -> Result<()> {
     let address = attach_one(host2, &killed, "killed", &[])?;
     wait_set(&hosts, "killed.weave.local", &BTreeSet::from([address]), AT_ONCE)?;
     host2.kill_weaved()?;
+    // Names stay as long as the kernel of their host forwards.
+    let _gone = lab::fault::filter(host2, Traffic::All)?;
     let took = wait_set(&[host1, host3], "killed.weave.local", &BTreeSet::new(), GRACE)?;
-    println!("weaved is killed permanently: its names are removed within {took:.0?}");
+    println!("a host is gone: its names are removed within {took:.0?}");
     host3.weavectl(&["reset"])?.ok()?;
     let took = wait_set(&[host1], STAYS, &BTreeSet::new(), AT_ONCE)?;
     println!("a host is reset: its names are gone within {took:.0?}");

@@ -199,6 +199,8 @@ fn moved(lab: &mut Lab) -> Result<()> {
         let pings = Ping::to(site2.address).count(3).run(site1.container.namespace());
         Ok(pings.is_ok_and(|pings| pings.lost() == 0))
     })?;
+    // The sleeve follows at once, VXLAN only with the next control connection.
+    site1.host.wait_path(&site2.host, usual_path(), FOLLOWED)?;
     witness.follows(&site2.host, usual_path())?;
     ping_all_pairs(&sites)?;
     Ok(())
