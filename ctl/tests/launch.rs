@@ -59,14 +59,6 @@ impl Installed {
     }
 }
 
-fn is_root() -> bool {
-    let is_root = nix::unistd::geteuid().is_root();
-    if !is_root {
-        eprintln!("SKIPPED: launching weaved requires root");
-    }
-    is_root
-}
-
 fn stderr(output: &Output) -> &str {
     std::str::from_utf8(&output.stderr).unwrap()
 }
@@ -83,10 +75,8 @@ fn wait_until(mut is_so: impl FnMut() -> bool) -> bool {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn weaved_gets_flags_session_and_password() {
-    if !is_root() {
-        return;
-    }
     // The script records its environment, then moves the socket of the mock into its place.
     let installed = Installed::new(
         "launch",
@@ -129,10 +119,8 @@ fn weaved_gets_flags_session_and_password() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn reports_last_error_of_failed_weaved() {
-    if !is_root() {
-        return;
-    }
     let installed = Installed::new(
         "ends",
         "echo starting; echo '[x ERROR weaved] port 6783 is taken'; exit 3",
@@ -173,10 +161,8 @@ fn launch_requires_root() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn second_launch_keeps_running_weaved() {
-    if !is_root() {
-        return;
-    }
     let mock = MockWeaved::with_replies("second", &[("GET /v1/health", 200, HEALTH)]);
     let output = mock.run(&["launch", "--no-systemd", "--no-docker"]);
     assert_eq!(stderr(&output), "");
@@ -231,10 +217,8 @@ fn stop_waits_for_the_end_of_the_process() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn forced_reset_without_daemon_runs_weaved() {
-    if !is_root() {
-        return;
-    }
     let installed = Installed::new("reset", "echo \"$@\" > flags; test ! -e fail");
     let run = |args: &[&str]| installed.run(installed.path("weaved.sock"), args);
 

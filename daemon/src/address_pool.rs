@@ -304,6 +304,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn considers_all_hops_of_a_multipath_route() {
         on_a_host(|links| async move {
             sh("ip link add weave up type veth peer eth0; ip link set eth0 up");

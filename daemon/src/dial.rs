@@ -157,6 +157,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn tries_all_addresses_of_a_name() {
         on_a_host(|_links| async move {
             sh("ip link set lo up; ip link add d0 up type veth peer d1; ip link set d1 up");
@@ -187,6 +188,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn leaves_out_this_host_and_versions_of_ip_without_a_sleeve() {
         on_a_host(|_links| async move {
             sh("ip link set lo up; ip address add 10.0.0.1/32 dev lo");

@@ -108,17 +108,13 @@ impl Drop for TempDir {
     }
 }
 
-/// Runs `test` on a host of its own, with network and mount namespaces that end with its thread; without root, prints
-/// that it did not run
+/// Runs `test` on a host of its own, with network and mount namespaces that end with its thread; needs root
 pub(crate) fn on_a_host<F, Fut>(test: F)
 where
     F: FnOnce(Links) -> Fut + Send + 'static,
     Fut: Future<Output = ()>,
 {
-    if !nix::unistd::geteuid().is_root() {
-        println!("not run: needs root");
-        return;
-    }
+    assert!(nix::unistd::geteuid().is_root(), "this test needs root");
     let thread = std::thread::spawn(move || {
         unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).unwrap();
         let none: Option<&str> = None;

@@ -385,14 +385,12 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(
+        not(all(has_root, has_drop_reasons)),
+        ignore = "needs root, and a kernel that traces drops"
+    )]
     fn counts_packets_to_a_closed_port() {
-        let drops = match KernelDrops::open() {
-            Ok(drops) => drops,
-            Err(error) => {
-                println!("this kernel or user cannot count dropped packets: {error}");
-                return;
-            }
-        };
+        let drops = KernelDrops::open().unwrap();
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let closed = {
             let other = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();

@@ -28,6 +28,7 @@ mod tests {
     use crate::testing::{run, with_test_host};
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn follows_the_device_and_the_route() {
         with_test_host(async |_links| {
             let ip = |line: &str| run("ip", &line.split(' ').collect::<Vec<_>>());

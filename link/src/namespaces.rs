@@ -113,6 +113,7 @@ mod tests {
     use crate::testing::{attach, name, named_container, run, with_test_host};
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn reports_namespace_of_a_changed_container() {
         with_test_host(|links| async move {
             let [one, two] = ["c1", "c2"].map(named_container);

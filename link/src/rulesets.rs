@@ -204,6 +204,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn watches_a_table_or_a_single_chain() {
         with_test_host(|_links| async {
             nft("add table ip filter");
@@ -246,6 +247,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn discards_many_changes_at_once() {
         with_test_host(|_links| async {
             let mut watch = RulesetWatch::of_table("watched").unwrap();

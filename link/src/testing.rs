@@ -16,16 +16,13 @@ use model::IfName;
 
 use crate::{Attach, Detach, Links, NetnsRef};
 
-/// Runs `test` as a separate host; skips it unless the user is root
+/// Runs `test` as a separate host; needs root
 pub(crate) fn with_test_host<F, Fut>(test: F)
 where
     F: FnOnce(Links) -> Fut + Send + 'static,
     Fut: Future<Output = ()>,
 {
-    if !nix::unistd::geteuid().is_root() {
-        println!("skipped: needs root");
-        return;
-    }
+    assert!(nix::unistd::geteuid().is_root(), "this test needs root");
     let thread = std::thread::spawn(move || {
         isolate_thread();
         let runtime = tokio::runtime::Builder::new_current_thread()

@@ -26,6 +26,7 @@ mod owner;
 const STATE: &str = "/run/state";
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn adds_and_removes_addresses_individually_and_the_interface_with_the_last_one() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -57,6 +58,7 @@ fn adds_and_removes_addresses_individually_and_the_interface_with_the_last_one()
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn attaching_again_changes_nothing() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -71,6 +73,7 @@ fn attaching_again_changes_nothing() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn refuses_an_address_of_another_container() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -97,6 +100,7 @@ fn refuses_an_address_of_another_container() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn failed_attach_leaves_nothing_behind() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -122,6 +126,7 @@ fn failed_attach_leaves_nothing_behind() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn reverts_an_attach_that_is_not_on_disk() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -153,6 +158,7 @@ fn reverts_an_attach_that_is_not_on_disk() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn detach_that_is_not_on_disk_reports_the_change() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -180,6 +186,7 @@ fn detach_that_is_not_on_disk_reports_the_change() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn refuses_to_detach_missing_containers_and_addresses() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -196,6 +203,7 @@ fn refuses_to_detach_missing_containers_and_addresses() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn restores_containers_that_still_exist() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -212,6 +220,7 @@ fn restores_containers_that_still_exist() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn finds_running_containers_after_a_loss_of_the_state() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -232,6 +241,7 @@ fn finds_running_containers_after_a_loss_of_the_state() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn finds_containers_of_a_runtime_after_a_loss_of_the_state() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -268,6 +278,7 @@ fn finds_containers_of_a_runtime_after_a_loss_of_the_state() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn late_event_does_not_affect_a_new_device_with_the_same_name() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -282,6 +293,7 @@ fn late_event_does_not_affect_a_new_device_with_the_same_name() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn removes_a_container_that_ended() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -300,6 +312,7 @@ fn removes_a_container_that_ended() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn restores_an_interface_that_was_removed_from_a_running_container() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;

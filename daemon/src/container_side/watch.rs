@@ -82,6 +82,7 @@ mod tests {
     use crate::testing::{on_a_host, run};
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn detects_bridges_with_containers_in_the_kernel() {
         on_a_host(|links| async move {
             run("ip", &["netns", "add", "container"]);

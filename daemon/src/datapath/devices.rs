@@ -281,11 +281,8 @@ mod tests {
     use crate::testing::{on_a_host, run};
 
     #[test]
+    #[cfg_attr(not(all(has_root, has_ipv6)), ignore = "needs root and IPv6")]
     fn the_host_has_ipv6_on_the_network_only_with_a_configured_address() {
-        if !std::path::Path::new("/proc/sys/net/ipv6").exists() {
-            println!("not run: the kernel has no IPv6");
-            return;
-        }
         on_a_host(|links| async move {
             let weave: IfName = "weave".parse().unwrap();
             run("ip", &["link", "add", "weave", "type", "veth", "peer", "far"]);

@@ -325,6 +325,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn reads_all_addresses_of_a_device_whatever_their_labels() {
         on_a_host(|links| async move {
             sh("ip link add weave type bridge; ip address add 10.1.0.1/24 dev weave");

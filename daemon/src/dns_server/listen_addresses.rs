@@ -173,6 +173,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn listens_on_all_addresses_of_the_bridge() {
         on_a_host(|links| async move {
             sh("ip link add docker0 type bridge; ip address add 169.254.1.1/32 scope link dev docker0");

@@ -156,6 +156,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn error_for_one_destination_keeps_batches_for_all() {
         on_a_host(|_links| async move {
             let socket = open();
@@ -167,6 +168,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn sends_the_datagrams_of_a_refused_batch_one_by_one() {
         on_a_host(|_links| async move {
             let socket = open();
@@ -185,6 +187,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn has_its_buffers_whatever_the_sysctls_are_and_counts_drops() {
         on_a_host(|_links| async move {
             let socket = open();

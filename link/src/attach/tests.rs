@@ -13,6 +13,7 @@ mod detach;
 mod failures;
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn configures_interface_and_sysctls() {
     with_test_host(|links| async move {
         let mut requested = attach(named_container("c1"), &["10.32.0.5/12", "10.48.0.5/24"]);
@@ -56,6 +57,7 @@ fn configures_interface_and_sysctls() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn completes_renamed_interface_without_renaming_it() {
     with_test_host(|links| async move {
         let container = named_container("c1");
@@ -84,6 +86,7 @@ fn completes_renamed_interface_without_renaming_it() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn attaching_is_idempotent() {
     with_test_host(|links| async move {
         let bridge = links.ensure_bridge(&name("weave"), 1400, None).await.unwrap();
@@ -107,6 +110,7 @@ fn attaching_is_idempotent() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn second_attachment_only_adds_addresses() {
     with_test_host(|links| async move {
         let container = named_container("c1");
@@ -131,6 +135,7 @@ fn second_attachment_only_adds_addresses() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn undo_restores_previous_state() {
     with_test_host(|links| async move {
         let bridge = links.ensure_bridge(&name("weave"), 1400, None).await.unwrap();
@@ -145,6 +150,7 @@ fn undo_restores_previous_state() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn sets_hairpin_mode_of_bridge_port() {
     with_test_host(|links| async move {
         let bridge = links.ensure_bridge(&name("weave"), 1400, None).await.unwrap();
@@ -163,6 +169,7 @@ fn sets_hairpin_mode_of_bridge_port() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn announces_every_new_address() {
     with_test_host(|links| async move {
         let bridge = links.ensure_bridge(&name("weave"), 1400, None).await.unwrap();
@@ -196,6 +203,7 @@ fn announces_every_new_address() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn caller_can_announce_after_connecting_the_port() {
     with_test_host(|links| async move {
         let requested = attach(named_container("c1"), &["10.32.0.5/12"]);
@@ -210,6 +218,7 @@ fn caller_can_announce_after_connecting_the_port() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn pair_disappears_with_its_process() {
     with_test_host(|links| async move {
         let process = Process::start();
@@ -231,6 +240,7 @@ fn pair_disappears_with_its_process() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn completes_unfinished_attachment() {
     with_test_host(|links| async move {
         let container = named_container("c1");
@@ -266,6 +276,7 @@ fn completes_unfinished_attachment() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn unwritable_sysctls_are_warnings() {
     with_test_host(|links| async move {
         run("mount", &["-o", "bind", "/proc/sys", "/proc/sys"]);
@@ -286,6 +297,7 @@ fn unwritable_sysctls_are_warnings() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn keeps_other_multicast_route_with_a_warning() {
     with_test_host(|links| async move {
         let container = named_container("c1");
@@ -304,11 +316,8 @@ fn keeps_other_multicast_route_with_a_warning() {
 }
 
 #[test]
+#[cfg_attr(not(all(has_root, has_ipv6)), ignore = "needs root and IPv6")]
 fn enables_ipv6_for_an_ipv6_address() {
-    if !has_ipv6() {
-        println!("skipped: needs IPv6");
-        return;
-    }
     with_test_host(|links| async move {
         let container = named_container("c1");
         for scope in ["all", "default"] {
@@ -338,6 +347,7 @@ fn enables_ipv6_for_an_ipv6_address() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn attached_containers_communicate_over_a_bridge() {
     with_test_host(|links| async move {
         let bridge = links.ensure_bridge(&name("weave"), 1400, None).await.unwrap();

@@ -39,6 +39,7 @@ async fn assert_routes_follow(links: &Links, changes: &[&str]) {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn devices_equal_a_dump_after_each_change() {
     with_test_host(|links| async move {
         named_container("c1");
@@ -68,6 +69,7 @@ fn devices_equal_a_dump_after_each_change() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn routes_equal_a_dump_after_each_change() {
     with_test_host(|links| async move {
         two_cards();
@@ -96,6 +98,7 @@ fn routes_equal_a_dump_after_each_change() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn route_has_all_devices_of_its_nexthop_group() {
     with_test_host(|links| async move {
         two_cards();
@@ -111,6 +114,7 @@ fn route_has_all_devices_of_its_nexthop_group() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn is_correct_after_lost_events() {
     with_test_host(|links| async move {
         two_cards();
@@ -132,6 +136,7 @@ fn is_correct_after_lost_events() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn routes_of_other_tables_do_not_reach_the_socket() {
     with_test_host(|links| async move {
         two_cards();

@@ -5,6 +5,7 @@ use crate::testing::{
 };
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn bridge_keeps_its_mtu_and_address() {
     with_test_host(|links| async move {
         for mtu in [1376, 1500, 65535] {
@@ -49,6 +50,7 @@ fn bridge_keeps_its_mtu_and_address() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn bridge_keeps_its_initial_address() {
     with_test_host(|links| async move {
         let state = links.ensure_bridge(&name("weave"), 1400, None).await.unwrap();
@@ -61,6 +63,7 @@ fn bridge_keeps_its_initial_address() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn does_not_change_devices_of_another_type() {
     with_test_host(|links| async move {
         ethernet_card("weave", &[]);
@@ -72,6 +75,7 @@ fn does_not_change_devices_of_another_type() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn adding_and_removing_addresses_is_idempotent() {
     with_test_host(|links| async move {
         let bridge = name("weave");
@@ -96,6 +100,7 @@ fn adding_and_removing_addresses_is_idempotent() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn missing_device_can_be_deleted_but_not_configured() {
     with_test_host(|links| async move {
         let absent = name("nosuch0");
@@ -112,6 +117,7 @@ fn missing_device_can_be_deleted_but_not_configured() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn list_matches_output_of_ip() {
     with_test_host(|links| async move {
         links.ensure_veth(&name("a0"), &name("b0"), 1300).await.unwrap();
@@ -152,6 +158,7 @@ fn list_matches_output_of_ip() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn concurrent_readers_share_one_socket() {
     with_test_host(|links| async move {
         let readers: Vec<_> = (0..20)
@@ -171,6 +178,7 @@ async fn mtu(links: &Links, exclude: &[IfName]) -> u16 {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn underlay_mtu_follows_the_default_route() {
     with_test_host(|links| async move {
         assert_eq!(mtu(&links, &[]).await, 1500);
@@ -194,6 +202,7 @@ fn underlay_mtu_follows_the_default_route() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn changes_in_another_namespace_stay_there() {
     with_test_host(|links| async move {
         let netns = named_container("c1").open().unwrap();

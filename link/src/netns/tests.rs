@@ -4,6 +4,7 @@ use super::*;
 use crate::testing::{Process, named_container, run, with_test_host};
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn all_references_to_a_namespace_have_the_same_id() {
     with_test_host(|links| async move {
         let by_name = named_container("c1");
@@ -20,6 +21,7 @@ fn all_references_to_a_namespace_have_the_same_id() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn rejects_the_namespace_of_the_host() {
     with_test_host(|links| async move {
         let host = links.netns().id();
@@ -39,6 +41,7 @@ fn rejects_the_namespace_of_the_host() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn distinguishes_missing_and_invalid_namespaces() {
     with_test_host(|_links| async {
         let mut process = Process::start();
@@ -68,6 +71,7 @@ fn distinguishes_missing_and_invalid_namespaces() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn zombie_has_no_namespace() {
     with_test_host(|_links| async {
         let mut child = std::process::Command::new("true").spawn().unwrap();
@@ -83,6 +87,7 @@ fn zombie_has_no_namespace() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn job_runs_in_the_namespace_and_its_caller_does_not() {
     with_test_host(|_links| async {
         let netns = named_container("c1").open().unwrap();
@@ -93,6 +98,7 @@ fn job_runs_in_the_namespace_and_its_caller_does_not() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn panic_in_a_job_is_reported_as_an_error() {
     with_test_host(|_links| async {
         let netns = Netns::current().unwrap();

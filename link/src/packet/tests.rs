@@ -32,6 +32,7 @@ fn send_packet(to: Ipv4Addr, size: usize, fixed: bool) {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn oversize_socket_receives_what_the_kernel_neither_answers_nor_fragments() {
     with_test_host(async |links| {
         let station = Ipv4Addr::new(10, 9, 0, 2);

@@ -216,6 +216,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn failed_send_does_not_affect_later_requests() {
         with_test_host(|links| async move {
             let mut above_the_send_buffer = LinkMessage::default();
@@ -227,6 +228,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn abandoned_dump_does_not_affect_the_next_one() {
         with_test_host(|links| async move {
             add_200_devices();
@@ -238,6 +240,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn repeats_a_dump_of_a_table_that_changed() {
         with_test_host(|links| async move {
             add_200_devices();
@@ -257,6 +260,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
     fn tasks_run_while_a_request_waits() {
         with_test_host(|links| async move {
             let (release, released) = std::sync::mpsc::channel();

@@ -12,6 +12,7 @@ use super::*;
 use crate::testing::{ip, name, named_container, run, with_test_host};
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn adopts_persistent_tap_with_its_index() {
     with_test_host(|_links| async {
         let tap = name("weave-sleeve");
@@ -47,6 +48,7 @@ fn adopts_persistent_tap_with_its_index() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn adopts_tap_with_any_number_of_queues() {
     with_test_host(|_links| async {
         let tap = name("weave-sleeve");
@@ -76,6 +78,7 @@ fn adopts_tap_with_any_number_of_queues() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn next_run_takes_over_open_files_with_their_frames() {
     with_test_host(|_links| async {
         for queues in [1, 3] {
@@ -122,6 +125,7 @@ fn next_run_takes_over_open_files_with_their_frames() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn restore_attaches_open_files_to_a_new_device() {
     with_test_host(|links| async move {
         for queues in [1, 3] {
@@ -161,6 +165,7 @@ fn restore_attaches_open_files_to_a_new_device() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn other_users_cannot_open_a_tap() {
     with_test_host(|_links| async {
         let tap = name("weave-sleeve");
@@ -185,6 +190,7 @@ fn other_users_cannot_open_a_tap() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn replaces_tap_that_another_user_has_open() {
     with_test_host(|_links| async {
         let tap = name("weave-sleeve");
@@ -227,6 +233,7 @@ fn make_tun_accessible_to_all_users() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn replies_do_not_move_a_flow_to_another_queue() {
     with_test_host(|_links| async {
         let options = TapOptions {
@@ -305,6 +312,7 @@ fn reply(frame: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn nonpersistent_tap_disappears_with_its_queue() {
     with_test_host(|_links| async {
         for queues in [1, 2] {
@@ -325,6 +333,7 @@ fn nonpersistent_tap_disappears_with_its_queue() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn each_cause_has_its_own_error() {
     with_test_host(|_links| async {
         let tap = name("tap0");
@@ -359,6 +368,7 @@ fn each_cause_has_its_own_error() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn nonblocking_read_returns_immediately() {
     with_test_host(|links| async move {
         let tap = Tap::open(&name("tap0"), TapOptions::default()).unwrap();
@@ -371,6 +381,7 @@ fn nonblocking_read_returns_immediately() {
 
 /// Sends a TCP stream between two namespaces, each with a TAP; the test forwards frames between the TAPs
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn forwards_large_frames_between_namespaces() {
     with_test_host(|_links| async {
         let mut taps = Vec::new();

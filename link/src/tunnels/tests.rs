@@ -28,6 +28,7 @@ fn json(program: &str, args: &[&str]) -> Value {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn tunnel_is_an_isolated_port_that_sends_or_only_receives() {
     with_test_host(async |links| {
         let bridge = links.ensure_bridge(&name("br0"), 1450, None).await.unwrap();
@@ -69,6 +70,7 @@ fn tunnel_is_an_isolated_port_that_sends_or_only_receives() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn reader_receives_frames_that_the_bridge_drops() {
     with_test_host(async |links| {
         let bridge = links.ensure_bridge(&name("br0"), 1450, None).await.unwrap();

@@ -5,6 +5,7 @@ use crate::messages::Messages;
 use crate::testing::{ethernet_card, ip_batch, many_addresses, name, run, with_test_host};
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn reports_changes_of_devices_addresses_and_routes() {
     with_test_host(|links| async move {
         let mut watch = links.watch().await.unwrap();
@@ -61,6 +62,7 @@ fn reports_changes_of_devices_addresses_and_routes() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn reports_changes_of_bridge_ports() {
     with_test_host(|links| async move {
         links.ensure_bridge(&name("weave"), 1400, None).await.unwrap();
@@ -81,6 +83,7 @@ fn reports_changes_of_bridge_ports() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn leaving_a_bridge_is_not_reported_as_removal() {
     with_test_host(|links| async move {
         links.ensure_bridge(&name("weave"), 1400, None).await.unwrap();
@@ -99,6 +102,7 @@ fn leaving_a_bridge_is_not_reported_as_removal() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn slow_reader_receives_overrun_and_later_events() {
     with_test_host(|links| async move {
         ethernet_card("d0", &["up"]);
@@ -116,6 +120,7 @@ fn slow_reader_receives_overrun_and_later_events() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn overflow_of_the_kernel_queue_causes_overrun() {
     with_test_host(|links| async move {
         ethernet_card("d0", &["up"]);

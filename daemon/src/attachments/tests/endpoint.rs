@@ -3,6 +3,7 @@
 use super::*;
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn completes_an_interface_that_the_runtime_moved() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -49,6 +50,7 @@ fn completes_an_interface_that_the_runtime_moved() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn restarted_container_gets_a_new_interface() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -69,6 +71,7 @@ fn restarted_container_gets_a_new_interface() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn does_not_join_an_interface_that_was_not_moved() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::*;
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn full_bridge_is_named_with_its_limit() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -23,6 +24,7 @@ fn full_bridge_is_named_with_its_limit() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn finds_unrecorded_containers_whose_interfaces_have_the_same_index() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;
@@ -49,6 +51,7 @@ fn finds_unrecorded_containers_whose_interfaces_have_the_same_index() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn finds_a_container_by_its_namespace_after_an_earlier_id_was_detached() {
     on_a_host(|links| async move {
         let host = Host::open(links).await;

@@ -34,6 +34,7 @@ fn has_multicast_route() -> bool {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn address_moves_to_a_device_on_top_of_the_interface_in_any_order() {
     const BRIDGE: &str = "ip link add top up type bridge; ip link set ethwe master top";
     const MACVLAN: &str = "ip link add top link ethwe up type macvlan";
@@ -58,6 +59,7 @@ fn address_moves_to_a_device_on_top_of_the_interface_in_any_order() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn keeps_a_smaller_mtu_and_resets_a_larger_one() {
     on_a_host(|links| async move {
         let host = attached(links).await;
@@ -82,6 +84,7 @@ fn keeps_a_smaller_mtu_and_resets_a_larger_one() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn restores_the_multicast_route_only_if_the_kernel_removed_it() {
     on_a_host(|links| async move {
         let host = attached(links).await;
@@ -102,6 +105,7 @@ fn restores_the_multicast_route_only_if_the_kernel_removed_it() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn keeps_sysctls_and_another_prefix_length() {
     on_a_host(|links| async move {
         let host = attached(links).await;
@@ -120,6 +124,7 @@ fn keeps_sysctls_and_another_prefix_length() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn keeps_an_interface_that_is_up_in_a_nested_container() {
     on_a_host(|links| async move {
         let host = attached(links).await;
@@ -130,6 +135,7 @@ fn keeps_an_interface_that_is_up_in_a_nested_container() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn detach_of_some_addresses_never_removes_the_interface() {
     on_a_host(|links| async move {
         let host = attached(links).await;

@@ -1,6 +1,7 @@
 use super::*;
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn removes_interface_with_the_last_address() {
     with_test_host(|links| async move {
         let container = named_container("c1");
@@ -38,6 +39,7 @@ fn removes_interface_with_the_last_address() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn empty_list_removes_all_addresses() {
     with_test_host(|links| async move {
         let container = named_container("c1");
@@ -58,6 +60,7 @@ fn empty_list_removes_all_addresses() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn keeps_other_addresses_of_the_subnet() {
     with_test_host(|links| async move {
         let container = named_container("c1");
@@ -87,6 +90,7 @@ fn keeps_other_addresses_of_the_subnet() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn failed_step_restores_all_addresses() {
     with_test_host(|links| async move {
         let container = named_container("c1");
@@ -120,6 +124,7 @@ fn sorted_addresses() -> Vec<String> {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn detaches_ended_container() {
     with_test_host(|links| async move {
         let before = snapshot(&[]);
@@ -149,6 +154,7 @@ fn detaches_ended_container() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn removes_renamed_interface() {
     with_test_host(|links| async move {
         let container = named_container("c1");

@@ -1,6 +1,7 @@
 use super::*;
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn failed_step_undoes_new_attachment() {
     with_test_host(|links| async move {
         let bridge = links.ensure_bridge(&name("weave"), 1400, None).await.unwrap();
@@ -13,6 +14,7 @@ fn failed_step_undoes_new_attachment() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn failed_step_undoes_completion_of_an_attachment() {
     with_test_host(|links| async move {
         let bridge = links.ensure_bridge(&name("weave"), 1400, None).await.unwrap();
@@ -58,6 +60,7 @@ async fn fails_cleanly_at_every_step(links: &Links, plan: &AttachPlan) {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn step_rejected_by_the_kernel_undoes_all() {
     with_test_host(|links| async move {
         let mut requested = attach(named_container("c1"), &["10.32.0.5/12"]);
@@ -85,6 +88,7 @@ fn step_rejected_by_the_kernel_undoes_all() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn container_that_ends_during_attachment_leaves_nothing() {
     with_test_host(|links| async move {
         let before = snapshot(&[]);
@@ -118,6 +122,7 @@ fn container_that_ends_during_attachment_leaves_nothing() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn missing_or_replaced_namespace_is_rejected_without_changes() {
     with_test_host(|links| async move {
         let before = snapshot(&[]);
@@ -141,6 +146,7 @@ fn missing_or_replaced_namespace_is_rejected_without_changes() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn does_not_attach_the_namespace_of_the_host() {
     with_test_host(|links| async move {
         let own = NetnsRef::Path("/proc/thread-self/ns/net".into());
@@ -161,6 +167,7 @@ fn does_not_attach_the_namespace_of_the_host() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn does_not_change_unrelated_interfaces() {
     with_test_host(|links| async move {
         let container = named_container("c1");
@@ -190,6 +197,7 @@ fn does_not_change_unrelated_interfaces() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn equal_indices_in_two_containers_are_not_a_pair() {
     with_test_host(|links| async move {
         let (c1, c2) = (named_container("c1"), named_container("c2"));
@@ -220,6 +228,7 @@ fn equal_indices_in_two_containers_are_not_a_pair() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn rejects_conflicting_addresses() {
     with_test_host(|links| async move {
         let container = named_container("c1");

@@ -72,6 +72,7 @@ impl Host {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn a_restart_keeps_the_path_until_another_is_chosen() {
     on_a_host(async |links| {
         let mut host = Host::start(&links).await;
@@ -105,6 +106,7 @@ fn a_restart_keeps_the_path_until_another_is_chosen() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn a_new_connection_has_its_own_heartbeats() {
     on_a_host(async |links| {
         let mut host = Host::start(&links).await;
@@ -121,6 +123,7 @@ fn a_new_connection_has_its_own_heartbeats() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn without_the_packet_filter_there_is_no_device() {
     on_a_host(async |links| {
         let mut host = Host::start(&links).await;
@@ -134,6 +137,7 @@ fn without_the_packet_filter_there_is_no_device() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn a_port_in_use_is_named_and_tried_again() {
     on_a_host(async |links| {
         let mut host = Host::start(&links).await;
@@ -154,6 +158,7 @@ fn a_port_in_use_is_named_and_tried_again() {
 }
 
 #[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn changes_by_others_are_reverted_and_counted() {
     on_a_host(async |links| {
         let mut host = Host::start(&links).await;
