@@ -136,6 +136,7 @@ impl Switch {
                 },
                 adopted: true,
                 used: used.unwrap_or(now),
+                created: now,
                 put: now,
                 owner: self.state.owner(&key),
             },

@@ -155,9 +155,22 @@ impl Switch {
         }
     }
 
+    /// Adapts the flooding flows to changed ports
+    ///
+    /// The announcement of each container leaves a flow with an output for each other one. With many ports, flows
+    /// without a known second frame are deleted instead, or each change would cost the square of the ports.
     fn reconsider_floods(&mut self, now: Instant) {
+        const MANY_PORTS: usize = 64;
         for ufid in self.flows.flooding() {
-            self.reconsider(&ufid, now);
+            let is_unused = self
+                .flows
+                .get(&ufid)
+                .is_some_and(|flow| !flow.adopted && flow.used <= flow.created);
+            if is_unused && self.state.ports.len() > MANY_PORTS {
+                self.delete(&ufid);
+            } else {
+                self.reconsider(&ufid, now);
+            }
         }
     }
 

@@ -17,6 +17,8 @@ pub(super) struct Installed {
     pub(super) depends: Depends,
     /// Found at the start, and protected until the switch settles
     pub(super) adopted: bool,
+    /// Time of its installation
+    pub(super) created: Instant,
     /// Time of its installation or last frame
     pub(super) used: Instant,
     /// Time of the last command to install it

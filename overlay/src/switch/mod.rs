@@ -443,6 +443,7 @@ impl Switch {
                 depends: decision.depends,
                 adopted: false,
                 used: now,
+                created: now,
                 put: now,
                 owner,
             },

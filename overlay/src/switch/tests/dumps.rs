@@ -300,3 +300,17 @@ fn adopted_flows_send_oversize_frames_to_this_process() {
     assert_eq!(bench.commands(), [Command::PutFlow(flow.flow_key(), checked(8))]);
     assert_eq!(bench.actions_of(&flow), Some(checked(8)));
 }
+
+#[test]
+fn with_many_ports_a_new_one_joins_only_floods_that_are_in_use() {
+    let mut bench = Bench::new();
+    let [busy, unused] = [(C1, 1), (C2, 2)].map(|(port, n)| key(port, station(n), Mac::BROADCAST));
+    let later = bench.now + Duration::from_secs(30);
+    let dump = bench.dump(|key| (*key == busy.flow_key()).then_some(3));
+    bench.switch.flows_seen(dump, later, later);
+    for port in 100..200 {
+        bench.switch.port_added(PortNo(port), PortRole::Container, later);
+    }
+    assert!(bench.actions_of(&busy).unwrap().contains(&A::Output(PortNo(199))));
+    assert_eq!(bench.actions_of(&unused), None);
+}
