@@ -266,7 +266,8 @@ pub(super) const TARGETS: [Target; 34] = [
     },
     Target {
         what: "CPU time of a route change with 50,000 foreign routes, relative to 10",
-        place: Place::Everywhere,
+        // The guest counts CPU time in steps that are as long as the work.
+        place: Place::Native,
         measured: Source::Other(|report| Some(large_to_small(&report.growth.as_ref()?.route_ms))),
         bound: Bound::AtMost(2.0),
         aim: None,
