@@ -5,10 +5,10 @@ use lab::backend::is_openvswitch;
 use lab::ordinary;
 use lab::topology::Lab;
 use lab::wait::wait_until;
-use lab::weave::{MEETING, VXLAN_PORT};
+use lab::weave::{Launch, MEETING, VXLAN_PORT};
 use model::PathKind::{Fastdp, Sleeve};
 
-use crate::faults::reports::{check_names, checks, sh, status_names, well};
+use crate::faults::reports::{check_names, checks, pair, sh, status_names, well};
 use crate::ports::without_filters;
 
 pub(super) fn offloads(lab: &mut Lab) -> Result<()> {
@@ -40,8 +40,11 @@ pub(super) fn offloads(lab: &mut Lab) -> Result<()> {
 }
 
 pub(super) fn back_ends(lab: &mut Lab) -> Result<()> {
-    let sites = ordinary::mesh(lab, ["host1", "host2"])?;
-    let ([near, far], launch) = (&sites, ordinary::launch(&sites)?);
+    if is_openvswitch() {
+        takes_the_bridge_if_a_datapath_has_no_tunnel(lab)?;
+    }
+    let [near, far] = &pair(lab)?;
+    let launch = Launch::plain().peer(near.host.address()?);
     let witness = near.witness(far)?;
     far.host.stop()?;
     let without_nft = launch
@@ -64,4 +67,21 @@ pub(super) fn back_ends(lab: &mut Lab) -> Result<()> {
     far.host.launch(&launch)?;
     witness.follows(&far.host, Fastdp)?;
     well(near, far)
+}
+
+fn takes_the_bridge_if_a_datapath_has_no_tunnel(lab: &mut Lab) -> Result<()> {
+    let host = lab.host("alone")?;
+    // Other devices have the names of the tunnels for all free ports.
+    host.namespace()
+        .sysctl("ipv4/ip_local_port_range", "40000 40003")?;
+    sh(
+        host.namespace(),
+        "for n in 0 1 2 3; do ip link add vxlan-4000$n type bridge; done",
+    )?;
+    host.launch(&Launch::plain())?;
+    let links = host.namespace().ip_json(&["link", "show", "weave"])?;
+    ensure!(links[0]["linkinfo"]["info_kind"] == "bridge", "{links}");
+    let devices = host.namespace().devices()?;
+    ensure!(!devices.contains("weave-probe"), "a probe left {devices:?}");
+    host.stop()
 }
