@@ -9,9 +9,8 @@
 //! The traits [`Dpif`] and [`Upcalls`] are the parts that the switch thread uses, so that its tests need no kernel.
 //!
 //! Not here: the decision which flows should exist (crate `overlay`), the encoding of messages (`openvswitch-sys`),
-//! other devices than those of VXLAN ports (`link`).
-//! There is no async and no thread: the caller owns the sockets and polls their
-//! descriptors. The sockets stay in the network namespace in which they were opened.
+//! other devices than those of VXLAN ports (`link`). There is no async and no thread: the caller owns the sockets and
+//! polls their descriptors. The sockets stay in the network namespace in which they were opened.
 //!
 //! All requests are idempotent: adding an existing datapath or port adopts it, deleting a missing one succeeds, and
 //! putting a flow again replaces its actions. A datapath with its ports and flows outlives the process; the next

@@ -15,6 +15,7 @@ use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING, VXLAN_PORT, launch_mesh};
 use model::PathKind;
 
+use crate::faults::reports::status_names;
 use crate::scenario::{LIMIT, Scenario};
 
 pub(crate) const ALL_HOSTS: Scenario = Scenario {
@@ -161,6 +162,7 @@ fn port_in_use(lab: &mut Lab) -> Result<()> {
     println!("{:?} after {took:.1?}", connection.reason.unwrap_or_default());
     ping_all_pairs(&sites)?;
     let witness = site1.witness(site2)?;
+    status_names(&site2.host, "no kernel path to host1")?;
     drop(program);
     witness.follows(&site2.host, PathKind::Fastdp)?;
     ping_all_pairs(&sites).map(drop)
@@ -192,6 +194,7 @@ fn rules_refused(lab: &mut Lab) -> Result<()> {
     );
     sites.iter().try_for_each(Site::attach)?;
     let witness = site1.witness(site2)?;
+    status_names(&site2.host, "no kernel path: nft refuses")?;
     std::fs::remove_file(&nft)?;
     witness.follows(&site2.host, PathKind::Fastdp)
 }

@@ -40,7 +40,6 @@ fn without_tunnel(connection: &Connection) -> Option<Problem> {
             PathReason::PortInUse,
             "free the port, or launch all hosts with another --port",
         ),
-        (PathReason::NoFilter, "nft 0.9.8 or later is needed"),
         (PathReason::NoDevice, "see weavectl logs"),
     ];
     let (_id, remedy) = remedies

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::{ExposeTo, PacketFilter, RepairKind};
+use api::{ExposeTo, PacketFilter, ProblemKind, RepairKind};
 use link::RulesetWatch;
 use model::IfName;
 use tokio::sync::watch;
@@ -370,6 +370,11 @@ impl FilterReconciler {
                 sources: sources.unwrap_or_default(),
                 has_failed: listed.is_err(),
             });
+            let problem = listed.as_ref().err().map(|error| {
+                format!("nft refuses the rules for VXLAN, so new tunnels wait; they need nft 0.9.8 or later: {error}")
+            });
+            self.repairs
+                .set_problem(ProblemKind::KernelPath, "no kernel path", problem);
         }
         table.rules = rules;
         table.tunnels = tunnels;

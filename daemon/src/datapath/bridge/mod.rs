@@ -7,8 +7,8 @@
 //!               ├─► heartbeats: out by a UDP socket with a VXLAN header, in by a packet socket on the device
 //!               └─► fragments of packets that the kernel cannot send
 //! ```
-//! The kernel learns the stations, and [`steering`] keeps them on the chosen path. It
-//! forwards no frame from one neighbor to another; the sleeve does that.
+//! The kernel learns the stations, and [`steering`] keeps them on the chosen path. It forwards no frame from one
+//! neighbor to another; the sleeve does that.
 
 mod dry_run;
 mod echoes;
