@@ -100,9 +100,7 @@ impl FastdpHere {
             Self::Datapath | Self::Bridge => None,
             Self::NoOpenVSwitch => Some("no openvswitch in this kernel"),
             Self::NoVxlan => Some("neither openvswitch nor vxlan in this kernel"),
-            Self::NoNftables => Some(
-                "no openvswitch in this kernel, and vxlan needs nftables: install it, and restart weaved",
-            ),
+            Self::NoNftables => Some("on a bridge, vxlan needs nftables: see weavectl status"),
             Self::Refused => Some("the kernel refuses VXLAN tunnels: see weavectl status"),
             Self::Disabled => Some("fastdp disabled (--fastdp=off)"),
         }

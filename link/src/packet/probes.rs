@@ -6,6 +6,8 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 
 use model::{IfName, Vni};
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockProtocol, SockType, SockaddrStorage};
+use path::checksum::{complement, fold, sum};
+use path::headers::{IPPROTO_UDP, IPV4, ipv4, udp, word};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -21,6 +23,7 @@ pub struct TunnelReader {
     fd: AsyncFd<OwnedFd>,
     /// Offset of the inner frame
     frame_at: u32,
+    is_ipv4: bool,
 }
 
 impl TunnelReader {
@@ -34,22 +37,48 @@ impl TunnelReader {
         let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
         let fd = socket::socket(family, SockType::Raw, flags, SockProtocol::Udp)?;
         attach_filter(&fd, &with_word(frame_at - 4, u32::from(vni) << 8))?;
+        if from.is_ipv6() {
+            set_option(
+                &fd,
+                libc::IPPROTO_IPV6,
+                libc::IPV6_CHECKSUM,
+                &(udp::CHECKSUM as libc::c_int),
+            )?;
+        }
         socket::connect(fd.as_raw_fd(), &SockaddrStorage::from(SocketAddr::new(from, 0)))?;
         // Packets from before the filter may have filled the queue.
         while receive(&fd, &mut []).is_ok() {}
         // SAFETY: the descriptor stays open until it is dropped with the `AsyncFd`.
         let fd = unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?;
-        Ok(Self { fd, frame_at })
+        Ok(Self {
+            fd,
+            frame_at,
+            is_ipv4: from.is_ipv4(),
+        })
     }
 
-    /// Receives the inner frame of one packet; cancel-safe
+    /// Receives the inner frame of one packet, which is empty if the packet is corrupt; cancel-safe
     pub async fn receive<'a>(&self, buffer: &'a mut [u8]) -> io::Result<&'a [u8]> {
         let length = self
             .fd
             .async_io(Interest::READABLE, |fd| Ok(receive(fd, buffer)?))
             .await?;
-        Ok(buffer.get(self.frame_at as usize..length).unwrap_or_default())
+        let is_intact = |packet: &&[u8]| !self.is_ipv4 || has_udp_checksum(packet) == Some(true);
+        let frame = buffer
+            .get(..length)
+            .filter(is_intact)
+            .and_then(|packet| packet.get(self.frame_at as usize..));
+        Ok(frame.unwrap_or_default())
     }
+}
+
+/// Returns whether UDP would accept an IPv4 packet; the kernel does not check that for a raw socket
+fn has_udp_checksum(packet: &[u8]) -> Option<bool> {
+    let (header, datagram) = packet.split_at_checked(IPV4)?;
+    let pseudo = u64::from(sum(&header[ipv4::SOURCE..])) + u64::from(IPPROTO_UDP) + datagram.len() as u64;
+    // Between virtual devices, the field has only the sum of the pseudo header.
+    let is_omitted = [0, fold(pseudo)].contains(&word(datagram, udp::CHECKSUM)?);
+    Some(is_omitted || complement(pseudo + u64::from(sum(datagram))) == 0)
 }
 
 /// Packet sockets for frames that follow a `virtio_net_hdr`, which leaves segmentation and checksums to the devices

@@ -74,8 +74,7 @@ pub(super) fn wrong_checksum(lab: &mut Lab) -> Result<()> {
          add rule ip lab in udp dport 6784 @th,48,16 set 1'",
     )?;
     check_names(&site2.host, &[], "outer_checksum", "SNAT")?;
-    // Only one direction is damaged, so the hosts may choose different paths.
-    witness.flows()
+    witness.follows(&site2.host, PathKind::Sleeve)
 }
 
 pub(super) fn reverse_path_filter(lab: &mut Lab) -> Result<()> {
