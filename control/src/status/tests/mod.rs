@@ -62,6 +62,7 @@ fn status_has_every_field_of_the_router() {
             "connections": {
                 "established": 2, "reconnecting": 0, "pending": 0, "retrying": 0, "failed": 0, "connecting": 0,
             },
+            "fallbacks": 0,
             "terminations": 0,
             "handshake_failures": {},
             "peers": { "total": 3, "established": 6, "pending": 0 },
