@@ -95,7 +95,8 @@ pub(crate) struct Capture {
 
 impl Capture {
     pub(crate) fn start(device: &str, filter: &str, count: u32) -> Self {
-        let mut child = Command::new("tcpdump")
+        let mut child = Command::new("timeout")
+            .args(["30", "tcpdump"])
             .args([
                 "-l",
                 "-n",

@@ -183,7 +183,8 @@ impl Execution<'_> {
             }
             Step::AddMulticastRoute => self.add_multicast_route().await?,
             Step::Announce => {
-                let container = self.end(End::Container).await?;
+                // A request for the host's end has the kernel handle its new carrier, without which a bridge drops.
+                let (_host, container) = self.ends().await?;
                 let mac = container.mac.unwrap_or_default();
                 if let Err(error) = announce(self.netns, &container.name, mac, &self.added).await {
                     self.warnings.push(error.into());
