@@ -1,9 +1,9 @@
 //! Test of a path with TCP segments that are left to the offloads of the network card.
 //!
 //! Some cards pass heartbeats and pings in VXLAN, but lose or corrupt what they segment themselves. Both hosts send a
-//! plain ICMP packet in each round. Once some have arrived, so that stations are learned and flows installed, they add a
-//! large TCP packet. All frames go between the hosts' own MAC addresses, and their IP addresses are zero, which no host
-//! forwards or answers.
+//! plain ICMP packet in each round. Once some have arrived, so that stations are learned and flows installed, they add
+//! a large TCP packet. All frames go between the hosts' own MAC addresses, and their IP addresses are zero, which no
+//! host forwards or answers.
 
 use fallback_sleeve::VnetHeader;
 use model::Mac;

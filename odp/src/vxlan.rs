@@ -1,7 +1,7 @@
 //! VXLAN devices in metadata mode, which take addresses and identifiers from the flows of a datapath.
 //!
-//! Linux 7.3 has no `OVS_VPORT_TYPE_VXLAN`. Such a device as a netdev port does the same on all kernels, but it outlives
-//! its port, so its alias names the datapath that it was made for.
+//! Linux 7.3 has no `OVS_VPORT_TYPE_VXLAN`. Such a device as a netdev port does the same on all kernels, but it
+//! outlives its port, so its alias names the datapath that it was made for.
 
 use std::collections::BTreeMap;
 use std::io;

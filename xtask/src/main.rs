@@ -67,7 +67,8 @@ enum Task {
         /// Run only scenarios whose names contain one of these, and no unit tests
         #[arg(value_name = "SCENARIO")]
         scenarios: Vec<String>,
-        /// Include slow scenarios, those about the datapath on the kernels of releases, and a minute of each fuzz target
+        /// Include slow scenarios, those about the datapath on the kernels of releases, and a minute of each fuzz
+        /// target
         #[arg(long, conflicts_with = "scenarios")]
         all: bool,
         /// Run scenarios in a virtual machine with the kernel of this release, by default those about the datapath

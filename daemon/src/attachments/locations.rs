@@ -1,4 +1,4 @@
-//! What weaved has last seen of each container; not stored.
+//! Last known state of each container; not stored.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

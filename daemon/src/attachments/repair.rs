@@ -264,7 +264,7 @@ impl Attachments {
 
 /// Removes the addresses of earlier repairs that a device on top of the interface has now
 ///
-/// Such a repair came between two commands of the container's owner, and its route would win.
+/// The repair came between two commands of the container's owner, and its route would win.
 async fn withdraw_moved(
     record: &Record,
     netns: &NetnsRef,
