@@ -11,7 +11,7 @@ use model::IfName;
 
 use super::placement::{self, Chain, FORWARD, Hook, INPUT};
 use super::policy::{Device, Rule, Traffic, Verdict};
-use super::{DOMAIN_PORT, Ports};
+use super::ports::{DOMAIN_PORT, Ports};
 use crate::subprocess::{self, SubprocessError};
 
 /// Time limit for a program; another `iptables` may hold the lock for a moment
@@ -364,7 +364,7 @@ async fn run(program: &str, line: &[&str], input: &str) -> Result<String, Subpro
 #[cfg(test)]
 mod tests {
     use super::super::policy::{HostState, tests::container_side};
-    use super::super::{PORTS, policy};
+    use super::super::{policy, ports::PORTS};
     use super::*;
 
     #[test]

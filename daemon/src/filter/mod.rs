@@ -11,9 +11,9 @@ mod iptables;
 mod nft;
 mod placement;
 mod policy;
+mod ports;
 mod tunnel_guard;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,8 @@ pub(crate) use self::in_force::InForce;
 use self::in_force::{Outcome, Requests};
 use self::iptables::{Family, Filter, Wanted};
 use self::placement::{Chain, FORWARD, INPUT};
-use self::policy::{HostState, Rule, Traffic};
+use self::policy::{HostState, Rule};
+pub(crate) use self::ports::Ports;
 pub(crate) use self::tunnel_guard::{Accepted, TunnelGuard, TunnelSources};
 use crate::container_side::ContainerSide;
 use crate::repairs::Repairs;
@@ -42,35 +43,6 @@ const BURST_DELAY: Duration = Duration::from_millis(100);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval of checks of rules whose changes the kernel reports
 const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Standard port of DNS servers
-const DOMAIN_PORT: u16 = 53;
-
-/// Ports of weaved
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Ports {
-    /// TCP port of the control plane and UDP port of the sleeve
-    pub(crate) control: u16,
-    /// UDP port of VXLAN
-    pub(crate) vxlan: u16,
-    /// TCP port for Prometheus, if containers must not reach it
-    pub(crate) metrics: Option<u16>,
-}
-
-impl Ports {
-    /// Returns the TCP ports to which a rule applies
-    fn tcp(self, traffic: Traffic) -> BTreeSet<u16> {
-        let metrics = self.metrics.filter(|_port| traffic == Traffic::HostPorts);
-        metrics.into_iter().chain([self.control]).collect()
-    }
-}
-
-#[cfg(test)]
-const PORTS: Ports = Ports {
-    control: 6783,
-    vxlan: 6784,
-    metrics: Some(6782),
-};
 
 /// Status of the packet filter
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 use model::IfName;
 
 use super::policy::{Device, Rule, Traffic, Verdict};
-use super::{DOMAIN_PORT, Ports, TunnelSources, tunnel_guard};
+use super::ports::{DOMAIN_PORT, Ports};
+use super::{TunnelSources, tunnel_guard};
 use crate::nft::{self, Family};
 use crate::subprocess::SubprocessError;
 
@@ -117,7 +118,7 @@ fn lines(rule: &Rule, ports: Ports) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::super::policy::{HostState, tests::container_side};
-    use super::super::{PORTS, policy};
+    use super::super::{policy, ports::PORTS};
     use super::*;
 
     #[test]
