@@ -124,6 +124,7 @@ fn harms(site: &Site, elsewhere: &Container) -> Result<Vec<String>> {
             "ovs-dpctl del-if weave weave-sleeve".to_owned(),
             "ip link set vxlan-6784 down".to_owned(),
             "ip link del vxlan-6784".to_owned(),
+            "ovs-dpctl del-if weave vxlan-6784".to_owned(),
         ]),
         // The guest's kernel cannot rename an active device.
         false => harms.extend([

@@ -55,10 +55,11 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         while let Ok(message) = messages.try_recv() {
             self.handle(message, now);
         }
-        if (ready.ports_changed || self.are_ports_stale && now >= self.next_dispatch_check)
-            && let Err(error) = self.read_ports(now)
-        {
-            log::error!("cannot read the datapath's ports: {error:#}");
+        if ready.ports_changed || self.are_ports_stale && now >= self.next_dispatch_check {
+            match self.read_ports(now) {
+                Ok(()) => self.reconcile_tunnels(now),
+                Err(error) => log::error!("cannot read the datapath's ports: {error:#}"),
+            }
         }
         self.read_traffic_before_changes(now);
         self.flush();
