@@ -13,7 +13,7 @@ use crate::scenario::{LIMIT, Scenario};
 pub(crate) const JOIN: Scenario = Scenario {
     name: "join-under-traffic",
     about: "containers send before their hosts connect, and a neighbor keeps using the sleeve: frames take fastdp",
-    kernel: Kernel::Any,
+    kernel: Kernel::AnyInAll,
     limit: LIMIT,
     act: steering::join,
 };
@@ -29,7 +29,7 @@ pub(crate) const STALLS: Scenario = Scenario {
 pub(crate) const SOURCES: Scenario = Scenario {
     name: "vxlan-sources",
     about: "VXLAN of a stranger reaches no container while the rules are flushed and weaved is stopped",
-    kernel: Kernel::Any,
+    kernel: Kernel::AnyInAll,
     limit: LIMIT,
     act: sources::act,
 };
@@ -45,7 +45,7 @@ pub(crate) const OFFLOADS: Scenario = Scenario {
 pub(crate) const BACK_ENDS: Scenario = Scenario {
     name: "change-of-back-end",
     about: "a host changes its back end under traffic, and says in its first line if it has no kernel path",
-    kernel: Kernel::Any,
+    kernel: Kernel::AnyInAll,
     limit: LIMIT,
     act: reports::back_ends,
 };
