@@ -343,6 +343,13 @@ impl Host {
         Ok(())
     }
 
+    /// Deletes the VXLAN devices of an ended weaved: peers keep a host for as long as its kernel forwards
+    pub fn end_forwarding(&self) -> Result<()> {
+        let devices = self.namespace().devices()?;
+        let mut tunnels = devices.iter().filter(|name| name.starts_with("vx"));
+        tunnels.try_for_each(|name| self.namespace().ip(&["link", "delete", name]).map(drop))
+    }
+
     /// Attaches a container with these addresses
     pub fn attach(&self, container: &Container, addresses: &[&str]) -> Result<()> {
         let line = [&["attach"], addresses, &[container.namespace().name()]].concat();

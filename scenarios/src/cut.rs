@@ -129,6 +129,10 @@ fn large_packets(lab: &mut Lab) -> Result<()> {
     site1.ping(site2, |ping| ping)?.all_answered()?;
 
     let witness = site1.witness(site2)?;
+    // Only a path with traffic gets large heartbeats often.
+    site1
+        .ping(site2, |ping| ping.count(20).every(Duration::from_millis(100)))?
+        .all_answered()?;
     let cut = fault::cut(&site1.host, &site2.host, Traffic::LargeUdp(VXLAN_PORT))?;
     let bytes = transfer::pattern(1 << 20);
     let (moved, took) = std::thread::scope(|scope| -> Result<_> {

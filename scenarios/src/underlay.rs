@@ -98,6 +98,8 @@ fn changes(lab: &mut Lab) -> Result<()> {
             silence < scaled(SILENCE),
             "{change}: {silence:.1?} without a reply"
         );
+        // A bridge follows a new address only with the control connection, and each failure doubles the hold-off.
+        site1.host.wait_path(&site2.host, usual_path(), 4 * MEETING)?;
         witness.follows(&site2.host, usual_path()).context(change)?;
     }
     Ok(())

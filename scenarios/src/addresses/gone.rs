@@ -44,6 +44,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let [host1, host2, host3] = hosts;
     let had = share(host1, host3)?.context("host3 owns nothing")?.addresses;
     host3.kill_weaved()?;
+    host3.end_forwarding()?;
     wait_for("host3 is unreachable", Duration::from_secs(20), || {
         Ok(match share(host1, host3)? {
             Some(owner) if !owner.reachable => Look::Done(()),

@@ -128,6 +128,7 @@ fn after_loss(lab: &mut Lab) -> Result<()> {
             .map(|(site, some)| scope.spawn(move || attach_all(&site.host, some, &mut BTreeSet::new())))
             .collect();
         site1.host.kill_weaved()?;
+        site1.host.end_forwarding()?;
         std::fs::remove_dir_all(site1.host.state_dir())?;
         // The key is lost, too: the others have to release the name first.
         for site in [site2, site3] {

@@ -122,6 +122,7 @@ fn of_one_owner(lab: &mut Lab) -> Result<()> {
     attach(&sites[2], &mut BTreeSet::new())?;
     wait_agreed(&[host1, host2])?;
     owner.kill_weaved()?;
+    owner.end_forwarding()?;
     for host in [host1, host2] {
         wait_unreachable(host, owner)?;
     }

@@ -77,6 +77,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     site3.host.launch(&usual)?;
     site1.host.wait_peers(3, 6, MEETING)?;
     site3.host.stop()?;
+    site3.host.end_forwarding()?;
     let others = site2.host.attach_any(&site2.container, &[])?;
     let containers = (0..CONTAINERS)
         .map(|number| lab.container(&format!("k{number}")))

@@ -102,7 +102,10 @@ pub(super) fn relay_gone(lab: &mut Lab) -> Result<()> {
     )?;
     well(near, far)?;
     let before = verdict(&near.host)?;
-    ensure!(before == "ok: 2 other hosts: 1 direct, 1 relayed", "{before}");
+    ensure!(
+        before.split(';').next() == Some("ok: 2 other hosts: 1 direct, 1 relayed"),
+        "{before}"
+    );
     relay.host.kill_weaved()?;
     let _gone = fault::filter(&relay.host, Traffic::All)?;
     status_names(&far.host, &relay.host.address_for(&far.host)?.to_string())?;

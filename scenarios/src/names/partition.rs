@@ -152,8 +152,7 @@ fn with_its_peer(lab: &mut Lab, hosts: [&Host; 3]) -> Result<()> {
     let address = attach_one(host2, &killed, "killed", &[])?;
     wait_set(&hosts, "killed.weave.local", &BTreeSet::from([address]), AT_ONCE)?;
     host2.kill_weaved()?;
-    // Names stay as long as the kernel of their host forwards.
-    let _gone = lab::fault::filter(host2, Traffic::All)?;
+    host2.end_forwarding()?;
     let took = wait_set(&[host1, host3], "killed.weave.local", &BTreeSet::new(), GRACE)?;
     println!("a host is gone: its names are removed within {took:.0?}");
     host3.weavectl(&["reset"])?.ok()?;

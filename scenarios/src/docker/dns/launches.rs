@@ -34,11 +34,7 @@ fn again(hosts: &Hosts, web: Ipv4Addr) -> Result<()> {
     };
     all_known()?;
     docker.shell("weavectl stop")?.ok()?;
-    // Names stay as long as the kernel of their host forwards.
-    let host = docker.host().namespace();
-    for tunnel in host.devices()?.iter().filter(|name| name.starts_with("vx")) {
-        host.ip(&["link", "delete", tunnel])?;
-    }
+    docker.host().end_forwarding()?;
     known_by(&hosts.host2, "web", &[], PATIENCE)?;
     hosts.launch(docker, &[&format!("--dns-domain={DOMAIN}")])?;
     all_known()?;
