@@ -34,6 +34,8 @@ pub(crate) const LARGE_PACKETS: Scenario = Scenario {
 };
 
 const TO_THE_SLEEVE: Duration = Duration::from_secs(2);
+/// Time for the measurement that follows the loss of large heartbeats
+const MTU_SEARCH: Duration = Duration::from_millis(500);
 const BACK_TO_FASTDP: Duration = Duration::from_secs(5);
 const LOST: Duration = Duration::from_secs(3);
 /// Time until the kernel of a container repeats a lost ARP request
@@ -139,7 +141,9 @@ fn large_packets(lab: &mut Lab) -> Result<()> {
         let (from, to) = (site1.container.namespace(), site2.container.namespace());
         let transfer =
             scope.spawn(|| transfer::tcp(from, to, site2.address, &bytes, Duration::from_secs(20)));
-        let moved = site1.host.wait_path(&site2.host, PathKind::Sleeve, TO_THE_SLEEVE);
+        let moved = site1
+            .host
+            .wait_path(&site2.host, PathKind::Sleeve, TO_THE_SLEEVE + MTU_SEARCH);
         let took = transfer
             .join()
             .map_err(|_panic| anyhow::anyhow!("the transfer panicked"))?;

@@ -55,7 +55,9 @@ const FASTDP_OVERHEAD: u16 = 70;
 const SILENCE: Duration = Duration::from_secs(4);
 
 /// Longest time without a reply after the loss of IPv4: hosts notice it after 3 s, and do not wait for IPv4 dials
-const FAILOVER: Duration = Duration::from_secs(6);
+///
+/// The host that notices it first is refused by the other one, and dials again about a second later.
+const FAILOVER: Duration = Duration::from_millis(7500);
 
 /// Another address, a device that is removed and added, another device: the path follows each change
 fn changes(lab: &mut Lab) -> Result<()> {
