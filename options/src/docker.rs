@@ -64,10 +64,11 @@ pub struct DockerOptions {
     pub docker: Option<DockerHost>,
     /// Listen address of the proxy for Docker's API: a unix socket, or tcp://HOST:PORT, which without --tlsverify
     /// makes every client root; repeatable
-    #[arg(short = 'H', long, value_name = "ADDRESS", default_value = api::DEFAULT_DOCKER_SOCKET, value_parser = proxy_host)]
+    #[arg(short = 'H', long, alias = "proxy", value_name = "ADDRESS", default_value = api::DEFAULT_DOCKER_SOCKET,
+        value_parser = proxy_host)]
     pub docker_proxy: Vec<DockerHost>,
     /// Socket of the network driver for Docker; the name of the file is the name of the driver
-    #[arg(long, value_name = "PATH", default_value = DEFAULT_PLUGIN, value_parser = socket)]
+    #[arg(long, alias = "plugin-socket", value_name = "PATH", default_value = DEFAULT_PLUGIN, value_parser = socket)]
     pub docker_plugin: PathBuf,
     /// TLS for TCP clients of the proxy
     #[command(flatten)]

@@ -30,6 +30,7 @@ mod paths;
 mod period;
 mod socket;
 mod subnets;
+mod text;
 mod to_args;
 mod weaved;
 

@@ -136,6 +136,17 @@ pub(crate) fn zero_or_between(
     }
 }
 
+/// Returns a parser that also takes a number without a unit, as in the flags that version 0.1.0 stored
+pub(crate) fn or_number_of(
+    unit: &'static str,
+    parse: impl Fn(&str) -> Result<Period, PeriodError> + Clone + Send + Sync,
+) -> impl Fn(&str) -> Result<Period, PeriodError> + Clone + Send + Sync {
+    move |text| match parse(text) {
+        Err(PeriodError::NoUnit) => parse(&format!("{text}{unit}")),
+        result => result,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

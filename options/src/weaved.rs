@@ -16,7 +16,7 @@ use crate::ipalloc::{IpallocInit, IpallocRange, subnet};
 use crate::logging::LogOptions;
 use crate::number::from_to;
 use crate::paths::{path, resolve};
-use crate::period::{Period, between, zero_or_between};
+use crate::period::{Period, between, or_number_of, zero_or_between};
 use crate::socket::SocketOption;
 use crate::subnets::Subnets;
 use crate::to_args::{ToArgsError, filtered, parse, to_args};
@@ -96,8 +96,8 @@ pub struct WeavedOptions {
     /// Maximum number of connections to peers; 0 for no limit
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     pub conn_limit: usize,
-    /// Comma-separated subnets between whose hosts traffic is not encrypted; both hosts must list them
-    #[arg(long, value_name = "CIDR,...", default_value = "")]
+    /// Subnets between whose hosts traffic is not encrypted
+    #[command(flatten)]
     pub trusted_subnets: Subnets,
     /// Path through the kernel for unencrypted traffic to other hosts
     #[arg(long, value_name = "TYPE", value_enum, default_value_t = Fastdp::Auto, env = "WEAVE_FASTDP")]
@@ -119,11 +119,11 @@ pub struct WeavedOptions {
     pub sleeve_threads: Option<u16>,
     /// Interval of heartbeats on each path to a peer
     #[arg(long, value_name = "DURATION", default_value = "500ms",
-        value_parser = between(Period::from_millis(20), Period::from_secs(600)))]
+        value_parser = or_number_of("ms", between(Period::from_millis(20), Period::from_secs(600))))]
     pub heartbeat_interval: Period,
     /// Time to keep routes and flows of a peer that restarts
     #[arg(long, value_name = "DURATION", default_value = "5s",
-        value_parser = between(Period::from_millis(20), Period::from_secs(600)))]
+        value_parser = or_number_of("ms", between(Period::from_millis(20), Period::from_secs(600))))]
     pub restart_grace: Period,
     /// Time to keep routes and flows of a peer whose weaved is stopped while its kernel forwards; 0 to remove them
     #[arg(long, value_name = "DURATION", default_value = "5m",
@@ -169,11 +169,11 @@ pub struct IpallocOptions {
     /// Time after which the addresses of an unreachable host are reassigned; 0 for never
     #[arg(long, value_name = "DURATION", default_value = "24h",
         // A twentieth of it has to be longer than peers take to detect a failed host.
-        value_parser = zero_or_between(MINUTE, YEAR))]
+        value_parser = or_number_of("s", zero_or_between(MINUTE, YEAR)))]
     pub ipalloc_lease: Period,
     /// Time to keep an allocated address for a container that ended; 0 to release it at once
     #[arg(long, value_name = "DURATION", default_value = "30s",
-        value_parser = zero_or_between(Period::from_secs(1), HOUR))]
+        value_parser = or_number_of("s", zero_or_between(Period::from_secs(1), HOUR)))]
     pub ipalloc_hold: Period,
 }
 
@@ -192,7 +192,8 @@ pub struct DnsOptions {
     #[arg(long, value_name = "ADDRESS")]
     pub dns_listen_address: Option<DnsAddress>,
     /// TTL of responses, in whole seconds
-    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = zero_or_between(Period::from_secs(1), YEAR))]
+    #[arg(long, value_name = "DURATION", default_value = "1s",
+        value_parser = or_number_of("s", zero_or_between(Period::from_secs(1), YEAR)))]
     pub dns_ttl: Period,
     /// Upstream DNS server instead of those in --resolv-conf; repeatable
     #[arg(long, value_name = "ADDRESS")]

@@ -112,3 +112,22 @@ fn resolves_every_relative_path() {
         .filter(|arg| arg.contains('=') && !arg.contains("/here/"));
     assert_eq!(relative.count(), 0, "{printed:?}");
 }
+
+#[test]
+fn accepts_flags_that_the_first_release_stored() {
+    let stored = [
+        "--docker=/var/run/docker.sock",
+        "--proxy=/run/p.sock",
+        "--proxy=tcp://0.0.0.0:12376",
+        "--plugin-socket=/run/x.sock",
+    ];
+    assert_eq!(
+        parse_args(&stored).unwrap().to_args().unwrap(),
+        [
+            "--docker=unix:///var/run/docker.sock",
+            "--docker-plugin=/run/x.sock",
+            "--docker-proxy=unix:///run/p.sock",
+            "--docker-proxy=tcp://0.0.0.0:12376",
+        ]
+    );
+}

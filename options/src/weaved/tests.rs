@@ -44,7 +44,8 @@ fn rejects_invalid_values_with_the_option_and_the_cause() {
         case(&["--sleeve-threads", "0"], "--sleeve-threads"),
         case(&["--sleeve-threads", "65"], "--sleeve-threads"),
         case(&["--vxlan-csum", "maybe"], "on, off"),
-        case(&["--heartbeat-interval", "500"], "the unit is missing"),
+        case(&["--stop-grace", "500"], "the unit is missing"),
+        case(&["--heartbeat-interval", "19"], "a duration from 20ms to 10m"),
         case(&["--heartbeat-interval", "19ms"], "a duration from 20ms to 10m"),
         case(&["--heartbeat-interval", "soon"], "--heartbeat-interval"),
         case(&["--restart-grace", "1h"], "--restart-grace"),
@@ -223,4 +224,24 @@ fn resolves_every_relative_path() {
         options.resolve_paths(Path::new("/here"));
         assert_eq!(to_args(&options).unwrap(), [format!("--{name}=/here/x")]);
     }
+}
+
+#[test]
+fn accepts_flags_that_the_first_release_stored() {
+    let stored = "--trusted-subnets=10.0.0.0/8,192.168.9.1/24 --trusted-subnets=10.0.0.1 --heartbeat-interval=1000 \
+        --restart-grace=7500 --ipalloc-lease=3600 --ipalloc-hold=300 --dns-ttl=30 --log-level=warning host1";
+    let stored: Vec<&str> = stored.split(' ').collect();
+    assert_eq!(
+        parse_args(&stored).unwrap().to_args().unwrap(),
+        [
+            "--log-level=warning",
+            "--dns-ttl=30s",
+            "--heartbeat-interval=1s",
+            "--ipalloc-hold=5m",
+            "--ipalloc-lease=1h",
+            "--restart-grace=7500ms",
+            "--trusted-subnets=10.0.0.0/8,192.168.9.1/24,10.0.0.1/32",
+            "host1",
+        ]
+    );
 }

@@ -24,7 +24,7 @@ fn passes_options_on_to_weaved() {
 fn invalid_options_are_usage_errors() {
     for args in [
         &["--port", "0"][..],
-        &["--heartbeat-interval", "500"],
+        &["--stop-grace", "500"],
         &["--resume", "host1"],
         &["--password", "a\nb"],
         &["--password", "secret", "--no-password"],
