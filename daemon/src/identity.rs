@@ -67,6 +67,7 @@ pub(crate) async fn warn_if_not_persisted(written: Written) {
 
 fn create(store: &Store, machine: Option<&Machine>, rng: &mut impl CryptoRng) -> (Identity, Option<Written>) {
     let identity = Identity::generate(rng);
+    store.remove(Slot::NAME).later();
     match machine {
         Some(machine) => store.put(Slot::MACHINE, machine).later(),
         None => store.remove(Slot::MACHINE).later(),

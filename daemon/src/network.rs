@@ -15,7 +15,7 @@ use options::WeavedOptions;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::store::{Slot, Store, Written};
+use crate::store::{Slot, Store, StoreError, Written};
 
 /// Minimum strength of a password without a warning; the documentation of Weave Net recommends 50 bits as well
 const STRONG_BITS: u32 = 50;
@@ -125,7 +125,7 @@ impl Network {
             "--no-password conflicts with the given password (WEAVE_PASSWORD, --password-file or a credential)"
         );
         let given = password.map(|password| Key::derive(name, password)).transpose()?;
-        let stored = Keys::load(store);
+        let stored = Keys::load(store)?;
         let keys = Keys::start(given, stored);
         let network = Self { name, keys };
         let others = with_password.into_iter().filter(|other| *other != name);
@@ -169,9 +169,14 @@ impl Remembered {
 
 impl Keys {
     /// Returns the stored keys: for each of three, a byte (0: none, 1: a key, 2: a weak key) and 32 bytes
-    fn load(store: &Store) -> Self {
-        let bytes = store.secret(Slot::PASSWORDS).unwrap_or_default();
+    fn load(store: &Store) -> Result<Self, StoreError> {
+        let Some(bytes) = store.secret(Slot::PASSWORDS) else {
+            return Ok(Self::default());
+        };
         let (keys, _rest) = bytes.as_chunks::<STORED_BYTES>();
+        if bytes.len() != 3 * STORED_BYTES || keys.iter().any(|[kind, ..]| *kind > 2) {
+            return Err(store.invalid("the keys of the password are invalid"));
+        }
         let mut keys = keys.iter().map(|[kind, key @ ..]| {
             let key = Key {
                 bytes: Zeroizing::new(*key),
@@ -180,11 +185,11 @@ impl Keys {
             (*kind != 0).then_some(key)
         });
         let mut next = || keys.next().flatten();
-        Self {
+        Ok(Self {
             current: next(),
             other: next(),
             dropped: next(),
-        }
+        })
     }
 
     /// Stores the keys
@@ -392,14 +397,14 @@ mod tests {
     fn loads_stored_keys() {
         let dir = TempDir::new("network-keys");
         let store = Store::open(dir.path()).unwrap();
-        assert_eq!(Keys::load(&store), Keys::default());
+        assert_eq!(Keys::load(&store).unwrap(), Keys::default());
         let dropped = Keys {
             dropped: Some(key(3)),
             ..keys(2, None)
         };
         for keys in [keys(1, None), keys(2, Some(1)), dropped, Keys::default()] {
             keys.store(&store).later();
-            assert_eq!(Keys::load(&store), keys);
+            assert_eq!(Keys::load(&store).unwrap(), keys);
         }
     }
 
@@ -411,7 +416,7 @@ mod tests {
         let added = keys(1, None).changed(KeyChange::Add(weak)).unwrap();
         assert!(!keys(1, None).is_weak() && added.is_weak());
         added.store(&store).later();
-        assert!(Keys::load(&store).is_weak());
+        assert!(Keys::load(&store).unwrap().is_weak());
         assert!(!added.changed(KeyChange::Drop).unwrap().is_weak());
     }
 

@@ -9,20 +9,16 @@ use model::IfName;
 
 use crate::datapath;
 use crate::start::TAP;
-use crate::store::Store;
+use crate::store::Directory;
 
 /// Removes the datapath or bridge with its ports, the TAP, the devices of containers, and the state
 ///
 /// Missing objects are no error, and a failure does not stop the removal of the rest.
 pub(crate) async fn reset(datapath: &IfName, state_dir: &Path, socket: &Path) -> anyhow::Result<()> {
     let links = Links::open()?;
-    // Opened first, because a running daemon that uses this state must keep its devices.
-    let store = state_dir
-        .join("weaved.redb")
-        .exists()
-        .then(|| Store::open(state_dir))
-        .transpose()?;
-    drop(store);
+    // Locked first, because a running daemon that uses this state must keep its devices.
+    let mut directory = Directory::new(state_dir);
+    directory.take_over()?;
     let mut failed = datapath::remove(datapath, &TAP.parse()?, &links).await;
     if let Err(error) = crate::host_leg::remove_rules(datapath).await {
         failed.push(error.context("cannot remove the masquerading rules"));
@@ -30,7 +26,7 @@ pub(crate) async fn reset(datapath: &IfName, state_dir: &Path, socket: &Path) ->
     if let Err(error) = crate::filter::remove(datapath).await {
         failed.push(error);
     }
-    for path in [state_dir.join("weaved.redb"), socket.to_owned()] {
+    for path in directory.files().into_iter().chain([socket.to_owned()]) {
         if let Err(error) = fs::remove_file(&path)
             && error.kind() != std::io::ErrorKind::NotFound
         {

@@ -37,10 +37,27 @@ impl Lineage {
     pub(crate) const fn is_seeded(self) -> bool {
         self.0 > FIRST_SEEDED
     }
+
+    /// Returns the lineage that continues this one of a version without signatures; all peers compute the same
+    pub(crate) fn migrated(self) -> Self {
+        let [a, b, c, d, e, ..] = *blake3::hash(&self.0.to_be_bytes()).as_bytes();
+        let hash = u64::from_be_bytes([0, 0, 0, a, b, c, d, e]);
+        Self::started_at(Incarnation((MIGRATED << MIGRATED_BITS) | hash))
+    }
+
+    /// Returns true if the lineage began without signatures, so that some registers have no proof
+    pub(crate) const fn is_migrated(self) -> bool {
+        FIRST_SEEDED.saturating_sub(self.0) >> MIGRATED_BITS == MIGRATED
+    }
 }
 
 /// A number above all lineages that start at a time
 const FIRST_SEEDED: u64 = 1 << 63;
+
+/// The upper bits of the start of migrated lineages: 17 minutes in July 2020, before any real network
+const MIGRATED: u64 = 1_520_000;
+/// The bits that tell migrated lineages apart
+const MIGRATED_BITS: u32 = 40;
 
 /// The milliseconds of 2020-01-01: no network is older
 pub(crate) const EARLIEST_MS: u64 = 1_577_836_800_000;

@@ -98,7 +98,7 @@ pub(crate) fn message(span: Span, register: &Register) -> Vec<u8> {
 pub(crate) struct Piece {
     pub(crate) span: Span,
     pub(crate) register: Register,
-    /// `None` for the shares of the founders, which follow from the configuration
+    /// `None` for the shares of the founders, which follow from the configuration, and for migrated registers
     pub(crate) signed: Option<SignedSpan>,
 }
 

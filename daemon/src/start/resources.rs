@@ -20,7 +20,7 @@ use crate::identity::{self, Machine};
 use crate::network::Network;
 use crate::password::password;
 use crate::server::Server;
-use crate::store::Store;
+use crate::store::{Slot, Store};
 
 /// Device of the sleeve
 pub(crate) const TAP: &str = "weave-sleeve";
@@ -80,6 +80,10 @@ impl Resources {
             .iter()
             .any(|address| address.is_ipv4() && !address.is_loopback());
         Ok(Host {
+            name: self
+                .store
+                .value(Slot::NAME)?
+                .unwrap_or_else(|| identity.peer_name()),
             identity,
             uid,
             epoch,

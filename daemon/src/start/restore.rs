@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use control::{ControlConfig, IpamConfig, Persisted, RestoredContainer};
 use fallback_sleeve::Suite;
 use gossip::MeshMode;
-use model::{NickName, PathKind, Uid};
+use model::{NickName, PathKind, PeerName, Uid};
 use options::WeavedOptions;
 use overlay::{FastdpHere, Mode};
 use path::headers::Version;
@@ -23,6 +23,8 @@ use crate::store::{Slot, Store, StoreError};
 /// Inputs of [`config`] that are not options
 pub(super) struct Host {
     pub(super) identity: Identity,
+    /// Name of this peer, unless the options give one
+    pub(super) name: PeerName,
     pub(super) uid: Uid,
     pub(super) epoch: u64,
     /// Cipher suite with a password, [`Suite::Clear`] without one
@@ -44,7 +46,7 @@ pub(super) fn config(options: &WeavedOptions, host: Host) -> anyhow::Result<Cont
         host.suite.tag_len(),
     );
     Ok(ControlConfig {
-        name: options.name.unwrap_or_else(|| host.identity.peer_name()),
+        name: options.name.unwrap_or(host.name),
         nickname: nickname(options)?,
         identity: host.identity,
         uid: host.uid,

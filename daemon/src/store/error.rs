@@ -1,11 +1,12 @@
 //! Reasons for which the state cannot be read or written.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::StoreReason;
 
+use super::image::Key;
 use super::tables::FORMAT;
 
 /// Reason for which the state is unusable, or a change is not on disk
@@ -93,9 +94,23 @@ impl Cause {
     pub(super) fn of(error: &dyn std::fmt::Display) -> Self {
         Self(error.to_string())
     }
+
+    /// Returns the fault of a stored value, without its content, which may be secret
+    pub(super) fn invalid(key: &Key, error: &serde_json::Error) -> Self {
+        Self(format!("{key} is invalid at byte {}", error.column()))
+    }
 }
 
 impl StoreError {
+    /// Converts the error of a system call about a file or directory
+    pub(super) fn of_file(path: &Path, error: &io::Error) -> Self {
+        let (path, source) = (path.to_owned(), Cause::of(error));
+        match disk_reason(error) {
+            Some(reason) => Self::Disk { path, reason, source },
+            None => Self::Directory { path, source },
+        }
+    }
+
     /// Returns the kind of failure, for programs
     pub(crate) fn reason(&self) -> StoreReason {
         match self {

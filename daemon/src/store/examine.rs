@@ -33,11 +33,17 @@ impl<E: Into<redb::Error>> From<E> for Unfit {
     }
 }
 
-/// Returns the values in the bytes of a file
+/// Returns true if the file never had a value: earlier versions left such a file if its creation failed, since redb
+/// sizes a file first, and writes the magic number at its start last
+pub(super) fn is_unused(file: &[u8]) -> bool {
+    const MAGIC_NUMBER: usize = 9;
+    const HEADER: usize = 4096;
+    let (start, pages) = (file.iter().take(MAGIC_NUMBER), file.iter().skip(HEADER));
+    start.chain(pages).all(|byte| *byte == 0)
+}
+
+/// Returns the values in the bytes of a file, in the format of the file
 pub(super) fn examine(file: Zeroizing<Vec<u8>>) -> Result<Image, Unfit> {
-    if file.is_empty() {
-        return Ok(Image::new());
-    }
     if !file.starts_with(b"redb") {
         return Err(Unfit::Foreign);
     }
@@ -63,9 +69,9 @@ fn read_copy(file: Zeroizing<Vec<u8>>) -> Result<Image, Unfit> {
     };
     let format = values.get(Slot::FORMAT.name())?;
     match format.map(|bytes| serde_json::from_slice::<u32>(bytes.value())) {
-        Some(Ok(FORMAT)) => {}
+        Some(Ok(1..=FORMAT)) => {}
         Some(Ok(found)) => return Err(Unfit::Format(found)),
-        Some(Err(error)) => return Err(Unfit::Damaged(Cause::of(&error))),
+        Some(Err(error)) => return Err(Unfit::Damaged(Cause::invalid(&Slot::FORMAT.key(), &error))),
         None => return Err(Unfit::Foreign),
     }
     image(&read).map_err(Unfit::from)

@@ -1,20 +1,23 @@
 //! Access to the state file.
 //!
 //! The directory is locked while the process runs, so that no other process takes the state while the file is closed
-//! after an error. A file that cannot be written can still be read.
+//! after an error. A file that cannot be written can still be read. A new file gets its name after its first
+//! transaction, so the name never leads to half a file.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, Read as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use api::StoreReason;
 use redb::Database;
 use zeroize::Zeroizing;
 
+use super::directory::{Directory, is_same_file};
 use super::error::{Cause, StoreError, disk_reason};
-use super::examine::{Unfit, examine};
+use super::examine::{Unfit, examine, is_unused};
 use super::image::{Bytes, Image, Key};
+use super::migration;
 use super::tables::{ADDRESSES, ATTACHMENTS, IPAM, VALUES};
 
 /// Sufficient for a state of some kilobytes; the default cache of redb is 1 GiB
@@ -23,20 +26,28 @@ const CACHE_SIZE: usize = 1 << 20;
 /// The state file, which may not exist yet
 #[derive(Debug)]
 pub(super) struct StateFile {
-    directory: PathBuf,
+    directory: Directory,
     path: PathBuf,
-    /// Holds the lock of the directory
-    locked: Option<File>,
-    /// Checked file, until redb opens it for the first write
-    read: Option<File>,
     /// None after an error of the disk, because redb then fails until the file is opened again
+    open: Option<Open>,
+}
+
+#[derive(Debug)]
+struct Open {
+    file: File,
+    /// None until the first write
     database: Option<Database>,
+    /// The file after the last read or write; none while it is new and has another name
+    left_as: Option<Metadata>,
 }
 
 /// Result of opening the file
 #[derive(Debug)]
 pub(super) struct Found {
-    pub(super) image: Image,
+    /// The values in the file
+    pub(super) stored: Image,
+    /// The same in the current format
+    pub(super) migrated: Image,
     /// Reason for which the file cannot be written
     pub(super) unwritable: Option<StoreError>,
 }
@@ -44,12 +55,11 @@ pub(super) struct Found {
 impl StateFile {
     /// Returns the file in this directory without opening it
     pub(super) fn new(directory: &Path) -> Self {
+        let directory = Directory::new(directory);
         Self {
-            directory: directory.to_owned(),
-            path: directory.join("weaved.redb"),
-            locked: None,
-            read: None,
-            database: None,
+            path: directory.state(),
+            directory,
+            open: None,
         }
     }
 
@@ -58,135 +68,176 @@ impl StateFile {
         &self.path
     }
 
-    /// Opens and reads the file, and creates it if it does not exist
+    /// Opens and reads the file, or begins a new one; keeps a copy of a file that will be migrated
     pub(super) fn open(&mut self) -> Result<Found, StoreError> {
-        self.database = None;
-        self.read = None;
-        if let Err(error) = self.make_directory() {
-            return empty_state(error);
+        self.open = None;
+        if let Err(error) = self.directory.make() {
+            return self.found(Image::new(), Err(error));
         }
-        self.lock_directory()?;
-        let (mut file, unwritable) = match self.open_file(true) {
-            Ok(file) => (file, None),
-            Err(error) => match self.open_file(false) {
-                Ok(file) => (file, Some(self.unopened(error))),
-                Err(absent) if absent.kind() == io::ErrorKind::NotFound => {
-                    return empty_state(self.unopened(error));
-                }
-                Err(error) => return Err(self.unopened(error)),
+        self.directory.lock()?;
+        let (mut file, mut writable) = match File::options().read(true).write(true).open(&self.path) {
+            Ok(file) => (file, Ok(())),
+            Err(error) => match File::open(&self.path) {
+                Ok(file) => (file, Err(self.unopened(&error))),
+                Err(absent) if absent.kind() == io::ErrorKind::NotFound => return self.begin(),
+                Err(error) => return Err(self.unopened(&error)),
             },
         };
-        if let Some(error) = unwritable.as_ref().filter(|error| !error.is_of_the_disk()) {
-            return Err(error.clone());
-        }
         // redb takes the same lock, so no other process writes during the check.
         match file.try_lock() {
             Ok(()) => {}
-            Err(fs::TryLockError::WouldBlock) => return Err(self.in_use()),
-            Err(fs::TryLockError::Error(error)) => return Err(self.unopened(error)),
+            Err(fs::TryLockError::WouldBlock) => return Err(self.directory.in_use()),
+            Err(fs::TryLockError::Error(error)) => return Err(self.unopened(&error)),
         }
         let mut bytes = Zeroizing::new(Vec::new());
-        file.read_to_end(&mut bytes)
-            .map_err(|error| self.unopened(error))?;
-        let image = examine(bytes).map_err(|unfit| {
-            let path = self.path.clone();
-            match unfit {
-                Unfit::Foreign => StoreError::Foreign { path },
-                Unfit::Format(found) => StoreError::Format { path, found },
-                Unfit::Damaged(source) => StoreError::Damaged { path, source },
-            }
-        })?;
-        if unwritable.is_none() {
-            let _best_effort = file.set_permissions(fs::Permissions::from_mode(0o600));
-            self.read = Some(file);
+        let read = file.read_to_end(&mut bytes).and_then(|_len| file.metadata());
+        let metadata = read.map_err(|error| self.unopened(&error))?;
+        if is_unused(&bytes) {
+            return self.begin();
         }
-        Ok(Found { image, unwritable })
+        let stored = examine(bytes.clone()).map_err(|unfit| self.unfit(unfit))?;
+        if let Some(format) = migration::earlier_format(&stored) {
+            writable = writable.and_then(|()| self.keep_copy(format, &bytes));
+        }
+        let found = self.found(stored, writable)?;
+        if found.unwritable.is_none() {
+            let _best_effort = file.set_permissions(fs::Permissions::from_mode(0o600));
+            self.open = Some(Open::new(file, Some(metadata)));
+        }
+        Ok(found)
     }
 
     /// Returns true if the file is open for writing
     pub(super) const fn is_open(&self) -> bool {
-        self.database.is_some() || self.read.is_some()
+        self.open.is_some()
     }
 
     /// Writes all changes in one transaction; they are on disk when this returns
     pub(super) fn write(&mut self, changes: &[(Key, Option<Bytes>)]) -> Result<(), StoreError> {
-        let database = match (self.database.take(), self.read.take()) {
-            (Some(database), _) => database,
-            (None, Some(file)) => Database::builder()
-                .set_cache_size(CACHE_SIZE)
-                .create_file(file)
-                .map_err(
-                    |error| match matches!(error, redb::DatabaseError::DatabaseAlreadyOpen) {
-                        true => self.in_use(),
-                        false => self.failure(&error.into()),
-                    },
-                )?,
-            (None, None) => return Err(self.unopened(io::Error::from_raw_os_error(libc::EIO))),
+        let Some(open) = self.open.take() else {
+            return Err(self.unopened(&io::Error::from_raw_os_error(libc::EIO)));
         };
-        let written = write(&database, changes);
-        if !written.as_ref().is_err_and(is_of_the_disk) {
-            self.database = Some(database);
+        let written = self.write_to(open, changes);
+        self.open = Some(written.inspect_err(|_| self.directory.discard())?);
+        Ok(())
+    }
+
+    /// Closes the file if another program deleted, replaced or overwrote it; returns true then
+    ///
+    /// A file in its place is moved aside, unless the whole directory is another one: a file system that is mounted
+    /// late may bring the true state of this host.
+    pub(super) fn close_if_lost(&mut self) -> bool {
+        let Some(ours) = self.open.as_ref().and_then(|open| open.left_as.as_ref()) else {
+            return false;
+        };
+        let found = match fs::metadata(&self.path) {
+            Ok(found) => Some(found),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            // The next write reports a failing disk.
+            Err(_) => return false,
+        };
+        let same = found.as_ref().filter(|found| is_same_file(found, ours));
+        let version = |file: &Metadata| (file.len(), file.modified().ok());
+        if same.map(version) == Some(version(ours)) {
+            return false;
         }
-        written.map_err(|error| self.failure(&error))
+        let database = self.open.take().and_then(|open| open.database);
+        if same.is_some() {
+            // Closing it would make redb read and write pages that are no longer its own.
+            std::mem::forget(database);
+        }
+        let (path, aside) = (self.path.display(), self.directory.replaced());
+        if found.is_some() && self.directory.is_locked() && fs::rename(&self.path, &aside).is_ok() {
+            log::warn!(
+                "another program replaced {path}; that file is now {}, and the state is written again; stop weaved \
+                 before you restore a backup",
+                aside.display()
+            );
+        } else {
+            log::warn!("another program removed {path}; the state is written again");
+        }
+        true
     }
 
     /// Closes the file and releases the lock
     pub(super) fn close(&mut self) {
-        self.database = None;
-        self.read = None;
-        self.locked = None;
-    }
-
-    fn make_directory(&self) -> Result<(), StoreError> {
-        let made = fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&self.directory);
-        made.map_err(|error| self.failed(&self.directory, error))
-    }
-
-    fn lock_directory(&mut self) -> Result<(), StoreError> {
-        if self.locked.is_some() {
-            return Ok(());
+        if self.open.take().is_some_and(|open| open.left_as.is_none()) {
+            self.directory.discard();
         }
-        let directory = File::open(&self.directory).map_err(|error| self.failed(&self.directory, error))?;
-        match directory.try_lock() {
-            // Some network file systems cannot lock directories; the lock of the file is sufficient then.
-            Ok(()) | Err(fs::TryLockError::Error(_)) => {
-                self.locked = Some(directory);
-                Ok(())
-            }
-            Err(fs::TryLockError::WouldBlock) => Err(self.in_use()),
+        self.directory.unlock();
+    }
+
+    fn begin(&mut self) -> Result<Found, StoreError> {
+        let file = self.directory.begin().map_err(|error| self.unopened(&error));
+        let writable = file.map(|file| self.open = Some(Open::new(file, None)));
+        self.found(Image::new(), writable)
+    }
+
+    fn keep_copy(&self, format: u32, content: &[u8]) -> Result<(), StoreError> {
+        let copy = self.directory.copy(format);
+        let kept = self.directory.keep_copy(format, content);
+        kept.map_err(|error| StoreError::of_file(&copy, &error))?;
+        log::info!(
+            "migrating the state of an earlier version; {} is a copy of it",
+            copy.display()
+        );
+        Ok(())
+    }
+
+    /// Returns the values, also of a file that cannot be written if the disk is at fault
+    fn found(&self, stored: Image, writable: Result<(), StoreError>) -> Result<Found, StoreError> {
+        let unwritable = match writable {
+            Err(error) if !error.is_of_the_disk() => return Err(error),
+            writable => writable.err(),
+        };
+        let migrated = migration::migrated(&stored).map_err(|cause| self.unfit(Unfit::Damaged(cause)))?;
+        Ok(Found {
+            stored,
+            migrated,
+            unwritable,
+        })
+    }
+
+    fn write_to(&self, open: Open, changes: &[(Key, Option<Bytes>)]) -> Result<Open, StoreError> {
+        let Open {
+            file,
+            database,
+            left_as,
+        } = open;
+        let database = database.map_or_else(|| self.database(&file), Ok)?;
+        write(&database, changes).map_err(|error| self.failure(&error))?;
+        if left_as.is_none() {
+            let named = self.directory.complete(&self.path);
+            named.map_err(|error| self.unopened(&error))?;
         }
+        Ok(Open {
+            left_as: Some(file.metadata().map_err(|error| self.unopened(&error))?),
+            database: Some(database),
+            file,
+        })
     }
 
-    fn open_file(&self, write: bool) -> io::Result<File> {
-        // The file contains the private key, so only root may read it.
-        fs::OpenOptions::new()
-            .read(true)
-            .write(write)
-            .create(write)
-            .truncate(false)
-            .mode(0o600)
-            .open(&self.path)
+    fn database(&self, file: &File) -> Result<Database, StoreError> {
+        let file = file.try_clone().map_err(|error| self.unopened(&error))?;
+        let database = Database::builder().set_cache_size(CACHE_SIZE).create_file(file);
+        database.map_err(
+            |error| match matches!(error, redb::DatabaseError::DatabaseAlreadyOpen) {
+                true => self.directory.in_use(),
+                false => self.failure(&error.into()),
+            },
+        )
     }
 
-    fn in_use(&self) -> StoreError {
-        StoreError::InUse {
-            path: self.path.clone(),
-        }
+    fn unopened(&self, error: &io::Error) -> StoreError {
+        StoreError::of_file(&self.path, error)
     }
 
-    fn unopened(&self, error: io::Error) -> StoreError {
-        self.failed(&self.path, error)
-    }
-
-    fn failed(&self, path: &Path, error: io::Error) -> StoreError {
-        let source = Cause::of(&error);
-        let path = path.to_owned();
-        match disk_reason(&error) {
-            Some(reason) => StoreError::Disk { path, reason, source },
-            None => StoreError::Directory { path, source },
+    fn unfit(&self, unfit: Unfit) -> StoreError {
+        let path = self.path.clone();
+        match unfit {
+            Unfit::Foreign => StoreError::Foreign { path },
+            Unfit::Format(found) => StoreError::Format { path, found },
+            Unfit::Damaged(source) => StoreError::Damaged { path, source },
         }
     }
 
@@ -207,15 +258,14 @@ impl StateFile {
     }
 }
 
-/// Returns an empty state if the disk is at fault, for a file that neither exists nor can be created
-fn empty_state(error: StoreError) -> Result<Found, StoreError> {
-    if !error.is_of_the_disk() {
-        return Err(error);
+impl Open {
+    const fn new(file: File, left_as: Option<Metadata>) -> Self {
+        Self {
+            file,
+            database: None,
+            left_as,
+        }
     }
-    Ok(Found {
-        image: Image::new(),
-        unwritable: Some(error),
-    })
 }
 
 const fn is_of_the_disk(error: &redb::Error) -> bool {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::Ipv4Addr;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -18,6 +19,17 @@ pub(super) enum Key {
     Part(String),
     /// The container with an address
     Address(u32),
+}
+
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Value(name) => write!(f, "the value {name:?}"),
+            Self::Attachment(id) => write!(f, "the record of container {id:?}"),
+            Self::Part(name) => write!(f, "the part {name:?} of the address allocation"),
+            Self::Address(address) => write!(f, "the holder of {}", Ipv4Addr::from_bits(*address)),
+        }
+    }
 }
 
 /// A serialized value; wiped when dropped and never printed, because the private key is such a value

@@ -6,8 +6,9 @@
 //!
 //! With a full, read-only or missing disk, weaved starts and continues: changes stay in memory, waiting tasks get an
 //! error, and the thread tries again. A lock of the directory keeps out a second daemon. A damaged or foreign file
-//! causes an error and is never overwritten.
+//! causes an error and is never overwritten. A file that is deleted or replaced meanwhile is written again.
 
+mod directory;
 mod error;
 mod examine;
 mod file;
@@ -15,10 +16,10 @@ mod image;
 mod journal;
 mod mark;
 mod memory;
+mod migration;
 mod tables;
 mod writer;
 
-use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,6 +30,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use zeroize::Zeroizing;
 
+pub(crate) use self::directory::Directory;
 use self::error::Cause;
 pub(crate) use self::error::StoreError;
 use self::file::StateFile;
@@ -68,9 +70,11 @@ impl Store {
         let mut file = StateFile::new(dir);
         let found = file.open()?;
         let path = file.path().to_owned();
-        let mut journal = Journal::new(found.image);
+        let mut journal = Journal::new(found.migrated);
         let now = Instant::now();
-        journal.put([writer::format()], now);
+        journal.reconcile(&found.stored, now);
+        // The migration, or the format of a new file, gets a number like every change.
+        journal.put([], now);
         if let Some(error) = found.unwritable {
             log::error!("{:#}", anyhow::Error::from(error.clone()));
             journal.failed(None, error, now);
@@ -89,8 +93,8 @@ impl Store {
 
     /// Returns a value
     pub(crate) fn value<T: DeserializeOwned>(&self, slot: Slot) -> Result<Option<T>, StoreError> {
-        let value = self.bytes(&slot.key());
-        value.map(|value| self.parse(&value)).transpose()
+        let key = slot.key();
+        self.bytes(&key).map(|value| self.parse(&key, &value)).transpose()
     }
 
     /// Sets a value
@@ -126,12 +130,8 @@ impl Store {
 
     /// Returns all attachments
     pub(crate) fn attachments<T: DeserializeOwned>(&self) -> Result<Vec<T>, StoreError> {
-        let all: Vec<Bytes> = self.shared.with(|journal| {
-            let all = journal.image().iter();
-            let attachments = all.filter(|(key, _value)| matches!(key, Key::Attachment(_)));
-            attachments.map(|(_key, value)| value.clone()).collect()
-        });
-        all.iter().map(|value| self.parse(value)).collect()
+        let all = self.entries(|key| matches!(key, Key::Attachment(_)));
+        all.iter().map(|(key, value)| self.parse(key, value)).collect()
     }
 
     /// Stores a change of the address allocation in one transaction
@@ -169,9 +169,6 @@ impl Store {
             let value = self.bytes(&Key::Part(name.to_owned()));
             value.map(|value| value.to_vec())
         };
-        let Some(mark) = part("mark") else {
-            return Ok(None);
-        };
         let mut state = ipam::State {
             space: part("space"),
             ledger: part("ledger"),
@@ -179,18 +176,17 @@ impl Store {
             heard: part("heard"),
             ..ipam::State::default()
         };
-        let held: Vec<(u32, Bytes)> = self.shared.with(|journal| {
-            let held = journal.image().iter().filter_map(|(key, value)| match key {
-                Key::Address(address) => Some((*address, value.clone())),
-                Key::Value(_) | Key::Attachment(_) | Key::Part(_) => None,
-            });
-            held.collect()
-        });
-        for (address, value) in held {
-            let held = self.parse(&value)?;
-            state.addresses.insert(Ipv4Addr::from_bits(address), held);
+        for (key, value) in self.entries(|key| matches!(key, Key::Address(_))) {
+            let held: ipam::Held = self.parse(&key, &value)?;
+            state.addresses.insert(held.network.ip(), held);
         }
-        Ok(Some((state, self.parse(&mark)?)))
+        match part("mark") {
+            None if state == ipam::State::default() => Ok(None),
+            Some(mark) if state.range_and_peer().is_some() => {
+                Ok(Some((state, self.parse(&Key::Part("mark".to_owned()), &mark)?)))
+            }
+            Some(_) | None => Err(self.invalid("the address allocation is incomplete or invalid")),
+        }
     }
 
     /// Returns a change that is on disk when all changes so far are
@@ -264,6 +260,13 @@ impl Store {
         self.shared.with(|journal| journal.image().get(key).cloned())
     }
 
+    fn entries(&self, is_wanted: impl Fn(&Key) -> bool) -> Vec<(Key, Bytes)> {
+        self.shared.with(|journal| {
+            let wanted = journal.image().iter().filter(|(key, _value)| is_wanted(key));
+            wanted.map(|(key, value)| (key.clone(), value.clone())).collect()
+        })
+    }
+
     fn write<T: Serialize>(&self, key: Key, value: &T) -> Written {
         match serde_json::to_vec(value) {
             Ok(value) => self.change([(key, Some(bytes(value)))]),
@@ -277,7 +280,7 @@ impl Store {
     }
 
     fn unwritable(&self, error: &serde_json::Error) -> Written {
-        self.pending(Err(self.damaged(error)))
+        self.pending(Err(self.invalid(&error.to_string())))
     }
 
     fn pending(&self, number: Result<u64, StoreError>) -> Written {
@@ -288,12 +291,11 @@ impl Store {
         }
     }
 
-    fn parse<T: DeserializeOwned>(&self, value: &[u8]) -> Result<T, StoreError> {
-        serde_json::from_slice(value).map_err(|error| self.damaged(&error))
-    }
-
-    fn damaged(&self, error: &serde_json::Error) -> StoreError {
-        self.invalid(&error.to_string())
+    fn parse<T: DeserializeOwned>(&self, key: &Key, value: &[u8]) -> Result<T, StoreError> {
+        serde_json::from_slice(value).map_err(|error| StoreError::Damaged {
+            path: self.path.clone(),
+            source: Cause::invalid(key, &error),
+        })
     }
 }
 

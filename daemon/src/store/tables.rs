@@ -24,6 +24,8 @@ pub(crate) struct Slot(&'static str);
 impl Slot {
     /// 32 bytes: the private key
     pub(crate) const IDENTITY: Self = Self("identity");
+    /// `PeerName`: name of a peer whose key was migrated, and no longer yields the name
+    pub(crate) const NAME: Self = Self("name");
     /// `Machine`: machine on which the key was created
     pub(crate) const MACHINE: Self = Self("machine");
     /// `u64`: epoch of the latest run

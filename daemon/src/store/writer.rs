@@ -7,9 +7,9 @@ use tokio::sync::watch;
 
 use super::error::StoreError;
 use super::file::StateFile;
-use super::image::Key;
+use super::image::Image;
 use super::journal::{Journal, Progress};
-use super::tables::{FORMAT, Slot};
+use super::tables::Slot;
 
 /// First and longest delay before another attempt after a failure
 const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
@@ -17,6 +17,8 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_
 const MIN_RETRY: Duration = Duration::from_millis(100);
 /// Minimum interval of transactions without a waiting task, because peers can cause changes at any rate
 const WRITE_INTERVAL: Duration = Duration::from_millis(750);
+/// Interval of checks that the file is still there
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// State shared by the thread and the tasks that make changes
 #[derive(Debug)]
@@ -90,14 +92,15 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    /// Waits for changes to write; returns false when the thread has to end
-    fn wait(&self, last_failure: Option<&Failure>, last_written: Option<Instant>) -> bool {
+    /// Waits until there is something to do
+    fn wait(&self, last_failure: Option<&Failure>, last_written: Option<Instant>) -> Next {
+        let check_at = Instant::now() + CHECK_INTERVAL;
         let mut state = self.lock();
         loop {
             let now = Instant::now();
             let due = match last_failure {
                 _ if !state.journal.has_work() => None,
-                None if state.stopping || state.journal.is_awaited() => return true,
+                None if state.stopping || state.journal.is_awaited() => return Next::Write,
                 None => Some(last_written.map_or(now, |at| at + WRITE_INTERVAL)),
                 Some(_) if state.stopping => None,
                 Some(failure) if state.journal.latest() > failure.latest => {
@@ -106,16 +109,30 @@ impl Shared {
                 Some(failure) => Some(failure.retry_at),
             };
             if due.is_some_and(|due| due <= now) {
-                return true;
+                return Next::Write;
             }
             if due.is_none() && state.stopping {
-                return false;
+                return Next::End;
             }
-            let wait = due.map_or(Duration::MAX, |due| due.saturating_duration_since(now));
-            let waited = self.changed.wait_timeout(state, wait.min(RETRY.1));
+            if check_at <= now {
+                return Next::Check;
+            }
+            let until = due.map_or(check_at, |due| due.min(check_at));
+            let waited = self
+                .changed
+                .wait_timeout(state, until.saturating_duration_since(now));
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
     }
+}
+
+/// The next work of the thread
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Next {
+    Write,
+    /// Check that the file is still there
+    Check,
+    End,
 }
 
 /// The last attempt, if it failed
@@ -131,7 +148,15 @@ struct Failure {
 pub(super) fn run(mut file: StateFile, shared: &Arc<Shared>) {
     let mut failure: Option<Failure> = None;
     let mut last_written = None;
-    while shared.wait(failure.as_ref(), last_written) {
+    loop {
+        let next = shared.wait(failure.as_ref(), last_written);
+        if file.close_if_lost() {
+            shared.with(|journal| journal.reconcile(&Image::new(), Instant::now()));
+        } else if next == Next::End {
+            break;
+        } else if next == Next::Check {
+            continue;
+        }
         failure = match attempt(&mut file, shared) {
             Ok(()) => {
                 last_written = Some(Instant::now());
@@ -193,10 +218,10 @@ fn reopen(file: &mut StateFile, shared: &Shared) -> Result<(), StoreError> {
     }
     let identity = Slot::IDENTITY.key();
     let is_same_peer = shared.with(|journal| {
-        let stored = found.image.get(&identity);
+        let stored = found.migrated.get(&identity);
         let is_same_peer = stored.is_none() || stored == journal.image().get(&identity);
         if is_same_peer {
-            journal.reconcile(&found.image, Instant::now());
+            journal.reconcile(&found.stored, Instant::now());
         }
         is_same_peer
     });
@@ -211,10 +236,4 @@ fn reopen(file: &mut StateFile, shared: &Shared) -> Result<(), StoreError> {
 fn log_failure(error: &StoreError) {
     let text = anyhow::Error::from(error.clone());
     log::error!("{text:#}; changes stay in memory, and no addresses are allocated");
-}
-
-/// Returns the first change of every file
-pub(super) fn format() -> (Key, Option<super::image::Bytes>) {
-    let key = Slot::FORMAT.key();
-    (key, Some(super::image::bytes(FORMAT.to_string().into_bytes())))
 }

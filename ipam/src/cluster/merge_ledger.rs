@@ -10,6 +10,7 @@
 //! | a configuration of a fork | if more voters follow it than the known one; of equally many, the later one |
 //! | the first configuration that this peer hears of | if one of its founders or voters supports it |
 //! | a configuration of another lineage | if more owners support it; of equally many, the older lineage |
+//! | this peer's own removal | also without a proof, in the run that migrated its state: migrations drop decisions |
 //! | removed owners | with the configuration, except reachable ones |
 //!
 //! An owner counts if it is reachable, and supports the lineage that its signed record names.
@@ -20,12 +21,12 @@ use std::time::Instant;
 use replica::Keys;
 
 use super::Cluster;
-use crate::configuration::{Configuration, is_quorum};
+use crate::configuration::{Configuration, Lineage, is_quorum};
 use crate::decision::{Accepted, Decision, ForcedRemoval, Heir, Removal, Value};
 use crate::electorate::Electorate;
 use crate::owner::Owner;
 use crate::rejection::Rejection;
-use crate::wire::{Hints, Ledger, hint};
+use crate::wire::{Hints, Ledger, MAX_REMOVED, hint};
 
 impl Cluster {
     /// Accepts what is proved of a ledger; returns true if anything was new
@@ -56,7 +57,7 @@ impl Cluster {
                 self.membership.add_rival(ledger.clone());
             }
         }
-        is_news |= self.merge_removed(ledger);
+        is_news |= self.merge_removed(ledger) | self.merge_own_removal(ledger);
         for removal in &ledger.forced {
             is_news |= self.merge_forced_removal(removal, hints, keys);
         }
@@ -248,7 +249,11 @@ impl Cluster {
         }
         let mut is_news = false;
         for (owner, heir) in &ledger.removed {
-            if !self.known().contains(owner) {
+            // No decision will bring a removal from before a migration, and so few are never pruned.
+            let is_migrated = self.membership.lineage().is_some_and(Lineage::is_migrated);
+            let is_missing =
+                is_migrated && self.removed().len() < MAX_REMOVED / 2 && !self.removed().contains(*owner);
+            if !self.known().contains(owner) && !is_missing {
                 continue;
             }
             if self.may_be_removed(*owner, *heir) {
@@ -259,6 +264,16 @@ impl Cluster {
             }
         }
         is_news
+    }
+
+    /// Accepts that this peer was removed before it migrated its state
+    fn merge_own_removal(&mut self, ledger: &Ledger) -> bool {
+        let lineage = ledger.configuration.as_ref().map(|other| other.slot.lineage);
+        if self.migrated != Some(self.me()) || lineage != self.membership.lineage() {
+            return false;
+        }
+        let own = ledger.removed.iter().find(|(owner, _)| *owner == self.me());
+        own.is_some_and(|(owner, heir)| self.remove(*owner, *heir))
     }
 
     fn merge_forced_removal(&mut self, removal: &ForcedRemoval, hints: &Hints, keys: &dyn Keys) -> bool {

@@ -1,8 +1,11 @@
 //! Merging of registers of another peer, and maintenance of this peer's own.
 
+use std::time::Instant;
+
 use replica::Keys;
 
 use super::Cluster;
+use crate::configuration::Lineage;
 use crate::output::Why;
 use crate::ownership::MAX_PIECES_OF_WRITER;
 use crate::range::{Span, meeting};
@@ -63,6 +66,12 @@ impl Cluster {
         let compared = known.take(budget.compared.saturating_add(1)).count();
         let left = budget.compared.checked_sub(compared);
         budget.compared = left.ok_or(Rejection::OverBudget)?;
+        if piece.signed.is_none() && register.lineage.is_migrated() {
+            let mut spans = self.ownership.authorize_unsigned(piece);
+            spans.truncate(budget.replaced);
+            budget.replaced = budget.replaced.saturating_sub(spans.len());
+            return Ok(spans);
+        }
         self.learn_proofs(piece, hints, keys, budget);
         let is_older = |known: Piece| known.register < *register;
         if !self.space().within(piece.span).any(is_older) {
@@ -212,6 +221,21 @@ impl Cluster {
             }
         }
         for Run { span, register, .. } in runs.into_iter().filter(|run| run.pieces > 1) {
+            self.write(span, register.donated_to(self.me()), Why::Given, true);
+        }
+    }
+
+    /// Signs this peer's unsigned registers of a migrated lineage: until then, any member can replace them
+    pub(crate) fn sign_migrated(&mut self, now: Instant) {
+        if !self.membership.lineage().is_some_and(Lineage::is_migrated) || self.has_left() {
+            return;
+        }
+        let own = self.space().of_owner(self.me(), self.range());
+        let unsigned: Vec<Piece> = own.filter(|piece| piece.signed.is_none()).collect();
+        if unsigned.is_empty() || !self.holds_lease(now) {
+            return;
+        }
+        for Piece { span, register, .. } in unsigned {
             self.write(span, register.donated_to(self.me()), Why::Given, true);
         }
     }

@@ -47,6 +47,8 @@ use crate::time::part;
 #[derive(Debug)]
 pub(crate) struct Cluster {
     local: Local,
+    /// The owner whose state this run migrated
+    migrated: Option<Owner>,
     peers: Peers,
     membership: Membership,
     ownership: Ownership,
@@ -81,6 +83,7 @@ impl Cluster {
         detector.set_new_until(liveness::new_until(lease, now));
         Self {
             local,
+            migrated: None,
             peers: Peers::new(detector),
             membership: Membership::new(now),
             ownership: Ownership::default(),
@@ -133,6 +136,11 @@ impl Cluster {
 
     pub(crate) const fn config(&self) -> &Config {
         self.local.config()
+    }
+
+    /// Notes that the stored state had an earlier format
+    pub(crate) const fn set_migrated(&mut self) {
+        self.migrated = Some(self.me());
     }
 
     pub(crate) const fn local(&self) -> &Local {

@@ -1,113 +1,193 @@
-//! States stored by versions in which all owners voted.
+//! States of earlier formats, none of which has a number.
 //!
-//! Signatures of records and decisions covered other fields, so decisions and the records of others are dropped. All
-//! peers choose the same voters from those of a configuration.
+//! | format | differs from the next one |
+//! |---|---|
+//! | unsigned, of version 0.1.0 | no signatures, superseded registers or decisions |
+//! | first signed | keys are stored with the records; no voters of earlier configurations |
+//! | all owners vote | other fields in records and decisions |
+//!
+//! Decisions and the records of others are dropped, since their signatures cannot be made anew. All peers choose the
+//! same voters from those of a configuration. Unsigned registers continue in a [migrated](Lineage::migrated) lineage.
 
 use std::collections::BTreeSet;
 
+use ipnetwork::Ipv4Network;
 use model::PeerName;
-use replica::{Identity, IdentityKey, Signature};
+use replica::{IdentityKey, Signature};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
-use super::restore::{FORMAT, StoredLedger, StoredPeers};
+use super::restore::{FORMAT, Stored, StoredLedger, StoredPeers, StoredSpace};
 use crate::configuration::{Configuration, Lineage, Slot};
 use crate::decision::{Ballot, ForcedRemoval, Heir};
 use crate::owner::{Incarnation, Owner};
+use crate::range::Span;
 use crate::record::{Record, TransferRefusal, TransferRequest};
+use crate::register::{Piece, Register};
+use crate::state::State;
 use crate::wire::decode;
 
-/// Decodes the ledger, and chooses `most` voters at most
-pub(super) fn ledger(bytes: &[u8], most: usize) -> Option<StoredLedger> {
-    let ledger: EarlierLedger = decode(bytes)?;
-    let choose = |voters: BTreeSet<Owner>| voters.into_iter().take(most).collect();
-    let configuration = ledger.configuration.map(|configuration| Configuration {
-        voters: choose(configuration.voters),
-        ..configuration
-    });
-    let past_voters = ledger.past_voters.into_iter();
-    Some(StoredLedger {
-        format: FORMAT,
-        configuration,
-        removed: ledger.removed,
-        decisions: vec![],
-        forced: ledger.forced,
-        keys: ledger.keys,
-        past_voters: past_voters
-            .map(|(index, voters)| (index, choose(voters)))
-            .collect(),
-        has_met_peers: ledger.has_met_peers,
-    })
+/// Decodes a state, and chooses `most` voters at most; its record has no key and no signature yet
+pub(super) fn read(state: &State, most: usize) -> Option<Stored> {
+    let mut stored = all_vote(state)
+        .or_else(|| first_signed(state))
+        .or_else(|| unsigned(state))?;
+    let ledger = &mut stored.ledger;
+    // Reports of expired leases count only for the slot that the record names.
+    stored.record.expired.0 = ledger.configuration.as_ref().map_or(Slot::NONE, |it| it.slot);
+    let present = ledger.configuration.iter_mut().map(|it| &mut it.voters);
+    for voters in present.chain(ledger.past_voters.iter_mut().map(|(_, voters)| voters)) {
+        *voters = voters.iter().take(most).copied().collect();
+    }
+    Some(stored)
 }
 
-/// Decodes this peer's record, without its vote and its requests, and signs it
-pub(super) fn record(bytes: &[u8], identity: &Identity) -> Option<Record> {
-    let (identified, reports, _requests): EarlierRecord = decode(bytes)?;
+fn all_vote(state: &State) -> Option<Stored> {
+    type Ledger = (Decided, Proofs, Keys, Vec<(u64, BTreeSet<Owner>)>, bool);
+    let (decided, (_, forced), keys, past_voters, has_met_peers): Ledger = part(state.ledger.as_deref())?;
+    let (_, seen): (Vec<SignedRecord>, Seen) = heard(state)?;
+    let ledger = StoredLedger {
+        forced,
+        keys,
+        past_voters,
+        ..ledger(decided, has_met_peers)
+    };
+    let own: SignedRecord = part(state.record.as_deref())?;
+    Some(stored(part(state.space.as_deref())?, ledger, record(own), seen))
+}
+
+fn first_signed(state: &State) -> Option<Stored> {
+    type Space = (Ipv4Network, Owner, Incarnation, Vec<Piece>, Vec<Piece>);
+    let (range, owner, created, pieces, superseded): Space = part(state.space.as_deref())?;
+    let (decided, (_, forced), has_met_peers): (Decided, Proofs, bool) = part(state.ledger.as_deref())?;
+    let (_, keys, seen): (Vec<SignedRecord>, Keys, Seen) = heard(state)?;
+    let space = StoredSpace {
+        range,
+        owner,
+        created,
+        pieces,
+        superseded,
+        keys,
+    };
+    let ledger = StoredLedger {
+        forced,
+        ..ledger(decided, has_met_peers)
+    };
+    let own: SignedRecord = part(state.record.as_deref())?;
+    Some(stored(space, ledger, record(own), seen))
+}
+
+fn unsigned(state: &State) -> Option<Stored> {
+    type Space = (Ipv4Network, Owner, Incarnation, Vec<(Span, Register)>);
+    let (range, owner, created, pieces): Space = part(state.space.as_deref())?;
+    let ((mut configuration, removed), has_met_peers): (Decided, bool) = part(state.ledger.as_deref())?;
+    let (_, seen): (Vec<UnsignedRecord>, Seen) = heard(state)?;
+    // A peer that only knows its seed has nothing to prove, and must go on without the other peers of the seed.
+    let migrate = |lineage: Lineage| match lineage.is_seeded() && !has_met_peers {
+        true => lineage,
+        false => lineage.migrated(),
+    };
+    if let Some(Configuration { slot, .. }) = &mut configuration {
+        slot.lineage = migrate(slot.lineage);
+    }
+    let piece = |(span, register): (Span, Register)| Piece {
+        span,
+        register: Register {
+            lineage: migrate(register.lineage),
+            ..register
+        },
+        signed: None,
+    };
+    let space = StoredSpace {
+        range,
+        owner,
+        created,
+        pieces: pieces.into_iter().map(piece).collect(),
+        superseded: vec![],
+        keys: vec![],
+    };
+    let ledger = ledger((configuration, removed), has_met_peers);
+    let own: UnsignedRecord = part(state.record.as_deref())?;
+    Some(stored(space, ledger, record(own), seen))
+}
+
+fn part<T: DeserializeOwned>(bytes: Option<&[u8]>) -> Option<T> {
+    decode(bytes?)
+}
+
+fn heard<T: DeserializeOwned + Default>(state: &State) -> Option<T> {
+    match &state.heard {
+        Some(bytes) => decode(bytes),
+        None => Some(T::default()),
+    }
+}
+
+const fn stored(space: StoredSpace, ledger: StoredLedger, record: Record, seen: Seen) -> Stored {
+    Stored {
+        space,
+        ledger,
+        record,
+        peers: StoredPeers {
+            records: vec![],
+            seen,
+        },
+        is_earlier: true,
+    }
+}
+
+/// Returns a ledger without proofs
+fn ledger((configuration, removed): Decided, has_met_peers: bool) -> StoredLedger {
+    let present = configuration.iter().map(|it| (it.slot.index, it.voters.clone()));
+    StoredLedger {
+        format: FORMAT,
+        past_voters: present.collect(),
+        configuration,
+        removed,
+        decisions: vec![],
+        forced: vec![],
+        keys: vec![],
+        has_met_peers,
+    }
+}
+
+/// Returns this peer's record without its vote and its requests
+fn record<Acceptance, Seal>((identified, reports, ..): EarlierRecord<Acceptance, Seal>) -> Record {
     let (owner, created, version, (elector, ..), ..) = identified;
     let (.., [declared_dead, inherits, acks]) = reports;
-    let mut record = Record {
+    Record {
         version,
         declared_dead,
         inherits,
         acks,
-        ..Record::new(owner, created, elector, identity.key())
-    };
-    record.sign(identity);
-    Some(record)
-}
-
-/// Decodes the times when other owners were seen
-pub(super) fn peers(bytes: &[u8]) -> Option<StoredPeers> {
-    let peers: EarlierPeers = decode(bytes)?;
-    Some(StoredPeers {
-        records: vec![],
-        seen: peers.seen,
-    })
-}
-
-#[derive(Deserialize)]
-struct EarlierLedger {
-    configuration: Option<Configuration>,
-    removed: Vec<(Owner, Heir)>,
-    #[serde(rename = "decisions")]
-    _decisions: Vec<Decision>,
-    forced: Vec<ForcedRemoval>,
-    keys: Vec<(PeerName, IdentityKey)>,
-    past_voters: Vec<(u64, BTreeSet<Owner>)>,
-    has_met_peers: bool,
-}
-
-#[derive(Deserialize)]
-struct EarlierPeers {
-    #[serde(rename = "records")]
-    _records: Vec<EarlierRecord>,
-    seen: Vec<(Owner, u64)>,
+        ..Record::new(owner, created, elector, IdentityKey([0; 32]))
+    }
 }
 
 // The encoding has no names or lengths of fields, so all of them are decoded, and few are used.
+type Keys = Vec<(PeerName, IdentityKey)>;
+type Seen = Vec<(Owner, u64)>;
+/// The configuration, and the removed owners
+type Decided = (Option<Configuration>, Vec<(Owner, Heir)>);
+type Proofs = (Vec<Decision>, Vec<ForcedRemoval>);
 type Decision = (Slot, Ballot, Value, Vec<(Owner, Signature)>);
 type Removal = (Owner, Option<Heir>, bool);
-type Vote = (Slot, Ballot, Option<(Ballot, Value, Signature)>);
-type EarlierRecord = (Identified, Reports, Requests);
+type SignedRecord = EarlierRecord<(Ballot, Value, Signature), (IdentityKey, Signature)>;
+type UnsignedRecord = EarlierRecord<(Ballot, Value), ()>;
+type EarlierRecord<Acceptance, Seal> = (Identified<Acceptance>, Reports, Requests, Seal);
 /// Owner, creation, version; takes part in the first decision, requests it, has left; free addresses; vote and slot
-type Identified = (
+type Identified<Acceptance> = (
     Owner,
     Incarnation,
     u64,
     (bool, bool, bool),
     u8,
-    Option<Vote>,
+    Option<(Slot, Ballot, Option<Acceptance>)>,
     Slot,
 );
 /// Nonce, echoes, expired leases; dead owners, heritages and acknowledged removals
 type Reports = (u64, Vec<(Owner, u64)>, (Slot, Vec<Owner>), [Vec<Owner>; 3]);
-/// Requests, refusals, used addresses, key, signature
-type Requests = (
-    Vec<TransferRequest>,
-    Vec<TransferRefusal>,
-    Vec<u32>,
-    IdentityKey,
-    Signature,
-);
+/// Requests, refusals, used addresses
+type Requests = (Vec<TransferRequest>, Vec<TransferRefusal>, Vec<u32>);
 
 #[derive(Deserialize)]
 enum Value {

@@ -1,6 +1,8 @@
 //! The composition of the machines, and its interface for the driver.
 
 mod earlier_format;
+#[cfg(feature = "hostile")]
+mod earlier_writer;
 mod parts;
 mod replica;
 mod report;

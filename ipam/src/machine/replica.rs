@@ -60,8 +60,9 @@ impl Replica for Ipam {
             .iter()
             .flat_map(|span| self.cluster.ownership().superseded().within(*span));
         let present = differ.iter().flat_map(|span| self.cluster.space().within(*span));
-        let signed = superseded.chain(present).filter(|piece| piece.signed.is_some());
-        let mut pieces: Vec<Piece> = signed.collect();
+        // Other unsigned registers follow from the configuration.
+        let is_sent = |piece: &Piece| piece.signed.is_some() || piece.register.lineage.is_migrated();
+        let mut pieces: Vec<Piece> = superseded.chain(present).filter(is_sent).collect();
         pieces.sort_by_key(|piece| piece.register);
         let space = parts::space_parts(&self.cluster, &pieces);
         let ledger = (theirs.ledger != ours.ledger).then(|| parts::ledger_part(&self.cluster));

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::{Ipam, earlier_format};
 use crate::allocation::Allocation;
 use crate::cluster::Cluster;
-use crate::config::Config;
+use crate::config::{Config, MAX_VOTERS};
 use crate::configuration::Configuration;
 use crate::decision::{Decision, ForcedRemoval, Heir};
 use crate::donation::Donations;
@@ -35,14 +35,14 @@ use crate::wire::{
 };
 
 #[derive(Serialize, Deserialize)]
-struct StoredSpace {
-    range: Ipv4Network,
-    owner: Owner,
-    created: Incarnation,
-    pieces: Vec<Piece>,
-    superseded: Vec<Piece>,
+pub(super) struct StoredSpace {
+    pub(super) range: Ipv4Network,
+    pub(super) owner: Owner,
+    pub(super) created: Incarnation,
+    pub(super) pieces: Vec<Piece>,
+    pub(super) superseded: Vec<Piece>,
     /// The keys of the writers
-    keys: Vec<(PeerName, IdentityKey)>,
+    pub(super) keys: Vec<(PeerName, IdentityKey)>,
 }
 
 /// First byte of a stored ledger; earlier formats begin with 0 or 1
@@ -63,7 +63,7 @@ pub(super) struct StoredLedger {
     pub(super) has_met_peers: bool,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub(super) struct StoredPeers {
     pub(super) records: Vec<Record>,
     /// The milliseconds since each owner was seen
@@ -71,41 +71,57 @@ pub(super) struct StoredPeers {
 }
 
 /// A stored state that was read
-struct Stored {
-    space: StoredSpace,
-    ledger: StoredLedger,
-    record: Record,
-    peers: StoredPeers,
+pub(super) struct Stored {
+    pub(super) space: StoredSpace,
+    pub(super) ledger: StoredLedger,
+    pub(super) record: Record,
+    pub(super) peers: StoredPeers,
     /// Another version stored the state: it is stored again as a whole
-    is_earlier: bool,
+    pub(super) is_earlier: bool,
+}
+
+impl State {
+    /// Returns the range and the peer that the state belongs to; none if a part is missing or cannot be read
+    ///
+    /// [`Ipam::new`] starts afresh from such a state, so a driver has to refuse it.
+    pub fn range_and_peer(&self) -> Option<(Ipv4Network, PeerName)> {
+        let Stored { space, .. } = Stored::decode(self, MAX_VOTERS)?;
+        Some((space.range, space.owner.name))
+    }
+
+    /// Returns true if the state has a format of an earlier version, which [`Ipam::new`] migrates
+    pub fn has_earlier_format(&self) -> bool {
+        let format = self.ledger.as_ref().and_then(|ledger| ledger.first());
+        format.is_some_and(|format| *format < FORMAT)
+    }
 }
 
 impl Stored {
     fn read(state: &State, config: &Config) -> Option<Self> {
-        let (ledger, record) = (state.ledger.as_ref()?, state.record.as_ref()?);
-        let peers = state.heard.as_ref();
-        let is_earlier = ledger.first() != Some(&FORMAT);
-        let (ledger, record, peers) = if is_earlier {
-            (
-                earlier_format::ledger(ledger, config.voters)?,
-                earlier_format::record(record, &config.identity)?,
-                peers.map(|peers| earlier_format::peers(peers)),
-            )
-        } else {
-            (decode(ledger)?, decode(record)?, peers.map(|peers| decode(peers)))
-        };
-        let none = || StoredPeers {
-            records: vec![],
-            seen: vec![],
-        };
+        let mut stored = Self::decode(state, config.voters)?;
+        if stored.is_earlier {
+            stored.record.key = config.identity.key();
+            stored.record.sign(&config.identity);
+        }
+        Some(stored)
+    }
+
+    /// Decodes a state of any format; of an earlier one, `most` owners continue to vote
+    pub(super) fn decode(state: &State, most: usize) -> Option<Self> {
+        if state.has_earlier_format() {
+            return earlier_format::read(state, most).filter(Self::is_valid);
+        }
         let stored = Self {
             space: decode(state.space.as_ref()?)?,
-            ledger,
-            record,
-            is_earlier,
-            peers: peers.unwrap_or_else(|| Some(none()))?,
+            ledger: decode(state.ledger.as_ref()?)?,
+            record: decode(state.record.as_ref()?)?,
+            peers: match &state.heard {
+                Some(peers) => decode(peers)?,
+                None => StoredPeers::default(),
+            },
+            is_earlier: false,
         };
-        stored.is_valid().then_some(stored)
+        (stored.ledger.format == FORMAT && stored.is_valid()).then_some(stored)
     }
 
     /// Returns true if the state is within the bounds that the machines rely on
@@ -231,6 +247,7 @@ fn restore(cluster: &mut Cluster, stored: Stored, away: Option<Duration>, now: I
     // The time since others were seen counts from the last stored state: so this one is stored first.
     cluster.outbox().persist_peers();
     if is_earlier {
+        cluster.set_migrated();
         cluster.outbox().persist_all();
     }
 }
@@ -302,7 +319,7 @@ mod tests {
     use replica::Identity;
 
     use super::*;
-    use crate::config::{Init, MAX_VOTERS, Timers};
+    use crate::config::{Init, Timers};
     use crate::configuration::Lineage;
     use crate::output::Output;
     use crate::register::Register;

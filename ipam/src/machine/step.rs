@@ -48,6 +48,7 @@ impl Ipam {
         self.follow_configuration();
         self.lease.report_expired(&self.cluster, now);
         self.lease.report_absent(&self.cluster, now);
+        self.cluster.sign_migrated(now);
         self.inheritance.step(&mut self.cluster, now);
         self.donations.step(
             &mut self.cluster,

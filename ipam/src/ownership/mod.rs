@@ -11,6 +11,8 @@
 //! | taken over by an heir that the ledger does not name | written by the heir that it names | yes |
 //! | donated by A, who was removed while this peer was cut off | written by an heir of A, in a later epoch | yes |
 //! | taken over by an heir of A | written by another heir of A | yes: each wrote until it received the other's |
+//! | unsigned, in a migrated lineage | any | yes: nobody can prove the donations before the migration |
+//! | written and owned by A, who is removed, in a migrated lineage | signed, in a later epoch | yes, for the same reason |
 //! | anything else | | no |
 //!
 //! A peer that was away receives the superseded registers first, which lead from the owner that it knows to the
@@ -124,7 +126,7 @@ impl Ownership {
         let mut spans = Vec::new();
         let mut why = Rejection::NoTitle;
         for known in self.space.within(span).filter(|known| known.register < *register) {
-            match self.authorize_over(known.span, &known.register, register, membership) {
+            match self.authorize_over(&known, register, membership) {
                 Ok(()) => spans.push(known.span),
                 Err(other) => why = other,
             }
@@ -132,22 +134,32 @@ impl Ownership {
         if spans.is_empty() { Err(why) } else { Ok(spans) }
     }
 
+    /// Returns the parts of an unsigned piece that replace unsigned ones, which only a migrated lineage allows
+    pub(crate) fn authorize_unsigned(&self, piece: &Piece) -> Vec<Span> {
+        let new = &piece.register;
+        let is_replaced =
+            |known: &Piece| is_unproved(known) && known.register < *new && is_near(&known.register, new);
+        let replaced = self.space.within(piece.span).filter(is_replaced);
+        replaced.map(|known| known.span).collect()
+    }
+
     fn authorize_over(
         &self,
-        span: Span,
-        known: &Register,
+        piece: &Piece,
         new: &Register,
         membership: &Membership,
     ) -> Result<(), Rejection> {
-        let version = if new.epoch == known.epoch {
-            known.version
-        } else {
-            0
-        };
-        let is_near = |new: u64, known: u64| new <= known.saturating_add(MAX_LEAP);
-        if !is_near(new.version, version) || !is_near(new.epoch, known.epoch) {
+        let (span, known) = (piece.span, &piece.register);
+        if !is_near(known, new) {
             return Err(Rejection::Leap);
         }
+        // The owner signed its addresses after the migration, unaware that its heir had passed them on before.
+        let was_removed_before = || {
+            known.lineage.is_migrated()
+                && new.epoch > known.epoch
+                && known.writer == known.owner
+                && membership.removed().contains(known.owner)
+        };
         let wrote_before = |writer: Owner| {
             let mut before = self.superseded.of(writer, span);
             before.any(|before| before.register.epoch == known.epoch)
@@ -174,7 +186,9 @@ impl Ownership {
             || inherits(known.writer)
             || is_right_heir(known, new, membership)
             || missed_removal()
-            || is_rival();
+            || is_rival()
+            || is_unproved(piece)
+            || was_removed_before();
         if is_authorized {
             Ok(())
         } else {
@@ -243,6 +257,21 @@ impl Ownership {
     pub(crate) fn drop_postponed(&mut self, piece: &Piece) {
         self.unproven.remove(piece);
     }
+}
+
+/// Returns true for a register of a migrated lineage that nobody has signed yet
+const fn is_unproved(piece: &Piece) -> bool {
+    piece.signed.is_none() && piece.register.lineage.is_migrated()
+}
+
+/// Returns true unless the version or the epoch of the new register leaps ahead
+const fn is_near(known: &Register, new: &Register) -> bool {
+    let version = if new.epoch == known.epoch {
+        known.version
+    } else {
+        0
+    };
+    new.version <= version.saturating_add(MAX_LEAP) && new.epoch <= known.epoch.saturating_add(MAX_LEAP)
 }
 
 /// Returns true if two heirs took over the address in one epoch, and the ledger names the writer of the new one

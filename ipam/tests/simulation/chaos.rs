@@ -20,8 +20,8 @@ const REGRESSIONS: [u64; 12] = [
 
 const LEASE: u64 = 300;
 
-struct History {
-    world: World,
+pub struct History {
+    pub world: World,
     range: &'static str,
     lease: Option<u64>,
     voters: usize,
@@ -35,33 +35,43 @@ fn allocates_every_address_once_and_loses_none() {
 
 fn run(seed: u64) {
     let mut history = History::new(seed);
-    let steps = history.world.rng.random_range(5..30);
-    for _ in 0..steps {
-        history.act();
-        let pause = match history.world.rng.random_range(0..10) {
-            0..=4 => history.world.rng.random_range(1..500),
-            5..=7 => history.world.rng.random_range(500..20_000),
-            8 => history.world.rng.random_range(20_000..120_000),
-            _ => history.world.rng.random_range(120_000..500_000),
-        };
-        history.world.advance(Duration::from_millis(pause));
-        history.judge();
-    }
-    history.heal();
-    history.judge();
-    history.exhaust();
-    history.judge();
-    let world = &history.world;
-    world.note(|| {
-        format!(
-            "{} messages, {} wakes, {} excused",
-            world.messages, world.wakes, world.judge.excused
-        )
-    });
+    history.live();
+    history.end();
 }
 
 impl History {
-    fn new(seed: u64) -> Self {
+    /// Lets random things happen
+    pub fn live(&mut self) {
+        let steps = self.world.rng.random_range(5..30);
+        for _ in 0..steps {
+            self.act();
+            let pause = match self.world.rng.random_range(0..10) {
+                0..=4 => self.world.rng.random_range(1..500),
+                5..=7 => self.world.rng.random_range(500..20_000),
+                8 => self.world.rng.random_range(20_000..120_000),
+                _ => self.world.rng.random_range(120_000..500_000),
+            };
+            self.world.advance(Duration::from_millis(pause));
+            self.judge();
+        }
+    }
+
+    /// Heals the network, and allocates all free addresses
+    pub fn end(&mut self) {
+        self.heal();
+        self.judge();
+        self.exhaust();
+        self.judge();
+        let world = &self.world;
+        world.note(|| {
+            format!(
+                "{} messages, {} wakes, {} excused",
+                world.messages, world.wakes, world.judge.excused
+            )
+        });
+    }
+
+    pub fn new(seed: u64) -> Self {
         let mut world = World::new(seed);
         let range = ["10.0.0.0/27", "10.0.0.0/28", "255.255.255.224/27"][world.rng.random_range(0..3)];
         let lease = (world.rng.random_range(0..8) > 0).then_some(LEASE);

@@ -21,6 +21,7 @@ mod crashes;
 mod exhaustion;
 mod host;
 mod hostile;
+mod joint_upgrade;
 mod judge;
 mod network;
 mod scenarios;
