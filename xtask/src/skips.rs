@@ -15,6 +15,9 @@ const EXPECTED: &[&str] = &[
     "bridge-with-datapaths (openvswitch)",
     "stalls (openvswitch)",
     "expose-masquerade (openvswitch)",
+    "firewall-order (openvswitch)",
+    "firewall-in-force (openvswitch)",
+    "firewall-fallback (openvswitch)",
     "completion (openvswitch)",
     // These change the whole kernel, which they do only in a guest.
     "clock-jump (openvswitch)",

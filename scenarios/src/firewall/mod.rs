@@ -66,7 +66,7 @@ pub(crate) const SLOW: &[Scenario] = &[
     fault(
         "beside-managers",
         "systemd-networkd and NetworkManager leave the devices of weaved alone",
-        Own,
+        Plain,
         managers::unmanaged,
     ),
 ];

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use lab::judge::nft;
+use lab::requirement::Skip;
 use lab::site::{Site, on_one_network};
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::wait_until;
@@ -25,6 +26,9 @@ struct Place {
 impl Place {
     fn new(lab: &mut Lab) -> Result<Self> {
         let [site, outside] = on_one_network(lab, ["host1", "outside"], ETHERNET)?;
+        if let Some(why) = nft::lacks_masquerading(site.host.namespace())? {
+            return Err(Skip(why).into());
+        }
         site.host.namespace().sysctl("ipv4/ip_forward", "1")?;
         sh(
             site.host.namespace(),
