@@ -1,5 +1,7 @@
 //! Shell completion, with the containers, peers, targets, names and subnets of this host.
 
+mod quoting;
+
 use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
@@ -8,19 +10,18 @@ use anyhow::{Context as _, Result};
 use api::{Route, routes};
 use clap_complete::Shell;
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
-use clap_complete::env::{CompleteEnv, Shells};
+use clap_complete::env::CompleteEnv;
 use serde::de::DeserializeOwned;
 
+use self::quoting::SHELLS;
 use crate::daemon::Daemon;
 use crate::docker::{SOCKET, docker};
-use crate::netns;
+use crate::{netns, text};
 
 /// Variable by which a completion script asks weavectl for candidates
 const VARIABLE: &str = "COMPLETE";
 /// Time limit for weaved and for Docker, because a shell waits
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// Completion script for bash: that of clap_complete fails with colons, as in `net:default`
-const BASH: &str = include_str!("completion/weavectl.bash");
 /// End of the completion script for zsh, which runs the script as a function to complete the first word
 const ZSH_END: &str = "\
 compdef _clap_dynamic_completer_weavectl weave
@@ -38,7 +39,10 @@ pub(crate) fn answer_shell(command_line: fn() -> clap::Command) {
         command.build();
         options_last(command)
     };
-    CompleteEnv::with_factory(command_line).var(VARIABLE).complete();
+    CompleteEnv::with_factory(command_line)
+        .var(VARIABLE)
+        .shells(SHELLS)
+        .complete();
 }
 
 /// Hides all options: clap_complete offers hidden ones if nothing else matches, so that the only container, peer or
@@ -54,7 +58,7 @@ fn options_last(command: clap::Command) -> clap::Command {
 /// Returns the completion script for a shell, for all names of weavectl
 pub(crate) fn script(shell: Shell) -> Result<String> {
     if shell == Shell::Bash {
-        return Ok(BASH.to_owned());
+        return registration(shell, "weavectl");
     }
     if shell == Shell::Zsh {
         let names = NAMES.join(" ");
@@ -64,10 +68,9 @@ pub(crate) fn script(shell: Shell) -> Result<String> {
     NAMES.iter().map(|name| registration(shell, name)).collect()
 }
 
-/// Returns the script of clap_complete for one name of weavectl
+/// Returns the script for one name of weavectl
 fn registration(shell: Shell, name: &str) -> Result<String> {
-    let shells = Shells::builtins();
-    let completer = shells
+    let completer = SHELLS
         .completer(&shell.to_string())
         .with_context(|| format!("there is no completion for {shell}"))?;
     let mut script = Vec::new();
@@ -95,7 +98,7 @@ pub(crate) fn peers() -> ArgValueCandidates {
     ArgValueCandidates::new(|| {
         let keys = ask(&routes::KEYS).unwrap_or_default();
         let candidate = |api::PeerKey { peer, .. }: &api::PeerKey| {
-            CompletionCandidate::new(peer.nickname.to_string()).help(Some(peer.name.to_string().into()))
+            CompletionCandidate::new(text::peer_argument(peer)).help(Some(peer.name.to_string().into()))
         };
         keys.iter().map(candidate).collect()
     })
@@ -116,6 +119,8 @@ pub(crate) fn names() -> ArgValueCandidates {
 
 fn candidates(values: impl IntoIterator<Item = impl ToString>) -> Vec<CompletionCandidate> {
     let mut values: Vec<String> = values.into_iter().map(|value| value.to_string()).collect();
+    // A line break would end a candidate, and one that begins with a dash would be a flag.
+    values.retain(|value| !value.starts_with('-') && !value.contains(model::is_invisible));
     values.sort();
     values.dedup();
     values.into_iter().map(CompletionCandidate::new).collect()
@@ -148,4 +153,16 @@ fn ask<Response: DeserializeOwned>(route: &Route<(), Response>) -> Option<Respon
     let socket = socket.unwrap_or_else(|| api::DEFAULT_SOCKET.into());
     let daemon = Daemon::new(Path::new(&socket)).ok()?;
     daemon.with_timeout(TIMEOUT).ok()?.call(route).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_that_cannot_be_arguments_are_not_offered() {
+        let offered = candidates(["web", "--force", "a\nb", "a\tb", "\x1b[2J", "my web"]);
+        let offered: Vec<_> = offered.iter().map(CompletionCandidate::get_value).collect();
+        assert_eq!(offered, ["my web", "web"]);
+    }
 }

@@ -97,17 +97,15 @@ pub(crate) fn events(args: &EventsArgs, daemon: &Daemon) -> Result<()> {
         let after =
             snapshot(daemon).unwrap_or_else(|_no_response| with_weaved(before.clone(), "unreachable"));
         for event in changes(&before, &after, unix_ms()) {
-            let line = match args.format {
-                Format::Json => serde_json::to_string(&event)?,
-                Format::Yaml => format!("---\n{}", yaml_serde::to_string(&event)?.trim_end()),
-                Format::Text | Format::Wide => format!(
+            let line = print::item(&event, args.format, || {
+                format!(
                     "{} {} {}: {}",
                     time_of_day(event.unix_ms),
                     event.kind,
                     clean(&event.subject),
                     clean(&event.state.to_string())
-                ),
-            };
+                )
+            })?;
             if !print::part(&format_args!("{line}\n"))? {
                 return Ok(());
             }

@@ -1,6 +1,7 @@
 //! Standard output, and notices and warnings on standard error.
 
 mod color;
+mod yaml;
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -10,8 +11,10 @@ use std::time::Duration;
 use anstream::{AutoStream, ColorChoice};
 use anyhow::{Context as _, Result};
 use clap::ValueEnum;
+pub(crate) use options::quoted;
 use serde::Serialize;
 
+use self::yaml::yaml;
 use crate::exit::{clean, one_line};
 
 /// Moves the cursor to the upper left corner of a terminal, and clears the screen
@@ -45,12 +48,25 @@ where
 {
     match format {
         Format::Text | Format::Wide => text(&colored(&as_text(answer).to_string())),
-        Format::Yaml => text(&yaml_serde::to_string(answer).context("cannot write YAML")?),
+        Format::Yaml => text(&yaml(answer)?),
         Format::Json => {
             let json = serde_json::to_string_pretty(answer).context("cannot write JSON")?;
             text(&format_args!("{json}\n"))
         }
     }
+}
+
+/// Returns one item of endless output, without the last line break: a line of JSON, a document of YAML, or the text
+pub(crate) fn item(
+    item: &impl Serialize,
+    format: Format,
+    as_text: impl FnOnce() -> String,
+) -> Result<String> {
+    Ok(match format {
+        Format::Text | Format::Wide => as_text(),
+        Format::Json => serde_json::to_string(item).context("cannot write JSON")?,
+        Format::Yaml => format!("---\n{}", yaml(item)?.trim_end()),
+    })
 }
 
 /// Prints a page once or, with `--watch`, until the reader is gone
@@ -110,15 +126,6 @@ pub(crate) fn notice(text: &str) {
     let _closed = writeln!(io::stderr(), "weavectl: {}", clean(text));
 }
 
-/// Quotes text as one word of a shell
-pub(crate) fn quoted(text: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/:._-@".contains(c);
-    if text.chars().all(plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
 /// Writes text; returns false if the other end of the pipe is closed
 fn write(text: &str, mut to: impl Write) -> io::Result<bool> {
     match to.write_all(text.as_bytes()).and_then(|()| to.flush()) {
@@ -141,12 +148,6 @@ mod tests {
         fn flush(&mut self) -> io::Result<()> {
             Err(self.0.into())
         }
-    }
-
-    #[test]
-    fn quotes_only_special_characters() {
-        assert_eq!(quoted("unix:///run/p.sock"), "unix:///run/p.sock");
-        assert_eq!(quoted("it's"), r"'it'\''s'");
     }
 
     #[test]

@@ -30,6 +30,14 @@ use table::Table;
 pub(crate) use top::Top;
 pub(crate) use trace::Trace;
 
+/// Returns the argument that names a peer in a command: its nickname, unless that would be read as a flag
+pub(crate) fn peer_argument(peer: &api::PeerRef) -> String {
+    match peer.nickname.as_str().starts_with('-') {
+        true => peer.name.to_string(),
+        false => peer.nickname.to_string(),
+    }
+}
+
 /// Returns an arrow for the direction in which the connection was initiated
 fn direction(outbound: bool) -> &'static str {
     if outbound { "->" } else { "<-" }

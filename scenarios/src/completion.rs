@@ -105,15 +105,32 @@ const CASES: &[Case] = &[
     case("weave forget ", "weave forget PEER", &[]),
 ];
 
+/// Nickname of a host, and name of a container; each command in them would print an error
+const NICKNAME: &str = r#"x$(nil)`nil`;'q'"q"\'{a,b}*!!~#:é"#;
+const SPACED: &str = "my web$(nil)";
+
+/// Typed lines whose completed last word has to reach the program as this text; MY- is the start of [`SPACED`]
+const WORDS: &[(&str, &str)] = &[
+    ("weavectl rmpeer x", NICKNAME),
+    (r"weavectl rmpeer x\$", NICKNAME),
+    ("weavectl attach MY-", SPACED),
+    (r"weavectl attach MY-\ w", SPACED),
+    ("weavectl attach 'MY- w", SPACED),
+    ("weavectl attach \"MY- w", SPACED),
+];
+
 fn act(lab: &mut Lab) -> Result<()> {
     ensure!(
         !is_guest(),
         Skip("a guest has no terminals for shells".to_owned())
     );
-    let [host1, host2] = lab.hosts(["host1", "host2"])?;
-    lab.segment(&[&host1, &host2], ETHERNET)?;
+    let [host1, host2, host3] = lab.hosts(["host1", "host2", "host3"])?;
+    lab.segment(&[&host1, &host2, &host3], ETHERNET)?;
     host2.launch(&Launch::plain())?;
     host1.launch(&Launch::plain().peer(host2.address()?))?;
+    host3.launch(&Launch::plain().nickname(NICKNAME).peer(host1.address()?))?;
+    let spaced = lab.container(SPACED)?;
+    let scope = spaced.namespace().name().trim_end_matches(SPACED);
     let web = lab.container("web")?;
     host1.attach_any(&web, &["--hostname=web"])?;
     let peer = host2.address()?.to_string();
@@ -136,6 +153,11 @@ fn act(lab: &mut Lab) -> Result<()> {
                 text.replace("WE-", web.trim_end_matches('b'))
             };
             complete(&terminal, case, real).with_context(|| format!("{name}: {}", case.typed))?;
+        }
+        for (typed, word) in WORDS {
+            let typed = typed.replace("MY-", &format!("{scope}my"));
+            let word = word.replace(SPACED, spaced.namespace().name());
+            passes_word(&terminal, &typed, &word).with_context(|| format!("{name}: {typed}"))?;
         }
     }
     ensure!(
@@ -172,13 +194,7 @@ fn start(shell: &Shell, host: &Host, share: &Path) -> Result<Terminal> {
 
 /// Types a line, presses the tab key, and waits for the result
 fn complete(terminal: &Terminal, case: &Case, real: impl Fn(&str) -> String) -> Result<()> {
-    wait_for("an empty prompt", DEADLINE, || {
-        let screen = terminal.screen()?;
-        Ok(match screen == PROMPT {
-            true => Look::Done(()),
-            false => Look::NotYet(screen),
-        })
-    })?;
+    wait_prompt(terminal)?;
     terminal.text(&real(case.typed))?;
     terminal.keys(&["Tab"])?;
     let wanted = format!("{PROMPT} {}", real(case.line));
@@ -193,4 +209,36 @@ fn complete(terminal: &Terminal, case: &Case, real: impl Fn(&str) -> String) -> 
         })
     })?;
     terminal.keys(&["C-u", "C-l"])
+}
+
+/// Completes a line, and lets printf show the arguments that the shell makes of it
+fn passes_word(terminal: &Terminal, typed: &str, word: &str) -> Result<()> {
+    wait_prompt(terminal)?;
+    terminal.text(typed)?;
+    terminal.keys(&["Tab"])?;
+    wait_screen(terminal, "a completed word", |screen| screen.contains("nil"))?;
+    terminal.keys(&["C-a"])?;
+    terminal.text("printf '<%s>' ")?;
+    terminal.keys(&["Enter"])?;
+    let command = typed.split(' ').nth(1).context("no command")?;
+    let wanted = format!("<weavectl><{command}><{word}>");
+    wait_screen(terminal, &wanted, |screen| {
+        screen.contains(&wanted) && screen.ends_with(PROMPT)
+    })?;
+    terminal.keys(&["C-l"])
+}
+
+fn wait_prompt(terminal: &Terminal) -> Result<()> {
+    wait_screen(terminal, "an empty prompt", |screen| screen == PROMPT)
+}
+
+fn wait_screen(terminal: &Terminal, what: &str, is_done: impl Fn(&str) -> bool) -> Result<()> {
+    wait_for(what, DEADLINE, || {
+        let screen = terminal.screen()?;
+        Ok(match is_done(&screen) {
+            true => Look::Done(()),
+            false => Look::NotYet(screen),
+        })
+    })
+    .map(drop)
 }

@@ -265,10 +265,11 @@ fn leases(status: &StatusReport) -> Vec<Check> {
     let Some(ipam) = &status.ipam else {
         return vec![Check::skipped(id, "address allocation is disabled")];
     };
-    let warning = |PeerRef { name, nickname }: &PeerRef| {
+    let warning = |peer @ PeerRef { name, nickname }: &PeerRef| {
         let mut text = format!(
             "is unreachable, and keeps its addresses until its lease ends: start weaved there, or if the host is \
-             gone, run weavectl rmpeer {nickname}"
+             gone, run weavectl rmpeer {}",
+            options::quoted(&crate::text::peer_argument(peer))
         );
         if nickname.as_str() == name.to_string() {
             text.push_str("; weavectl status ipam on a host that has met it shows its nickname");

@@ -29,7 +29,7 @@ fn list() -> Vec<String> {
 /// Returns the reason for a remaining network, and the command that removes it
 fn remaining(name: &str, users: &str, reason: &str) -> String {
     let users: Vec<&str> = users.split_whitespace().collect();
-    let command = format!("docker network rm {name}");
+    let command = format!("docker network rm {}", options::quoted(name));
     match users.as_slice() {
         [] => format!("cannot remove Docker's network {name}: {reason}; to remove it: {command}"),
         [user] => format!("Docker's network {name} is still used by {user}; stop it, then: {command}"),

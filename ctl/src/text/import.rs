@@ -64,9 +64,12 @@ fn row(f: &mut fmt::Formatter<'_>, name: &str, values: &[impl Display]) -> fmt::
     }
 }
 
-/// Returns the values with a space before each
+/// Returns the values as words of a shell, with a space before each
 fn words(values: &[impl Display]) -> String {
-    values.iter().map(|value| format!(" {value}")).collect()
+    values
+        .iter()
+        .map(|value| format!(" {}", quoted(&value.to_string())))
+        .collect()
 }
 
 #[cfg(test)]

@@ -146,7 +146,7 @@ fn key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     let text = file(path)?;
     let open = std::fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 0o007 != 0);
     if open {
-        let path = path.display();
+        let path = options::quoted(&path.to_string_lossy());
         log::warn!("every user of this host can read the private key {path}; run: chmod o= {path}");
     }
     PrivateKeyDer::from_pem_slice(&text).map_err(|source| TlsError::NoKey {
