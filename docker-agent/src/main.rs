@@ -63,7 +63,10 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     let settings = settings(&args)?;
     let plugin_socket = Socket::bind(&options.docker_plugin).await?;
     let tls = options.tls_files()?.map(Tls::load).transpose()?.map(Arc::new);
+    let proxy_socket = Path::new(api::DEFAULT_DOCKER_SOCKET);
+    listen::unlink_former_socket(proxy_socket, &options.docker_proxy);
     let listeners = listen(options, tls.as_ref()).await?;
+    let _link = listen::link_former_socket(proxy_socket, &options.docker_proxy);
     let _address_file = write_addresses(&listeners);
 
     let stop = CancellationToken::new();

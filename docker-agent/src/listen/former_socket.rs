@@ -1,0 +1,79 @@
+//! Link from the socket of Weave Net's proxy, `/var/run/weave/weave.sock`, which scripts and tutorials name.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+
+use api::DockerHost;
+use service::OwnedFile;
+
+/// Name of the link, in the directory of the socket
+const NAME: &str = "weave.sock";
+
+/// Makes the link to a socket if the proxy listens on it; another file of that name stays, as Weave Net may use it
+pub(crate) fn link_former_socket(socket: &Path, hosts: &[DockerHost]) -> Option<OwnedFile> {
+    let link = socket.with_file_name(NAME);
+    if !hosts.contains(&DockerHost::Unix(socket.to_owned())) {
+        return None;
+    }
+    // A relative link also works in a container that mounts the directory elsewhere.
+    if !is_link_to(socket)
+        && let Err(error) = symlink(socket.file_name()?, &link)
+    {
+        log::info!("cannot link {} to {}: {error}", link.display(), socket.display());
+        return None;
+    }
+    Some(OwnedFile::at(&link))
+}
+
+/// Removes the link that a killed weave-docker left, if the proxy is to listen on a socket of that name
+pub(crate) fn unlink_former_socket(socket: &Path, hosts: &[DockerHost]) {
+    let has_name = |host: &DockerHost| matches!(host, DockerHost::Unix(path) if path.ends_with(NAME));
+    if hosts.iter().any(has_name) && is_link_to(socket) {
+        // The bind reports a file that remains.
+        let _remains = fs::remove_file(socket.with_file_name(NAME));
+    }
+}
+
+fn is_link_to(socket: &Path) -> bool {
+    let target = fs::read_link(socket.with_file_name(NAME));
+    target.is_ok_and(|target| Some(target.as_os_str()) == socket.file_name())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::{UnixListener, UnixStream};
+
+    use super::*;
+    use crate::testing::Directory;
+
+    #[test]
+    fn link_leads_to_the_proxy_until_it_ends() {
+        let directory = Directory::new();
+        let (socket, former) = (directory.path("docker.sock"), directory.path(NAME));
+        let _listener = UnixListener::bind(&socket).unwrap();
+        let hosts = [DockerHost::Unix(socket.clone())];
+        assert!(link_former_socket(&socket, &[]).is_none() && !former.is_symlink());
+
+        // As after a kill
+        std::mem::forget(link_former_socket(&socket, &hosts));
+        let link = link_former_socket(&socket, &hosts);
+        UnixStream::connect(&former).unwrap();
+        drop(link);
+        assert!(!former.is_symlink());
+    }
+
+    #[test]
+    fn a_socket_of_that_name_takes_precedence() {
+        let directory = Directory::new();
+        let (socket, former) = (directory.path("docker.sock"), directory.path(NAME));
+        let hosts = [socket.clone(), former.clone()].map(DockerHost::Unix);
+        std::mem::forget(link_former_socket(&socket, &hosts[..1]));
+
+        unlink_former_socket(&socket, &hosts);
+        let _listener = UnixListener::bind(&former).unwrap();
+        unlink_former_socket(&socket, &hosts);
+        assert!(link_former_socket(&socket, &hosts).is_none());
+        UnixStream::connect(&former).unwrap();
+    }
+}
