@@ -1,5 +1,6 @@
 //! Handlers of API requests, one for each route.
 
+mod docker_problems;
 mod path_audit;
 mod status;
 
@@ -22,6 +23,7 @@ use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 use zeroize::Zeroizing;
 
+pub(crate) use self::docker_problems::DockerProblems;
 use crate::attachments::Attachments;
 use crate::container_side::PortGuard;
 use crate::control_client::ControlClient;
@@ -74,6 +76,8 @@ pub(crate) struct App {
     pub(crate) repairs: Repairs,
     /// Persistent state
     pub(crate) store: Arc<Store>,
+    /// Problems of weave-docker and Docker
+    pub(crate) docker_problems: DockerProblems,
     /// Frames of probes
     pub(crate) watches: Watches,
     /// Packets that the kernel drops; only with a port for Prometheus

@@ -34,7 +34,7 @@ use self::dns::Dns;
 use self::resources::Resources;
 pub(crate) use self::resources::TAP;
 pub(crate) use self::run::Daemon;
-use crate::app::App;
+use crate::app::{App, DockerProblems};
 use crate::connections::Connections;
 use crate::control_client::ControlClient;
 use crate::control_task::{Control, INPUT_QUEUE, Input, Queues, REQUEST_QUEUE, unix_ms};
@@ -101,6 +101,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         links: resources.links.clone(),
         repairs: containers.repairs.clone(),
         store: Arc::clone(&resources.store),
+        docker_problems: DockerProblems::new(&args.socket.socket),
         watches: Watches::default(),
         kernel_drops: Arc::default(),
         latencies: Latencies::default(),

@@ -123,7 +123,7 @@ impl App {
         Ok(PeerStatus {
             peer: self.control.directory().await?.own(),
             containers: status.containers,
-            problems: status.problems,
+            problems: [status.problems, self.docker_problems.latest()].concat(),
             connections: self.connections().await?,
             version: Some(status.version),
             unix_ms: Some(unix_ms()),
