@@ -106,6 +106,16 @@ pub struct Attachment {
 /// Number of characters that stand for a long id, as in Docker
 pub const SHORT_ID: usize = 12;
 
+/// Shortens an id that a container runtime generated; other names stay unchanged
+pub fn short_id(id: &str) -> &str {
+    let is_generated = id.len() >= 32 && id.bytes().all(|b| b.is_ascii_hexdigit());
+    if is_generated {
+        id.get(..SHORT_ID).unwrap_or(id)
+    } else {
+        id
+    }
+}
+
 /// Directories with the namespaces of `ip netns`; the first one is usually the same as the second
 pub const NETNS_DIRECTORIES: [&str; 2] = ["/run/netns", "/var/run/netns"];
 

@@ -22,16 +22,23 @@ pub(crate) struct DashboardArgs {
     #[arg(long, value_name = "ADDRESS:PORT", default_value_t = SocketAddr::from((Ipv4Addr::LOCALHOST, 6785)))]
     pub(crate) address: SocketAddr,
     /// File with the password of the page, created with a random one if it does not exist; required unless the
-    /// address is a loopback address
+    /// address is a loopback address [default: a new token in the printed URL]
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
 }
 
 pub(crate) fn dashboard(args: &DashboardArgs, socket: &Path) -> Result<()> {
     let address = args.address;
-    let token = match &args.token_file {
-        Some(file) => Some(token(file)?),
-        None if address.ip().is_loopback() => None,
+    // Every user of this host can connect to loopback, and the page has the rights of this process.
+    let (token, query) = match &args.token_file {
+        Some(file) => (token(file)?, String::new()),
+        None if address.ip().is_loopback() => {
+            let text = random_key()?;
+            (
+                Token::parse(&text).context("the new token is too short")?,
+                format!("?token={text}"),
+            )
+        }
         None => bail!("{address} is reachable from other hosts: add --token-file FILE"),
     };
     let runtime = Builder::new_current_thread().enable_all().build();
@@ -39,9 +46,9 @@ pub(crate) fn dashboard(args: &DashboardArgs, socket: &Path) -> Result<()> {
         let listener = TcpListener::bind(address).await;
         let listener = listener
             .with_context(|| format!("cannot listen on {address}; choose another port with --address"))?;
-        print::text(&format_args!("http://{}/\n", listener.local_addr()?))?;
+        print::text(&format_args!("http://{}/{query}\n", listener.local_addr()?))?;
         print::notice("serving the page until Ctrl-C");
-        dashboard::serve(Client::new(socket), listener, token).await
+        dashboard::serve(Client::new(socket), listener, Some(token)).await
     })
 }
 

@@ -1,5 +1,10 @@
 // Page of `weavectl dashboard`. /events sends all hosts, then the changed ones; details are requested on demand.
 
+import { historyOf } from "./charts.mjs";
+import { byId, element, plural, rate, time, url } from "./common.mjs";
+import { containersOf, showOverview, showUpdated, warningsOf } from "./overview.mjs";
+import { probeForm } from "./probe.mjs";
+
 /** Kinds of paths between two hosts, with their names in the legend */
 const KINDS = { fastdp: "fastdp", sleeve: "sleeve", unknown: "direct", relayed: "relayed", down: "no path" };
 
@@ -23,29 +28,11 @@ let selected = [];
 
 let error = null;
 
-const byId = (id) => document.getElementById(id);
+/** @type {import("./common.mjs").Settings | null} */
+let settings = null;
 
-/** Creates an element; text is never parsed as HTML */
-function element(name, attributes = {}, ...children) {
-  const svg = ["svg", "g", "line", "circle", "text", "path", "title"].includes(name);
-  const created = svg ? document.createElementNS("http://www.w3.org/2000/svg", name) : document.createElement(name);
-  for (const [key, value] of Object.entries(attributes)) {
-    if (typeof value === "function") created.addEventListener(key, value);
-    else if (value !== false && value != null) created.setAttribute(key, value === true ? "" : value);
-  }
-  created.append(...children.filter((child) => child != null));
-  return created;
-}
-
-const plural = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
-
-const time = (us) => (us == null ? "" : us < 10_000 ? `${(us / 1000).toFixed(2)} ms` : `${Math.round(us / 1000)} ms`);
-
-function rate(bytes) {
-  const units = ["B/s", "KB/s", "MB/s", "GB/s"];
-  const at = Math.min(units.length - 1, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
-  return `${(bytes / 1000 ** at).toFixed(at ? 1 : 0)} ${units[at]}`;
-}
+/** @type {ReturnType<typeof historyOf> | null} Charts of the shown path */
+let charts = null;
 
 const pathTo = (host, id) => host?.paths.find((path) => path.to === id);
 
@@ -134,12 +121,18 @@ function showVerdict() {
   const containers = present.reduce((sum, host) => sum + (host.containers ?? host.names.length), 0);
   const summary = `${plural(present.length, "host")}, ${plural(containers, "container")}`;
   const verdict = byId("verdict");
-  const text = `${causes.length ? "degraded" : "ok"}: ${summary}`;
+  const warnings = warningsOf(sorted());
+  const state = causes.length ? "degraded" : warnings.length ? "warning" : "ok";
+  const text = hosts.size ? `${state}: ${summary}` : error ? "no data" : "connecting";
   if (verdict.textContent !== text) verdict.textContent = text;
-  verdict.classList.toggle("degraded", causes.length > 0);
-  const shown = causes.slice(0, 5).map((cause) => element("li", { class: "bad" }, cause));
-  if (causes.length > 5) shown.push(element("li", { class: "bad" }, `and ${causes.length - 5} more`));
-  byId("causes").replaceChildren(...shown);
+  verdict.className = state;
+  const lines = [
+    ...causes.map((cause) => element("li", { class: "bad" }, cause)),
+    ...warnings.map((warning) => element("li", { class: "warning" }, warning)),
+  ];
+  if (lines.length > 6) lines.splice(5, Infinity, element("li", {}, `and ${lines.length - 5} more`));
+  byId("causes").replaceChildren(...lines);
+  showOverview(settings, present);
   const kinds = Object.entries(KINDS).filter(([kind]) => counts[kind] || kind !== "unknown");
   byId("legend").replaceChildren(
     ...kinds.map(([kind, name]) => element("li", { class: `kind ${kind}`, "data-count": counts[kind] }, `${counts[kind]} ${name}`)),
@@ -325,7 +318,8 @@ function showMatrix(list) {
 const rows = new Map();
 
 /** Returns the texts of a host that the search compares */
-const words = (host) => [host.name, host.id, ...host.names.flat()].join(" ").toLowerCase();
+const words = (host) =>
+  [host.name, host.id, ...host.addresses, ...host.names.flat(), ...containersOf(host).flat()].join(" ").toLowerCase();
 
 function showRow(host) {
   const kinds = {};
@@ -333,8 +327,9 @@ function showRow(host) {
     if (hosts.has(to) && kind !== "absent") kinds[kind] = (kinds[kind] ?? 0) + 1;
   }
   const bytes = host.paths.reduce((sum, path) => sum + path.bytes_per_s, 0);
-  const names = host.names.slice(0, 12).map(([name]) => name);
-  if (host.names.length > names.length) names.push(`and ${host.names.length - names.length} more`);
+  const names = [...new Set(containersOf(host).map(([name]) => name))];
+  if (names.length > 12) names.splice(12, Infinity, `and ${names.length - 12} more`);
+  const note = host.lost ? "lost" : host.problems.length ? "degraded" : host.error ? "no answer" : null;
   const row = element(
     "tr",
     { class: host.lost ? "lost" : "", "data-host": host.name },
@@ -343,15 +338,18 @@ function showRow(host) {
       { scope: "row" },
       element("button", { click: () => select(host.id) }, host.name),
       host.own ? element("span", { class: "quiet" }, " (this host)") : null,
-      host.lost ? " lost" : null,
+      host.replaces ? element("div", { class: "quiet" }, "new identity") : null,
+      note && element("div", { class: "bad" }, note),
     ),
-    element("td", {}, [host.containers ?? "", names.join(", ")].filter((text) => text !== "").join(": ")),
+    element("td", { class: "whole" }, ...host.addresses.slice(0, 3).map((address) => element("div", {}, address))),
+    element("td", { class: "whole" }, host.version?.replace(/^weaved /, "")),
+    element("td", {}, names.join(", ") || (host.containers ? plural(host.containers, "container") : "")),
     element(
       "td",
-      {},
+      { class: "whole" },
       ...Object.entries(kinds).map(([kind, number]) => element("div", { class: `kind ${kind}` }, `${number} ${KINDS[kind]}`)),
     ),
-    element("td", {}, bytes ? rate(bytes) : ""),
+    element("td", { class: "whole" }, bytes ? rate(bytes) : ""),
   );
   const before = rows.get(host.id);
   // A focused button keeps the focus.
@@ -373,6 +371,7 @@ function showDetails(isNew) {
   const [one, other] = selected.map((id) => hosts.get(id));
   const details = byId("details");
   details.hidden = !one;
+  if (!one) charts = null;
   if (!one) return;
   const facts = selected.length > 1 ? factsOfPath(one, other) : factsOfHost(one);
   if (!isNew && details.querySelector(".facts")) {
@@ -380,12 +379,15 @@ function showDetails(isNew) {
     if (!details.querySelector(".facts").contains(document.activeElement)) {
       details.querySelector(".facts").replaceWith(facts);
     }
+    charts?.refresh();
     return;
   }
   const name = other ? `${one.name} – ${other.name}` : one.name;
   const close = element("button", { class: "close", click: () => select() }, "close");
   details.replaceChildren(close, element("h2", {}, name), facts);
-  if (other) details.append(historyOf(one, other), why(one, other));
+  const current = () => [pathTo(hosts.get(one.id), other.id), pathTo(hosts.get(other.id), one.id)].filter(Boolean);
+  charts = other ? historyOf(one.id, other.id, current) : null;
+  if (charts) details.append(charts.place, probeForm(containersOf(one), containersOf(other)));
 }
 
 function factsOfHost(host) {
@@ -395,11 +397,13 @@ function factsOfHost(host) {
     const button = element("button", { click: () => select(host.id, path.to) }, hosts.get(path.to).name);
     return element("li", { class: `kind ${kind}` }, button, ` ${[KINDS[kind], ...text].join(", ")}`);
   });
-  const names = host.names.map(([name, address]) => `${name} (${address})`).join(", ");
+  const names = new Set([...containersOf(host), ...host.names].map(([name, address]) => `${name} (${address})`));
+  const former = `This host was ${host.replaces} before it lost its state or was reset.`;
   return element(
     "div",
     { class: "facts" },
-    element("p", { class: "quiet" }, [host.id, host.version, names].filter(Boolean).join(", ")),
+    element("p", { class: "quiet" }, [host.id, ...host.addresses, host.version, ...names].filter(Boolean).join(", ")),
+    host.replaces && element("p", {}, former),
     ...(host.error ? [element("p", { class: "bad" }, host.error)] : []),
     ...host.problems.map((problem) => element("p", { class: "bad" }, problem)),
     element("ul", {}, ...paths),
@@ -423,79 +427,6 @@ function factsOfPath(one, other) {
   );
 }
 
-function historyOf(one, other) {
-  const place = element("div", { class: "history" });
-  const query = new URLSearchParams({ host: one.id, neighbor: other.id });
-  const show = ({ step_s, samples }) => {
-    if (samples.length < 2) return;
-    const curve = (name, values, text) => {
-      const most = Math.max(...values.filter((value) => value != null), 1);
-      let pen = "M";
-      const points = values.map((value, at) => {
-        if (value == null) {
-          pen = "M";
-          return "";
-        }
-        const point = `${pen}${at} ${(30 - (28 * value) / most).toFixed(1)}`;
-        pen = "L";
-        return point;
-      });
-      const box = { viewBox: `0 0 ${values.length - 1} 31`, preserveAspectRatio: "none", role: "img", "aria-label": name };
-      const minutes = Math.ceil((values.length * step_s) / 60);
-      place.append(
-        element("p", { class: "quiet" }, `${name} of the last ${plural(minutes, "minute")}, at most ${text(most)}`),
-        element("svg", box, element("path", { d: points.join("") })),
-      );
-    };
-    curve("Traffic", samples.map((sample) => sample.bytes_per_s), rate);
-    curve("Round trip", samples.map((sample) => sample.rtt_us), time);
-  };
-  fetch(`history?${query}`).then((response) => response.json()).then(show, () => {});
-  return place;
-}
-
-/** Returns a form that follows frames between two containers */
-function why(one, other) {
-  const list = (host, label) => {
-    const options = host.names.map(([name, address]) => element("option", { value: address }, `${name} (${address})`));
-    return element("select", { "aria-label": label }, ...options);
-  };
-  const [from, to] = [list(one, "Sender"), list(other, "Receiver")];
-  const result = element("div", { class: "result", role: "status" });
-  if (!one.names.length || !other.names.length) {
-    return element("p", { class: "quiet" }, "A probe needs a container with a DNS name on both hosts.");
-  }
-  const run = async () => {
-    result.replaceChildren("sending a probe");
-    try {
-      const response = await fetch("why", {
-        method: "POST",
-        headers: { "content-type": "application/json" },
-        body: JSON.stringify({ from: from.value, to: to.value }),
-      });
-      if (!response.ok) throw new Error(await response.text());
-      const trace = await response.json();
-      if (trace.error) throw new Error(trace.error);
-      result.replaceChildren(...traced(trace));
-    } catch (failure) {
-      result.replaceChildren(element("p", { class: "bad" }, failure.message));
-    }
-  };
-  run();
-  return element("div", {}, element("p", {}, from, " to ", to, " ", element("button", { click: run }, "why")), result);
-}
-
-function traced({ delivered, probe, hosts: way, causes }) {
-  const sent = delivered == null ? "the probe was not sent" : "not delivered";
-  const verdict = delivered ? `delivered, round trip ${time(probe.echo.rtt_us)}` : sent;
-  const hops = way.map(({ peer, next, error: silent }) => {
-    const text = next ? `${next.path ?? "no path"} to ${next.peer.nickname}` : (silent ?? "last host");
-    return element("li", {}, `${peer.nickname}: ${text}`);
-  });
-  const lines = causes.map(({ peer, message }) => element("li", { class: "bad" }, `${peer.nickname}: ${message}`));
-  return [element("p", { class: delivered ? "" : "bad" }, verdict), element("ul", {}, ...lines, ...hops)];
-}
-
 /** Shows a host, the path between two, or neither */
 function select(...ids) {
   selected = ids;
@@ -510,8 +441,13 @@ function showMap() {
   else showMatrix(found);
 }
 
-function update({ complete, hosts: changed, removed, error: failure }) {
+function update({ complete, hosts: changed, removed, error: failure, settings: current, age_ms }) {
+  showUpdated(age_ms);
+  if (!failure) charts?.refresh();
+  const isSame = failure === error && JSON.stringify(current) === JSON.stringify(settings);
+  if (isSame && !complete && !changed.length && !removed.length) return;
   error = failure;
+  settings = current;
   const present = new Set(changed.map((host) => host.id));
   const gone = complete ? [...hosts.keys()].filter((id) => !present.has(id)) : removed;
   for (const id of gone) {
@@ -558,9 +494,12 @@ document.addEventListener("keydown", (event) => event.key === "Escape" && select
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", showMap);
 addEventListener("resize", () => hosts.size > CIRCLE && showMap());
 
-const events = new EventSource("events");
+const events = new EventSource(url("events"));
 events.addEventListener("message", (event) => update(JSON.parse(event.data)));
 events.addEventListener("error", () => {
-  error = "weavectl dashboard does not answer; the page connects again by itself";
+  error =
+    events.readyState === EventSource.CLOSED
+      ? "weavectl dashboard refuses this page: open the URL that it printed last, or close other pages"
+      : "weavectl dashboard does not answer; the page connects again by itself";
   showVerdict();
 });

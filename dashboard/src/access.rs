@@ -6,7 +6,9 @@ use data_encoding::BASE64;
 use http::{HeaderMap, header};
 use subtle::ConstantTimeEq as _;
 
-/// Secret that browsers send as the password of HTTP basic authentication, with any user name
+/// Secret that browsers send as the parameter `token`, or as the password of HTTP basic authentication
+///
+/// It is no cookie: a browser would send that to every port of the host, also to those of other users.
 #[derive(Clone)]
 pub struct Token(String);
 
@@ -17,6 +19,10 @@ impl Token {
         (text.len() >= 16).then(|| Self(text.to_owned()))
     }
 
+    fn is(&self, sent: &[u8]) -> bool {
+        sent.ct_eq(self.0.as_bytes()).into()
+    }
+
     fn is_sent_in(&self, headers: &HeaderMap) -> bool {
         let sent = || {
             let value = headers.get(header::AUTHORIZATION)?.as_bytes();
@@ -24,23 +30,31 @@ impl Token {
             let colon = credentials.iter().position(|byte| *byte == b':')?;
             Some(credentials.get(colon + 1..)?.to_vec())
         };
-        sent().is_some_and(|password| password.ct_eq(self.0.as_bytes()).into())
+        sent().is_some_and(|password| self.is(&password))
     }
 }
 
 /// Reason for which a request is refused
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// The token is missing or wrong
+    /// The password is missing or wrong
     Unauthorized,
+    /// The parameter is wrong, as in the URL of an earlier run
+    WrongToken,
     /// The address in the browser is no loopback address: a page of another site may have sent the request
     ForeignHost,
 }
 
-/// Checks a request
-pub(crate) fn check(token: Option<&Token>, headers: &HeaderMap) -> Result<(), Refusal> {
+/// Checks a request, with the value of its parameter `token`
+pub(crate) fn check(
+    token: Option<&Token>,
+    parameter: Option<&str>,
+    headers: &HeaderMap,
+) -> Result<(), Refusal> {
     match token {
+        Some(token) if parameter.is_some_and(|sent| token.is(sent.as_bytes())) => Ok(()),
         Some(token) if token.is_sent_in(headers) => Ok(()),
+        Some(_) if parameter.is_some() => Err(Refusal::WrongToken),
         Some(_) => Err(Refusal::Unauthorized),
         None if is_loopback(headers) => Ok(()),
         None => Err(Refusal::ForeignHost),
@@ -85,10 +99,10 @@ mod tests {
             ("evil.example", false),
             ("", false),
         ] {
-            let result = check(None, &headers(header::HOST, host));
+            let result = check(None, None, &headers(header::HOST, host));
             assert_eq!(result.is_ok(), is_served, "{host}");
         }
-        assert_eq!(check(None, &HeaderMap::new()), Err(Refusal::ForeignHost));
+        assert_eq!(check(None, None, &HeaderMap::new()), Err(Refusal::ForeignHost));
     }
 
     #[test]
@@ -102,15 +116,34 @@ mod tests {
             ("0123456789abcdef", false),
         ] {
             let value = format!("Basic {}", BASE64.encode(credentials.as_bytes()));
-            let result = check(Some(&token), &headers(header::AUTHORIZATION, &value));
+            let result = check(Some(&token), None, &headers(header::AUTHORIZATION, &value));
             assert_eq!(result.is_ok(), is_valid, "{credentials}");
         }
         for value in ["Basic", "Basic ?", "Bearer 0123456789abcdef"] {
-            let result = check(Some(&token), &headers(header::AUTHORIZATION, value));
+            let result = check(Some(&token), None, &headers(header::AUTHORIZATION, value));
             assert_eq!(result, Err(Refusal::Unauthorized), "{value}");
         }
         let on_loopback = headers(header::HOST, "127.0.0.1");
-        assert_eq!(check(Some(&token), &on_loopback), Err(Refusal::Unauthorized));
+        assert_eq!(
+            check(Some(&token), None, &on_loopback),
+            Err(Refusal::Unauthorized)
+        );
+    }
+
+    #[test]
+    fn a_token_is_a_parameter() {
+        let token = Token::parse("0123456789abcdef");
+        let on_loopback = headers(header::HOST, "127.0.0.1");
+        assert_eq!(
+            check(token.as_ref(), Some("0123456789abcdef"), &on_loopback),
+            Ok(())
+        );
+        for wrong in ["", "0123456789abcde", "0123456789abcdef0"] {
+            assert_eq!(
+                check(token.as_ref(), Some(wrong), &on_loopback),
+                Err(Refusal::WrongToken)
+            );
+        }
     }
 
     #[test]

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
 use model::PeerName;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use tokio::sync::{Notify, broadcast};
 
-use crate::history::{History, Sample, Series};
-use crate::network::Host;
+use crate::history::{History, Series};
+use crate::network::Network;
+use crate::source::Settings;
 
 /// Number of messages that wait for a slow browser; after more of them it gets all hosts again
 const WAITING: usize = 16;
@@ -31,6 +33,9 @@ struct Shown {
     hosts: BTreeMap<PeerName, Box<RawValue>>,
     /// Reason for which the state may be outdated
     error: Option<String>,
+    settings: Option<Settings>,
+    /// Time of the latest answer of weaved
+    updated: Option<Instant>,
     history: History,
 }
 
@@ -42,6 +47,23 @@ struct Message<'a> {
     hosts: Vec<&'a RawValue>,
     removed: Vec<PeerName>,
     error: Option<&'a str>,
+    settings: Option<&'a Settings>,
+    /// Time since the latest answer of weaved; the clock of the browser may differ
+    age_ms: Option<u128>,
+}
+
+impl Shown {
+    /// Returns a message without changes of hosts
+    fn message(&self) -> Message<'_> {
+        Message {
+            complete: false,
+            hosts: Vec::new(),
+            removed: Vec::new(),
+            error: self.error.as_deref(),
+            settings: self.settings.as_ref(),
+            age_ms: self.updated.map(|updated| updated.elapsed().as_millis()),
+        }
+    }
 }
 
 impl Default for Feed {
@@ -64,44 +86,45 @@ impl Feed {
         self.changes.receiver_count()
     }
 
-    /// Sends the hosts that changed to all open pages
-    pub(crate) fn publish(&self, hosts: impl Iterator<Item = (PeerName, Host)>) {
+    /// Records an answer of weaved
+    pub(crate) fn succeed(&self, settings: Option<Settings>, now: Instant) {
         let mut shown = self.shown();
-        let hosts: BTreeMap<PeerName, Box<RawValue>> = hosts
+        (shown.error, shown.updated) = (None, Some(now));
+        if settings.is_some() {
+            shown.settings = settings;
+        }
+    }
+
+    /// Sends the hosts that changed to all open pages, and adds their paths to the history
+    pub(crate) fn publish(&self, network: &Network) {
+        let mut shown = self.shown();
+        shown.history.add(&network.samples());
+        let hosts: BTreeMap<PeerName, Box<RawValue>> = network
+            .hosts()
             .filter_map(|(name, host)| Some((name, serde_json::value::to_raw_value(&host).ok()?)))
             .collect();
         let before = std::mem::replace(&mut shown.hosts, hosts);
-        let had_error = shown.error.take().is_some();
         let is_changed = |name: &PeerName, host: &RawValue| {
             before.get(name).is_none_or(|before| before.get() != host.get())
         };
         let changed = shown.hosts.iter().filter(|(name, host)| is_changed(name, host));
-        let message = Message {
-            complete: false,
+        self.send(&Message {
             hosts: changed.map(|(_name, host)| &**host).collect(),
             removed: before
                 .keys()
                 .filter(|name| !shown.hosts.contains_key(name))
                 .copied()
                 .collect(),
-            error: None,
-        };
-        if had_error || !message.hosts.is_empty() || !message.removed.is_empty() {
-            self.send(&message);
-        }
+            ..shown.message()
+        });
     }
 
     /// Reports that the state may be outdated
     pub(crate) fn fail(&self, error: String) {
         let mut shown = self.shown();
         if shown.error.as_ref() != Some(&error) {
-            self.send(&Message {
-                complete: false,
-                hosts: Vec::new(),
-                removed: Vec::new(),
-                error: Some(&error),
-            });
             shown.error = Some(error);
+            self.send(&shown.message());
         }
     }
 
@@ -121,17 +144,16 @@ impl Feed {
         let message = Message {
             complete: true,
             hosts: shown.hosts.values().map(|host| &**host).collect(),
-            removed: Vec::new(),
-            error: shown.error.as_deref(),
+            ..shown.message()
         };
         let text = serde_json::to_string(&message).ok()?;
         self.opened.notify_one();
         Some((text.into(), changes))
     }
 
-    /// Adds samples to the history
-    pub(crate) fn sample(&self, samples: &BTreeMap<(PeerName, PeerName), Sample>) {
-        self.shown().history.add(samples);
+    /// Begins a later interval of the history
+    pub(crate) fn advance(&self, intervals: usize) {
+        self.shown().history.advance(intervals);
     }
 
     /// Returns the history of a connection

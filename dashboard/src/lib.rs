@@ -25,9 +25,11 @@ use tokio::net::TcpListener;
 
 pub use self::access::Token;
 use self::feed::Feed;
-pub use self::source::Source;
+pub use self::source::{Settings, Source};
 
-/// Serves the page until the task is dropped; without a token only to browsers that name a loopback address
+/// Serves the page until the task is dropped
+///
+/// Without a token, it serves every browser that names a loopback address, and so every user of this machine.
 pub async fn serve<S: Source>(source: S, listener: TcpListener, token: Option<Token>) -> Result<()> {
     let (source, feed) = (Arc::new(source), Arc::new(Feed::default()));
     let polling = poll::run(Arc::clone(&source), Arc::clone(&feed));

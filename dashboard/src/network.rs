@@ -1,10 +1,10 @@
 //! Hosts, containers and paths, in the form of the page.
 
-use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
 
-use api::{Connection, NameEntry, Peer, PeerStatus, Traffic};
+use api::{Attachment, Connection, NameEntry, PathReason, Peer, PeerStatus, Traffic};
 use model::{PathKind, PeerName};
 use serde::Serialize;
 
@@ -18,6 +18,9 @@ const REFRESH: Duration = Duration::from_secs(2);
 
 /// Additional age for each peer: a large network answers 20 requests per second
 const REFRESH_PER_PEER: Duration = Duration::from_millis(50);
+
+/// Maximum age of a list of containers while their number stays the same
+const LISTED: Duration = Duration::from_secs(30);
 
 /// Hosts of the network
 #[derive(Debug, Default)]
@@ -38,7 +41,21 @@ struct Known {
     is_asked: bool,
     /// Sent and received bytes per second, by neighbor
     rates: BTreeMap<PeerName, u64>,
+    /// Addresses at which its neighbors reach it, or last reached it
+    addresses: BTreeSet<IpAddr>,
+    /// Latest list of its containers
+    listing: Option<Listing>,
+    found_at: Instant,
     lost_at: Option<Instant>,
+    replaces: Option<PeerName>,
+}
+
+#[derive(Debug)]
+struct Listing {
+    containers: Vec<Attachment>,
+    /// Number of containers in the status of that time
+    count: Option<usize>,
+    at: Instant,
 }
 
 /// A host on the page
@@ -50,11 +67,16 @@ pub(crate) struct Host {
     own: bool,
     /// The host left the network, or is unreachable
     lost: bool,
+    /// Name of the host before it lost its state
+    replaces: Option<PeerName>,
+    addresses: BTreeSet<IpAddr>,
     version: Option<String>,
     /// Number of containers, with and without a DNS name
     containers: Option<usize>,
     /// DNS names of containers, with their addresses
     names: Vec<(String, Ipv4Addr)>,
+    /// Addresses of containers, each with a DNS name or the id of its container; absent until the host has answered
+    attached: Option<Vec<(String, Ipv4Addr)>>,
     problems: Vec<String>,
     /// Reason for a missing or old status
     error: Option<String>,
@@ -68,6 +90,8 @@ pub(crate) struct Path {
     kind: Kind,
     /// Reason for the absence of a path, or of a better one
     reason: Option<String>,
+    /// The path is the sleeve although both hosts allow fastdp
+    fallback: bool,
     mtu: Option<u16>,
     rtt_us: Option<u64>,
     bytes_per_s: u64,
@@ -92,6 +116,13 @@ impl Network {
             let names = names_of.entry(entry.peer.name).or_default();
             names.push((entry.name, entry.address));
         }
+        let mut addresses: BTreeMap<PeerName, BTreeSet<IpAddr>> = BTreeMap::new();
+        for end in peers.iter().flat_map(|peer| &peer.connections) {
+            addresses
+                .entry(end.peer.name)
+                .or_default()
+                .insert(end.address.ip().to_canonical());
+        }
         for known in self.hosts.values_mut() {
             known.lost_at.get_or_insert(now);
         }
@@ -100,7 +131,10 @@ impl Network {
             let known = self
                 .hosts
                 .entry(peer.name)
-                .or_insert_with(|| Known::new(peer.clone()));
+                .or_insert_with(|| Known::new(peer.clone(), now));
+            if let Some(addresses) = addresses.remove(&peer.name) {
+                known.addresses = addresses;
+            }
             (known.peer, known.names, known.lost_at) = (peer, names, None);
         }
         self.hosts.retain(|_name, known| {
@@ -108,11 +142,48 @@ impl Network {
                 .lost_at
                 .is_none_or(|lost_at| now.saturating_duration_since(lost_at) < KEPT)
         });
+        self.remove_replaced();
         let name = own.peer.name;
         self.own = Some(name);
         if let Some(known) = self.hosts.get_mut(&name) {
             known.asked = Some((known.peer.version, now));
             known.answered(Ok(own), now);
+        }
+    }
+
+    /// Removes lost hosts that are back under another name, as after the loss of their state
+    fn remove_replaced(&mut self) {
+        let lost = self.hosts.iter().filter(|(_name, known)| known.lost_at.is_some());
+        let replaced: Vec<(PeerName, PeerName)> = lost
+            .filter_map(|(former, lost)| {
+                let (name, _known) = self.hosts.iter().find(|(_name, known)| known.succeeds(lost))?;
+                Some((*former, *name))
+            })
+            .collect();
+        for (former, name) in replaced {
+            self.hosts.remove(&former);
+            self.hosts
+                .entry(name)
+                .and_modify(|known| known.replaces = Some(former));
+        }
+    }
+
+    /// Returns the number of containers that a host, by default this one, had at a recent list of them
+    pub(crate) fn listed(&self, peer: Option<PeerName>, now: Instant) -> Option<usize> {
+        let listing = self.hosts.get(&peer.or(self.own)?)?.listing.as_ref()?;
+        listing
+            .count
+            .filter(|_| now.saturating_duration_since(listing.at) < LISTED)
+    }
+
+    /// Records the containers of a peer, if it has listed them
+    pub(crate) fn list(&mut self, peer: PeerName, containers: Option<Vec<Attachment>>, now: Instant) {
+        if let Some((known, containers)) = self.hosts.get_mut(&peer).zip(containers) {
+            known.listing = Some(Listing {
+                containers,
+                count: known.status.as_ref().and_then(|(status, _at)| status.containers),
+                at: now,
+            });
         }
     }
 
@@ -163,11 +234,13 @@ impl Network {
     /// Returns a sample of each reported connection
     pub(crate) fn samples(&self) -> BTreeMap<(PeerName, PeerName), Sample> {
         let mut samples = BTreeMap::new();
-        for (name, known) in &self.hosts {
+        let is_current =
+            |known: &Known| known.lost_at.is_none() && known.status.is_some() && known.error.is_none();
+        for (name, known) in self.hosts.iter().filter(|(_name, known)| is_current(known)) {
             for path in known.paths() {
                 let sample = Sample {
                     rtt_us: path.rtt_us.and_then(|rtt| u32::try_from(rtt).ok()),
-                    bytes_per_s: path.bytes_per_s,
+                    bytes_per_s: Some(path.bytes_per_s),
                 };
                 samples.insert((*name, path.to), sample);
             }
@@ -177,7 +250,7 @@ impl Network {
 }
 
 impl Known {
-    const fn new(peer: Peer) -> Self {
+    const fn new(peer: Peer, now: Instant) -> Self {
         Self {
             peer,
             names: Vec::new(),
@@ -186,8 +259,40 @@ impl Known {
             asked: None,
             is_asked: false,
             rates: BTreeMap::new(),
+            addresses: BTreeSet::new(),
+            listing: None,
+            found_at: now,
             lost_at: None,
+            replaces: None,
         }
+    }
+
+    /// Returns true if this host has the nickname and an address of a lost one, and appeared after its last answer
+    fn succeeds(&self, lost: &Self) -> bool {
+        self.lost_at.is_none()
+            && self.peer.nickname == lost.peer.nickname
+            && !self.addresses.is_disjoint(&lost.addresses)
+            && lost
+                .status
+                .as_ref()
+                .is_none_or(|(_status, at)| *at < self.found_at)
+    }
+
+    fn attached(&self) -> Option<Vec<(String, Ipv4Addr)>> {
+        let names: BTreeMap<_, _> = self
+            .names
+            .iter()
+            .rev()
+            .map(|(name, address)| (*address, name))
+            .collect();
+        let mut attached = Vec::new();
+        for container in &self.listing.as_ref()?.containers {
+            for address in api::ipv4_addresses(&container.addresses) {
+                let id = || api::short_id(container.container.as_str()).to_owned();
+                attached.push((names.get(&address).map_or_else(id, ToString::to_string), address));
+            }
+        }
+        Some(attached)
     }
 
     fn answered(&mut self, status: Result<PeerStatus, String>, now: Instant) {
@@ -208,25 +313,37 @@ impl Known {
     }
 
     fn host(&self, own: bool) -> Host {
-        let status = self.status.as_ref().map(|(status, _at)| status);
-        let problems = status.iter().flat_map(|status| &status.problems);
-        Host {
+        let lost = Host {
             id: self.peer.name,
             name: self.peer.nickname.to_string(),
             own,
-            lost: self.lost_at.is_some(),
+            lost: true,
+            replaces: self.replaces,
+            addresses: self.addresses.clone(),
             version: self.peer.software.clone(),
+            containers: None,
+            names: Vec::new(),
+            attached: None,
+            problems: Vec::new(),
+            error: None,
+            paths: Vec::new(),
+        };
+        if self.lost_at.is_some() {
+            return lost;
+        }
+        let status = self.status.as_ref().map(|(status, _at)| status);
+        let problems = status.iter().flat_map(|status| &status.problems);
+        Host {
+            lost: false,
             containers: status.and_then(|status| status.containers),
             names: self.names.clone(),
+            attached: self.attached(),
             problems: problems
                 .map(|problem| format!("{}: {}", problem.subject, problem.message))
                 .collect(),
             error: self.error.clone(),
-            paths: if self.lost_at.is_some() {
-                Vec::new()
-            } else {
-                self.paths()
-            },
+            paths: self.paths(),
+            ..lost
         }
     }
 
@@ -269,6 +386,7 @@ impl Path {
             to,
             kind,
             reason: None,
+            fallback: false,
             mtu: None,
             rtt_us: None,
             bytes_per_s: 0,
@@ -285,6 +403,7 @@ impl Path {
         };
         Some(Self {
             reason: connection.reason.clone().or_else(|| connection.error.clone()),
+            fallback: kind == Kind::Sleeve && connection.reason_id.is_some_and(PathReason::is_fallback),
             mtu: connection.mtu,
             rtt_us: connection.rtt_us,
             ..Self::new(to, kind)

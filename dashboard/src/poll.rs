@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::{Attachment, PeerStatus};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use model::PeerName;
 
 use crate::feed::Feed;
 use crate::history::STEP_S;
@@ -36,27 +38,24 @@ pub(crate) async fn run<S: Source>(source: Arc<S>, feed: Arc<Feed>) {
     loop {
         tokio::select! {
             () = tokio::time::sleep_until(publish_at.unwrap_or(next).into()), if publish_at.is_some() => {
-                feed.publish(network.hosts());
+                feed.publish(&network);
                 publish_at = None;
             }
             () = tokio::time::sleep_until(next.into()) => {
                 let begun = Instant::now();
-                match state(&*source).await {
-                    Ok((own, peers, names)) => network.update(own, peers, names, begun),
-                    Err(error) => {
-                        feed.fail(error);
-                        next = Instant::now() + INTERVAL;
-                        continue;
-                    }
+                if let Err(error) = update(&*source, &mut network, &feed).await {
+                    feed.fail(error);
+                    next = Instant::now() + INTERVAL;
+                    continue;
                 }
                 let now = Instant::now();
                 let limit = AT_ONCE.saturating_sub(answers.len());
                 answers.extend(network.take_outdated(limit, now).into_iter().map(|peer| {
-                    let source = Arc::clone(&source);
-                    async move { (peer, source.status(Some(peer)).await) }
+                    let (source, listed) = (Arc::clone(&source), network.listed(Some(peer), now));
+                    async move { (peer, ask(&*source, Some(peer), listed).await) }
                 }));
-                if now >= sample_at {
-                    feed.sample(&network.samples());
+                if let Some(late) = now.checked_duration_since(sample_at) {
+                    feed.advance(1 + (late.as_secs() / STEP_S) as usize);
                     sample_at = now + STEP;
                 }
                 let rest = (now - begun).saturating_mul(REST);
@@ -66,17 +65,40 @@ pub(crate) async fn run<S: Source>(source: Arc<S>, feed: Arc<Feed>) {
             () = feed.opened.notified() => {
                 next = next.min(Instant::now() + INTERVAL);
             }
-            Some((peer, status)) = answers.next() => {
+            Some((peer, (status, containers))) = answers.next() => {
                 let now = Instant::now();
                 network.answered(peer, status, now);
+                network.list(peer, containers, now);
                 publish_at.get_or_insert(now + BATCH);
             }
         }
     }
 }
 
-async fn state<S: Source>(
+/// Reads the state of this host, and its view of the network
+async fn update<S: Source>(source: &S, network: &mut Network, feed: &Feed) -> Result<(), String> {
+    let now = Instant::now();
+    let own = ask(source, None, network.listed(None, now));
+    let ((own, containers), peers, names, settings) =
+        tokio::join!(own, source.peers(), source.names(), source.settings());
+    let own = own?;
+    let name = own.peer.name;
+    network.update(own, peers?, names?, now);
+    network.list(name, containers, now);
+    feed.succeed(settings, now);
+    Ok(())
+}
+
+/// Returns the status of a host, and its containers unless their number is that of a recent list
+async fn ask<S: Source>(
     source: &S,
-) -> Result<(api::PeerStatus, Vec<api::Peer>, Vec<api::NameEntry>), String> {
-    tokio::try_join!(source.status(None), source.peers(), source.names())
+    peer: Option<PeerName>,
+    listed: Option<usize>,
+) -> (Result<PeerStatus, String>, Option<Vec<Attachment>>) {
+    let status = source.status(peer).await;
+    let containers = match &status {
+        Ok(status) if listed.is_none() || status.containers != listed => source.containers(peer).await,
+        Ok(_) | Err(_) => None,
+    };
+    (status, containers)
 }

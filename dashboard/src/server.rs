@@ -34,6 +34,25 @@ const HEADERS: [(HeaderName, &str); 5] = [
     (header::CACHE_CONTROL, "no-store"),
 ];
 
+const PAGE: &str = include_str!("../page/index.html");
+
+const SCRIPT: &str = "text/javascript";
+
+/// Path, type and content of the files that the page loads; they tell nothing about the network, and need no token
+const FILES: [(&str, &str, &str); 7] = [
+    ("/dashboard.mjs", SCRIPT, include_str!("../page/dashboard.mjs")),
+    ("/charts.mjs", SCRIPT, include_str!("../page/charts.mjs")),
+    ("/common.mjs", SCRIPT, include_str!("../page/common.mjs")),
+    ("/overview.mjs", SCRIPT, include_str!("../page/overview.mjs")),
+    ("/probe.mjs", SCRIPT, include_str!("../page/probe.mjs")),
+    (
+        "/dashboard.css",
+        "text/css",
+        include_str!("../page/dashboard.css"),
+    ),
+    ("/icon.svg", "image/svg+xml", include_str!("../page/icon.svg")),
+];
+
 /// Serves the page to browsers that [`check`] admits
 pub(crate) async fn run<S: Source>(
     source: Arc<S>,
@@ -50,40 +69,47 @@ pub(crate) async fn run<S: Source>(
         .with_state(feed)
         .route("/why", post(why::<S>))
         .with_state(source)
-        .route(
-            "/",
-            file("text/html; charset=utf-8", include_str!("../page/index.html")),
-        )
-        .route(
-            "/dashboard.mjs",
-            file("text/javascript", include_str!("../page/dashboard.mjs")),
-        )
-        .route(
-            "/dashboard.css",
-            file("text/css", include_str!("../page/dashboard.css")),
-        )
-        .route(
-            "/icon.svg",
-            file("image/svg+xml", include_str!("../page/icon.svg")),
-        )
-        .layer(middleware::from_fn_with_state(Arc::new(token), admit));
-    axum::serve(listener, router).await?;
+        .route("/", file("text/html; charset=utf-8", PAGE))
+        .route_layer(middleware::from_fn_with_state(Arc::new(token), admit));
+    let router = FILES
+        .into_iter()
+        .fold(router, |router, (path, content_type, text)| {
+            router.route(path, file(content_type, text))
+        });
+    axum::serve(listener, router.layer(middleware::map_response(with_headers))).await?;
     Ok(())
 }
 
-async fn admit(State(token): State<Arc<Option<Token>>>, request: Request, next: Next) -> Response {
-    let mut response = match check(token.as_ref().as_ref(), request.headers()) {
+#[derive(Deserialize)]
+struct Credentials {
+    token: Option<String>,
+}
+
+async fn admit(
+    State(token): State<Arc<Option<Token>>>,
+    Query(sent): Query<Credentials>,
+    request: Request,
+    next: Next,
+) -> Response {
+    match check(token.as_ref().as_ref(), sent.token.as_deref(), request.headers()) {
         Ok(()) => next.run(request).await,
         Err(Refusal::Unauthorized) => {
             let realm = [(header::WWW_AUTHENTICATE, "Basic realm=\"weave dashboard\"")];
-            let text = "the password is the token of weavectl dashboard\n";
+            let text = "open the whole URL that weavectl dashboard printed; with --token-file, the password is in that file\n";
             (StatusCode::UNAUTHORIZED, realm, text).into_response()
+        }
+        Err(Refusal::WrongToken) => {
+            let text = "the token is not valid: open the URL that the running weavectl dashboard printed\n";
+            (StatusCode::FORBIDDEN, text).into_response()
         }
         Err(Refusal::ForeignHost) => {
             let text = "without a token, the dashboard is only served at localhost, 127.0.0.1 and [::1]\n";
             (StatusCode::FORBIDDEN, text).into_response()
         }
-    };
+    }
+}
+
+async fn with_headers(mut response: Response) -> Response {
     for (name, value) in HEADERS {
         response
             .headers_mut()
@@ -142,14 +168,12 @@ async fn why<S: Source>(State(source): State<Arc<S>>, Json(request): Json<TraceR
 
 #[cfg(test)]
 mod tests {
+    use super::{FILES, PAGE};
+
     #[test]
     fn the_page_is_small_and_has_no_inline_code() {
-        let page = include_str!("../page/index.html");
-        let others = [
-            include_str!("../page/dashboard.mjs"),
-            include_str!("../page/dashboard.css"),
-        ];
-        let size: usize = page.len() + others.iter().map(|text| text.len()).sum::<usize>();
+        let page = PAGE;
+        let size: usize = page.len() + FILES.iter().map(|(_path, _type, text)| text.len()).sum::<usize>();
         assert!(size < 80_000, "{size}");
         // The content security policy would block it.
         assert!(!page.contains("style=") && !page.contains("onclick"));

@@ -1,8 +1,10 @@
 //! Source of the state of the network.
 
-use api::{NameEntry, Peer, PeerQuery, PeerStatus, Trace, TraceRequest, routes};
+use api::{Attachment, NameEntry, Peer, PeerQuery, PeerStatus, Trace, TraceRequest, routes};
 use api_client::{Client, ClientError};
+use ipnetwork::{IpNetwork, Ipv4Network};
 use model::PeerName;
+use serde::Serialize;
 
 /// State of the network, as weaved reports it
 ///
@@ -19,6 +21,29 @@ pub trait Source: Send + Sync + 'static {
 
     /// Follows frames from one container to another
     fn trace(&self, request: TraceRequest) -> impl Future<Output = Result<Trace, String>> + Send;
+
+    /// Returns the containers of a peer, by default of this host; none if they are not known
+    fn containers(&self, _peer: Option<PeerName>) -> impl Future<Output = Option<Vec<Attachment>>> + Send {
+        async { None }
+    }
+
+    /// Returns the settings of the network; none if they are not known
+    fn settings(&self) -> impl Future<Output = Option<Settings>> + Send {
+        async { None }
+    }
+}
+
+/// Settings of the network, as this host has them
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Settings {
+    /// Name of the network
+    pub name: String,
+    /// The network has a password
+    pub encrypted: bool,
+    /// Networks whose traffic among each other is not encrypted
+    pub trusted_subnets: Vec<IpNetwork>,
+    /// Range of the address allocation; absent if it is disabled
+    pub range: Option<Ipv4Network>,
 }
 
 impl Source for Client {
@@ -41,6 +66,22 @@ impl Source for Client {
 
     async fn trace(&self, request: TraceRequest) -> Result<Trace, String> {
         self.call_with(&routes::TRACE, &request).await.map_err(text)
+    }
+
+    async fn containers(&self, peer: Option<PeerName>) -> Option<Vec<Attachment>> {
+        self.call_with(&routes::PEER_CONTAINERS, &PeerQuery { peer })
+            .await
+            .ok()
+    }
+
+    async fn settings(&self) -> Option<Settings> {
+        let status = self.call(&routes::STATUS).await.ok()?;
+        Some(Settings {
+            name: status.security.network,
+            encrypted: status.router.encryption,
+            trusted_subnets: status.router.trusted_subnets,
+            range: status.ipam.map(|ipam| ipam.range),
+        })
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::fmt::{self, Display};
 
-use api::{Attachment, PeerRef, SHORT_ID};
+pub(crate) use api::short_id;
+use api::{Attachment, PeerRef};
 use serde::Serialize;
 
 use super::Table;
@@ -75,16 +76,6 @@ impl Display for Containers<'_> {
 pub(crate) fn name_of(container: &Attachment) -> &str {
     let name = container.names.first().map(String::as_str);
     name.unwrap_or_else(|| short_id(container.container.as_str()))
-}
-
-/// Shortens an id that a container runtime generated; other names stay unchanged
-pub(crate) fn short_id(id: &str) -> &str {
-    let is_generated = id.len() >= 32 && id.bytes().all(|b| b.is_ascii_hexdigit());
-    if is_generated {
-        id.get(..SHORT_ID).unwrap_or(id)
-    } else {
-        id
-    }
 }
 
 #[cfg(test)]

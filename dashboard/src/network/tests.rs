@@ -141,6 +141,58 @@ fn traffic_is_a_rate() {
         network.update(status(1, &[(2, FASTDP, sent)]), peers, Vec::new(), now);
         let sample = network.samples()[&(name(1), name(2))];
         let expected = if second == 2 { 2000 } else { 0 };
-        assert_eq!((sample.rtt_us, sample.bytes_per_s), (Some(300), expected));
+        assert_eq!((sample.rtt_us, sample.bytes_per_s), (Some(300), Some(expected)));
+    }
+}
+
+/// Returns hosts 1 and `n`, which is called host2 and has this address
+fn with_host2(n: u64, address: u8) -> Vec<Peer> {
+    let (mut own, mut other) = (peer(1, n, &[n]), peer(n, 1, &[1]));
+    own.connections[0].address = SocketAddr::from(([10, 0, 0, address], 6783));
+    other.nickname = reference(2).nickname;
+    vec![own, other]
+}
+
+#[test]
+fn a_host_that_lost_its_state_is_listed_once() {
+    for (address, expected) in [(2, vec![None, Some(name(2))]), (3, vec![None, None, None])] {
+        let start = Instant::now();
+        let mut network = Network::default();
+        network.update(status(1, &[]), with_host2(2, 2), Vec::new(), start);
+        network.answered(name(2), Ok(status(2, &[])), start);
+        network.update(
+            status(1, &[]),
+            with_host2(3, address),
+            Vec::new(),
+            start + REFRESH,
+        );
+        let replaced: Vec<_> = network.hosts().map(|(_name, host)| host.replaces).collect();
+        assert_eq!(replaced, expected);
+        assert!(
+            network
+                .hosts()
+                .all(|(_name, host)| !host.lost || host.containers.is_none())
+        );
+    }
+}
+
+#[test]
+fn a_host_with_the_nickname_and_address_of_another_stays_lost() {
+    let start = Instant::now();
+    let mut network = Network::default();
+    let both = [with_host2(2, 2), with_host2(3, 2)].concat();
+    network.update(status(1, &[]), both, Vec::new(), start);
+    network.answered(name(2), Ok(status(2, &[])), start);
+    network.update(status(1, &[]), with_host2(3, 2), Vec::new(), start + REFRESH);
+    let lost: Vec<_> = network.hosts().map(|(_name, host)| host.lost).collect();
+    assert_eq!(lost, [false, true, false]);
+}
+
+#[test]
+fn only_an_unintended_sleeve_is_a_fallback() {
+    for (reason, is_fallback) in [(PathReason::Silent, true), (PathReason::Encrypted, false)] {
+        let mut connection = status(1, &[(2, Some(PathKind::Sleeve), 0)]).connections.remove(0);
+        connection.reason_id = Some(reason);
+        assert_eq!(Path::of(&connection).unwrap().fallback, is_fallback);
     }
 }

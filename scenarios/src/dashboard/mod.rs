@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::command::run;
+use lab::docker::Docker;
 use lab::download::downloaded;
 use lab::fault::{self, Traffic};
 use lab::requirement::{Kernel, Skip};
@@ -16,6 +17,9 @@ use lab::site::{launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, usual_path};
+use model::PathKind;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use tokio::runtime::Builder;
 
 use self::simulated::Simulated;
@@ -51,16 +55,20 @@ fn act(lab: &mut Lab) -> Result<()> {
     std::fs::write(browser.files.join("page.py"), SCRIPT).context("cannot write the script")?;
 
     let sites = on_one_network(lab, ["host1", "host2", "host3"], ETHERNET)?;
+    let [docker] = Docker::boot([&sites[2].host])?;
     launch_and_attach(&sites, &Launch::plain(), usual_path())?;
     ping_all_pairs(&sites)?;
-    for (site, name) in sites.iter().zip(["web", "db", "cache"]) {
+    // The container of the second host has no name.
+    for (site, name) in sites.iter().zip([Some("web"), None, Some("cache")]) {
         for attached in site.host.attachments()? {
             site.host
                 .weavectl(&["dns-remove", attached.container.as_str()])?
                 .ok()?;
         }
-        let line = ["dns-add", &site.address.to_string(), "-h", name];
-        site.host.weavectl(&line)?.ok()?;
+        if let Some(name) = name {
+            let line = ["dns-add", &site.address.to_string(), "-h", name];
+            site.host.weavectl(&line)?.ok()?;
+        }
     }
     let [site1, site2, site3] = &sites;
     let host = &site1.host;
@@ -68,15 +76,50 @@ fn act(lab: &mut Lab) -> Result<()> {
     wait_until("the dashboard listens", PATIENCE, || {
         Ok(server.printed().contains(PAGE))
     })?;
+    let printed = server.printed();
+    let page = printed
+        .lines()
+        .find(|line| line.starts_with(PAGE))
+        .context("no URL")?;
     let direct = format!("{}=3", usual_path());
     let here = |program: &str| host.command(program);
-    browser.open(here, PAGE, "three", 3, &[&direct, "relayed=0", "down=0"])?;
-    refuses_other_names(host)?;
+    let address = format!("text={}", site2.host.address()?);
+    let range = "text=10.32.0.0/12: 3 of 1,048,574 in use";
+    let facts = [
+        "text=ok: 3 hosts, 3 containers",
+        "text=off: no password",
+        "text=updated ",
+        range,
+        &address,
+    ];
+    browser.open(
+        here,
+        page,
+        "three",
+        3,
+        &[&[&direct, "relayed=0", "down=0"], &facts[..]].concat(),
+    )?;
+    refuses_strangers(host)?;
 
+    if usual_path() == PathKind::Fastdp {
+        let fault = fault::cut(host, &site3.host, Traffic::Udp(6784))?;
+        let wanted = ["sleeve=1", "text=warning: 3 hosts", "text=UDP 6784"];
+        browser.open(here, page, "blocked", 3, &wanted)?;
+        fault.heal()?;
+    }
+
+    launch_and_end_agent(&docker)?;
     let witness = site2.witness(site3)?;
     // The third host relays.
     let fault = fault::cut(&site2.host, &site3.host, Traffic::All)?;
-    browser.open(here, PAGE, "cut", 3, &["relayed=1", "down=0"])?;
+    let agent = "text=host3: weave-docker: was launched but is not running";
+    browser.open(
+        here,
+        page,
+        "cut",
+        3,
+        &["relayed=1", "down=0", "text=degraded: 3 hosts", agent],
+    )?;
     fault.heal()?;
     site2.host.wait_path(&site3.host, usual_path(), 3 * PATIENCE)?;
     witness.follows(&site3.host, usual_path())?;
@@ -91,11 +134,33 @@ fn act(lab: &mut Lab) -> Result<()> {
     Ok(())
 }
 
-/// Another site may give its own name the address 127.0.0.1, and read the page with a reader's browser
-fn refuses_other_names(host: &Host) -> Result<()> {
-    let line = format!("curl -s -o /dev/null -w '%{{http_code}}' -H 'Host: site.example' {PAGE}events");
-    let status = host.shell(&line)?.ok()?;
-    ensure!(status == "403", "{status}");
+/// Makes a fault that only weavectl finds on its host; until then, the proxy also serves at Weave Net's socket
+fn launch_and_end_agent(docker: &Docker) -> Result<()> {
+    let host = docker.host();
+    let log = host.log_file().display().to_string();
+    host.weavectl(&["launch", "--no-systemd", "--log-file", &log])?
+        .ok()?;
+    docker
+        .shell("docker -H unix:///var/run/weave/weave.sock version")?
+        .ok()?;
+    let processes = host.namespace().processes()?;
+    let agent = processes.iter().find(|process| process.name == "weave-docker");
+    Ok(kill(
+        Pid::from_raw(agent.context("no weave-docker")?.pid),
+        Signal::SIGTERM,
+    )?)
+}
+
+/// Other users of the host can connect to loopback, but do not have the token
+fn refuses_strangers(host: &Host) -> Result<()> {
+    for request in ["", "events", "history", "why -d {}"] {
+        let (path, body) = request.split_once(' ').unwrap_or((request, ""));
+        for (query, wanted) in [("", "401"), ("?token=0123456789abcdef", "403")] {
+            let line = format!("curl -s -m 9 -o /dev/null -w '%{{http_code}}' '{PAGE}{path}{query}' {body}");
+            let status = host.shell(&line)?.ok()?;
+            ensure!(status == wanted, "{line}: {status}");
+        }
+    }
     let open = host.weavectl(&["dashboard", "--address", "0.0.0.0:6785"])?;
     ensure!(
         open.refused()?.contains("--token-file"),

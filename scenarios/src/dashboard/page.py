@@ -1,10 +1,12 @@
 """Opens the dashboard in Chromium, and checks what a reader sees.
 
 page.py URL PICTURE HOSTS KIND=COUNT...   waits for these numbers of paths; probes the path between two hosts
+page.py URL PICTURE HOSTS text=TEXT...    the same, for texts that are visible without a click
 page.py URL PICTURE HOSTS cut=FILE        cuts the path between host1 and host2 by this file, and waits for the page
 """
 
 import pathlib
+import re
 import shutil
 import sys
 import time
@@ -38,6 +40,28 @@ def show(page, url, hosts):
     print(f"{hosts} hosts: first paint after {paint or 0:.0f} ms, complete after {1000 * complete:.0f} ms")
 
 
+def round_trips_fit_their_chart(page):
+    facts, caption, top, width = page.evaluate("""() => {
+        const chart = document.querySelectorAll('#details figure')[1];
+        const { y, width } = chart.querySelector('path').getBBox();
+        return [document.querySelector('#details .facts').innerText, chart.firstChild.textContent, y, width];
+    }""")
+    current, (peak,) = ([float(ms) for ms in re.findall(r"([\d.]+) ms", text)] for text in (facts, caption))
+    assert max(current) <= peak and width > 0 and top > 0, (facts, caption, width, top)
+
+
+def probe_takes_addresses(page):
+    result = page.locator("#details .result")
+    wait("the first probe is delivered", lambda: result.inner_text().startswith("delivered"))
+    page.get_by_label("Receiver").fill("10.32.0.99")
+    page.keyboard.press("Enter")
+    wait("an unknown address is named", lambda: "10.32.0.99" in result.inner_text())
+    page.get_by_label("Receiver").fill("10.32.0.1")
+    page.keyboard.press("Enter")
+    wait("the probe is delivered", lambda: result.inner_text().startswith("delivered"))
+    print("why:", result.inner_text().replace("\n", "; "))
+
+
 def main(url, picture, hosts, *wanted):
     hosts = int(hosts)
     with sync_playwright() as playwright:
@@ -48,7 +72,9 @@ def main(url, picture, hosts, *wanted):
         page.on("pageerror", lambda error: errors.append(str(error)))
         page.on("request", lambda request: requests.append(request.url))
         samples = [{"rtt_us": 300 + 10 * n, "bytes_per_s": 1000 * n} for n in range(60)]
-        page.route("**/history*", lambda route: route.fulfill(json={"step_s": 15, "samples": samples}))
+        is_simulated = any(item.startswith("cut=") for item in wanted)
+        if is_simulated:
+            page.route("**/history*", lambda route: route.fulfill(json={"step_s": 15, "samples": samples}))
         show(page, url, hosts)
         for item in wanted:
             key, value = item.split("=", 1)
@@ -60,6 +86,8 @@ def main(url, picture, hosts, *wanted):
                 print(f"{hosts} hosts: a cut path was shown after {1000 * took:.0f} ms")
                 pathlib.Path(value).unlink()
                 wait("the path is back", lambda: legend(page, "relayed") == before)
+            elif key == "text":
+                wait(item, lambda: value in page.locator("body").inner_text())
             else:
                 wait(item, lambda: legend(page, key) == int(value))
         page.screenshot(path=picture)
@@ -73,10 +101,12 @@ def main(url, picture, hosts, *wanted):
         page.locator("#details ul button").first.press("Enter")
         assert "–" in page.locator("#details h2").inner_text()
         page.wait_for_selector("#details .history svg >> nth=1")
-        assert "of the last 15 minutes, at most 59.0 KB/s" in page.locator("#details .history").inner_text()
-        if not any(item.startswith("cut=") for item in wanted):
-            page.wait_for_selector("#details .result li")
-            print("why:", page.locator("#details .result").inner_text().replace("\n", "; "))
+        charts = page.locator("#details .history").text_content()
+        if is_simulated:
+            assert all(text in charts for text in ["at most 59.0 KB/s", "100.0 KB/s", "−15 min", "now"]), charts
+        else:
+            round_trips_fit_their_chart(page)
+            probe_takes_addresses(page)
             page.screenshot(path=picture.replace(".png", "-why.png"))
         page.keyboard.press("Escape")
         assert page.locator("#details").is_hidden()
@@ -84,7 +114,7 @@ def main(url, picture, hosts, *wanted):
         page.emulate_media(color_scheme="dark")
         page.locator("#search").fill("")
         page.screenshot(path=picture.replace(".png", "-dark.png"))
-        foreign = [request for request in requests if not request.startswith(url)]
+        foreign = [request for request in requests if not request.startswith(url.split("?")[0])]
         assert not errors and not foreign, (errors, foreign)
         browser.close()
 
