@@ -1,5 +1,7 @@
 //! The command line.
 
+mod groups;
+mod json;
 mod parse;
 
 use std::ffi::OsString;
@@ -8,6 +10,7 @@ use std::path::PathBuf;
 use clap::{ColorChoice, Parser, Subcommand};
 use options::{Given, SocketOption};
 
+use self::groups::Groups as _;
 pub(crate) use self::parse::parse;
 use crate::check::CheckArgs;
 use crate::containers::{AttachArgs, DetachArgs, PsArgs};
@@ -37,6 +40,7 @@ use crate::why::WhyArgs;
 /// Control weaved, the container network of this host
 #[derive(Debug, Parser)]
 #[command(name = "weavectl", version, max_term_width = 100, after_help = OVERVIEW)]
+#[command(mut_subcommands = json::with_json_flag, with_groups())]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) socket: SocketOption,
@@ -52,7 +56,7 @@ pub(crate) enum Command {
     /// Start weaved, and wait until it is ready
     #[command(after_help = LAUNCH)]
     Launch(Box<Given<LaunchArgs>>),
-    /// Stop weaved; containers stay attached, their traffic to other hosts goes on for 5 min (over the sleeve it ends)
+    /// Stop weaved; containers stay attached
     #[command(after_help = STOP)]
     Stop,
     /// Leave the network and remove everything of it from this host

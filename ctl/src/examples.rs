@@ -28,11 +28,16 @@ EXAMPLES:
   weavectl launch --mtu 8916 --trusted-subnets 10.1.0.0/16,10.2.0.0/16 host1";
 
 pub(crate) const STOP: &str = "\
-EXAMPLES:
-  weavectl stop
+Traffic between the containers of this host continues. Traffic with other hosts depends on the path, which \
+weavectl status connections shows:
+  sleeve                  pauses until weavectl launch; encrypted traffic always takes this path
+  fastdp, Open vSwitch    continues for 5 min between containers that exchanged packets recently
+  fastdp, bridge          continues for 5 min; for 5 s if the kernel lacks sch_ingress, cls_u32 or
+                          act_mirred
+The other hosts set the 5 min with --stop-grace. This host answers no DNS queries until weavectl launch.
 
-Over the kernel's datapath, traffic between containers that exchanged packets recently continues for 5 min \
-(launch --stop-grace on the other hosts). Over the sleeve (status connections) it stops until weavectl launch.";
+EXAMPLES:
+  weavectl stop";
 
 pub(crate) const RESET: &str = "\
 EXAMPLES:
@@ -70,21 +75,24 @@ Pairs of containers are shown with Open vSwitch, which counts their packets.
 
 EXAMPLES:
   weavectl top                             until Ctrl-C
-  weavectl top -n 1 --interval 10          the average of ten seconds";
+  weavectl top -n 1 --interval 10          the average of ten seconds
+  weavectl top -n 1 --json                 one line for each measurement";
 
 pub(crate) const DASHBOARD: &str = "\
-The page shows the network as this host sees it, and changes nothing. On other addresses than loopback it asks \
-for a password; the connection is not encrypted, so prefer ssh -L 6785:localhost:6785.
+The page shows the network as this host sees it, and changes nothing. The printed URL contains a token, which is \
+valid until Ctrl-C. Other addresses than loopback need --token-file; the connection is not encrypted, so prefer \
+ssh -L 6785:localhost:6785.
 
 EXAMPLES:
-  weavectl dashboard                       http://127.0.0.1:6785/, until Ctrl-C
+  weavectl dashboard                       prints http://127.0.0.1:6785/?token=...
   weavectl dashboard --address 192.168.1.10:6785 --token-file /etc/weave/dashboard-token";
 
 pub(crate) const LOGS: &str = "\
 EXAMPLES:
   weavectl logs
   weavectl logs -f                         also new lines, until Ctrl-C
-  weavectl logs --docker -n 50             the last 50 lines of weave-docker";
+  weavectl logs --docker --tail 50         the last 50 lines of weave-docker
+  weavectl logs --since 10m                all lines of the last ten minutes";
 
 pub(crate) const CHECK: &str = "\
 Each finding that is not ok names its remedy. Without weaved, the command tests whether this host can run it.

@@ -1,5 +1,7 @@
 //! `logs`: the log of weaved or weave-docker, in a file or the journal.
 
+mod selection;
+
 use std::fs;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -7,7 +9,10 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
+use clap::builder::ArgPredicate;
+use jiff::Timestamp;
 
+use self::selection::Lines;
 use crate::exit::NotFound;
 use crate::launch::runs_systemd;
 use crate::process;
@@ -18,9 +23,16 @@ pub(crate) struct LogsArgs {
     /// Print new lines as they are written
     #[arg(long, short)]
     pub(crate) follow: bool,
-    /// Number of lines to begin with
-    #[arg(long, short = 'n', value_name = "COUNT", default_value_t = 200)]
-    pub(crate) lines: u32,
+    /// Number of lines to begin with, or `all`, which is the default with --since
+    #[arg(long, short = 'n', visible_alias = "tail", value_name = "COUNT", value_parser = selection::count)]
+    #[arg(
+        default_value = "200",
+        default_value_if("since", ArgPredicate::IsPresent, "all")
+    )]
+    pub(crate) lines: Lines,
+    /// Begin at a time, such as 2026-03-01T14:00:00Z, or so long ago, such as 10m
+    #[arg(long, value_name = "TIME", value_parser = selection::time)]
+    pub(crate) since: Option<Timestamp>,
     /// Print the log of weave-docker instead of weaved
     #[arg(long)]
     pub(crate) docker: bool,
@@ -30,23 +42,17 @@ pub(crate) fn logs(args: &LogsArgs, socket: &Path) -> Result<()> {
     let program = if args.docker { "weave-docker" } else { "weaved" };
     let mut command = match log_file(program, socket) {
         Some(path) => {
+            let start = selection::for_tail(&path, args.lines, args.since);
+            let start = start.with_context(|| format!("cannot read {}", path.display()))?;
             let mut command = Command::new("tail");
-            command
-                .args(args.follow.then_some("-F"))
-                .arg(format!("-n{}", args.lines))
-                .arg(path);
+            command.args(args.follow.then_some("-F")).arg(start).arg(path);
             command
         }
         None if runs_systemd() => {
             let mut command = Command::new("journalctl");
             command.args(args.follow.then_some("--follow"));
-            command.args([
-                "--unit",
-                program,
-                "--no-pager",
-                "--lines",
-                &args.lines.to_string(),
-            ]);
+            command.args(["--unit", program, "--no-pager"]);
+            command.args(selection::for_journal(program, args.lines, args.since));
             command
         }
         None => {

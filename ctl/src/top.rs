@@ -9,10 +9,12 @@ use anyhow::Result;
 use api::{Flow, routes};
 use clap::Args;
 use model::Mac;
+use serde::Serialize;
 
 use crate::daemon::Daemon;
+use crate::events::unix_ms;
 use crate::net_devices;
-use crate::print;
+use crate::print::{self, Format};
 use crate::text;
 
 #[derive(Debug, Args)]
@@ -23,6 +25,9 @@ pub(crate) struct TopArgs {
     /// Time between two measurements, in seconds
     #[arg(long, short, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub(crate) interval: u64,
+    /// Format of the output; JSON has one line for each measurement
+    #[arg(long, short = 'o', value_enum, default_value_t = Format::Text)]
+    pub(crate) format: Format,
 }
 
 /// Kind and name of a sender or receiver, with its counters in both directions
@@ -36,6 +41,39 @@ pub(crate) struct Rate {
     pub(crate) per_second: [f64; 4],
 }
 
+/// All rates of one interval, for programs
+#[derive(Debug, Serialize)]
+struct Measurement<'a> {
+    /// End of the interval
+    unix_ms: u64,
+    rates: Vec<Row<'a>>,
+}
+
+#[derive(Debug, Serialize)]
+struct Row<'a> {
+    kind: &'a str,
+    name: &'a str,
+    sent_bytes_per_s: f64,
+    received_bytes_per_s: f64,
+    sent_packets_per_s: f64,
+    received_packets_per_s: f64,
+}
+
+impl<'a> From<&'a Rate> for Row<'a> {
+    fn from(rate: &'a Rate) -> Self {
+        let [sent, received, packets_sent, packets_received] =
+            rate.per_second.map(|rate| (rate * 1000.0).round() / 1000.0);
+        Self {
+            kind: rate.kind,
+            name: &rate.name,
+            sent_bytes_per_s: sent,
+            received_bytes_per_s: received,
+            sent_packets_per_s: packets_sent,
+            received_packets_per_s: packets_received,
+        }
+    }
+}
+
 pub(crate) fn top(args: &TopArgs, daemon: &Daemon) -> Result<()> {
     let mut remote = RemoteNames::default();
     let (mut before, mut at) = (counters(daemon, &mut remote)?, Instant::now());
@@ -44,8 +82,15 @@ pub(crate) fn top(args: &TopArgs, daemon: &Daemon) -> Result<()> {
         thread::sleep(Duration::from_secs(args.interval));
         let (after, now) = (counters(daemon, &mut remote)?, Instant::now());
         let rates = rates(&before, &after, now.saturating_duration_since(at));
-        let clear = if stdout().is_terminal() { print::CLEAR } else { "" };
-        if !print::part(&format_args!("{clear}{}\n", text::Top(&rates)))? {
+        let measurement = Measurement {
+            unix_ms: unix_ms(),
+            rates: rates.iter().map(Row::from).collect(),
+        };
+        let page = print::item(&measurement, args.format, || {
+            let clear = if stdout().is_terminal() { print::CLEAR } else { "" };
+            format!("{clear}{}", text::Top(&rates))
+        })?;
+        if !print::part(&format_args!("{page}\n"))? {
             return Ok(());
         }
         (before, at) = (after, now);
@@ -197,6 +242,20 @@ mod tests {
             .map(|rate| (rate.name.as_str(), rate.per_second[0]))
             .collect();
         assert_eq!(found, [("h2", 500.0), ("h1", 100.0), ("h4", 10.0)]);
+    }
+
+    #[test]
+    fn json_names_each_rate() {
+        let rate = Rate {
+            kind: "peer",
+            name: "h1".to_owned(),
+            per_second: [1500.0, 60.0, 1.0, 1.0 / 3.0],
+        };
+        let expected = serde_json::json!({
+            "kind": "peer", "name": "h1", "sent_bytes_per_s": 1500.0, "received_bytes_per_s": 60.0,
+            "sent_packets_per_s": 1.0, "received_packets_per_s": 0.333,
+        });
+        assert_eq!(serde_json::to_value(Row::from(&rate)).unwrap(), expected);
     }
 
     #[test]

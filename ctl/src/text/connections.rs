@@ -67,6 +67,7 @@ impl Display for Connections<'_> {
         }
         write!(f, "{table}")?;
         match relayed.len().checked_sub(RELAYED) {
+            Some(1) => writeln!(f, "1 more peer is reached through others"),
             Some(more) if more > 0 => writeln!(f, "{more} more peers are reached through others"),
             Some(_) | None => Ok(()),
         }

@@ -8,7 +8,8 @@ use api::{
     PasswordState, PeerCounts, Protocol, Security, StatusReport,
 };
 
-use super::{some_of, units};
+use super::some_of;
+use super::units::{self, counted};
 use crate::exit::clean;
 use crate::host_status::{Agent, AgentState, HostStatus, WeavedProcess};
 
@@ -21,7 +22,9 @@ impl Display for HostPage<'_> {
         write!(f, "{}", Status(&status.weaved, status.agent.as_ref()))?;
         if let Some(WeavedProcess { options, log }) = &status.process {
             field(f, "Log", clean(log))?;
-            field(f, "Command", clean(options))?;
+            if !options.is_empty() {
+                field(f, "Command", clean(options))?;
+            }
         }
         Ok(())
     }
@@ -84,7 +87,7 @@ impl Display for Status<'_> {
             .checked_sub(SHOWN)
             .filter(|more| *more > 0)
         {
-            let text = format_args!("{more} more keys; see weavectl report --format json");
+            let text = format!("{}; see weavectl report --format json", counted(more, "more key"));
             field(f, "Banned", text)?;
         }
         for dispute in &status.security.disputes {
@@ -183,13 +186,13 @@ impl Display for Status<'_> {
             field(f, "Upstream", list(&clean(&dns.upstream)))?;
             field(f, "TTL", dns.ttl)?;
             field(f, "Entries", dns.entries)?;
-            if let Some(fill) = &status.names {
+            if let Some(fill) = status.names.as_ref().filter(|fill| fill.origins > 0) {
                 let mib = |bytes: usize| bytes as f64 / f64::from(1 << 20);
                 let (used, most) = (mib(fill.bytes), mib(fill.max_bytes));
                 field(
                     f,
                     "Copies",
-                    format_args!("{} hosts, {used:.1} of {most:.0} MiB", fill.origins),
+                    format_args!("{}, {used:.1} of {most:.0} MiB", counted(fill.origins, "host")),
                 )?;
             }
         }
@@ -258,12 +261,16 @@ fn datapath(f: &mut fmt::Formatter<'_>, datapath: &Datapath) -> fmt::Result {
         } => {
             field(f, "Kind", format_args!("fastdp: datapath {name}"))?;
             match dispatch {
-                Dispatch::PerCpu { sockets } => {
-                    field(f, "Dispatch", format_args!("per CPU ({sockets} sockets)"))?
-                }
-                Dispatch::PerPort { sockets } => {
-                    field(f, "Dispatch", format_args!("per port ({sockets} sockets)"))?
-                }
+                Dispatch::PerCpu { sockets } => field(
+                    f,
+                    "Dispatch",
+                    format_args!("per CPU ({})", counted(sockets, "socket")),
+                )?,
+                Dispatch::PerPort { sockets } => field(
+                    f,
+                    "Dispatch",
+                    format_args!("per port ({})", counted(sockets, "socket")),
+                )?,
             }
             field(
                 f,
@@ -273,7 +280,7 @@ fn datapath(f: &mut fmt::Formatter<'_>, datapath: &Datapath) -> fmt::Result {
             field(
                 f,
                 "Flows",
-                format_args!("{} ({} masks)", stats.flows, stats.masks),
+                format_args!("{} ({})", stats.flows, counted(stats.masks, "mask")),
             )
         }
         Datapath::Bridge { name, fastdp, reason } => {

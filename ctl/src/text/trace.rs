@@ -130,7 +130,11 @@ fn flow(decision: &TraceDecision) -> String {
         (false, None) => " (whole tunnel)",
         (false, Some(_)) => "",
     };
-    format!("{} packets, {}{note}", flow.packets, bytes(flow.bytes))
+    format!(
+        "{}, {}{note}",
+        super::units::counted(flow.packets, "packet"),
+        bytes(flow.bytes)
+    )
 }
 
 fn action(action: &TraceAction, host: &TraceHost) -> String {

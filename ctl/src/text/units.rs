@@ -1,4 +1,6 @@
-//! Short texts for times and sizes.
+//! Short texts for times, sizes and counts.
+
+use std::fmt::Display;
 
 /// Returns the two largest units of a time, as in `2h13m`
 pub(crate) fn duration(seconds: u64) -> String {
@@ -21,6 +23,17 @@ pub(crate) fn duration(seconds: u64) -> String {
     } else {
         parts.concat()
     }
+}
+
+/// Returns a number with its noun, as in `1 host` and `2 hosts`
+pub(crate) fn counted(number: impl Display, noun: &str) -> String {
+    let number = number.to_string();
+    let ending = match (number.as_str(), noun.ends_with('s')) {
+        ("1", _) => "",
+        (_, true) => "es",
+        (_, false) => "s",
+    };
+    format!("{number} {noun}{ending}")
 }
 
 /// Returns a time in milliseconds, as in `0.47 ms`
@@ -65,6 +78,13 @@ mod tests {
         ] {
             assert_eq!(duration(seconds), text, "{seconds}");
         }
+    }
+
+    #[test]
+    fn only_one_is_singular() {
+        let texts = [0, 1, 11].map(|count| counted(count, "host"));
+        assert_eq!(texts, ["0 hosts", "1 host", "11 hosts"]);
+        assert_eq!(counted(2, "address"), "2 addresses");
     }
 
     #[test]

@@ -103,7 +103,6 @@ const LEFT_OUT: &[(&str, &str)] = &[
         "its examples serve a page until Ctrl-C: see dashboard",
     ),
     ("why", "its examples name containers that do not exist: see why"),
-    ("help", "it has none"),
 ];
 
 fn act(lab: &mut Lab) -> Result<()> {
@@ -183,6 +182,10 @@ fn act(lab: &mut Lab) -> Result<()> {
     }
     println!("{count} examples");
     ensure!(
+        count >= SETTINGS.len(),
+        "the help lists too few commands:\n{overview}"
+    );
+    ensure!(
         failed.is_empty(),
         "{} examples failed:\n{}",
         failed.len(),
@@ -193,8 +196,10 @@ fn act(lab: &mut Lab) -> Result<()> {
 
 /// Returns the commands listed in the overview
 fn commands(overview: &str) -> Vec<&str> {
-    let lines = overview.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let lines = lines.take_while(|line| !line.is_empty());
+    let groups = overview
+        .split("\n\n")
+        .filter_map(|group| group.split_once(" commands:\n"));
+    let lines = groups.flat_map(|(_heading, lines)| lines.lines());
     // Further lines of a description have a larger indentation.
     let named = lines.filter_map(|line| line.strip_prefix("  ").filter(|rest| !rest.starts_with(' ')));
     named.filter_map(|line| line.split_whitespace().next()).collect()
@@ -218,8 +223,7 @@ mod tests {
 
     #[test]
     fn finds_commands_and_examples_in_help() {
-        let overview =
-            "About\n\nCommands:\n  launch  Start\n          weaved\n  stop    End it\n\nOptions:\n  -h\n";
+        let overview = "About\n\nHost commands:\n  launch  Start\n          weaved\n\nOther commands:\n  stop    End it\n\nOptions:\n  -h\n";
         assert_eq!(commands(overview), ["launch", "stop"]);
         let help = "x\n\nEXAMPLES:\n  weavectl attach c1      any address;\n                          or another\n  \
                     weavectl attach 10.1.1.1/24 c1\n\nEXIT\n  weavectl no\n";
