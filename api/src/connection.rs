@@ -94,6 +94,11 @@ impl ConnectionState {
         Self::Connecting,
     ];
 
+    /// Returns true if the peer is a neighbor; all other states belong to attempts and refusals
+    pub const fn is_neighbor(self) -> bool {
+        matches!(self, Self::Established | Self::Reconnecting | Self::Pending)
+    }
+
     /// Returns the id in JSON and metrics
     pub const fn id(self) -> &'static str {
         match self {

@@ -9,7 +9,10 @@ use crate::plane::ControlPlane;
 /// Returns a problem for each connected peer without a path, and one if no peer is connected at all
 pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Instant) -> Vec<Problem> {
     let mut connections = super::connections(plane, now);
-    connections.retain(|connection| !connection.is_to_itself());
+    // A host that this one refused is neither a neighbor nor a target.
+    connections.retain(|connection| {
+        connection.state.is_neighbor() || (connection.outbound && !connection.is_to_itself())
+    });
     let mut problems: Vec<Problem> = connections
         .iter()
         .filter_map(|connection| without_path(connection, plane))
@@ -56,7 +59,7 @@ fn alone(connections: &[Connection]) -> Option<Problem> {
     let has_failed = |state| matches!(state, ConnectionState::Retrying | ConnectionState::Failed);
     let failed: Vec<&Connection> = connections
         .iter()
-        .filter(|connection| connection.outbound && has_failed(connection.state))
+        .filter(|connection| has_failed(connection.state))
         .collect();
     let first = failed.first().filter(|_| failed.len() == connections.len())?;
     Some(Problem {

@@ -164,10 +164,6 @@ fn connection(
 ) -> Connection {
     let (state, error, retry_in) = state(&status.state);
     let view = status.peer.and_then(|peer| plane.neighbors.view(peer));
-    let connected = matches!(
-        state,
-        ConnectionState::Established | ConnectionState::Reconnecting | ConnectionState::Pending
-    );
     Connection {
         outbound: status.outbound,
         address: status.address,
@@ -184,7 +180,7 @@ fn connection(
         reason: view.as_ref().and_then(|view| view.reason.clone()),
         reason_id: view.as_ref().and_then(|view| view.reason_id),
         mtu: view.as_ref().and_then(|view| view.mtu),
-        encrypted: (plane.config.encryption && connected).then_some(status.encrypted),
+        encrypted: (plane.config.encryption && state.is_neighbor()).then_some(status.encrypted),
         rtt_us: view.as_ref().and_then(|view| view.rtt).map(micros),
         error,
         retry_in_ms: retry_in.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),

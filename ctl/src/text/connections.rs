@@ -36,6 +36,7 @@ impl Display for Connections<'_> {
         let is_direct = |route: &&UnicastRoute| {
             let mut peers = connections
                 .iter()
+                .filter(|connection| connection.state.is_neighbor())
                 .filter_map(|connection| connection.peer.as_ref());
             peers.any(|peer| peer.name == route.destination.name)
         };
@@ -75,10 +76,7 @@ impl Display for Connections<'_> {
 }
 
 fn row(connection: &Connection, rates: &Rates) -> [String; 11] {
-    let has_path = matches!(
-        connection.state,
-        ConnectionState::Established | ConnectionState::Reconnecting | ConnectionState::Pending
-    );
+    let has_path = connection.state.is_neighbor();
     let path = match (connection.path, connection.encrypted) {
         _ if !has_path => String::new(),
         (None, _) => "none".to_owned(),

@@ -194,6 +194,30 @@ fn host_without_reachable_peers_reports_a_problem() {
 }
 
 #[test]
+fn hosts_that_refuse_each_other_report_a_problem() {
+    let password = Setup {
+        password: true,
+        ..USUAL
+    };
+    let mut world = World::new([USUAL, password]);
+    let problems = |world: &World| {
+        [0, 1].map(|host| {
+            let problems = world.hosts[host].plane().status(world.now()).problems;
+            Vec::from_iter(problems.into_iter().map(|problem| problem.subject))
+        })
+    };
+    let alone = vec!["0 of 1 peers connected".to_owned()];
+    world.connect(0, 1);
+    world.run(seconds(3));
+    assert_eq!(problems(&world), [alone.clone(), vec![]], "only one has a target");
+    world.connect(1, 0);
+    for _reading in 0..20 {
+        world.run(seconds(3));
+        assert_eq!(problems(&world), [alone.clone(), alone.clone()]);
+    }
+}
+
+#[test]
 fn shows_encryption_if_there_is_a_password() {
     let password = Setup {
         password: true,
