@@ -178,7 +178,9 @@ impl ReceiveThread {
             return;
         };
         let body = range.start + opened.body.start..range.start + opened.body.end;
-        session.traffic.received(1, range.len() as u64);
+        if opened.kind != Kind::Control {
+            session.traffic.received(1, range.len() as u64);
+        }
         match opened.kind {
             Kind::Data => {
                 if let Some(tags) = self.forward(opened.vni, &session, Frame::InArena(body.clone())) {

@@ -19,6 +19,7 @@ use path::headers::ETHERNET;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
+use super::traffic::OwnFrames;
 use super::vxlan;
 use crate::control_task::Input;
 use crate::sleeve::UdpSocket;
@@ -78,7 +79,7 @@ impl HeartbeatReceiver {
         index: u32,
         (peer, from): (PeerName, IpAddr),
         filter: Arc<HeartbeatFilter>,
-        drops: Arc<HeartbeatDrops>,
+        (drops, own): (Arc<HeartbeatDrops>, Arc<OwnFrames>),
         control: mpsc::Sender<Input>,
     ) -> io::Result<Self> {
         let reader = FrameReader::open(index, HEARTBEAT_ETHERTYPE)?;
@@ -94,9 +95,13 @@ impl HeartbeatReceiver {
                     continue;
                 };
                 // Echoes are for a kernel that forwards without its weaved.
+                if addresses.starts_with(&overlay::ECHO.octets()) {
+                    own.add(index, body.len(), true);
+                }
                 if addresses.iter().take(12).any(|byte| *byte != 0) {
                     continue;
                 }
+                own.add(index, body.len(), false);
                 match filter.check(body, Instant::now()) {
                     Ok(beat) => {
                         let heartbeat = IncomingHeartbeat {

@@ -127,7 +127,7 @@ impl Bridge {
             mtu: config.overlay_mtu,
         };
         let shared = Arc::new(Shared {
-            meter: tokio::sync::Mutex::new(TunnelMeter::start(links.clone()).await),
+            meter: tokio::sync::Mutex::new(TunnelMeter::start(links.clone(), tunnels.own_frames()).await),
             neighbors: Mutex::new(Neighbors::new(own, routes)),
             changed: Notify::new(),
             guard,

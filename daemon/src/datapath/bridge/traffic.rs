@@ -1,6 +1,7 @@
-//! Traffic by neighbor, from the counters of the VXLAN devices.
+//! Traffic by neighbor, from the counters of the VXLAN devices without the heartbeats.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api::Traffic;
 use control::{CounterSample, TopologyRoutes, TrafficMeter};
@@ -18,18 +19,63 @@ enum Counter {
     Sent(u32),
 }
 
+/// Heartbeats and echoes among the frames that the devices have counted
+#[derive(Debug, Default)]
+pub(super) struct OwnFrames(Mutex<BTreeMap<Counter, Share>>);
+
+#[derive(Debug, Default)]
+struct Share {
+    own: FlowStats,
+    /// Latest value of the counter without them
+    others: FlowStats,
+}
+
+impl OwnFrames {
+    /// Counts a frame from the device with this index, with `length` bytes after its Ethernet header
+    pub(super) fn add(&self, index: u32, length: usize, is_returned: bool) {
+        let mut all = self.lock();
+        let sent = is_returned.then_some(Counter::Sent(index));
+        for counter in sent.into_iter().chain([Counter::Received(index)]) {
+            let own = &mut all.entry(counter).or_default().own;
+            own.packets += 1;
+            own.bytes += length as u64;
+        }
+    }
+
+    /// Subtracts these frames from a counter; the result never decreases, although a device counts a frame first
+    fn subtract(&self, counter: Counter, counted: link::Counter) -> FlowStats {
+        let mut all = self.lock();
+        let Share { own, others } = all.entry(counter).or_default();
+        others.packets = others.packets.max(counted.packets.saturating_sub(own.packets));
+        others.bytes = others.bytes.max(counted.bytes.saturating_sub(own.bytes));
+        *others
+    }
+
+    /// Removes the counts of a deleted device
+    pub(super) fn forget(&self, index: u32) {
+        let is_its = |counter: &Counter| [Counter::Received(index), Counter::Sent(index)].contains(counter);
+        self.lock().retain(|counter, _share| !is_its(counter));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Counter, Share>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// Totals of all VXLAN devices since the start of weaved
 #[derive(Debug)]
 pub(super) struct TunnelMeter {
     links: Links,
+    own: Arc<OwnFrames>,
     meter: TrafficMeter<Counter>,
 }
 
 impl TunnelMeter {
     /// Returns a meter without the traffic that adopted devices had in an earlier run
-    pub(super) async fn start(links: Links) -> Self {
+    pub(super) async fn start(links: Links, own: Arc<OwnFrames>) -> Self {
         let mut meter = Self {
             links,
+            own,
             meter: TrafficMeter::default(),
         };
         meter.record(|_id| None).await;
@@ -56,13 +102,31 @@ impl TunnelMeter {
             ];
             directions.map(|(key, counted, from, to)| CounterSample {
                 key,
-                stats: FlowStats {
-                    packets: counted.packets,
-                    bytes: counted.bytes,
-                },
+                stats: self.own.subtract(key, *counted),
                 from,
                 to: to.into_iter().collect(),
             })
         }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn heartbeat_that_is_counted_late_makes_no_counter_shrink_or_grow() {
+        let own = OwnFrames::default();
+        let others = |packets| {
+            let bytes = 50 * packets;
+            own.subtract(Counter::Received(7), link::Counter { packets, bytes })
+                .bytes
+        };
+        for packets in 1..100 {
+            assert_eq!(others(packets), 50);
+            own.add(7, 50, false);
+            assert_eq!(others(packets), 50);
+        }
+        assert_eq!(others(109), 500);
     }
 }

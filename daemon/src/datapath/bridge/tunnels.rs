@@ -17,6 +17,7 @@ use super::neighbors::{PREFIX, Wanted};
 use super::oversize::{Fragmenter, Fragments};
 use super::sources::SourcePolicies;
 use super::steering::Ports;
+use super::traffic::OwnFrames;
 use crate::control_task::Input;
 use crate::filter::TunnelSources;
 use crate::repairs::Repairs;
@@ -37,6 +38,7 @@ pub(super) struct Tunnels {
     policies: SourcePolicies,
     heartbeat_drops: Arc<HeartbeatDrops>,
     fragments: Arc<Fragments>,
+    own_frames: Arc<OwnFrames>,
 }
 
 #[derive(Debug)]
@@ -101,6 +103,7 @@ impl Tunnels {
                 .context("cannot read xfrm policies")?,
             heartbeat_drops: Arc::default(),
             fragments: Arc::default(),
+            own_frames: Arc::default(),
         })
     }
 
@@ -291,7 +294,7 @@ impl Tunnels {
                 device.index,
                 (wanted.peer, device.remote),
                 Arc::clone(&wanted.filter),
-                Arc::clone(&self.heartbeat_drops),
+                (Arc::clone(&self.heartbeat_drops), Arc::clone(&self.own_frames)),
                 self.control.clone(),
             );
             device.owner = Some(Owner {
@@ -323,6 +326,7 @@ impl Tunnels {
     async fn delete(&mut self, name: &IfName) -> anyhow::Result<()> {
         if let Some(device) = self.devices.get(name) {
             self.links.delete_index(device.index).await?;
+            self.own_frames.forget(device.index);
             self.devices.remove(name);
         }
         Ok(())
@@ -331,6 +335,11 @@ impl Tunnels {
     /// Returns the counters of dropped heartbeats
     pub(super) fn heartbeat_drops(&self) -> Arc<HeartbeatDrops> {
         Arc::clone(&self.heartbeat_drops)
+    }
+
+    /// Returns the counters of heartbeats and echoes that the devices received
+    pub(super) fn own_frames(&self) -> Arc<OwnFrames> {
+        Arc::clone(&self.own_frames)
     }
 
     /// Returns the counter of packets that could not be fragmented
