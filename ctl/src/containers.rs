@@ -77,7 +77,7 @@ pub(crate) struct PsArgs {
     /// Show only these containers
     #[arg(value_name = "CONTAINER", add = completion::containers())]
     pub(crate) containers: Vec<String>,
-    /// Show the containers of all hosts
+    /// Show the containers of all hosts; exit with status 1 if a host does not answer
     #[arg(long, short = 'A', conflicts_with = "containers")]
     pub(crate) all_hosts: bool,
     /// Print the list every two seconds, until Ctrl-C
@@ -185,24 +185,39 @@ pub(crate) fn ps(args: &PsArgs, daemon: &Daemon) -> Result<()> {
     })
 }
 
+/// Prints the containers of the hosts that answer, and fails if there are other hosts
 fn list_all_hosts(args: &PsArgs, daemon: &Daemon) -> Result<()> {
-    let mut peers = daemon.peers()?;
+    let mut peers: Vec<api::PeerRef> = daemon.peers()?.iter().map(api::Peer::reference).collect();
     peers.sort_by(|a, b| a.nickname.cmp(&b.nickname));
+    // An unreachable host is no peer, but it may still have containers with its addresses.
+    let ipam = daemon.call(&routes::STATUS)?.ipam;
+    let lost = ipam.iter().flat_map(api::IpamStatus::unreachable);
+    let lost = lost.filter(|lost| peers.iter().all(|peer| peer.name != lost.name));
+    let mut missing: Vec<_> = lost
+        .map(|peer| (peer.clone(), "it is unreachable".to_owned()))
+        .collect();
     let mut rows = Vec::new();
-    for (peer, response) in daemon.ask_peers(&routes::PEER_CONTAINERS, peers.iter().map(api::Peer::reference))
+    for (peer, response) in
+        daemon.ask_peers_within(api_client::Client::TIMEOUT, &routes::PEER_CONTAINERS, peers)
     {
         match response {
             Ok(containers) => rows.extend(containers.into_iter().map(|container| text::ContainerRow {
                 container,
                 peer: Some(peer.clone()),
             })),
-            Err(error) => print::warning(&format!(
-                "the containers of {} are missing: {error}; run weavectl ps there",
-                peer.nickname
-            )),
+            Err(error) => missing.push((peer, error.to_string())),
         }
     }
-    print_rows(args, &rows)
+    print_rows(args, &rows)?;
+    for (api::PeerRef { nickname, .. }, cause) in &missing {
+        print::warning(&format!(
+            "the containers of {nickname} are missing: {cause}; run weavectl ps there"
+        ));
+    }
+    match missing.is_empty() {
+        true => Ok(()),
+        false => bail!("the list is incomplete; see weavectl status peers"),
+    }
 }
 
 fn print_rows(args: &PsArgs, rows: &[text::ContainerRow]) -> Result<()> {

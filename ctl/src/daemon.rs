@@ -126,7 +126,17 @@ impl Daemon {
         route: &Route<PeerQuery, Response>,
         peers: impl IntoIterator<Item = PeerRef>,
     ) -> Vec<(PeerRef, Result<Response, ClientError>)> {
-        let client = &self.client.clone().with_timeout(PEER_TIMEOUT);
+        self.ask_peers_within(PEER_TIMEOUT, route, peers)
+    }
+
+    /// Same as [`Self::ask_peers`], with another time limit
+    pub(crate) fn ask_peers_within<Response: DeserializeOwned>(
+        &self,
+        timeout: Duration,
+        route: &Route<PeerQuery, Response>,
+        peers: impl IntoIterator<Item = PeerRef>,
+    ) -> Vec<(PeerRef, Result<Response, ClientError>)> {
+        let client = &self.client.clone().with_timeout(timeout);
         let responses = stream::iter(peers).map(|peer| async move {
             let query = PeerQuery {
                 peer: Some(peer.name),
