@@ -1,5 +1,6 @@
 //! Connections of this host.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use model::{PathKind, Target};
@@ -41,6 +42,9 @@ pub struct Connection {
     /// Round-trip time of the path's heartbeats, in microseconds
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rtt_us: Option<u64>,
+    /// Loss of heartbeats on each path that is up, in use or not; a path is absent until it has carried 10
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub loss: BTreeMap<PathKind, Loss>,
     /// Last error
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
@@ -62,6 +66,29 @@ impl Connection {
     /// No other target is ever given up.
     pub const fn is_to_itself(&self) -> bool {
         self.outbound && matches!(self.state, ConnectionState::Failed)
+    }
+
+    /// Returns the loss on the path that carries frames
+    pub fn loss_in_use(&self) -> Option<Loss> {
+        self.loss.get(&self.path?).copied()
+    }
+}
+
+/// Heartbeats that were lost on the way to a neighbor or back, among the latest 100
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Loss {
+    /// Number of heartbeats
+    pub sent: u32,
+    /// Number of those without a reply
+    pub lost: u32,
+    /// At least 5 were lost, and one of the latest 30
+    pub high: bool,
+}
+
+impl Loss {
+    /// Returns the share of lost heartbeats, from 0 to 1
+    pub fn ratio(self) -> f64 {
+        f64::from(self.lost) / f64::from(self.sent.max(1))
     }
 }
 

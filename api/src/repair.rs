@@ -129,7 +129,13 @@ pub enum ProblemKind {
     KernelPath,
     /// Counters show frames on another path than the chosen one
     WrongPath,
-    /// weave-docker was launched but does not run; detected by weavectl
+    /// The path to a neighbor loses many packets
+    Loss,
+    /// A peer has another DNS domain
+    DnsDomain,
+    /// Another program has disabled or isolated a port of the bridge
+    Port,
+    /// weave-docker was launched but does not run or respond; detected by weavectl
     WeaveDocker,
     /// weave-docker runs, but Docker is not reachable; detected by weavectl
     Docker,
@@ -140,7 +146,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// Every kind that weaved reports
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 17] = [
         Self::Switch,
         Self::Tap,
         Self::Container,
@@ -155,6 +161,9 @@ impl ProblemKind {
         Self::TableFull,
         Self::KernelPath,
         Self::WrongPath,
+        Self::Loss,
+        Self::DnsDomain,
+        Self::Port,
     ];
 
     /// Returns true for a problem between hosts or with a setting of all hosts, which a restart of this host does not
@@ -162,7 +171,13 @@ impl ProblemKind {
     pub const fn is_with_peers(self) -> bool {
         matches!(
             self,
-            Self::AddressRange | Self::AddressVoters | Self::LocalNetwork | Self::Path | Self::Peers
+            Self::AddressRange
+                | Self::AddressVoters
+                | Self::LocalNetwork
+                | Self::Path
+                | Self::Peers
+                | Self::Loss
+                | Self::DnsDomain
         )
     }
 
@@ -172,7 +187,7 @@ impl ProblemKind {
         !self.is_with_peers()
             && !matches!(
                 self,
-                Self::Firewall | Self::TableFull | Self::KernelPath | Self::WrongPath
+                Self::Firewall | Self::TableFull | Self::KernelPath | Self::WrongPath | Self::Port
             )
     }
 
@@ -193,6 +208,9 @@ impl ProblemKind {
             Self::TableFull => "table_full",
             Self::KernelPath => "kernel_path",
             Self::WrongPath => "wrong_path",
+            Self::Loss => "loss",
+            Self::DnsDomain => "dns_domain",
+            Self::Port => "port",
             Self::Docker => "docker",
             Self::WeaveDocker => "weave_docker",
             Self::Unknown => "unknown",

@@ -13,8 +13,8 @@ use crate::{
     DetachRequest, Detached, DockerCalls, Endpoint, EndpointRequest, ExposeRequest, Exposed, Flow,
     ForgetRequest, Health, Hidden, HideRequest, IpamStatus, JoinRequest, LookupRequest, MacEntry, NameEntry,
     NameRequest, OffloadTest, PasswordChanged, PasswordRequest, Peer, PeerKey, PeerQuery, PeerStatus,
-    PeersPage, RemovePeersRequest, RemovedPeer, RenameRequest, Report, ReserveRequest, StatusReport,
-    Stopping, Trace, TraceRequest, UnicastRoute,
+    PeersPage, Ping, PingRequest, RemovePeersRequest, RemovedPeer, RenameRequest, Report, ReserveRequest,
+    StatusReport, Stopping, Trace, TraceRequest, UnicastRoute,
 };
 use model::Target;
 
@@ -88,6 +88,8 @@ routes! {
     PEER_CONTAINERS: GET "/v1/peers/containers", PeerQuery => Vec<Attachment>;
     /// Exchanges offloaded TCP segments with another host, for at most 2 s
     TEST_OFFLOADS: POST "/v1/peers/test-offloads", PeerQuery => OffloadTest;
+    /// Measures the round trip and the loss on each path to a neighbor, for at most 12 s
+    PING: GET "/v1/peers/ping", PingRequest => Ping;
     /// Next hop to each peer
     ROUTES: GET "/v1/routes", () => Vec<UnicastRoute>;
     /// Keys of all peer names that this host knows, beginning with its own

@@ -1,7 +1,7 @@
 //! The way of frames from one container to another, host by host, and a probe on it.
 
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use model::{ContainerId, Mac, PathKind};
 use schemars::JsonSchema;
@@ -33,10 +33,17 @@ pub struct Trace {
     pub hosts: Vec<TraceHost>,
     /// Result of the probe
     pub probe: Probe,
+    /// Settings of the sender; absent if the echo was answered, or if its weaved is older
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_settings: Option<EndSettings>,
+    /// Settings of the receiver, under the same conditions
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_settings: Option<EndSettings>,
     /// Requested TCP port
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tcp_port: Option<u16>,
-    /// The probe was answered; absent if it could not be sent
+    /// The probe was answered: the TCP connection if one was requested, otherwise the echo; absent if it could not be
+    /// sent
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delivered: Option<bool>,
     /// Causes of the failure, the most probable first
@@ -64,6 +71,69 @@ impl fmt::Display for TraceEnd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.name.as_deref().unwrap_or(self.container.as_str());
         write!(f, "{name} ({}, {})", self.address, self.peer.nickname)
+    }
+}
+
+/// Settings of a container that keep packets from the other one
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct EndSettings {
+    /// Route to the other container; absent if it leads directly through the interface on the network
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub route: Option<RouteFault>,
+    /// Its port of the bridge; absent if it passes frames
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub port: Option<BlockedPort>,
+    /// `net.ipv4.icmp_echo_ignore_all` is set
+    pub ignores_echoes: bool,
+}
+
+/// Route that does not lead directly to the other container
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum RouteFault {
+    /// The kernel finds no route, or one that refuses packets
+    Missing,
+    /// The route has another device, or a router
+    Elsewhere {
+        /// Output device
+        device: String,
+        /// Router
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        gateway: Option<IpAddr>,
+    },
+}
+
+/// Port of a bridge that does not pass all frames
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BlockedPort {
+    /// Name of the device
+    pub device: String,
+    /// Its setting
+    pub fault: PortFault,
+}
+
+/// Setting of a port of a bridge
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PortFault {
+    /// Its state is not forwarding
+    NotForwarding,
+    /// It exchanges no frames with other isolated ports, which include those to other hosts
+    Isolated,
+}
+
+impl PortFault {
+    /// Returns the effect and the remedy for the port with this name
+    pub fn describe(self, device: &str) -> String {
+        let (effect, setting) = match self {
+            Self::NotForwarding => ("is not in the state forwarding, so no frames pass", "state 3"),
+            Self::Isolated => (
+                "is isolated, so no frames pass to or from other hosts",
+                "isolated off",
+            ),
+        };
+        format!("{effect}: run `bridge link set dev {device} {setting}` on the host")
     }
 }
 
@@ -343,6 +413,14 @@ pub enum TraceCauseKind {
     PortFiltered,
     /// Frames take another path to the next host than the chosen one
     WrongPath,
+    /// A path on the way loses many packets
+    Loss,
+    /// A container has no route to the other one, or a wrong one
+    WrongRoute,
+    /// The port of a container on the bridge is disabled or isolated
+    PortBlocked,
+    /// TCP passes, but ICMP echoes do not
+    EchoIgnored,
     /// Kind unknown to this version
     #[serde(other)]
     Unknown,

@@ -1,9 +1,17 @@
 //! Causes of a lost probe, from what the hosts on its way report.
 
 use api::{
-    Echo, PeerRef, PortState, Probe, Sighting, Trace, TraceAction, TraceCause, TraceCauseKind as Kind,
-    TraceHost,
+    BlockedPort, Echo, EndSettings, PeerRef, PortFault, PortState, Probe, Problem, ProblemKind, RouteFault,
+    Sighting, Trace, TraceAction, TraceCause, TraceCauseKind as Kind, TraceEnd, TraceHost,
 };
+
+/// Returns true if the packets that were asked about arrive: those to a TCP port need no reply to echoes
+pub fn is_delivered(probe: &Probe) -> bool {
+    let is_answered = probe
+        .tcp
+        .map_or_else(|| probe.echo.is_answered(), |port| port == PortState::Open);
+    is_answered && probe.large_echo.as_ref().is_none_or(Echo::is_answered)
+}
 
 /// Returns the causes of a failed trace, the most probable first
 ///
@@ -11,17 +19,31 @@ use api::{
 pub fn trace_causes(trace: &Trace) -> Vec<TraceCause> {
     let mut causes: Vec<TraceCause> = rivals(trace).collect();
     if trace.probe.echo.is_answered() {
+        causes.extend(losses(trace));
         causes.extend(large_packets(trace));
         causes.extend(trace.hosts.iter().filter_map(|host| wrong_path(trace, host)));
+        causes.extend(port(trace));
+    } else if is_reached_by_tcp(trace) {
+        causes.extend(port(trace));
+        causes.extend(losses(trace));
+        causes.push(only_tcp(trace));
     } else {
         causes.extend(silent_hosts(trace));
         causes.extend(way_ends(trace));
         causes.extend(sender(trace));
-        causes.extend(trace.hosts.iter().filter_map(|host| wrong_decision(trace, host)));
-        causes.extend(host_problems(trace));
-        causes.extend(lost(trace));
+        let settings = wrong_settings(trace);
+        // Decisions and sightings would show only the effects of these settings.
+        let is_explained = !settings.is_empty();
+        causes.extend(settings);
+        if !is_explained {
+            causes.extend(trace.hosts.iter().filter_map(|host| wrong_decision(trace, host)));
+            causes.extend(host_problems(trace, |problem| concerns(trace, problem)));
+            causes.extend(losses(trace));
+            causes.extend(lost(trace));
+            causes.extend(host_problems(trace, |problem| problem.kind == ProblemKind::Port));
+        }
+        causes.extend(port(trace));
     }
-    causes.extend(port(trace));
     causes
 }
 
@@ -127,7 +149,7 @@ fn wrong_decision(trace: &Trace, host: &TraceHost) -> Option<TraceCause> {
 /// Returns the cause if the counters or the tables of a host contradict its choice of a path
 fn wrong_path(trace: &Trace, host: &TraceHost) -> Option<TraceCause> {
     let counted = host.problems.iter().find(|problem| {
-        problem.kind == api::ProblemKind::WrongPath
+        problem.kind == ProblemKind::WrongPath
             && trace
                 .hosts
                 .iter()
@@ -153,19 +175,116 @@ fn is_direct_answered(probe: &Probe) -> bool {
     probe.direct_echo.as_ref().is_some_and(Echo::is_answered)
 }
 
-fn host_problems(trace: &Trace) -> impl Iterator<Item = TraceCause> {
-    trace.hosts.iter().flat_map(|host| {
-        let concerns = |problem: &&api::Problem| {
-            problem.kind != api::ProblemKind::Container
-                || [&trace.from, &trace.to]
-                    .iter()
-                    .any(|end| problem.subject.contains(end.container.as_str()))
-        };
-        host.problems.iter().filter(concerns).map(|problem| {
+fn host_problems(trace: &Trace, is_wanted: impl Fn(&Problem) -> bool) -> Vec<TraceCause> {
+    let problems = trace
+        .hosts
+        .iter()
+        .flat_map(|host| host.problems.iter().map(move |problem| (host, problem)));
+    let causes = problems
+        .filter(|(_host, problem)| is_wanted(problem))
+        .map(|(host, problem)| {
             let text = format!("{}: {}", problem.subject, problem.message);
             cause(Kind::HostProblem, &host.peer, text)
-        })
-    })
+        });
+    causes.collect()
+}
+
+/// Returns true if a problem of a host on the way is a probable cause
+fn concerns(trace: &Trace, problem: &Problem) -> bool {
+    let is_about = |end: &TraceEnd| problem.subject.contains(end.container.as_str());
+    if problem.kind == ProblemKind::Container {
+        return is_about(&trace.from) || is_about(&trace.to);
+    }
+    ![ProblemKind::Loss, ProblemKind::DnsDomain, ProblemKind::Port].contains(&problem.kind)
+}
+
+/// Returns a cause for each path on the way whose high loss one of its ends reports
+fn losses(trace: &Trace) -> impl Iterator<Item = TraceCause> {
+    let reported = |host: &TraceHost, other: &TraceHost| {
+        let (mut problems, subject) = (host.problems.iter(), other.peer.to_string());
+        let problem =
+            problems.find(|problem| problem.kind == ProblemKind::Loss && problem.subject == subject)?;
+        let text = format!("{}: {}", other.peer.nickname, problem.message);
+        Some(cause(Kind::Loss, &host.peer, text))
+    };
+    let hops = trace.hosts.iter().zip(trace.hosts.iter().skip(1));
+    hops.filter_map(move |(host, next)| reported(host, next).or_else(|| reported(next, host)))
+}
+
+/// Returns true if the receiver has responded to TCP; a refusal can also come from a packet filter on the way
+fn is_reached_by_tcp(trace: &Trace) -> bool {
+    match trace.probe.tcp {
+        Some(PortState::Open) => true,
+        Some(PortState::Closed) => place_of_loss(trace).is_some_and(|place| place.kind == Kind::NoReply),
+        Some(PortState::Filtered) | None => false,
+    }
+}
+
+fn only_tcp(trace: &Trace) -> TraceCause {
+    let reason = match ignores_echoes(trace) {
+        true => IGNORES,
+        false => "a packet filter may drop them",
+    };
+    let text = format!(
+        "{} responds to TCP, but not to ICMP echoes, so packets of the full MTU were not tested: {reason}",
+        trace.to
+    );
+    cause(Kind::EchoIgnored, &trace.to.peer, text)
+}
+
+fn ignores_echoes(trace: &Trace) -> bool {
+    trace
+        .to_settings
+        .as_ref()
+        .is_some_and(|settings| settings.ignores_echoes)
+}
+
+const IGNORES: &str = "it has net.ipv4.icmp_echo_ignore_all=1";
+
+/// Returns the routes and ports of both containers that stop the probe or its reply
+fn wrong_settings(trace: &Trace) -> Vec<TraceCause> {
+    let ends = [
+        (&trace.from, &trace.from_settings, &trace.to),
+        (&trace.to, &trace.to_settings, &trace.from),
+    ];
+    let fault = |settings: &Option<EndSettings>| Some(settings.as_ref()?.port.as_ref()?.fault);
+    // On one host, an isolated port reaches all ports that are not isolated.
+    let isolation_matters = trace.from.peer != trace.to.peer
+        || ends
+            .iter()
+            .all(|(_, settings, _)| fault(settings) == Some(PortFault::Isolated));
+    let mut causes = Vec::new();
+    for (end, settings, other) in ends {
+        let Some(EndSettings { route, port, .. }) = settings else {
+            continue;
+        };
+        causes.extend(route.as_ref().map(|route| wrong_route(end, route, other)));
+        if let Some(BlockedPort { device, fault }) = port
+            && (*fault != PortFault::Isolated || isolation_matters)
+        {
+            let text = format!("the port of {end} on the bridge {}", fault.describe(device));
+            causes.push(cause(Kind::PortBlocked, &end.peer, text));
+        }
+    }
+    causes
+}
+
+fn wrong_route(end: &TraceEnd, route: &RouteFault, other: &TraceEnd) -> TraceCause {
+    let address = other.address;
+    let found = match route {
+        RouteFault::Missing => format!("has no route to {address}"),
+        RouteFault::Elsewhere { device, gateway } => {
+            let via = gateway
+                .map(|gateway| format!(" via {gateway}"))
+                .unwrap_or_default();
+            format!("routes packets for {address} through {device}{via}")
+        }
+    };
+    let text = format!(
+        "{end} {found}; it needs a direct route through its interface on the network: see `ip route get {address}` in \
+         the container"
+    );
+    cause(Kind::WrongRoute, &end.peer, text)
 }
 
 /// Returns the cause from the last place at which the probe or its reply was seen
@@ -233,6 +352,12 @@ fn place_of_loss(trace: &Trace) -> Option<TraceCause> {
                 "the frame arrived, but no device sent it to {next}: look for packet filters (weavectl check)"
             ),
         ),
+        Some(device) if is_last && ignores_echoes(trace) => (
+            Kind::NoReply,
+            format!(
+                "the frame went to {next} through {device}, without a reply: {IGNORES}; add tcp/PORT to test with TCP"
+            ),
+        ),
         Some(device) if is_last => (
             Kind::NoReply,
             format!(
@@ -296,166 +421,4 @@ fn port(trace: &Trace) -> Option<TraceCause> {
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    fn host(name: &str, more: &Value) -> Value {
-        let mut host =
-            json!({ "peer": { "name": format!("7a:00:00:00:00:0{}", &name[1..]), "nickname": name } });
-        let (fields, more) = (host.as_object_mut().unwrap(), more.as_object().unwrap());
-        fields.extend(more.clone());
-        host
-    }
-
-    fn next(name: &str, path: Option<&str>) -> Value {
-        let mut next = host(name, &json!({ "mtu": 1450 }));
-        if let Some(path) = path {
-            next["path"] = path.into();
-        }
-        next
-    }
-
-    fn seen(device: &str, sent: bool, reply: bool) -> Value {
-        json!({ "device": device, "sent": sent, "reply": reply })
-    }
-
-    fn kinds(hosts: &[Value], probe: &Value) -> Vec<(Kind, String)> {
-        let causes = causes(hosts, probe).into_iter();
-        causes
-            .map(|cause| (cause.kind, cause.peer.nickname.to_string()))
-            .collect()
-    }
-
-    fn causes(hosts: &[Value], probe: &Value) -> Vec<TraceCause> {
-        let end = |host: &str, n: u8| {
-            json!({
-                "peer": { "name": format!("7a:00:00:00:00:0{}", &host[1..]), "nickname": host },
-                "container": format!("c{n}"), "address": format!("10.32.0.{n}"), "mac": format!("02:00:00:00:00:0{n}"),
-            })
-        };
-        let trace = json!({ "from": end("h1", 1), "to": end("h2", 2), "hosts": hosts, "probe": probe });
-        let trace: Trace = serde_json::from_value(trace).unwrap();
-        trace_causes(&trace)
-    }
-
-    #[test]
-    fn names_the_place_at_which_a_probe_was_lost() {
-        let lost = json!({ "echo": { "result": "unanswered" } });
-        let left = [seen("veth1", false, false), seen("vxlan", true, false)];
-        let arrived = [seen("vxlan", false, false), seen("veth2", true, false)];
-        let replied = [
-            &arrived[..],
-            &[seen("veth2", false, true), seen("vxlan", true, true)],
-        ]
-        .concat();
-        let first = |seen: &[Value]| {
-            host(
-                "h1",
-                &json!({ "next": next("h2", Some("fastdp")), "sightings": seen }),
-            )
-        };
-        let second = |seen: &[Value]| host("h2", &json!({ "sightings": seen }));
-        let drop = |reason: &str| json!({ "place": "eth0", "reason": reason, "packets": 3 });
-        let mut dropped = second(&arrived);
-        dropped["drops"] = json!([drop("NETFILTER_DROP")]);
-        let message = &causes(&[first(&left), dropped], &lost)[0].message;
-        assert!(
-            message.ends_with("dropped packets meanwhile: 3 at eth0 (NETFILTER_DROP)"),
-            "{message}"
-        );
-        for (hosts, kind, at) in [
-            (vec![first(&[]), second(&[])], Kind::LostOnHost, "h1"),
-            (vec![first(&left[..1]), second(&[])], Kind::LostOnHost, "h1"),
-            (vec![first(&left), second(&[])], Kind::LostBetweenHosts, "h1"),
-            (vec![first(&left), second(&arrived[..1])], Kind::LostOnHost, "h2"),
-            (vec![first(&left), second(&arrived)], Kind::NoReply, "h2"),
-            (vec![first(&left), second(&replied)], Kind::ReplyLost, "h2"),
-            (
-                vec![host("h1", &json!({ "next": next("h2", None) })), second(&[])],
-                Kind::NoPath,
-                "h1",
-            ),
-            (vec![host("h1", &json!({}))], Kind::NoRoute, "h1"),
-            (
-                vec![first(&left), host("h2", &json!({ "error": "no answer" }))],
-                Kind::HostSilent,
-                "h2",
-            ),
-        ] {
-            let found = kinds(&hosts, &lost);
-            assert_eq!(found.first(), Some(&(kind, at.to_owned())), "{hosts:?}");
-        }
-    }
-
-    #[test]
-    fn names_decisions_that_do_not_lead_to_the_receiver() {
-        let deliver = |container| json!({ "kind": "deliver", "port": "veth", "container": container });
-        let elsewhere = host("h3", &json!({ "table": "bridge" }));
-        for (decision, expected) in [
-            (json!({ "action": deliver("c2") }), Kind::LostOnHost),
-            (json!({ "action": { "kind": "flood" } }), Kind::LostOnHost),
-            (
-                json!({ "action": deliver("c2"), "flow_differs": true }),
-                Kind::WrongFlow,
-            ),
-            (json!({ "action": deliver("c9") }), Kind::DuplicateMac),
-            (
-                json!({ "action": { "kind": "flood" }, "station": elsewhere }),
-                Kind::DuplicateMac,
-            ),
-            (
-                json!({ "action": { "kind": "drop", "reason": "switch_wrong_relay" } }),
-                Kind::Dropped,
-            ),
-        ] {
-            let hosts = [host("h2", &json!({ "decision": decision }))];
-            let found = kinds(&hosts, &json!({ "echo": { "result": "unanswered" } }));
-            assert_eq!(found[0].0, expected, "{decision}");
-        }
-    }
-
-    #[test]
-    fn names_causes_in_the_containers() {
-        let hosts = [
-            host("h1", &json!({ "next": next("h2", Some("fastdp")) })),
-            host("h2", &json!({})),
-        ];
-        let answered = json!({ "result": "answered", "rtt_us": 100 });
-        let unanswered = json!({ "result": "unanswered" });
-        for (probe, expected) in [
-            (
-                json!({ "echo": answered, "large_echo": answered, "tcp": "open" }),
-                None,
-            ),
-            (
-                json!({ "echo": { "result": "not_sent", "error": "network is unreachable" } }),
-                Some((Kind::CannotSend, "h1")),
-            ),
-            (
-                json!({ "echo": unanswered, "neighbor": "02:00:00:00:00:09", "direct_echo": answered }),
-                Some((Kind::StaleNeighbor, "h1")),
-            ),
-            (
-                json!({ "echo": answered, "rivals": ["02:00:00:00:00:09"] }),
-                Some((Kind::DuplicateAddress, "h2")),
-            ),
-            (
-                json!({ "echo": answered, "large_echo": unanswered }),
-                Some((Kind::LargePackets, "h1")),
-            ),
-            (
-                json!({ "echo": answered, "tcp": "closed" }),
-                Some((Kind::PortClosed, "h2")),
-            ),
-            (
-                json!({ "echo": answered, "tcp": "filtered" }),
-                Some((Kind::PortFiltered, "h2")),
-            ),
-        ] {
-            let expected = expected.map(|(kind, host)| (kind, host.to_owned()));
-            assert_eq!(kinds(&hosts, &probe).into_iter().next(), expected, "{probe}");
-        }
-    }
-}
+mod tests;

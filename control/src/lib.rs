@@ -48,7 +48,7 @@ mod tests;
 pub use command::{Command, IncomingHeartbeat, OutgoingHeartbeat, SleeveHeartbeat};
 pub use config::{ControlConfig, IpamConfig};
 pub use containers::RestoredContainer;
-pub use diagnosis::trace_causes;
+pub use diagnosis::{is_delivered, trace_causes};
 pub use directory::Directory;
 pub use neighbors::{Fastdp, HEARTBEAT_ETHERTYPE, Path};
 pub use neighbors::{HeartbeatDrop, HeartbeatDrops, HeartbeatFilter};

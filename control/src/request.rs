@@ -74,6 +74,10 @@ pub enum MeshRequest {
     ForgetPeer(String),
     /// Sends a query to another host: [`Response::Answer`]
     Ask(PeerName, Vec<u8>),
+    /// Sends a ping of a series on each path to a neighbor: [`Response::Done`]
+    Ping(PeerName, u32),
+    /// Results of a series of pings so far: [`Response::Pings`]
+    Pings(PeerName, u32),
 }
 
 /// A request about addresses
@@ -162,6 +166,8 @@ pub enum Response {
     PeerForgotten(bool),
     /// Answer of another host to a query
     Answer(Vec<u8>),
+    /// Pings on each path; none unless the peer is a neighbor
+    Pings(Option<Vec<api::PathPing>>),
     /// The allocated address
     Address(Ipv4Network),
     /// The address was allocated but not persisted; the caller releases it, unless the container had it before

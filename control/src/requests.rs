@@ -54,6 +54,11 @@ impl ControlPlane {
                 return self.reply_when_persisted(id, banned, now);
             }
             MeshRequest::Ask(peer, body) => return self.ask(id, peer, body, now),
+            MeshRequest::Ping(peer, series) => {
+                self.neighbors.ping(peer, series, now);
+                Response::Done
+            }
+            MeshRequest::Pings(peer, series) => Response::Pings(self.neighbors.pings(peer, series)),
             MeshRequest::ForgetPeer(peer) => {
                 let was_known = bans::forget_peer(self, &peer, now).map(Response::PeerForgotten);
                 if was_known.is_ok() {

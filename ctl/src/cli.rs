@@ -29,6 +29,7 @@ use crate::launch::LaunchArgs;
 use crate::logs::LogsArgs;
 use crate::names::{LookupArgs, NameArgs};
 use crate::password::PasswordCommand;
+use crate::ping::PingArgs;
 use crate::print::Format;
 use crate::report::ReportArgs;
 use crate::status::StatusArgs;
@@ -77,6 +78,9 @@ pub(crate) enum Command {
     /// Tell whether a container reaches another one, and the cause if it does not
     #[command(after_help = WHY)]
     Why(WhyArgs),
+    /// Measure the round trip and the loss on each path to another host
+    #[command(after_help = crate::examples::PING)]
+    Ping(PingArgs),
     /// Print changes of peers, paths, containers and problems as they happen
     #[command(after_help = EVENTS)]
     Events(EventsArgs),

@@ -107,6 +107,18 @@ EXIT STATUS:
   0  no check failed
   3  at least one check failed";
 
+pub(crate) const PING: &str = "\
+Sends heartbeats over fastdp and over the sleeve, whichever of them carries the frames. It needs no container.
+
+EXAMPLES:
+  weavectl ping host2
+  weavectl ping host2 --count 100 --format json
+
+EXIT STATUS:
+  0  a reply arrived
+  1  no reply on any path, or no direct connection
+  4  no such host";
+
 pub(crate) const WHY: &str = "\
 Sends ICMP echoes from the first container, follows them from host to host, and shows the forwarding \
 decision of each host.

@@ -1,12 +1,9 @@
 //! State of this host: the report of weaved, and weave-docker.
 
-use std::fmt;
-
 use api::{Problem, ProblemKind, StatusReport};
 use serde::Serialize;
 
-/// Remedy for a Docker that is not reachable
-pub(crate) const START_DOCKER: &str = "start it with: systemctl start docker";
+use crate::socket_test::SocketTest;
 
 /// State of weave-docker
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -20,22 +17,29 @@ pub(crate) struct Agent {
     /// Socket of the network driver; absent if this user cannot test it
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) driver: Option<SocketTest>,
-}
-
-/// Result of a connection attempt
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct SocketTest {
-    pub(crate) address: String,
+    /// An address of the proxy without TLS; absent if this user cannot test one
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) error: Option<String>,
+    pub(crate) proxy: Option<SocketTest>,
 }
 
-impl fmt::Display for SocketTest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.error {
-            None => write!(f, "reachable at {}", self.address),
-            Some(error) => write!(f, "not reachable at {}: {error}", self.address),
-        }
+impl Agent {
+    /// Returns the finding and the remedy if weave-docker runs, but does not respond
+    pub(crate) fn hang(&self) -> Option<String> {
+        // The proxy waits for Docker.
+        let docker_hangs = self.engine.as_ref().is_some_and(|engine| engine.hangs);
+        let proxy = self.proxy.iter().filter(|_| !docker_hangs);
+        let silent = proxy.chain(&self.driver).find(|test| test.hangs)?;
+        Some(format!(
+            "runs, but is {silent}, so commands of Docker hang; kill its process, then run weavectl launch"
+        ))
+    }
+}
+
+/// Returns the remedy for a Docker that is not reachable
+pub(crate) const fn docker_remedy(engine: &SocketTest) -> &'static str {
+    match engine.hangs {
+        true => "restart it with: systemctl restart docker",
+        false => "start it with: systemctl start docker",
     }
 }
 
@@ -70,7 +74,7 @@ pub(crate) struct WeavedProcess {
 }
 
 impl HostStatus {
-    /// Adds weave-docker to the report, and a problem if weave-docker or its Docker does not run
+    /// Adds weave-docker to the report, and a problem if weave-docker or its Docker does not work
     pub(crate) fn new(mut weaved: StatusReport, agent: Option<Agent>) -> Self {
         if agent
             .as_ref()
@@ -85,6 +89,13 @@ impl HostStatus {
                         .to_owned(),
             });
         }
+        weaved
+            .problems
+            .extend(agent.as_ref().and_then(Agent::hang).map(|message| Problem {
+                kind: ProblemKind::WeaveDocker,
+                subject: "weave-docker".to_owned(),
+                message,
+            }));
         if let Some(Agent {
             state: AgentState::Running,
             engine: Some(engine),
@@ -95,7 +106,7 @@ impl HostStatus {
             weaved.problems.push(Problem {
                 kind: ProblemKind::Docker,
                 subject: "Docker".to_owned(),
-                message: format!("{engine}; {START_DOCKER}"),
+                message: format!("{engine}; {}", docker_remedy(engine)),
             });
         }
         Self {

@@ -33,7 +33,7 @@ mod systemd;
 mod testing;
 mod unit_lifecycle;
 
-pub(crate) use self::agent::{find_agent, test_socket};
+pub(crate) use self::agent::find_agent;
 pub(crate) use self::docker::end as end_docker;
 pub(crate) use self::settings::LaunchArgs;
 pub(crate) use self::start::become_detached;

@@ -43,9 +43,11 @@ mod names;
 mod net_devices;
 mod netns;
 mod password;
+mod ping;
 mod print;
 mod process;
 mod report;
+mod socket_test;
 mod status;
 mod stop;
 mod targets;
@@ -102,6 +104,7 @@ fn run(cli: Cli) -> Result<()> {
         Command::Dashboard(args) => dashboard::dashboard(&args, &cli.socket.socket),
         Command::Logs(args) => logs::logs(&args, &cli.socket.socket),
         Command::Check(args) => check::check(&args, &Daemon::new(&cli.socket.socket)?),
+        Command::Ping(args) => ping::ping(&args, &daemon()?),
         Command::Why(args) => why::why(&args, &daemon()?),
         Command::Status(args) => status::status(&args, &daemon()?),
         Command::Flows {

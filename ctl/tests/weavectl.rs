@@ -55,10 +55,10 @@ fn sorts_connections_by_state() {
         (
             Some(0),
             "\
-PEER   ADDRESS            STATE        PATH    MTU   RTT      SENT  RECEIVED  RATE  SINCE  REASON
-host2  <- 10.0.0.2:40000  established  fastdp  1450  -        0B    0B        0B/s  -      -
-host3  -> 10.0.0.3:6783   established  sleeve  1438  0.21 ms  0B    0B        0B/s  -      -
--      -> 10.0.0.9:6783   failed       -       -     -        -     -         -     -      no route to host
+PEER   ADDRESS            STATE        PATH    MTU   RTT      SENT  RECEIVED  RATE  SINCE  REASON            LOSS
+host2  <- 10.0.0.2:40000  established  fastdp  1450  -        0B    0B        0B/s  -      -                 -
+host3  -> 10.0.0.3:6783   established  sleeve  1438  0.21 ms  0B    0B        0B/s  -      -                 -
+-      -> 10.0.0.9:6783   failed       -       -     -        -     -         -     -      no route to host  -
 ",
             ""
         )

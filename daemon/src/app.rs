@@ -2,7 +2,9 @@
 
 mod docker_problems;
 mod path_audit;
+mod ping;
 mod status;
+pub(crate) mod switch_audit;
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, OnceLock};

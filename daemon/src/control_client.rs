@@ -328,6 +328,23 @@ impl ControlClient {
         expect!(self.call(MeshRequest::Ask(peer, query)).await?, Response::Answer)
     }
 
+    /// Sends a ping of a series on each path to a neighbor
+    pub(crate) async fn ping(&self, peer: PeerName, series: u32) -> Result<(), ApiError> {
+        self.call(MeshRequest::Ping(peer, series)).await.map(drop)
+    }
+
+    /// Returns the results of a series of pings so far; none unless the peer is a neighbor
+    pub(crate) async fn pings(
+        &self,
+        peer: PeerName,
+        series: u32,
+    ) -> Result<Option<Vec<api::PathPing>>, ApiError> {
+        expect!(
+            self.call(MeshRequest::Pings(peer, series)).await?,
+            Response::Pings
+        )
+    }
+
     /// Returns names, nicknames and short ids of peers
     pub(crate) async fn directory(&self) -> Result<Directory, ApiError> {
         expect!(self.call(MeshRequest::Directory).await?, Response::Directory)

@@ -98,6 +98,9 @@ fn router(app: App) -> Router {
     let router = route(router, &routes::PEER_CONTAINERS, |app, query| async move {
         app.peer_containers(query).await
     });
+    let router = route(router, &routes::PING, |app, request| async move {
+        app.ping(request).await
+    });
     let router = route(router, &routes::MACS, |app, ()| async move { app.macs().await });
     let router = route(router, &routes::ROUTES, |app, ()| async move {
         Ok(app.control.directory().await?.routes().0)

@@ -267,6 +267,14 @@ impl Names {
         })
     }
 
+    /// Returns the reachable peers whose first name is outside the domain of this host, each with that name
+    pub fn outside_domain(&self) -> impl Iterator<Item = (PeerName, &str)> {
+        self.zones().filter_map(|(origin, zone)| {
+            let name = zone.entries().values().next()?.name.as_str();
+            self.domain.host(name).is_none().then_some((origin, name))
+        })
+    }
+
     /// Returns the number of entries of reachable peers
     pub fn count(&self) -> usize {
         let counts = self.zones().map(|(_, zone)| zone.entries().len());

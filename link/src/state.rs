@@ -12,7 +12,8 @@ use model::{IfName, Mac};
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use rtnetlink::packet_route::link::{
-    InfoBridgePort, InfoKind, InfoPortData, LinkAttribute, LinkFlags, LinkInfo, LinkLayerType, LinkMessage,
+    BridgePortState, InfoBridgePort, InfoKind, InfoPortData, LinkAttribute, LinkFlags, LinkInfo,
+    LinkLayerType, LinkMessage,
 };
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteType};
 
@@ -39,6 +40,8 @@ pub struct LinkState {
     pub hairpin: bool,
     /// The bridge passes no frames between this port and other isolated ones; `false` in events
     pub isolated: bool,
+    /// The device works, but as a port of a bridge it is in another state than forwarding; `false` in events
+    pub blocked: bool,
     /// Index of the other end of a veth pair, in the namespace `peer_netns`
     pub peer: Option<u32>,
     /// Id of the peer's namespace in this namespace; `None`: this namespace
@@ -125,6 +128,7 @@ pub(crate) fn link(message: &LinkMessage) -> Option<LinkState> {
         master: None,
         hairpin: false,
         isolated: false,
+        blocked: false,
         peer: None,
         peer_netns: None,
         addresses: Vec::new(),
@@ -151,6 +155,9 @@ pub(crate) fn link(message: &LinkMessage) -> Option<LinkState> {
                 } else if let LinkInfo::PortData(InfoPortData::BridgePort(settings)) = info {
                     state.hairpin = settings.contains(&InfoBridgePort::HairpinMode(true));
                     state.isolated = settings.contains(&InfoBridgePort::Isolated(true));
+                    // The bridge enables a port when its device becomes operational, which is later than its carrier.
+                    state.blocked = flags.contains(LinkFlags::Running)
+                        && !settings.contains(&InfoBridgePort::State(BridgePortState::Forwarding));
                 }
             }
         }
@@ -232,7 +239,7 @@ pub(crate) fn route(message: &RouteMessage) -> Option<RouteState> {
     })
 }
 
-fn ip(address: &RouteAddress) -> Option<IpAddr> {
+pub(crate) fn ip(address: &RouteAddress) -> Option<IpAddr> {
     match address {
         RouteAddress::Inet(ip) => Some(IpAddr::V4(*ip)),
         RouteAddress::Inet6(ip) => Some(IpAddr::V6(*ip)),

@@ -185,6 +185,7 @@ mod tests {
             master: None,
             hairpin: false,
             isolated: false,
+            blocked: false,
             peer: None,
             peer_netns: None,
             addresses: vec![address.parse().unwrap()],

@@ -27,21 +27,27 @@
 //! and calls [`PathProbe::refused`] if the kernel rejects the packet.
 
 mod liveness;
+mod loss;
 mod roam;
 mod search;
+mod series;
 #[cfg(test)]
 mod sim;
+mod status;
 #[cfg(test)]
 mod tests;
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::time::{Duration, Instant};
 
 use crate::heartbeat::{Heartbeat, HeartbeatError, HeartbeatFields};
 use liveness::{Liveness, Phase};
+pub use loss::Loss;
+use loss::LossMeter;
 pub use roam::Roam;
 use search::MtuSearch;
+use series::Series;
+pub use status::{ProbeReason, ProbeStatus};
 
 /// Parameters of a path probe
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,6 +108,8 @@ pub struct PathProbe {
     search: MtuSearch,
     /// Pings without a reply, oldest first
     sent: VecDeque<Sent>,
+    loss: LossMeter,
+    series: Series,
     rtt: Option<Duration>,
     /// Smoothed deviation of the round trips from `rtt`
     variance: Duration,
@@ -134,51 +142,6 @@ pub struct Transmit {
     pub pad_to: u16,
 }
 
-/// Status of a path
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ProbeStatus {
-    /// Set if packets pass in both directions
-    pub up: bool,
-    /// Smoothed round-trip time
-    pub rtt: Option<Duration>,
-    /// Largest outer IP packet that passes; `None` during the first search, unchanged while the path is down
-    pub mtu: Option<u16>,
-    /// Time of the last heartbeat from the neighbor on this path
-    pub last_heard: Option<Instant>,
-    /// Reason that prevents the use of the path
-    pub reason: Option<ProbeReason>,
-}
-
-/// Reason that prevents the use of a path
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ProbeReason {
-    /// No heartbeat answered since the start
-    Unanswered,
-    /// No heartbeats from the neighbor
-    Silent,
-    /// The neighbor's heartbeats arrive, but it does not reply to those of this host
-    OneWay,
-    /// Replies arrive again, but not yet in enough consecutive rounds
-    Recovering,
-    /// The path is up, and the first search for its MTU is running
-    Searching,
-    /// The path is up, but packets of the smallest useful size did not pass in the last search
-    TooSmall,
-}
-
-impl fmt::Display for ProbeReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Unanswered => "no heartbeat answered yet",
-            Self::Silent => "heartbeats lost",
-            Self::OneWay => "heartbeats arrive but are not answered",
-            Self::Recovering => "recovering",
-            Self::Searching => "measuring path MTU",
-            Self::TooSmall => "path MTU too small",
-        })
-    }
-}
-
 /// Ping in flight
 struct Sent {
     sequence: u32,
@@ -203,6 +166,8 @@ impl PathProbe {
             id,
             sequence: 0,
             sent: VecDeque::new(),
+            loss: LossMeter::default(),
+            series: Series::default(),
             rtt: None,
             variance: Duration::ZERO,
             last_heard: None,
@@ -239,6 +204,9 @@ impl PathProbe {
                 self.received(now);
                 let size = ping.size.min(packet_size);
                 Ok(Some(Heartbeat::Pong(HeartbeatFields { size, ..ping })))
+            }
+            Heartbeat::Pong(pong) if pong.id == self.id && self.series.answered(pong.sequence, now) => {
+                Ok(None)
             }
             Heartbeat::Pong(pong) => {
                 let matching = self.sent.iter().position(|sent| sent.sequence == pong.sequence);
@@ -279,6 +247,9 @@ impl PathProbe {
             .liveness
             .handle_timeout(now, self.retry_gap(), full.is_some());
         if let Some(tries) = tries {
+            if tries.is_first && self.liveness.is_up() && self.search.mtu().is_some() {
+                self.loss.sent(self.sequence, full.unwrap_or(0));
+            }
             if tries.small {
                 self.ping(0, tries.round, now);
             }
@@ -345,6 +316,23 @@ impl PathProbe {
             last_heard: self.last_heard,
             reason,
         }
+    }
+
+    /// Returns the loss among the latest pings; none while the path is down, or new
+    pub fn loss(&self) -> Option<Loss> {
+        self.loss.loss().filter(|_| self.liveness.is_up())
+    }
+
+    /// Sends an additional ping, whether the path is up or not; omits it above a rate that could harm the neighbor
+    pub fn ping_in_series(&mut self, series: u32, now: Instant) {
+        if !self.frozen && self.series.admit(series, self.sequence, now) {
+            self.transmit(0);
+        }
+    }
+
+    /// Returns the round trip of each ping of a series; none for a ping without a reply
+    pub fn round_trips(&self, series: u32) -> Vec<Option<Duration>> {
+        self.series.round_trips(series)
     }
 
     /// Changes the use of the path
@@ -430,6 +418,7 @@ impl PathProbe {
     pub fn freeze(&mut self) {
         self.frozen = true;
         self.sent.clear();
+        self.loss.excuse();
     }
 
     /// Resumes the probe with an immediate round; rounds during the suspension do not count as failed
@@ -466,6 +455,10 @@ impl PathProbe {
         }));
         self.liveness.set_in_flight(self.in_flight());
         let was_up = self.liveness.is_up();
+        if !was_up {
+            self.loss.excuse();
+        }
+        self.loss.answered(sent.sequence, sent.size);
         let full = sent.size != 0 && size >= sent.size;
         let is_path_mtu = full && Some(sent.size) >= self.search.mtu();
         if is_path_mtu {
@@ -501,6 +494,7 @@ impl PathProbe {
         let size = self.search.handle_timeout(now, self.probe_timeout());
         if self.search.mtu() != before {
             self.liveness.size_changed();
+            self.loss.excuse();
         }
         if let Some(size) = size {
             let round = self.liveness.round();
@@ -509,6 +503,22 @@ impl PathProbe {
     }
 
     fn ping(&mut self, size: u16, round: u64, now: Instant) {
+        let Some(sequence) = self.transmit(size) else {
+            return;
+        };
+        if self.sent.len() == MAX_SENT {
+            self.sent.pop_front();
+        }
+        self.sent.push_back(Sent {
+            sequence,
+            at: now,
+            size,
+            round,
+        });
+    }
+
+    /// Queues a ping and returns its sequence; none if the queue is full
+    fn transmit(&mut self, size: u16) -> Option<u32> {
         let sequence = self.sequence;
         self.sequence = self.sequence.wrapping_add(1);
         let fields = HeartbeatFields {
@@ -516,21 +526,13 @@ impl PathProbe {
             sequence,
             size,
         };
-        if self.transmits.len() < MAX_TRANSMITS {
+        (self.transmits.len() < MAX_TRANSMITS).then(|| {
             self.transmits.push_back(Transmit {
                 heartbeat: Heartbeat::Ping(fields),
                 pad_to: size,
             });
-            if self.sent.len() == MAX_SENT {
-                self.sent.pop_front();
-            }
-            self.sent.push_back(Sent {
-                sequence,
-                at: now,
-                size,
-                round,
-            });
-        }
+            sequence
+        })
     }
 
     /// Returns the number of rounds that may be in flight at a time

@@ -18,7 +18,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::PathReason;
+use api::{PathPing, PathReason};
 use fallback_sleeve::Opener;
 use fallback_sleeve::datagram::SessionId;
 use fallback_sleeve::rekey::KeyMessageError;
@@ -103,6 +103,7 @@ pub(crate) struct View {
     pub(crate) is_cut_off: bool,
     pub(crate) mtu: Option<u16>,
     pub(crate) rtt: Option<Duration>,
+    pub(crate) loss: BTreeMap<PathKind, api::Loss>,
     pub(crate) traffic: api::Traffic,
     pub(crate) reconnects: u64,
 }
@@ -331,6 +332,27 @@ impl Neighbors {
     /// Returns the data of a neighbor for `status connections`
     pub(crate) fn view(&self, peer: PeerName) -> Option<View> {
         Some(self.all.get(&peer)?.view())
+    }
+
+    /// Sends an additional ping on each path to a neighbor
+    pub(crate) fn ping(&mut self, peer: PeerName, series: u32, now: Instant) {
+        self.with(peer, now, |neighbor, _rng| {
+            neighbor.probes.ping_in_series(series, now)
+        });
+    }
+
+    /// Returns the results of a series of pings so far; none unless the peer is a neighbor
+    pub(crate) fn pings(&self, peer: PeerName, series: u32) -> Option<Vec<PathPing>> {
+        let neighbor = self.all.get(&peer)?;
+        let in_use = neighbor.published().map(Path::kind);
+        let micros = |rtt: &Duration| u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX);
+        let paths = neighbor.probes.round_trips(series).map(|(path, rtts)| PathPing {
+            path,
+            in_use: in_use == Some(path),
+            sent: rtts.len(),
+            rtts_us: rtts.iter().flatten().map(micros).collect(),
+        });
+        Some(paths.collect())
     }
 
     /// Returns the number of neighbors that use the sleeve although the settings of both hosts allow fastdp

@@ -45,7 +45,7 @@ pub(super) struct Neighbor {
     offer: Offer,
     /// Index in session ids
     slot: u16,
-    probes: Probes,
+    pub(super) probes: Probes,
     fastdp: HeartbeatChannel<IpAddr>,
     sleeve: HeartbeatChannel<SocketAddr>,
     /// Address that the neighbor has proved for fastdp
@@ -361,6 +361,7 @@ impl Neighbor {
             is_cut_off: self.announcer.is_cut_off(),
             mtu: choice.mtu,
             rtt: path.and_then(|path| self.probes.rtt(path)),
+            loss: self.probes.loss(),
             traffic: (&self.session.traffic).into(),
             reconnects: self.reconnects,
         }

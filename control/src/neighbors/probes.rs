@@ -1,11 +1,12 @@
 //! Probes of both paths to a neighbor.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use gossip::{KernelPath, Offer};
 use model::PathKind;
 use overlay::Health;
-use path::probe::{Output, PathProbe, PathUse, ProbeConfig, ProbeReason, ProbeStatus, Transmit};
+use path::probe::{Loss, Output, PathProbe, PathUse, ProbeConfig, ProbeReason, ProbeStatus, Transmit};
 use rand::CryptoRng;
 
 use super::settings::{Link, Settings};
@@ -161,6 +162,35 @@ impl Probes {
 
     pub(super) fn rtt(&self, kind: PathKind) -> Option<Duration> {
         self.status(kind)?.rtt
+    }
+
+    /// Returns the loss on each path that is up
+    pub(super) fn loss(&self) -> BTreeMap<PathKind, api::Loss> {
+        let loss = self.all().filter_map(|(kind, probe)| {
+            let Loss {
+                sent,
+                lost,
+                is_high: high,
+            } = probe.loss()?;
+            Some((kind, api::Loss { sent, lost, high }))
+        });
+        loss.collect()
+    }
+
+    /// Sends an additional ping on each path
+    pub(super) fn ping_in_series(&mut self, series: u32, now: Instant) {
+        self.each(|probe| probe.ping_in_series(series, now));
+    }
+
+    /// Returns the round trips of a series on each path
+    pub(super) fn round_trips(&self, series: u32) -> impl Iterator<Item = (PathKind, Vec<Option<Duration>>)> {
+        self.all()
+            .map(move |(kind, probe)| (kind, probe.round_trips(series)))
+    }
+
+    fn all(&self) -> impl Iterator<Item = (PathKind, &PathProbe)> {
+        let fastdp = self.fastdp.iter().map(|probe| (PathKind::Fastdp, probe));
+        fastdp.chain([(PathKind::Sleeve, &self.sleeve)])
     }
 
     fn status(&self, kind: PathKind) -> Option<ProbeStatus> {

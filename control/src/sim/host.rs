@@ -38,6 +38,7 @@ pub(crate) struct Setup {
     pub(crate) address: Option<IpAddr>,
     pub(crate) underlay_mtu: u16,
     pub(crate) overlay_mtu: Option<u16>,
+    pub(crate) dns_domain: Option<&'static str>,
 }
 
 impl Setup {
@@ -47,6 +48,7 @@ impl Setup {
         address: None,
         underlay_mtu: 1500,
         overlay_mtu: None,
+        dns_domain: None,
     };
 }
 
@@ -251,7 +253,10 @@ impl Host {
             restart_grace: Timers::default().restart_grace,
             stop_grace: super::STOP_GRACE,
             ipam: self.ipam.clone(),
-            dns_domain: Domain::default(),
+            dns_domain: self
+                .setup
+                .dns_domain
+                .map_or_else(Domain::default, |domain| domain.parse().unwrap()),
             has_names: true,
         };
         let passwords = Passwords::of(setup.password.then(|| Psk::new(Zeroizing::new([7; 32]))));

@@ -6,7 +6,7 @@ use api::{Connection, ConnectionState, IpamStatus, PathReason, Problem, ProblemK
 
 use crate::plane::ControlPlane;
 
-/// Returns a problem for each connected peer without a path, and one if no peer is connected at all
+/// Returns a problem for each connected peer without a path or with a high loss, and one if no peer is connected at all
 pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Instant) -> Vec<Problem> {
     let mut connections = super::connections(plane, now);
     // A host that this one refused is neither a neighbor nor a target.
@@ -20,6 +20,7 @@ pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Ins
     if plane.config.fastdp.is_supported() {
         problems.extend(connections.iter().find_map(without_tunnel));
     }
+    problems.extend(connections.iter().filter_map(lossy));
     problems.extend(alone(&connections));
     problems.extend(ipam.filter(|_| connections.is_empty()).and_then(deserted));
     problems
@@ -33,6 +34,20 @@ fn without_path(connection: &Connection, plane: &ControlPlane) -> Option<Problem
         kind: ProblemKind::Path,
         subject: peer.to_string(),
         message: format!("no path to its containers: {}", view.reason.unwrap_or_default()),
+    })
+}
+
+fn lossy(connection: &Connection) -> Option<Problem> {
+    let (peer, path) = (connection.peer.as_ref()?, connection.path?);
+    let loss = connection.loss_in_use().filter(|loss| loss.high)?;
+    (connection.state == ConnectionState::Established).then(|| Problem {
+        kind: ProblemKind::Loss,
+        subject: peer.to_string(),
+        message: format!(
+            "the path ({path}) loses packets, {} of the latest {} heartbeats: look for an overloaded or faulty link, or a \
+             limit on UDP, between both hosts; weavectl ping measures each path",
+            loss.lost, loss.sent
+        ),
     })
 }
 

@@ -5,6 +5,7 @@ mod connectivity;
 mod drops;
 mod flows;
 mod meter;
+mod names;
 mod path_audit;
 
 use std::ops::Bound;
@@ -44,7 +45,7 @@ impl ControlPlane {
             problems: [
                 connectivity::problems(self, ipam.as_ref(), now),
                 address_problems(self),
-                Vec::from_iter(names_problem(self)),
+                names::problems(self),
             ]
             .concat(),
             ipam,
@@ -127,14 +128,6 @@ fn security(plane: &ControlPlane) -> Security {
     }
 }
 
-fn names_problem(plane: &ControlPlane) -> Option<api::Problem> {
-    plane.names.state.is_full().then(|| api::Problem {
-        kind: api::ProblemKind::TableFull,
-        subject: "names".to_owned(),
-        message: format!("new containers get none, because {}", dns::AddError::Full),
-    })
-}
-
 fn names_fill(plane: &ControlPlane) -> NamesFill {
     let fill = plane.names.state.fill();
     NamesFill {
@@ -182,6 +175,7 @@ fn connection(
         mtu: view.as_ref().and_then(|view| view.mtu),
         encrypted: (plane.config.encryption && state.is_neighbor()).then_some(status.encrypted),
         rtt_us: view.as_ref().and_then(|view| view.rtt).map(micros),
+        loss: view.as_ref().map(|view| view.loss.clone()).unwrap_or_default(),
         error,
         retry_in_ms: retry_in.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),
         reconnects: view.as_ref().map_or(0, |view| view.reconnects),

@@ -9,20 +9,24 @@ use std::time::{Duration, Instant};
 
 use api::{
     Attachment, Connection, ConnectionState, Datapath, MacEntry, OffloadTest, PeerRef, Problem, ProblemKind,
-    StatusReport, routes,
+    Route, StatusReport, routes,
 };
+use api_client::ClientError;
 use ipnetwork::Ipv4Network;
 use model::{Mac, PathKind, Target};
+use nix::sys::statvfs::{FsFlags, Statvfs, statvfs};
 use options::{DEFAULT_PORT, DEFAULT_RANGE, LOCAL_DNS};
+use serde::de::DeserializeOwned;
 
 use super::forward_chains::{self, DroppingChain};
-use super::remote::{self, Remote};
+use super::remote::{self, DnsReply, Remote};
 use crate::daemon::{Daemon, PEERS_AT_ONCE};
 use crate::docker;
 use crate::events::unix_ms;
-use crate::host_status::{Agent, SocketTest};
-use crate::launch::{find_agent, test_socket};
+use crate::host_status::Agent;
+use crate::launch::find_agent;
 use crate::net_devices;
+use crate::socket_test::SocketTest;
 
 /// Default name of the datapath or bridge
 const DEVICE: &str = "weave";
@@ -47,11 +51,14 @@ pub(super) struct Facts {
     pub(super) status: Option<StatusReport>,
     /// Reason for which there is no status
     pub(super) no_status: Option<String>,
+    /// weaved runs, but does not respond
+    pub(super) is_hanging: bool,
     pub(super) connections: Vec<Connection>,
     pub(super) agent: Option<Agent>,
     /// Docker's API; none if it is not installed
     pub(super) docker: Option<SocketTest>,
-    pub(super) has_tun: bool,
+    /// Reason for which the device for TAPs cannot be opened
+    pub(super) tun_error: Option<String>,
     pub(super) has_openvswitch: bool,
     pub(super) has_vxlan: bool,
     /// This host has a VRF
@@ -66,6 +73,7 @@ pub(super) struct Facts {
     pub(super) conntrack_dropped: u64,
     /// Free bytes of the file system with the state
     pub(super) free_disk: Option<u64>,
+    pub(super) is_disk_read_only: bool,
     pub(super) machine_id: Option<String>,
     /// A stopped weaved left its state, with which it continues
     pub(super) has_state: bool,
@@ -86,8 +94,10 @@ pub(super) struct Facts {
     pub(super) broadcast_rate: Option<u64>,
     /// Learned MAC addresses
     pub(super) macs: Vec<MacEntry>,
-    /// Upstream DNS servers; true for each that responds
-    pub(super) resolvers: Vec<(SocketAddr, bool)>,
+    /// Upstream DNS servers, each with its reply to a query
+    pub(super) resolvers: Vec<(SocketAddr, DnsReply)>,
+    /// Addresses of the DNS server of weaved, each with its reply to a query
+    pub(super) dns_listeners: Vec<(SocketAddr, DnsReply)>,
     /// Another program has the port of the DNS server; only read if weaved does not run
     pub(super) is_dns_port_taken: bool,
     /// Route into the default range of containers, with its device
@@ -108,44 +118,48 @@ impl Facts {
     pub(super) fn read(daemon: &Daemon, peers: &[Target], port: Option<u16>) -> Self {
         let checksum_errors_before = checksum_errors();
         let status = daemon.call(&routes::STATUS);
+        let is_hanging = matches!(status, Err(ClientError::Timeout { .. }));
         let (status, no_status) = match status {
             Ok(status) => (Some(status), None),
             Err(error) => (None, Some(error.to_string())),
         };
-        let is_running = status.is_some();
+        let is_running = status.is_some() || is_hanging;
+        // Each further request would wait for its time limit.
+        let responding = (!is_hanging).then_some(daemon);
         let state = status
             .as_ref()
             .and_then(|status| Some(status.store.as_ref()?.path.clone()));
         let port = port
             .or_else(|| Some(status.as_ref()?.router.port))
             .unwrap_or(DEFAULT_PORT);
-        let connections = daemon.call(&routes::CONNECTIONS).unwrap_or_default();
+        let connections = list(responding, &routes::CONNECTIONS);
         let agent = find_agent(daemon.socket());
-        let upstream = status
-            .iter()
-            .flat_map(|status| &status.dns)
-            .flat_map(|dns| &dns.upstream);
-        let upstream = upstream.filter_map(|server| server.parse().ok());
+        let dns = status.as_ref().and_then(|status| status.dns.as_ref());
+        let disk = file_system(state.as_deref().unwrap_or("/var/lib/weave"));
         Self {
             no_status,
+            is_hanging,
             neighbors: neighbors(daemon, &connections),
             offloads: offloads(daemon, &connections),
             connections,
-            containers: daemon.call(&routes::CONTAINERS).unwrap_or_default(),
-            broadcast_rate: broadcast_rate(daemon),
-            macs: daemon.call(&routes::MACS).unwrap_or_default(),
-            resolvers: upstream
-                .map(|server| (server, remote::resolver_responds(server)))
-                .collect(),
+            containers: list(responding, &routes::CONTAINERS),
+            broadcast_rate: responding.and_then(broadcast_rate),
+            macs: list(responding, &routes::MACS),
+            resolvers: dns
+                .map(|dns| remote::query_all(&dns.upstream, "."))
+                .unwrap_or_default(),
+            dns_listeners: dns
+                .map(|dns| remote::query_all(&dns.listening, &dns.domain))
+                .unwrap_or_default(),
             is_dns_port_taken: !is_running && is_taken(UdpSocket::bind(LOCAL_DNS)),
             overlapping_route: overlapping_route(),
             forward_chains: forward_chains::read(device(status.as_ref())),
             docker: match &agent {
                 Some(agent) => agent.engine.clone(),
-                None => test_socket(docker::SOCKET).filter(|_| Path::new(docker::SOCKET).exists()),
+                None => SocketTest::of_docker(docker::SOCKET).filter(|_| Path::new(docker::SOCKET).exists()),
             },
             agent,
-            has_tun: Path::new("/dev/net/tun").exists(),
+            tun_error: tun_error(),
             has_openvswitch: Path::new("/sys/module/openvswitch").exists(),
             has_vxlan: Path::new("/sys/module/vxlan").exists(),
             has_vrf: crate::process::output("ip", &["-o", "link", "show", "type", "vrf"])
@@ -156,7 +170,10 @@ impl Facts {
             conntrack: number("/proc/sys/net/netfilter/nf_conntrack_count")
                 .zip(number("/proc/sys/net/netfilter/nf_conntrack_max")),
             conntrack_dropped: conntrack_dropped(),
-            free_disk: free_disk(state.as_deref().unwrap_or("/var/lib/weave")),
+            free_disk: disk.map(|disk| disk.blocks_available() * disk.fragment_size()),
+            // A running weaved reports its own writes, and may see other mounts.
+            is_disk_read_only: !is_running
+                && disk.is_some_and(|disk| disk.flags().contains(FsFlags::ST_RDONLY)),
             machine_id: fs::read_to_string("/etc/machine-id")
                 .ok()
                 .map(|id| id.trim().to_owned()),
@@ -180,6 +197,13 @@ pub(super) fn device(status: Option<&StatusReport>) -> &str {
         Some(Datapath::Fastdp { name, .. } | Datapath::Bridge { name, .. }) => name.as_str(),
         None => DEVICE,
     }
+}
+
+/// Returns a list of weaved; an empty one if it does not respond
+fn list<T: DeserializeOwned>(daemon: Option<&Daemon>, route: &Route<(), Vec<T>>) -> Vec<T> {
+    daemon
+        .and_then(|daemon| daemon.call(route).ok())
+        .unwrap_or_default()
 }
 
 fn number(path: &str) -> Option<u64> {
@@ -218,10 +242,19 @@ fn conntrack_dropped() -> u64 {
     values.sum()
 }
 
-fn free_disk(path: &str) -> Option<u64> {
-    let existing = Path::new(path).ancestors().find(|path| path.exists())?;
-    let stat = nix::sys::statvfs::statvfs(existing).ok()?;
-    Some(stat.blocks_available() * stat.fragment_size())
+fn file_system(path: &str) -> Option<Statvfs> {
+    statvfs(Path::new(path).ancestors().find(|path| path.exists())?).ok()
+}
+
+/// Returns the reason for which the device cannot be opened; a missing permission says nothing about weaved's
+fn tun_error() -> Option<String> {
+    let error = fs::File::options()
+        .read(true)
+        .write(true)
+        .open("/dev/net/tun")
+        .err()?;
+    (error.kind() != io::ErrorKind::PermissionDenied || nix::unistd::geteuid().is_root())
+        .then(|| error.to_string())
 }
 
 fn clock_synchronized() -> Option<bool> {

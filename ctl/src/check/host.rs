@@ -3,7 +3,8 @@
 use api::{Datapath, ProblemKind, StoreState};
 
 use super::{Check, Facts};
-use crate::host_status::{AgentState, START_DOCKER, SocketTest};
+use crate::host_status::{Agent, AgentState, docker_remedy};
+use crate::socket_test::SocketTest;
 use crate::text::units::duration;
 
 /// Largest difference between the clocks of two hosts without a warning, in seconds
@@ -39,13 +40,21 @@ fn weaved(facts: &Facts) -> Check {
                 .map_or_else(String::new, |pid| format!(" as process {pid}"));
             Check::ok("weaved", format!("version {} runs{pid}", status.version))
         }
+        (None, Some(error)) if facts.is_hanging => Check::failed(
+            "weaved",
+            format!("{error}; see weavectl logs, kill its process, then run weavectl launch"),
+        ),
         (None, Some(error)) => Check::warning("weaved", error.clone()),
         (None, None) => Check::skipped("weaved", "unknown state"),
     }
 }
 
 fn docker(facts: &Facts) -> Check {
-    socket("docker", facts.docker.as_ref(), START_DOCKER)
+    socket(
+        "docker",
+        facts.docker.as_ref(),
+        facts.docker.as_ref().map_or("", docker_remedy),
+    )
 }
 
 fn docker_driver(facts: &Facts) -> Check {
@@ -63,6 +72,9 @@ fn socket(id: &'static str, test: Option<&SocketTest>, remedy: &str) -> Check {
 
 fn weave_docker(facts: &Facts) -> Check {
     let id = "weave_docker";
+    if let Some(hang) = facts.agent.as_ref().and_then(Agent::hang) {
+        return Check::failed(id, format!("weave-docker {hang}"));
+    }
     match facts.agent.as_ref().map(|agent| agent.state) {
         None => Check::skipped(id, "weave-docker was not launched"),
         Some(AgentState::Running) => Check::ok(id, "weave-docker runs"),
@@ -74,11 +86,11 @@ fn weave_docker(facts: &Facts) -> Check {
 }
 
 fn tun(facts: &Facts) -> Check {
-    match facts.has_tun {
-        true => Check::ok("tun", "/dev/net/tun exists"),
-        false => Check::failed(
+    match &facts.tun_error {
+        None => Check::ok("tun", "/dev/net/tun is usable"),
+        Some(error) => Check::failed(
             "tun",
-            "there is no /dev/net/tun; load the kernel module: modprobe tun",
+            format!("cannot open /dev/net/tun: {error}; load the kernel module: modprobe tun"),
         ),
     }
 }
@@ -112,6 +124,12 @@ fn disk(facts: &Facts) -> Check {
     if let Some(store) = store.filter(|store| store.state != StoreState::Ok) {
         let message = store.message.clone().unwrap_or_else(|| "writes fail".to_owned());
         return Check::failed(id, format!("{}: {message}", store.path));
+    }
+    if facts.is_disk_read_only {
+        return Check::failed(
+            id,
+            "the disk with the state of weaved is read-only: mount it writable",
+        );
     }
     match facts.free_disk {
         None => Check::skipped(id, "cannot read the free space"),
@@ -168,6 +186,7 @@ fn machine_id(facts: &Facts) -> Check {
 
 fn ports(facts: &Facts) -> Check {
     match facts.taken_ports.as_slice() {
+        _ if facts.is_hanging => Check::skipped("ports", "weaved does not respond"),
         [] => Check::ok("ports", "the ports of weaved are available"),
         taken => Check::failed(
             "ports",
@@ -183,7 +202,7 @@ fn leftovers(facts: &Facts) -> Check {
     let id = "devices";
     let is_ours = |device: &&String| DEVICES.iter().any(|start| device.starts_with(start));
     let ours: Vec<&str> = facts.devices.iter().filter(is_ours).map(String::as_str).collect();
-    match (facts.status.is_some(), ours.as_slice()) {
+    match (facts.status.is_some() || facts.is_hanging, ours.as_slice()) {
         (true, _) => Check::ok(id, format!("{} devices of weaved", ours.len())),
         (false, []) => Check::ok(id, "no devices of an earlier weaved"),
         (false, _) if facts.has_state => Check::ok(

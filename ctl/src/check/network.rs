@@ -7,6 +7,7 @@ use options::{DEFAULT_RANGE, LOCAL_DNS};
 
 use super::facts::device;
 use super::forward_chains::DroppingChain;
+use super::remote::DnsReply;
 use super::{Check, Facts};
 use crate::text::units::duration;
 
@@ -40,7 +41,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
             looped(facts, status),
             range(status),
             stations(facts),
-            dns(status),
+            dns(facts, status),
             password(status),
         ]);
         checks.extend(leases(status));
@@ -48,9 +49,13 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         checks.extend(repairs(status));
         checks.extend(problems(status));
         checks.extend(
-            [ProblemKind::Firewall, ProblemKind::TableFull]
-                .into_iter()
-                .filter_map(|kind| Some(Check::failed(kind.id(), problems_of(status, &[kind])?))),
+            [
+                ProblemKind::Firewall,
+                ProblemKind::TableFull,
+                ProblemKind::DnsDomain,
+            ]
+            .into_iter()
+            .filter_map(|kind| Some(Check::failed(kind.id(), problems_of(status, &[kind])?))),
         );
     } else {
         checks.extend(before_launch(facts));
@@ -319,20 +324,28 @@ fn before_launch(facts: &Facts) -> [Check; 2] {
     [range, dns]
 }
 
-fn resolver(&(server, responds): &(SocketAddr, bool)) -> Check {
-    let check = match responds {
-        true => Check::ok("dns_upstream", "responds to queries"),
-        false => Check::warning(
-            "dns_upstream",
-            "does not respond: correct /etc/resolv.conf, or launch with --dns-upstream",
-        ),
+fn resolver(&(server, reply): &(SocketAddr, DnsReply)) -> Check {
+    let id = "dns_upstream";
+    let finding = match reply {
+        DnsReply::Answer => return Check::ok(id, "responds to queries").of(server.to_string()),
+        DnsReply::Refusal => "refuses a query for the root zone",
+        DnsReply::Failure => "fails to resolve the root zone",
+        DnsReply::Silence => "does not respond",
     };
-    check.of(server.to_string())
+    let text = format!("{finding}: correct /etc/resolv.conf, or launch with --dns-upstream");
+    Check::warning(id, text).of(server.to_string())
 }
 
-fn dns(status: &StatusReport) -> Check {
+fn dns(facts: &Facts, status: &StatusReport) -> Check {
     let id = "dns";
-    let problem = problems_of(status, &[ProblemKind::DnsAddress]);
+    let silent = facts
+        .dns_listeners
+        .iter()
+        .find(|(_, reply)| *reply != DnsReply::Answer);
+    let silent = silent.map(|(address, _)| {
+        format!("the DNS server does not answer a query of this host at {address}: look for a packet filter or NAT rule")
+    });
+    let problem = problems_of(status, &[ProblemKind::DnsAddress]).or(silent);
     match (&status.dns, problem) {
         (None, _) => Check::skipped(id, "the DNS server is disabled (--no-dns)"),
         (Some(_), Some(problem)) => Check::failed(id, problem),
@@ -385,7 +398,11 @@ fn problems(status: &StatusReport) -> impl Iterator<Item = Check> {
     let is_uncovered = |kind| {
         matches!(
             kind,
-            ProblemKind::Switch | ProblemKind::Tap | ProblemKind::Container | ProblemKind::Unknown
+            ProblemKind::Switch
+                | ProblemKind::Tap
+                | ProblemKind::Container
+                | ProblemKind::Port
+                | ProblemKind::Unknown
         )
     };
     let problems = status

@@ -1,6 +1,8 @@
 //! Checks of the connections to other hosts.
 
-use api::{Connection, ConnectionState, HandshakeFailure, OffloadTest, PathReason, ProblemKind};
+use api::{
+    Connection, ConnectionState, HandshakeFailure, Loss, OffloadTest, PathReason, Problem, ProblemKind,
+};
 use model::PathKind;
 
 use super::{Check, Facts};
@@ -52,7 +54,12 @@ fn connection(facts: &Facts, connection: &Connection) -> Vec<Check> {
         }
         ConnectionState::Pending | ConnectionState::Established => {
             let tcp = Check::ok("tcp", "control connection established");
-            vec![tcp, udp(facts, connection), mtu(facts, connection)]
+            vec![
+                tcp,
+                udp(facts, connection),
+                mtu(facts, connection),
+                loss(facts, connection),
+            ]
         }
     };
     checks.into_iter().map(|check| check.of(peer.clone())).collect()
@@ -61,11 +68,7 @@ fn connection(facts: &Facts, connection: &Connection) -> Vec<Check> {
 /// Judges the path of frames; its heartbeats are answered only if both directions work
 fn udp(facts: &Facts, connection: &Connection) -> Check {
     let id = "path";
-    let subject = connection.peer.as_ref().map(ToString::to_string);
-    if let Some(problem) = facts
-        .problems(ProblemKind::WrongPath)
-        .find(|problem| Some(&problem.subject) == subject.as_ref())
-    {
+    if let Some(problem) = problem_of(facts, connection, ProblemKind::WrongPath) {
         return Check::failed(id, problem.message.clone());
     }
     let reason = connection.reason.clone().unwrap_or_default();
@@ -83,6 +86,25 @@ fn udp(facts: &Facts, connection: &Connection) -> Check {
         }
         Some(path) => Check::ok(id, format!("{path} works in both directions")),
     }
+}
+
+fn loss(facts: &Facts, connection: &Connection) -> Check {
+    let id = "loss";
+    match (
+        problem_of(facts, connection, ProblemKind::Loss),
+        connection.loss_in_use(),
+    ) {
+        (Some(problem), _) => Check::failed(id, problem.message.clone()),
+        (None, Some(Loss { sent, lost, .. })) => {
+            Check::ok(id, format!("{lost} of the latest {sent} heartbeats were lost"))
+        }
+        (None, None) => Check::skipped(id, "not measured yet"),
+    }
+}
+
+fn problem_of<'a>(facts: &'a Facts, connection: &Connection, kind: ProblemKind) -> Option<&'a Problem> {
+    let subject = connection.peer.as_ref()?.to_string();
+    facts.problems(kind).find(|problem| problem.subject == subject)
 }
 
 /// Judges packets that network cards segment, unlike heartbeats and pings

@@ -1,4 +1,4 @@
-//! Requests to other machines: hosts that are not peers yet, and upstream DNS servers.
+//! Requests to other machines: hosts that are not peers yet, and DNS servers.
 
 use std::io::{self, Read as _};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _, UdpSocket};
@@ -15,8 +15,18 @@ const DIAL: Duration = Duration::from_secs(3);
 /// Time limit for a DNS response
 const DNS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Recursive query for the name servers of the root zone (RFC 1035 section 4.1)
-const ROOT_QUERY: [u8; 17] = [0x77, 0x63, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1];
+/// Header of a recursive query, and its end for the type NS (RFC 1035 section 4.1)
+const QUERY: ([u8; 12], [u8; 5]) = ([0x77, 0x63, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0], [0, 0, 2, 0, 1]);
+
+/// Reaction of a DNS server to a query
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DnsReply {
+    /// Records, or the statement that there are none
+    Answer,
+    Refusal,
+    Failure,
+    Silence,
+}
 
 /// Program on the control port of another host
 #[derive(Debug)]
@@ -72,14 +82,34 @@ fn connect(peer: &Target, default_port: u16) -> Result<TcpStream, String> {
     Err(error)
 }
 
-/// Returns true if a DNS server sends any response to a query
-pub(super) fn resolver_responds(server: SocketAddr) -> bool {
-    let query = || {
-        let socket = UdpSocket::bind((unspecified_like(server.ip()), 0))?;
-        socket.connect(server)?;
-        socket.set_read_timeout(Some(DNS_TIMEOUT))?;
-        socket.send(&ROOT_QUERY)?;
-        socket.recv(&mut [0; 512])
-    };
-    query().is_ok()
+/// Asks each DNS server for the name servers of a zone, all at once
+pub(super) fn query_all(servers: &[String], zone: &str) -> Vec<(SocketAddr, DnsReply)> {
+    let labels = zone.split('.').filter(|label| !label.is_empty());
+    let name = labels.flat_map(|label| [label.len() as u8].into_iter().chain(label.bytes()));
+    let message: Vec<u8> = QUERY.0.into_iter().chain(name).chain(QUERY.1).collect();
+    let message = message.as_slice();
+    std::thread::scope(|scope| {
+        let servers = servers.iter().filter_map(|server| server.parse().ok());
+        let ask = |server| scope.spawn(move || (server, query(server, message).unwrap_or(DnsReply::Silence)));
+        let queries: Vec<_> = servers.map(ask).collect();
+        queries
+            .into_iter()
+            .filter_map(|query| query.join().ok())
+            .collect()
+    })
+}
+
+/// Sends a query, and repeats it once: a single datagram may be lost
+fn query(server: SocketAddr, message: &[u8]) -> io::Result<DnsReply> {
+    let socket = UdpSocket::bind((unspecified_like(server.ip()), 0))?;
+    socket.connect(server)?;
+    socket.set_read_timeout(Some(DNS_TIMEOUT))?;
+    let mut header = [0xff; 4];
+    let mut exchange = || socket.send(message).and_then(|_sent| socket.recv(&mut header));
+    exchange().or_else(|_lost| exchange())?;
+    Ok(match header[3] & 0xf {
+        0 | 3 => DnsReply::Answer,
+        5 => DnsReply::Refusal,
+        _ => DnsReply::Failure,
+    })
 }

@@ -1,13 +1,31 @@
 use serde_json::json;
 
 use super::*;
-use crate::host_status::SocketTest;
+use crate::host_status::{Agent, AgentState};
+use crate::socket_test::SocketTest;
 
 fn socket(error: Option<&str>) -> Option<SocketTest> {
     Some(SocketTest {
         address: "unix:///run/docker.sock".to_owned(),
         error: error.map(str::to_owned),
+        hangs: error == Some("hangs"),
     })
+}
+
+fn agent(engine: Option<&str>, proxy: Option<&str>) -> Option<Agent> {
+    Some(Agent {
+        state: AgentState::Running,
+        listening: Vec::new(),
+        engine: socket(engine),
+        driver: socket(None),
+        proxy: socket(proxy),
+    })
+}
+
+fn add_problem(facts: &mut Facts, kind: &str) {
+    let problem = json!({ "kind": kind, "subject": "7a:00:00:00:00:02(h2)", "message": "" });
+    let problems = &mut facts.status.as_mut().unwrap().problems;
+    problems.push(serde_json::from_value(problem).unwrap());
 }
 
 fn container(n: u8) -> api::Attachment {
@@ -45,7 +63,6 @@ fn healthy() -> Facts {
     Facts {
         status: serde_json::from_value(status).unwrap(),
         connections: serde_json::from_value(connections).unwrap(),
-        has_tun: true,
         docker: socket(None),
         containers: vec![container(1)],
         neighbors: vec![facts::Neighbor {
@@ -78,7 +95,29 @@ fn a_healthy_host_has_neither_warnings_nor_failures() {
 #[test]
 fn each_fault_has_its_check() {
     type Change = fn(&mut Facts);
-    let changes: [(&str, Outcome, Change); 23] = [
+    let changes: [(&str, Outcome, Change); 31] = [
+        ("weave_docker", Outcome::Failed, |facts| {
+            facts.agent = agent(None, Some("hangs"))
+        }),
+        ("docker", Outcome::Failed, |facts| {
+            facts.docker = socket(Some("hangs"));
+            facts.agent = agent(Some("hangs"), Some("hangs"));
+        }),
+        ("weaved", Outcome::Failed, |facts| {
+            (facts.status, facts.no_status) = (None, Some("no response".to_owned()));
+            (facts.is_hanging, facts.has_vxlan) = (true, true);
+        }),
+        ("disk", Outcome::Failed, |facts| facts.is_disk_read_only = true),
+        ("dns", Outcome::Failed, |facts| {
+            facts.dns_listeners = vec![(options::LOCAL_DNS, remote::DnsReply::Silence)]
+        }),
+        ("dns_upstream", Outcome::Warning, |facts| {
+            facts.resolvers = vec![(options::LOCAL_DNS, remote::DnsReply::Refusal)]
+        }),
+        ("loss", Outcome::Failed, |facts| add_problem(facts, "loss")),
+        ("dns_domain", Outcome::Failed, |facts| {
+            add_problem(facts, "dns_domain")
+        }),
         ("docker", Outcome::Failed, |facts| {
             facts.docker = socket(Some("refused"))
         }),
@@ -92,7 +131,7 @@ fn each_fault_has_its_check() {
             facts.checksum_errors = [5, 6]
         }),
         ("dns_upstream", Outcome::Warning, |facts| {
-            facts.resolvers = vec![(options::LOCAL_DNS, false)]
+            facts.resolvers = vec![(options::LOCAL_DNS, remote::DnsReply::Silence)]
         }),
         ("duplicate_mac", Outcome::Failed, |facts| {
             facts.containers[0].mac = container(2).mac
@@ -103,7 +142,9 @@ fn each_fault_has_its_check() {
         ("loop", Outcome::Warning, |facts| {
             facts.broadcast_rate = Some(7000)
         }),
-        ("tun", Outcome::Failed, |facts| facts.has_tun = false),
+        ("tun", Outcome::Failed, |facts| {
+            facts.tun_error = Some("No such device".to_owned())
+        }),
         ("disk", Outcome::Failed, |facts| facts.free_disk = Some(1000)),
         ("clock", Outcome::Warning, |facts| {
             facts.clock_synchronized = Some(false)

@@ -66,6 +66,13 @@ impl Display for Connections<'_> {
             let names = peers.map(|peer| peer.map(|peer| peer.name.to_string()).unwrap_or_default());
             table.column(std::iter::once("NAME".to_owned()).chain(names));
         }
+        // Last, so that the other columns keep the places at which scripts expect them.
+        let loss = |connection: &Connection| Some(units::percent(connection.loss_in_use()?.ratio()));
+        let losses = connections
+            .iter()
+            .map(|connection| loss(connection).unwrap_or_default());
+        let header = std::iter::once("LOSS".to_owned());
+        table.column(header.chain(losses).chain(std::iter::repeat(String::new())));
         write!(f, "{table}")?;
         match relayed.len().checked_sub(RELAYED) {
             Some(1) => writeln!(f, "1 more peer is reached through others"),
@@ -165,6 +172,9 @@ mod tests {
                 "outbound": true, "address": "10.128.0.4:6783", "state": "established",
                 "peer": { "name": "f6:42:b8:5c:0b:04", "nickname": "host1" },
                 "path": "fastdp", "mtu": 1450, "rtt_us": 85, "path_since_ms": 7_980_000,
+                "loss": {
+                    "fastdp": { "sent": 50, "lost": 1, "high": false }, "sleeve": { "sent": 10, "lost": 5, "high": true },
+                },
                 "traffic": { "sent_bytes": 12_100_000, "received_bytes": 340 },
             },
             {
@@ -201,13 +211,13 @@ mod tests {
         assert_eq!(
             text(&connections, &routes),
             "\
-PEER   ADDRESS                 STATE         PATH               MTU   RTT      SENT    RECEIVED  RATE     SINCE  REASON
-host1  -> 10.128.0.4:6783      established   fastdp             1450  0.08 ms  12.1MB  340B      2.5MB/s  2h13m  -
-host3  <- 192.168.48.13:59999  established   sleeve, encrypted  1438  0.21 ms  0B      0B        -        -      encrypted
-host4  -> 192.168.48.11:6783   reconnecting  fastdp             1450  -        0B      0B        -        -      routes are kept for 4 s
-host2  <- 192.168.48.12:35659  pending       none               -     -        0B      0B        -        -      -
--      -> 192.168.48.99:6783   retrying      -                  -     -        -       -         -        -      no route to host, next attempt in 13 s
-host9  -                       relayed       -                  -     -        -       -         -        -      no direct connection; relayed by host3
+PEER   ADDRESS                 STATE         PATH               MTU   RTT      SENT    RECEIVED  RATE     SINCE  REASON                                  LOSS
+host1  -> 10.128.0.4:6783      established   fastdp             1450  0.08 ms  12.1MB  340B      2.5MB/s  2h13m  -                                       2%
+host3  <- 192.168.48.13:59999  established   sleeve, encrypted  1438  0.21 ms  0B      0B        -        -      encrypted                               -
+host4  -> 192.168.48.11:6783   reconnecting  fastdp             1450  -        0B      0B        -        -      routes are kept for 4 s                 -
+host2  <- 192.168.48.12:35659  pending       none               -     -        0B      0B        -        -      -                                       -
+-      -> 192.168.48.99:6783   retrying      -                  -     -        -       -         -        -      no route to host, next attempt in 13 s  -
+host9  -                       relayed       -                  -     -        -       -         -        -      no direct connection; relayed by host3  -
 "
         );
     }

@@ -155,8 +155,8 @@ mod tests {
         assert_eq!(
             tail,
             "
-PEER   ADDRESS           STATE        PATH    MTU   RTT  SENT  RECEIVED  RATE  SINCE  REASON  NAME
-host2  -> 10.0.0.2:6783  established  sleeve  1438  -    0B    0B        -     -      -       7a:00:00:00:00:02
+PEER   ADDRESS           STATE        PATH    MTU   RTT  SENT  RECEIVED  RATE  SINCE  REASON  NAME               LOSS
+host2  -> 10.0.0.2:6783  established  sleeve  1438  -    0B    0B        -     -      -       7a:00:00:00:00:02  -
 
 == peers
 PEER   NAME               ROUTE      NEIGHBORS

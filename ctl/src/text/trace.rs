@@ -2,7 +2,10 @@
 
 use std::fmt::{self, Display};
 
-use api::{Echo, PortState, Sighting, StationTable, TraceAction, TraceDecision, TraceHost, TraceStation};
+use api::{
+    Echo, PortState, Sighting, StationTable, TraceAction, TraceCauseKind, TraceDecision, TraceHost,
+    TraceStation,
+};
 
 use super::Table;
 use super::units::{bytes, duration, millis};
@@ -14,7 +17,12 @@ pub(crate) struct Trace<'a>(pub(crate) &'a api::Trace);
 impl Display for Trace<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(trace) = self;
+        let has = |kind| trace.causes.iter().any(|cause| cause.kind == kind);
         let result = match (trace.delivered, &trace.probe.echo) {
+            (Some(true), _) if has(TraceCauseKind::Loss) => {
+                "delivered, but other packets are lost".to_owned()
+            }
+            (Some(false), _) if has(TraceCauseKind::EchoIgnored) => "reachable, with a problem".to_owned(),
             (Some(true), Echo::Answered { rtt_us }) => format!("delivered in {}", millis(*rtt_us)),
             (Some(true), Echo::Unanswered | Echo::NotSent { .. }) => "delivered".to_owned(),
             (Some(false), Echo::Answered { .. }) => "reachable, with a problem".to_owned(),

@@ -60,6 +60,11 @@ pub(crate) fn bytes(bytes: u64) -> String {
     }
 }
 
+/// Returns a share from 0 to 1 as text such as `20%`
+pub(crate) fn percent(ratio: f64) -> String {
+    format!("{:.0}%", 100.0 * ratio)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

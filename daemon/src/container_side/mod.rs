@@ -146,6 +146,7 @@ pub(super) mod tests {
             master: None,
             hairpin: false,
             isolated: false,
+            blocked: false,
             peer: None,
             peer_netns: None,
             addresses: addresses.iter().map(|address| address.parse().unwrap()).collect(),

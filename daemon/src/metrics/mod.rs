@@ -189,6 +189,16 @@ fn peers(families: &mut Families, connections: &[Connection]) {
         "Path to a neighbor; 1 for the current path.",
         paths,
     );
+    let losses = neighbors.iter().flat_map(|(name, nickname, connection)| {
+        let labels = |path| [("peer", name.as_str()), ("nickname", *nickname), ("path", path)];
+        let paths = connection.loss.iter();
+        paths.map(move |(path, loss)| (labels(path.id()), loss.ratio()))
+    });
+    families.gauges(
+        "weave_peer_loss_ratio",
+        "Share of the latest 100 heartbeats on a path to a neighbor without a reply, from 0 to 1.",
+        losses,
+    );
     let of_each = |value: fn(&Connection) -> Option<f64>| {
         neighbors.iter().filter_map(move |(name, nickname, connection)| {
             let labels = [("peer", name.as_str()), ("nickname", *nickname)];

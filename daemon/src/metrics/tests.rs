@@ -69,6 +69,7 @@ fn host() -> (StatusReport, Vec<Connection>) {
             "mtu": 1450,
             "encrypted": path == "sleeve",
             "rtt_us": 1500,
+            "loss": { path: { "sent": 100, "lost": 25, "high": true } },
             "traffic": { "sent_packets": 1, "sent_bytes": 2, "received_packets": 3, "received_bytes": 4 },
         })
     };

@@ -191,6 +191,11 @@ impl Sleeve {
         &self.shared.tap
     }
 
+    /// Returns the number of known MAC addresses, and the size of their table
+    pub(crate) fn stations(&self) -> (usize, usize) {
+        (self.shared.macs.len(), self.shared.macs.capacity())
+    }
+
     /// Removes the MAC addresses of a peer
     pub(crate) fn forget_stations(&self, peer: ShortId) {
         self.shared.macs.forget_peer(peer);

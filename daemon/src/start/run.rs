@@ -86,6 +86,10 @@ impl Daemon {
         } = self.containers;
         let overlay_mtu = self.control.plane.config().overlay_mtu;
         tasks.spawn(self.app.clone().audit_paths(overlay_mtu, stop.clone()));
+        tasks.spawn(
+            stop.clone()
+                .run_until_cancelled_owned(self.app.clone().audit_switch()),
+        );
         tasks.spawn(self.control.run(shutdown.clone()));
         tasks.spawn(control_task::accept(
             self.listeners.control,

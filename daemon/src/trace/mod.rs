@@ -16,13 +16,14 @@ mod locate;
 mod offloads;
 mod probe;
 mod rules;
+mod settings;
 mod watch;
 
 use std::collections::BTreeSet;
 
 use api::{
-    ApiError, Attachment, ErrorKind, OffloadTest, PeerQuery, PeerStatus, Probe, Sighting, Trace, TraceDrop,
-    TraceHost, TraceRequest,
+    ApiError, Attachment, EndSettings, ErrorKind, OffloadTest, PeerQuery, PeerStatus, Probe, Sighting, Trace,
+    TraceDrop, TraceEnd, TraceHost, TraceRequest,
 };
 use control::QueryId;
 use link::NetnsRef;
@@ -35,6 +36,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::decide::{DecisionQuery, Origin};
 use self::locate::Found;
+use self::settings::SettingsQuery;
 pub(crate) use self::watch::Watches;
 use crate::app::App;
 use crate::control_task::{Input, unix_ms};
@@ -62,6 +64,8 @@ enum Query {
     Probe(ProbeQuery),
     /// Decide for a frame: [`api::TraceDecision`]
     Decide(DecisionQuery),
+    /// Read the route and the port of a container: [`api::EndSettings`]
+    Settings(SettingsQuery),
     /// List your containers: list of [`Attachment`]
     Containers,
     /// List those of your containers that follow this one and fit an answer: [`container_pages::Page`]
@@ -200,11 +204,7 @@ impl App {
             let seen = self.ask(host.peer.name, &Query::Sightings { mark }).await;
             host.sightings = seen.unwrap_or_default();
         }
-        let delivered = probed.as_ref().ok().map(|probe| {
-            let is_port_open = probe.tcp.is_none_or(|port| port == api::PortState::Open);
-            let is_whole = probe.large_echo.as_ref().is_none_or(api::Echo::is_answered);
-            probe.echo.is_answered() && is_port_open && is_whole
-        });
+        let delivered = probed.as_ref().ok().map(control::is_delivered);
         if let (Err(error), Some(first)) = (&probed, hosts.first_mut()) {
             first.error.get_or_insert_with(|| error.message.clone());
         }
@@ -213,13 +213,32 @@ impl App {
             to,
             hosts,
             probe: probed.unwrap_or_default(),
+            from_settings: None,
+            to_settings: None,
             tcp_port: request.tcp_port,
             delivered,
             causes: Vec::new(),
         };
         self.add_decisions(&mut trace).await;
+        if is_lost {
+            trace.from_settings = self.settings_of(&trace, &trace.from, &trace.to).await;
+            trace.to_settings = self.settings_of(&trace, &trace.to, &trace.from).await;
+        }
         trace.causes = control::trace_causes(&trace);
         Ok(trace)
+    }
+
+    /// Asks the host of a container for the settings that concern packets to the other one
+    async fn settings_of(&self, trace: &Trace, end: &TraceEnd, other: &TraceEnd) -> Option<EndSettings> {
+        let mut hosts = trace.hosts.iter();
+        hosts.find(|host| host.peer.name == end.peer.name && host.error.is_none())?;
+        let query = Query::Settings(SettingsQuery {
+            container: end.container.clone(),
+            own: end.address,
+            other: other.address,
+            is_reply: *end == trace.to,
+        });
+        self.ask(end.peer.name, &query).await.ok()
     }
 
     /// Asks host after host for its decision, as far as the frames follow the route
@@ -264,7 +283,7 @@ impl App {
     }
 
     /// Returns the hosts that frames pass, which watch for the probe from then on
-    async fn hosts_on_the_way(&self, mark: u32, from: &api::TraceEnd, to: &api::TraceEnd) -> Vec<TraceHost> {
+    async fn hosts_on_the_way(&self, mark: u32, from: &TraceEnd, to: &TraceEnd) -> Vec<TraceHost> {
         let mut hosts: Vec<TraceHost> = Vec::new();
         let mut visited = BTreeSet::new();
         let mut next = Some(from.peer.clone());
@@ -307,6 +326,7 @@ impl App {
             }) => to_json(self.examine(mark, to, source, station).await),
             Ok(Query::Drops { mark }) => to_json(Ok(self.drops(mark).await)),
             Ok(Query::Decide(query)) => to_json(self.decide(query).await),
+            Ok(Query::Settings(query)) => to_json(self.end_settings(query).await),
             Ok(Query::Containers) => to_json(self.containers_for_peers().await),
             Ok(Query::ContainersAfter { after }) => {
                 let all = self.containers_for_peers().await;

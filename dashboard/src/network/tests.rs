@@ -52,6 +52,7 @@ fn status(n: u64, paths: &[(u64, Option<PathKind>, u64)]) -> PeerStatus {
         rtt_us: path.map(|_| 300),
         error: None,
         retry_in_ms: None,
+        loss: Default::default(),
         reconnects: 0,
         traffic: Traffic {
             sent_bytes: *sent_bytes,

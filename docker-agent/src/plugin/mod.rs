@@ -68,9 +68,12 @@ async fn connection(stream: UnixStream, driver: Arc<Driver>, times: CallTimes, s
     let service = service_fn(move |request| {
         let (driver, times) = (Arc::clone(&driver), times.clone());
         async move {
-            let begun = Instant::now();
+            // weavectl tests the socket with GET.
+            let (begun, is_call) = (Instant::now(), request.method() == Method::POST);
             let answer = answer(&driver, request).await;
-            times.add_driver(begun.elapsed());
+            if is_call {
+                times.add_driver(begun.elapsed());
+            }
             Ok::<_, std::convert::Infallible>(answer)
         }
     });

@@ -58,6 +58,8 @@ struct Round {
 /// Pings to send
 pub(super) struct Tries {
     pub(super) round: u64,
+    /// The round begins with these pings
+    pub(super) is_first: bool,
     pub(super) small: bool,
     pub(super) full: bool,
 }
@@ -192,6 +194,7 @@ impl Liveness {
             self.next_round = self.next_round_after(now);
             return Some(Tries {
                 round: self.round.number,
+                is_first: true,
                 small: !full,
                 full,
             });
@@ -201,6 +204,7 @@ impl Liveness {
             self.round.retry = later(now, self.round.gap);
             return Some(Tries {
                 round: self.round.number,
+                is_first: false,
                 small: !self.round.answered,
                 full: self.round.full && !self.round.full_answered,
             });

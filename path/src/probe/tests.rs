@@ -1,3 +1,4 @@
+mod loss;
 mod path_use;
 
 use proptest::prelude::*;

@@ -112,6 +112,7 @@ impl Source for Simulated {
             rtt_us: Some(300),
             error: None,
             retry_in_ms: None,
+            loss: Default::default(),
             reconnects: 0,
             traffic: Traffic::default(),
         });

@@ -218,6 +218,45 @@ fn hosts_that_refuse_each_other_report_a_problem() {
 }
 
 #[test]
+fn names_of_another_domain_are_a_problem() {
+    for (domain, is_problem) in [("WEAVE.local.", false), ("other.local", true)] {
+        let other = Setup {
+            dns_domain: Some(domain),
+            ..USUAL
+        };
+        let mut world = World::new([USUAL, other]);
+        world.connect(0, 1);
+        world.name(1, "db", "c1".parse().unwrap(), "10.32.0.1".parse().unwrap());
+        world.run(seconds(5));
+        let problems = world.hosts[0].plane().status(world.now()).problems;
+        let is_named = |problem: &api::Problem| {
+            problem.kind == ProblemKind::DnsDomain && problem.message.contains("db.other.local")
+        };
+        assert_eq!(problems.len(), usize::from(is_problem), "{problems:?}");
+        assert!(problems.iter().all(is_named), "{problems:?}");
+    }
+}
+
+#[test]
+fn restarts_and_outages_are_no_loss() {
+    let mut world = World::pair(USUAL, USUAL);
+    for _round in 0..3 {
+        world.kill(1);
+        world.run(seconds(1));
+        world.boot(1);
+        world.run(seconds(15));
+        world.cut(0, 1, Wire::Vxlan);
+        world.run(seconds(5));
+        world.heal();
+        world.run(seconds(40));
+        for host in [0, 1] {
+            let connections = connections(world.hosts[host].plane(), world.now());
+            assert_eq!(connections[0].loss_in_use().map(|loss| loss.lost), Some(0));
+        }
+    }
+}
+
+#[test]
 fn shows_encryption_if_there_is_a_password() {
     let password = Setup {
         password: true,

@@ -214,6 +214,7 @@ fn prints_state_of_weave_docker() {
                 listening,
                 engine: None,
                 driver: None,
+                proxy: None,
             }),
         );
         let text = Status(&host.weaved, host.agent.as_ref()).to_string();

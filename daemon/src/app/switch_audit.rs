@@ -1,0 +1,107 @@
+//! Reports full tables of the bridge or datapath, and ports that another program has blocked.
+
+use std::time::Duration;
+
+use api::{PortFault, Problem, ProblemKind};
+use link::{LinkKind, LinkState, MAX_BRIDGE_PORTS, NetlinkError};
+
+use super::App;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// Share of a table of stations that counts as full, in percent: its sets overflow before all of it is in use
+const FULL: usize = 90;
+
+impl App {
+    /// Keeps these problems current until the task is dropped
+    pub(crate) async fn audit_switch(self) {
+        let mut reported: Vec<Problem> = Vec::new();
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let found = match self.switch_problems().await {
+                Ok(found) => found,
+                Err(error) => {
+                    log::debug!("cannot read the ports of the bridge: {error}");
+                    continue;
+                }
+            };
+            for solved in reported.iter().filter(|problem| !found.contains(problem)) {
+                self.repairs.set_problem(solved.kind, &solved.subject, None);
+            }
+            for Problem {
+                kind,
+                subject,
+                message,
+            } in found.clone()
+            {
+                self.repairs.set_problem(kind, subject, Some(message));
+            }
+            reported = found;
+        }
+    }
+
+    async fn switch_problems(&self) -> Result<Vec<Problem>, NetlinkError> {
+        let mut tables = vec![self.sleeve.stations()];
+        let mut problems = Vec::new();
+        if let Some(bridge) = self.datapath.master() {
+            let devices = self.links.devices().await?;
+            let ports = devices.iter().filter(|device| device.master == Some(bridge));
+            problems.extend(ports.clone().filter_map(blocked_port));
+            problems.extend(full_bridge(ports.count()));
+            let learned = self.links.learned_stations(self.host_leg.device()).await?;
+            tables.extend(learned.map(|(count, limit)| (count as usize, limit as usize)));
+        }
+        problems.extend(tables.into_iter().find_map(full_of_stations));
+        Ok(problems)
+    }
+}
+
+/// Returns the setting that keeps frames from passing a port of a bridge
+pub(crate) fn port_fault(port: &LinkState) -> Option<PortFault> {
+    // weaved itself isolates the ports to other hosts.
+    let is_isolated = port.isolated && port.kind == LinkKind::Veth;
+    let fault = port.blocked.then_some(PortFault::NotForwarding);
+    fault.or_else(|| is_isolated.then_some(PortFault::Isolated))
+}
+
+fn blocked_port(port: &LinkState) -> Option<Problem> {
+    Some(Problem {
+        kind: ProblemKind::Port,
+        message: port_fault(port)?.describe(port.name.as_str()),
+        subject: format!("port {}", port.name),
+    })
+}
+
+fn full_bridge(ports: usize) -> Option<Problem> {
+    (ports >= MAX_BRIDGE_PORTS).then(|| Problem {
+        kind: ProblemKind::TableFull,
+        subject: "bridge".to_owned(),
+        message: format!(
+            "has {MAX_BRIDGE_PORTS} ports, the limit of Linux, so no container can be attached, and new neighbors get no \
+             kernel path: detach containers, or use Open vSwitch (--fastdp=datapath)"
+        ),
+    })
+}
+
+fn full_of_stations((count, limit): (usize, usize)) -> Option<Problem> {
+    (count * 100 >= limit * FULL).then(|| Problem {
+        kind: ProblemKind::TableFull,
+        subject: "MAC addresses".to_owned(),
+        message: format!(
+            "their table of {limit} entries is full or nearly so, and frames to further ones are flooded to all hosts: \
+             look for a container with very many in weavectl report"
+        ),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tables_are_reported_from_their_limits() {
+        assert!(full_bridge(1022).is_none() && full_bridge(1023).is_some());
+        assert!(full_of_stations((14_745, 16_384)).is_none());
+        assert!(full_of_stations((14_746, 16_384)).is_some());
+    }
+}
