@@ -190,6 +190,7 @@ pub(crate) fn runs() -> impl Iterator<Item = Run> {
         .chain(with_docker(DOCKER_NAMED, |_is_usual| When::Named))
         .chain(with_docker(DOCKER_NAMED_WHOLE, |_is_usual| When::NamedWhole))
         .chain(plain(SLOW, When::Named))
+        .chain(plain(faults::SLOW, When::Named))
         .chain(plain(crate::firewall::SLOW, When::Named))
         .chain(plain(crate::limits::SCENARIOS, When::Named))
         .chain(plain(crate::firewall::SCENARIOS, When::Always))

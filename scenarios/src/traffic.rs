@@ -25,7 +25,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const PINGS: u64 = 2000;
 /// Bytes of their frames: 1,000 of data, and the headers of ICMP, IP and Ethernet
 const BYTES: u64 = PINGS * 1042;
-/// Allowance for heartbeats, ARP, and headers of the sleeve
+/// Allowance for ARP, and headers of the sleeve
 const TOLERANCE: u64 = BYTES / 10;
 
 fn act(lab: &mut Lab) -> Result<()> {
@@ -64,6 +64,22 @@ fn bytes_are_counted([sender, receiver, idle]: &[Site; 3]) -> Result<()> {
     ensure!(
         counted.iter().all(|bytes| *bytes < TOLERANCE),
         "an idle peer has {counted:?} bytes"
+    );
+    // Heartbeats do not count, except for those that are on their way.
+    let received = || {
+        idle.host
+            .connection_to(&sender.host)?
+            .context("no connection")
+            .map(|found| found.traffic)
+    };
+    let before = received()?;
+    idle.host
+        .weavectl(&["ping", sender.host.name(), "--count=6"])?
+        .ok()?;
+    let after = received()?;
+    ensure!(
+        after.received_packets <= before.received_packets + 2,
+        "{before:?}, then {after:?}"
     );
     Ok(())
 }

@@ -194,6 +194,22 @@ impl Docker {
         Ok(())
     }
 
+    /// Sends a signal to dockerd
+    pub fn signal_dockerd(&self, signal: Signal) -> Result<()> {
+        self.dockerd
+            .as_ref()
+            .context("dockerd does not run")?
+            .signal(signal)
+    }
+
+    /// Sends a signal to weave-docker
+    pub fn signal_agent(&self, signal: Signal) -> Result<()> {
+        self.agent
+            .as_ref()
+            .context("weave-docker does not run")?
+            .signal(signal)
+    }
+
     /// Stops weave-docker with a signal and waits for its end
     pub fn end_agent(&mut self, signal: Signal) -> Result<()> {
         let service = self.agent.take().context("weave-docker does not run")?;

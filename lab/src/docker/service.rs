@@ -47,13 +47,18 @@ impl Service {
         Ok(())
     }
 
-    /// Sends a signal and waits for the end of the service
-    pub(super) fn end(self, signal: Signal, deadline: Duration) -> Result<()> {
+    /// Sends a signal to the service
+    pub(super) fn signal(&self, signal: Signal) -> Result<()> {
         let mut command = self.host.command("sh");
         // By the id that it has among the host's processes.
         command.args(["-c", "kill -s \"$1\" \"$(cat \"/run/$0.pid\")\"", self.name]);
         command.arg(signal.as_str().trim_start_matches("SIG"));
-        run(command, DEADLINE)?.ok()?;
+        run(command, DEADLINE)?.ok().map(drop)
+    }
+
+    /// Sends a signal and waits for the end of the service
+    pub(super) fn end(self, signal: Signal, deadline: Duration) -> Result<()> {
+        self.signal(signal)?;
         let finished = self.process.wait(deadline)?;
         let by_itself = signal != Signal::SIGTERM || finished.status.success();
         ensure!(by_itself, "{} did not stop properly: {finished}", self.name);

@@ -16,7 +16,7 @@ use lab::wait::wait_until;
 use lab::weave::Launch;
 use nix::sys::signal::Signal;
 
-use super::reports::{PATIENCE, check_names, checks, pair, sh, status_names, verdict, well, why_names};
+use super::reports::{PATIENCE, check_names, checks, pair, recovers, sh, status_names, well, why_names};
 use crate::disk::full::weigh_down;
 use crate::docker::one_host;
 use crate::scenario::is_guest;
@@ -132,7 +132,11 @@ pub(super) fn docker_stopped(lab: &mut Lab) -> Result<()> {
     status_names(host, "systemctl start docker")?;
     check_names(host, &[], "docker", "not reachable")?;
     docker.start_dockerd()?;
-    recovers(host)
+    recovers(host)?;
+    // Docker's own rules, at both of its starts, damage none of weaved.
+    let repairs = host.status()?.latest_repairs;
+    ensure!(repairs.is_empty(), "{repairs:?}");
+    Ok(())
 }
 
 pub(super) fn dns_port_taken(lab: &mut Lab) -> Result<()> {
@@ -170,14 +174,7 @@ pub(super) fn clock_jump(lab: &mut Lab) -> Result<()> {
 pub(super) fn name_server(host: &Host, port: u16) -> Result<Background> {
     let line = format!(
         "exec dnsmasq --keep-in-foreground --conf-file=/dev/null --pid-file= --port={port} --bind-interfaces \
-         --listen-address=127.0.0.1 --no-resolv --user=root"
+         --listen-address=127.0.0.1 --no-resolv --local=/#/ --user=root"
     );
     host.namespace().start(&["sh", "-c", &line])
-}
-
-fn recovers(host: &Host) -> Result<()> {
-    wait_until("the status is ok again", PATIENCE, || {
-        Ok(verdict(host)?.starts_with("ok"))
-    })
-    .map(drop)
 }

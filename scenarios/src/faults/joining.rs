@@ -79,7 +79,11 @@ pub(super) fn wrong_password(lab: &mut Lab) -> Result<()> {
     new.stop()?;
     new.launch(&Launch::plain().password("another").peer(member.address()?))?;
     status_names(new, "passwords differ")?;
-    check_names(member, &[], "handshake", "passwords differ")
+    check_names(member, &[], "handshake", "passwords differ")?;
+    // With one list of peers for all hosts, each is also refused by the other.
+    member.weavectl(&["connect", &new.address()?.to_string()])?.ok()?;
+    status_names(member, "0 of 1 peers connected")?;
+    status_names(new, "0 of 1 peers connected")
 }
 
 pub(super) fn other_range(lab: &mut Lab) -> Result<()> {

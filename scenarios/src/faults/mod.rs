@@ -1,10 +1,14 @@
 //! One scenario for each injected fault: `weavectl status`, `check` or `why` names the cause, and none without a fault.
 
 mod containers;
+mod hangs;
 mod healthy;
 mod host;
 mod joining;
+mod loss;
 pub(crate) mod reports;
+mod settings;
+mod tables;
 mod underlay;
 
 use anyhow::Result;
@@ -99,6 +103,18 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         containers::filters,
     ),
     fault(
+        "fault-container-settings",
+        "wrong routes, blocked ports of the bridge, and ignored echoes",
+        Own,
+        settings::of_containers,
+    ),
+    fault(
+        "fault-dns-domain",
+        "a host has another DNS domain",
+        Own,
+        settings::other_domain,
+    ),
+    fault(
         "fault-duplicate-address",
         "two containers have the same address",
         AnyInAll,
@@ -163,6 +179,28 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "the clock of one host jumps by a month",
         Own,
         host::clock_jump,
+    ),
+];
+
+/// Faults whose detection takes long
+pub(crate) const SLOW: &[Scenario] = &[
+    fault(
+        "fault-loss",
+        "one path loses packets; stalls and restarts are no loss",
+        AnyInAll,
+        loss::on_one_path,
+    ),
+    fault(
+        "fault-hangs",
+        "weave-docker, Docker and weaved accept connections, but hang",
+        Own,
+        hangs::of_programs,
+    ),
+    fault(
+        "fault-full-bridge",
+        "the bridge has no room for ports, or for MAC addresses",
+        Own,
+        tables::of_the_bridge,
     ),
 ];
 

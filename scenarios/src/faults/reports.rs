@@ -7,7 +7,7 @@ use api::TraceCauseKind;
 use lab::namespace::Namespace;
 use lab::site::{Site, launch_and_attach, on_one_network};
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Launch, usual_path};
 use serde::Deserialize;
 
@@ -61,6 +61,14 @@ pub(crate) fn well(from: &Site, to: &Site) -> Result<()> {
             true => Look::Done(()),
             false => Look::NotYet(failures.join("; ")),
         })
+    })
+    .map(drop)
+}
+
+/// Waits until the first line of `weavectl status` is `ok`
+pub(crate) fn recovers(host: &Host) -> Result<()> {
+    wait_until("the status is ok again", PATIENCE, || {
+        Ok(verdict(host)?.starts_with("ok"))
     })
     .map(drop)
 }

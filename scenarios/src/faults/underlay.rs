@@ -34,6 +34,16 @@ pub(super) fn closed_one_way(lab: &mut Lab) -> Result<()> {
     let _vxlan = fault::deafen(&site1.host, &site2.host, Traffic::Udp(VXLAN_PORT), 1000)?;
     check_names(&site1.host, &[], "path", "UDP 6784 blocked?")?;
     check_names(&site2.host, &[], "path", "UDP 6784 blocked on the way there?")?;
+    let ping = site2
+        .host
+        .weavectl(&["ping", "host1", "-c", "3", "-o", "json"])?
+        .ok()?;
+    let paths = serde_json::from_str::<api::Ping>(&ping)?.paths;
+    let lost = paths.iter().map(|path| (path.path, path.in_use, path.lost()));
+    ensure!(
+        lost.eq([(PathKind::Fastdp, false, 3), (PathKind::Sleeve, true, 0)]),
+        "{ping}"
+    );
     let all = fault::deafen(&site1.host, &site2.host, Traffic::All, 1000)?;
     status_names(&site2.host, "0 of 1 peers connected")?;
     check_names(&site2.host, &[], "tcp", "6783")?;
@@ -111,5 +121,12 @@ pub(super) fn relay_gone(lab: &mut Lab) -> Result<()> {
     status_names(&far.host, &relay.host.address_for(&far.host)?.to_string())?;
     // This host has no target that could fail.
     status_names(&near.host, "relay")?;
+    let listed = near.host.weavectl(&["ps", "--all-hosts", "-o", "json"])?;
+    ensure!(
+        listed.status.code() == Some(1)
+            && listed.stdout.contains(&near.cidr())
+            && listed.stderr.contains("the containers of relay are missing"),
+        "{listed}"
+    );
     check_names(&near.host, &[], "leases", "unreachable")
 }
