@@ -92,7 +92,7 @@ mod tests {
             (
                 &all,
                 &[
-                    "weavectl launch --ipalloc-range=10.32.0.0/12 host2 [fd00::1]:7000",
+                    "weavectl launch --ipalloc-range=10.32.0.0/12 host2 '[fd00::1]:7000'",
                     "weavectl expose 10.32.0.1/12",
                     "weavectl import --attach /tmp/weavedata.db",
                 ][..],
@@ -103,7 +103,10 @@ mod tests {
             let commands = Import { state, file }.commands();
             assert_eq!(commands, expected);
             for command in commands {
-                let words = command.split(' ').map(OsString::from).collect();
+                let words = command
+                    .split(' ')
+                    .map(|word| OsString::from(word.trim_matches('\'')))
+                    .collect();
                 assert!(cli::parse(words).is_ok(), "{command}");
             }
         }
