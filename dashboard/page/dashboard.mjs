@@ -342,7 +342,7 @@ function showRow(host) {
       note && element("div", { class: "bad" }, note),
     ),
     element("td", { class: "whole" }, ...host.addresses.slice(0, 3).map((address) => element("div", {}, address))),
-    element("td", { class: "whole" }, host.version?.replace(/^weaved /, "")),
+    element("td", { class: "whole" }, host.version),
     element("td", {}, names.join(", ") || (host.containers ? plural(host.containers, "container") : "")),
     element(
       "td",

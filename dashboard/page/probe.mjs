@@ -39,7 +39,7 @@ export function probeForm(senders, receivers) {
     run();
   };
   run();
-  const fields = element("p", {}, ...from.parts, " to ", ...to.parts, " ", element("button", {}, "Send probe"));
+  const fields = element("p", {}, ...from.parts, "to", ...to.parts, element("button", {}, "Send probe"));
   return element("form", { class: "probe", submit }, fields, result);
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct History {
 pub(crate) struct Sample {
     /// Round-trip time of the path, in microseconds; absent while no path is up
     pub(crate) rtt_us: Option<u32>,
-    /// Sent and received bytes per second; absent without a report
+    /// Sent and received bytes per second; absent without a measurement
     pub(crate) bytes_per_s: Option<u64>,
 }
 

@@ -240,7 +240,7 @@ impl Network {
             for path in known.paths() {
                 let sample = Sample {
                     rtt_us: path.rtt_us.and_then(|rtt| u32::try_from(rtt).ok()),
-                    bytes_per_s: Some(path.bytes_per_s),
+                    bytes_per_s: known.rates.get(&path.to).copied(),
                 };
                 samples.insert((*name, path.to), sample);
             }
@@ -313,6 +313,8 @@ impl Known {
     }
 
     fn host(&self, own: bool) -> Host {
+        let status = self.status.as_ref().map(|(status, _at)| status);
+        let version = status.and_then(|status| status.version.as_ref());
         let lost = Host {
             id: self.peer.name,
             name: self.peer.nickname.to_string(),
@@ -320,7 +322,7 @@ impl Known {
             lost: true,
             replaces: self.replaces,
             addresses: self.addresses.clone(),
-            version: self.peer.software.clone(),
+            version: version.or(self.peer.software.as_ref()).cloned(),
             containers: None,
             names: Vec::new(),
             attached: None,
@@ -331,7 +333,6 @@ impl Known {
         if self.lost_at.is_some() {
             return lost;
         }
-        let status = self.status.as_ref().map(|(status, _at)| status);
         let problems = status.iter().flat_map(|status| &status.problems);
         Host {
             lost: false,

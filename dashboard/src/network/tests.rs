@@ -141,8 +141,8 @@ fn traffic_is_a_rate() {
         let now = start + Duration::from_secs(second);
         network.update(status(1, &[(2, FASTDP, sent)]), peers, Vec::new(), now);
         let sample = network.samples()[&(name(1), name(2))];
-        let expected = if second == 2 { 2000 } else { 0 };
-        assert_eq!((sample.rtt_us, sample.bytes_per_s), (Some(300), Some(expected)));
+        let expected = (second == 2).then_some(2000);
+        assert_eq!((sample.rtt_us, sample.bytes_per_s), (Some(300), expected));
     }
 }
 

@@ -89,6 +89,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         "text=ok: 3 hosts, 3 containers",
         "text=off: no password",
         "text=updated ",
+        concat!("text=Versions\n", env!("CARGO_PKG_VERSION")),
         range,
         &address,
     ];

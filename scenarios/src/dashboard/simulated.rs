@@ -8,7 +8,7 @@ use api::{
     Connection, ConnectionState, NameEntry, Peer, PeerConnection, PeerRef, PeerStatus, Trace, TraceRequest,
     Traffic,
 };
-use dashboard::Source;
+use dashboard::{Settings, Source};
 use model::{ContainerId, Mac, PathKind, PeerName, Target, Uid};
 
 /// Maximum number of neighbors in a network of more than [`FULL_MESH`] hosts
@@ -68,11 +68,11 @@ impl Source for Simulated {
                 uid: Uid(1),
                 short_id: None,
                 version: u64::from(host < 2 && self.cut.exists()),
-                software: Some("weaved 0.1.0".to_owned()),
+                software: None,
                 connections: neighbors
                     .map(|other| PeerConnection {
                         peer: self.hosts[other].clone(),
-                        address: SocketAddr::from((Ipv4Addr::LOCALHOST, 6783)),
+                        address: SocketAddr::from((Ipv4Addr::from_bits(0xc0a8_0001 + other as u32), 6783)),
                         outbound: true,
                         established: true,
                     })
@@ -117,12 +117,21 @@ impl Source for Simulated {
             traffic: Traffic::default(),
         });
         Ok(PeerStatus {
-            version: None,
+            version: Some(env!("CARGO_PKG_VERSION").to_owned()),
             unix_ms: None,
             peer: self.hosts[host].clone(),
             containers: Some(1),
             problems: Vec::new(),
             connections: connections.collect(),
+        })
+    }
+
+    async fn settings(&self) -> Option<Settings> {
+        Some(Settings {
+            name: "simulated".to_owned(),
+            encrypted: false,
+            trusted_subnets: Vec::new(),
+            range: "10.32.0.0/12".parse().ok(),
         })
     }
 

@@ -28,6 +28,7 @@ pub(crate) mod streams;
 pub(crate) mod subnets;
 pub(crate) mod systemd;
 pub(crate) mod tutorials;
+mod unit_reports;
 mod units;
 pub(crate) mod without_weaved;
 

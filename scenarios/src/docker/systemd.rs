@@ -12,6 +12,7 @@ use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, usual_path};
 
+use super::unit_reports::{logs_are_selected, peer_sees_stopped_agent};
 use super::units::{import_image, install_docker};
 use super::{AT_ONCE, PATIENCE, wait_name};
 use crate::scenario::{LIMIT, Scenario};
@@ -60,6 +61,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     machine.run(&launch)?.ok()?;
     confined(&machine)?;
     let container = Kept::create(&host1, &host2, &machine)?;
+    logs_are_selected(&machine)?;
+    peer_sees_stopped_agent(&machine, &host2, AGENT)?;
     killed(&machine)?;
     let line = [
         "docker", "-H", PROXY, "run", "--rm", IMAGE, "ip", "link", "show", "ethwe0",
