@@ -16,6 +16,7 @@ use tokio::net::UnixStream;
 
 use api::{ApiError, Peer, PeersPage, Route, routes};
 
+use crate::earlier;
 use crate::group::group_of;
 
 /// A client of one weaved, with one connection for each request
@@ -176,7 +177,11 @@ fn decode<Response: DeserializeOwned>(
     bytes: &[u8],
 ) -> Result<Response, ClientError> {
     if status.is_success() {
-        return serde_json::from_slice(bytes).map_err(|source| ClientError::Malformed { path, source });
+        return serde_json::from_slice(bytes).or_else(|source| {
+            earlier::translate(path, bytes)
+                .and_then(|response| serde_json::from_value(response).ok())
+                .ok_or(ClientError::Malformed { path, source })
+        });
     }
     match serde_json::from_slice::<ApiError>(bytes) {
         Ok(error) => Err(ClientError::Refused(error)),

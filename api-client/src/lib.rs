@@ -17,6 +17,7 @@
 #![forbid(unsafe_code)]
 
 mod client;
+mod earlier;
 mod group;
 
 pub use client::{Client, ClientError};

@@ -228,13 +228,17 @@ mod tests {
 
     #[test]
     fn older_versions_are_refused_after_seven_bytes() {
-        for (theirs, range) in [(&b"weave\x01\x02"[..], "[1,2]"), (b"weave\x04\x04\x01", "[4,4]")] {
+        for (theirs, range) in [
+            (&b"weave\x01\x02"[..], "[1,2]"),
+            (b"weave\x03\x03", "[3,3]"),
+            (b"weave\x04\x04\x01", "[4,4]"),
+        ] {
             let (theirs, _) = Prologue::parse(theirs).unwrap().unwrap();
             let reject = OURS.check(&theirs).unwrap_err();
             assert_eq!(
                 reject.text(true),
                 format!(
-                    "remote version range {range} is incompatible with ours [5,7]; update the older host"
+                    "remote version range {range} is incompatible with ours [5,7]; update the older host (docs/upgrading.md)"
                 )
             );
         }

@@ -72,7 +72,8 @@ impl Reject {
                 false,
             ) => {
                 format!(
-                    "remote version range {theirs} is incompatible with ours {ours}; update the older host"
+                    "remote version range {theirs} is incompatible with ours {ours}; update the older host \
+                     (docs/upgrading.md)"
                 )
             }
             (Self::PasswordMissing, true) | (Self::PasswordUnexpected, false) => EXPECTED.to_owned(),
@@ -112,11 +113,11 @@ mod tests {
         };
         assert_eq!(
             versions.text(true),
-            "remote version range [1,2] is incompatible with ours [3,4]; update the older host"
+            "remote version range [1,2] is incompatible with ours [3,4]; update the older host (docs/upgrading.md)"
         );
         assert_eq!(
             versions.text(false),
-            "remote version range [3,4] is incompatible with ours [1,2]; update the older host"
+            "remote version range [3,4] is incompatible with ours [1,2]; update the older host (docs/upgrading.md)"
         );
         assert_eq!(
             Reject::PasswordMissing.text(true),
