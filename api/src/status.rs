@@ -132,7 +132,7 @@ pub struct Protocol {
 
 /// Number of this host's connections in each state, incoming and outgoing
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
+#[serde(default, into = "SentCounts")]
 pub struct ConnectionCounts {
     /// See [`ConnectionState::Established`]
     pub established: usize,
@@ -146,6 +146,39 @@ pub struct ConnectionCounts {
     pub failed: usize,
     /// See [`ConnectionState::Connecting`]
     pub connecting: usize,
+}
+
+/// Number of this host's connections in each state, incoming and outgoing
+#[derive(Serialize, JsonSchema)]
+struct SentCounts {
+    /// Control connection and at least one path are up
+    established: usize,
+    /// The control connection ended and the peer is expected back
+    reconnecting: usize,
+    /// Same as `reconnecting`, under its name in release 0.1.0
+    held: usize,
+    /// The control connection is up, but no path
+    pending: usize,
+    /// An attempt failed; the next one is scheduled
+    retrying: usize,
+    /// This host makes no further attempt
+    failed: usize,
+    /// First attempt in progress
+    connecting: usize,
+}
+
+impl From<ConnectionCounts> for SentCounts {
+    fn from(counts: ConnectionCounts) -> Self {
+        Self {
+            established: counts.established,
+            reconnecting: counts.reconnecting,
+            held: counts.reconnecting,
+            pending: counts.pending,
+            retrying: counts.retrying,
+            failed: counts.failed,
+            connecting: counts.connecting,
+        }
+    }
 }
 
 impl ConnectionCounts {
@@ -289,6 +322,14 @@ mod tests {
         assert_eq!(counts.total(), 7);
         assert_eq!(counts.of(ConnectionState::Failed), 2);
         assert!(ConnectionState::ALL.iter().all(|state| counts.of(*state) >= 1));
+    }
+
+    #[test]
+    fn reconnecting_is_also_sent_as_held() {
+        let counts = ConnectionCounts::from_iter([ConnectionState::Reconnecting]);
+        let json = serde_json::to_value(counts).unwrap();
+        assert_eq!([&json["reconnecting"], &json["held"]], [1, 1]);
+        assert_eq!(serde_json::from_value::<ConnectionCounts>(json).unwrap(), counts);
     }
 
     #[test]

@@ -150,7 +150,14 @@ fn get(from: &Namespace, url: &str) -> Result<String> {
 /// Checks the format of the metrics, and that no series is duplicated
 fn is_good(from: &Namespace, url: &str) -> Result<()> {
     let script = format!("set -o pipefail; curl -fsS {url} | promtool check metrics");
-    from.run(&["bash", "-c", &script])?.ok()?;
+    let checked = from.run(&["bash", "-c", &script])?;
+    // Release 0.1.0 chose a suffix that is meant for histograms.
+    let remarks = format!("{}{}", checked.stdout, checked.stderr);
+    let subjects: Vec<_> = remarks
+        .lines()
+        .filter_map(|line| line.split_whitespace().next())
+        .collect();
+    ensure!(subjects == ["weave_ipam_unreachable_count"], "{checked}");
     let kind = from
         .run(&["curl", "-fsS", "-o", "/dev/null", "-w", "%{content_type}", url])?
         .ok()?;

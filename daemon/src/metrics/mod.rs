@@ -1,6 +1,7 @@
 //! Prometheus metrics from the status report; docs/metrics.md lists them.
 
 mod families;
+mod former;
 mod listener;
 mod process;
 
@@ -45,6 +46,7 @@ pub(crate) fn registry(
         addresses(&mut families, ipam);
     }
     names(&mut families, status, dns);
+    former::add(&mut families, status, connections, dns);
     let mut registry = Registry::default();
     registry.register_collector(Box::new(families));
     latencies.register(&mut registry);

@@ -61,6 +61,7 @@ fn status_has_every_field_of_the_router() {
             "targets": 1,
             "connections": {
                 "established": 2, "reconnecting": 0, "pending": 0, "retrying": 0, "failed": 0, "connecting": 0,
+                "held": 0,
             },
             "fallbacks": 0,
             "terminations": 0,
