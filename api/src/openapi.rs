@@ -151,6 +151,11 @@ mod tests {
     }
 
     #[test]
+    fn keeps_the_routes_and_fields_of_each_release() {
+        releases::check(releases::Part::Api, &releases::api::described(&openapi())).unwrap();
+    }
+
+    #[test]
     fn a_type_has_one_schema_in_requests_and_responses() {
         let mut description = Description::new();
         routes::describe(&mut description);

@@ -17,6 +17,7 @@ use model::{PathKind, ShortId};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::Pid;
+use releases::Release;
 use serde::de::DeserializeOwned;
 
 use crate::backend;
@@ -63,28 +64,35 @@ pub enum Version {
     This,
     /// The version before, which only a run of all scenarios builds
     Previous,
+    /// A release, which the same run builds
+    Released(Release),
 }
 
 impl Version {
-    /// Returns the path of a program
-    fn program(self, name: &str) -> Result<PathBuf> {
-        if self == Self::This {
+    /// Returns the path of a program or, for a release, also of a unit for systemd
+    pub fn program(self, name: &str) -> Result<PathBuf> {
+        let Some(Release { version, .. }) = self.release() else {
             return program(name);
-        }
-        let directory = downloaded("WEAVE_PREVIOUS", "previous");
-        let path = directory.map(|directory| directory.join(name));
-        let missing = "the version before is not built; cargo xtask test upgrade builds it";
+        };
+        let directory = downloaded("WEAVE_RELEASES", "releases");
+        let path = directory.map(|directory| directory.join(version).join(name));
+        let missing = format!("release {version} is not built; cargo xtask test upgrade builds it");
         path.filter(|path| path.is_file())
-            .ok_or_else(|| Skip(missing.to_owned()).into())
+            .ok_or_else(|| Skip(missing).into())
+    }
+
+    const fn release(self) -> Option<Release> {
+        match self {
+            Self::This => None,
+            Self::Previous => Some(releases::LATEST),
+            Self::Released(release) => Some(release),
+        }
     }
 }
 
 impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::This => "this version",
-            Self::Previous => "the version before",
-        })
+        f.write_str(self.release().map_or("this version", |release| release.version))
     }
 }
 

@@ -5,9 +5,10 @@ use lab::docker::Release;
 use crate::scenario::{Run, Scenario, When};
 use crate::{
     addresses, api_description, bad_input, bridge, broadcast, clock_jump, completion, cut, dashboard, disk,
-    docker, expose, faults, hostile, isolation, kernel_path, lab_itself, lossy_wire, metrics, mtu, names,
-    nat, password, ports, prometheus, relay_chain, repairs, reset, restart, shortages, signals, sparse_mesh,
-    stays_in_kernel, stranger, systemd, three_hosts, traffic, trust, underlay, upcalls, upgrade, waits, why,
+    docker, expose, faults, hostile, interface, isolation, kernel_path, lab_itself, lossy_wire, metrics, mtu,
+    names, nat, password, ports, prometheus, relay_chain, repairs, reset, restart, shortages, signals,
+    sparse_mesh, stays_in_kernel, stranger, systemd, three_hosts, traffic, trust, underlay, upcalls, upgrade,
+    waits, why,
 };
 
 /// Scenarios of a normal run, in the order of execution
@@ -20,6 +21,7 @@ const ALL: &[Scenario] = &[
     cut::SCENARIO,
     cut::LARGE_PACKETS,
     api_description::SCENARIO,
+    interface::SCENARIO,
     dashboard::SCENARIO,
     metrics::SCENARIO,
     prometheus::SCENARIO,
@@ -113,6 +115,7 @@ const SLOW: &[Scenario] = &[
     stranger::FLOOD,
     stranger::MOVED,
     upgrade::SCENARIO,
+    docker::joint_upgrade::SCENARIO,
     restart::FOR_LONG,
     restart::FOR_LONG_ON_A_BRIDGE,
     faults::LOOP,
@@ -189,6 +192,7 @@ pub(crate) fn runs() -> impl Iterator<Item = Run> {
         .chain(with_docker(DOCKER_BY_ONE, by_one))
         .chain(with_docker(DOCKER_NAMED, |_is_usual| When::Named))
         .chain(with_docker(DOCKER_NAMED_WHOLE, |_is_usual| When::NamedWhole))
+        .chain(plain(&[interface::SNAPSHOT], When::NamedWhole))
         .chain(plain(SLOW, When::Named))
         .chain(plain(faults::SLOW, When::Named))
         .chain(plain(crate::firewall::SLOW, When::Named))

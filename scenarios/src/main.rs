@@ -18,6 +18,7 @@ mod expose;
 mod faults;
 mod firewall;
 mod hostile;
+mod interface;
 mod isolation;
 mod kernel_path;
 mod lab_itself;

@@ -40,6 +40,7 @@ mod release;
 mod report;
 mod setup;
 mod skips;
+mod snapshot;
 mod stage;
 mod systems;
 mod test;
@@ -94,6 +95,11 @@ enum Task {
         #[arg(value_enum)]
         formats: Vec<package::Format>,
     },
+    /// Record the interface of a release in releases/VERSION, for the tests of all later versions
+    Snapshot {
+        /// Version of the release, as in releases/src/lib.rs
+        version: String,
+    },
     /// Run the Vagrant lab: virtual machines of a Debian release with the package
     Vagrant(vagrant::Args),
     /// Run a command in a guest with an Open vSwitch kernel
@@ -135,6 +141,7 @@ fn main() -> ExitCode {
         Task::Docs => docs::docs(),
         Task::Setup => setup::setup_for_tests(&[], false),
         Task::Package { formats } => package::package(&formats),
+        Task::Snapshot { version } => snapshot::snapshot(&version),
         Task::Vagrant(args) => vagrant::vagrant(&args),
         Task::Guest { kernel_of, command } => in_guest(kernel_of, &command),
     };

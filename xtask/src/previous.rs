@@ -1,34 +1,36 @@
-//! The programs of the version before this one, for the scenario about upgrades.
+//! The programs of earlier releases, for the scenarios about upgrades and for snapshots.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
+use releases::Release;
 
 use crate::build::Workspace;
 use crate::command::{cargo, run};
 
-/// Commit of that version; a release sets it to the release before
-const COMMIT: &str = "49a954c299f8be669b0f2cc7ecbbb8db343d2ed5";
 /// Directory beside cargo's output, used by the lab
-const DIRECTORY: &str = "previous";
-const PROGRAMS: [&str; 2] = ["weaved", "weavectl"];
+const DIRECTORY: &str = "releases";
+const PROGRAMS: [&str; 3] = ["weaved", "weavectl", "weave-docker"];
+const UNITS: [&str; 2] = ["weaved.service", "weave-docker.service"];
 
-/// Builds the programs, unless they exist
-pub(crate) fn programs() -> Result<()> {
+/// Builds the programs, unless they exist, and puts the units of the release beside them
+pub(crate) fn programs(release: Release) -> Result<()> {
+    let Release { version, commit } = release;
     let workspace = Workspace::find()?;
-    let directory = workspace.directory(DIRECTORY)?;
+    let directory = workspace.directory(&format!("{DIRECTORY}/{version}"))?;
     let stamp = directory.join("commit");
-    if fs::read_to_string(&stamp).is_ok_and(|commit| commit == COMMIT) {
+    if fs::read_to_string(&stamp).is_ok_and(|built| built == commit) {
         return Ok(());
     }
-    println!("building the version before this one in {}", directory.display());
-    build(&workspace, &directory).with_context(|| format!("cannot build the release {COMMIT}"))?;
-    fs::write(stamp, COMMIT).context("cannot write the commit of the version before")
+    println!("building release {version} in {}", directory.display());
+    build(&workspace, commit, &directory)
+        .with_context(|| format!("cannot build release {version}, which needs commit {commit} in git"))?;
+    fs::write(stamp, commit).with_context(|| format!("cannot write the commit of release {version}"))
 }
 
-fn build(workspace: &Workspace, directory: &Path) -> Result<()> {
+fn build(workspace: &Workspace, commit: &str, directory: &Path) -> Result<()> {
     let (source, output) = (directory.join("source"), directory.join("build"));
     let archive = directory.join("source.tar");
     fs::create_dir_all(&source).context("cannot create the directory for the sources")?;
@@ -37,14 +39,14 @@ fn build(workspace: &Workspace, directory: &Path) -> Result<()> {
         .arg(&workspace.root)
         .args(["archive", "--output"])
         .arg(&archive)
-        .arg(COMMIT))?;
+        .arg(commit))?;
     run(Command::new("tar")
         .arg("-xf")
         .arg(&archive)
         .arg("-C")
         .arg(&source))?;
     let mut command = cargo();
-    command.args(["build", "--manifest-path"]);
+    command.args(["build", "--locked", "--manifest-path"]);
     command
         .arg(source.join("Cargo.toml"))
         .arg("--target-dir")
@@ -53,9 +55,13 @@ fn build(workspace: &Workspace, directory: &Path) -> Result<()> {
         command.args(["--bin", program]);
     }
     run(&mut command)?;
-    for program in PROGRAMS {
-        fs::copy(output.join("debug").join(program), directory.join(program))
-            .with_context(|| format!("cannot copy {program}"))?;
+    for (from, names) in [
+        (output.join("debug"), &PROGRAMS[..]),
+        (source.join("packaging"), &UNITS),
+    ] {
+        for name in names {
+            fs::copy(from.join(name), directory.join(name)).with_context(|| format!("cannot copy {name}"))?;
+        }
     }
     // The build takes gigabytes.
     for unneeded in [&source, &output] {

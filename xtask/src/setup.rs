@@ -85,7 +85,9 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
     setup()?;
     newest::docker()?;
     if all || named.iter().any(|name| name.starts_with("upgrade")) {
-        previous::programs()?;
+        for release in releases::ALL {
+            previous::programs(*release)?;
+        }
     }
     if all
         || named

@@ -2,6 +2,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use prometheus_client::encoding::prometheus_text;
+use releases::Part;
 use serde_json::json;
 
 use super::*;
@@ -194,11 +195,20 @@ fn exports_counts_with_labels_and_zeros() {
         "weave_ipam_owned_ips 192",
         "weave_ipam_unreachable_peers 1",
         "weave_ipam_unreachable_ratio 0.25",
+        "weave_ipam_unreachable_count 1",
+        "weave_ipam_unreachable_percentage 25",
+        r#"weave_path{peer="twin",path="sleeve"} 1"#,
+        r#"weave_path{peer="twin",path="fastdp"} 1"#,
         "weave_ipam_pending_claims 2",
         "weave_ipam_pending_allocates 1",
     ] {
         assert!(text.lines().any(|found| found == line), "{line}\n{text}");
     }
+}
+
+#[test]
+fn keeps_the_metrics_of_each_release() {
+    releases::check(Part::Metrics, &releases::metrics::facts(&all())).unwrap();
 }
 
 #[test]

@@ -16,6 +16,7 @@ pub(crate) mod first_steps;
 pub(crate) mod flags;
 pub(crate) mod forgotten;
 pub(crate) mod image;
+pub(crate) mod joint_upgrade;
 pub(crate) mod names;
 pub(crate) mod networks;
 pub(crate) mod reached;

@@ -1,0 +1,99 @@
+//! The interface of the programs: the comparison with the snapshots of releases, and the taking of a snapshot.
+//!
+//! Unit tests of `api` and `daemon` compare the routes and the metrics, which include those of both back ends there.
+
+mod command_lines;
+mod requests;
+mod results;
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use lab::backend;
+use lab::requirement::Kernel;
+use lab::topology::{Host, Lab};
+use lab::weave::Version;
+use releases::{Part, Release};
+
+use crate::scenario::{LIMIT, Scenario};
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    name: "interface",
+    about: "command lines, variables, exit codes and output of each release work as they did",
+    kernel: Kernel::Own,
+    limit: LIMIT,
+    act: compare,
+};
+
+pub(crate) const SNAPSHOT: Scenario = Scenario {
+    name: "snapshot",
+    about: "records the interface of a release, for cargo xtask snapshot",
+    kernel: Kernel::Any,
+    limit: LIMIT,
+    act: snapshot,
+};
+
+fn compare(lab: &mut Lab) -> Result<()> {
+    let programs = Programs::create(lab, Version::This)?;
+    let lines = releases::promised(Part::CommandLines)?;
+    let mut breaks = Vec::new();
+    for (part, present) in [
+        (Part::CommandLines, command_lines::accepted(&programs, lines)?),
+        (Part::Variables, command_lines::variables(&programs)?),
+        (Part::Results, results::facts(lab, &programs)?),
+    ] {
+        println!("{part:?}: {} facts", present.len());
+        breaks.extend(
+            releases::check(part, &present)
+                .err()
+                .map(|error| format!("{error:#}")),
+        );
+    }
+    ensure!(breaks.is_empty(), "{}", breaks.join("\n"));
+    Ok(())
+}
+
+fn snapshot(lab: &mut Lab) -> Result<()> {
+    let version = std::env::var("WEAVE_RELEASE").context("no release; run cargo xtask snapshot VERSION")?;
+    let release = Release::find(&version)?;
+    fs::create_dir_all(release.directory())?;
+    // The back end makes no difference to these, and a guest starts programs slowly.
+    if !backend::is_openvswitch() {
+        let programs = Programs::create(lab, Version::Released(release))?;
+        release.record(Part::CommandLines, command_lines::facts(&programs)?)?;
+        release.record(Part::Variables, command_lines::variables(&programs)?)?;
+        release.record(Part::Results, results::facts(lab, &programs)?)?;
+    }
+    requests::record(lab, release)
+}
+
+/// The programs of a version on a host
+#[derive(Debug)]
+struct Programs {
+    host: Host,
+    version: Version,
+}
+
+impl Programs {
+    fn create(lab: &mut Lab, version: Version) -> Result<Self> {
+        let host = lab.host("alone")?;
+        Ok(Self { host, version })
+    }
+
+    /// Returns the command for a line without quotes; it finds the weaved of this host, and no Docker
+    fn command(&self, line: &str) -> Result<Command> {
+        let mut words = line.split_whitespace();
+        let program = words.next().context("an empty command line")?;
+        let mut command = self.host.command(self.version.program(program)?);
+        command
+            .args(words)
+            .env_remove("WEAVE_PASSWORD")
+            .env("WEAVE_SOCKET", self.host.socket())
+            .env(
+                "DOCKER_HOST",
+                format!("unix://{}/no-docker", self.host.files().display()),
+            );
+        Ok(command)
+    }
+}
