@@ -44,8 +44,8 @@ fn lossy(connection: &Connection) -> Option<Problem> {
         kind: ProblemKind::Loss,
         subject: peer.to_string(),
         message: format!(
-            "the path ({path}) loses packets, {} of the latest {} heartbeats: look for an overloaded or faulty link, or a \
-             limit on UDP, between both hosts; weavectl ping measures each path",
+            "the path ({path}) loses packets, {} of the latest {} heartbeats: look for an overloaded or faulty \
+             link, or a limit on UDP, between both hosts; weavectl ping measures each path",
             loss.lost, loss.sent
         ),
     })

@@ -77,8 +77,8 @@ fn full_bridge(ports: usize) -> Option<Problem> {
         kind: ProblemKind::TableFull,
         subject: "bridge".to_owned(),
         message: format!(
-            "has {MAX_BRIDGE_PORTS} ports, the limit of Linux, so no container can be attached, and new neighbors get no \
-             kernel path: detach containers, or use Open vSwitch (--fastdp=datapath)"
+            "has {MAX_BRIDGE_PORTS} ports, the limit of Linux, so no container can be attached, and new neighbors \
+             get no kernel path: detach containers, or use Open vSwitch (--fastdp=datapath)"
         ),
     })
 }

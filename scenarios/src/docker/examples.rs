@@ -103,6 +103,10 @@ const LEFT_OUT: &[(&str, &str)] = &[
         "its examples serve a page until Ctrl-C: see dashboard",
     ),
     ("why", "its examples name containers that do not exist: see why"),
+    (
+        "ping",
+        "its examples name a host that does not exist: see fault-ports-closed-one-way",
+    ),
 ];
 
 fn act(lab: &mut Lab) -> Result<()> {

@@ -20,7 +20,8 @@ pub(super) fn of_the_bridge(lab: &mut Lab) -> Result<()> {
     // With the container and the sleeve, these are all ports.
     sh(
         host.namespace(),
-        "for n in $(seq 1021); do echo link add filler$n group 7 master weave type veth peer name end$n; done | ip -batch -",
+        "for n in $(seq 1021); do echo link add filler$n group 7 master weave type veth peer name end$n; done \
+         | ip -batch -",
     )?;
     status_names(host, "1023 ports")?;
     check_names(host, &[], "table_full", "1023 ports")?;
