@@ -52,14 +52,33 @@ mod transient;
 
 use std::process::ExitCode;
 
-use options::WeavedArgs;
+use options::{OtherPasswords, PASSWORD, WeavedArgs};
 
 use crate::shutdown::{Ending, Shutdown};
 
 fn main() -> ExitCode {
-    password_variable::take();
-    let args: WeavedArgs = options::parse();
-    service::run(&args.log.clone(), 1, run(args))
+    let (args, warnings) = read_options();
+    service::run(&args.log.clone(), 1, async move {
+        warnings.iter().for_each(|warning| log::warn!("{warning}"));
+        run(args).await
+    })
+}
+
+/// Returns the options and warnings about their sources; ends the process after an error or the requested help
+fn read_options() -> (WeavedArgs, Vec<String>) {
+    let file = service::conf_file();
+    let (variable, kept) = password_variable::take();
+    let credential = password::credential().is_some();
+    let startup = service::sources(&file).weaved(OtherPasswords { variable, credential });
+    let startup = startup.unwrap_or_else(|error| error.exit());
+    match (startup.settings.text(PASSWORD), kept) {
+        (Some(password), _) => password_variable::set(password.as_bytes()),
+        (None, Some(kept)) if !credential && !startup.settings.decides(PASSWORD) => {
+            password_variable::set(&kept)
+        }
+        (None, _) => {}
+    }
+    (startup.args, startup.warnings)
 }
 
 async fn run(args: WeavedArgs) -> anyhow::Result<()> {

@@ -2,18 +2,16 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use options::password::{LIMIT, file_text, mode_warning, trim, warning};
 use zeroize::Zeroizing;
 
 /// Returns the password from `file` (`--password-file`), else from `WEAVE_PASSWORD`, else from the systemd credential
 ///
 /// An empty variable counts as not set, so that unit files can always set it.
 pub(crate) fn password(file: Option<&Path>) -> Result<Option<Zeroizing<String>>, PasswordError> {
-    let credential = || {
-        let path = PathBuf::from(std::env::var_os("CREDENTIALS_DIRECTORY")?).join(CREDENTIAL);
-        path.exists().then_some(path)
-    };
     let path = match file {
         Some(path) => path.to_owned(),
         None => match (from_variable(crate::password_variable::variable())?, credential()) {
@@ -22,14 +20,34 @@ pub(crate) fn password(file: Option<&Path>) -> Result<Option<Zeroizing<String>>,
             (None, None) => return Ok(None),
         },
     };
-    let text = std::fs::read_to_string(&path).map_err(|source| PasswordError::File {
+    let (text, mode) = read(&path).map_err(|source| PasswordError::File {
         path: path.clone(),
         source,
     })?;
-    match trimmed(Zeroizing::new(text))? {
-        Some(password) => Ok(Some(password)),
-        None => Err(PasswordError::EmptyFile { path }),
+    let Some(password) = trimmed(text)? else {
+        return Err(PasswordError::EmptyFile { path });
+    };
+    let path = path.display().to_string();
+    for warning in [warning(&password, &path), mode_warning(mode, &path)]
+        .into_iter()
+        .flatten()
+    {
+        log::warn!("{warning}");
     }
+    Ok(Some(password))
+}
+
+/// Returns the file of the systemd credential, if the unit has it
+pub(crate) fn credential() -> Option<PathBuf> {
+    let path = PathBuf::from(std::env::var_os("CREDENTIALS_DIRECTORY")?).join(CREDENTIAL);
+    path.exists().then_some(path)
+}
+
+/// Returns the text and the mode of a file
+fn read(path: &Path) -> io::Result<(Zeroizing<String>, u32)> {
+    let bytes = Zeroizing::new(std::fs::read(path)?);
+    let text = file_text(&bytes).ok_or_else(|| io::Error::other("it is no text; save it as UTF-8"))?;
+    Ok((Zeroizing::new(text), std::fs::metadata(path)?.mode()))
 }
 
 fn from_variable(variable: Option<OsString>) -> Result<Option<Zeroizing<String>>, PasswordError> {
@@ -39,8 +57,8 @@ fn from_variable(variable: Option<OsString>) -> Result<Option<Zeroizing<String>>
 
 /// Returns the password without the line end; none if it is empty
 fn trimmed(text: Zeroizing<String>) -> Result<Option<Zeroizing<String>>, PasswordError> {
-    let text = Zeroizing::new(text.trim_end_matches(['\n', '\r']).to_owned());
-    if text.len() > PASSWORD_LIMIT {
+    let text = Zeroizing::new(trim(&text).to_owned());
+    if text.len() > LIMIT {
         return Err(PasswordError::TooLong);
     }
     Ok((!text.is_empty()).then_some(text))
@@ -68,11 +86,9 @@ pub(crate) enum PasswordError {
     #[error("WEAVE_PASSWORD is not UTF-8 text")]
     NotText,
     /// The password is too long
-    #[error("the password is longer than {PASSWORD_LIMIT} bytes")]
+    #[error("the password is longer than {LIMIT} bytes")]
     TooLong,
 }
-
-const PASSWORD_LIMIT: usize = 1024;
 
 /// Name of the credential of the unit (`LoadCredential=weave-password:FILE`)
 const CREDENTIAL: &str = "weave-password";
@@ -101,7 +117,7 @@ mod tests {
         );
         let empty = Err(format!("the password file {file} is empty"));
         let long = Err("the password is longer than 1024 bytes".to_owned());
-        let no_text = Err(format!("{cannot}stream did not contain valid UTF-8"));
+        let no_text = Err(format!("{cannot}it is no text; save it as UTF-8"));
         let is = |password: &str| Ok(Some(password.to_owned()));
         for (content, expected) in [
             (&b""[..], empty.clone()),
@@ -111,6 +127,8 @@ mod tests {
             (b" two words \r\n", is(" two words ")),
             (&[b'x'; 1024], is(&"x".repeat(1024))),
             (&[b'x'; 1025], long),
+            (b"\xef\xbb\xbfsecret\n", is("\u{feff}secret")),
+            (b"\xff\xfea\0b\0\r\0\n\0", is("ab")),
             (b"\xff", no_text),
         ] {
             std::fs::write(&path, content).unwrap();

@@ -9,10 +9,25 @@ use zeroize::Zeroizing;
 
 static TAKEN: Mutex<Option<Zeroizing<Vec<u8>>>> = Mutex::new(None);
 
-/// Removes the password from the environment; must run while this process has one thread
-pub(crate) fn take() {
+/// Removes the passwords from the environment; must run while this process has one thread
+///
+/// Returns true if `WEAVE_PASSWORD` has a password, and the value of [`options::KEPT_PASSWORD`].
+pub(crate) fn take() -> (bool, Option<Zeroizing<Vec<u8>>>) {
     let taken = link::take_variable(c"WEAVE_PASSWORD").map(Zeroizing::new);
+    let is_set = taken
+        .iter()
+        .flat_map(|bytes| bytes.iter())
+        .any(|byte| !b"\r\n".contains(byte));
     *TAKEN.lock().unwrap_or_else(PoisonError::into_inner) = taken;
+    (
+        is_set,
+        link::take_variable(c"WEAVE_KEPT_PASSWORD").map(Zeroizing::new),
+    )
+}
+
+/// Uses a password of a lower source in the place of `WEAVE_PASSWORD`
+pub(crate) fn set(password: &[u8]) {
+    *TAKEN.lock().unwrap_or_else(PoisonError::into_inner) = Some(Zeroizing::new(password.to_vec()));
 }
 
 /// Returns the value of `WEAVE_PASSWORD`, once

@@ -26,7 +26,8 @@ pub(crate) async fn reset(datapath: &IfName, state_dir: &Path, socket: &Path) ->
     if let Err(error) = crate::filter::remove(datapath).await {
         failed.push(error);
     }
-    for path in directory.files().into_iter().chain([socket.to_owned()]) {
+    let others = [state_dir.join(options::LAUNCH_RECORD), socket.to_owned()];
+    for path in directory.files().into_iter().chain(others) {
         if let Err(error) = fs::remove_file(&path)
             && error.kind() != std::io::ErrorKind::NotFound
         {

@@ -36,7 +36,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use api::DockerHost;
-use options::{DockerArgs, DockerOptions};
+use options::{DockerArgs, DockerOptions, Startup};
 use service::Socket;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -50,8 +50,12 @@ use crate::policy::{Policies, Settings};
 use crate::restart_failed::FailedStartRetrier;
 
 fn main() -> ExitCode {
-    let args: DockerArgs = options::parse();
-    service::run(&args.log.clone(), 2, run(args))
+    let startup = service::sources(&service::conf_file()).docker();
+    let Startup { args, warnings, .. } = startup.unwrap_or_else(|error| error.exit());
+    service::run(&args.log.clone(), 2, async move {
+        warnings.iter().for_each(|warning| log::warn!("{warning}"));
+        run(args).await
+    })
 }
 
 async fn run(args: DockerArgs) -> anyhow::Result<()> {

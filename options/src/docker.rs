@@ -30,7 +30,8 @@ Examples:
   weave-docker --hostname-match '^aws-[0-9]+-(.*)$' --hostname-replacement 'my-app-$1'
 
 Every option has an environment variable, such as WEAVE_DOCKER_PROXY for --docker-proxy; the command line takes \
-precedence. Exit status: 0 after a requested stop, 1 after an error, 2 for an invalid command line.";
+precedence. Below both, weave-docker reads these variables from /etc/weave/weave.conf, or from the file that \
+WEAVE_CONFIG names. Exit status: 0 after a requested stop, 1 after an error, 2 for an invalid command line or file.";
 
 /// weave-docker: connects Docker containers to the network of weaved, as a proxy of Docker's API and as the network
 /// driver `weave`

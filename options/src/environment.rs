@@ -5,6 +5,8 @@ use std::ffi::OsString;
 use clap::builder::FalseyValueParser;
 use clap::{ArgAction, Command, Parser};
 
+use crate::to_args::PEERS;
+
 /// Parses a command line; an empty environment variable counts as not set
 pub fn try_parse_from<Program: Parser>(
     args: impl IntoIterator<Item = impl Into<OsString> + Clone>,
@@ -12,7 +14,8 @@ pub fn try_parse_from<Program: Parser>(
     parse_command(Program::command(), args)
 }
 
-fn parse_command<Program: Parser>(
+/// Parses a command line with a changed command of the program
+pub fn parse_command<Program: Parser>(
     command: Command,
     args: impl IntoIterator<Item = impl Into<OsString> + Clone>,
 ) -> Result<Program, clap::Error> {
@@ -39,6 +42,7 @@ pub fn with_variables(command: Command) -> Command {
             Some(long) if arg.get_env().is_none() && !ONLY_ON_COMMAND_LINE.contains(&long) => {
                 variable_of(long)
             }
+            None if arg.get_id() == PEERS => variable_of(PEERS),
             Some(_) | None => return arg,
         };
         let arg = arg.env(name).hide_env(true);

@@ -26,7 +26,7 @@ impl FromStr for IpallocRange {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        if text.is_empty() {
+        if text.is_empty() || text == "none" {
             return Ok(Self::Off);
         }
         if text == "auto" {
@@ -36,7 +36,7 @@ impl FromStr for IpallocRange {
             .contains('/')
             .then(|| text.parse().ok())
             .flatten()
-            .ok_or("expected an IPv4 network such as 10.32.0.0/12, auto, or an empty value")?;
+            .ok_or("expected an IPv4 network such as 10.32.0.0/12, auto, or none")?;
         if range.ip() != range.network() {
             return Err(format!("bits after network prefix are not all zero: {range}"));
         }

@@ -2,11 +2,14 @@
 //!
 //! Each option is defined once: name, type, bounds, default, environment variable and help text. [`WeavedArgs`] and
 //! [`DockerArgs`] are the complete command lines of the two programs; `weavectl launch` flattens the same groups,
-//! [`WeavedOptions`], [`DockerOptions`] and [`LogOptions`], and passes them on with [`to_args()`].
+//! [`WeavedOptions`], [`DockerOptions`] and [`LogOptions`].
+//!
+//! A value comes from a flag, a variable, the configuration file ([`ConfFile`]) or an earlier launch. Each source is a
+//! [`Layer`]; [`Sources`] stacks them for the two programs.
 //!
 //! Every value parses and prints itself. A duration is a number with a unit, such as `500ms`, `30s` or `2m`.
 //!
-//! Not here: I/O, passwords, defaults that depend on the host.
+//! Not here: I/O, and defaults that depend on the host.
 //!
 //! ```
 //! use clap::Parser as _;
@@ -19,31 +22,42 @@
 //! ```
 #![forbid(unsafe_code)]
 
+mod conf;
 mod dns_address;
 mod docker;
+pub mod env_file;
 mod environment;
 mod given;
 mod ipalloc;
+mod layer;
 mod logging;
 mod number;
+pub mod password;
 mod paths;
+mod peers;
 mod period;
 mod shell;
 mod socket;
+mod startup;
 mod subnets;
 mod text;
 mod to_args;
 mod weaved;
 
+pub use conf::{CONF_VARIABLE, ConfError, ConfFile, DEFAULT_CONF};
 pub use dns_address::{DnsAddress, LOCAL_DNS};
 pub use docker::{DEFAULT_PLUGIN, DockerArgs, DockerOptions, TlsFiles, TlsOptions, TlsOptionsError};
-pub use environment::{parse, try_parse_from, variable_of, with_variables};
+pub use environment::{parse, parse_command, try_parse_from, variable_of, with_variables};
 pub use given::Given;
 pub use ipalloc::{DEFAULT_RANGE, IpallocInit, IpallocRange};
+pub use layer::{Flags, Layer, PASSWORD, Source, Value, names};
 pub use logging::{LogFilter, LogFilterError, LogFormat, LogOptions};
+pub use peers::{IncompleteAddress, check_peers, peer_list};
 pub use period::{Period, PeriodError};
 pub use shell::quoted;
 pub use socket::SocketOption;
+pub use startup::{KEPT_FLAGS, KEPT_PASSWORD, LAUNCH_RECORD, OtherPasswords, Sources, Startup, variables};
 pub use subnets::Subnets;
-pub use to_args::{ToArgsError, to_args};
+pub use text::decode;
+pub use to_args::{PEERS, ToArgsError, Values, to_args, values};
 pub use weaved::{DEFAULT_PORT, DnsOptions, Fastdp, IpallocOptions, Mesh, OnOff, WeavedArgs, WeavedOptions};

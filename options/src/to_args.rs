@@ -1,11 +1,31 @@
 //! Options as the arguments of another program.
 
+use std::collections::BTreeMap;
+
 use clap::{Args, Command};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-/// Key of the positional arguments, which come last and without a flag
-const PEERS: &str = "peers";
+/// Name of the positional arguments, which come last and without a flag
+pub const PEERS: &str = "peers";
+
+/// Texts of options by their names: none for an option without a default, `true` or `false` for a switch
+pub type Values = BTreeMap<String, Vec<String>>;
+
+/// Returns the texts of all options, also of those with their defaults
+///
+/// # Errors
+///
+/// If a path is not UTF-8.
+pub fn values<Options: Serialize>(options: &Options) -> Result<Values, ToArgsError> {
+    let texts = |value: &Value| match value {
+        Value::Null => Vec::new(),
+        Value::Array(values) => values.iter().map(text).collect(),
+        Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Object(_) => vec![text(value)],
+    };
+    let fields = fields(options)?.into_iter();
+    Ok(fields.map(|(name, value)| (name, texts(&value))).collect())
+}
 
 /// Returns the options that differ from their defaults as arguments: `--name=value`, `--switch`, then peers
 ///

@@ -36,8 +36,9 @@ Examples:
   weaved --mtu 8916 --heartbeat-interval 1s host1 host2
 
 Every option has an environment variable, such as WEAVE_MTU for --mtu; the command line takes precedence. \
-weavectl launch starts weaved in the background. Exit status: 0 after a requested stop, 1 after an error,
-2 for an invalid command line.";
+Below both, weaved reads these variables from /etc/weave/weave.conf, or from the file that WEAVE_CONFIG names. \
+weavectl launch starts weaved in the background. Exit status: 0 after a requested stop, 1 after an error, \
+2 for an invalid command line or file.";
 
 /// weaved, the controller of a container network: exchanges topology with its peers and programs the kernel's Open
 /// vSwitch datapath
@@ -155,7 +156,7 @@ pub struct WeavedOptions {
 #[serde(rename_all = "kebab-case")]
 pub struct IpallocOptions {
     /// Range for automatic allocation, the same on all hosts: a CIDR, auto for the first standard range that no
-    /// route of this host overlaps, or an empty value for no allocation [default: 10.32.0.0/12]
+    /// route of this host overlaps, or none for no allocation [default: 10.32.0.0/12]
     #[arg(long, value_name = "CIDR")]
     pub ipalloc_range: Option<IpallocRange>,
     /// Subnet for containers that request none [default: the whole range]

@@ -4,6 +4,7 @@
 //! Not here: command lines, and the protocols of the two programs.
 #![forbid(unsafe_code)]
 
+mod conf;
 mod descriptors;
 mod kept_files;
 mod log_file;
@@ -22,6 +23,7 @@ use sd_notify::NotifyState;
 
 use self::logger::logger;
 
+pub use self::conf::{conf_file, sources};
 pub use self::kept_files::{keep_file, kept_files, release_files};
 pub use self::owned_file::OwnedFile;
 pub use self::panics::PANICKED;

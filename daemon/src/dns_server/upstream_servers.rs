@@ -1,7 +1,7 @@
 //! Upstream servers for names outside the zone.
 
 use std::fs;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -9,6 +9,9 @@ use std::time::{Duration, Instant};
 
 /// Minimum interval between checks of the file
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Server of a file that names none, as in resolv.conf(5)
+const LOCAL_SERVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 53);
 
 /// Source of the upstream servers
 #[derive(Debug, Clone)]
@@ -31,6 +34,8 @@ struct Read {
     at: Option<Instant>,
     version: Option<Version>,
     servers: Vec<SocketAddr>,
+    /// The log has told that the file cannot be read
+    has_warned: bool,
 }
 
 /// Identifies the content of a file: time, size and inode
@@ -42,6 +47,7 @@ impl Servers {
             at: None,
             version: None,
             servers: Vec::new(),
+            has_warned: false,
         };
         Self {
             upstreams,
@@ -78,18 +84,33 @@ impl Read {
         if version.is_some() && version == self.version {
             return;
         }
-        match fs::read_to_string(path) {
-            Ok(text) => {
-                let servers = dns::servers(&text, |_| false, interface);
-                if servers != self.servers {
-                    log::info!("forwarding other DNS queries to {}", list(&servers));
-                }
-                self.servers = servers;
-                self.version = version;
-            }
+        let bytes = match fs::read(path) {
+            Ok(bytes) => bytes,
             // The known servers stay, because a file that is being replaced exists again soon.
-            Err(error) => log::debug!("cannot read {}: {error}", path.display()),
+            Err(error) => {
+                if self.servers.is_empty() && !std::mem::replace(&mut self.has_warned, true) {
+                    log::warn!(
+                        "cannot read {}: {error}; names outside the network do not resolve until it exists, or \
+                         --dns-upstream names a server",
+                        path.display()
+                    );
+                }
+                return;
+            }
+        };
+        let mut servers = dns::servers(&options::decode(&bytes), |_| false, interface);
+        if servers.is_empty() {
+            log::warn!(
+                "{} has no valid line \"nameserver ADDRESS\"; using {LOCAL_SERVER}",
+                path.display()
+            );
+            servers.push(LOCAL_SERVER);
         }
+        if servers != self.servers {
+            log::info!("forwarding other DNS queries to {}", list(&servers));
+        }
+        self.servers = servers;
+        self.version = version;
     }
 }
 
@@ -111,14 +132,8 @@ fn interface(name: &str) -> Option<u32> {
 }
 
 fn list(servers: &[SocketAddr]) -> String {
-    match servers {
-        [] => "no server: none is configured".to_owned(),
-        servers => servers
-            .iter()
-            .map(SocketAddr::to_string)
-            .collect::<Vec<_>>()
-            .join(", "),
-    }
+    let servers: Vec<String> = servers.iter().map(SocketAddr::to_string).collect();
+    servers.join(", ")
 }
 
 #[cfg(test)]
@@ -146,6 +161,25 @@ mod tests {
             servers.current(&[], start + CHECK_INTERVAL * 3),
             [at("192.0.2.22:53")]
         );
+    }
+
+    #[test]
+    fn reads_files_as_people_save_them() {
+        let dir = TempDir::new("resolv-conf-forms");
+        let path = dir.path().join("resolv.conf");
+        let utf16 = "\u{feff}nameserver 192.0.2.1\r\n".encode_utf16();
+        let utf16: Vec<u8> = utf16.flat_map(u16::to_le_bytes).collect();
+        for (bytes, server) in [
+            (&b"# M\xfcller\nnameserver 192.0.2.1\n"[..], "192.0.2.1:53"),
+            (b"\xef\xbb\xbfnameserver 192.0.2.1", "192.0.2.1:53"),
+            (b"search lan\rNameserver 192.0.2.1\r", "192.0.2.1:53"),
+            (&utf16, "192.0.2.1:53"),
+            (b"search lan\n", "127.0.0.1:53"),
+        ] {
+            fs::write(&path, bytes).unwrap();
+            let servers = Servers::new(Upstreams::File(path.clone()));
+            assert_eq!(servers.current(&[], Instant::now()), [at(server)], "{bytes:?}");
+        }
     }
 
     #[test]

@@ -18,7 +18,10 @@ pub fn servers(
     for line in text.lines() {
         let line = line.split(['#', ';']).next().unwrap_or_default();
         let mut words = line.split_whitespace();
-        if words.next() != Some("nameserver") {
+        if !words
+            .next()
+            .is_some_and(|word| word.eq_ignore_ascii_case("nameserver"))
+        {
             continue;
         }
         let server = words.next().and_then(|word| server(word, &interface));

@@ -1,0 +1,262 @@
+//! The options of weaved and weave-docker at their start.
+//!
+//! ```text
+//!  command line ──over── variables ──over── configuration file ──over── kept by launch ──over── defaults
+//! ```
+
+use std::ffi::OsString;
+
+use clap::error::ErrorKind;
+use clap::{Args, Parser};
+
+use crate::conf::{ConfFile, keys};
+use crate::docker::DockerArgs;
+use crate::env_file;
+use crate::layer::{Layer, PASSWORD, Source, Value, names};
+use crate::peers::check_peers;
+use crate::weaved::WeavedArgs;
+
+/// Variable with the flags that `weavectl launch` keeps from earlier launches; the file takes precedence
+pub const KEPT_FLAGS: &str = "WEAVE_KEPT_FLAGS";
+/// Variable with the password that `weavectl launch` keeps; every other source of a password takes precedence
+pub const KEPT_PASSWORD: &str = "WEAVE_KEPT_PASSWORD";
+/// Name of the record in the state directory that a launch without systemd leaves for the next one
+pub const LAUNCH_RECORD: &str = "launch.env";
+
+/// Settings that a reset needs; an error in another one must not prevent it
+const FOR_RESET: [&str; 6] = [
+    "reset",
+    "datapath",
+    "state-dir",
+    "socket",
+    "log-level",
+    "log-format",
+];
+
+/// Sources of the options of a program
+pub struct Sources<'a> {
+    /// The command line without the name of the program
+    pub args: Vec<OsString>,
+    /// Returns the value of an environment variable
+    pub variable: &'a dyn Fn(&str) -> Option<OsString>,
+    /// The configuration file
+    pub file: &'a ConfFile,
+}
+
+/// Sources of a password that weaved reads itself
+#[derive(Debug, Clone, Copy, Default)]
+pub struct OtherPasswords {
+    /// `WEAVE_PASSWORD` is set
+    pub variable: bool,
+    /// The unit has a credential
+    pub credential: bool,
+}
+
+/// The options of a program
+#[derive(Debug)]
+pub struct Startup<Program> {
+    /// The options from all sources
+    pub args: Program,
+    /// The settings that do not have their defaults; weaved's may include the password of the file
+    pub settings: Layer,
+    /// Warnings for the log
+    pub warnings: Vec<String>,
+}
+
+impl Sources<'_> {
+    /// Returns the options of weaved
+    ///
+    /// # Errors
+    ///
+    /// If a source is invalid, or the command line requests help.
+    pub fn weaved(&self, passwords: OtherPasswords) -> Result<Startup<WeavedArgs>, clap::Error> {
+        let mut above = self.above_file::<WeavedArgs>()?;
+        if above.has("reset") {
+            let is_used = |name: &str| FOR_RESET.contains(&name);
+            let warnings = self.file.check(&above, is_used);
+            let settings = above.over(self.file.settings()).only(is_used);
+            return startup(settings, warnings.unwrap_or_else(|error| vec![error.to_string()]));
+        }
+        if passwords.variable {
+            // Only hides the passwords of lower layers.
+            above.insert(PASSWORD, Value::Texts(Vec::new()), Source::Flag);
+        }
+        let known = names::<WeavedArgs>();
+        let is_used = |name: &str| name == PASSWORD || known.iter().any(|known| known == name);
+        let warnings = self.file.check(&above, is_used).map_err(invalid)?;
+        let kept = (self.variable)(KEPT_FLAGS).unwrap_or_default();
+        let mut kept =
+            Layer::from_args::<WeavedArgs>(env_file::split(&kept.to_string_lossy()), &Source::Kept)?;
+        if passwords.credential {
+            kept.remove(PASSWORD);
+        }
+        let mut startup: Startup<WeavedArgs> =
+            startup(above.over(self.file.settings()).over(&kept), warnings)?;
+        let doubtful = check_peers(&startup.args.options.peers).err();
+        startup.warnings.extend(doubtful.map(|error| error.to_string()));
+        Ok(startup)
+    }
+
+    /// Returns the options of weave-docker
+    ///
+    /// # Errors
+    ///
+    /// If a source is invalid, or the command line requests help.
+    pub fn docker(&self) -> Result<Startup<DockerArgs>, clap::Error> {
+        let above = self.above_file::<DockerArgs>()?;
+        // weaved reports its domain, for which a flag may have replaced the file's.
+        let known = names::<DockerArgs>();
+        let is_used = |name: &str| name != "dns-domain" && known.iter().any(|known| known == name);
+        let warnings = self.file.check(&above, is_used).map_err(invalid)?;
+        startup(above.over(&self.file.settings().only(is_used)), warnings)
+    }
+
+    fn above_file<Program: Parser + Args>(&self) -> Result<Layer, clap::Error> {
+        let flags = Layer::from_args::<Program>(&self.args, &Source::Flag).map_err(|error| {
+            if error.kind() != ErrorKind::DisplayHelp {
+                return error;
+            }
+            // The help of the complete command also has its variables.
+            let help = Program::command()
+                .no_binary_name(true)
+                .try_get_matches_from(&self.args);
+            help.err()
+                .filter(|help| help.kind() == error.kind())
+                .unwrap_or(error)
+        })?;
+        Ok(flags.over(&variables::<Program>(self.variable)))
+    }
+}
+
+/// Returns the options of a program that its environment sets; an empty variable counts as not set
+///
+/// A switch is set by any value except `0`, `false`, `no` and `off`. An invalid value fails when the layer is parsed.
+pub fn variables<Program: Parser + Args>(variable: &dyn Fn(&str) -> Option<OsString>) -> Layer {
+    let mut layer = Layer::default();
+    for key in keys::of::<Program>() {
+        let Some(text) = variable(&key.variable).filter(|text| !text.is_empty()) else {
+            continue;
+        };
+        let text = text.to_string_lossy();
+        let value = key.value(&text).unwrap_or_else(|_invalid| match key.is_switch() {
+            true => Value::Switch(true),
+            false => Value::Texts(vec![text.to_string()]),
+        });
+        layer.insert(&key.name, value, Source::Variable(key.variable.clone()));
+    }
+    layer
+}
+
+fn startup<Program: Args>(settings: Layer, warnings: Vec<String>) -> Result<Startup<Program>, clap::Error> {
+    Ok(Startup {
+        args: settings.parse()?,
+        settings,
+        warnings,
+    })
+}
+
+fn invalid(error: impl std::fmt::Display) -> clap::Error {
+    clap::Error::raw(ErrorKind::InvalidValue, format!("{error}\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::weaved::Fastdp;
+
+    fn with_sources<T>(
+        args: &str,
+        variables: &[(&str, &str)],
+        file: &str,
+        read: impl Fn(&Sources<'_>) -> T,
+    ) -> T {
+        let variable = |name: &str| Some(variables.iter().find(|(known, _)| *known == name)?.1.into());
+        read(&Sources {
+            args: args.split_whitespace().map(OsString::from).collect(),
+            variable: &variable,
+            file: &ConfFile::parse(Path::new("/c"), file.as_bytes()),
+        })
+    }
+
+    fn weaved(
+        args: &str,
+        variables: &[(&str, &str)],
+        file: &str,
+    ) -> Result<Startup<WeavedArgs>, clap::Error> {
+        with_sources(args, variables, file, |sources| {
+            sources.weaved(OtherPasswords::default())
+        })
+    }
+
+    #[test]
+    fn each_source_hides_the_lower_ones() {
+        let (variable, kept) = (("WEAVE_PORT", "2"), (KEPT_FLAGS, "--port=4"));
+        let port = |args, variables: &[_], file| weaved(args, variables, file).unwrap().args.options.port;
+        assert_eq!(port("--port 6783", &[variable, kept], "WEAVE_PORT=3"), 6783);
+        assert_eq!(port("", &[variable, kept], "WEAVE_PORT=3"), 2);
+        assert_eq!(port("", &[("WEAVE_PORT", ""), kept], "WEAVE_PORT=3"), 3);
+        assert_eq!(port("", &[kept], "WEAVE_PORT="), 4);
+        assert_eq!(port("--port 1", &[], "WEAVE_PORT=many"), 1);
+    }
+
+    #[test]
+    fn a_flag_hides_its_alternatives() {
+        let file = "WEAVE_NO_FASTDP=1\nWEAVE_RESUME=true\nWEAVE_PASSWORD_FILE=/p";
+        let startup = weaved("--fastdp=auto --no-password a,b", &[], file).unwrap();
+        let options = startup.args.options;
+        assert_eq!((options.fastdp(), options.resume), (Fastdp::Auto, false));
+        assert_eq!((options.password_file, options.peers.len()), (None, 2));
+        assert!(startup.warnings.concat().starts_with("/c:3: --no-password hides"));
+    }
+
+    #[test]
+    fn a_switch_that_is_off_conflicts_with_nothing() {
+        let off = [("WEAVE_RESUME", "false"), ("WEAVE_NO_PASSWORD", "0")];
+        let options = weaved("a", &off, "WEAVE_PASSWORD_FILE=/p").unwrap().args.options;
+        assert_eq!(options.password_file.as_deref(), Some(Path::new("/p")));
+        let kept = [(KEPT_FLAGS, "--password-file=/k")];
+        let options = weaved("", &kept, "WEAVE_NO_PASSWORD=false").unwrap().args.options;
+        assert_eq!(options.password_file.as_deref(), Some(Path::new("/k")));
+    }
+
+    #[test]
+    fn other_passwords_hide_lower_ones() {
+        let file = |variable, credential, text| {
+            let passwords = OtherPasswords { variable, credential };
+            let kept = [(KEPT_FLAGS, "--password-file=/k")];
+            let startup = with_sources("", &kept, text, |sources| sources.weaved(passwords));
+            startup.unwrap().args.options.password_file
+        };
+        assert_eq!(file(true, false, "WEAVE_PASSWORD_FILE=/p"), None);
+        assert_eq!(file(false, true, "WEAVE_PASSWORD_FILE=/p"), Some("/p".into()));
+        assert_eq!(file(false, true, ""), None);
+    }
+
+    #[test]
+    fn reset_works_with_an_invalid_file() {
+        let file = "WEAVE_MTU=1\nWEAVE_PASWORD=x\nWEAVE_PEERS=a\nWEAVE_STATE_DIR=/s";
+        assert_eq!(weaved("", &[], file).unwrap_err().exit_code(), 2);
+        assert_eq!(
+            weaved("--reset", &[], file).unwrap().args.options.state_dir,
+            Path::new("/s")
+        );
+    }
+
+    #[test]
+    fn weave_docker_takes_only_its_own_settings() {
+        let file = "WEAVE_MTU=1\nWEAVE_PASWORD=x\nWEAVE_DNS_DOMAIN=a.b\nWEAVE_TLSCERT=/c\nWEAVE_TLSKEY=/k";
+        let docker = |args| with_sources(args, &[], file, |sources| sources.docker());
+        let args = docker("--tls").unwrap().args;
+        assert_eq!(
+            (args.dns_domain, args.options.tls.tlskey),
+            (None, Some("/k".into()))
+        );
+        let error = docker("").unwrap_err().to_string();
+        assert!(
+            error.starts_with("error: /c:4: ") && error.contains("--tls"),
+            "{error}"
+        );
+    }
+}
