@@ -8,24 +8,24 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{ColorChoice, Parser, Subcommand};
-use options::{Given, SocketOption};
+use options::{Flags, SocketOption};
 
 use self::groups::Groups as _;
 pub(crate) use self::parse::parse;
 use crate::check::CheckArgs;
 use crate::containers::{AttachArgs, DetachArgs, PsArgs};
 use crate::dashboard::DashboardArgs;
-use crate::docker::{EnvArgs, ProxyArgs, RunArgs};
+use crate::docker::{EnvArgs, RunArgs};
 use crate::events::EventsArgs;
 use crate::examples::{
     ATTACH, CHECK, COMPLETION, CONFIG, CONNECT, DASHBOARD, DETACH, DNS_ADD, DNS_ARGS, DNS_LOOKUP, DNS_REMOVE,
     ENV, EVENTS, EXPOSE, FLOWS, FORGET, GENKEY, HIDE, IMPORT, IPAM, LAUNCH, LOGS, OVERVIEW, PASSWORD, PS,
-    REPORT, RESET, RMPEER, RUN, STATUS, STOP, TOP, VERSION, WHY,
+    REPORT, RESET, RESTART, RMPEER, RUN, STATUS, STOP, TOP, VERSION, WHY,
 };
 use crate::host::{ExposeArgs, HideArgs};
 use crate::import::ImportArgs;
 use crate::ipam::RmpeerArgs;
-use crate::launch::LaunchArgs;
+use crate::launch::{ConfigArgs, LaunchArgs};
 use crate::logs::LogsArgs;
 use crate::names::{LookupArgs, NameArgs};
 use crate::password::PasswordCommand;
@@ -56,7 +56,10 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Start weaved, and wait until it is ready
     #[command(after_help = LAUNCH)]
-    Launch(Box<Given<LaunchArgs>>),
+    Launch(Flags<LaunchArgs>),
+    /// Stop and start weaved with all its settings, or change some
+    #[command(after_help = RESTART)]
+    Restart(Flags<LaunchArgs>),
     /// Stop weaved; containers stay attached
     #[command(after_help = STOP)]
     Stop,
@@ -144,9 +147,9 @@ pub(crate) enum Command {
     /// Print shell commands that point docker at the proxy
     #[command(after_help = ENV)]
     Env(EnvArgs),
-    /// Print the docker flag for one command through the proxy
+    /// Show the settings and their sources; in $(...), the docker flag for the proxy
     #[command(after_help = CONFIG)]
-    Config(ProxyArgs),
+    Config(ConfigArgs),
     /// Print the `docker run` flags for a container that uses weaved as its DNS server
     #[command(after_help = DNS_ARGS)]
     DnsArgs,

@@ -150,7 +150,7 @@ fn subnet_specs() -> Vec<CompletionCandidate> {
 /// Returns the response of the weaved of this host, if it answers soon
 fn ask<Response: DeserializeOwned>(route: &Route<(), Response>) -> Option<Response> {
     let socket = std::env::var_os("WEAVE_SOCKET").filter(|socket| !socket.is_empty());
-    let socket = socket.unwrap_or_else(|| api::DEFAULT_SOCKET.into());
+    let socket = socket.unwrap_or_else(|| crate::conf::socket().into());
     let daemon = Daemon::new(Path::new(&socket)).ok()?;
     daemon.with_timeout(TIMEOUT).ok()?.call(route).ok()
 }

@@ -16,7 +16,9 @@ EXIT STATUS:
 
 pub(crate) const LAUNCH: &str = "\
 weaved runs as a systemd service if systemd has a unit for it, and as a background process otherwise. \
-Flags that are not given have the defaults of weaved. \
+A flag takes precedence over /etc/weave/weave.conf. If neither sets them, the settings of the network stay as at the \
+last launch: address range, default subnet, network name, password, port, DNS domain, MTU and peers. Other options \
+have their defaults. \
 weave-docker uses the flags of the last launch: if they differ, it is restarted, which closes connections through \
 the proxy. A port opened with -H closes at the next launch without it.
 
@@ -24,8 +26,17 @@ EXAMPLES:
   weavectl launch                                   the first host
   weavectl launch 192.168.1.10 host3:7000           another host, which joins the network
   WEAVE_PASSWORD=secret weavectl launch host1       encrypted: every host needs the same password
-  weavectl launch --resume                          connect to the peers of the previous run
+  weavectl launch --default mtu                     without the MTU of the last launch
   weavectl launch --mtu 8916 --trusted-subnets 10.1.0.0/16,10.2.0.0/16 host1";
+
+pub(crate) const RESTART: &str = "\
+Starts weaved and weave-docker again with all flags of the last launch, and with the present /etc/weave/weave.conf. \
+Flags of this command replace those of the last launch. Containers stay attached, and the peers stay.
+
+EXAMPLES:
+  weavectl restart                     after a change of weave.conf, or an upgrade
+  weavectl restart --mtu 1400          change one setting, and keep the others
+  weavectl restart --default mtu       return one setting to its default";
 
 pub(crate) const STOP: &str = "\
 Traffic between the containers of this host continues. Traffic with other hosts depends on the path, which \
@@ -227,7 +238,12 @@ EXAMPLES:
   eval $(weavectl env --restore)       docker uses its previous host again";
 
 pub(crate) const CONFIG: &str = "\
+On a terminal, prints each setting that weaved has after weavectl restart, with its source: a flag of the last launch, \
+a line of weave.conf, an earlier launch, or the default. To a pipe or a file, prints the flag that makes one call of \
+docker use the proxy, unless --settings or --format is given.
+
 EXAMPLES:
+  weavectl config --settings
   docker $(weavectl config) run -d --name a1 img top";
 
 pub(crate) const DNS_ARGS: &str = "\

@@ -57,7 +57,7 @@ pub(crate) fn usage(error: &clap::Error) -> ExitCode {
 }
 
 /// Returns clap's error message and its suggestion, in one line
-fn usage_line(error: &clap::Error) -> String {
+pub(crate) fn usage_line(error: &clap::Error) -> String {
     let text = error.to_string();
     let about: Vec<&str> = text
         .lines()

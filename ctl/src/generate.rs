@@ -122,8 +122,8 @@ fn notes(command: &Command) -> Roff {
 /// Returns a configuration file with all options of weaved and weave-docker, each in a comment with its default
 fn configuration() -> String {
     let mut text = String::from(
-        "# Options of weaved and weave-docker, for their systemd units. Flags of weavectl launch take precedence.\n\
-         # The password of the network is not here: see weavectl launch --password-file.\n",
+        "# Options of weaved and weave-docker. weavectl restart applies changes, and weavectl config shows the result.\n\
+         # Flags of weavectl launch take precedence. For the password of the network, set WEAVE_PASSWORD_FILE.\n",
     );
     for (program, settings) in settings() {
         let _infallible = writeln!(text, "\n## {program}");
@@ -165,6 +165,9 @@ fn default(arg: &Arg) -> String {
     let default = values.collect::<Vec<_>>().join(",");
     if matches!(arg.get_action(), ArgAction::SetTrue) {
         "false".to_owned()
+    } else if arg.get_long() == Some("ipalloc-range") {
+        // The file refuses an empty range.
+        options::DEFAULT_RANGE.to_owned()
     } else {
         default
     }
@@ -193,6 +196,23 @@ mod tests {
             text.lines().all(|line| line.is_empty() || line.starts_with('#')),
             "{text}"
         );
+    }
+
+    #[test]
+    fn configuration_without_its_comment_signs_is_valid() {
+        let text = configuration()
+            .replace("#WEAVE", "WEAVE")
+            .replace("#RUST", "RUST");
+        let file = options::ConfFile::parse(Path::new("/c"), text.as_bytes());
+        let warnings = file.check(&options::Layer::default(), |_name| true).unwrap();
+        assert!(
+            matches!(&warnings[..], [one] if one.contains("sets no password")),
+            "{warnings:?}"
+        );
+        let args: WeavedArgs = file.settings().parse().unwrap();
+        assert_eq!(args.to_args().unwrap(), ["--ipalloc-range=10.32.0.0/12"]);
+        let args: DockerArgs = file.settings().parse().unwrap();
+        assert_eq!(args.to_args().unwrap(), [""; 0]);
     }
 
     #[test]

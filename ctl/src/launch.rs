@@ -1,31 +1,41 @@
-//! `launch`: checks the flags, starts weaved, and waits until it is ready.
+//! `launch` and `restart`: check the settings, start weaved, and wait until it is ready.
 //!
 //! ```text
-//!  flags ──► Settings ──► systemd unit ───────┐
-//!                    └──► background process ─┴──► ready::wait ──► ready, or the cause of the failure
+//!  flags ───────┐
+//!  weave.conf ──┼──► Settings ──► systemd unit ───────┐
+//!  last launch ─┘            └──► background process ─┴──► ready::wait ──► ready, or the cause of the failure
 //! ```
 
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
-use api::{Health, routes};
+use anyhow::{Context as _, Result, anyhow, ensure};
+use api::{Health, PasswordState, routes};
 use api_client::ClientError;
-use options::Given;
+use options::{Layer, PASSWORD, PEERS, Source, Value};
 
 use self::docker_settings::Docker;
-use self::settings::Settings;
+use self::last::Running;
+use self::record::Record;
+use self::settings::{Settings, Sources};
 use crate::daemon::Daemon;
-use crate::exit::wrong_usage;
-use crate::process::{Process, wait_until};
-use crate::{password, print, targets, text};
+use crate::exit::{one_line, usage_line, wrong_usage};
+use crate::process::wait_until;
+use crate::{conf, password, print, targets, text};
 
 mod agent;
+mod args;
+mod changes;
+mod config;
 mod docker;
 mod docker_settings;
+mod files;
+mod last;
 mod launch_files;
 mod log;
 mod ready;
+mod record;
+mod running;
 mod settings;
 mod start;
 mod systemd;
@@ -34,8 +44,10 @@ mod testing;
 mod unit_lifecycle;
 
 pub(crate) use self::agent::find_agent;
+pub(crate) use self::args::LaunchArgs;
+pub(crate) use self::config::{ConfigArgs, config};
 pub(crate) use self::docker::end as end_docker;
-pub(crate) use self::settings::LaunchArgs;
+pub(crate) use self::last::remember;
 pub(crate) use self::start::become_detached;
 pub(crate) use self::systemd::runs as runs_systemd;
 
@@ -63,12 +75,126 @@ const OBSOLETE_VARIABLES: [(&str, &str); 5] = [
 /// Maximum time for a killed weaved to disappear
 const END_LIMIT: Duration = Duration::from_secs(2);
 
-pub(crate) fn launch(mut args: Given<LaunchArgs>, daemon: &Daemon) -> Result<()> {
-    let by_systemd = !args.options.no_systemd && systemd::is_usable();
-    args.options
-        .read_password(password::for_launch)
-        .map_err(wrong_usage)?;
-    let settings = Settings::new(args, daemon.socket()).map_err(wrong_usage)?;
+/// Time limit for a running weaved to end
+const STOP_LIMIT: Duration = Duration::from_secs(10);
+
+/// Starts weaved unless it runs, and weave-docker
+///
+/// With `resumes`, weaved connects to its earlier targets if no peers are given; Weave Net's `launch` forgot them.
+pub(crate) fn launch(given: Layer, resumes: bool, daemon: &Daemon) -> Result<()> {
+    let mut given = checked(given)?;
+    if !resumes && !given.decides(PEERS) {
+        let mut names = vec![PEERS.to_owned()];
+        if let Some(Value::Texts(others)) = given.value("default") {
+            names.extend_from_slice(others);
+        }
+        given.insert("default", Value::Texts(names), Source::Flag);
+    }
+    let health = health(daemon)?;
+    let running = health.as_ref().and_then(|_health| Running::find(daemon.socket()));
+    let last = last::find(&given, daemon.socket(), running.as_ref())?;
+    let settings = settings(&given, last.as_ref(), false, daemon)?;
+    let by_systemd = by_systemd(&settings);
+    let Some(Health { pid, .. }) = health else {
+        start_weaved(&settings, by_systemd, daemon)?;
+        if by_systemd {
+            systemd::set_start_on_boot(settings.restart);
+        }
+        return finish(&settings, last.as_ref(), by_systemd, daemon);
+    };
+    print::text(&format_args!("weaved is already running (pid {pid})\n"))?;
+    start_docker(&settings, daemon, by_systemd)?;
+    // In a container, /proc may not show weaved.
+    running::ensure_in_force(&settings, last.as_ref().filter(|_| running.is_some()), daemon)
+}
+
+/// Stops weaved and weave-docker, and starts them with the flags of the last launch below the given ones
+pub(crate) fn restart(given: Layer, daemon: &Daemon) -> Result<()> {
+    let given = checked(given)?;
+    let running = match health(daemon)? {
+        Some(health) => Some(launched(&health, daemon)?),
+        None => None,
+    };
+    let last = last::find(&given, daemon.socket(), running.as_ref())?;
+    let last = last.context("weaved is not running, and no earlier launch is known; run weavectl launch")?;
+    let settings = settings(&given, Some(&last), true, daemon)?;
+    let by_systemd = by_systemd(&settings);
+    if let Some(running) = &running {
+        ensure_startable(&settings, running, by_systemd, daemon)?;
+        let (before, now) = (last.effective(), settings.record.effective());
+        if now.has(PEERS) && !given.has(PEERS) && now.value(PEERS) == before.value(PEERS) {
+            // After a signal, weaved keeps the changes of connect and forget to the peers of the file.
+            running.process.end(STOP_LIMIT)?;
+        } else {
+            daemon.call(&routes::STOP)?;
+            let has_ended = wait_until(|| running.process.is_gone(), STOP_LIMIT);
+            ensure!(
+                has_ended,
+                "weaved is still running after {} s",
+                STOP_LIMIT.as_secs()
+            );
+        }
+    }
+    start_weaved(&settings, by_systemd, daemon).map_err(|error| match given.names().next() {
+        Some(_) => anyhow!(
+            "{}; weavectl restart starts it with its earlier flags",
+            one_line(&error)
+        ),
+        None => error,
+    })?;
+    if by_systemd && (!settings.restart || last.given.has("no-restart")) {
+        systemd::set_start_on_boot(settings.restart);
+    }
+    if settings.docker.is_some() {
+        docker::stop(daemon.socket())?;
+    }
+    finish(&settings, Some(&last), by_systemd, daemon)
+}
+
+/// Returns the running weaved if a launch or its unit started it
+fn launched(health: &Health, daemon: &Daemon) -> Result<Running> {
+    let is_launched =
+        |one: &Running| one.process.pid() == health.pid && (one.is_unit || one.log_file.is_some());
+    let running = Running::find(daemon.socket()).filter(is_launched);
+    running.context("weaved was not started by weavectl launch; restart its container or its supervisor")
+}
+
+/// Fails for faults that are known before weaved stops
+fn ensure_startable(settings: &Settings, running: &Running, by_systemd: bool, daemon: &Daemon) -> Result<()> {
+    ensure_log(settings, by_systemd)?;
+    if let Some(path) = &settings.weaved.password_file {
+        ensure!(
+            !password::from_file(path)?.is_empty(),
+            "the password file {} is empty",
+            path.display()
+        );
+    }
+    // A unit may have a credential.
+    let is_unknown = !running.is_unit && !settings.has_password() && !settings.weaved.no_password;
+    ensure!(
+        !is_unknown || daemon.call(&routes::STATUS)?.security.password == PasswordState::Open,
+        "the network has a password that no launch stored: give it with WEAVE_PASSWORD or --password-file"
+    );
+    Ok(())
+}
+
+/// Checks the user and the password; reads the password if it is given as `-`
+fn checked(mut given: Layer) -> Result<Layer> {
+    if let (Some(text), Some(source)) = (given.text(PASSWORD), given.source(PASSWORD).cloned()) {
+        let text = match text {
+            "-" => password::for_launch().map_err(wrong_usage)?,
+            text => text.to_owned(),
+        };
+        match options::password::typed(&text).map_err(wrong_usage)? {
+            "" => given.remove(PASSWORD),
+            text => {
+                if let Some(warning) = options::password::warning(text, "this command") {
+                    print::warning(&warning);
+                }
+                given.insert_text(PASSWORD, text, source);
+            }
+        }
+    }
     ensure!(
         nix::unistd::geteuid().is_root(),
         "weaved changes the network of this host; run weavectl launch as root"
@@ -78,67 +204,83 @@ pub(crate) fn launch(mut args: Given<LaunchArgs>, daemon: &Daemon) -> Result<()>
             print::warning(&format!("{variable} has no effect: {instead}"));
         }
     }
-    match health(daemon) {
-        Ok(health) => return complete(&settings, &health, daemon, by_systemd),
-        Err(error) if error.is_not_running() => {}
-        Err(error) => return Err(error.into()),
-    }
-    let (mut started, log) = if by_systemd {
-        systemd::start(&settings)?
-    } else {
-        start::start(&settings)?
-    };
-    match ready::wait(daemon, &mut started) {
-        Ok(pid) => {
-            if by_systemd {
-                systemd::set_start_on_boot(settings.restart);
-            }
-            print::text(&format_args!("weaved is running (pid {pid})\n"))?;
-            print_security(daemon)?;
-            start_docker(&settings, daemon, by_systemd)?;
-            targets::print_results(settings.peers(), daemon)
-        }
-        Err(error) => {
-            started.stop();
-            match log.last_error() {
-                Some(error) => bail!("weaved did not start: {error} (its log is {log})"),
-                None => Err(error.context(format!("weaved did not start; its log is {log}"))),
-            }
-        }
-    }
+    Ok(given)
 }
 
-/// Keeps the running weaved, and starts weave-docker if it is missing or has other flags
-///
-/// # Errors
-///
-/// If weaved runs without some of the given flags.
-fn complete(settings: &Settings, running: &Health, daemon: &Daemon, by_systemd: bool) -> Result<()> {
-    let pid = running.pid;
-    print::text(&format_args!("weaved is already running (pid {pid})\n"))?;
-    start_docker(settings, daemon, by_systemd)?;
-    // In a container, /proc may not show weaved.
-    let Some(arguments) = Process::with_id(pid).arguments() else {
-        return Ok(());
+/// Returns the settings from all sources, and prints the warnings about these
+fn settings(given: &Layer, last: Option<&Record>, repeats: bool, daemon: &Daemon) -> Result<Settings> {
+    let settings = Settings::new(Sources {
+        given,
+        socket: daemon.socket(),
+        file: conf::file(),
+        last,
+        repeats,
+    });
+    let settings = settings.map_err(|error| match error.downcast_ref() {
+        Some(invalid) => wrong_usage(anyhow!(usage_line(invalid))),
+        None => wrong_usage(error),
+    })?;
+    settings
+        .warnings
+        .iter()
+        .for_each(|warning| print::warning(warning));
+    if conf::file().settings().has(PASSWORD) {
+        password::warn_of_mode(conf::file().path());
+    }
+    if let Some(path) = &settings.weaved.password_file {
+        password::warn_of_file(path);
+    }
+    Ok(settings)
+}
+
+fn by_systemd(settings: &Settings) -> bool {
+    !settings.no_systemd && systemd::is_usable()
+}
+
+fn ensure_log(settings: &Settings, by_systemd: bool) -> Result<()> {
+    ensure!(
+        !by_systemd || settings.log_file.is_none(),
+        "--log-file has no effect under systemd: see journalctl -u weaved, or add --no-systemd"
+    );
+    Ok(())
+}
+
+/// Starts weaved and stores its settings; after a failure, the stored settings are those from before
+fn start_weaved(settings: &Settings, by_systemd: bool, daemon: &Daemon) -> Result<()> {
+    ensure_log(settings, by_systemd)?;
+    let environment = settings.environment();
+    let (mut started, log, earlier) = if by_systemd {
+        let (started, log, earlier) = systemd::start(&environment, settings.restart)?;
+        (started, log, Some(earlier))
+    } else {
+        let (started, log) = start::start(settings)?;
+        (started, log, None)
     };
-    let missing = settings.weaved.missing_args(&settings.given, &arguments)?;
-    let (flags, peers): (Vec<String>, Vec<String>) =
-        missing.into_iter().partition(|flag| flag.starts_with("--"));
-    if flags.is_empty() && peers.is_empty() {
+    let pid = ready::wait(daemon, &mut started).map_err(|error| {
+        started.stop();
+        earlier.into_iter().for_each(systemd::Earlier::restore);
+        match log.last_error() {
+            Some(error) => anyhow!("weaved did not start: {error} (its log is {log})"),
+            None => error.context(format!("weaved did not start; its log is {log}")),
+        }
+    })?;
+    print::text(&format_args!("weaved is running (pid {pid})\n"))?;
+    if by_systemd {
+        last::discard(&settings.weaved.state_dir);
         return Ok(());
     }
-    let mut remedies = Vec::new();
-    if !flags.is_empty() {
-        remedies.push(format!(
-        "{}: a running weaved cannot change its flags; run weavectl stop, then weavectl launch with all flags",
-            flags.join(" ")
-        ));
+    last::store(&settings.weaved.state_dir, &environment)
+        .context("the next launch will not know these settings")
+}
+
+/// Reports on the started weaved, and starts weave-docker
+fn finish(settings: &Settings, last: Option<&Record>, by_systemd: bool, daemon: &Daemon) -> Result<()> {
+    if let Some(last) = last {
+        print::text(&changes::report(last, settings))?;
     }
-    if !peers.is_empty() {
-        let peers = peers.join(" ");
-        remedies.push(format!("{peers}: run weavectl connect {peers}"));
-    }
-    bail!("weaved runs without {}", remedies.join("; and without "))
+    print_security(daemon)?;
+    start_docker(settings, daemon, by_systemd)?;
+    targets::print_results(&settings.weaved.peers, daemon)
 }
 
 /// Prints a warning if the network has no password or a weak one
@@ -167,8 +309,8 @@ fn start_docker(settings: &Settings, daemon: &Daemon, by_systemd: bool) -> Resul
     }
 }
 
-/// Requests the health of weaved; repeats the request while a stopping weaved drops connections
-fn health(daemon: &Daemon) -> Result<Health, ClientError> {
+/// Returns the health of weaved if it runs; repeats the request while a stopping weaved drops connections
+fn health(daemon: &Daemon) -> Result<Option<Health>, ClientError> {
     let mut response = daemon.call(&routes::HEALTH);
     wait_until(
         || {
@@ -179,7 +321,10 @@ fn health(daemon: &Daemon) -> Result<Health, ClientError> {
         },
         END_LIMIT,
     );
-    response
+    match response {
+        Err(error) if error.is_not_running() => Ok(None),
+        response => response.map(Some),
+    }
 }
 
 /// Disables the unit of the weaved behind this socket, and removes the files of launches

@@ -25,6 +25,7 @@ mod addresses;
 mod check;
 mod cli;
 mod completion;
+mod conf;
 mod containers;
 mod daemon;
 mod dashboard;
@@ -94,7 +95,8 @@ fn run(cli: Cli) -> Result<()> {
         anyhow::Ok(daemon)
     };
     match cli.command {
-        Command::Launch(args) => launch::launch(*args, &daemon()?),
+        Command::Launch(args) => launch::launch(args.0, !weave::is_called(), &daemon()?),
+        Command::Restart(args) => launch::restart(args.0, &daemon()?),
         Command::Stop => stop::stop(&daemon()?),
         Command::Reset(args) => stop::reset(&args, &daemon()?),
         Command::Connect(args) => targets::connect(&args, &daemon()?),
@@ -128,7 +130,10 @@ fn run(cli: Cli) -> Result<()> {
         Command::DnsLookup(args) => names::lookup(&args, &daemon()?),
         Command::Run(args) => docker::run(&args),
         Command::Env(args) => docker::env(&args),
-        Command::Config(args) => docker::config(&args),
+        Command::Config(args) => match weave::is_called() {
+            true => docker::config(&args.proxy),
+            false => launch::config(&args, &cli.socket.socket),
+        },
         Command::DnsArgs => docker::dns_args(&daemon()?),
         Command::Ps(args) => containers::ps(&args, &daemon()?),
         Command::Report(args) => report::report(&args, &daemon()?),

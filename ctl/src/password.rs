@@ -4,13 +4,16 @@ use crate::examples::PASSWORD;
 use clap::{Args, Subcommand};
 use std::fs;
 use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use api::{PasswordRequest, routes};
+use options::password::{file_text, mode_warning, trim, typed, warning};
 
 use crate::daemon::Daemon;
+use crate::exit::wrong_usage;
 use crate::print;
 
 #[derive(Debug, Subcommand)]
@@ -31,13 +34,15 @@ pub(crate) struct PasswordAddArgs {
     /// File with the new password [default: standard input]
     #[arg(long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
+    // Without it, clap would print a password as an unexpected argument.
+    #[arg(hide = true)]
+    words: Vec<String>,
 }
 
 /// Letters and digits that are easy to distinguish: 5 bits each
 const ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
 /// Groups of four characters: 140 bits
 const GROUPS: usize = 7;
-const LIMIT: usize = 1024;
 
 /// Prints a random password
 pub(crate) fn genkey() -> Result<()> {
@@ -71,8 +76,8 @@ pub(crate) fn password(command: &PasswordCommand, daemon: &Daemon) -> Result<()>
         ),
         PasswordCommand::Promote => (
             PasswordRequest::Promote,
-            "this host uses the new password, and accepts both; update the configuration that starts weaved \
-            (WEAVE_PASSWORD, --password-file); after every host has promoted it, run: weavectl password drop",
+            "this host uses the new password, and accepts both; put it into the password file, or run \
+            weavectl restart with it in WEAVE_PASSWORD; after every host has promoted it, run: weavectl password drop",
         ),
         PasswordCommand::Drop => (
             PasswordRequest::Drop,
@@ -91,31 +96,53 @@ pub(crate) fn password(command: &PasswordCommand, daemon: &Daemon) -> Result<()>
 
 /// Reads the new password from a file or from standard input
 fn read(args: &PasswordAddArgs) -> Result<String> {
-    let text = match &args.file {
-        Some(path) => from_file(path)?,
-        None => from_input("new password")?,
+    if !args.words.is_empty() {
+        let text =
+            "other users can read command lines: give the new password with --file or on standard input";
+        return Err(wrong_usage(anyhow!(text)));
+    }
+    let (text, origin) = match &args.file {
+        Some(path) => (from_file(path)?, path.display().to_string()),
+        None => (from_input("new password")?, "standard input".to_owned()),
     };
-    let text = text.trim_end_matches(['\n', '\r']);
+    let text = typed(&text)?;
     ensure!(!text.is_empty(), "the new password is empty");
-    ensure!(
-        text.len() <= LIMIT,
-        "the new password is longer than {LIMIT} bytes"
-    );
-    ensure!(
-        !text.contains(char::is_control),
-        "the new password contains a control character"
-    );
+    warning(text, &origin)
+        .iter()
+        .for_each(|warning| print::warning(warning));
     Ok(text.to_owned())
 }
 
-fn from_file(path: &Path) -> Result<String> {
-    fs::read_to_string(path).with_context(|| format!("cannot read the new password from {}", path.display()))
+/// Returns the password in a file, as weaved reads it
+pub(crate) fn from_file(path: &Path) -> Result<String> {
+    let text = fs::read(path).map_err(anyhow::Error::from);
+    let text = text.and_then(|bytes| file_text(&bytes).context("it is no text; save it as UTF-8"));
+    let text = text.with_context(|| format!("cannot read the password file {}", path.display()))?;
+    Ok(trim(&text).to_owned())
+}
+
+/// Prints the warnings that weaved logs about a password file; weaved itself reports one that it cannot read
+pub(crate) fn warn_of_file(path: &Path) {
+    // A pipe has its password only once.
+    let Some(password) = path.is_file().then(|| from_file(path).ok()).flatten() else {
+        return;
+    };
+    let warning = warning(&password, &path.display().to_string());
+    warning.iter().for_each(|warning| print::warning(warning));
+    warn_of_mode(path);
+}
+
+/// Prints a warning if all users can read a file with a password
+pub(crate) fn warn_of_mode(path: &Path) {
+    let mode = path.metadata().map_or(0, |file| file.mode());
+    let warning = mode_warning(mode, &path.display().to_string());
+    warning.iter().for_each(|warning| print::warning(warning));
 }
 
 /// Reads the password for a launch from standard input
 pub(crate) fn for_launch() -> Result<String> {
     let text = from_input("password")?;
-    let text = text.trim_end_matches(['\n', '\r']);
+    let text = trim(&text);
     ensure!(
         !text.is_empty(),
         "no password on standard input, although --password is -"

@@ -14,6 +14,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::Pid;
 
+use crate::conf;
+
 /// A process, identified by its id and start time because ids are reused
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Process {
@@ -45,19 +47,24 @@ impl Process {
         Some(self.words("cmdline")?.into_iter().skip(1).collect())
     }
 
-    /// Returns the value of an option, from the command line or the environment; None if /proc does not show these
+    /// Returns the value of an option, from the command line, the environment or the configuration file; None if /proc
+    /// does not show the command line
     pub(crate) fn option(&self, name: &str, default: &str) -> Option<String> {
-        if let Some(value) = value_of(&self.arguments()?, name) {
-            return Some(value.to_owned());
-        }
-        let (environment, prefix) = (self.words("environ")?, options::variable_of(name) + "=");
-        let value = environment.iter().find_map(|entry| entry.strip_prefix(&prefix));
-        Some(
-            value
-                .filter(|value| !value.is_empty())
-                .unwrap_or(default)
-                .to_owned(),
-        )
+        let arguments = self.arguments()?;
+        // The launch of version 0.1.0 stored another name.
+        let alias = || value_of(&arguments, "plugin-socket").filter(|_| name == "docker-plugin");
+        let flag = value_of(&arguments, name).or_else(alias).map(str::to_owned);
+        let given = flag.or_else(|| self.variable(&options::variable_of(name)));
+        Some(given.unwrap_or_else(|| conf::file().settings().text(name).unwrap_or(default).to_owned()))
+    }
+
+    /// Returns the value of an environment variable; None if it is empty, or /proc does not show it
+    pub(crate) fn variable(&self, name: &str) -> Option<String> {
+        let environment = self.words("environ")?;
+        let mut values = environment
+            .iter()
+            .filter_map(|entry| entry.strip_prefix(name)?.strip_prefix('='));
+        values.find(|value| !value.is_empty()).map(str::to_owned)
     }
 
     /// Reads a file of /proc/PID in which a zero byte ends each word
@@ -71,10 +78,10 @@ impl Process {
         )
     }
 
-    /// Returns true if the process uses this socket of weaved, by `--socket` or by default
+    /// Returns true if the process uses this socket of weaved
     pub(crate) fn uses(&self, socket: &Path) -> bool {
-        self.arguments()
-            .is_some_and(|arguments| socket_of(&arguments) == socket)
+        let used = self.option("socket", api::DEFAULT_SOCKET);
+        used.is_some_and(|used| Path::new(&used) == socket)
     }
 
     /// Returns true if the process is in the network namespace of this one
@@ -112,11 +119,6 @@ pub(crate) fn find_running(program: &str, socket: &Path) -> Option<Process> {
         let is_it = process.is_named(program) && process.shares_network_namespace() && process.uses(socket);
         is_it.then(|| Process::with_id(pid))
     })
-}
-
-/// Returns the socket of weaved in a command line
-fn socket_of(arguments: &[String]) -> &Path {
-    Path::new(value_of(arguments, "socket").unwrap_or(api::DEFAULT_SOCKET))
 }
 
 /// Returns the value of a long option in a command line
@@ -255,16 +257,16 @@ mod tests {
     }
 
     #[test]
-    fn socket_defaults_to_the_usual_one() {
+    fn finds_option_in_both_notations() {
         let words = |line: &str| -> Vec<String> { line.split_whitespace().map(str::to_owned).collect() };
         for (line, socket) in [
-            ("", api::DEFAULT_SOCKET),
-            ("--port=7000 --socketed=no", api::DEFAULT_SOCKET),
-            ("--port=7000 --socket=/run/a.sock host1", "/run/a.sock"),
-            ("--socket /run/a.sock host1", "/run/a.sock"),
-            ("--socket", api::DEFAULT_SOCKET),
+            ("", None),
+            ("--port=7000 --socketed=no", None),
+            ("--port=7000 --socket=/run/a.sock host1", Some("/run/a.sock")),
+            ("--socket /run/a.sock host1", Some("/run/a.sock")),
+            ("--socket", None),
         ] {
-            assert_eq!(socket_of(&words(line)), Path::new(socket), "{line}");
+            assert_eq!(value_of(&words(line), "socket"), socket, "{line}");
         }
     }
 

@@ -11,9 +11,9 @@ use api_client::ClientError;
 use model::IfName;
 
 use crate::daemon::Daemon;
-use crate::exit::wrong_usage;
-use crate::launch;
+use crate::exit::{one_line, wrong_usage};
 use crate::process::{self, Process, wait_until};
+use crate::{launch, print};
 
 #[derive(Debug, Args)]
 pub(crate) struct ResetArgs {
@@ -36,6 +36,12 @@ const SOCKET_CLOSE: (Duration, Duration) = (Duration::from_secs(5), Duration::fr
 const RESET_LIMIT: Duration = Duration::from_secs(60);
 
 pub(crate) fn stop(daemon: &Daemon) -> Result<()> {
+    if let Err(error) = launch::remember(daemon.socket()) {
+        print::warning(&format!(
+            "the next launch will not know the settings: {}",
+            one_line(&error)
+        ));
+    }
     match request_stop(daemon, &routes::STOP) {
         Ok(Stopping { pid }) => wait_for_end(pid, STOP_LIMIT, daemon),
         Err(error) if error.is_not_running() => bail!("weaved is not running"),

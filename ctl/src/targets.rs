@@ -41,6 +41,7 @@ pub(crate) fn connect(args: &ConnectArgs, daemon: &Daemon) -> Result<()> {
         peers: parse(&args.peers).map_err(wrong_usage)?,
         replace: args.replace,
     };
+    options::check_peers(&request.peers).map_err(wrong_usage)?;
     daemon.call_with(&routes::CONNECT, &request)?;
     print_results(&request.peers, daemon)
 }
@@ -63,9 +64,10 @@ pub(crate) fn forget(args: &ForgetArgs, daemon: &Daemon) -> Result<()> {
     Err(NotFound(text).into())
 }
 
-/// Parses the peers
+/// Parses the peers; each word may be a list
 pub(crate) fn parse(peers: &[String]) -> Result<Vec<Target>, TargetError> {
-    peers.iter().map(|peer| peer.parse()).collect()
+    let lists: Result<Vec<_>, _> = peers.iter().map(|list| options::peer_list(list)).collect();
+    Ok(lists?.concat())
 }
 
 /// Prints the result of connecting to these peers, as soon as it is known

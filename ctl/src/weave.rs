@@ -168,10 +168,7 @@ pub(crate) enum Translated {
 
 /// Translates the command line if the program was called as `weave`; returns other command lines unchanged
 pub(crate) fn translate(line: Vec<OsString>) -> Translated {
-    let is_old = line
-        .first()
-        .is_some_and(|program| Path::new(program).file_name() == Some(NAME.as_ref()));
-    if !is_old {
+    if !line.first().is_some_and(is_old) {
         return Translated::Line(line, Vec::new());
     }
     let texts: Option<Vec<String>> = line.iter().map(|word| word.to_str().map(str::to_owned)).collect();
@@ -182,6 +179,15 @@ pub(crate) fn translate(line: Vec<OsString>) -> Translated {
             Translated::Line(words.into_iter().map(OsString::from).collect(), notices)
         }
     }
+}
+
+/// Returns true if this program was called as `weave`
+pub(crate) fn is_called() -> bool {
+    std::env::args_os().next().as_ref().is_some_and(is_old)
+}
+
+fn is_old(program: &OsString) -> bool {
+    Path::new(program).file_name() == Some(NAME.as_ref())
 }
 
 /// Returns the words for weavectl and notices, or the reason why there are none

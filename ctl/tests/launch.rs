@@ -24,6 +24,8 @@ impl Installed {
         let copy = |from: &Path, to: &str| Command::new("cp").arg(from).arg(dir.0.join(to)).status();
         let text = format!("#!/bin/sh\ncd '{}' || exit\n{script}\n", dir.0.display());
         fs::write(dir.0.join("script"), text).unwrap();
+        let conf = format!("WEAVE_STATE_DIR='{}'\n", dir.0.join("state").display());
+        fs::write(dir.0.join("weave.conf"), conf).unwrap();
         fs::set_permissions(dir.0.join("script"), fs::Permissions::from_mode(0o755)).unwrap();
         assert!(copy(&dir.0.join("script"), "weaved").unwrap().success());
         assert!(
@@ -45,7 +47,8 @@ impl Installed {
             command
                 .arg("--no-systemd")
                 .arg("--log-file")
-                .arg(self.path("log"));
+                .arg(self.path("log"))
+                .env("WEAVE_CONFIG", self.path("weave.conf"));
         }
         command
             .env("WEAVE_PASSWORD", "secret")
@@ -106,7 +109,14 @@ fn weaved_gets_flags_session_and_password() {
         format!("--socket={} --port=7000 host1\n", socket.display())
     );
     assert_eq!(installed.read("password"), "secret\n");
-    let kept = ["PATH", "LD_LIBRARY_PATH", "TZ", "WEAVE_PASSWORD"];
+    let kept = [
+        "PATH",
+        "LD_LIBRARY_PATH",
+        "TZ",
+        "WEAVE_PASSWORD",
+        "WEAVE_CONFIG",
+        "WEAVE_KEPT_FLAGS",
+    ];
     let environment = installed.read("environment");
     assert!(environment.contains("WEAVE_PASSWORD"));
     assert!(
@@ -140,6 +150,28 @@ fn reports_last_error_of_failed_weaved() {
 }
 
 #[test]
+fn errors_do_not_contain_the_password() {
+    let long = "Zq7".repeat(400);
+    for args in [
+        &["launch", "--password", "Zq7\u{1b}[D"][..],
+        &["launch", "--password", &long],
+        &["restart", "--password", "Zq7\nZq7"],
+        &["launch", "--password", "Zq7", "--no-password"],
+        &["password", "add", "Zq7"],
+    ] {
+        let output = weavectl(Path::new("/nonexistent.sock"))
+            .args(args)
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(2), "{output:?}");
+        assert!(
+            stderr(&output).contains("password") && !stderr(&output).contains("Zq7"),
+            "{output:?}"
+        );
+    }
+}
+
+#[test]
 fn launch_requires_root() {
     let installed = Installed::new("user", "touch started");
     fs::set_permissions(&installed.dir.0, fs::Permissions::from_mode(0o755)).unwrap();
@@ -164,7 +196,12 @@ fn launch_requires_root() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn second_launch_keeps_running_weaved() {
     let mock = MockWeaved::with_replies("second", &[("GET /v1/health", 200, HEALTH)]);
-    let output = mock.run(&["launch", "--no-systemd", "--no-docker"]);
+    let output = mock.run(&[
+        "launch",
+        "--no-systemd",
+        "--no-docker",
+        "--state-dir=/nonexistent",
+    ]);
     assert_eq!(stderr(&output), "");
     assert_eq!(output.status.code(), Some(0));
     assert_eq!(

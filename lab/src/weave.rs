@@ -34,6 +34,9 @@ pub const PORT: u16 = 6783;
 /// UDP port of VXLAN
 pub const VXLAN_PORT: u16 = PORT + 1;
 
+/// Variable and value that keep the programs from reading the configuration file of this machine
+pub const NO_CONF: (&str, &str) = ("WEAVE_CONFIG", "/dev/null");
+
 /// Time limit for a shell script, which may start and stop containers
 const SCRIPT_DEADLINE: Duration = Duration::from_secs(60);
 
@@ -249,6 +252,7 @@ impl Host {
             .arg("--socket")
             .arg(self.socket())
             .args(arguments)
+            .env(NO_CONF.0, NO_CONF.1)
             .env_remove("WEAVE_PASSWORD");
         Ok(command)
     }
@@ -274,6 +278,10 @@ impl Host {
             ])
             .args(&launch.flags)
             .args(&launch.peers);
+        if launch.version == Version::This {
+            // A launch has exactly its options, also after another one.
+            command.arg("--default=all");
+        }
         if is_emulated() && !launch.flags.iter().any(|flag| flag.starts_with(RESTART_GRACE)) {
             // A start takes longer than the default.
             let grace = scaled(Duration::from_secs(5)).as_secs();

@@ -92,6 +92,7 @@ const ALL: &[Scenario] = &[
     why::SCENARIO,
     reset::SCENARIO,
     systemd::SCENARIO,
+    systemd::settings::SCENARIO,
     bad_input::SCENARIO,
     bad_input::addresses::OF_ADDRESSES,
     bad_input::addresses::TURNED_OFF,

@@ -16,6 +16,7 @@ use lab::namespace::{sweep_dead, sweep_process};
 use lab::requirement::{Kernel, Skip};
 use lab::signals::{clean_up_on_signals, on_signals};
 use lab::topology::Lab;
+use lab::weave::NO_CONF;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Serialize;
@@ -239,15 +240,19 @@ pub(crate) fn act(name: &str, backend: Option<Backend>, hold: bool) -> Result<Ex
     Ok(ExitCode::FAILURE)
 }
 
-/// Starts this program again with the environment for a back end, unless it has it; changing it in place is unsafe
+/// Starts this program again with the environment for a back end and without this machine's weave.conf, unless it has
+/// it; changing it in place is unsafe
 fn select(backend: Backend) -> Result<()> {
     let setting = backend.setting();
-    if std::env::var(backend::VARIABLE).ok().as_deref() == setting {
+    if std::env::var(backend::VARIABLE).ok().as_deref() == setting
+        && std::env::var(NO_CONF.0).is_ok_and(|path| path == NO_CONF.1)
+    {
         return Ok(());
     }
     let mut again = Command::new(std::env::current_exe()?);
     again
         .args(std::env::args_os().skip(1))
+        .env(NO_CONF.0, NO_CONF.1)
         .env_remove(backend::VARIABLE);
     again.envs(setting.map(|value| (backend::VARIABLE, value)));
     Err(again.exec()).context("cannot start the scenario's process")

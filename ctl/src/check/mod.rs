@@ -15,21 +15,20 @@ mod remote;
 
 use anyhow::Result;
 use clap::Args;
-use model::Target;
 use serde::Serialize;
 
 use self::facts::Facts;
 use crate::completion;
 use crate::daemon::Daemon;
-use crate::exit::Degraded;
+use crate::exit::{Degraded, wrong_usage};
 use crate::print::{self, Format};
-use crate::text;
+use crate::{targets, text};
 
 #[derive(Debug, Args)]
 pub(crate) struct CheckArgs {
     /// Also check the connections to these hosts, which need not be peers yet
     #[arg(value_name = "PEER", add = completion::targets())]
-    pub(crate) peers: Vec<Target>,
+    pub(crate) peers: Vec<String>,
     /// Respond to `weavectl check` of other hosts until Ctrl-C, which tests all ports in both directions
     #[arg(long, conflicts_with_all = ["peers", "format", "json"])]
     pub(crate) listen: bool,
@@ -106,7 +105,9 @@ pub(crate) fn check(args: &CheckArgs, daemon: &Daemon) -> Result<()> {
     if args.listen {
         return port_test::listen(args.port.unwrap_or(options::DEFAULT_PORT));
     }
-    let facts = Facts::read(daemon, &args.peers, args.port);
+    let peers = targets::parse(&args.peers).map_err(wrong_usage)?;
+    options::check_peers(&peers).map_err(wrong_usage)?;
+    let facts = Facts::read(daemon, &peers, args.port);
     let checks = all(&facts);
     let format = if args.json { Format::Json } else { args.format };
     print::answer(&checks, format, |checks| text::Checks(checks))?;

@@ -332,7 +332,7 @@ fn resolver(&(server, reply): &(SocketAddr, DnsReply)) -> Check {
         DnsReply::Failure => "fails to resolve the root zone",
         DnsReply::Silence => "does not respond",
     };
-    let text = format!("{finding}: correct /etc/resolv.conf, or launch with --dns-upstream");
+    let text = format!("{finding}: correct /etc/resolv.conf, or run weavectl restart --dns-upstream ADDRESS");
     Check::warning(id, text).of(server.to_string())
 }
 
@@ -351,11 +351,12 @@ fn dns(facts: &Facts, status: &StatusReport) -> Check {
         (Some(_), Some(problem)) => Check::failed(id, problem),
         (Some(dns), None) if dns.listening.is_empty() => Check::failed(
             id,
-            "the DNS server listens on no address; see weavectl launch --dns-listen-address",
+            "the DNS server listens on no address; see weavectl restart --dns-listen-address",
         ),
         (Some(dns), None) if dns.upstream.is_empty() => Check::warning(
             id,
-            "no server for names outside the network; set one with --dns-upstream",
+            "no server for names outside the network; correct /etc/resolv.conf or the file of --resolv-conf, or run \
+             weavectl restart --dns-upstream ADDRESS",
         ),
         (Some(dns), None) => Check::ok(id, format!("listening on {}", dns.listening.join(", "))),
     }

@@ -8,7 +8,9 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 7] = [
     (
         "Host commands",
-        &["launch", "restart", "stop", "reset", "expose", "hide", "import"],
+        &[
+            "launch", "restart", "stop", "reset", "config", "expose", "hide", "import",
+        ],
     ),
     (
         "Network commands",
@@ -18,7 +20,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         "Container commands",
         &["attach", "detach", "ps", "dns-add", "dns-remove", "dns-lookup"],
     ),
-    ("Docker commands", &["run", "env", "config", "dns-args"]),
+    ("Docker commands", &["run", "env", "dns-args"]),
     (
         "Monitoring commands",
         &["status", "top", "events", "logs", "dashboard"],

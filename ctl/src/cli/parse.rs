@@ -6,20 +6,20 @@ use clap::CommandFactory as _;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::Cli;
-use crate::weave;
+use crate::{conf, weave};
 
 /// Parses the command line
 ///
 /// For some commands, `-h` is the short form of --hostname. Without a value it prints the help, as elsewhere.
 pub(crate) fn parse(mut words: Vec<OsString>) -> Result<Cli, clap::Error> {
-    let error = match options::try_parse_from(&words) {
+    let error = match try_parse(&words) {
         Ok(cli) => return Ok(cli),
         Err(error) => error,
     };
     match (error.kind(), words.last_mut()) {
         (ErrorKind::InvalidValue, Some(last)) if last == "-h" => {
             *last = "--help".into();
-            options::try_parse_from(&words)
+            try_parse(&words)
         }
         (ErrorKind::UnknownArgument, _) => Err(match one_dash(&words) {
             Some(word) => Cli::command().error(
@@ -34,6 +34,15 @@ pub(crate) fn parse(mut words: Vec<OsString>) -> Result<Cli, clap::Error> {
         }),
         _other => Err(error),
     }
+}
+
+/// Parses the command line, with the socket of the configuration file as the default
+fn try_parse(words: &[OsString]) -> Result<Cli, clap::Error> {
+    let socket = |arg: clap::Arg| match arg.get_id().as_str() {
+        "socket" => arg.default_value(conf::socket().as_os_str()),
+        _other => arg,
+    };
+    options::parse_command(Cli::command().mut_args(socket), words)
 }
 
 /// Returns a message about a command of Weave Net that has another name here

@@ -59,8 +59,10 @@ pub(super) fn options() -> String {
                     value => (help, format!("`{value}`")),
                 },
             };
-            let option = arg.get_long().unwrap_or_default();
-            let _infallible = writeln!(text, "| `--{option}`<br>`{variable}` | {default} | {help} |");
+            let option = arg
+                .get_long()
+                .map_or_else(|| "PEER".to_owned(), |long| format!("--{long}"));
+            let _infallible = writeln!(text, "| `{option}`<br>`{variable}` | {default} | {help} |");
         }
         text.push('\n');
     }

@@ -7,10 +7,15 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use api::DockerHost;
+use options::{DockerArgs, Layer, Source};
 
 use super::docker_settings::Docker;
+use super::files::Replaced;
 use super::launch_files::WEAVE_DOCKER;
+use super::log::Log;
+use super::record::{DOCKER_FLAGS, FILE_FLAGS, environment};
 use super::{start, systemd};
+use crate::conf;
 use crate::docker::{connect, listen_addresses};
 use crate::process::{self, Process, wait_until};
 
@@ -41,7 +46,7 @@ impl Docker {
         let has_same_options = |running: &Process| match running.arguments() {
             // In a container, /proc may not show the arguments.
             None => self.serves(),
-            Some(arguments) => self.args.is_equal_to(&arguments),
+            Some(arguments) => self.has_flags(&arguments) && self.has_variables(running),
         };
         if running.as_ref().is_some_and(has_same_options) {
             return Ok(Some(format!("weave-docker is already running; {use_it}")));
@@ -53,6 +58,7 @@ impl Docker {
         if let Some(running) = running {
             running.end(LIMIT)?;
         }
+        let environment = environment(DOCKER_FLAGS, &self.flags, &self.variables);
         if by_systemd && systemd::has_docker() {
             // The unit uses the group docker, which the package of Docker creates.
             if !has_docker && !self.is_needed {
@@ -62,10 +68,10 @@ impl Docker {
                     start by systemd";
                     return Ok(Some(text.to_owned()));
                 }
-                systemd::prepare_docker(&self.flags, restart)?;
+                systemd::prepare_docker(&environment, restart)?;
                 return Ok(Some("weave-docker will start with Docker".to_owned()));
             }
-            systemd::start_docker(&self.flags, restart)?;
+            systemd::start_docker(&environment, restart)?;
             return Ok(Some(format!("{result}; {use_it}")));
         }
         let Some(program) = process::find_program(PROGRAM)? else {
@@ -79,13 +85,35 @@ impl Docker {
         };
         let next_to = |log: &Path| log.with_file_name("weave-docker.log");
         let log = log_file.map_or_else(|| LOG_FILE.into(), next_to);
-        WEAVE_DOCKER.note(&self.flags)?;
-        let mut child = start::detached(&program, &self.flags, &log, None)?;
-        self.wait(&mut child, &log)?;
-        Ok(Some(format!("{result} (pid {}); {use_it}", child.id())))
+        let note = WEAVE_DOCKER.note(&environment)?;
+        let output = Log::file(log.clone());
+        let started = start::detached(&program, &self.flags, &log, &self.variables);
+        match started.and_then(|mut child| self.wait(&mut child, &output).map(|()| child.id())) {
+            Ok(pid) => Ok(Some(format!("{result} (pid {pid}); {use_it}"))),
+            Err(error) => {
+                note.into_iter().for_each(Replaced::restore);
+                Err(error)
+            }
+        }
     }
 
-    fn wait(&self, child: &mut Child, log: &Path) -> Result<()> {
+    /// Returns true if these arguments mean the same as the flags of this launch
+    fn has_flags(&self, arguments: &[String]) -> bool {
+        let normal = |flags: &[String]| {
+            let flags = Layer::from_args::<DockerArgs>(flags, &Source::Flag).ok()?;
+            let args: DockerArgs = flags.over(conf::file().settings()).parse().ok()?;
+            args.to_args().ok()
+        };
+        normal(arguments) == normal(&self.flags)
+    }
+
+    /// Returns true if the process started with the present settings of the configuration file
+    fn has_variables(&self, running: &Process) -> bool {
+        let mut from_file = self.variables.iter().filter(|(name, _value)| *name == FILE_FLAGS);
+        from_file.all(|(name, value)| running.variable(name).unwrap_or_default() == *value)
+    }
+
+    fn wait(&self, child: &mut Child, log: &Log) -> Result<()> {
         let mut ended = None;
         let serves = wait_until(
             || {
@@ -95,13 +123,13 @@ impl Docker {
             LIMIT,
         );
         if let Some(status) = ended {
-            bail!("weave-docker stopped ({status}); its log is {}", log.display());
+            let cause = log.last_error().unwrap_or_else(|| status.to_string());
+            bail!("weave-docker did not start: {cause} (its log is {log})");
         }
         ensure!(
             serves,
-            "weave-docker is not ready after {} s; its log is {}",
-            LIMIT.as_secs(),
-            log.display()
+            "weave-docker is not ready after {} s; its log is {log}",
+            LIMIT.as_secs()
         );
         Ok(())
     }
@@ -144,12 +172,17 @@ pub(crate) fn end(socket: &Path) -> Result<()> {
     weave_docker.map_or(Ok(()), |weave_docker| weave_docker.end(LIMIT))
 }
 
+/// Stops the weave-docker of the weaved behind this socket for a restart
+pub(super) fn stop(socket: &Path) -> Result<()> {
+    running_for(socket).map_or(Ok(()), |weave_docker| weave_docker.end(LIMIT))
+}
+
 /// Returns the weave-docker that uses the weaved behind this socket
 pub(super) fn running_for(socket: &Path) -> Option<Process> {
     // In a container, /proc may not show the arguments.
     let uses_socket = |one: &Process| match one.arguments() {
         Some(_) => one.uses(socket),
-        None => socket == Path::new(api::DEFAULT_SOCKET),
+        None => socket == conf::socket(),
     };
     running()
         .filter(uses_socket)

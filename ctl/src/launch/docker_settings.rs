@@ -1,17 +1,18 @@
 //! Command line of weave-docker.
 
-use std::path::Path;
-
 use anyhow::Result;
 use api::DockerHost;
 use clap::Args;
 use options::{DockerArgs, DockerOptions, LogOptions, SocketOption};
 
+/// Environment variables with their values
+pub(super) type Variables = Vec<(&'static str, String)>;
+
 /// Options of `launch` for weave-docker
 #[derive(Debug, Args)]
 pub(crate) struct DockerLaunchOptions {
     #[command(flatten)]
-    options: DockerOptions,
+    pub(super) options: DockerOptions,
     /// Do not start weave-docker, and stop the weave-docker that an earlier launch started
     #[arg(long, conflicts_with = "docker", help_heading = "Docker")]
     no_docker: bool,
@@ -20,8 +21,10 @@ pub(crate) struct DockerLaunchOptions {
 /// weave-docker with its command line
 #[derive(Debug)]
 pub(super) struct Docker {
+    /// Its options from all sources
     pub(super) args: DockerArgs,
     pub(super) flags: Vec<String>,
+    pub(super) variables: Variables,
     /// The user named the address of Docker, so weave-docker must start
     pub(super) is_needed: bool,
 }
@@ -32,13 +35,13 @@ impl Docker {
         launch: DockerLaunchOptions,
         log: LogOptions,
         socket: SocketOption,
-        current_dir: &Path,
+        flags: Vec<String>,
+        variables: Variables,
     ) -> Result<Option<Self>> {
         if launch.no_docker {
             return Ok(None);
         }
-        let mut options = launch.options;
-        options.resolve_paths(current_dir);
+        let options = launch.options;
         options.tls_files()?;
         options.hostname_policy()?;
         let args = DockerArgs {
@@ -49,8 +52,9 @@ impl Docker {
             socket,
         };
         Ok(Some(Self {
-            flags: args.to_args()?,
-            is_needed: args.options.docker.is_some(),
+            is_needed: flags.iter().any(|flag| flag.starts_with("--docker=")),
+            flags,
+            variables,
             args,
         }))
     }

@@ -2,12 +2,15 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 
-use super::systemd::{self, DOCKER_ENVIRONMENT, ENVIRONMENT, HEADER, write_flags};
+use super::files::{self, Replaced};
+use super::record::{DOCKER_FLAGS, HEADER, WEAVED_FLAGS, words};
+use super::systemd::{self, DOCKER_ENVIRONMENT, ENVIRONMENT};
 use super::unit_lifecycle::{self, DOCKER_UNIT, UNIT, remove, systemctl};
+use crate::conf;
 
 /// A unit that launches configure
 #[derive(Debug, Clone, Copy)]
@@ -32,28 +35,38 @@ pub(super) const WEAVE_DOCKER: LaunchFiles = LaunchFiles {
 };
 
 impl LaunchFiles {
-    /// Writes the flags of a start without systemd
-    pub(super) fn note(self, flags: &[String]) -> Result<()> {
-        let Some(note) = self.note.map(Path::new) else {
-            return Ok(());
-        };
-        write_flags(note, flags).with_context(|| format!("cannot write {}", note.display()))
+    /// Writes the environment file of a start without systemd
+    pub(super) fn note(self, text: &str) -> Result<Option<Replaced>> {
+        self.note
+            .map(|note| files::replace(Path::new(note), text))
+            .transpose()
     }
 
     /// Returns true if a launch for the weaved behind this socket started the program, and no reset followed
     pub(super) fn exist_for(self, socket: &Path) -> bool {
-        self.files().any(|file| {
-            let text = fs::read_to_string(file).unwrap_or_default();
-            text.starts_with(HEADER) && socket_of(&text) == socket
-        })
+        self.flags_for(socket).is_some()
     }
 
-    /// Returns the value of a flag of the last launch; `name` includes the equals sign, as in `--flag=`
+    /// Returns the flags of that launch
+    pub(super) fn flags_for(self, socket: &Path) -> Option<Vec<String>> {
+        let mut texts = self.files().filter_map(|file| fs::read_to_string(file).ok());
+        let text = texts.find(|text| text.starts_with(HEADER) && socket_of(text) == socket)?;
+        Some(flags_of(&text))
+    }
+
+    /// Returns the value of a flag of the last launch, or else of the configuration file; `name` includes the equals
+    /// sign, as in `--flag=`
     pub(super) fn flag(self, name: &str) -> Option<String> {
-        self.files().find_map(|file| {
-            let text = fs::read_to_string(file).ok()?;
-            flag_of(&text, name).map(str::to_owned)
-        })
+        let of_launch = |file| flag_of(&fs::read_to_string(file).ok()?, name);
+        let of_file = || {
+            Some(
+                conf::file()
+                    .settings()
+                    .text(name.trim_matches(['-', '=']))?
+                    .to_owned(),
+            )
+        };
+        self.files().find_map(of_launch).or_else(of_file)
     }
 
     fn files(self) -> impl Iterator<Item = &'static Path> {
@@ -82,7 +95,7 @@ impl LaunchFiles {
 fn removed(path: &Path, socket: &Path) -> io::Result<bool> {
     let text = match fs::read_to_string(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Ok(socket == Path::new(api::DEFAULT_SOCKET));
+            return Ok(socket == conf::socket());
         }
         other => other?,
     };
@@ -97,16 +110,20 @@ fn removed(path: &Path, socket: &Path) -> io::Result<bool> {
 }
 
 /// Returns the socket of weaved among the flags of an environment file
-fn socket_of(text: &str) -> &Path {
-    Path::new(flag_of(text, "--socket=").unwrap_or(api::DEFAULT_SOCKET))
+pub(super) fn socket_of(text: &str) -> PathBuf {
+    flag_of(text, "--socket=").map_or_else(|| conf::socket().to_owned(), PathBuf::from)
 }
 
 /// Returns the value of a flag in an environment file
-fn flag_of<'a>(text: &'a str, name: &str) -> Option<&'a str> {
-    let mut lines = text.lines().filter_map(|line| line.split_once("_FLAGS="));
-    let (_program, flags) = lines.next()?;
-    let mut words = flags.trim_matches('"').split(' ');
-    words.find_map(|word| word.strip_prefix(name))
+fn flag_of(text: &str, name: &str) -> Option<String> {
+    let flags = flags_of(text);
+    flags
+        .iter()
+        .find_map(|word| Some(word.strip_prefix(name)?.to_owned()))
+}
+
+fn flags_of(text: &str) -> Vec<String> {
+    [words(text, WEAVED_FLAGS), words(text, DOCKER_FLAGS)].concat()
 }
 
 #[cfg(test)]
@@ -118,7 +135,7 @@ mod tests {
     fn removes_only_files_of_launches_for_this_socket() {
         let dir = Directory::new("launch_files");
         let path = dir.path("weave/weaved.env");
-        let (default, other) = (Path::new(api::DEFAULT_SOCKET), Path::new("/run/other"));
+        let (default, other) = (conf::socket(), Path::new("/run/other"));
         assert!(
             removed(&path, default).unwrap(),
             "the unit may be enabled without a file"

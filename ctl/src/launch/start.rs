@@ -12,14 +12,15 @@ use anyhow::{Context as _, Result};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use super::docker_settings::Variables;
 use super::log::Log;
 use super::settings::Settings;
 use super::unit_lifecycle::{UNIT, systemctl};
 use crate::process::{self, wait_until};
 
 const LOG_FILE: &str = "/var/log/weaved.log";
-/// Variables that a program inherits from the shell of a launch: search paths, credentials and time zone; all other
-/// settings are on its command line
+/// Variables that a program inherits from the shell of a launch: search paths, credentials and time zone; the launch
+/// passes on all other settings itself
 const ENVIRONMENT: [&str; 5] = [
     "PATH",
     "LD_LIBRARY_PATH",
@@ -82,19 +83,13 @@ fn end(child: &mut Child) {
 pub(super) fn start(settings: &Settings) -> Result<(Started, Log)> {
     let weaved = process::weaved()?;
     let path = settings.log_file.clone().unwrap_or_else(|| LOG_FILE.into());
-    let from = path.metadata().map_or(0, |metadata| metadata.len());
-    let password = settings.password.as_deref();
-    let child = detached(&weaved, &settings.flags, &path, password)?;
-    Ok((Started::Process(child), Log::File { path, from }))
+    let log = Log::file(path.clone());
+    let child = detached(&weaved, &settings.flags, &path, &settings.variables())?;
+    Ok((Started::Process(child), log))
 }
 
 /// Starts a program in a new session, with its output in a log
-pub(super) fn detached(
-    program: &Path,
-    flags: &[String],
-    log: &Path,
-    password: Option<&str>,
-) -> Result<Child> {
+pub(super) fn detached(program: &Path, flags: &[String], log: &Path, variables: &Variables) -> Result<Child> {
     let log = OpenOptions::new()
         .create(true)
         .append(true)
@@ -109,9 +104,7 @@ pub(super) fn detached(
         .iter()
         .filter_map(|name| Some((name, std::env::var_os(name)?)));
     command.env_clear().envs(environment);
-    if let Some(password) = password {
-        command.env("WEAVE_PASSWORD", password);
-    }
+    command.envs(variables.iter().cloned());
     command
         .current_dir("/")
         .stdin(Stdio::null())

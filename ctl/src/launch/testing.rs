@@ -4,24 +4,35 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use clap::Parser;
-use options::{Given, SocketOption};
+use options::{ConfFile, Layer, Source};
 
-use super::settings::{LaunchArgs, Settings};
+use super::args::LaunchArgs;
+use super::record::Record;
+use super::settings::{Settings, Sources};
 
-/// Command line of a launch
-#[derive(Debug, Parser)]
-pub(super) struct Launch {
-    #[command(flatten)]
-    socket: SocketOption,
-    #[command(flatten)]
-    pub(super) args: Given<LaunchArgs>,
+/// Returns the settings of a launch with these arguments on a new host
+pub(super) fn settings(args: &[&str]) -> Result<Settings> {
+    later_settings(args, "", None, false)
 }
 
-/// Returns the settings of a launch with these arguments
-pub(super) fn settings(args: &[&str]) -> Result<Settings> {
-    let launch: Launch = options::try_parse_from(["weavectl"].iter().chain(args))?;
-    Settings::new(launch.args, &launch.socket.socket)
+/// Returns the settings of a launch or, if it `repeats`, of a restart, after one that wrote the file `last`
+pub(super) fn later_settings(
+    args: &[&str],
+    file: &str,
+    last: Option<&str>,
+    repeats: bool,
+) -> Result<Settings> {
+    let file = ConfFile::parse(Path::new("/c"), file.as_bytes());
+    let last = last
+        .map(|text| Record::parse(text, file.settings()))
+        .transpose()?;
+    Settings::new(Sources {
+        given: &Layer::from_args::<LaunchArgs>(args, &Source::Flag)?,
+        socket: Path::new(api::DEFAULT_SOCKET),
+        file: &file,
+        last: last.as_ref(),
+        repeats,
+    })
 }
 
 /// A temporary directory, removed on drop

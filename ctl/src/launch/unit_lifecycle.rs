@@ -31,6 +31,11 @@ pub(super) fn set_restart_on_failure(unit: &str, restart: bool) -> Result<()> {
     Ok(())
 }
 
+/// Returns false after a launch with --no-restart
+pub(super) fn restarts_on_failure(unit: &str) -> bool {
+    !drop_in(unit).exists()
+}
+
 /// Sets if systemd starts the unit at boot
 pub(super) fn set_start_on_boot(unit: &str, start: bool) {
     if is_enabled(unit) == start {

@@ -24,7 +24,8 @@ pub fn weavectl(socket: &Path) -> Command {
 pub fn program(weavectl: &Path, socket: &Path) -> Command {
     let mut command = Command::new(weavectl);
     command.env_remove("WEAVE_PASSWORD").env("WEAVE_SOCKET", socket);
-    // Do not use the Docker of this machine.
+    // Do not use the configuration and the Docker of this machine.
+    command.env("WEAVE_CONFIG", "/dev/null");
     command.env("DOCKER_HOST", "unix:///nowhere/docker.sock");
     command
 }

@@ -64,7 +64,8 @@ const LAUNCHES: &[(&[&str], &str)] = &[
     (&["--dns-listen-address", "localhost"], "dns-listen-address"),
     (&["--dns-upstream", "nowhere"], "dns-upstream"),
     (&["host1:99999"], "99999"),
-    (&["two words"], "two words"),
+    (&["host1;host2"], "host1;host2"),
+    (&["192.168.9"], "four numbers"),
 ];
 
 /// Invalid commands for a running weaved
@@ -91,10 +92,11 @@ const QUESTIONS: &[(&[&str], &str)] = &[
     ),
     (&["detach", "no-such-container"], "no-such-container"),
     (&["detach", "10.1.0.9/24", "OTHER"], ""),
-    (&["connect", "two words"], "two words"),
+    (&["connect", "host1;host2"], "host1;host2"),
+    (&["connect", "192.168.9"], "four numbers"),
     (&["connect", "host:0"], ""),
     (&["connect"], ""),
-    (&["forget", "two words"], "two words"),
+    (&["forget", "host1;host2"], "host1;host2"),
     (&["status", "weather"], "weather"),
     (&["flows", "melt"], "melt"),
     (&["no-such-command"], "no-such-command"),

@@ -40,6 +40,7 @@ const DETACH: &str = "weavectl detach c1; weavectl detach PID; weavectl detach O
 /// The commands, in the order in which their examples run
 const SETTINGS: &[Setting] = &[
     setting("launch", "weavectl reset", "weavectl reset; weavectl launch"),
+    setting("restart", "", ""),
     setting("status", "", ""),
     setting("connect", "", ""),
     setting("forget", "weavectl connect 192.168.1.11", ""),

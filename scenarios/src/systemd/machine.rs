@@ -173,6 +173,7 @@ impl Machine {
             ])
             .args(arguments)
             .env_remove("DOCKER_HOST")
+            .env_remove("WEAVE_CONFIG")
             .env_remove("WEAVE_PASSWORD")
             .env_remove("WEAVE_SOCKET");
         run(command, DEADLINE)

@@ -20,6 +20,7 @@ use crate::scenario::{LIMIT, Scenario};
 pub(super) mod machine;
 pub(crate) mod package;
 pub(crate) mod package_formats;
+pub(crate) mod settings;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     name: "systemd",
@@ -226,7 +227,9 @@ fn a_failure_is_told(site: &Site, machine: &Machine) -> Result<()> {
     let told = machine.run(&["weavectl", "launch"])?.refused()?;
     drop(taken);
     ensure!(
-        told.trim().lines().count() == 1 && told.contains(&PORT.to_string()),
+        told.trim().lines().count() == 1
+            && told.contains(&PORT.to_string())
+            && !told.contains("Failed to start"),
         "of a port that is taken: {told}"
     );
     let unit = Unit::of(machine)?;
