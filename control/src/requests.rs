@@ -41,11 +41,13 @@ impl ControlPlane {
             MeshRequest::Targets => Response::Targets(self.mesh.targets()),
             MeshRequest::Connect(request) => {
                 self.mesh.set_targets(request.peers, request.replace, now);
+                self.persist_neighbors();
                 let targets = Response::Targets(self.mesh.targets());
                 return self.reply_when_persisted(id, Ok(targets), now);
             }
             MeshRequest::ForgetTargets(request) => {
                 self.mesh.forget(&request.peers, now);
+                self.persist_neighbors();
                 let targets = Response::Targets(self.mesh.targets());
                 return self.reply_when_persisted(id, Ok(targets), now);
             }

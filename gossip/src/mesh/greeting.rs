@@ -57,7 +57,7 @@ impl Mesh {
                 }
             }
             Verdict::Duplicate => self.close_duplicate(conn, hello.name, now),
-            Verdict::Refuse(reject) => self.refuse(conn, hello.name, reject, now),
+            Verdict::Refuse(reject) => self.refuse(conn, &hello, reject, now),
         }
         self.welcome_candidates(now);
     }
@@ -166,7 +166,7 @@ impl Mesh {
                 }
             }
             Verdict::Duplicate => self.close_duplicate(conn, hello.name, now),
-            Verdict::Refuse(reject) => self.refuse(conn, hello.name, reject, now),
+            Verdict::Refuse(reject) => self.refuse(conn, &hello, reject, now),
         }
     }
 
@@ -179,6 +179,9 @@ impl Mesh {
         if self.bans.refuses(&hello.identity) {
             return Verdict::Refuse(Reject::Banned);
         }
+        if self.is_twin(hello, connection.remote.ip()) {
+            return Verdict::Refuse(Reject::NameCollision(peer));
+        }
         let us = (peer == self.config.name).then(|| (self.config.identity.key(), self.config.uid));
         let known = self.known_peer(peer, &hello.identity);
         admission::judge(candidate, us, known, self.limit_for(connection, hello, now))
@@ -190,13 +193,16 @@ impl Mesh {
         self.close(conn, Goodbye::Duplicate, CloseReason::Duplicate, now);
     }
 
-    fn refuse(&mut self, conn: ConnId, peer: PeerName, reject: Reject, now: Instant) {
+    fn refuse(&mut self, conn: ConnId, hello: &Hello, reject: Reject, now: Instant) {
         if let Reject::NameCollision(name) = reject {
+            if let Some(connection) = self.connections.get(&conn) {
+                self.note_twin(hello, connection.remote.ip(), now);
+            }
             self.report_claim(conn, name, now);
         }
         debug!("connection refused: {}", reject.text(true));
         if let Reject::ConnectionLimit(_) = reject {
-            self.send_elsewhere(conn, peer);
+            self.send_elsewhere(conn, hello.name);
         }
         self.close(conn, Goodbye::Refused(reject), CloseReason::Rejected(reject), now);
     }

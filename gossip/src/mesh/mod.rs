@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `mod` | inputs, outputs and accessors |
 //! | `connections` | received bytes, handshakes, neighbors that come and go |
+//! | `twins` | hosts that run with the key of another one |
+//! | `held` | neighbors that are kept through a restart |
 //! | `greeting` | introductions: admission of peers, and the choice between duplicate connections |
 //! | `records` | this host's record, those of others, and their exchange with neighbors |
 //! | `flooding` | changed records: sent to some neighbors at once, announced to others |
@@ -17,9 +19,11 @@ mod flooding;
 #[cfg(fuzzing)]
 mod fuzz;
 mod greeting;
+mod held;
 mod records;
 mod sparse;
 mod timers;
+mod twins;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -100,6 +104,7 @@ pub struct Mesh {
     /// one
     password_attempts: BTreeMap<SocketAddr, usize>,
     pins: Pins,
+    twins: twins::Twins,
     bans: Bans,
     ban_limits: BanLimits,
     /// Budget for replies to each neighbor, by its key
@@ -179,6 +184,7 @@ impl Mesh {
             puzzles: Bucket::full(SOLVE_RATE, now),
             password_attempts: BTreeMap::new(),
             pins,
+            twins: twins::Twins::new(),
             bans,
             ban_limits: BanLimits::new(now),
             replies: RateLimiter::new(REPLIES, MAX_REPLY_DELAY),
@@ -497,28 +503,6 @@ impl Mesh {
         });
         let refused = self.refused_hosts.iter(now).map(ConnectionStatus::of_refused);
         neighbors.chain(targets).chain(refused).collect()
-    }
-
-    /// Returns the neighbors with a data path, for [`Config::held`] of the next start
-    pub fn neighbors_to_hold(&self) -> Vec<Held> {
-        let established = self
-            .neighbors
-            .iter()
-            .filter(|(_, neighbor)| neighbor.state.established());
-        let held = established.map(|(peer, neighbor)| Held {
-            peer,
-            address: neighbor.dial,
-        });
-        held.collect()
-    }
-
-    /// Returns the neighbors that are expected back after a restart, of this host or their own
-    pub fn held(&self) -> Vec<PeerName> {
-        let held = self
-            .neighbors
-            .iter()
-            .filter(|(_, neighbor)| neighbor.state.conn().is_none());
-        held.map(|(peer, _)| peer).collect()
     }
 
     /// Sets the time of day, in milliseconds of Unix time; a host may start before its clock is set

@@ -109,6 +109,11 @@ impl Targets {
         self.drop_forgotten();
     }
 
+    /// Returns true if the operator removed the target that led to this peer
+    pub(crate) fn is_forgotten(&self, peer: PeerName) -> bool {
+        self.forgotten.contains(&peer)
+    }
+
     /// Forgets formerly working addresses of peers whose targets the operator removed
     fn drop_forgotten(&mut self) {
         let forgotten = &self.forgotten;
@@ -261,6 +266,12 @@ impl Targets {
             let common = entry.peer.map_or(0, |peer| {
                 *common.entry(peer).or_insert_with(|| (context.common)(peer))
             });
+            // The record of a forgotten peer lasts while it is held, but only others can vouch for it.
+            let is_forgotten = entry.peer.is_some_and(|peer| self.forgotten.contains(&peer));
+            if is_forgotten && entry.user.is_none() && common == 0 {
+                self.entries.remove(&place);
+                continue;
+            }
             let proved = (
                 entry.user.is_some(),
                 entry.is_urgent(now),

@@ -1,0 +1,40 @@
+//! Neighbors that are kept through a restart, of this host or their own.
+
+use model::PeerName;
+
+use super::Mesh;
+use crate::config::Held;
+
+impl Mesh {
+    /// Returns the neighbors with a data path, for [`Config::held`](crate::Config::held) of the next start
+    ///
+    /// Neighbors that the operator forgot are left out, unless other neighbors lead to them.
+    pub fn neighbors_to_hold(&self) -> Vec<Held> {
+        let is_dropped = |peer| self.targets.is_forgotten(peer) && self.topology.common_neighbors(peer) == 0;
+        let kept = self
+            .neighbors
+            .iter()
+            .filter(|(peer, neighbor)| neighbor.state.established() && !is_dropped(*peer));
+        let held = kept.map(|(peer, neighbor)| Held {
+            peer,
+            address: neighbor.dial,
+        });
+        held.collect()
+    }
+
+    /// Returns the neighbors that are expected back after a restart, of this host or their own
+    pub fn held(&self) -> Vec<PeerName> {
+        let held = self
+            .neighbors
+            .iter()
+            .filter(|(_, neighbor)| neighbor.state.conn().is_none());
+        held.map(|(peer, _)| peer).collect()
+    }
+
+    /// Leaves it to the neighbors from before the restart to connect again; they stay held meanwhile
+    pub fn await_held(&mut self) {
+        for peer in self.held() {
+            self.targets.remove_addresses_of(peer);
+        }
+    }
+}
