@@ -117,6 +117,11 @@ impl Local {
             .saturating_add(u64::try_from(since).unwrap_or(u64::MAX))
     }
 
+    /// Allocates nothing until then
+    pub(crate) const fn hold(&mut self, until: Instant) {
+        self.hold_until = until;
+    }
+
     pub(crate) const fn leave(&mut self) {
         self.has_left = true;
     }

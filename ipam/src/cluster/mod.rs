@@ -8,6 +8,7 @@
 //!  Outbox       changes to persist and to announce
 //! ```
 
+mod doubt;
 mod liveness;
 mod merge_ledger;
 mod merge_records;
@@ -57,6 +58,8 @@ pub(crate) struct Cluster {
     follows_references: bool,
     /// Addresses that this peer came to own since the last call of [`Cluster::take_gained`]
     gained: Vec<Span>,
+    /// The stored state may be outdated
+    is_doubtful: bool,
     rejections: Rejections,
     early: EarlyParts,
     outbox: Outbox,
@@ -89,6 +92,7 @@ impl Cluster {
             ownership: Ownership::default(),
             references: OnceCell::new(),
             follows_references: false,
+            is_doubtful: false,
             gained: vec![],
             rejections: Rejections::default(),
             early: EarlyParts::default(),

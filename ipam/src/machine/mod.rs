@@ -89,6 +89,12 @@ impl Ipam {
         self.react_soon(now);
     }
 
+    /// Treats the stored state as a restored backup: no address is allocated before another owner was reached
+    pub fn doubt(&mut self, now: Instant) {
+        self.cluster.doubt(now);
+        self.react_soon(now);
+    }
+
     /// Withdraws a request
     pub fn cancel(&mut self, ticket: Ticket, now: Instant) {
         self.allocation.cancel(ticket);

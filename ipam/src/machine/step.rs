@@ -38,6 +38,7 @@ impl Ipam {
     }
 
     fn react(&mut self, now: Instant) {
+        self.cluster.review_doubt(now);
         self.cluster.retry_rivals(now);
         self.cluster.retry_postponed();
         self.cluster.forget_removed();
