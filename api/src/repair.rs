@@ -135,6 +135,8 @@ pub enum ProblemKind {
     DnsDomain,
     /// Another program has disabled or isolated a port of the bridge
     Port,
+    /// The port for metrics was not available at the start
+    Metrics,
     /// weave-docker was launched but does not run or respond; detected by weavectl
     WeaveDocker,
     /// weave-docker runs, but Docker is not reachable; detected by weavectl
@@ -146,7 +148,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// Every kind that weaved reports
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Switch,
         Self::Tap,
         Self::Container,
@@ -164,6 +166,7 @@ impl ProblemKind {
         Self::Loss,
         Self::DnsDomain,
         Self::Port,
+        Self::Metrics,
     ];
 
     /// Returns true for a problem between hosts or with a setting of all hosts, which a restart of this host does not
@@ -211,6 +214,7 @@ impl ProblemKind {
             Self::Loss => "loss",
             Self::DnsDomain => "dns_domain",
             Self::Port => "port",
+            Self::Metrics => "metrics",
             Self::Docker => "docker",
             Self::WeaveDocker => "weave_docker",
             Self::Unknown => "unknown",

@@ -35,6 +35,7 @@ mod replicated;
 mod request;
 mod requests;
 mod restart;
+mod resumption;
 mod routes;
 mod session;
 #[cfg(test)]

@@ -119,7 +119,11 @@ pub(crate) fn attach_one(args: &AttachArgs, daemon: &Daemon) -> Result<Vec<IpNet
         Some(found) => (found.spec.clone(), found.ids.first().cloned()),
         None => (container, None),
     };
-    let own_name = || found.as_ref()?.name_in(&dns.as_ref()?.domain);
+    let own_name = || match &dns {
+        Some(dns) => found.as_ref()?.name_in(&dns.domain),
+        None if args.without_dns => None,
+        None => found.as_ref()?.name_for_later(),
+    };
     let request = AttachRequest {
         container: spec,
         addresses: or_default(addresses)?,

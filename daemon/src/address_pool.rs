@@ -45,8 +45,17 @@ impl AddressPool {
         links: &Links,
         own_devices: &[IfName],
     ) -> anyhow::Result<Option<Self>> {
-        let last = store.value::<Ipv4Network>(Slot::RANGE)?;
-        let option = options.ipalloc.ipalloc_range;
+        let allocated = store
+            .addresses()?
+            .and_then(|(state, _mark)| state.range_and_peer());
+        let last = allocated
+            .map(|(range, _peer)| range)
+            .or(store.value(Slot::RANGE)?);
+        // A member keeps its range, whatever routes have appeared since its first launch.
+        let option = options
+            .ipalloc
+            .ipalloc_range
+            .or_else(|| last.map(IpallocRange::Range));
         let ranges = match option {
             Some(IpallocRange::Off) => Vec::new(),
             Some(IpallocRange::Auto) if last.is_some() => Vec::new(),

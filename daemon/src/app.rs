@@ -41,7 +41,7 @@ use crate::password::PasswordError;
 use crate::repairs::Repairs;
 use crate::shutdown::{Ending, Shutdown};
 use crate::sleeve::Sleeve;
-use crate::store::Store;
+use crate::store::{self, Store};
 use crate::trace::Watches;
 
 /// State of the API handlers
@@ -159,7 +159,7 @@ impl App {
     /// Releases everything that belongs to a removed container
     pub(crate) async fn forget_container(&self, request: ContainerRequest) -> Result<(), ApiError> {
         self.attachments.forget(&request.container).await;
-        Ok(())
+        self.stored().await
     }
 
     /// Creates an interface that a container runtime moves into its container
@@ -184,13 +184,29 @@ impl App {
 
     /// Allocates an address for a later interface
     pub(crate) async fn reserve_address(&self, request: ReserveRequest) -> Result<IpNetwork, ApiError> {
-        self.attachments.reserve(request.address).await
+        let address = self.attachments.reserve(request.address).await?;
+        let stored = self.stored().await;
+        if let (Err(_), IpNetwork::V4(address)) = (&stored, address) {
+            self.attachments.release(&api::reserved_for(address.ip())).await;
+        }
+        stored.map(|()| address)
     }
 
     /// Releases an address without an interface
     pub(crate) async fn release_address(&self, request: ContainerRequest) -> Result<(), ApiError> {
         self.attachments.release(&request.container).await;
-        Ok(())
+        self.stored().await
+    }
+
+    /// Waits until the effects of all completed requests to the control task are on disk
+    async fn stored(&self) -> Result<(), ApiError> {
+        // The control task hands them to the store before it handles the next request.
+        self.control.targets(MeshRequest::Targets).await?;
+        self.store.written().wait().await.map_err(|error| {
+            let cause = store::line(error);
+            let text = format!("the change is in effect, but lost when weaved restarts: {cause}");
+            ApiError::new(ErrorKind::Internal, text)
+        })
     }
 
     /// Gives this host addresses on the network
@@ -218,7 +234,7 @@ impl App {
         if let Some(name) = request.name {
             let named = self
                 .control
-                .add_name(name.clone(), host, ipv4_addresses(&addresses))
+                .add_name(name.clone(), host.clone(), ipv4_addresses(&addresses))
                 .await;
             match named {
                 Ok(_entries) => {
@@ -228,6 +244,8 @@ impl App {
                 Err(error) => warnings.push(format!("the addresses have no name: {}", error.message)),
             }
         }
+        let named = self.attachments.store_names(&host, true).await;
+        warnings.extend(named.err().map(|error| error.message));
         warnings.extend(self.rules_in_force.wait(&addresses, true).await?);
         let addresses = addresses.to_vec();
         Ok(Exposed { addresses, warnings })

@@ -32,6 +32,9 @@ pub(crate) fn load_or_create(
     rng: &mut impl CryptoRng,
 ) -> Result<(Identity, Option<Written>), StoreError> {
     let Some(stored) = store.secret(Slot::IDENTITY) else {
+        if store.addresses()?.is_some() {
+            return Err(store.invalid("the key is missing"));
+        }
         return Ok(create(store, machine.as_ref(), rng));
     };
     let seed = <[u8; 32]>::try_from(stored.as_slice()).map(Zeroizing::new);
@@ -43,9 +46,7 @@ pub(crate) fn load_or_create(
                 "the state was created on another machine, so the disk seems to be a copy: this host takes a new \
                 key and a new peer name"
             );
-            // Both belong to the peer from which the disk was copied.
-            store.remove(Slot::SHORT_ID).later();
-            store.remove(Slot::NEIGHBORS).later();
+            disown(store)?;
             return Ok(create(store, Some(this), rng));
         }
         // The state is older than the machine-id; copies are detected from now on.
@@ -63,6 +64,29 @@ pub(crate) async fn warn_if_not_persisted(written: Written) {
             "the new key is not on disk, so a restart may give this host another peer name: {error:#}"
         );
     }
+}
+
+/// Removes all that belongs to the peer from which the disk was copied; the network and the way to it stay
+fn disown(store: &Store) -> Result<(), StoreError> {
+    let addresses = store.addresses()?;
+    if let Some((range, _peer)) = addresses.and_then(|(state, _mark)| state.range_and_peer()) {
+        store.put(Slot::RANGE, &range).later();
+    }
+    store.remove_allocation().later();
+    store.put_set::<()>(Slot::OUTSIDE_NAMES, &[]).later();
+    for slot in [
+        Slot::SHORT_ID,
+        Slot::NEIGHBORS,
+        Slot::EXPOSURES,
+        Slot::EXPOSED_NAME,
+        Slot::EXPOSED_NAMES,
+        Slot::EXPOSED_TO,
+        Slot::UNCLAIMED,
+        Slot::RESTORED,
+    ] {
+        store.remove(slot).later();
+    }
+    Ok(())
 }
 
 fn create(store: &Store, machine: Option<&Machine>, rng: &mut impl CryptoRng) -> (Identity, Option<Written>) {

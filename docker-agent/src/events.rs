@@ -5,6 +5,7 @@
 
 mod names;
 mod orphans;
+mod restarts;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -111,6 +112,7 @@ impl DockerWatcher {
         tokio::select! {
             () = handle_events => Ok(()),
             ended = remove_orphans => ended,
+            never = self.follow_restarts() => match never {},
         }
     }
 

@@ -38,6 +38,7 @@
 //! # }
 //! ```
 
+mod alias;
 mod announce;
 pub mod arp;
 mod attach;

@@ -5,6 +5,7 @@
 
 mod execute;
 mod host;
+mod operator;
 mod wires;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -7,6 +7,7 @@ mod names;
 mod paths;
 mod queries;
 mod restarts;
+mod returns;
 
 use std::time::Duration;
 

@@ -100,7 +100,7 @@ pub(super) struct Facts {
     pub(super) dns_listeners: Vec<(SocketAddr, DnsReply)>,
     /// Another program has the port of the DNS server; only read if weaved does not run
     pub(super) is_dns_port_taken: bool,
-    /// Route into the default range of containers, with its device
+    /// Route into the range of containers, by default the default range, with its device
     pub(super) overlapping_route: Option<(Ipv4Network, String)>,
     /// Chains that drop forwarded packets; none if this user cannot read any packet filter
     pub(super) forward_chains: Option<Vec<DroppingChain>>,
@@ -152,7 +152,7 @@ impl Facts {
                 .map(|dns| remote::query_all(&dns.listening, &dns.domain))
                 .unwrap_or_default(),
             is_dns_port_taken: !is_running && is_taken(UdpSocket::bind(LOCAL_DNS)),
-            overlapping_route: overlapping_route(),
+            overlapping_route: overlapping_route(status.as_ref()),
             forward_chains: forward_chains::read(device(status.as_ref())),
             docker: match &agent {
                 Some(agent) => agent.engine.clone(),
@@ -278,9 +278,13 @@ fn is_taken<Socket>(bound: io::Result<Socket>) -> bool {
     bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
 }
 
-/// Returns a route that overlaps the default range of containers, with its device
-fn overlapping_route() -> Option<(Ipv4Network, String)> {
-    let range: Ipv4Network = DEFAULT_RANGE.parse().ok()?;
+/// Returns a route that overlaps the range of containers, with its device
+fn overlapping_route(status: Option<&StatusReport>) -> Option<(Ipv4Network, String)> {
+    let range: Ipv4Network = match status {
+        Some(status) => status.ipam.as_ref()?.range,
+        None => DEFAULT_RANGE.parse().ok()?,
+    };
+    let own = device(status);
     let address = |hex| Some(u32::from_str_radix(hex, 16).ok()?.to_ne_bytes().into());
     let table = fs::read_to_string("/proc/net/route").ok()?;
     table.lines().find_map(|line| {
@@ -289,7 +293,7 @@ fn overlapping_route() -> Option<(Ipv4Network, String)> {
             return None;
         };
         let network = Ipv4Network::with_netmask(address(destination)?, address(mask)?).ok()?;
-        (device != DEVICE && network.prefix() > 0 && network.overlaps(range))
+        (device != own && network.prefix() > 0 && network.overlaps(range))
             .then(|| (network, device.to_owned()))
     })
 }

@@ -8,6 +8,7 @@ mod facts;
 mod forward_chains;
 mod host;
 mod joining;
+mod member;
 mod network;
 mod peers;
 mod port_test;
@@ -120,6 +121,7 @@ pub(crate) fn check(args: &CheckArgs, daemon: &Daemon) -> Result<()> {
 fn all(facts: &Facts) -> Vec<Check> {
     let mut checks = host::checks(facts);
     checks.extend(network::checks(facts));
+    checks.extend(member::checks(facts));
     checks.extend(containers::checks(facts));
     checks.extend(peers::checks(facts));
     checks.extend(joining::checks(facts));

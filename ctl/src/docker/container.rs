@@ -46,6 +46,14 @@ impl DockerContainer {
         };
         in_domain(names, domain)
     }
+
+    /// Returns the name for a weaved without DNS, which keeps it for a later run; a single label fits any domain
+    pub(crate) fn name_for_later(&self) -> Option<String> {
+        let domain = model::Domain::default();
+        let name = self.name_in(domain.as_str())?;
+        let label = domain.host(&name).filter(|host| !host.contains('.'));
+        Some(label.unwrap_or(&name).to_owned())
+    }
 }
 
 /// Finds a Docker container; returns nothing for a name of `ip netns`, or if Docker has no such container

@@ -8,8 +8,10 @@ mod address_hold;
 mod container;
 mod endpoint;
 mod error;
+mod label;
 mod locations;
 mod naming;
+mod outside_names;
 mod repair;
 mod subnets;
 #[cfg(test)]
@@ -41,6 +43,7 @@ use self::error::{attach_error, detach_error, done_but, netns_error, store_error
 use self::locations::Locations;
 pub(crate) use self::repair::Scope;
 use self::subnets::DnsClients;
+pub(crate) use self::unrecorded::correct_records;
 pub(crate) use self::watch::watch_links;
 use crate::address_pool::refuse_routed;
 use crate::control_client::ControlClient;
@@ -134,6 +137,7 @@ impl Attachments {
             records.insert(record.id.clone(), record);
         }
         for record in records.values() {
+            record.write_label(&links).await;
             if let Err(error) = datapath.add_port(&record.host_if).await {
                 log::error!("container {} is cut off: {}", record.id, error.message);
             }
@@ -208,6 +212,8 @@ impl Attachments {
             .dns
             .then(|| request.name.clone().or_else(own_name))
             .flatten();
+        let has_other_name = |known: &Record| name.is_some() && known.name.is_some() && known.name != name;
+        let had_name = inner.published.load().get(&id).is_some_and(has_other_name);
         let connection = Connection {
             reference,
             netns,
@@ -225,7 +231,9 @@ impl Attachments {
             }
         };
         let warnings = Vec::from_iter(self.add_name(&id, name, addresses).await);
-        if let Err(error) = self.store_names(&id, false).await {
+        // The addresses of an earlier request keep their names.
+        let has_others = attached.addresses.len() > addresses.len();
+        if let Err(error) = self.store_names(&id, has_others || had_name).await {
             log::error!("container {id} may lose names after a restart: {}", error.message);
         }
         Ok(Attached { warnings, ..attached })
@@ -338,6 +346,7 @@ impl Attachments {
     async fn connect(&self, record: &Record) -> Result<(), ApiError> {
         let inner = &*self.0;
         inner.datapath.add_port(&record.host_if).await?;
+        record.write_label(&inner.links).await;
         let written = inner.store.put_attachment(record.id.as_str(), record);
         written.wait().await.map_err(store_error)
     }

@@ -7,6 +7,7 @@ use model::ContainerId;
 
 use super::container::{container, default_name};
 use super::error::store_error;
+use super::outside_names::{NAME_HOLDERS, OUTSIDE};
 use super::{Attachments, Record, not_attached};
 use api::ipv4_addresses;
 
@@ -99,6 +100,7 @@ impl Attachments {
         }
         let before = record.name.replace(name.clone());
         let addresses = ipv4_addresses(&record.addresses);
+        record.write_label(&inner.links).await;
         let written = inner.store.put_attachment(id.as_str(), &record);
         records.insert(id.clone(), record);
         inner.publish(&records);
@@ -130,6 +132,9 @@ impl Attachments {
     /// start restores them
     pub(crate) async fn store_names(&self, id: &ContainerId, begin: bool) -> Result<(), ApiError> {
         let inner = &*self.0;
+        if NAME_HOLDERS.contains(&id.as_str()) {
+            return self.store_outside_names(id).await;
+        }
         let mut records = inner.records.lock().await;
         let Some(record) = records.get(id).filter(|record| begin || record.names.is_some()) else {
             return Ok(());
@@ -179,7 +184,7 @@ fn not_of_container(record: &Record, address: Ipv4Addr) -> ApiError {
 
 /// Returns the container id for names of addresses outside the network
 fn outside() -> Result<ContainerId, ApiError> {
-    "weave:extern"
+    OUTSIDE
         .parse()
         .map_err(|error: model::ContainerIdError| ApiError::new(ErrorKind::Internal, error.to_string()))
 }

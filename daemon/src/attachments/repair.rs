@@ -184,6 +184,7 @@ impl Attachments {
             log::error!("container {id} is cut off: {error:#}");
         }
         if !attached.added.is_empty() {
+            record.write_label(&inner.links).await;
             log::info!("container {id} has {} again", text(&attached.added));
             if let Err(error) = attached.announce().await {
                 log::warn!("container {id}: {error}");

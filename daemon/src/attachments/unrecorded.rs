@@ -4,7 +4,8 @@
 //! The name of a host end depends on the id of the container, so all possible ids are tried: the names of `ip netns`
 //! and the processes. For the remaining host ends, the namespaces of all processes are searched, because only a
 //! container runtime knows the ids of its containers. Such a container gets the id that Docker gave its control
-//! group, if there is one, or that of a process. Containers without a process are not found.
+//! group, if there is one, or that of a process. The label of the host end has the true id and the name,
+//! unless an earlier version made it. Containers without a process are not found.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,6 +17,7 @@ use model::IfName;
 
 use super::container::{container, default_name};
 use super::{Record, container_if};
+use crate::store::Store;
 
 /// Directory with the names of `ip netns`
 const NAMED: &str = "/run/netns";
@@ -42,7 +44,26 @@ pub(super) async fn find(links: &Links, known: &BTreeSet<IfName>) -> Result<Vec<
     for end in ends {
         log::warn!("{end} belongs to an unknown container: attach the container again, or remove {end}");
     }
+    for record in &mut found {
+        record.read_label(links).await;
+    }
     Ok(found)
+}
+
+/// Corrects the records of a restored backup by the kernel: containers that ended or changed since then must not get
+/// their former addresses, which others may have by now
+pub(crate) async fn correct_records(links: &Links, store: &Store) -> anyhow::Result<()> {
+    let running = find(links, &BTreeSet::new()).await?;
+    for record in store.attachments::<Record>()? {
+        let is_same = |found: &Record| {
+            let addresses = |of: &Record| of.addresses.iter().copied().collect::<BTreeSet<_>>();
+            found.host_if == record.host_if && addresses(found) == addresses(&record)
+        };
+        if !running.iter().any(is_same) {
+            store.remove_attachment(record.id.as_str()).later();
+        }
+    }
+    Ok(())
 }
 
 fn host_ends(devices: &[LinkState]) -> BTreeSet<IfName> {

@@ -94,6 +94,12 @@ pub(crate) enum BindError {
 }
 
 impl BindError {
+    pub(super) const fn address(&self) -> SocketAddr {
+        match self {
+            Self::InUse(address) | Self::Refused { address, .. } => *address,
+        }
+    }
+
     fn new(address: SocketAddr, source: io::Error) -> Self {
         match source.kind() == io::ErrorKind::AddrInUse {
             true => Self::InUse(address),

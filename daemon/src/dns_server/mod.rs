@@ -93,11 +93,16 @@ impl Server {
         settings: Settings,
         zone: watch::Receiver<Zone>,
         mut wanted: watch::Receiver<Vec<SocketAddr>>,
+        is_required: impl Fn(SocketAddr) -> bool,
         rng: StdRng,
     ) -> Result<Self, BindError> {
         let mut listeners = Listeners::default();
         let errors = listeners.bind(&wanted.borrow_and_update());
-        if let Some(error) = errors.into_iter().next() {
+        if !errors.is_empty() {
+            // The server tries again, and reports the problems.
+            wanted.mark_changed();
+        }
+        if let Some(error) = errors.into_iter().find(|error| is_required(error.address())) {
             return Err(error);
         }
         Ok(Self {

@@ -472,7 +472,7 @@ fn server(zone: Zone, upstreams: Upstreams, address: SocketAddr) -> Result<Ends,
         clients: Clients::with_unknown(vec![std::net::IpAddr::from([127, 0, 0, 9]).into()]),
         attachments: None,
     };
-    let server = Server::bind(settings, zones, addresses, StdRng::seed_from_u64(7))?;
+    let server = Server::bind(settings, zones, addresses, |_| true, StdRng::seed_from_u64(7))?;
     Ok((server, zone, wanted))
 }
 

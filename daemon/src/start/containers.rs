@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use control::ControlPlane;
 use ipnetwork::Ipv4Network;
+use model::ContainerId;
 use options::{DnsAddress, DnsOptions, LOCAL_DNS, WeavedOptions};
 use tokio::sync::watch;
 
@@ -27,6 +28,8 @@ const FILTER_TIMEOUT: Duration = Duration::from_millis(250);
 /// Everything between containers and this host
 pub(super) struct Containers {
     pub(super) attachments: Attachments,
+    /// Holders of addresses that were allocated before their interface exists
+    reserved: Vec<ContainerId>,
     pub(super) host_leg: HostLeg,
     /// Devices and addresses of this host's containers
     pub(super) side: watch::Sender<Arc<ContainerSide>>,
@@ -58,6 +61,7 @@ impl Containers {
             dns_addresses(&options.dns),
             !options.dns.no_dns && options.dns.dns_listen_address.is_none(),
         );
+        let reserved = restore::reserved(store, range.is_some())?;
         let attachments = Attachments::open(
             links.clone(),
             datapath.clone(),
@@ -82,6 +86,7 @@ impl Containers {
         let side = watch::Sender::new(Arc::new(side));
         Ok(Self {
             attachments,
+            reserved,
             host_leg,
             port_guard: PortGuard::new(side.subscribe()),
             side,
@@ -96,7 +101,9 @@ impl Containers {
     /// Restores the addresses of containers in the control plane
     pub(super) async fn restore(&self, plane: &mut ControlPlane, now: Instant) -> anyhow::Result<()> {
         let containers = restore::containers(&self.attachments, &self.host_leg).await?;
-        plane.restore_containers(&containers, &self.attachments.held_containers().await, now);
+        let mut held = self.attachments.held_containers().await;
+        held.extend_from_slice(&self.reserved);
+        plane.restore_containers(&containers, &held, now);
         Ok(())
     }
 
@@ -132,7 +139,7 @@ impl Containers {
 }
 
 /// Returns the fixed listen addresses of the DNS server
-fn dns_addresses(options: &DnsOptions) -> Vec<SocketAddr> {
+pub(super) fn dns_addresses(options: &DnsOptions) -> Vec<SocketAddr> {
     match options.dns_listen_address {
         _ if options.no_dns => Vec::new(),
         Some(DnsAddress(address)) => vec![address],

@@ -11,7 +11,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::containers::Containers;
+use super::containers::{Containers, dns_addresses};
+use super::standing::Standing;
 use crate::address_pool::AddressPool;
 use crate::dns_server::{BindError, Clients, ListenAddresses, Server, Settings, Upstreams, View};
 
@@ -28,6 +29,7 @@ impl Dns {
     /// Binds the first addresses; returns none if DNS is disabled
     pub(super) fn bind(
         options: &WeavedOptions,
+        standing: &Standing,
         pool: Option<AddressPool>,
         containers: &Containers,
         zones: watch::Receiver<Zone>,
@@ -52,7 +54,9 @@ impl Dns {
             attachments: Some(containers.attachments.clone()),
         };
         let addresses = containers.dns_listeners.clone();
-        let server = Server::bind(settings, zones, addresses, StdRng::from_rng(rng))?;
+        let fixed = dns_addresses(&options.dns);
+        let is_required = |address| fixed.contains(&address) && !standing.has_served(address);
+        let server = Server::bind(settings, zones, addresses, is_required, StdRng::from_rng(rng))?;
         Ok(Some(Self {
             server,
             clients,

@@ -9,6 +9,7 @@ use model::IfName;
 use options::WeavedOptions;
 use tokio::net::{TcpListener, TcpSocket};
 
+use super::standing::Standing;
 use crate::metrics;
 use crate::sleeve::UdpSocket;
 
@@ -25,12 +26,15 @@ pub(super) struct Listeners {
     pub(super) sleeve_threads: u16,
     /// Port for Prometheus
     pub(super) metrics: Option<metrics::Listener>,
+    /// Reason for which this host runs without that port
+    pub(super) no_metrics: Option<String>,
 }
 
 impl Listeners {
     /// Binds all ports; `own_devices` do not count as connections to other hosts
     pub(super) async fn bind(
         options: &WeavedOptions,
+        standing: &Standing,
         links: &Links,
         own_devices: &[IfName],
     ) -> anyhow::Result<Self> {
@@ -41,8 +45,15 @@ impl Listeners {
         };
         let address = SocketAddr::new(host, options.port);
         let control = listen(address)?;
+        let mut no_metrics = None;
         let metrics = match options.metrics_address {
-            Some(address) => Some(metrics::Listener::bind(address).await?),
+            Some(address) => match metrics::Listener::bind(address).await {
+                Err(error) if standing.has_served(address) => {
+                    no_metrics = Some(format!("{error:#}; restart weaved once the address is available"));
+                    None
+                }
+                bound => Some(bound?),
+            },
             None => None,
         };
         let sleeve_threads = sleeve_threads(options.sleeve_threads);
@@ -54,6 +65,7 @@ impl Listeners {
             sleeve,
             sleeve_threads,
             metrics,
+            no_metrics,
         })
     }
 }

@@ -10,7 +10,11 @@ mod listeners;
 mod previous_run;
 mod resources;
 mod restore;
+mod restored;
 mod run;
+mod standing;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -44,6 +48,7 @@ use crate::kernel_traffic::TrafficTimer;
 use crate::latency::Latencies;
 use crate::shutdown::Shutdown;
 use crate::sleeve::Sleeve;
+use crate::store::Slot;
 use crate::trace::Watches;
 
 /// Maximum number of MAC addresses that the sleeve remembers
@@ -55,8 +60,12 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let now = Instant::now();
     let mut rng = StdRng::try_from_rng(&mut SysRng).context("cannot read random numbers from the kernel")?;
     let mut resources = Resources::open(args).await?;
+    let is_restored = restored::correct(&resources, &options.datapath).await?;
     let kernel = Kernel::select(options.fastdp(), &options.datapath, &resources.links).await;
     let mut plane = control_plane(options, &resources, kernel.fastdp(), Uid(rng.next_u64()), now).await?;
+    if is_restored {
+        plane.doubt_addresses(now);
+    }
 
     let (inputs, input_queue) = mpsc::channel(INPUT_QUEUE);
     let config = datapath_config(options, &resources, plane.config(), rng.next_u64());
@@ -82,7 +91,14 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     containers.restore(&mut plane, now).await?;
     let packet_filter = containers.packet_filter(options, &datapath).await;
     let (zone, zones) = watch::channel(Zone::new(options.dns.dns_domain.clone()));
-    let dns = Dns::bind(options, pool, &containers, zones, &mut rng)?;
+    let dns = Dns::bind(options, &resources.standing, pool, &containers, zones, &mut rng)?;
+    let no_metrics = resources.listeners.no_metrics.take();
+    containers
+        .repairs
+        .set_problem(ProblemKind::Metrics, "no metrics", no_metrics);
+    let mut served = containers::dns_addresses(&options.dns);
+    served.extend(options.metrics_address);
+    resources.store.put(Slot::SERVED, &served).later();
 
     let app = App {
         dns: dns.as_ref().map(Dns::view),
@@ -163,7 +179,8 @@ async fn control_plane(
     let previous_run = restore::previous_run(options, &resources.store, unix_ms())?;
     let host = resources.host(uid, previous_run.epoch, fastdp).await?;
     let keys = &resources.network.keys;
-    Ok(ControlPlane::new(
+    let is_passive = previous_run.is_passive;
+    let mut plane = ControlPlane::new(
         restore::config(options, host)?,
         (keys.passwords(), keys.status()),
         restore::persisted(&resources.store, previous_run, resources.pool.is_some())?,
@@ -173,7 +190,11 @@ async fn control_plane(
         },
         unix_ms(),
         now,
-    ))
+    );
+    if is_passive {
+        plane.await_neighbors();
+    }
+    Ok(plane)
 }
 
 /// Returns the configuration of the switch; `seed` is for the hash of MAC addresses

@@ -17,6 +17,8 @@ pub(crate) struct PreviousRun {
     pub(crate) held: Vec<(PeerName, SocketAddr)>,
     /// Peers to connect to: those of the command line, with later changes by `connect` and `forget`
     pub(crate) targets: Vec<Target>,
+    /// The operator stopped the last run and asks for no peers now, so the neighbors have to connect to this host
+    pub(crate) is_passive: bool,
 }
 
 /// The peers on the command line
@@ -55,8 +57,10 @@ impl PreviousRun {
         let is_repeated = before.as_ref() == Some(given);
         let had_discovery = before.is_none_or(|before| before.discovery);
 
+        let neighbors: Vec<(PeerName, SocketAddr)> = store.value(Slot::NEIGHBORS)?.unwrap_or_default();
+        let stored_targets: Vec<Target> = store.value(Slot::TARGETS)?.unwrap_or_default();
+
         let held = if was_cut_off || has_just_ended {
-            let neighbors: Vec<(PeerName, SocketAddr)> = store.value(Slot::NEIGHBORS)?.unwrap_or_default();
             // Neighbors that were discovered are none any more once discovery is switched off.
             let may_hold = |address| given.discovery || !had_discovery || given.has_address(address);
             let held = neighbors.into_iter().filter(|(_, address)| may_hold(*address));
@@ -65,7 +69,7 @@ impl PreviousRun {
             Vec::new()
         };
         let mut targets: Vec<Target> = if was_cut_off || resume {
-            store.value(Slot::TARGETS)?.unwrap_or_default()
+            stored_targets
         } else {
             Vec::new()
         };
@@ -81,7 +85,12 @@ impl PreviousRun {
         // Needs no wait, because the time of day is greater anyway if a kill precedes the write.
         store.put(Slot::EPOCH, &epoch).later();
         store.put(Slot::STOPPED, &false).later();
-        Ok(Self { epoch, held, targets })
+        Ok(Self {
+            epoch,
+            held,
+            is_passive: !was_cut_off && !resume && targets.is_empty(),
+            targets,
+        })
     }
 }
 

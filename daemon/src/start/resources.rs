@@ -11,9 +11,11 @@ use overlay::{FastdpHere, Mode};
 use path::headers::Version;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
+use replica::Identity;
 
 use super::listeners::Listeners;
 use super::restore::Host;
+use super::standing::Standing;
 use crate::address_pool::AddressPool;
 use crate::cipher;
 use crate::identity::{self, Machine};
@@ -28,6 +30,8 @@ pub(crate) const TAP: &str = "weave-sleeve";
 /// Files, sockets and secrets
 pub(super) struct Resources {
     pub(super) store: Arc<Store>,
+    identity: Identity,
+    pub(super) standing: Standing,
     pub(super) network: Network,
     pub(super) has_password: bool,
     /// Server of the control socket
@@ -47,14 +51,22 @@ impl Resources {
         let password = password(options.password_file.as_deref())?;
         let store = Arc::new(Store::open(&options.state_dir)?);
         let network = Network::open(options, &store, password.as_ref().map(|text| text.as_str()))?;
+        // Comes before all other reads, which must not see the values of a copied disk.
+        let (identity, new_key) = identity::load_or_create(&store, Machine::this(), &mut UnwrapErr(SysRng))?;
+        if let Some(written) = new_key {
+            identity::warn_if_not_persisted(written).await;
+        }
+        let standing = Standing::load(&store)?;
         let server = Server::bind(&args.socket.socket).await?;
         let links = Links::open()?;
         let tap: IfName = TAP.parse()?;
         let own_devices = vec![options.datapath.clone(), tap.clone()];
-        let listeners = Listeners::bind(options, &links, &own_devices).await?;
+        let listeners = Listeners::bind(options, &standing, &links, &own_devices).await?;
         let pool = AddressPool::choose(options, &store, &links, &own_devices).await?;
         Ok(Self {
             store,
+            identity,
+            standing,
             network,
             has_password: password.is_some(),
             server,
@@ -66,13 +78,9 @@ impl Resources {
         })
     }
 
-    /// Returns the description of this host for the control plane; creates its identity at the first start
+    /// Returns the description of this host for the control plane
     pub(super) async fn host(&self, uid: Uid, epoch: u64, fastdp: FastdpHere) -> anyhow::Result<Host> {
-        let (identity, new_key) =
-            identity::load_or_create(&self.store, Machine::this(), &mut UnwrapErr(SysRng))?;
-        if let Some(written) = new_key {
-            identity::warn_if_not_persisted(written).await;
-        }
+        let identity = self.identity.clone();
         let underlay = self.links.underlay(&self.own_devices).await;
         let underlay = underlay.context("cannot read the addresses and the MTU of the underlay")?;
         let has_ipv4 = underlay
@@ -85,6 +93,7 @@ impl Resources {
                 .value(Slot::NAME)?
                 .unwrap_or_else(|| identity.peer_name()),
             identity,
+            is_member: self.standing.is_member(),
             uid,
             epoch,
             suite: if self.has_password {

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use control::{ControlConfig, IpamConfig, Persisted, RestoredContainer};
 use fallback_sleeve::Suite;
 use gossip::MeshMode;
-use model::{NickName, PathKind, PeerName, Uid};
+use model::{ContainerId, NickName, PathKind, PeerName, Uid};
 use options::WeavedOptions;
 use overlay::{FastdpHere, Mode};
 use path::headers::Version;
@@ -25,6 +25,8 @@ pub(super) struct Host {
     pub(super) identity: Identity,
     /// Name of this peer, unless the options give one
     pub(super) name: PeerName,
+    /// weaved has run with this state
+    pub(super) is_member: bool,
     pub(super) uid: Uid,
     pub(super) epoch: u64,
     /// Cipher suite with a password, [`Suite::Clear`] without one
@@ -45,9 +47,17 @@ pub(super) fn config(options: &WeavedOptions, host: Host) -> anyhow::Result<Cont
         host.underlay_version,
         host.suite.tag_len(),
     );
+    let name = options.name.unwrap_or(host.name);
+    let nickname = match nickname(options) {
+        Err(error) if host.is_member => {
+            log::warn!("{error:#}; the peer name takes its place");
+            name.to_string().parse()?
+        }
+        nickname => nickname?,
+    };
     Ok(ControlConfig {
-        name: options.name.unwrap_or(host.name),
-        nickname: nickname(options)?,
+        name,
+        nickname,
         identity: host.identity,
         uid: host.uid,
         epoch: host.epoch,
@@ -134,6 +144,21 @@ pub(super) fn persisted(
     })
 }
 
+/// Returns the holders of addresses that a runtime reserved without an interface; none after a reboot, which the
+/// runtime does not remember them through
+pub(super) fn reserved(store: &Store, has_ipam: bool) -> Result<Vec<ContainerId>, StoreError> {
+    let stored = if has_ipam { store.addresses()? } else { None };
+    let states = stored
+        .into_iter()
+        .filter(|(_state, mark)| mark.elapsed().is_some());
+    let reserved = states
+        .flat_map(|(state, _mark)| state.addresses)
+        .filter(|(address, held)| {
+            held.container == api::reserved_for(*address) && !store.has_attachment(held.container.as_str())
+        });
+    Ok(reserved.map(|(_address, held)| held.container).collect())
+}
+
 /// Returns the attached containers, and this host with its own addresses on the network
 pub(super) async fn containers(
     attachments: &Attachments,
@@ -145,8 +170,10 @@ pub(super) async fn containers(
         let named = |address: Ipv4Addr| (name.clone(), address);
         api::ipv4_addresses(&addresses).into_iter().map(named)
     });
-    let names = names.collect();
+    let mut names = attachments.host_names()?.unwrap_or_else(|| names.collect());
+    names.retain(|(_name, named)| addresses.iter().any(|address| address.ip() == *named));
     let mut containers = attachments.containers();
+    containers.push(attachments.outside_names()?);
     containers.push(RestoredContainer {
         id: HOST_CONTAINER.parse()?,
         addresses,

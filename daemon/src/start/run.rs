@@ -12,6 +12,7 @@ use tokio_util::task::TaskTracker;
 use super::containers::Containers;
 use super::dns::Dns;
 use super::listeners::Listeners;
+use super::restored;
 use crate::app::App;
 use crate::attachments;
 use crate::container_side;
@@ -120,6 +121,8 @@ impl Daemon {
         tasks.spawn(stop.clone().run_until_cancelled_owned(foreign_rules));
         let overflows = neighbor_tables::watch(repairs.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(overflows));
+        let restored = restored::complete(self.app.clone());
+        tasks.spawn(stop.clone().run_until_cancelled_owned(restored));
         tasks.spawn(self.packet_filter.run(stop.clone()));
         tasks.spawn(self.server.serve(self.app.clone(), stop.clone()));
         if let Some(listener) = self.listeners.metrics {

@@ -17,8 +17,8 @@ use super::directory::{Directory, is_same_file};
 use super::error::{Cause, StoreError, disk_reason};
 use super::examine::{Unfit, examine, is_unused};
 use super::image::{Bytes, Image, Key};
-use super::migration;
-use super::tables::{ADDRESSES, ATTACHMENTS, IPAM, VALUES};
+use super::tables::{ADDRESSES, ATTACHMENTS, IPAM, Slot, VALUES};
+use super::{migration, origin};
 
 /// Sufficient for a state of some kilobytes; the default cache of redb is 1 GiB
 const CACHE_SIZE: usize = 1 << 20;
@@ -48,6 +48,8 @@ pub(super) struct Found {
     pub(super) stored: Image,
     /// The same in the current format
     pub(super) migrated: Image,
+    /// The file seems to be a restored backup
+    pub(super) is_restored: bool,
     /// Reason for which the file cannot be written
     pub(super) unwritable: Option<StoreError>,
 }
@@ -99,7 +101,10 @@ impl StateFile {
         if let Some(format) = migration::earlier_format(&stored) {
             writable = writable.and_then(|()| self.keep_copy(format, &bytes));
         }
-        let found = self.found(stored, writable)?;
+        let found = Found {
+            is_restored: origin::is_restored(&stored, &metadata),
+            ..self.found(stored, writable)?
+        };
         if found.unwritable.is_none() {
             let _best_effort = file.set_permissions(fs::Permissions::from_mode(0o600));
             self.open = Some(Open::new(file, Some(metadata)));
@@ -194,6 +199,7 @@ impl StateFile {
         Ok(Found {
             stored,
             migrated,
+            is_restored: false,
             unwritable,
         })
     }
@@ -205,13 +211,15 @@ impl StateFile {
             left_as,
         } = open;
         let database = database.map_or_else(|| self.database(&file), Ok)?;
-        write(&database, changes).map_err(|error| self.failure(&error))?;
+        let metadata = || file.metadata().map_err(|error| self.unopened(&error));
+        write(&database, changes, &origin::of_transaction(&metadata()?))
+            .map_err(|error| self.failure(&error))?;
         if left_as.is_none() {
             let named = self.directory.complete(&self.path);
             named.map_err(|error| self.unopened(&error))?;
         }
         Ok(Open {
-            left_as: Some(file.metadata().map_err(|error| self.unopened(&error))?),
+            left_as: Some(metadata()?),
             database: Some(database),
             file,
         })
@@ -272,7 +280,7 @@ const fn is_of_the_disk(error: &redb::Error) -> bool {
     matches!(error, redb::Error::Io(_) | redb::Error::PreviousIo)
 }
 
-fn write(database: &Database, changes: &[(Key, Option<Bytes>)]) -> Result<(), redb::Error> {
+fn write(database: &Database, changes: &[(Key, Option<Bytes>)], origin: &[u8]) -> Result<(), redb::Error> {
     let write = database.begin_write()?;
     {
         let mut values = write.open_table(VALUES)?;
@@ -292,6 +300,7 @@ fn write(database: &Database, changes: &[(Key, Option<Bytes>)]) -> Result<(), re
                 (Key::Address(address), None) => drop(addresses.remove(*address)?),
             }
         }
+        values.insert(Slot::ORIGIN.name(), origin)?;
     }
     Ok(write.commit()?)
 }

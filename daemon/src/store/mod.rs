@@ -17,6 +17,8 @@ mod journal;
 mod mark;
 mod memory;
 mod migration;
+mod origin;
+mod sets;
 mod tables;
 mod writer;
 
@@ -38,6 +40,7 @@ use self::image::{Bytes, Key, bytes};
 pub(crate) use self::journal::Progress;
 use self::journal::{Health, Journal};
 pub(crate) use self::mark::Mark;
+pub(crate) use self::origin::Restored;
 pub(crate) use self::tables::Slot;
 use self::writer::Shared;
 
@@ -88,7 +91,11 @@ impl Store {
             path: path.clone(),
             source: Cause::of(&error),
         })?;
-        Ok(Self { path, shared })
+        let store = Self { path, shared };
+        if found.is_restored {
+            store.put(Slot::RESTORED, &Restored::Found).later();
+        }
+        Ok(store)
     }
 
     /// Returns a value
@@ -126,6 +133,11 @@ impl Store {
     /// Removes an attachment
     pub(crate) fn remove_attachment(&self, id: &str) -> Written {
         self.change([(Key::Attachment(id.to_owned()), None)])
+    }
+
+    /// Returns true if a container has an attachment
+    pub(crate) fn has_attachment(&self, id: &str) -> bool {
+        self.bytes(&Key::Attachment(id.to_owned())).is_some()
     }
 
     /// Returns all attachments
@@ -187,6 +199,16 @@ impl Store {
             }
             Some(_) | None => Err(self.invalid("the address allocation is incomplete or invalid")),
         }
+    }
+
+    /// Removes the holders of all addresses; running containers claim theirs at each start
+    pub(crate) fn remove_holders(&self) -> Written {
+        self.remove_all(|key| matches!(key, Key::Address(_)))
+    }
+
+    /// Removes all attachments, and the state of the address allocation
+    pub(crate) fn remove_allocation(&self) -> Written {
+        self.remove_all(|key| !matches!(key, Key::Value(_)))
     }
 
     /// Returns a change that is on disk when all changes so far are
@@ -265,6 +287,11 @@ impl Store {
             let wanted = journal.image().iter().filter(|(key, _value)| is_wanted(key));
             wanted.map(|(key, value)| (key.clone(), value.clone())).collect()
         })
+    }
+
+    fn remove_all(&self, is_removed: impl Fn(&Key) -> bool) -> Written {
+        let removed = self.entries(is_removed).into_iter();
+        self.change(removed.map(|(key, _value)| (key, None)))
     }
 
     fn write<T: Serialize>(&self, key: Key, value: &T) -> Written {
@@ -357,6 +384,19 @@ fn failure(shared: &Shared, path: &Path) -> StoreError {
 /// Returns an error with its cause, on one line
 pub(crate) fn line(error: StoreError) -> String {
     format!("{:#}", anyhow::Error::from(error))
+}
+
+#[cfg(test)]
+impl Store {
+    /// Writes a value that no version can read; `name` is that of a slot, or of a part of the address allocation
+    pub(crate) fn damage(&self, name: &str) {
+        let key = match name.strip_prefix("ipam ") {
+            Some(part) => Key::Part(part.to_owned()),
+            None if name == Slot::OUTSIDE_NAMES.name() => Key::Value(format!("{name}/{{")),
+            None => Key::Value(name.to_owned()),
+        };
+        self.change([(key, Some(bytes(b"{".to_vec())))]).later();
+    }
 }
 
 #[cfg(test)]

@@ -60,6 +60,18 @@ impl Slot {
     pub(crate) const EXPOSED_NAME: Self = Self("exposed-name");
     /// `ExposeTo`: sources that reach containers through this host
     pub(crate) const EXPOSED_TO: Self = Self("exposed-to");
+    /// `Vec<(String, Ipv4Addr)>`: all their DNS names, which take the place of [`Self::EXPOSED_NAME`]
+    pub(crate) const EXPOSED_NAMES: Self = Self("exposed-names");
+    /// `Vec<Exposure>`: addresses of this host in a restored backup, until they are allocated again
+    pub(crate) const UNCLAIMED: Self = Self("unclaimed-exposures");
+    /// Set of `(String, Ipv4Addr)`: DNS names of addresses outside the network
+    pub(crate) const OUTSIDE_NAMES: Self = Self("outside-name");
+    /// `Vec<SocketAddr>`: addresses for DNS and metrics in the options of the last successful start
+    pub(crate) const SERVED: Self = Self("served");
+    /// `Restored`: the file is a restored backup, and no other host has been met since
+    pub(crate) const RESTORED: Self = Self("restored");
+    /// `Origin`: time of the last transaction, and the file that it was written to
+    pub(super) const ORIGIN: Self = Self("origin");
     /// `u32`: [`FORMAT`]
     pub(super) const FORMAT: Self = Self("format");
 

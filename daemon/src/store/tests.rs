@@ -248,3 +248,5 @@ fn refusal(written: Written) -> Option<StoreError> {
 }
 
 mod disks;
+mod interference;
+mod migration;

@@ -1,0 +1,89 @@
+//! The start from a restored backup, whose addresses other hosts may have by now.
+//!
+//! Only the addresses that the kernel still has count as this host's. Exposed addresses that it no longer has are
+//! allocated again like new ones, and no address is allocated before another owner has been met.
+
+use std::time::Duration;
+
+use api::{AddressSpec, ConnectionState, ErrorKind, ExposeRequest};
+use model::IfName;
+
+use super::resources::Resources;
+use crate::app::App;
+use crate::attachments;
+use crate::host_leg::Exposure;
+use crate::store::{Restored, Slot};
+
+/// Pause between attempts
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Corrects the values of a restored backup by the kernel; returns true if other hosts may know better still
+pub(super) async fn correct(resources: &Resources, device: &IfName) -> anyhow::Result<bool> {
+    let Resources { store, links, .. } = resources;
+    let mut unclaimed: Vec<Exposure> = store.value(Slot::UNCLAIMED)?.unwrap_or_default();
+    match store.value(Slot::RESTORED)? {
+        None => return Ok(false),
+        Some(Restored::Corrected) => return Ok(true),
+        Some(Restored::Found) => {}
+    }
+    log::warn!("the state seems to be a restored backup; its addresses are confirmed before they are used");
+    attachments::correct_records(links, store).await?;
+    store.remove_holders().later();
+    let present = links.link(device).await?.map(|device| device.addresses);
+    let present = present.unwrap_or_default();
+    let mut exposures: Vec<Exposure> = store.value(Slot::EXPOSURES)?.unwrap_or_default();
+    unclaimed.extend(exposures.extract_if(.., |exposure| !present.contains(&exposure.address)));
+    store.put(Slot::UNCLAIMED, &unclaimed).later();
+    store.put(Slot::EXPOSURES, &exposures).later();
+    store.put(Slot::RESTORED, &Restored::Corrected).later();
+    Ok(true)
+}
+
+/// Completes the start from a restored backup, if it is one
+pub(super) async fn complete(app: App) {
+    if !matches!(app.store.value::<Restored>(Slot::RESTORED), Ok(Some(_))) {
+        return;
+    }
+    claim_exposures(&app).await;
+    loop {
+        tokio::time::sleep(RETRY).await;
+        let connections = app.control.connections().await.unwrap_or_default();
+        let has_met = connections
+            .iter()
+            .any(|it| it.state == ConnectionState::Established);
+        let has_others = app.control.keys().await.is_ok_and(|keys| keys.len() > 1);
+        if has_met || !has_others {
+            return app.store.remove(Slot::RESTORED).later();
+        }
+    }
+}
+
+/// Exposes the addresses of the backup again, unless others have them
+async fn claim_exposures(app: &App) {
+    let unclaimed: Option<Vec<Exposure>> = app.store.value(Slot::UNCLAIMED).ok().flatten();
+    let names = app.attachments.host_names().ok().flatten().unwrap_or_default();
+    for Exposure { address, masquerade } in unclaimed.unwrap_or_default() {
+        let name = names.iter().find(|(_name, named)| address.ip() == *named);
+        let Ok(addresses) = vec![AddressSpec::Address(address)].try_into() else {
+            continue;
+        };
+        let request = ExposeRequest {
+            addresses,
+            masquerade,
+            name: name.map(|(name, _address)| name.clone()),
+            to: None,
+            force: true,
+        };
+        while let Err(error) = app.expose(request.clone()).await {
+            if matches!(error.kind, ErrorKind::Conflict | ErrorKind::BadInput) {
+                log::error!(
+                    "{address} of the restored backup is not exposed: {}",
+                    error.message
+                );
+                break;
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+    app.store.remove(Slot::UNCLAIMED).later();
+}
