@@ -41,6 +41,7 @@ mod scenario;
 mod shortages;
 mod signals;
 mod sparse_mesh;
+mod state;
 mod stays_in_kernel;
 mod stranger;
 mod systemd;

@@ -1,5 +1,6 @@
 //! Containers of a real Docker, with and without weave-docker.
 
+pub(crate) mod adopted;
 pub(crate) mod aliases;
 pub(crate) mod attach_by_pid;
 pub(crate) mod by_hand;

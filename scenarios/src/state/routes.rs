@@ -1,0 +1,180 @@
+//! Every change that the API acknowledges survives a kill of weaved.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, ensure};
+use api::routes;
+use lab::requirement::Kernel;
+use lab::site::{Site, on_one_network};
+use lab::topology::{Container, ETHERNET, Host, Lab};
+use lab::wait::{Look, wait_for, wait_until};
+use lab::weave::Launch;
+use serde_json::{Value, json};
+
+use super::{SOON, call, lasting, project};
+use crate::scenario::{LIMIT, Scenario};
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    name: "state-after-each-route",
+    about: "the effect of every changing route of the API survives a kill of weaved",
+    kernel: Kernel::Own,
+    limit: LIMIT,
+    act,
+};
+
+/// A request, whose effect must be visible and must last
+struct Row {
+    path: &'static str,
+    /// Prepares the request, and returns its body
+    body: fn(&Stage) -> Result<Value>,
+}
+
+/// The host under test, a peer, and a container for the endpoints of a runtime
+struct Stage {
+    site: Site,
+    peer: Site,
+    guest: Container,
+}
+
+/// Routes with the method POST that leave nothing to compare
+fn without_rows() -> [&'static str; 6] {
+    [
+        routes::LOOKUP.path,
+        routes::TRACE.path,
+        routes::TEST_OFFLOADS.path,
+        // Counters start from zero in each run.
+        routes::DOCKER_CALLS.path,
+        // These end weaved: see the scenarios `state-of-releases` and `reset`.
+        routes::STOP.path,
+        routes::RESET.path,
+    ]
+}
+
+/// Returns the requests in order: each builds on those before it
+#[rustfmt::skip]
+fn rows() -> Vec<Row> {
+    let row = |path, body| Row { path, body };
+    vec![
+        row(routes::PRIME.path, |_| Ok(Value::Null)),
+        row(routes::ATTACH.path, |it| Ok(json!({"container": it.netns(), "addresses": ["net:10.32.0.0/24"], "id": "c", "name": "one"}))),
+        row(routes::ATTACH.path, |it| Ok(json!({"container": it.netns(), "addresses": ["10.32.9.1/24"], "id": "c", "name": "two"}))),
+        row(routes::ADD_NAMES.path, |_| Ok(json!({"container": "c", "name": "web"}))),
+        row(routes::RENAME.path, |_| Ok(json!({"container": "c", "name": "three"}))),
+        row(routes::REMOVE_NAMES.path, |_| Ok(json!({"container": "c", "name": "one"}))),
+        row(routes::DETACH.path, |_| Ok(json!({"container": "c", "addresses": ["10.32.9.1/24"]}))),
+        row(routes::ADD_NAMES.path, |_| Ok(json!({"addresses": ["192.0.2.7", "192.0.2.8"], "name": "db"}))),
+        row(routes::REMOVE_NAMES.path, |_| Ok(json!({"addresses": ["192.0.2.7"]}))),
+        row(routes::EXPOSE.path, |_| Ok(json!({"addresses": ["net:10.32.0.0/24"], "name": "gate", "to": ["underlay"]}))),
+        row(routes::EXPOSE.path, |_| Ok(json!({"addresses": ["10.32.8.1/24"], "name": "door"}))),
+        row(routes::REMOVE_NAMES.path, |_| Ok(json!({"container": "weave:expose", "name": "gate"}))),
+        row(routes::HIDE.path, |_| Ok(json!({"addresses": ["10.32.8.1/24"]}))),
+        row(routes::RESERVE_ADDRESS.path, |_| Ok(json!({"address": "10.32.7.1/24"}))),
+        row(routes::RELEASE_ADDRESS.path, |_| Ok(json!({"container": "address:10.32.7.1"}))),
+        row(routes::CREATE_ENDPOINT.path, |_| Ok(json!({"container": "e", "addresses": ["net:default"], "name": "end"}))),
+        row(routes::JOIN_ENDPOINT.path, Stage::move_endpoint),
+        row(routes::DELETE_ENDPOINT.path, |_| Ok(json!({"container": "e"}))),
+        row(routes::FORGET_CONTAINER.path, |_| Ok(json!({"container": "e"}))),
+        row(routes::ABANDON_ENDPOINT.path, Stage::create_endpoint),
+        row(routes::CONNECT.path, |it| Ok(json!({"peers": [it.peer.host.address()?, "192.0.2.9"]}))),
+        row(routes::FORGET.path, |_| Ok(json!({"peers": ["192.0.2.9"]}))),
+        row(routes::PASSWORD.path, |_| Ok(json!({"action": "add", "password": "the second password"}))),
+        row(routes::PASSWORD.path, |_| Ok(json!({"action": "drop"}))),
+        row(routes::BAN.path, Stage::ban_an_owner),
+        row(routes::REMOVE_PEERS.path, |_| Ok(json!({"peers": ["host2"]}))),
+    ]
+}
+
+fn act(lab: &mut Lab) -> Result<()> {
+    ensure_complete()?;
+    let [site, peer] = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
+    let guest = lab.container("guest")?;
+    let stage = Stage { site, peer, guest };
+    let host = &stage.site.host;
+    let launch = Launch::plain().password("the first password");
+    host.launch(&launch)?;
+    stage.peer.host.launch(&launch)?;
+    for (number, Row { path, body }) in rows().into_iter().enumerate() {
+        let survives = || {
+            let body = body(&stage)?;
+            let before = snapshot(host)?;
+            call(host, path, Some(&body))?;
+            let acknowledged = snapshot(host)?;
+            host.kill_weaved()?;
+            ensure!(acknowledged != before, "no effect on {before}");
+            host.launch(&launch)?;
+            wait_for(&acknowledged.to_string(), SOON, || {
+                Ok(match snapshot(host)? {
+                    found if found == acknowledged => Look::Done(()),
+                    found => Look::NotYet(found.to_string()),
+                })
+            })
+        };
+        survives().with_context(|| format!("row {number}, {path}"))?;
+    }
+    Ok(())
+}
+
+/// Returns all that the routes can change
+fn snapshot(host: &Host) -> Result<Value> {
+    let report = call(host, routes::REPORT.path, None)?;
+    let status = &report["status"];
+    let mut snapshot = lasting(&report);
+    snapshot["macs"] = project(&report["containers"], &["/container", "/mac"]).into();
+    snapshot["exposed"] = json!([status["host"]["exposed"], status["host"]["exposed_to"]]);
+    snapshot["password"] = status["security"]["password"].clone();
+    snapshot["bans"] = project(&status["security"]["banned"], &["/key"]).into();
+    Ok(snapshot)
+}
+
+impl Stage {
+    fn netns(&self) -> String {
+        self.site.container.namespace().path().display().to_string()
+    }
+
+    /// Moves the waiting interface into a container, as a runtime does
+    fn move_endpoint(&self) -> Result<Value> {
+        let waiting = link::pending_end(&"e".parse()?, &"ethwe".parse()?).to_string();
+        let guest = self.guest.namespace();
+        let host = self.site.host.namespace();
+        host.ip(&[
+            "link",
+            "set",
+            &waiting,
+            "netns",
+            guest.name(),
+            "name",
+            "eth0",
+            "up",
+        ])?;
+        Ok(json!({"container": "e", "netns": guest.path()}))
+    }
+
+    fn create_endpoint(&self) -> Result<Value> {
+        let request = json!({"container": "f", "addresses": ["10.32.6.1/24"]});
+        call(&self.site.host, routes::CREATE_ENDPOINT.path, Some(&request))?;
+        Ok(json!({"container": "f"}))
+    }
+
+    /// Gives the peer addresses, which its removal reassigns
+    fn ban_an_owner(&self) -> Result<Value> {
+        let peer = &self.peer.host;
+        wait_until("the peer knows the owner", SOON, || {
+            Ok(!peer.ipam()?.owners.is_empty())
+        })?;
+        peer.weavectl(&["expose"])?.ok()?;
+        Ok(json!({"peer": "host2", "refused": true}))
+    }
+}
+
+/// Fails for a route that may change something and has no row
+fn ensure_complete() -> Result<()> {
+    let listed = rows().into_iter().map(|row| row.path);
+    let listed: BTreeSet<&str> = listed.chain(without_rows()).collect();
+    let description = api::openapi();
+    for (path, methods) in description["paths"].as_object().context("no routes")? {
+        let mut methods = methods.as_object().context("no methods")?.keys();
+        let is_covered = listed.contains(path.as_str()) || methods.all(|method| method == "get");
+        ensure!(is_covered, "{path} has no row in {}", file!());
+    }
+    Ok(())
+}
