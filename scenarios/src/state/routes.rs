@@ -70,11 +70,12 @@ fn rows() -> Vec<Row> {
         row(routes::HIDE.path, |_| Ok(json!({"addresses": ["10.32.8.1/24"]}))),
         row(routes::RESERVE_ADDRESS.path, |_| Ok(json!({"address": "10.32.7.1/24"}))),
         row(routes::RELEASE_ADDRESS.path, |_| Ok(json!({"container": "address:10.32.7.1"}))),
-        row(routes::CREATE_ENDPOINT.path, |_| Ok(json!({"container": "e", "addresses": ["net:default"], "name": "end"}))),
+        // Outside the range, because the hold of an address for a container that ended does not outlast weaved.
+        row(routes::CREATE_ENDPOINT.path, |_| Ok(json!({"container": "e", "addresses": ["10.9.1.1/24"], "name": "end"}))),
         row(routes::JOIN_ENDPOINT.path, Stage::move_endpoint),
         row(routes::DELETE_ENDPOINT.path, |_| Ok(json!({"container": "e"}))),
-        row(routes::FORGET_CONTAINER.path, |_| Ok(json!({"container": "e"}))),
-        row(routes::ABANDON_ENDPOINT.path, Stage::create_endpoint),
+        row(routes::FORGET_CONTAINER.path, Stage::end_container),
+        row(routes::ABANDON_ENDPOINT.path, |it| it.create_endpoint("10.9.2.1/24")),
         row(routes::CONNECT.path, |it| Ok(json!({"peers": [it.peer.host.address()?, "192.0.2.9"]}))),
         row(routes::FORGET.path, |_| Ok(json!({"peers": ["192.0.2.9"]}))),
         row(routes::PASSWORD.path, |_| Ok(json!({"action": "add", "password": "the second password"}))),
@@ -149,8 +150,15 @@ impl Stage {
         Ok(json!({"container": "e", "netns": guest.path()}))
     }
 
-    fn create_endpoint(&self) -> Result<Value> {
-        let request = json!({"container": "f", "addresses": ["10.32.6.1/24"]});
+    /// Leaves an address that is held for a container
+    fn end_container(&self) -> Result<Value> {
+        let container = self.create_endpoint("net:default")?;
+        call(&self.site.host, routes::DELETE_ENDPOINT.path, Some(&container))?;
+        Ok(container)
+    }
+
+    fn create_endpoint(&self, address: &str) -> Result<Value> {
+        let request = json!({"container": "f", "addresses": [address]});
         call(&self.site.host, routes::CREATE_ENDPOINT.path, Some(&request))?;
         Ok(json!({"container": "f"}))
     }
