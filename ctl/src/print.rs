@@ -126,6 +126,12 @@ pub(crate) fn notice(text: &str) {
     let _closed = writeln!(io::stderr(), "weavectl: {}", clean(text));
 }
 
+/// Joins arguments to a line for a shell
+pub(crate) fn command_line(arguments: &[String]) -> String {
+    let words: Vec<String> = arguments.iter().map(|word| quoted(word)).collect();
+    words.join(" ")
+}
+
 /// Writes text; returns false if the other end of the pipe is closed
 fn write(text: &str, mut to: impl Write) -> io::Result<bool> {
     match to.write_all(text.as_bytes()).and_then(|()| to.flush()) {

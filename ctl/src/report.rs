@@ -103,9 +103,7 @@ pub(crate) fn weaved_process(socket: &Path) -> Option<WeavedProcess> {
 /// Returns the command line of a running program without secrets
 fn options(program: &str, socket: &Path) -> Option<String> {
     let arguments = process::find_running(program, socket)?.arguments()?;
-    let words = without_secrets(&arguments);
-    let words: Vec<String> = words.iter().map(|word| print::quoted(word)).collect();
-    Some(words.join(" "))
+    Some(print::command_line(&without_secrets(&arguments)))
 }
 
 /// Replaces the values of secret options

@@ -95,7 +95,8 @@ async fn admit(
         Ok(()) => next.run(request).await,
         Err(Refusal::Unauthorized) => {
             let realm = [(header::WWW_AUTHENTICATE, "Basic realm=\"weave dashboard\"")];
-            let text = "open the whole URL that weavectl dashboard printed; with --token-file, the password is in that file\n";
+            let text =
+                "open the URL that weavectl dashboard printed, or enter the password in its token file\n";
             (StatusCode::UNAUTHORIZED, realm, text).into_response()
         }
         Err(Refusal::WrongToken) => {

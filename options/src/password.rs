@@ -56,6 +56,7 @@ pub fn warning(password: &str, origin: &str) -> Option<String> {
 
 /// Returns a warning if a file with a password has a mode that lets all users read it
 pub fn mode_warning(mode: u32, path: &str) -> Option<String> {
+    let path = crate::shell::quoted(path);
     (mode & 0o004 != 0).then(|| format!("all users can read the password in {path}; run chmod 600 {path}"))
 }
 

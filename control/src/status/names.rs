@@ -43,6 +43,7 @@ fn other_domain(plane: &ControlPlane) -> Option<Problem> {
     let (peer, name) = outside.next()?;
     let others = match outside.count() {
         0 => String::new(),
+        1 => " (1 more host differs too)".to_owned(),
         count => format!(" ({count} more hosts differ too)"),
     };
     Some(Problem {

@@ -5,7 +5,7 @@ use api::{Datapath, ProblemKind, StoreState};
 use super::{Check, Facts};
 use crate::host_status::{Agent, AgentState, docker_remedy};
 use crate::socket_test::SocketTest;
-use crate::text::units::duration;
+use crate::text::units::{counted, duration};
 
 /// Largest difference between the clocks of two hosts without a warning, in seconds
 const CLOCK_TOLERANCE: u64 = 60;
@@ -203,7 +203,7 @@ fn leftovers(facts: &Facts) -> Check {
     let is_ours = |device: &&String| DEVICES.iter().any(|start| device.starts_with(start));
     let ours: Vec<&str> = facts.devices.iter().filter(is_ours).map(String::as_str).collect();
     match (facts.status.is_some() || facts.is_hanging, ours.as_slice()) {
-        (true, _) => Check::ok(id, format!("{} devices of weaved", ours.len())),
+        (true, _) => Check::ok(id, format!("{} of weaved", counted(ours.len(), "device"))),
         (false, []) => Check::ok(id, "no devices of an earlier weaved"),
         (false, _) if facts.has_state => Check::ok(
             id,

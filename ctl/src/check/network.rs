@@ -9,7 +9,7 @@ use super::facts::device;
 use super::forward_chains::DroppingChain;
 use super::remote::DnsReply;
 use super::{Check, Facts};
-use crate::text::units::duration;
+use crate::text::units::{counted, duration};
 
 /// Number of returned frames that a change of routes may cause
 const SOME_RETURNED: u64 = 100;
@@ -81,8 +81,9 @@ fn rp_filter(facts: &Facts) -> Check {
         count => Check::warning(
             "rp_filter",
             format!(
-                "reverse path filters dropped {count} packets since the start of the host; if traffic of other hosts is \
-                 among them: sysctl -w net.ipv4.conf.all.rp_filter=2"
+                "reverse path filters dropped {} since the start of the host; if traffic of other hosts is \
+                 among them: sysctl -w net.ipv4.conf.all.rp_filter=2",
+                counted(count, "packet")
             ),
         ),
     }
@@ -100,8 +101,8 @@ fn conntrack(facts: &Facts) -> Check {
         Some((_, max)) if facts.conntrack_dropped > 0 => Check::warning(
             id,
             format!(
-                "{} connections were dropped earlier, because {max} were tracked: {cure}",
-                facts.conntrack_dropped
+                "the kernel dropped {} earlier, because {max} were tracked: {cure}",
+                counted(facts.conntrack_dropped, "connection")
             ),
         ),
         Some((count, max)) => Check::ok(id, format!("{count} of {max} tracked connections")),
@@ -180,7 +181,7 @@ fn dropping_chain(facts: &Facts, chain: &DroppingChain) -> Check {
 fn stations(facts: &Facts) -> Check {
     let (id, count) = ("stations", facts.macs.len() as u64);
     if count * 100 < STATIONS * FULL {
-        return Check::ok(id, format!("{count} MAC addresses are known"));
+        return Check::ok(id, format!("{} known", counted(count, "MAC address")));
     }
     let text = format!(
         "{count} MAC addresses are known, and the sleeve has room for {STATIONS}; it floods frames to the \
@@ -217,9 +218,9 @@ fn upcalls(status: &StatusReport) -> Check {
         Datapath::Fastdp { stats, .. } if stats.lost > 0 || limited > 0 => Check::warning(
             id,
             format!(
-                "{} packets of new flows were lost and {limited} limited: a container uses very many MAC addresses; \
+                "{} of new flows lost and {limited} limited: a container uses very many MAC addresses; \
                  find it with weavectl top",
-                stats.lost
+                counted(stats.lost, "packet")
             ),
         ),
         Datapath::Fastdp { .. } => Check::ok(id, "no packet of a new flow was lost"),

@@ -6,6 +6,7 @@ use api::{
 use model::PathKind;
 
 use super::{Check, Facts};
+use crate::text::units::counted;
 
 /// Time after the start of weaved within which missing paths are normal, in seconds
 const SETTLING: u64 = 10;
@@ -229,7 +230,10 @@ fn handshakes(facts: &Facts) -> Vec<Check> {
                 | HandshakeFailure::TooManyGuesses
                 | HandshakeFailure::Unknown => return None,
             };
-            let text = format!("{count} connections failed since the start of weaved, because {text}");
+            let text = format!(
+                "{} failed since the start of weaved, because {text}",
+                counted(count, "connection")
+            );
             Some(Check::warning("handshake", text))
         });
     checks.collect()

@@ -34,7 +34,7 @@ pub(super) fn ensure_in_force(settings: &Settings, last: Option<&Record>, daemon
             .filter(|name| differs(name) && !given.decides(name));
         flags.extend(defaults.map(|name| format!("--default={name}")));
         if !flags.is_empty() {
-            let flags = flags.join(" ");
+            let flags = print::command_line(&flags);
             remedies.push(format!("{flags}: run weavectl restart {flags}"));
         }
         let targets = daemon.call(&routes::TARGETS).unwrap_or_default();
@@ -46,7 +46,7 @@ pub(super) fn ensure_in_force(settings: &Settings, last: Option<&Record>, daemon
         let mut peers: Vec<String> = peers.map(ToString::to_string).collect();
         peers.retain(|peer| !running.get(PEERS).is_some_and(|launched| launched.contains(peer)));
         if !peers.is_empty() {
-            let peers = peers.join(" ");
+            let peers = print::command_line(&peers);
             remedies.push(format!("{peers}: run weavectl connect {peers}"));
         }
     }

@@ -228,7 +228,8 @@ mod tests {
 
     #[test]
     fn finds_commands_and_examples_in_help() {
-        let overview = "About\n\nHost commands:\n  launch  Start\n          weaved\n\nOther commands:\n  stop    End it\n\nOptions:\n  -h\n";
+        let overview = "About\n\nHost commands:\n  launch  Start\n          weaved\n\n\
+                        Other commands:\n  stop    End it\n\nOptions:\n  -h\n";
         assert_eq!(commands(overview), ["launch", "stop"]);
         let help = "x\n\nEXAMPLES:\n  weavectl attach c1      any address;\n                          or another\n  \
                     weavectl attach 10.1.1.1/24 c1\n\nEXIT\n  weavectl no\n";
