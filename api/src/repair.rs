@@ -113,6 +113,8 @@ pub enum ProblemKind {
     AddressRange,
     /// Too few of the hosts that vote on the removal of others are reachable
     AddressVoters,
+    /// Containers of this host and of another one have the same address
+    AddressConflict,
     /// A network of the host overlaps the range of the address allocation
     LocalNetwork,
     /// A listen address of the DNS server does not exist on the host, or is in use
@@ -148,13 +150,14 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// Every kind that weaved reports
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Switch,
         Self::Tap,
         Self::Container,
         Self::Store,
         Self::AddressRange,
         Self::AddressVoters,
+        Self::AddressConflict,
         Self::LocalNetwork,
         Self::DnsAddress,
         Self::Path,
@@ -176,6 +179,7 @@ impl ProblemKind {
             self,
             Self::AddressRange
                 | Self::AddressVoters
+                | Self::AddressConflict
                 | Self::LocalNetwork
                 | Self::Path
                 | Self::Peers
@@ -203,6 +207,7 @@ impl ProblemKind {
             Self::Store => "store",
             Self::AddressRange => "address_range",
             Self::AddressVoters => "address_voters",
+            Self::AddressConflict => "address_conflict",
             Self::LocalNetwork => "local_network",
             Self::DnsAddress => "dns_address",
             Self::Path => "path",

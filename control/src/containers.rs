@@ -1,10 +1,12 @@
 //! Containers that were attached before this run.
 
 use std::net::Ipv4Addr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use ipam::Dormant;
 use ipnetwork::IpNetwork;
 use model::ContainerId;
+use serde::{Deserialize, Serialize};
 
 use crate::plane::ControlPlane;
 
@@ -19,7 +21,34 @@ pub struct RestoredContainer {
     pub names: Vec<(String, Ipv4Addr)>,
 }
 
+/// An address of a container that ran before the host's boot, and has not returned
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AwaitedAddress {
+    /// The container
+    pub container: ContainerId,
+    /// The address
+    pub address: Ipv4Addr,
+    /// A user chose the address
+    pub is_fixed: bool,
+}
+
+/// Time for which an awaited address is kept: no runtime takes as long to start, and it yields to any need before
+const AWAIT_TIME: Duration = Duration::from_secs(24 * 3600);
+
 impl ControlPlane {
+    /// Keeps addresses for containers that may return after a reboot; precedes [`Self::restore_containers`]
+    pub fn await_containers(&mut self, awaited: &[AwaitedAddress], now: Instant) {
+        let Some(ipam) = &mut self.ipam else { return };
+        for awaited in awaited {
+            let terms = Dormant {
+                until: now + AWAIT_TIME,
+                is_fixed: awaited.is_fixed,
+            };
+            ipam.state.keep(&awaited.container, awaited.address, terms, now);
+            self.unconfirmed.remove(&awaited.container);
+        }
+    }
+
     /// Restores the addresses and names of attached containers, and releases those of containers that ended
     ///
     /// Addresses of the containers in `held` stay allocated, although these containers do not run.

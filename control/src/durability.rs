@@ -21,8 +21,8 @@ pub(crate) enum IpamReply {
     Granted(Ipv4Network),
     /// The peer was removed, and had this number of addresses
     Removed(u64),
-    /// The initial allocation is complete
-    Primed,
+    /// The initial allocation is complete, or this peer may stop
+    Done,
 }
 
 /// Limit for the size of waiting messages; a disk that responds never lets so many accumulate
@@ -185,7 +185,7 @@ mod tests {
         assert_eq!(queue.take_message(), Some(message(1, 1)), "no change");
         let one = queue.next_change();
         queue.flood();
-        queue.push_reply(Ticket(1), IpamReply::Primed);
+        queue.push_reply(Ticket(1), IpamReply::Done);
         queue.push_message(message(1, 2));
         let two = queue.next_change();
         queue.push_reply(Ticket(2), IpamReply::Removed(7));
@@ -196,7 +196,7 @@ mod tests {
         queue.set_durable(one);
         assert!(queue.take_flood());
         assert!(!queue.take_flood(), "once");
-        assert_eq!(queue.take_reply(), Some((Ticket(1), IpamReply::Primed)));
+        assert_eq!(queue.take_reply(), Some((Ticket(1), IpamReply::Done)));
         assert_eq!(queue.take_reply(), None);
         assert_eq!(queue.take_message(), Some(message(1, 2)));
         assert_eq!(queue.take_message(), None);
@@ -209,14 +209,14 @@ mod tests {
     fn fails_replies_of_failed_writes_and_keeps_messages_waiting() {
         let mut queue = DurabilityQueue::default();
         let one = queue.next_change();
-        queue.push_reply(Ticket(1), IpamReply::Primed);
+        queue.push_reply(Ticket(1), IpamReply::Done);
         queue.push_message(message(1, 1));
         queue.next_change();
-        queue.push_reply(Ticket(2), IpamReply::Primed);
-        assert_eq!(queue.take_failed(one), [(Ticket(1), IpamReply::Primed)]);
+        queue.push_reply(Ticket(2), IpamReply::Done);
+        assert_eq!(queue.take_failed(one), [(Ticket(1), IpamReply::Done)]);
         assert_eq!(queue.take_failed(one), []);
         assert!(queue.has_reply(Ticket(2)) && !queue.has_reply(Ticket(1)));
-        assert_eq!(queue.cancel(Ticket(2)), Some(IpamReply::Primed));
+        assert_eq!(queue.cancel(Ticket(2)), Some(IpamReply::Done));
         assert_eq!(queue.cancel(Ticket(2)), None);
         assert_eq!(queue.take_message(), None, "the message still waits");
         queue.disable();
@@ -231,10 +231,10 @@ mod tests {
     fn keeps_reply_whose_change_became_durable() {
         let mut queue = DurabilityQueue::default();
         let one = queue.next_change();
-        queue.push_reply(Ticket(1), IpamReply::Primed);
+        queue.push_reply(Ticket(1), IpamReply::Done);
         queue.set_durable(one);
         assert_eq!(queue.take_failed(one), []);
-        assert_eq!(queue.take_reply(), Some((Ticket(1), IpamReply::Primed)));
+        assert_eq!(queue.take_reply(), Some((Ticket(1), IpamReply::Done)));
     }
 
     #[test]

@@ -17,6 +17,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
+mod auxiliary;
 mod command;
 mod config;
 mod containers;
@@ -48,7 +49,7 @@ mod tests;
 
 pub use command::{Command, IncomingHeartbeat, OutgoingHeartbeat, SleeveHeartbeat};
 pub use config::{ControlConfig, IpamConfig};
-pub use containers::RestoredContainer;
+pub use containers::{AwaitedAddress, RestoredContainer};
 pub use diagnosis::{is_delivered, trace_causes};
 pub use directory::Directory;
 pub use neighbors::{Fastdp, HEARTBEAT_ETHERTYPE, Path};

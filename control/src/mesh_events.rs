@@ -86,6 +86,7 @@ impl ControlPlane {
             ipam.up(peer, now);
         }
         self.names.up(peer, now);
+        self.auxiliary.up(peer, now);
         self.persist_neighbors();
     }
 
@@ -94,6 +95,7 @@ impl ControlPlane {
             ipam.down(peer);
         }
         self.names.down(peer);
+        self.auxiliary.down(peer);
     }
 
     fn handle_message(&mut self, peer: PeerName, channel: Channel, bytes: &[u8], now: Instant) {
@@ -108,6 +110,12 @@ impl ControlPlane {
                 .names
                 .handle_message(peer, bytes, &self.mesh.keys(), &self.topology, now);
             self.close_if_malformed(peer, "names", result, now);
+        } else if self.auxiliary.is_on(channel) {
+            let (from, topology) = ((peer, channel), &self.topology);
+            let result = self
+                .auxiliary
+                .handle_message(from, bytes, &self.mesh.keys(), topology, now);
+            self.close_if_malformed(peer, "addresses", result, now);
         } else if channel == QUERIES {
             let result = self.handle_query_message(bytes, now);
             self.close_if_malformed(peer, "another host", result, now);
@@ -141,6 +149,7 @@ impl ControlPlane {
                 ipam.doubt(neighbor, now);
             }
             self.names.doubt(neighbor, now);
+            self.auxiliary.doubt(neighbor, now);
         }
         self.topology = topology;
         self.direct_peers.topology_changed(&self.topology, now);

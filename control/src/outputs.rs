@@ -88,7 +88,8 @@ impl ControlPlane {
         }
         let addresses = self.durability.take_message();
         let message = addresses.map(|message| (message.peer, message.channel, message.bytes));
-        let Some((peer, channel, bytes)) = message.or_else(|| self.names.poll_send()) else {
+        let message = message.or_else(|| self.names.poll_send());
+        let Some((peer, channel, bytes)) = message.or_else(|| self.auxiliary.poll_send(now)) else {
             return false;
         };
         if let Err(error) = self.mesh.send(peer, channel, bytes, now) {
@@ -109,7 +110,9 @@ impl ControlPlane {
             IpamOutput::Removed { ticket, addresses } => {
                 self.durability.push_reply(ticket, IpamReply::Removed(addresses));
             }
-            IpamOutput::Primed { ticket } => self.durability.push_reply(ticket, IpamReply::Primed),
+            IpamOutput::Primed { ticket } | IpamOutput::MayStop { ticket } => {
+                self.durability.push_reply(ticket, IpamReply::Done);
+            }
             IpamOutput::Flood => self.durability.flood(),
             IpamOutput::Compare => {
                 if let Some(ipam) = &mut self.ipam {
@@ -236,6 +239,7 @@ impl ControlPlane {
             ipam.state.reachable(&peers, now);
         }
         self.names.state.set_reachable(&peers, now);
+        self.auxiliary.reachable(&peers, now);
         let records = self.topology.peers.values();
         let changed = records.filter(|record| self.nicknames.get(&record.name) != Some(&record.nickname));
         let changed: Vec<_> = changed

@@ -25,6 +25,8 @@ pub struct Persisted {
     pub ipam: Option<ipam::State>,
     /// Time since the last change of that state; none after a reboot
     pub ipam_age: Option<Duration>,
+    /// Time of day of that change, in milliseconds of Unix time
+    pub ipam_unix_ms: Option<u64>,
 }
 
 /// A change that must outlive the process

@@ -19,6 +19,7 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use zeroize::Zeroizing;
 
+use crate::auxiliary::Auxiliary;
 use crate::command::{Command, IncomingHeartbeat, SleeveHeartbeat};
 use crate::config::ControlConfig;
 use crate::durability::DurabilityQueue;
@@ -64,6 +65,7 @@ pub struct ControlPlane {
     pub(crate) topology: Arc<Topology>,
     pub(crate) ipam: Option<Replicated<Ipam>>,
     pub(crate) names: Replicated<Names>,
+    pub(crate) auxiliary: Auxiliary,
     /// Nicknames of all peers, also of unreachable ones
     pub(crate) nicknames: Arc<BTreeMap<PeerName, NickName>>,
     /// Key messages that wait for the record of their neighbor
@@ -164,7 +166,12 @@ impl ControlPlane {
                 timers: ipam::Timers::default(),
             };
             let rng = StdRng::from_rng(&mut rng);
-            Ipam::new(config, persisted.ipam, persisted.ipam_age, unix_ms, rng, now)
+            match (persisted.ipam_age, persisted.ipam_unix_ms) {
+                (None, Some(stored_at)) => {
+                    Ipam::rebooted(config, persisted.ipam, stored_at, unix_ms, rng, now)
+                }
+                (age, _) => Ipam::new(config, persisted.ipam, age, unix_ms, rng, now),
+            }
         });
         let names = Names::new(
             config.name,
@@ -177,6 +184,7 @@ impl ControlPlane {
             topology: Arc::clone(mesh.topology()),
             ipam: ipam.map(|ipam| Replicated::new(ipam, config.name, ADDRESSES)),
             names: Replicated::new(names, config.name, NAMES),
+            auxiliary: Auxiliary::new(&config, unix_ms, rng),
             nicknames: Arc::new(persisted.nicknames.into_iter().collect()),
             key_messages: Vec::new(),
             nicknames_due: None,
@@ -206,6 +214,9 @@ impl ControlPlane {
     pub fn set_time_of_day(&mut self, unix_ms: u64, now: Instant) {
         self.unix_ms = unix_ms;
         self.mesh.set_time_of_day(unix_ms, now);
+        if let Some(ipam) = &mut self.ipam {
+            ipam.state.set_time_of_day(unix_ms, now);
+        }
     }
 
     /// Handles the result of [`Command::Dial`]: both addresses of the connection, or the error as text
@@ -349,6 +360,7 @@ impl ControlPlane {
         }
         self.names.state.handle_timeout(now);
         self.names.handle_timeout(now);
+        self.auxiliary.handle_timeout(now);
         self.expire_queries(now);
         if self.direct_peers.handle_timeout(now) {
             self.publish();
@@ -382,6 +394,7 @@ impl ControlPlane {
             self.ipam.as_ref().and_then(Replicated::poll_timeout),
             self.names.state.poll_timeout(),
             self.names.poll_timeout(),
+            self.auxiliary.poll_timeout(),
         ];
         times.into_iter().flatten().min()
     }

@@ -1,5 +1,6 @@
 //! State that all peers replicate, and its channel of the mesh.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use gossip::{Channel, Topology};
@@ -12,12 +13,17 @@ pub(crate) const ADDRESSES: Channel = Channel(4);
 /// Gossip channel for names of containers
 pub(crate) const NAMES: Channel = Channel(3);
 
+/// Gossip channel for the lists of addresses outside the allocation
+pub(crate) const HOLDERS: Channel = Channel(6);
+
 /// A replicated state with its exchange between neighbors
 #[derive(Debug)]
 pub(crate) struct Replicated<R> {
     pub(crate) state: R,
     exchange: Exchange,
     channel: Channel,
+    /// The neighbors, while this peer only answers them
+    unaddressed: Option<BTreeSet<PeerName>>,
 }
 
 impl<R: Replica> Replicated<R> {
@@ -26,6 +32,22 @@ impl<R: Replica> Replicated<R> {
             state,
             exchange: Exchange::new(name),
             channel,
+            unaddressed: None,
+        }
+    }
+
+    /// Returns a state that sends nothing by itself before [`Replicated::speak`]
+    pub(crate) fn silent(state: R, name: PeerName, channel: Channel) -> Self {
+        Self {
+            unaddressed: Some(BTreeSet::new()),
+            ..Self::new(state, name, channel)
+        }
+    }
+
+    /// Starts the exchange with all neighbors, if the state was silent
+    pub(crate) fn speak(&mut self, now: Instant) {
+        for neighbor in self.unaddressed.take().into_iter().flatten() {
+            self.up(neighbor, now);
         }
     }
 
@@ -36,11 +58,17 @@ impl<R: Replica> Replicated<R> {
 
     /// Starts the exchange with a neighbor, or restarts it
     pub(crate) fn up(&mut self, neighbor: PeerName, now: Instant) {
-        self.exchange.up(neighbor, &self.state, now);
+        match &mut self.unaddressed {
+            Some(neighbors) => drop(neighbors.insert(neighbor)),
+            None => self.exchange.up(neighbor, &self.state, now),
+        }
     }
 
     /// Stops the exchange with a neighbor
     pub(crate) fn down(&mut self, neighbor: PeerName) {
+        if let Some(neighbors) = &mut self.unaddressed {
+            neighbors.remove(&neighbor);
+        }
         self.exchange.down(neighbor);
     }
 

@@ -1,7 +1,8 @@
 //! Requests to the control plane, and their responses.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
 
 use api::{
     ApiError, BanRequest, Banned, ConnectRequest, Connection, DropReason, ForgetRequest, IpamStatus,
@@ -111,6 +112,21 @@ pub enum IpamRequest {
         /// The address; none for all
         address: Option<Ipv4Addr>,
     },
+    /// Keeps an address that a user chose for a container that ended, unless another one needs it: [`Response::Done`]
+    Keep {
+        /// Owner of the address
+        container: ContainerId,
+        /// The address
+        address: Ipv4Addr,
+        /// Time after which it is released
+        time: Duration,
+    },
+    /// Releases the addresses that are kept for a container: [`Response::Done`]
+    ReleaseKept(ContainerId),
+    /// Replaces all addresses of this host and its containers, allocated or not: [`Response::Done`]
+    SetOwn(BTreeMap<IpAddr, ContainerId>),
+    /// Announces the stop of this host: [`Response::Done`], once the other voters do not need it
+    PrepareStop,
     /// Completes the initial allocation of the range: [`Response::Done`], perhaps after a long time
     Prime,
     /// Reassigns the addresses of an unreachable peer, by its name or nickname: [`Response::PeerRemoved`]

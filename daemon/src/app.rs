@@ -94,7 +94,7 @@ pub(crate) struct App {
 
 impl App {
     pub(crate) fn health(&self) -> Health {
-        let stopping = self.shutdown.token().is_cancelled();
+        let stopping = self.shutdown.requested().is_cancelled();
         Health {
             ready: !stopping,
             why: stopping.then(|| "stopping".to_owned()),

@@ -1,6 +1,7 @@
 //! Requests of other tasks to the control task.
 
-use std::net::Ipv4Addr;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -22,6 +23,8 @@ use crate::{network, store};
 
 /// Time limit for an address; the error has the cause of the wait
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time limit for the other voters when this host stops, a part of that for the whole stop
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Extracts the payload of the expected [`Response`]
 macro_rules! expect {
@@ -158,6 +161,41 @@ impl ControlClient {
     pub(crate) async fn release(&self, container: &ContainerId, address: Option<Ipv4Addr>) {
         let container = container.clone();
         let _stopping = self.call(IpamRequest::Release { container, address }).await;
+    }
+
+    /// Keeps an address that a user chose for a container that ended, unless another container needs it
+    pub(crate) async fn keep(&self, container: &ContainerId, address: Ipv4Addr, time: Duration) {
+        let container = container.clone();
+        let _stopping = self
+            .call(IpamRequest::Keep {
+                container,
+                address,
+                time,
+            })
+            .await;
+    }
+
+    /// Releases the addresses that are kept for a container
+    pub(crate) async fn release_kept(&self, container: &ContainerId) {
+        let _stopping = self.call(IpamRequest::ReleaseKept(container.clone())).await;
+    }
+
+    /// Replaces the addresses for which other holders are reported
+    pub(crate) async fn set_own_addresses(&self, own: BTreeMap<IpAddr, ContainerId>) -> Result<(), ApiError> {
+        self.call(IpamRequest::SetOwn(own)).await.map(|_done| ())
+    }
+
+    /// Announces the stop of this host, and waits until the other hosts that vote have a quorum without it
+    pub(crate) async fn prepare_stop(&self) {
+        if tokio::time::timeout(HANDOVER_TIMEOUT, self.call(IpamRequest::PrepareStop))
+            .await
+            .is_err()
+        {
+            log::warn!(
+                "the hosts that vote have not confirmed this stop within {HANDOVER_TIMEOUT:?}; if this host does not \
+                 return, see 'weavectl status' on another one"
+            );
+        }
     }
 
     /// Releases addresses of a container and removes their names

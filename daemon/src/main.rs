@@ -30,6 +30,7 @@ mod metrics;
 mod neighbor_tables;
 mod network;
 mod nft;
+mod own_addresses;
 mod password;
 mod password_variable;
 mod privileges;
@@ -104,14 +105,21 @@ async fn run(args: WeavedArgs) -> anyhow::Result<()> {
         tokio::spawn(async move { app.reload_password(password).await });
     };
     tokio::select! {
-        () = shutdown.token().cancelled() => {}
+        () = shutdown.requested().cancelled() => {}
         () = signals.wait_for_end(reload) => shutdown.request(Ending::Signal),
     }
+    let control = app.control.clone();
     // A reset opens the state again.
     drop(app);
-    let ending = shutdown.ending();
-    service::stop(running.drain(ending)).await;
-    if ending == Ending::Reset {
+    service::stop(async {
+        if shutdown.ending() != Ending::Reset {
+            control.prepare_stop().await;
+        }
+        shutdown.begin();
+        running.drain(shutdown.ending()).await;
+    })
+    .await;
+    if shutdown.ending() == Ending::Reset {
         reset::reset(
             &args.options.datapath,
             &args.options.state_dir,

@@ -19,6 +19,7 @@ pub(crate) enum Ending {
 /// Ends the process, and notifies the tasks that wait for the end
 #[derive(Debug, Clone)]
 pub(crate) struct Shutdown {
+    requested: CancellationToken,
     token: CancellationToken,
     ending: Arc<AtomicU8>,
 }
@@ -27,6 +28,7 @@ impl Shutdown {
     /// Returns a shutdown that is not requested
     pub(crate) fn new() -> Self {
         Self {
+            requested: CancellationToken::new(),
             token: CancellationToken::new(),
             ending: Arc::new(AtomicU8::new(Ending::Signal as u8)),
         }
@@ -35,6 +37,16 @@ impl Shutdown {
     /// Requests the end; of several requests, the most thorough one wins
     pub(crate) fn request(&self, ending: Ending) {
         self.ending.fetch_max(ending as u8, Ordering::SeqCst);
+        self.requested.cancel();
+    }
+
+    /// Returns the token that is cancelled by a request; all tasks still run then
+    pub(crate) fn requested(&self) -> &CancellationToken {
+        &self.requested
+    }
+
+    /// Ends the tasks
+    pub(crate) fn begin(&self) {
         self.token.cancel();
     }
 
@@ -64,6 +76,6 @@ mod tests {
         shutdown.request(Ending::Reset);
         shutdown.request(Ending::Stop);
         assert_eq!(shutdown.ending(), Ending::Reset);
-        assert!(shutdown.token().is_cancelled());
+        assert!(shutdown.requested().is_cancelled() && !shutdown.token().is_cancelled());
     }
 }

@@ -119,6 +119,7 @@ impl Host {
                 Output::Refused { .. }
                 | Output::Removed { .. }
                 | Output::Primed { .. }
+                | Output::MayStop { .. }
                 | Output::Event(_) => {}
             }
         }

@@ -22,6 +22,8 @@ use crate::status::Entry;
 use crate::wire::{Body, Ledger, MAX_DECISIONS, Part, Summary, decode};
 
 /// Reads a part and a summary of the state; each is the same after it was written and read again
+///
+/// Also reads the bytes as a list of addresses, and as a summary of those.
 pub fn wire(bytes: &[u8]) {
     if let Ok(part) = Part::parse(bytes) {
         assert_eq!(Part::parse(&encode(&part)), Ok(part));
@@ -29,6 +31,11 @@ pub fn wire(bytes: &[u8]) {
     if let Ok(summary) = Summary::parse(bytes) {
         assert_eq!(Summary::parse(&encode(&summary)), Ok(summary));
     }
+    let identity = Identity::from_seed([1; 32].into());
+    let name = identity.peer_name();
+    let mut holders = crate::Holders::new(name, identity, 1, None);
+    let _parts = holders.missing(bytes);
+    let _news = holders.merge(name, bytes, &DerivedKeys, Instant::now());
 }
 
 /// Runs a machine by a script of received parts, reachable peers, requests and pauses

@@ -167,7 +167,7 @@ impl Lease {
         reported.append(&mut expired);
     }
 
-    /// Reports voters that have been unreachable for a while, if this peer is a voter
+    /// Reports voters that have been unreachable for a while, or have to go for a stop, if this peer is a voter
     pub(crate) fn report_absent(&mut self, cluster: &Cluster, now: Instant) {
         self.absent_at = None;
         let Some(configuration) = cluster.configuration() else {
@@ -175,6 +175,11 @@ impl Lease {
         };
         if !configuration.voters.contains(&cluster.me()) {
             return;
+        }
+        for owner in cluster.outgoing_voters() {
+            if owner != cluster.me() && !self.absent.contains(&owner) {
+                self.absent.push(owner);
+            }
         }
         let after = cluster.config().replace_after();
         let is_away = |owner: &&Owner| **owner != cluster.me() && !cluster.reaches(**owner);
@@ -192,7 +197,7 @@ impl Lease {
 
     /// Reports when this peer's own lease becomes unsure, and when it is sure again
     pub(crate) fn report_fence(&mut self, cluster: &mut Cluster, now: Instant) {
-        let is_fenced = cluster.is_fenced(now) && !cluster.has_left();
+        let is_fenced = cluster.is_suspended(now) && !cluster.has_left();
         if is_fenced != self.fenced_at.is_some() {
             self.fenced_at = is_fenced.then_some(now);
             let event = if is_fenced { Event::Fenced } else { Event::Unfenced };

@@ -24,6 +24,7 @@ mod electorate;
 pub mod full_mesh;
 #[cfg(fuzzing)]
 pub mod fuzz;
+mod holders;
 #[cfg(feature = "hostile")]
 pub mod hostile;
 mod inheritance;
@@ -40,16 +41,20 @@ mod range;
 mod record;
 mod register;
 mod rejection;
+mod relay;
 mod state;
 mod status;
 mod time;
 mod wire;
 
+pub use allocation::Dormant;
 pub use config::{Config, Init, MAX_VOTERS, Timers};
+pub use holders::Holders;
 pub use machine::Ipam;
 pub use output::{Event, Output, Refusal, Ticket, Why};
 pub use owner::{Incarnation, Owner};
 pub use rejection::Rejection;
+pub use relay::Relay;
 pub use state::{Change, Held, State};
 pub use status::{Budget, Conflict, Entry, Inheriting, OwnerStatus, Pending, Phase, Status, Waits, Wanted};
 

@@ -25,6 +25,8 @@ pub(crate) struct Local {
     /// Another peer knows a record of this owner that this peer does not know
     has_lost_state: bool,
     has_left: bool,
+    /// This peer only passes the replicated state on, and has no record
+    is_passive: bool,
     /// Time from which addresses can be allocated
     hold_until: Instant,
     /// This peer received a record of another one, now or in an earlier run
@@ -47,6 +49,7 @@ impl Local {
             created: me.incarnation,
             has_lost_state: false,
             has_left: false,
+            is_passive: false,
             hold_until: now,
             has_met_peers: false,
         }
@@ -91,6 +94,14 @@ impl Local {
 
     pub(crate) const fn has_left(&self) -> bool {
         self.has_left
+    }
+
+    pub(crate) const fn is_passive(&self) -> bool {
+        self.is_passive
+    }
+
+    pub(crate) const fn set_passive(&mut self) {
+        self.is_passive = true;
     }
 
     pub(crate) const fn hold_until(&self) -> Instant {

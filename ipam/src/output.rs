@@ -43,6 +43,11 @@ pub enum Output {
         /// The request
         ticket: Ticket,
     },
+    /// The other voters do not need this peer
+    MayStop {
+        /// The request
+        ticket: Ticket,
+    },
     /// The replicated state changed: call `Exchange::flood`
     Flood,
     /// Neighbors may have removals that were rejected too early: call `Exchange::compare_all_soon`

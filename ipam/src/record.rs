@@ -48,7 +48,7 @@ pub(crate) struct Record {
     pub(crate) declared_dead: Vec<Owner>,
     /// Removed owners that this one inherits from, once all others acknowledged the removal
     pub(crate) inherits: Vec<Owner>,
-    /// Acknowledged removals: this owner accepts no more donations by these
+    /// Acknowledged removals: this owner accepts no more donations by these; and this owner itself, last, if it stops
     pub(crate) acks: Vec<Owner>,
     pub(crate) requests: Vec<TransferRequest>,
     pub(crate) refusals: Vec<TransferRefusal>,
@@ -147,6 +147,18 @@ impl Record {
             || self.nonce > 0
             || !self.requests.is_empty()
             || lists.iter().any(|list| !list.is_empty())
+    }
+
+    /// Returns true if the owner is about to stop, or has stopped
+    ///
+    /// It lists itself among the acknowledged removals, where version 0.2.0 ignores it.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.acks.last() == Some(&self.owner)
+    }
+
+    pub(crate) fn set_stopping(&mut self) {
+        self.acks.truncate(MAX_ACKS - 1);
+        self.acks.push(self.owner);
     }
 
     /// Returns the order of the records of one owner

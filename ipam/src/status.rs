@@ -126,17 +126,21 @@ pub enum Waits {
     #[error("the hosts have met, and are about to agree on who owns which addresses; try again")]
     Consensus,
     /// This peer may have been removed
-    #[error("too few voters are in sight, so that this peer may have been removed")]
+    #[error(
+        "too few of the hosts that vote are reachable, so others may have taken over the addresses of this host; \
+         start them, or remove lost ones with 'weavectl rmpeer'"
+    )]
     Fence,
     /// A peer received the request
     #[error("peer {0} was asked for addresses")]
     Answer(PeerName),
     /// No peer has a free address there
-    #[error("no address is free there")]
+    #[error("no address is free there; detach containers, or use a larger subnet")]
     Full,
     /// The heir of a removed owner waits for the others to confirm the removal
     #[error(
-        "the free addresses there belong to a removed host, and not all hosts have confirmed its removal"
+        "the free addresses there belong to a removed host, and not all hosts have confirmed its removal; \
+         'weavectl status ipam' names them"
     )]
     Inheritance,
     /// The owners there are unreachable

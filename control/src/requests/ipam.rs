@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use api::{ApiError, ErrorKind, OwnershipChange};
-use ipam::{Event, Ipam, Refusal, Ticket, Why};
+use ipam::{Dormant, Event, Ipam, Refusal, Ticket, Why};
 use model::PeerName;
 
 use crate::directory::Directory;
@@ -34,6 +34,33 @@ impl ControlPlane {
                 if let Some(ipam) = ipam {
                     ipam.reclaim(to, address, now);
                 }
+                Ok(Response::Done)
+            }
+            (
+                IpamRequest::Keep {
+                    container,
+                    address,
+                    time,
+                },
+                Some(ipam),
+            ) => {
+                let (until, is_fixed) = (now + time, true);
+                ipam.keep(&container, address, Dormant { until, is_fixed }, now);
+                Ok(Response::Done)
+            }
+            (IpamRequest::ReleaseKept(container), Some(ipam)) => {
+                ipam.release_kept(&container, now);
+                Ok(Response::Done)
+            }
+            (IpamRequest::SetOwn(addresses), _) => {
+                self.auxiliary.holders.state.set_own(addresses);
+                Ok(Response::Done)
+            }
+            (IpamRequest::PrepareStop, Some(ipam)) => {
+                ipam.prepare_stop(ticket, now);
+                return self.await_reply(ticket);
+            }
+            (IpamRequest::Keep { .. } | IpamRequest::ReleaseKept(_) | IpamRequest::PrepareStop, None) => {
                 Ok(Response::Done)
             }
             // Without address allocation, a peer owns no addresses.
@@ -89,7 +116,7 @@ impl ControlPlane {
         let result = match reply {
             Ok(IpamReply::Granted(address)) => Ok(Response::Address(address)),
             Ok(IpamReply::Removed(addresses)) => Ok(Response::PeerRemoved(addresses)),
-            Ok(IpamReply::Primed) => Ok(Response::Done),
+            Ok(IpamReply::Done) => Ok(Response::Done),
             Err(refusal) => Err(refused(&refusal, &self.directory())),
         };
         self.reply(RequestId(ticket.0), result);
@@ -156,7 +183,7 @@ impl ControlPlane {
         let error = ApiError::new(ErrorKind::Internal, cause);
         let result = match *reply {
             IpamReply::Granted(address) => Ok(Response::AddressNotPersisted { address, error }),
-            IpamReply::Removed(_) | IpamReply::Primed => Err(error),
+            IpamReply::Removed(_) | IpamReply::Done => Err(error),
         };
         self.reply(RequestId(ticket.0), result);
     }
@@ -205,7 +232,7 @@ impl ControlPlane {
             }
             Event::Fenced => log::warn!(
                 "address allocation is suspended: too few peers were reachable for too long, and other hosts may have \
-                 taken over the addresses of this host"
+                 taken over the addresses of this host; see 'weavectl status ipam'"
             ),
             Event::Unfenced => log::info!("enough peers are reachable: address allocation continues"),
             Event::Ready { voters } => {

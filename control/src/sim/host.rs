@@ -66,6 +66,8 @@ pub(crate) struct Host {
     pub(crate) reported_mtu: Option<u16>,
     /// Address allocation of the next start
     pub(crate) ipam: Option<IpamConfig>,
+    /// Changes of the address allocation are durable at once, and not never
+    pub(crate) has_disk: bool,
     pub(crate) plane: Option<ControlPlane>,
     /// Sessions whose datagrams the sleeve accepts
     pub(crate) listening: BTreeMap<SessionId, Arc<Session>>,
@@ -115,6 +117,7 @@ impl Host {
             key: Identity::generate(&mut rng),
             starts: 0,
             ipam: None,
+            has_disk: false,
             plane: None,
             listening: BTreeMap::new(),
             fastdp: BTreeMap::new(),
@@ -314,7 +317,12 @@ impl Host {
     }
 
     pub(super) fn poll_command(&mut self, now: Instant) -> Option<Command> {
-        self.plane.as_mut()?.poll_command(now)
+        let plane = self.plane.as_mut()?;
+        let command = plane.poll_command(now)?;
+        if let (Command::Persist(Persist::Ipam(number, _)), true) = (&command, self.has_disk) {
+            plane.persisted(*number, now);
+        }
+        Some(command)
     }
 
     /// Executes a command that concerns only this host

@@ -513,7 +513,7 @@ impl World {
         self.execute_commands(from);
     }
 
-    fn execute_commands(&mut self, host: usize) {
+    pub(crate) fn execute_commands(&mut self, host: usize) {
         while let Some(command) = self.hosts[host].poll_command(self.now) {
             self.execute(host, command);
         }

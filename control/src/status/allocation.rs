@@ -5,7 +5,7 @@ use std::time::Instant;
 use api::{
     AddressOwner, AddressSpec, IpamState, IpamStatus, NameEntry, PendingAddress, Problem, ProblemKind,
 };
-use ipam::{Budget, Inheriting, Phase, Status, Waits, Wanted};
+use ipam::{Budget, Inheriting, OwnerStatus, Phase, Status, Waits, Wanted};
 use ipnetwork::Ipv4Network;
 use model::PeerName;
 
@@ -174,8 +174,9 @@ fn reason(status: &Status, directory: &Directory) -> Option<String> {
     match status.phase {
         Phase::AwaitingConsensus { .. } => missing_hosts(status, directory),
         Phase::Fenced { since } => Some(format!(
-            "too few peers were reachable for {} s: other hosts may have taken over the addresses of this host",
-            since.as_secs()
+            "too few peers were reachable for {} s: other hosts may have taken over the addresses of this host; {}",
+            since.as_secs(),
+            voters_cure(status, directory)
         )),
         Phase::Waiting | Phase::AllUnreachable => {
             let first = status.pending.first()?;
@@ -183,6 +184,18 @@ fn reason(status: &Status, directory: &Directory) -> Option<String> {
         }
         Phase::Idle | Phase::Priming | Phase::Ready | Phase::Left => None,
     }
+}
+
+/// Returns the cure for too few reachable voters
+fn voters_cure(status: &Status, directory: &Directory) -> String {
+    let is_missing = |owner: &&OwnerStatus| !owner.reachable && status.voters.contains(&owner.owner);
+    let missing = status.owners.iter().filter(is_missing);
+    let missing: Vec<PeerName> = missing.map(|owner| owner.owner.name).collect();
+    let hosts = match missing.is_empty() {
+        true => "the other hosts".to_owned(),
+        false => listed(&missing, directory),
+    };
+    format!("start or connect {hosts}, or remove lost hosts with 'weavectl rmpeer'")
 }
 
 /// Returns the number of known hosts, and the cure, while there are too few for the initial allocation
@@ -217,7 +230,12 @@ pub(crate) fn wait_reason(waits: &Waits, status: &Status, directory: &Directory)
             )
         }
         Waits::Consensus => missing_hosts(status, directory).unwrap_or_else(|| waits.to_string()),
-        Waits::Fence | Waits::Full | Waits::Inheritance | Waits::Vote => waits.to_string(),
+        Waits::Fence => format!(
+            "too few of the hosts that vote are reachable, so others may have taken over the addresses of this host; \
+             {}",
+            voters_cure(status, directory)
+        ),
+        Waits::Full | Waits::Inheritance | Waits::Vote => waits.to_string(),
     }
 }
 

@@ -12,6 +12,7 @@ use crate::plane::ControlPlane;
 pub(super) fn drops(plane: &ControlPlane) -> BTreeMap<DropReason, u64> {
     let counters = plane.mesh.counters();
     let addresses = plane.ipam.as_ref().map_or(0, |ipam| ipam.malformed());
+    let addresses = addresses.saturating_add(plane.auxiliary.malformed());
     let rejected = plane.ipam.iter().flat_map(|ipam| ipam.state.rejections());
     let refused = plane.names.state.fill().refused;
     let refused = refused

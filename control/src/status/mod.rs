@@ -3,6 +3,7 @@
 mod allocation;
 mod connectivity;
 mod drops;
+mod duplicates;
 mod flows;
 mod meter;
 mod names;
@@ -45,6 +46,7 @@ impl ControlPlane {
             problems: [
                 connectivity::problems(self, ipam.as_ref(), now),
                 address_problems(self),
+                duplicates::problems(self),
                 names::problems(self),
             ]
             .concat(),

@@ -1,5 +1,6 @@
 //! Tests of whole control planes on a virtual clock.
 
+mod addresses;
 mod bridge_mtu;
 mod durability;
 mod heartbeats;

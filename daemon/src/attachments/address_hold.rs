@@ -1,13 +1,15 @@
 //! Addresses held for containers that ended: a container that returns within `--ipalloc-hold` gets the addresses that
 //! weaved selected for it, and no other container gets them until then.
 //!
-//! Addresses that a user selected are released at once: the user will request them again, perhaps on another host.
+//! Addresses that a user selected are kept as long, so that the container needs no other host to get them again. They
+//! yield to any request, because the user may move them to another host.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use api::{AddressSpec, Addresses, ApiError};
+use control::AwaitedAddress;
 use ipnetwork::IpNetwork;
 use model::ContainerId;
 
@@ -80,21 +82,25 @@ impl Record {
 }
 
 impl Attachments {
-    /// Removes the names of a container that ended, and releases its addresses, some of them after the hold time
+    /// Removes the names of a container that ended, and releases its addresses after the hold time
     pub(super) async fn end(&self, record: &Record) {
         let network = &self.0.network;
         network.forget_names(&record.id).await;
-        if !record.should_hold(self.0.hold) {
-            network.release(&record.id, None).await;
+        if self.0.hold.is_zero() {
+            return network.release(&record.id, None).await;
+        }
+        let chosen = ipv4_addresses(&record.chosen);
+        for address in ipv4_addresses(&record.addresses) {
+            if !chosen.contains(&address) {
+                network.keep(&record.id, address, self.0.hold).await;
+            }
+        }
+        if chosen.is_empty() {
             return;
         }
-        // The other addresses are released at once.
-        network
-            .release_except(&record.id, &record.addresses, &record.chosen)
-            .await;
         let number = {
             let mut held = self.0.held.lock().await;
-            held.hold(record.id.clone(), ipv4_addresses(&record.chosen))
+            held.hold(record.id.clone(), chosen)
         };
         self.release_after_hold(record.id.clone(), number);
     }
@@ -153,6 +159,8 @@ impl Attachments {
     pub(crate) async fn forget(&self, id: &ContainerId) {
         if self.0.held.lock().await.end(id) {
             self.0.network.release(id, None).await;
+        } else {
+            self.0.network.release_kept(id).await;
         }
     }
 
@@ -167,6 +175,11 @@ impl Attachments {
                 self.0.network.release(&holder, Some(address.ip())).await;
             }
         }
+    }
+
+    /// Returns the addresses of containers that had not returned from a reboot when this run began
+    pub(crate) fn awaited(&self) -> &[AwaitedAddress] {
+        &self.0.awaited
     }
 
     /// Returns the containers with held addresses

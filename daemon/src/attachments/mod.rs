@@ -5,6 +5,7 @@
 
 mod abandoned;
 mod address_hold;
+mod awaited;
 mod container;
 mod endpoint;
 mod error;
@@ -30,7 +31,7 @@ use api::{
     ipv4_addresses,
 };
 use arc_swap::ArcSwap;
-use control::RestoredContainer;
+use control::{AwaitedAddress, RestoredContainer};
 use ipnetwork::IpNetwork;
 use link::{Attach, Detach, DetachStep, Links, NetnsRef};
 use model::{ContainerId, IfName, Mac};
@@ -98,6 +99,8 @@ struct Inner {
     /// Records after the last change, for readers that must not wait
     published: ArcSwap<BTreeMap<ContainerId, Record>>,
     held: Mutex<HeldAddresses>,
+    /// Addresses of containers that had not returned from a reboot when this run began
+    awaited: Vec<AwaitedAddress>,
     locations: Locations,
     dns_clients: DnsClients,
 }
@@ -120,7 +123,6 @@ impl Attachments {
                     "the interface of container {} was deleted; the container is detached",
                     record.id
                 );
-                store.remove_attachment(record.id.as_str()).later();
                 gone.push(record);
                 continue;
             }
@@ -142,6 +144,11 @@ impl Attachments {
                 log::error!("container {} is cut off: {}", record.id, error.message);
             }
         }
+        let awaited = awaited::update(&store, &records, &gone)?;
+        for record in gone.iter().filter(|record| !records.contains_key(&record.id)) {
+            store.remove_attachment(record.id.as_str()).later();
+        }
+        gone.retain(|record| !awaited.iter().any(|awaited| awaited.container == record.id));
         let mut held = HeldAddresses::default();
         let timers: Vec<(ContainerId, u64)> = gone
             .into_iter()
@@ -163,6 +170,7 @@ impl Attachments {
             published: ArcSwap::from_pointee(records.clone()),
             records: Mutex::new(records),
             held: Mutex::new(held),
+            awaited,
             locations: Locations::default(),
             dns_clients: DnsClients::default(),
         }));

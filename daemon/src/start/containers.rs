@@ -103,6 +103,7 @@ impl Containers {
         let containers = restore::containers(&self.attachments, &self.host_leg).await?;
         let mut held = self.attachments.held_containers().await;
         held.extend_from_slice(&self.reserved);
+        plane.await_containers(self.attachments.awaited(), now);
         plane.restore_containers(&containers, &held, now);
         Ok(())
     }

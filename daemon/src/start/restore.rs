@@ -18,7 +18,7 @@ use super::previous_run::{Launch, PreviousRun};
 use crate::address_pool::AddressPool;
 use crate::attachments::Attachments;
 use crate::host_leg::{HOST_CONTAINER, HostLeg};
-use crate::store::{Slot, Store, StoreError};
+use crate::store::{Mark, Slot, Store, StoreError};
 
 /// Inputs of [`config`] that are not options
 pub(super) struct Host {
@@ -131,6 +131,7 @@ pub(super) fn persisted(
         true => store.addresses()?.unzip(),
         false => (None, None),
     };
+    let ipam_unix_ms = mark.as_ref().and_then(Mark::unix_ms);
     let ipam_age: Option<Duration> = mark.and_then(|mark| mark.elapsed());
     Ok(Persisted {
         short_id: store.value(Slot::SHORT_ID)?,
@@ -141,6 +142,7 @@ pub(super) fn persisted(
         bans: store.value(Slot::BANS)?.unwrap_or_default(),
         ipam,
         ipam_age,
+        ipam_unix_ms,
     })
 }
 

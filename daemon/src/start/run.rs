@@ -112,6 +112,9 @@ impl Daemon {
             self.inputs.clone(),
             stop.clone(),
         ));
+        let own_addresses =
+            crate::own_addresses::report(attachments.clone(), host_leg.clone(), self.app.control.clone());
+        tasks.spawn(stop.clone().run_until_cancelled_owned(own_addresses));
         let attached = attachments.clone();
         let addresses = move || attached.addresses();
         let foreign_rules = self

@@ -27,6 +27,7 @@ fn run(state: &Path) -> Option<String> {
                 let running = daemon.spawn(&shutdown);
                 app.prime().await.unwrap();
                 shutdown.request(Ending::Signal);
+                shutdown.begin();
                 running.drain(Ending::Signal).await;
             }
             Err(error) => sender.send(format!("{error:#}")).unwrap(),

@@ -1,7 +1,7 @@
 //! Points in time that stay comparable after a restart.
 
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
@@ -12,6 +12,9 @@ pub(crate) struct Mark {
     /// Random id that the kernel generates at its start
     boot: String,
     since_boot: Duration,
+    /// Time of day in milliseconds of Unix time, for an estimate after a reboot; version 0.2.0 stored none
+    #[serde(default)]
+    unix_ms: Option<u64>,
 }
 
 impl Mark {
@@ -19,10 +22,17 @@ impl Mark {
     pub(crate) fn now() -> Self {
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let since_boot = clock_gettime(ClockId::CLOCK_BOOTTIME).map(Duration::from);
+        let since_1970 = SystemTime::UNIX_EPOCH.elapsed().ok();
         Self {
+            unix_ms: since_1970.and_then(|time| time.as_millis().try_into().ok()),
             boot: boot.trim().to_owned(),
             since_boot: since_boot.unwrap_or_default(),
         }
+    }
+
+    /// Returns the time of day then
+    pub(crate) const fn unix_ms(&self) -> Option<u64> {
+        self.unix_ms
     }
 
     /// Returns the time since then; none after a restart of the kernel

@@ -54,6 +54,8 @@ impl Slot {
     pub(crate) const BANS: Self = Self("bans");
     /// `Ipv4Network`: automatically selected allocation range
     pub(crate) const RANGE: Self = Self("range");
+    /// `Vec<AwaitedAddress>`: addresses of containers that have not returned since the boot
+    pub(crate) const AWAITED: Self = Self("awaited");
     /// `Vec<Exposure>`: addresses of this host on the network
     pub(crate) const EXPOSURES: Self = Self("exposures");
     /// `String`: their DNS name

@@ -1,5 +1,6 @@
 //! Addresses of this host's containers, and requests that wait for one.
 
+mod dormant;
 mod request;
 mod search;
 
@@ -10,6 +11,7 @@ use std::time::Instant;
 use ipnetwork::Ipv4Network;
 use model::ContainerId;
 
+pub use self::dormant::Dormant;
 use self::request::Request;
 pub(crate) use self::request::{Kind, Removal};
 use self::search::Search;
@@ -28,6 +30,8 @@ const MAX_REQUESTS: usize = 4096;
 #[derive(Debug, Default)]
 pub(crate) struct Allocation {
     held: BTreeMap<u32, Held>,
+    /// The addresses of `held` whose containers do not run
+    dormant: BTreeMap<u32, Dormant>,
     /// Requests that wait, oldest first
     requests: Vec<Request>,
     /// Searches for donors of addresses that requests lack
@@ -89,7 +93,7 @@ impl Allocation {
         };
         if let Some(why) = why {
             cluster.outbox().defer(Output::Refused { ticket, why });
-        } else if let Some(address) = self.held_in(&container, subnet) {
+        } else if let Some(address) = self.resume_in(&container, subnet) {
             cluster.outbox().push(Output::Granted { ticket, address });
         } else {
             self.request(cluster, ticket, Some(container), Kind::Subnet(subnet));
@@ -105,7 +109,10 @@ impl Allocation {
         address: Ipv4Network,
     ) {
         let at = u32::from(address.ip());
-        if let Some(held) = self.held.get(&at) {
+        if self.dormant.contains_key(&at) {
+            let granted = self.grant(cluster, ticket, &container, at, address.prefix());
+            cluster.outbox().defer(granted);
+        } else if let Some(held) = self.held.get(&at) {
             cluster
                 .outbox()
                 .push(answer_to_held(ticket, &container, address, &held.container));
@@ -120,6 +127,7 @@ impl Allocation {
 
     /// Records the address of a running container, whoever owns it
     pub(crate) fn reclaim(&mut self, cluster: &mut Cluster, held: Held) {
+        self.dormant.remove(&held.network.ip().into());
         if self.held.get(&held.network.ip().into()) != Some(&held) {
             self.hold(cluster, held);
         }
@@ -138,8 +146,7 @@ impl Allocation {
         let held = self.held.values().filter(is_released);
         let released: Vec<Ipv4Network> = held.map(|held| held.network).collect();
         for network in &released {
-            self.held.remove(&network.ip().into());
-            cluster.outbox().persist_address(network.ip(), None);
+            self.free(cluster, network.ip().into());
         }
         released
     }
@@ -205,7 +212,10 @@ impl Allocation {
 
     /// Returns when to call [`Allocation::step`] although nothing changed
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.searches.values().filter_map(Search::retry_at).min()
+        let retries = self.searches.values().filter_map(Search::retry_at);
+        retries
+            .chain(self.dormant.values().map(|terms| terms.until))
+            .min()
     }
 
     /// Grants requests that can be served, and requests addresses for the others from their owners
@@ -259,7 +269,7 @@ impl Allocation {
                 Outcome::Done(Output::Removed { ticket, addresses })
             }
             _ if cluster.configuration().is_none() => Outcome::Waits(Waits::Consensus),
-            _ if !cluster.holds_lease(now) => Outcome::Waits(Waits::Fence),
+            _ if !cluster.may_allocate(now) => Outcome::Waits(Waits::Fence),
             (Kind::Subnet(subnet), Some(container)) => self.serve_subnet(cluster, ticket, container, *subnet),
             (Kind::Address(address), Some(container)) => {
                 self.serve_address(cluster, ticket, container, *address)
@@ -275,7 +285,7 @@ impl Allocation {
         container: &ContainerId,
         subnet: Ipv4Network,
     ) -> Outcome {
-        if let Some(address) = self.held_in(container, subnet) {
+        if let Some(address) = self.resume_in(container, subnet) {
             return Outcome::Done(Output::Granted { ticket, address });
         }
         let Some(hosts) = Span::hosts(subnet) else {
@@ -303,6 +313,9 @@ impl Allocation {
             span: Span::one(at),
             exact: true,
         };
+        if self.dormant.contains_key(&at) {
+            return Outcome::Done(self.grant(cluster, ticket, container, at, address.prefix()));
+        }
         if let Some(held) = self.held.get(&at) {
             return Outcome::Done(answer_to_held(ticket, container, address, &held.container));
         }
@@ -316,12 +329,15 @@ impl Allocation {
         Outcome::Lacks(wanted)
     }
 
-    /// Returns the address that the container has in the subnet
-    fn held_in(&self, container: &ContainerId, subnet: Ipv4Network) -> Option<Ipv4Network> {
+    /// Returns the address that the container has in the subnet, or that is kept for it there
+    fn resume_in(&mut self, container: &ContainerId, subnet: Ipv4Network) -> Option<Ipv4Network> {
         let hosts = Span::hosts(subnet)?;
+        let is_fixed = |address: &u32| self.dormant.get(address).is_some_and(|terms| terms.is_fixed);
         let mut held = self.held.range(hosts.first..=hosts.last);
-        let (address, _) = held.find(|(_, held)| held.container == *container)?;
-        Ipv4Network::new(Ipv4Addr::from(*address), subnet.prefix()).ok()
+        let (&address, _) =
+            held.find(|(address, held)| held.container == *container && !is_fixed(address))?;
+        self.dormant.remove(&address);
+        Ipv4Network::new(Ipv4Addr::from(address), subnet.prefix()).ok()
     }
 
     /// Returns the lowest free address; or, if there are only addresses of removed owners, the highest:
@@ -357,7 +373,15 @@ impl Allocation {
         let address = held.network.ip();
         cluster.outbox().persist_address(address, Some(held.clone()));
         cluster.outbox().mark_changed();
+        self.dormant.remove(&address.into());
         self.held.insert(address.into(), held);
+    }
+
+    fn free(&mut self, cluster: &mut Cluster, address: u32) {
+        self.held.remove(&address);
+        self.dormant.remove(&address);
+        cluster.outbox().persist_address(address.into(), None);
+        cluster.outbox().mark_changed();
     }
 
     /// Writes requests, free and used addresses to this peer's record

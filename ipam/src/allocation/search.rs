@@ -45,6 +45,11 @@ impl Search {
         self.used_by
     }
 
+    /// Returns true if no owner is left to ask
+    pub(super) const fn is_in_vain(&self) -> bool {
+        self.requested.is_none() && self.rounds > 0
+    }
+
     fn has_refused(&self, owner: Owner) -> bool {
         self.refused.iter().any(|(refused, _)| *refused == owner)
     }
@@ -149,6 +154,16 @@ impl Allocation {
                     span: wanted.span,
                     exact: wanted.exact,
                 }));
+        }
+        let in_vain = self
+            .searches
+            .iter()
+            .filter(|(wanted, search)| !wanted.exact && search.is_in_vain());
+        let spans: Vec<Span> = in_vain.map(|(wanted, _)| wanted.span).collect();
+        for span in spans {
+            if !self.dormant.is_empty() && waits_without_donor(cluster, span) == Waits::Full {
+                self.yield_one(cluster, span);
+            }
         }
     }
 }

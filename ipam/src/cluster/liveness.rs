@@ -98,14 +98,31 @@ impl Cluster {
         if !self.needs_voters() {
             return true;
         }
+        let seen = self.seen_voters(configuration, now);
+        is_quorum(&configuration.voters, &self.agreeing(configuration, &seen))
+    }
+
+    /// Returns the voters that neither report this peer's lease as expired, nor are ahead of the configuration
+    pub(super) fn agreeing(
+        &self,
+        configuration: &Configuration,
+        voters: &BTreeSet<Owner>,
+    ) -> BTreeSet<Owner> {
         let (slot, next) = (configuration.slot, configuration.next_slot());
         let agrees = |voter: &&Owner| {
             let record = self.records().get(**voter);
             record.is_none_or(|record| !record.reports_expired(slot, self.me()) && !record.is_ahead_of(next))
         };
-        let seen = self.seen_voters(configuration, now);
-        let seen: BTreeSet<Owner> = seen.iter().filter(agrees).copied().collect();
-        is_quorum(&configuration.voters, &seen)
+        voters.iter().filter(agrees).copied().collect()
+    }
+
+    /// Returns true if this peer's lease rests on a contact to a voter that lies in the past
+    pub(crate) fn misses_voter(&self) -> bool {
+        let is_missed = |voter: &Owner| {
+            *voter != self.me() && !(self.reaches(*voter) && self.detector().is_confirmed(*voter))
+        };
+        let configuration = self.configuration().filter(|_| self.needs_voters());
+        configuration.is_some_and(|configuration| configuration.voters.iter().any(is_missed))
     }
 
     /// Returns true if this peer saw too few voters lately
@@ -129,13 +146,13 @@ impl Cluster {
     }
 
     /// Returns the voters that were seen lately, this peer included
-    fn seen_voters(&self, configuration: &Configuration, now: Instant) -> BTreeSet<Owner> {
+    pub(super) fn seen_voters(&self, configuration: &Configuration, now: Instant) -> BTreeSet<Owner> {
         let detector = self.detector();
         let voters = &configuration.voters;
         let Some(lease) = self.config().lease.filter(|_| !detector.is_new_owner(now)) else {
             return voters.clone();
         };
-        let within = part(lease, 5).saturating_mul(4);
+        let within = sure_for(lease);
         let is_seen = |voter: &&Owner| {
             let counts = detector.was_seen(**voter, within, now) && !detector.is_unconfirmed(**voter);
             **voter == self.me() || counts
@@ -150,6 +167,11 @@ impl Cluster {
             && configuration.slot.index == 0
             && matches!(self.config().init, Init::Seed(_))
     }
+}
+
+/// Returns for how long a contact to a voter counts
+pub(super) fn sure_for(lease: Duration) -> Duration {
+    part(lease, 5).saturating_mul(4)
 }
 
 /// Returns until when an owner that began at `since` is too young to have been removed

@@ -9,6 +9,8 @@
 //! ```
 
 mod doubt;
+mod estimates;
+mod handover;
 mod liveness;
 mod merge_ledger;
 mod merge_records;
@@ -27,6 +29,8 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use replica::{IdentityKey, Keys};
 
+use self::estimates::Estimates;
+use self::handover::Handover;
 use self::references::References;
 use crate::config::Config;
 use crate::configuration::Configuration;
@@ -62,6 +66,8 @@ pub(crate) struct Cluster {
     is_doubtful: bool,
     rejections: Rejections,
     early: EarlyParts,
+    estimates: Estimates,
+    handover: Handover,
     outbox: Outbox,
 }
 
@@ -96,6 +102,8 @@ impl Cluster {
             gained: vec![],
             rejections: Rejections::default(),
             early: EarlyParts::default(),
+            estimates: Estimates::default(),
+            handover: Handover::default(),
             outbox: Outbox::default(),
         }
     }
@@ -136,6 +144,11 @@ impl Cluster {
             self.peers.restore_contact(owner, at);
         }
         self.forget_references();
+    }
+
+    /// Lets this peer write no record
+    pub(crate) const fn set_passive(&mut self) {
+        self.local.set_passive();
     }
 
     pub(crate) const fn config(&self) -> &Config {
@@ -359,6 +372,7 @@ impl Cluster {
             return None;
         }
         self.local.renew(last.incarnation, now);
+        self.estimates = Estimates::default();
         self.peers.set_declared_dead(vec![]);
         self.peers
             .set_new_until(liveness::new_until(self.config().lease, now));
@@ -369,6 +383,9 @@ impl Cluster {
 
     /// Updates this peer's record, if it differs from the announced one
     pub(crate) fn publish(&mut self, record: Record) {
+        if self.local.is_passive() {
+            return;
+        }
         let known = self.records().get(self.me());
         let (version, signature) =
             known.map_or((0, record.signature), |known| (known.version, known.signature));
@@ -379,6 +396,7 @@ impl Cluster {
             declared_dead: self.peers.declared_dead().to_vec(),
             ..record
         };
+        self.report_stop(&mut record);
         if known == Some(&record) {
             return;
         }

@@ -135,7 +135,15 @@ impl Election {
             return;
         }
         let greatest = self.greatest_ballot(cluster, slot, electorate);
-        let is_first = reachable.first() == Some(&cluster.me()) && greatest.is_none();
+        // The mesh still reaches voters that have stopped, so these come last.
+        let turn = |owner: &&Owner| {
+            let is_stopping = cluster.is_stopping(**owner);
+            (
+                is_stopping,
+                is_stopping && !cluster.takes_part_in_handover(**owner),
+            )
+        };
+        let is_first = reachable.iter().min_by_key(turn) == Some(&cluster.me()) && greatest.is_none();
         match self.propose_at {
             _ if is_first => {}
             None => return self.wait(cluster, now),

@@ -62,7 +62,7 @@ fn next_configuration(cluster: &Cluster, now: Instant) -> Option<Value> {
 }
 
 /// Returns the voters without the removed ones, and with as many others as there is room for; or, if there is none,
-/// with another one in the place of an absent one
+/// with another one in the place of an absent one; or without one that has to go for a stop
 fn next_voters(
     cluster: &Cluster,
     configuration: &Configuration,
@@ -75,7 +75,15 @@ fn next_voters(
     let stay = configuration.voters.iter().filter(|owner| !is_removed(owner));
     let mut voters: BTreeSet<Owner> = stay.copied().collect();
     let room = cluster.config().voters.saturating_sub(voters.len());
-    if room > 0 && (voters.len() < configuration.voters.len() || may_admit(cluster, now)) {
+    // Voters that still take part go last: the next decision needs them.
+    let outgoing = cluster.outgoing_voters().into_iter();
+    let outgoing = outgoing.min_by_key(|owner| cluster.takes_part_in_handover(*owner));
+    if let Some(outgoing) = outgoing.filter(|_| voters.len() == configuration.voters.len()) {
+        if is_absent(cluster, configuration, outgoing) {
+            voters.remove(&outgoing);
+            voters.extend(candidates(cluster, configuration, is_removed).first());
+        }
+    } else if room > 0 && (voters.len() < configuration.voters.len() || may_admit(cluster, now)) {
         let candidates = candidates(cluster, configuration, is_removed);
         voters.extend(candidates.into_iter().take(room));
     } else if let Some(absent) = voters
@@ -103,6 +111,7 @@ fn candidates(
         !(configuration.voters.contains(owner)
             || is_removed(owner)
             || cluster.is_dead(*owner)
+            || cluster.is_stopping(*owner)
             || (cluster.has_left() && *owner == cluster.me()))
             && (*owner == cluster.me() || cluster.reaches(*owner))
     };

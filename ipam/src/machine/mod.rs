@@ -4,6 +4,7 @@ mod earlier_format;
 #[cfg(feature = "hostile")]
 mod earlier_writer;
 mod parts;
+mod reboot;
 mod replica;
 mod report;
 mod restore;
@@ -18,7 +19,7 @@ use ipnetwork::Ipv4Network;
 use model::{ContainerId, PeerName};
 use rand::rngs::StdRng;
 
-use crate::allocation::{Allocation, Kind, Removal};
+use crate::allocation::{Allocation, Dormant, Kind, Removal};
 use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::donation::Donations;
@@ -52,7 +53,8 @@ impl Ipam {
     ///
     /// - `state`: the stored state; none at the first start, or if it was lost.
     /// - `away`: the time since the last [`Output::Keep`] was carried out, by a clock that goes on while
-    ///   the machine sleeps and that nobody sets (`CLOCK_BOOTTIME`); none after a reboot.
+    ///   the machine sleeps and that nobody sets (`CLOCK_BOOTTIME`); none after a reboot, for which there is
+    ///   [`Ipam::rebooted`].
     /// - `unix_ms`: the time of day, which only orders this peer's incarnations.
     pub fn new(
         config: Config,
@@ -64,6 +66,13 @@ impl Ipam {
     ) -> Self {
         let mut ipam = Self::restored(config, state, away, unix_ms, rng, now);
         ipam.react_soon(now);
+        ipam
+    }
+
+    /// Creates a machine that only merges the state of others
+    pub(crate) fn passive(config: Config, unix_ms: u64, rng: StdRng, now: Instant) -> Self {
+        let mut ipam = Self::new(config, None, None, unix_ms, rng, now);
+        ipam.cluster.set_passive();
         ipam
     }
 
@@ -111,6 +120,27 @@ impl Ipam {
         let released = self.allocation.release(&mut self.cluster, container, address);
         self.react_soon(now);
         released
+    }
+
+    /// Keeps an address for its container, which has ended, unless another container needs it
+    ///
+    /// The terms are not stored: the driver repeats this after a start.
+    pub fn keep(&mut self, container: &ContainerId, address: Ipv4Addr, terms: Dormant, now: Instant) {
+        self.allocation.keep(container, address, terms);
+        self.react_soon(now);
+    }
+
+    /// Releases the addresses that are kept for a container
+    pub fn release_kept(&mut self, container: &ContainerId, now: Instant) {
+        self.allocation.release_dormant(&mut self.cluster, container);
+        self.react_soon(now);
+    }
+
+    /// Announces that this peer stops; requests an answer once the other voters have a quorum without it, or cannot
+    /// get one
+    pub fn prepare_stop(&mut self, ticket: Ticket, now: Instant) {
+        self.cluster.begin_stop(ticket);
+        self.react_soon(now);
     }
 
     /// Updates the peers that the mesh reaches: at each change, and as often as the driver likes
@@ -185,10 +215,12 @@ impl Ipam {
 
     /// Returns when to call [`Ipam::handle_timeout`]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let hold = self
-            .allocation
-            .has_requests()
-            .then_some(self.cluster.local().hold_until());
+        let holds = [
+            Some(self.cluster.local().hold_until()),
+            self.cluster.estimates_used_from(),
+        ];
+        let is_ahead = |until: &Instant| *until > self.cluster.detector().last_run();
+        let hold = holds.into_iter().flatten().filter(is_ahead).min();
         let due = [
             self.next_tick,
             self.cluster.poll_timeout(),
@@ -196,7 +228,7 @@ impl Ipam {
             self.election.poll_timeout(),
             self.inheritance.poll_timeout(),
             self.allocation.poll_timeout(),
-            hold.filter(|until| *until > self.cluster.detector().last_run()),
+            hold.filter(|_| self.allocation.has_requests()),
         ];
         due.into_iter().flatten().min()
     }

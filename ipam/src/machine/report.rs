@@ -15,7 +15,7 @@ use crate::owner::Owner;
 use crate::ownership::{MAX_PIECES, MAX_SUPERSEDED, MAX_UNPROVEN};
 use crate::peers::MAX_RECORD_BYTES;
 use crate::rejection::Rejection;
-use crate::status::{Budget, Entry, Inheriting, OwnerStatus, Pending, Phase, Status, Waits};
+use crate::status::{Budget, Conflict, Entry, Inheriting, OwnerStatus, Pending, Phase, Status, Waits};
 use crate::wire::{MAX_DECISIONS, MAX_REMOVED};
 
 impl Ipam {
@@ -35,7 +35,7 @@ impl Ipam {
             owner: self.cluster.me(),
             phase: self.phase(&pending, now),
             owners: self.owners(),
-            active: self.allocation.held_within(self.cluster.range()).count(),
+            active: self.allocation.active_within(self.cluster.range()),
             pending,
             lineage: self
                 .cluster
@@ -66,6 +66,11 @@ impl Ipam {
         }
         let unreachable = self.cluster.unreachable_voters().into_iter();
         unreachable.map(|owner| owner.name).collect()
+    }
+
+    /// Returns the addresses that containers of this host and of another one have
+    pub fn conflicts(&self) -> Vec<Conflict> {
+        self.allocation.conflicts()
     }
 
     /// Returns the range that addresses are allocated from
@@ -101,7 +106,11 @@ impl Ipam {
         if self.cluster.configuration().is_none() {
             return self.phase_before_first();
         }
-        if let Some(since) = self.lease.fenced_for(now).filter(|_| self.cluster.is_fenced(now)) {
+        if let Some(since) = self
+            .lease
+            .fenced_for(now)
+            .filter(|_| self.cluster.is_suspended(now))
+        {
             return Phase::Fenced { since };
         }
         if pending

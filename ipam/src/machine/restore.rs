@@ -66,9 +66,12 @@ pub(super) struct StoredLedger {
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct StoredPeers {
     pub(super) records: Vec<Record>,
-    /// The milliseconds since each owner was seen
+    /// The milliseconds since each owner was seen, with [`ESTIMATED`] if that was in an earlier boot
     pub(super) seen: Vec<(Owner, u64)>,
 }
+
+/// The bit of a contact whose age rests on the time of day; version 0.2.0 reads such a contact as long ago
+const ESTIMATED: u64 = 1 << 60;
 
 /// A stored state that was read
 pub(super) struct Stored {
@@ -198,8 +201,14 @@ impl Ipam {
     /// Returns the changes that have to be stored
     pub(super) fn change(&mut self, now: Instant) -> Change {
         let outbox = self.cluster.outbox();
-        let (addresses, persist) = (outbox.take_addresses(), outbox.take_persist());
+        let (addresses, mut persist) = (outbox.take_addresses(), outbox.take_persist());
         let cluster = &self.cluster;
+        if cluster.local().is_passive() {
+            return Change::default();
+        }
+        // The age of contacts counts from the last change, so each restart would make them younger.
+        let is_stored = !addresses.is_empty() || persist.space || persist.ledger || persist.record;
+        persist.peers |= is_stored && cluster.misses_voter();
         let record = cluster.records().get(cluster.me());
         Change {
             addresses,
@@ -236,11 +245,14 @@ fn restore(cluster: &mut Cluster, stored: Stored, away: Option<Duration>, now: I
         ownership,
     );
     let keys = space.keys.into_iter().chain(ledger.keys).collect();
-    let last_seen = |(owner, ago)| {
-        let ago = away?.checked_add(Duration::from_millis(ago))?;
+    let last_seen = |(owner, ago): (Owner, u64)| {
+        let ago = away?.checked_add(Duration::from_millis(ago & !ESTIMATED))?;
         Some((owner, now.checked_sub(ago)?))
     };
-    let seen = peers.seen.into_iter().filter_map(last_seen).collect();
+    let (seen, estimated): (Vec<_>, Vec<_>) =
+        peers.seen.into_iter().partition(|(_, ago)| ago & ESTIMATED == 0);
+    cluster.restore_estimates(estimated.into_iter().filter_map(last_seen).collect(), now);
+    let seen = seen.into_iter().filter_map(last_seen).collect();
     cluster.restore_peers(record, peers.records, keys, seen);
     // Neighbors that did not receive the last change receive it now.
     cluster.outbox().announce_record();
@@ -301,15 +313,22 @@ fn stored_ledger(cluster: &Cluster) -> Option<Vec<u8>> {
 }
 
 fn stored_peers(cluster: &Cluster, now: Instant) -> Option<Vec<u8>> {
-    let ago = |at: Instant| now.saturating_duration_since(at).as_millis() as u64;
+    let ago = |at: Instant| {
+        now.saturating_duration_since(at)
+            .as_millis()
+            .min((ESTIMATED - 1).into()) as u64
+    };
     let others = cluster
         .records()
         .iter()
         .filter(|record| record.owner != cluster.me());
     let seen = cluster.detector().confirmed_contacts();
+    let seen = seen.map(|(owner, at)| (owner, ago(at)));
+    let estimated = cluster.estimated_contacts();
+    let estimated = estimated.map(|(owner, at)| (owner, ago(at) | ESTIMATED));
     stored(&StoredPeers {
         records: others.cloned().collect(),
-        seen: seen.map(|(owner, at)| (owner, ago(at))).collect(),
+        seen: seen.chain(estimated).collect(),
     })
 }
 

@@ -28,6 +28,7 @@ impl Ipam {
         self.cluster.forget_strangers(now);
         self.lease.report_fence(&mut self.cluster, now);
         self.allocation.report_conflicts(&mut self.cluster);
+        self.cluster.answer_stop();
         self.cluster.sign_record();
         let is_ticking = self.cluster.configuration().is_some() && self.cluster.config().lease.is_some();
         if self.next_tick.is_none() && is_ticking {
@@ -51,6 +52,7 @@ impl Ipam {
         self.lease.report_absent(&self.cluster, now);
         self.cluster.sign_migrated(now);
         self.inheritance.step(&mut self.cluster, now);
+        self.allocation.yield_dormant(&mut self.cluster, now);
         self.donations.step(
             &mut self.cluster,
             &self.allocation,

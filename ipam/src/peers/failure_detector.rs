@@ -142,6 +142,11 @@ impl FailureDetector {
         self.unconfirmed.contains_key(&owner)
     }
 
+    /// Returns true if the owner was seen, and needs no confirmation
+    pub(crate) fn is_confirmed(&self, owner: Owner) -> bool {
+        self.last_seen.contains_key(&owner) && !self.is_unconfirmed(owner)
+    }
+
     /// Notes that the owner confirmed its contact
     pub(crate) fn confirm(&mut self, owner: Owner) {
         self.unconfirmed.remove(&owner);
@@ -202,6 +207,11 @@ impl FailureDetector {
     /// Restores a contact of an earlier run
     pub(crate) fn restore(&mut self, owner: Owner, at: Instant) {
         self.last_seen.insert(owner, at);
+    }
+
+    /// Forgets all contacts, and returns them
+    pub(crate) fn take_contacts(&mut self) -> Vec<(Owner, Instant)> {
+        std::mem::take(&mut self.last_seen).into_iter().collect()
     }
 
     /// Returns when the machine last ran

@@ -140,6 +140,11 @@ impl Peers {
         self.detector.restore(owner, at);
     }
 
+    /// Forgets when owners were last seen, and returns that
+    pub(crate) fn take_contacts(&mut self) -> Vec<(Owner, Instant)> {
+        self.detector.take_contacts()
+    }
+
     /// Returns the key that signs for a name; `hint` is a key that a message names
     pub(crate) fn key_of(
         &self,

@@ -26,11 +26,22 @@ pub struct History {
     lease: Option<u64>,
     voters: usize,
     seeded: bool,
+    /// The network is larger, and its hosts often stop cleanly
+    stops: bool,
 }
 
 #[test]
 fn allocates_every_address_once_and_loses_none() {
     for_each_seed(SEEDS, &REGRESSIONS, run);
+}
+
+#[test]
+fn clean_stops_cause_no_duplicate_and_no_loss() {
+    for_each_seed(SEEDS / 5, &[], |seed| {
+        let mut history = History::with_stops(seed, true);
+        history.live();
+        history.end();
+    });
 }
 
 fn run(seed: u64) {
@@ -72,11 +83,15 @@ impl History {
     }
 
     pub fn new(seed: u64) -> Self {
+        Self::with_stops(seed, false)
+    }
+
+    fn with_stops(seed: u64, stops: bool) -> Self {
         let mut world = World::new(seed);
         let range = ["10.0.0.0/27", "10.0.0.0/28", "255.255.255.224/27"][world.rng.random_range(0..3)];
         let lease = (world.rng.random_range(0..8) > 0).then_some(LEASE);
         world.judge.lease = lease.map(Duration::from_secs);
-        let hosts = [2, 3, 3, 3, 4, 5][world.rng.random_range(0..6)];
+        let hosts = [2, 3, 3, 3, 4, 5][world.rng.random_range(0..6)] + 2 * usize::from(stops);
         // Two thirds of the networks have more owners than voters.
         let voters = if seed.is_multiple_of(3) { MAX_VOTERS } else { 3 };
         let seeded = world.rng.random_range(0..5) == 0;
@@ -99,6 +114,7 @@ impl History {
             lease,
             voters,
             seeded,
+            stops,
         };
         history.wire();
         history
@@ -134,6 +150,12 @@ impl History {
             return self.restart();
         };
         match kind {
+            0..=14 if self.stops => {
+                let mask: u32 = self.world.rng.random();
+                let group: Vec<usize> = alive.into_iter().filter(|n| (mask >> n) & 1 == 1).collect();
+                self.world.stop(&group);
+            }
+            15..=24 if self.stops => self.restart(),
             0..=39 => {
                 for _ in 0..self.world.rng.random_range(1..6) {
                     let n = self.any(&alive).unwrap();

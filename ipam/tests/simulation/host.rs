@@ -23,6 +23,8 @@ pub struct Host {
     pub disk: Option<State>,
     /// Time of the last write there, by the monotonic clock
     pub kept_at: Option<Duration>,
+    /// The same by the time of day
+    pub kept_day: u64,
     /// The clock that nobody sets goes this much too fast
     rate: f64,
     base: Instant,
@@ -48,6 +50,7 @@ impl Host {
             daemon: None,
             disk: None,
             kept_at: None,
+            kept_day: 0,
             rate,
             base,
             day_off: 0,
@@ -83,16 +86,21 @@ impl Host {
         at.saturating_duration_since(self.base).div_f64(self.rate) + Duration::from_millis(1)
     }
 
+    /// Returns the time of day on this host in milliseconds
+    pub fn day(&self, now: Duration) -> u64 {
+        (1_800_000_000_000 + now.as_millis() as i64 + self.day_off).max(0) as u64
+    }
+
     /// Starts the program
     pub fn start(&mut self, seed: u64, now: Duration, rebooted: bool) {
-        let away = self
-            .kept_at
-            .filter(|_| !rebooted)
-            .map(|at| (now - at).mul_f64(self.rate));
-        let day = (1_800_000_000_000 + now.as_millis() as i64 + self.day_off).max(0) as u64;
+        let away = self.kept_at.map(|at| (now - at).mul_f64(self.rate));
+        let (config, disk, day) = (self.config.clone(), self.disk.clone(), self.day(now));
         let rng = StdRng::seed_from_u64(seed);
         let at = self.local(now);
-        let mut ipam = Ipam::new(self.config.clone(), self.disk.clone(), away, day, rng, at);
+        let mut ipam = match rebooted {
+            true => Ipam::rebooted(config, disk, self.kept_day, day, rng, at),
+            false => Ipam::new(config, disk, away, day, rng, at),
+        };
         let held: Vec<(ContainerId, Ipv4Addr)> = {
             let state = self.disk.iter().flat_map(|state| state.addresses.iter());
             state

@@ -1,6 +1,7 @@
 //! Hosts and wires on one clock.
 
 mod requests;
+mod stops;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -502,6 +503,7 @@ impl World {
                 let host = &mut self.hosts[n];
                 host.disk.get_or_insert_with(State::default).apply(change);
                 host.kept_at = Some(now);
+                host.kept_day = host.day(now);
             }
             Output::Granted { ticket, address } => self.granted(n, ticket, address),
             Output::Refused { ticket, why } => {
@@ -509,7 +511,7 @@ impl World {
                 self.hosts[n].refused.insert(ticket, why);
                 self.hosts[n].answered.insert(ticket);
             }
-            Output::Removed { ticket, .. } | Output::Primed { ticket } => {
+            Output::Removed { ticket, .. } | Output::Primed { ticket } | Output::MayStop { ticket } => {
                 self.hosts[n].answered.insert(ticket);
             }
             Output::Flood => {

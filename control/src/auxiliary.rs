@@ -1,0 +1,132 @@
+//! Replicated state that is not stored, and that most networks do not need: neighbors exchange it only once it exists.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use gossip::{Channel, Topology};
+use ipam::{Holders, Relay};
+use model::PeerName;
+use rand::rngs::StdRng;
+use replica::{Keys, Malformed};
+
+use crate::config::ControlConfig;
+use crate::replicated::{ADDRESSES, HOLDERS, Replicated};
+
+/// The lists of addresses outside the allocation, and the allocation of others on a host without one
+#[derive(Debug)]
+pub(crate) struct Auxiliary {
+    pub(crate) holders: Replicated<Holders>,
+    relay: Option<Replicated<Relay>>,
+}
+
+impl Auxiliary {
+    pub(crate) fn new(config: &ControlConfig, unix_ms: u64, rng: StdRng) -> Self {
+        let (name, range) = (config.name, config.ipam.as_ref().map(|ipam| ipam.range));
+        let holders = Holders::new(name, config.identity.clone(), config.epoch, range);
+        let relay = range
+            .is_none()
+            .then(|| Relay::new(name, config.identity.clone(), unix_ms, rng));
+        Self {
+            holders: Replicated::silent(holders, name, HOLDERS),
+            relay: relay.map(|relay| Replicated::silent(relay, name, ADDRESSES)),
+        }
+    }
+
+    /// Returns true if one of the states uses the channel
+    pub(crate) fn is_on(&self, channel: Channel) -> bool {
+        self.holders.is_on(channel) || self.relay.as_ref().is_some_and(|relay| relay.is_on(channel))
+    }
+
+    pub(crate) fn up(&mut self, neighbor: PeerName, now: Instant) {
+        self.holders.up(neighbor, now);
+        if let Some(relay) = &mut self.relay {
+            relay.up(neighbor, now);
+        }
+    }
+
+    pub(crate) fn down(&mut self, neighbor: PeerName) {
+        self.holders.down(neighbor);
+        if let Some(relay) = &mut self.relay {
+            relay.down(neighbor);
+            relay.state.down(neighbor);
+        }
+    }
+
+    pub(crate) fn doubt(&mut self, neighbor: PeerName, now: Instant) {
+        self.holders.doubt(neighbor, now);
+        if let Some(relay) = &mut self.relay {
+            relay.doubt(neighbor, now);
+        }
+    }
+
+    pub(crate) fn reachable(&mut self, peers: &BTreeSet<PeerName>, now: Instant) {
+        self.holders.state.reachable(peers);
+        if let Some(relay) = &mut self.relay {
+            relay.state.reachable(peers, now);
+        }
+    }
+
+    /// Handles a message of a neighbor on one of the channels
+    ///
+    /// # Errors
+    ///
+    /// If the message is malformed; the caller closes the connection.
+    pub(crate) fn handle_message(
+        &mut self,
+        (from, channel): (PeerName, Channel),
+        bytes: &[u8],
+        keys: &dyn Keys,
+        topology: &Topology,
+        now: Instant,
+    ) -> Result<(), Malformed> {
+        let Some(relay) = self.relay.as_mut().filter(|relay| relay.is_on(channel)) else {
+            return self.holders.handle_message(from, bytes, keys, topology, now);
+        };
+        relay.state.listen_to(from);
+        let result = relay.handle_message(from, bytes, keys, topology, now);
+        if relay.state.follow(now) {
+            relay.doubt_all(now);
+            relay.speak(now);
+        }
+        result
+    }
+
+    /// Returns the next message and its neighbor
+    pub(crate) fn poll_send(&mut self, now: Instant) -> Option<(PeerName, Channel, Vec<u8>)> {
+        if !self.holders.state.is_empty() {
+            self.holders.speak(now);
+        }
+        if self.holders.state.take_sync_request() {
+            self.holders.doubt_all(now);
+        }
+        self.holders.flood();
+        self.holders.poll_send().or_else(|| {
+            let relay = self.relay.as_mut()?;
+            if relay.state.take_sync_request() {
+                relay.doubt_all(now);
+            }
+            relay.flood();
+            relay.poll_send()
+        })
+    }
+
+    pub(crate) fn handle_timeout(&mut self, now: Instant) {
+        self.holders.handle_timeout(now);
+        if let Some(relay) = &mut self.relay {
+            relay.state.handle_timeout(now);
+            relay.handle_timeout(now);
+        }
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        let of_relay = self.relay.iter();
+        let of_relay = of_relay.flat_map(|relay| [relay.poll_timeout(), relay.state.poll_timeout()]);
+        of_relay.chain([self.holders.poll_timeout()]).flatten().min()
+    }
+
+    /// Returns the number of malformed messages
+    pub(crate) fn malformed(&self) -> u64 {
+        let of_relay = self.relay.as_ref().map_or(0, Replicated::malformed);
+        of_relay.saturating_add(self.holders.malformed())
+    }
+}

@@ -1,0 +1,51 @@
+//! Addresses that containers of this host and of another one have.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use api::{Problem, ProblemKind};
+use model::{ContainerId, PeerName};
+
+use crate::plane::ControlPlane;
+
+/// The id of names for addresses outside the network, which any number of hosts may add
+const EXTERNAL: &str = "weave:extern";
+
+/// Maximum number of problems; the last one counts the rest
+const MAX_PROBLEMS: usize = 5;
+
+/// Returns a problem for each address with a second holder
+pub(super) fn problems(plane: &ControlPlane) -> Vec<Problem> {
+    let duplicates = duplicates(plane);
+    let directory = plane.directory();
+    let problem = |((address, peer), container): (&(IpAddr, PeerName), &ContainerId)| Problem {
+        kind: ProblemKind::AddressConflict,
+        subject: address.to_string(),
+        message: format!(
+            "in use by container {container} here and by a container on {}; stop the younger one, or give it \
+             another address",
+            directory.peer(*peer)
+        ),
+    };
+    let mut problems: Vec<Problem> = duplicates.iter().take(MAX_PROBLEMS).map(problem).collect();
+    let more = duplicates.len() - problems.len();
+    if let Some(last) = problems.last_mut().filter(|_| more > 0) {
+        last.message += &format!(" (and {more} more conflicts)");
+    }
+    problems
+}
+
+/// Returns the container here for each address and other host
+fn duplicates(plane: &ControlPlane) -> BTreeMap<(IpAddr, PeerName), ContainerId> {
+    let holders = &plane.auxiliary.holders.state;
+    // Hosts of version 0.2.0 send no list of their addresses, and pass none on.
+    let named = plane.names.state.entries();
+    let named = named
+        .filter(|listed| listed.origin != plane.config.name && listed.entry.container.as_str() != EXTERNAL);
+    let named = named.map(|listed| (IpAddr::V4(listed.entry.address), listed.origin));
+    let with_container = |(address, peer)| Some(((address, peer), holders.container(address)?.clone()));
+    let allocated = plane.ipam.iter().flat_map(|ipam| ipam.state.conflicts());
+    let allocated = allocated.map(|conflict| ((conflict.address.into(), conflict.peer), conflict.container));
+    let others = holders.conflicts().chain(named).filter_map(with_container);
+    others.chain(allocated).collect()
+}

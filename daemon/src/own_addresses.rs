@@ -1,0 +1,36 @@
+//! Reports the addresses of this host to the control plane, which finds those that another host has as well.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use model::ContainerId;
+
+use crate::attachments::Attachments;
+use crate::control_client::ControlClient;
+use crate::host_leg::{HOST_CONTAINER, HostLeg};
+
+/// Interval of the comparison, which also joins the changes of containers that start together into one message
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// Reports each change, until the control task ends
+pub(crate) async fn report(attachments: Attachments, host_leg: HostLeg, control: ControlClient) {
+    let host: Option<ContainerId> = HOST_CONTAINER.parse().ok();
+    let mut reported = (Vec::new(), Vec::new());
+    loop {
+        let present = (attachments.addresses(), host_leg.addresses());
+        if present != reported {
+            let containers = attachments.list().into_iter();
+            let containers = containers.map(|attached| (attached.container, attached.addresses));
+            let mut own: BTreeMap<IpAddr, ContainerId> = BTreeMap::new();
+            for (id, addresses) in containers.chain(host.clone().map(|id| (id, present.1.clone()))) {
+                own.extend(addresses.iter().map(|address| (address.ip(), id.clone())));
+            }
+            if control.set_own_addresses(own).await.is_err() {
+                return;
+            }
+            reported = present;
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}

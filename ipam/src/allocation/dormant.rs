@@ -1,0 +1,83 @@
+//! Addresses that are kept for containers that do not run.
+//!
+//! The container gets such an address again without any other host. But it yields to every real need: an explicit
+//! request on any host, a container elsewhere that has it, or a subnet without another free address.
+
+use std::net::Ipv4Addr;
+use std::time::Instant;
+
+use model::ContainerId;
+
+use super::Allocation;
+use crate::cluster::Cluster;
+use crate::range::Span;
+
+/// The terms on which an address is kept
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Dormant {
+    /// The time at which the address is released
+    pub until: Instant,
+    /// A user chose the address: it is no answer to a request for any address
+    pub is_fixed: bool,
+}
+
+impl Allocation {
+    /// Keeps an address for its container, which does not run
+    pub(crate) fn keep(&mut self, container: &ContainerId, address: Ipv4Addr, terms: Dormant) {
+        let address = u32::from(address);
+        if self
+            .held
+            .get(&address)
+            .is_some_and(|held| held.container == *container)
+        {
+            self.dormant.insert(address, terms);
+        }
+    }
+
+    /// Releases the addresses that are kept for a container
+    pub(crate) fn release_dormant(&mut self, cluster: &mut Cluster, container: &ContainerId) {
+        let is_its = |address: &u32| {
+            self.held
+                .get(address)
+                .is_some_and(|held| held.container == *container)
+        };
+        let addresses: Vec<u32> = self.dormant.keys().copied().filter(is_its).collect();
+        for address in addresses {
+            self.free(cluster, address);
+        }
+    }
+
+    /// Releases kept addresses whose time is over, or that another host uses or requests
+    pub(crate) fn yield_dormant(&mut self, cluster: &mut Cluster, now: Instant) {
+        if self.dormant.is_empty() {
+            return;
+        }
+        let requests = cluster.records().notable().flat_map(|record| &record.requests);
+        let requested = requests.filter(|request| request.exact && request.donor == cluster.me());
+        let requested = requested.map(|request| request.span.first);
+        let is_over =
+            |(address, terms): &(&u32, &Dormant)| terms.until <= now || cluster.is_used_elsewhere(**address);
+        let over = self.dormant.iter().filter(is_over).map(|(address, _)| *address);
+        let addresses: Vec<u32> = requested.chain(over).collect();
+        for address in addresses {
+            if self.dormant.contains_key(&address) {
+                self.free(cluster, address);
+            }
+        }
+    }
+
+    /// Releases the kept address of a span that this peer owns and would release next
+    pub(super) fn yield_one(&mut self, cluster: &mut Cluster, span: Span) {
+        let kept = self.dormant.range(span.first..=span.last);
+        let own = kept.filter(|(address, _)| cluster.own(**address).is_some());
+        if let Some((&address, _)) = own.min_by_key(|(_, terms)| terms.until) {
+            self.free(cluster, address);
+        }
+    }
+
+    /// Returns the number of addresses in a span that running containers have
+    pub(crate) fn active_within(&self, span: Span) -> usize {
+        let held = self.held_within(span);
+        held.filter(|address| !self.dormant.contains_key(address)).count()
+    }
+}

@@ -1,0 +1,108 @@
+//! Contacts of an earlier boot, whose age only the time of day tells.
+//!
+//! That clock can be wrong, so these contacts are kept apart from the others. They let this peer allocate addresses
+//! that it owns, and nothing else: no donation, no inheritance, no report about the lease of another owner.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use model::later;
+
+use super::Cluster;
+use super::liveness::sure_for;
+use crate::configuration::is_quorum;
+use crate::owner::Owner;
+
+/// The number of [`Timers::settle`](crate::Timers::settle) in which running voters answer a peer that starts
+const ANSWER_TIME: u32 = 3;
+
+/// The least step of the time of day that is told from the drift of two clocks
+const MIN_STEP: Duration = Duration::from_secs(1);
+
+/// Estimated times of the last contacts to other owners
+#[derive(Debug, Default)]
+pub(super) struct Estimates {
+    contacts: BTreeMap<Owner, Instant>,
+    /// Until this time, voters may still tell that the state is outdated: it may come from a backup
+    used_from: Option<Instant>,
+    /// The sum of the forward steps of the time of day since the start
+    stepped: Duration,
+}
+
+impl Cluster {
+    /// Continues with estimated contacts
+    pub(crate) fn restore_estimates(&mut self, contacts: Vec<(Owner, Instant)>, now: Instant) {
+        if !contacts.is_empty() {
+            let wait = self.config().timers.settle.saturating_mul(ANSWER_TIME);
+            self.estimates.used_from = Some(later(now, wait));
+            self.estimates.contacts.extend(contacts);
+        }
+    }
+
+    /// Turns all restored contacts into estimates
+    pub(crate) fn doubt_contacts(&mut self, now: Instant) {
+        let contacts = self.peers.take_contacts();
+        self.restore_estimates(contacts, now);
+    }
+
+    /// Returns the estimates that no contact of this boot has replaced, to store them
+    pub(crate) fn estimated_contacts(&self) -> impl Iterator<Item = (Owner, Instant)> {
+        let contacts = self.estimates.contacts.iter().map(|(owner, at)| (*owner, *at));
+        contacts.filter(|(owner, _)| self.known().contains(owner) && !self.detector().is_confirmed(*owner))
+    }
+
+    /// Ages the estimates if the time of day was set forward, since it was too early when they were made; returns
+    /// true if it did
+    pub(crate) fn correct_estimates(&mut self, unix_ms: u64, now: Instant) -> bool {
+        let lead = Duration::from_millis(unix_ms.saturating_sub(self.local.unix_ms(now)));
+        let step = lead.saturating_sub(self.estimates.stepped);
+        if self.estimates.contacts.is_empty() || step < MIN_STEP {
+            return false;
+        }
+        self.estimates.stepped = lead;
+        let contacts = std::mem::take(&mut self.estimates.contacts).into_iter();
+        let aged = contacts.filter_map(|(owner, at)| Some((owner, at.checked_sub(step)?)));
+        self.estimates.contacts = aged.collect();
+        self.outbox.persist_peers();
+        true
+    }
+
+    /// Returns the time at which the estimates begin to count
+    pub(crate) const fn estimates_used_from(&self) -> Option<Instant> {
+        self.estimates.used_from
+    }
+
+    /// Returns true if this peer may give addresses that it owns to its containers
+    pub(crate) fn may_allocate(&self, now: Instant) -> bool {
+        let has_waited = self.estimates.used_from.is_some_and(|from| from <= now);
+        let has_waited = has_waited && self.local.hold_until() <= now;
+        self.holds_lease(now) || (has_waited && self.has_estimated_lease(now))
+    }
+
+    /// Returns true if this peer saw too few voters lately, also by the time of day
+    pub(crate) fn is_suspended(&self, now: Instant) -> bool {
+        self.is_fenced(now) && !self.has_estimated_lease(now)
+    }
+
+    /// Returns true if this peer saw a quorum lately by the time of day, and no voter contradicts that
+    fn has_estimated_lease(&self, now: Instant) -> bool {
+        let (Some(configuration), Some(lease)) = (self.configuration(), self.config().lease) else {
+            return false;
+        };
+        let is_recent = |voter: &Owner| {
+            let at = self.estimates.contacts.get(voter);
+            at.is_some_and(|at| now.saturating_duration_since(*at) < sure_for(lease))
+        };
+        let voters = &configuration.voters;
+        let mut seen: BTreeSet<Owner> = voters.iter().copied().filter(is_recent).collect();
+        if seen.is_empty() || self.removed().contains(self.me()) {
+            return false;
+        }
+        let mut records = voters.iter().filter_map(|voter| self.records().get(*voter));
+        if records.any(|record| record.reports_expired(configuration.slot, self.me())) {
+            return false;
+        }
+        seen.append(&mut self.seen_voters(configuration, now));
+        is_quorum(voters, &self.agreeing(configuration, &seen))
+    }
+}
