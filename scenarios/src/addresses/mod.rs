@@ -6,9 +6,11 @@ pub(crate) mod gone;
 pub(crate) mod imported;
 pub(crate) mod lost_state;
 pub(crate) mod partition;
+pub(crate) mod relayed;
 pub(crate) mod replaced;
 pub(crate) mod seeds;
 pub(crate) mod several;
+pub(crate) mod shrinking;
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

@@ -20,6 +20,7 @@ pub(crate) mod image;
 pub(crate) mod joint_upgrade;
 pub(crate) mod names;
 pub(crate) mod networks;
+pub(crate) mod power_cut;
 pub(crate) mod reached;
 pub(crate) mod renamed;
 pub(crate) mod restarts;

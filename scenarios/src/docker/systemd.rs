@@ -215,7 +215,7 @@ impl Kept {
         let kept = Self {
             host: host.clone(),
             other: other.clone(),
-            address: address(machine)?,
+            address: address(machine, "a1")?,
         };
         kept.is_back(machine)?;
         Ok(kept)
@@ -244,7 +244,7 @@ impl Kept {
     /// The container runs with its address, and is reachable by its name
     fn is_back(&self, machine: &Machine) -> Result<()> {
         let ((), took) = wait_for("the container is there", BACK, || {
-            let now = address(machine)?;
+            let now = address(machine, "a1")?;
             ensure!(
                 now == self.address,
                 "a1 has {now}, and had {} before",
@@ -259,13 +259,14 @@ impl Kept {
     }
 }
 
-fn address(machine: &Machine) -> Result<Ipv4Addr> {
+/// Returns the address of a running container
+pub(super) fn address(machine: &Machine, name: &str) -> Result<Ipv4Addr> {
     let line = [
-        "docker", "exec", "a1", "ip", "-o", "-4", "address", "show", "dev", "ethwe0",
+        "docker", "exec", name, "ip", "-o", "-4", "address", "show", "dev", "ethwe0",
     ];
     let told = machine.run(&line)?;
     if !told.status.success() {
-        let state = machine.run(&["docker", "inspect", "--format", "{{json .State}}", "a1"])?;
+        let state = machine.run(&["docker", "inspect", "--format", "{{json .State}}", name])?;
         bail!("{told}; it is {}", state.stdout);
     }
     let told = told.stdout;

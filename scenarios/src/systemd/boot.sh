@@ -25,6 +25,9 @@ mkdir -p "$new" "$directory/disk"
 mount -t tmpfs -o mode=755 memory "$new"
 cd "$new"
 mkdir -p bin empty run/bin run/netns
+# As a kernel that has booted.
+cat /proc/sys/kernel/random/uuid >boot_id
+mount --bind boot_id /proc/sys/kernel/random/boot_id
 
 disk=$directory/disk
 # The unit expects weaved in this directory, together with links to the machine's own programs.
