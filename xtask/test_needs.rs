@@ -8,7 +8,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-fn main() {
+pub(crate) fn main() {
     println!("cargo::rerun-if-env-changed=USER");
     let is_root = fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0);
     let types = fs::read("/sys/kernel/btf/vmlinux").unwrap_or_default();

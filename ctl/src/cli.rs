@@ -41,6 +41,7 @@ use crate::why::WhyArgs;
 /// Control weaved, the container network of this host
 #[derive(Debug, Parser)]
 #[command(name = "weavectl", version, max_term_width = 100, after_help = OVERVIEW)]
+#[command(long_version = env!("LONG_VERSION"))]
 #[command(mut_subcommands = json::with_json_flag, with_groups())]
 pub(crate) struct Cli {
     #[command(flatten)]

@@ -58,6 +58,7 @@ use options::{OtherPasswords, PASSWORD, WeavedArgs};
 use crate::shutdown::{Ending, Shutdown};
 
 fn main() -> ExitCode {
+    service::answer_version(concat!("weaved ", env!("LONG_VERSION")));
     let (args, warnings) = read_options();
     service::run(&args.log.clone(), 1, async move {
         warnings.iter().for_each(|warning| log::warn!("{warning}"));

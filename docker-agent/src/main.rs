@@ -50,6 +50,7 @@ use crate::policy::{Policies, Settings};
 use crate::restart_failed::FailedStartRetrier;
 
 fn main() -> ExitCode {
+    service::answer_version(concat!("weave-docker ", env!("LONG_VERSION")));
     let startup = service::sources(&service::conf_file()).docker();
     let Startup { args, warnings, .. } = startup.unwrap_or_else(|error| error.exit());
     service::run(&args.log.clone(), 2, async move {

@@ -29,6 +29,7 @@ pub use self::owned_file::OwnedFile;
 pub use self::panics::PANICKED;
 pub use self::signals::Signals;
 pub use self::socket::{BindError, Socket};
+pub use self::version::answer_version;
 pub use self::watchdog::Watchdog;
 
 /// Time limit of a stop; after it the process ends
@@ -90,3 +91,4 @@ fn notify_all(states: &[NotifyState<'_>]) {
 
 #[cfg(test)]
 mod tests;
+mod version;

@@ -11,7 +11,7 @@ use releases::Facts;
 
 use super::Programs;
 
-const PROGRAMS: [&str; 3] = ["weaved", "weavectl", "weave-docker"];
+pub(super) const PROGRAMS: [&str; 3] = ["weaved", "weavectl", "weave-docker"];
 
 /// Forms of values beyond those in the help; a snapshot has those that its release accepts
 const VALUES: &[(&[&str], &[&str])] = &[

@@ -11,6 +11,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::backend;
+use lab::command::{DEADLINE, run};
 use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
 use lab::weave::Version;
@@ -36,6 +37,7 @@ pub(crate) const SNAPSHOT: Scenario = Scenario {
 
 fn compare(lab: &mut Lab) -> Result<()> {
     let programs = Programs::create(lab, Version::This)?;
+    prints_versions(&programs)?;
     let lines = releases::promised(Part::CommandLines)?;
     let mut breaks = Vec::new();
     for (part, present) in [
@@ -51,6 +53,25 @@ fn compare(lab: &mut Lab) -> Result<()> {
         );
     }
     ensure!(breaks.is_empty(), "{}", breaks.join("\n"));
+    Ok(())
+}
+
+/// The version is the second word of one line; only the long flag adds the commit
+fn prints_versions(programs: &Programs) -> Result<()> {
+    for program in command_lines::PROGRAMS {
+        let print = |flag| run(programs.command(&format!("{program} {flag}"))?, DEADLINE)?.ok();
+        let version = format!("{program} {}", env!("CARGO_PKG_VERSION"));
+        let (short, long) = (print("-V")?, print("--version")?);
+        ensure!(short == format!("{version}\n"), "{short:?}");
+        let commit = long
+            .strip_prefix(&format!("{version} ("))
+            .and_then(|rest| rest.strip_suffix(")\n"));
+        let is_commit = |text: &str| text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        ensure!(
+            commit.is_some_and(|text| is_commit(text) || text == "unknown commit"),
+            "{long:?}"
+        );
+    }
     Ok(())
 }
 
