@@ -190,7 +190,9 @@ struct Member {
 
 impl Member {
     fn sh(&self, script: &str) -> Result<String> {
-        let finished = self.machine.run(&["sh", "-e", "-c", script])?;
+        // The PATH of a developer may lead to the programs of this version.
+        let script = format!("PATH=/usr/bin:$PATH\n{script}");
+        let finished = self.machine.run(&["sh", "-e", "-c", &script])?;
         finished.ok().with_context(|| format!("on {}", self.host))
     }
 
