@@ -113,10 +113,15 @@ impl Sources<'_> {
 
     fn above_file<Program: Parser + Args>(&self) -> Result<Layer, clap::Error> {
         let flags = Layer::from_args::<Program>(&self.args, &Source::Flag).map_err(|error| {
-            if error.kind() != ErrorKind::DisplayHelp {
+            let describing = [
+                ErrorKind::DisplayHelp,
+                ErrorKind::DisplayVersion,
+                ErrorKind::UnknownArgument,
+            ];
+            if !describing.contains(&error.kind()) {
                 return error;
             }
-            // The help of the complete command also has its variables.
+            // Only the complete command has the name of the program, and its variables for the help.
             let help = Program::command()
                 .no_binary_name(true)
                 .try_get_matches_from(&self.args);
