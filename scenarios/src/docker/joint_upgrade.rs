@@ -20,7 +20,8 @@ use crate::systemd::machine::Machine;
 pub(crate) const SCENARIO: Scenario = Scenario {
     name: NAME,
     about: "three hosts of 0.1.0 are upgraded together: containers keep running, with their addresses and names",
-    kernel: Kernel::Own,
+    // Docker does not start as a unit in User Mode Linux.
+    kernel: Kernel::Plain,
     limit: LIMIT,
     act,
 };
