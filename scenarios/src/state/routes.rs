@@ -81,7 +81,7 @@ fn rows() -> Vec<Row> {
         row(routes::PASSWORD.path, |_| Ok(json!({"action": "add", "password": "the second password"}))),
         row(routes::PASSWORD.path, |_| Ok(json!({"action": "drop"}))),
         row(routes::BAN.path, Stage::ban_an_owner),
-        row(routes::REMOVE_PEERS.path, |_| Ok(json!({"peers": ["host2"]}))),
+        row(routes::REMOVE_PEERS.path, |it| Ok(json!({"peers": [it.peer.host.status()?.router.name]}))),
     ]
 }
 
