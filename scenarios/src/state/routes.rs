@@ -99,6 +99,10 @@ fn act(lab: &mut Lab) -> Result<()> {
             let body = body(&stage)?;
             let before = snapshot(host)?;
             call(host, path, Some(&body))?;
+            if path == routes::REMOVE_PEERS.path {
+                // The heir takes the addresses over a second later.
+                wait_until("one owner", SOON, || Ok(host.ipam()?.owners.len() == 1))?;
+            }
             let acknowledged = snapshot(host)?;
             host.kill_weaved()?;
             ensure!(acknowledged != before, "no effect on {before}");
