@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use dns::{Forward, ServerReply, Transport};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use tokio::io::Interest;
 use tokio::net::{TcpStream, UdpSocket};
 
 use super::framing;
@@ -89,7 +90,12 @@ fn socket_of(sockets: &[(SocketAddr, Arc<UdpSocket>)], server: SocketAddr) -> Op
 fn datagram(server: SocketAddr, socket: Arc<UdpSocket>) -> Waiting {
     let receive = async move {
         loop {
-            socket.readable().await?;
+            // The ICMP error of a closed port does not make the socket readable.
+            let ready = socket.ready(Interest::READABLE | Interest::ERROR).await?;
+            if ready.is_error() && !ready.is_readable() {
+                let error = socket.take_error()?;
+                return Err(error.unwrap_or_else(|| io::ErrorKind::ConnectionRefused.into()));
+            }
             let mut bytes = vec![0; MAX_DATAGRAM_BYTES];
             match socket.try_recv(&mut bytes) {
                 Ok(length) => {
