@@ -147,6 +147,8 @@ pub(crate) fn restart(given: Layer, daemon: &Daemon) -> Result<()> {
     }
     if settings.docker.is_some() {
         docker::stop(daemon.socket())?;
+    } else if by_systemd && !given.has("no-docker") {
+        systemd::restart_running_docker()?;
     }
     finish(&settings, Some(&last), by_systemd, daemon)
 }

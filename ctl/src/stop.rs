@@ -36,7 +36,7 @@ const SOCKET_CLOSE: (Duration, Duration) = (Duration::from_secs(5), Duration::fr
 const RESET_LIMIT: Duration = Duration::from_secs(60);
 
 pub(crate) fn stop(daemon: &Daemon) -> Result<()> {
-    if let Err(error) = launch::remember(daemon.socket()) {
+    if let Err(error) = launch::remember(daemon) {
         print::warning(&format!(
             "the next launch will not know the settings: {}",
             one_line(&error)

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context as _, Result};
 use api::{PasswordState, routes};
 use clap::{Args, Command};
 use options::{Layer, PASSWORD, PEERS, Source};
@@ -15,7 +15,6 @@ use super::{changes, running};
 use crate::conf;
 use crate::daemon::Daemon;
 use crate::docker::{self, ProxyArgs};
-use crate::exit::one_line;
 use crate::print::{self, Format};
 use crate::text::{Setting, SettingsTable};
 
@@ -38,12 +37,7 @@ pub(crate) fn config(args: &ConfigArgs, socket: &Path) -> Result<()> {
     // A command substitution is a pipe, so scripts get the flag for docker.
     let is_for_people = io::stdout().is_terminal() && !args.docker_flag && args.proxy.proxy.is_none();
     if !is_for_people && !args.settings && args.format.is_none() {
-        return docker::config(&args.proxy).map_err(|error| {
-            anyhow!(
-                "{} (weavectl config --settings prints the settings)",
-                one_line(&error)
-            )
-        });
+        return docker::config(&args.proxy).context("no flag for docker (--settings prints the settings)");
     }
     let none = Layer::default();
     let last = last::find(&none, socket, Running::find(socket).as_ref())?;

@@ -8,14 +8,19 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result};
-use options::{DockerArgs, DockerOptions, LAUNCH_RECORD, Layer, Source, Value, WeavedArgs, WeavedOptions};
+use api::routes;
+use options::{
+    DockerArgs, DockerOptions, LAUNCH_RECORD, Layer, PEERS, Source, Value, WeavedArgs, WeavedOptions,
+    env_file,
+};
 
 use super::args::LaunchArgs;
 use super::launch_files::{WEAVE_DOCKER, socket_of};
-use super::record::{Record, WEAVED_FLAGS, words};
+use super::record::{HEADER, Record, WEAVED_FLAGS, words};
 use super::unit_lifecycle::{self, UNIT};
 use super::{files, systemd};
 use crate::conf;
+use crate::daemon::Daemon;
 use crate::process::{self, Process};
 
 /// The running weaved
@@ -119,22 +124,49 @@ pub(super) fn discard(state_dir: &Path) {
     let _usually_missing = fs::remove_file(state_dir.join(LAUNCH_RECORD));
 }
 
-/// Writes the record that the launch of an older version did not write, before its weaved stops
-pub(crate) fn remember(socket: &Path) -> Result<()> {
-    let Some(running) = Running::find(socket).filter(|running| running.log_file.is_some()) else {
+/// Completes the record of the running weaved before it stops
+pub(crate) fn remember(daemon: &Daemon) -> Result<()> {
+    let Some(running) = Running::find(daemon.socket()).filter(|_| nix::unistd::geteuid().is_root()) else {
         return Ok(());
     };
+    if running.is_unit {
+        return remember_targets(&running, daemon);
+    }
+    // The launch of an older version wrote none.
     let path = path(&running.given)?;
-    if !running.is_unit
-        && path.try_exists().is_ok_and(|exists| !exists)
-        && path.parent().is_some_and(Path::is_dir)
-    {
-        files::replace(
-            &path,
-            &running
-                .record()
-                .text(&running.given.of::<WeavedArgs>().args(), &Vec::new()),
-        )?;
+    if running.log_file.is_some() && !path.exists() && path.parent().is_some_and(Path::is_dir) {
+        let flags = running.given.of::<WeavedArgs>().args();
+        files::replace(&path, &running.record().text(&flags, &Vec::new()))?;
+    }
+    Ok(())
+}
+
+/// Replaces the peers in the file of the unit by the targets: the next boot must not undo `connect` and `forget`
+fn remember_targets(running: &Running, daemon: &Daemon) -> Result<()> {
+    let stored = Stored::read(systemd::ENVIRONMENT.into())?;
+    let is_of_launch = |stored: &Stored| {
+        stored.text.starts_with(HEADER) && words(&stored.text, WEAVED_FLAGS) == running.arguments
+    };
+    let Some(stored) = stored.filter(is_of_launch) else {
+        return Ok(());
+    };
+    let mut flags = Layer::from_args::<WeavedArgs>(&running.arguments, &Source::Flag)?;
+    if !flags.has(PEERS) {
+        return Ok(());
+    }
+    let targets = daemon.call(&routes::TARGETS)?;
+    flags.remove(PEERS);
+    let targets: Vec<String> = targets.iter().map(ToString::to_string).collect();
+    match targets.is_empty() {
+        true => flags.insert("resume", Value::Switch(true), Source::Flag),
+        false => flags.insert(PEERS, Value::Texts(targets), Source::Flag),
+    }
+    let line = |flags: &[String]| env_file::line(WEAVED_FLAGS, &env_file::join(flags));
+    let text = stored
+        .text
+        .replacen(&line(&running.arguments), &line(&flags.args()), 1);
+    if text != stored.text {
+        files::replace(&stored.path, &text)?;
     }
     Ok(())
 }

@@ -122,6 +122,14 @@ pub(super) fn start_docker(environment: &str, restart: bool) -> Result<()> {
     Ok(())
 }
 
+/// Restarts a weave-docker that an administrator started without a launch
+pub(super) fn restart_running_docker() -> Result<()> {
+    if has_docker() && !systemctl(&["try-restart", DOCKER_UNIT]) {
+        bail!("weave-docker did not start; its log is in journalctl -u weave-docker");
+    }
+    Ok(())
+}
+
 /// Writes the environment file of weaved, and starts its unit
 pub(super) fn start(environment: &str, restart: bool) -> Result<(Started, Log, Earlier)> {
     let earlier = Earlier::replace(UNIT, ENVIRONMENT, environment, restart)?;

@@ -108,6 +108,12 @@ impl Operator<'_> {
         self.launch(&format!("{first} {peer},{FORGOTTEN}"))?.ok()?;
         self.shell(&format!("weavectl forget {FORGOTTEN}; weavectl stop"))?
             .ok()?;
+        if self.flags.is_empty() {
+            // As at a boot
+            self.shell("systemctl start weaved")?.ok()?;
+            self.is_member(1300)?;
+            self.shell("weavectl stop")?.ok()?;
+        }
         let told = self.launch("--conn-limit=9")?.ok()?;
         ensure!(
             told.contains("--mtu=1300")
