@@ -230,6 +230,10 @@ pub(crate) fn wait_reason(waits: &Waits, status: &Status, directory: &Directory)
             )
         }
         Waits::Consensus => missing_hosts(status, directory).unwrap_or_else(|| waits.to_string()),
+        Waits::Fence if !matches!(status.phase, Phase::Fenced { .. }) => format!(
+            "other hosts have not confirmed the addresses of this host yet; if this lasts, {}",
+            voters_cure(status, directory)
+        ),
         Waits::Fence => format!(
             "too few of the hosts that vote are reachable, so others may have taken over the addresses of this host; \
              {}",
