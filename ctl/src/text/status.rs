@@ -356,9 +356,6 @@ fn peers(counts: &PeerCounts) -> String {
         .collect();
     match by_state.as_slice() {
         [] => counts.total.to_string(),
-        [one] if counts.established + counts.pending == 1 => {
-            format!("{} (with {one} connection)", counts.total)
-        }
         some => format!("{} (with {} connections)", counts.total, some.join(", ")),
     }
 }
