@@ -49,7 +49,7 @@ mod tests;
 
 pub use command::{Command, IncomingHeartbeat, OutgoingHeartbeat, SleeveHeartbeat};
 pub use config::{ControlConfig, IpamConfig};
-pub use containers::{AwaitedAddress, RestoredContainer};
+pub use containers::{AwaitedAddress, OUTSIDE, RestoredContainer};
 pub use diagnosis::{is_delivered, trace_causes};
 pub use directory::Directory;
 pub use neighbors::{Fastdp, HEARTBEAT_ETHERTYPE, Path};

@@ -6,3 +6,8 @@ use std::time::Duration;
 pub(crate) fn part(of: Duration, n: u32) -> Duration {
     of.checked_div(n).unwrap_or(of)
 }
+
+/// Returns for how long a contact to a voter counts
+pub(crate) fn sure_for(lease: Duration) -> Duration {
+    part(lease, 5).saturating_mul(4)
+}

@@ -6,10 +6,8 @@ use std::net::IpAddr;
 use api::{Problem, ProblemKind};
 use model::{ContainerId, PeerName};
 
+use crate::containers::OUTSIDE;
 use crate::plane::ControlPlane;
-
-/// The id of names for addresses outside the network, which any number of hosts may add
-const EXTERNAL: &str = "weave:extern";
 
 /// Maximum number of problems; the last one counts the rest
 const MAX_PROBLEMS: usize = 5;
@@ -41,7 +39,7 @@ fn duplicates(plane: &ControlPlane) -> BTreeMap<(IpAddr, PeerName), ContainerId>
     // Hosts of version 0.2.0 send no list of their addresses, and pass none on.
     let named = plane.names.state.entries();
     let named = named
-        .filter(|listed| listed.origin != plane.config.name && listed.entry.container.as_str() != EXTERNAL);
+        .filter(|listed| listed.origin != plane.config.name && listed.entry.container.as_str() != OUTSIDE);
     let named = named.map(|listed| (IpAddr::V4(listed.entry.address), listed.origin));
     let with_container = |(address, peer)| Some(((address, peer), holders.container(address)?.clone()));
     let allocated = plane.ipam.iter().flat_map(|ipam| ipam.state.conflicts());

@@ -3,11 +3,12 @@
 use std::net::Ipv4Addr;
 
 use api::{ApiError, ErrorKind, NameRequest, RenameRequest};
+use control::OUTSIDE;
 use model::ContainerId;
 
 use super::container::{container, default_name};
 use super::error::store_error;
-use super::outside_names::{NAME_HOLDERS, OUTSIDE};
+use super::outside_names::NAME_HOLDERS;
 use super::{Attachments, Record, not_attached};
 use api::ipv4_addresses;
 

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use api::ApiError;
-use control::RestoredContainer;
+use control::{OUTSIDE, RestoredContainer};
 use model::ContainerId;
 
 use super::Attachments;
@@ -11,8 +11,6 @@ use super::error::store_error;
 use crate::host_leg::HOST_CONTAINER;
 use crate::store::Slot;
 
-/// Container id for names of addresses outside the network
-pub(super) const OUTSIDE: &str = "weave:extern";
 /// Ids that have names, but no record
 pub(super) const NAME_HOLDERS: [&str; 2] = [OUTSIDE, HOST_CONTAINER];
 

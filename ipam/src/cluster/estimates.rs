@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use model::later;
 
 use super::Cluster;
-use super::liveness::sure_for;
 use crate::configuration::is_quorum;
 use crate::owner::Owner;
+use crate::time::sure_for;
 
 /// The number of [`Timers::settle`](crate::Timers::settle) in which running voters answer a peer that starts
 const ANSWER_TIME: u32 = 3;

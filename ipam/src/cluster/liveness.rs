@@ -16,7 +16,7 @@ use crate::config::Init;
 use crate::configuration::{Configuration, Slot, is_quorum};
 use crate::owner::Owner;
 use crate::record::Record;
-use crate::time::part;
+use crate::time::{part, sure_for};
 
 impl Cluster {
     /// Returns true if the owner cannot be running: it was removed, it left, or its peer lost its state
@@ -167,11 +167,6 @@ impl Cluster {
             && configuration.slot.index == 0
             && matches!(self.config().init, Init::Seed(_))
     }
-}
-
-/// Returns for how long a contact to a voter counts
-pub(super) fn sure_for(lease: Duration) -> Duration {
-    part(lease, 5).saturating_mul(4)
 }
 
 /// Returns until when an owner that began at `since` is too young to have been removed

@@ -110,7 +110,7 @@ pub(super) fn facts(programs: &Programs) -> Result<Facts> {
 pub(super) fn accepted(programs: &Programs, lines: impl IntoIterator<Item = String>) -> Result<Facts> {
     let mut accepted = Facts::new();
     for line in lines {
-        if help(programs, &line)?.is_some() {
+        if programs.help(&line)?.is_some() {
             accepted.insert(line);
         }
     }
@@ -122,7 +122,7 @@ pub(super) fn variables(programs: &Programs) -> Result<Facts> {
     let directory = programs.host.files().join("generated");
     let generate = format!("weavectl generate {}", directory.display());
     let mut names = Facts::new();
-    if help(programs, &generate)?.is_some() {
+    if programs.help(&generate)?.is_some() {
         run(programs.command(&generate)?, DEADLINE)?.ok()?;
         let text = fs::read_to_string(directory.join("weave.conf"))?;
         let settings = text
@@ -137,7 +137,7 @@ pub(super) fn variables(programs: &Programs) -> Result<Facts> {
         );
     }
     for line in PROGRAMS.into_iter().chain(["weavectl launch", "weavectl env"]) {
-        let text = help(programs, line)?.unwrap_or_default();
+        let text = programs.help(line)?.unwrap_or_default();
         let found = text
             .split("[env:")
             .skip(1)
@@ -147,15 +147,9 @@ pub(super) fn variables(programs: &Programs) -> Result<Facts> {
     Ok(names)
 }
 
-/// Returns the help that follows a line; none if the line is refused
-pub(super) fn help(programs: &Programs, line: &str) -> Result<Option<String>> {
-    let finished = run(programs.command(&format!("{line} --help"))?, DEADLINE)?;
-    Ok(finished.ok().ok())
-}
-
 /// Adds the lines of a command and of its subcommands; the flags in `inherited` have lines already
 fn command(programs: &Programs, line: &str, inherited: &[&str], facts: &mut Facts) -> Result<()> {
-    let Some(text) = help(programs, line)? else {
+    let Some(text) = programs.help(line)? else {
         return Ok(());
     };
     facts.insert(line.to_owned());

@@ -102,6 +102,12 @@ impl Programs {
         Ok(Self { host, version })
     }
 
+    /// Returns the help that follows a line; none if the line is refused
+    fn help(&self, line: &str) -> Result<Option<String>> {
+        let finished = run(self.command(&format!("{line} --help"))?, DEADLINE)?;
+        Ok(finished.ok().ok())
+    }
+
     /// Returns the command for a line without quotes; it finds the weaved of this host, and no Docker
     fn command(&self, line: &str) -> Result<Command> {
         let mut words = line.split_whitespace();

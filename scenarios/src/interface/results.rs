@@ -9,7 +9,6 @@ use releases::Facts;
 
 use self::Step::{Code, Output, Usage};
 use super::Programs;
-use super::command_lines::help;
 
 /// A command line; it is part of a fact, so later versions may only add steps
 #[derive(Debug, Clone, Copy)]
@@ -92,7 +91,7 @@ pub(super) fn facts(lab: &mut Lab, programs: &Programs) -> Result<Facts> {
             let (Code(text) | Output(text) | Usage(text)) = step;
             let line = text.replace("ONE", one).replace("TWO", two);
             let finished = run(programs.command(&line)?, DEADLINE)?;
-            let is_unknown = || anyhow::Ok(!finished.status.success() && help(programs, &line)?.is_none());
+            let is_unknown = || anyhow::Ok(!finished.status.success() && programs.help(&line)?.is_none());
             if !matches!(step, Usage(_)) && is_unknown()? {
                 continue;
             }
@@ -113,7 +112,7 @@ pub(super) fn facts(lab: &mut Lab, programs: &Programs) -> Result<Facts> {
     steps("running", RUNNING, &mut facts)?;
     programs.host.launch(&launch)?;
     steps("running", &[Code("weavectl reset")], &mut facts)?;
-    if help(programs, CHECK)?.is_some() {
+    if programs.help(CHECK)?.is_some() {
         programs
             .host
             .launch(&launch.flag("--dns-listen-address=192.0.2.53"))?;
