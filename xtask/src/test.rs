@@ -170,10 +170,12 @@ impl Runs {
             let mut arguments = self.arguments(backend, filters);
             arguments.push(queue.clone());
             arguments.extend(all.then(|| "--all".to_owned()));
-            match in_guest {
-                true => Guest::new(WHOLE_RUN).labeled(&label).run(&self.line(&arguments)),
-                false => run_labeled(Command::new(&self.lab).args(arguments), &label),
+            if !in_guest {
+                return run_labeled(Command::new(&self.lab).args(arguments), &label);
             }
+            // Each system call in the guest wakes another process of this machine, which is faster on the same CPU.
+            threads::pin(number)?;
+            Guest::new(WHOLE_RUN).labeled(&label).run(&self.line(&arguments))
         });
         results.into_iter().collect()
     }

@@ -1,6 +1,8 @@
 //! Work on several threads.
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::unistd::Pid;
 
 /// Calls a function on this number of threads at once, with their numbers from 1 on; returns all results
 pub(crate) fn run<T: Send>(count: usize, work: impl Fn(usize) -> Result<T> + Sync) -> Vec<Result<T>> {
@@ -18,9 +20,32 @@ pub(crate) fn run<T: Send>(count: usize, work: impl Fn(usize) -> Result<T> + Syn
     })
 }
 
+/// Keeps the calling thread and its future children on one CPU, which differs by `number` as far as there are CPUs
+pub(crate) fn pin(number: usize) -> Result<()> {
+    let cpus = allowed_cpus()?;
+    let mut one = CpuSet::new();
+    one.set(cpus[number % cpus.len()])?;
+    sched_setaffinity(Pid::from_raw(0), &one).context("cannot select a CPU")
+}
+
+fn allowed_cpus() -> Result<Vec<usize>> {
+    let allowed = sched_getaffinity(Pid::from_raw(0)).context("cannot read the allowed CPUs")?;
+    let cpus = (0..CpuSet::count()).filter(|cpu| allowed.is_set(*cpu) == Ok(true));
+    Ok(cpus.collect())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pins_only_the_calling_thread() {
+        let before = allowed_cpus().unwrap();
+        let pinned = run(2, |number| pin(number).and_then(|()| allowed_cpus()));
+        let pinned: Vec<_> = pinned.into_iter().flat_map(Result::unwrap).collect();
+        assert_eq!(pinned, [before[1 % before.len()], before[2 % before.len()]]);
+        assert_eq!(allowed_cpus().unwrap(), before);
+    }
 
     #[test]
     fn returns_every_result() {
