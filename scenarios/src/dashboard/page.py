@@ -98,7 +98,8 @@ def main(url, picture, hosts, *wanted):
         first.focus()
         page.keyboard.press("Enter")
         assert page.locator("#details h2").inner_text() == "host2"
-        page.locator("#details ul button").first.press("Enter")
+        neighbors = page.locator("#details ul").get_by_role("button", name=None if is_simulated else "host1")
+        neighbors.first.press("Enter")
         assert "–" in page.locator("#details h2").inner_text()
         page.wait_for_selector("#details .history svg >> nth=1")
         charts = page.locator("#details .history").text_content()
