@@ -247,7 +247,7 @@ fn ensure_log(settings: &Settings, by_systemd: bool) -> Result<()> {
     Ok(())
 }
 
-/// Starts weaved and stores its settings; after a failure, the stored settings are those from before
+/// Starts weaved; after a failure, the stored settings are those from before
 fn start_weaved(settings: &Settings, by_systemd: bool, daemon: &Daemon) -> Result<()> {
     ensure_log(settings, by_systemd)?;
     let environment = settings.environment();
@@ -266,23 +266,35 @@ fn start_weaved(settings: &Settings, by_systemd: bool, daemon: &Daemon) -> Resul
             None => error.context(format!("weaved did not start; its log is {log}")),
         }
     })?;
-    print::text(&format_args!("weaved is running (pid {pid})\n"))?;
+    print::text(&format_args!("weaved is running (pid {pid})\n"))
+}
+
+/// Stores the settings for the next launch; on a full disk, fails only if a setting of the network would be lost
+fn store(settings: &Settings, last: Option<&Record>, by_systemd: bool) -> Result<()> {
     if by_systemd {
         last::discard(&settings.weaved.state_dir);
         return Ok(());
     }
-    last::store(&settings.weaved.state_dir, &environment)
-        .context("the next launch will not know these settings")
+    let stored = last::store(&settings.weaved.state_dir, &settings.environment());
+    match stored.context("the next launch will not know these settings") {
+        Err(error) if !settings.changes_network(last) => {
+            print::warning(&one_line(&error));
+            Ok(())
+        }
+        stored => stored,
+    }
 }
 
-/// Reports on the started weaved, and starts weave-docker
+/// Stores the settings, reports on the started weaved, and starts weave-docker
 fn finish(settings: &Settings, last: Option<&Record>, by_systemd: bool, daemon: &Daemon) -> Result<()> {
+    let stored = store(settings, last, by_systemd);
     if let Some(last) = last {
         print::text(&changes::report(last, settings))?;
     }
     print_security(daemon)?;
     start_docker(settings, daemon, by_systemd)?;
-    targets::print_results(&settings.weaved.peers, daemon)
+    targets::print_results(&settings.weaved.peers, daemon)?;
+    stored
 }
 
 /// Prints a warning if the network has no password or a weak one

@@ -136,6 +136,15 @@ impl Settings {
         self.record.text(&self.flags, &self.variables())
     }
 
+    /// Returns true if a setting of the network differs from the last launch, or without one from its default
+    pub(super) fn changes_network(&self, last: Option<&Record>) -> bool {
+        let kept = |record: &Record| {
+            let kept = record.effective().only(|name| KEPT.contains(&name));
+            (kept.args(), kept.text(PASSWORD).map(str::to_owned))
+        };
+        last.map(kept).unwrap_or_default() != kept(&self.record)
+    }
+
     /// Returns true if weaved gets a password from this launch or from the configuration file
     pub(super) fn has_password(&self) -> bool {
         self.weaved.password_file.is_some() || self.record.effective().has(PASSWORD)

@@ -228,3 +228,19 @@ fn argument() -> impl Strategy<Value = String> {
         "[0-9./:]{1,20}"
     ]
 }
+
+#[test]
+fn only_settings_of_the_network_count_as_its_change() {
+    let first = settings(&["--mtu=1300", "--password=Zq7", "host1"]).unwrap();
+    assert!(first.changes_network(None));
+    assert!(!settings(&["--no-dns", "host1"]).unwrap().changes_network(None));
+    for (arg, is_change) in [
+        ("host2", false),
+        ("--mtu=1300", false),
+        ("--mtu=1400", true),
+        ("--password=other", true),
+    ] {
+        let later = later_settings(&[arg], "", Some(&first.environment()), false).unwrap();
+        assert_eq!(later.changes_network(Some(&first.record)), is_change, "{arg}");
+    }
+}
