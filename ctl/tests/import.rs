@@ -18,7 +18,7 @@ const IDS: [&str; 2] = [
 
 fn file(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../weave-net/tests/files")
+        .join("../core/weave-net/tests/files")
         .join(name)
 }
 

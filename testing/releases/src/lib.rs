@@ -1,0 +1,217 @@
+//! The releases, and snapshots of their interfaces that later versions have to keep; only for tests.
+//!
+//! A snapshot is a directory with the name of the version, which `cargo xtask snapshot` fills from the programs of that
+//! release. It consists of *facts*, such as "weaved accepts `--port=7000`" or "the status has a field `version`", one
+//! in each line. Tests collect the same facts from this version, and [`check`] allows only additions.
+//!
+//! The file `contradictions.txt` of a release lists the facts that the next release gave up.
+#![forbid(unsafe_code)]
+
+pub mod api;
+pub mod metrics;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+
+/// All releases, beginning with the oldest
+pub const ALL: &[Release] = &[
+    Release {
+        version: "0.1.0",
+        commit: "d33e487db7678d00ad26a82816c8d15842153089",
+    },
+    Release {
+        version: "0.2.0",
+        commit: "49a954c299f8be669b0f2cc7ecbbb8db343d2ed5",
+    },
+];
+
+/// The oldest release
+pub const FIRST: Release = ALL[0];
+
+/// The latest release
+pub const LATEST: Release = ALL[ALL.len() - 1];
+
+/// File of a snapshot with the OpenAPI document, which replaces the facts of [`Part::Api`]
+pub const OPENAPI: &str = "openapi.json";
+
+/// Statements about an interface
+pub type Facts = BTreeSet<String>;
+
+/// A release
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Release {
+    /// Version in the changelog
+    pub version: &'static str,
+    /// Commit of its sources
+    pub commit: &'static str,
+}
+
+/// Part of a snapshot
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Part {
+    /// Commands, flags and forms of values that the programs accept
+    CommandLines,
+    /// Environment variables
+    Variables,
+    /// Exit codes of commands, and output that scripts parse
+    Results,
+    /// Routes, and the fields of their requests and responses
+    Api,
+    /// Metrics with their types and labels
+    Metrics,
+}
+
+impl Part {
+    const fn file(self) -> &'static str {
+        match self {
+            Self::CommandLines => "command-lines.txt",
+            Self::Variables => "variables.txt",
+            Self::Results => "results.txt",
+            Self::Api => "api.txt",
+            Self::Metrics => "metrics.txt",
+        }
+    }
+}
+
+/// Fails with the facts of releases that this version lacks
+pub fn check(part: Part, present: &Facts) -> Result<()> {
+    let mut missing = Vec::new();
+    for release in ALL {
+        let promised = release.promised(part)?;
+        missing.extend(
+            promised
+                .difference(present)
+                .map(|fact| format!("{}: {fact}", release.version)),
+        );
+    }
+    ensure!(
+        missing.is_empty(),
+        "this version breaks users of a release; restore these parts of its interface:\n{}",
+        missing.join("\n")
+    );
+    Ok(())
+}
+
+/// Returns the facts that this version has to keep
+pub fn promised(part: Part) -> Result<Facts> {
+    let all = ALL.iter().map(|release| release.promised(part));
+    Ok(all.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
+}
+
+impl Release {
+    /// Returns the release with this version
+    pub fn find(version: &str) -> Result<Self> {
+        let found = ALL.iter().find(|release| release.version == version);
+        found
+            .copied()
+            .with_context(|| format!("no release {version}; add it to {}", file!()))
+    }
+
+    /// Returns the directory of the snapshot
+    pub fn directory(self) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(self.version)
+    }
+
+    /// Adds facts to the snapshot; some exist with one back end only
+    pub fn record(self, part: Part, mut facts: Facts) -> Result<()> {
+        let path = self.directory().join(part.file());
+        if path.exists() {
+            facts.append(&mut lines(&path)?);
+        }
+        let text: String = facts.iter().flat_map(|fact| [fact, "\n"]).collect();
+        fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    fn promised(self, part: Part) -> Result<Facts> {
+        Ok(&self.facts(part)? - &self.contradictions()?)
+    }
+
+    fn facts(self, part: Part) -> Result<Facts> {
+        let document = self.directory().join(OPENAPI);
+        match part == Part::Api && document.exists() {
+            true => Ok(api::described(&serde_json::from_str(&read(&document)?)?)),
+            false => lines(&self.directory().join(part.file())),
+        }
+    }
+
+    fn contradictions(self) -> Result<Facts> {
+        let path = self.directory().join("contradictions.txt");
+        if path.exists() {
+            lines(&path)
+        } else {
+            Ok(Facts::new())
+        }
+    }
+}
+
+fn lines(path: &Path) -> Result<Facts> {
+    let text = read(path)?;
+    let facts = text
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
+    Ok(facts.map(str::to_owned).collect())
+}
+
+fn read(path: &Path) -> Result<String> {
+    fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PARTS: [Part; 5] = [
+        Part::CommandLines,
+        Part::Variables,
+        Part::Results,
+        Part::Api,
+        Part::Metrics,
+    ];
+
+    fn all_facts(release: Release) -> Facts {
+        PARTS
+            .iter()
+            .flat_map(|part| release.facts(*part).unwrap())
+            .collect()
+    }
+
+    #[test]
+    fn accepts_additions_and_names_a_removal() {
+        for part in PARTS {
+            let mut present = promised(part).unwrap();
+            present.insert("something new".to_owned());
+            check(part, &present).unwrap();
+            for release in ALL {
+                let removed = release.promised(part).unwrap().pop_last().unwrap();
+                let error = check(part, &(&present - &Facts::from([removed.clone()]))).unwrap_err();
+                let line = format!("{}: {removed}", release.version);
+                assert!(error.to_string().contains(&line), "{error}");
+            }
+        }
+    }
+
+    /// The list cannot excuse a break of the version in the making.
+    #[test]
+    fn contradictions_are_between_two_releases() {
+        assert_eq!(LATEST.contradictions().unwrap(), Facts::new());
+        for (release, next) in ALL.iter().zip(&ALL[1..]) {
+            let given_up = &all_facts(*release) - &all_facts(*next);
+            let others = &release.contradictions().unwrap() - &given_up;
+            assert_eq!(others, Facts::new(), "{}", release.version);
+        }
+    }
+
+    #[test]
+    fn changelog_has_the_same_releases() {
+        let headings = include_str!("../../../CHANGELOG.md").lines();
+        let versions = headings.filter_map(|line| line.strip_prefix("## ")?.split_once(" - "));
+        let versions: Vec<_> = versions.map(|(version, _date)| version).rev().collect();
+        assert_eq!(
+            versions,
+            ALL.iter().map(|release| release.version).collect::<Vec<_>>()
+        );
+    }
+}

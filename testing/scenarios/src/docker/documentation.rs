@@ -1,0 +1,146 @@
+//! Commands of the documentation, run as printed, on two hosts with systemd and Docker.
+//!
+//! The scenario runs every block `sh` of every page, unless its info string has a reason against it: see the crate
+//! `pages`. The blocks of a page share a shell on each host. A page that does not launch weaved starts with a running
+//! network.
+
+use std::fs;
+use std::path::Path;
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use lab::requirement::Kernel;
+use lab::topology::{ETHERNET, Lab};
+use lab::wait::wait_until;
+use lab::weave::MEETING;
+use pages::{Block, Execution, Page, Place};
+
+use super::units::{import_image, install_docker};
+use crate::scenario::{LIMIT, Scenario};
+use crate::systemd::machine::Machine;
+
+pub(crate) const SCENARIO: Scenario = Scenario {
+    name: "documentation",
+    about: "every command of the documentation works as printed",
+    kernel: Kernel::Own,
+    limit: LIMIT,
+    act,
+};
+
+/// Runs commands in the environment that the last ones of the page left
+const SHELL: &str =
+    "cd /root; [ ! -e /run/session ] || . /run/session; set -e\n$commands\nexport -p > /run/session";
+
+/// Reverts the commands of a page
+const CLEAN: &str = "unset DOCKER_HOST; rm -f /run/session; docker ps -aq | xargs -r docker rm -f; weavectl reset; \
+                     nft delete table inet firewall 2>/dev/null || true";
+
+fn act(lab: &mut Lab) -> Result<()> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let pages = pages::read_all(&root)?;
+    let hosts = lab.hosts(["host1", "host2"])?;
+    lab.segment(&[&hosts[0], &hosts[1]], ETHERNET)?;
+    let names = format!("{} host1\n{} host2\n", hosts[0].address()?, hosts[1].address()?);
+    let mut machines = Vec::new();
+    for host in &hosts {
+        let machine = Machine::boot(host)?;
+        fs::write(Machine::disk(host, "etc/hosts"), &names)?;
+        install_docker(host, &machine)?;
+        machine.run(&["hostname", host.name()])?.ok()?;
+        // The only other directory to which the commands write
+        machine.run(&["mount", "-t", "tmpfs", "memory", "/root"])?.ok()?;
+        machine.run(&["systemctl", "start", "docker"])?.ok()?;
+        import_image(host, &machine)?;
+        machines.push(machine);
+    }
+    let mut count = 0;
+    for page in &pages {
+        count += run_page(&machines, page).with_context(|| page.path.display().to_string())?;
+    }
+    ensure!(count > 0, "no page has commands");
+    println!("{count} blocks of commands");
+    Ok(())
+}
+
+/// Runs the commands of a page, and returns the number of their blocks
+fn run_page(machines: &[Machine], page: &Page) -> Result<usize> {
+    let begun = Instant::now();
+    let mut blocks = Vec::new();
+    for block in &page.blocks {
+        if let Execution::Run(place) = block.execution.clone()? {
+            blocks.push((block, place));
+        }
+    }
+    if blocks.is_empty() {
+        return Ok(0);
+    }
+    if !blocks
+        .iter()
+        .any(|(block, _place)| block.text.contains("weavectl launch"))
+    {
+        for (machine, launch) in machines.iter().zip(["weavectl launch", "weavectl launch host1"]) {
+            machine.run(&["sh", "-c", launch])?.ok()?;
+        }
+    }
+    for (block, place) in &blocks {
+        let (host1, host2) = machines.split_at(1);
+        let chosen = match place {
+            Place::Host1 => host1,
+            Place::Host2 => host2,
+            Place::EachHost => machines,
+        };
+        for machine in chosen {
+            run_block(machine, block)?;
+        }
+    }
+    connected(machines)?;
+    for machine in machines {
+        machine.run(&["sh", "-c", CLEAN])?.ok()?;
+    }
+    println!("{}: {:.1?}", page.path.display(), begun.elapsed());
+    Ok(blocks.len())
+}
+
+/// Hosts on which the page left weaved running are connected
+fn connected(machines: &[Machine]) -> Result<()> {
+    for machine in machines {
+        if !machine.run(&["weavectl", "status"])?.status.success() {
+            return Ok(());
+        }
+    }
+    for machine in machines {
+        wait_until("the hosts are connected", MEETING, || {
+            let listed = machine.run(&["weavectl", "status", "connections"])?.ok()?;
+            Ok(listed.contains(" established "))
+        })?;
+    }
+    Ok(())
+}
+
+fn run_block(machine: &Machine, block: &Block) -> Result<()> {
+    let script = SHELL.replace("$commands", &block.text);
+    let finished = machine.run(&["sh", "-c", &script])?;
+    finished
+        .ok()
+        .with_context(|| format!("the commands in line {}", block.line))
+        .map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::list::runs;
+
+    #[test]
+    fn scenarios_named_by_pages_exist() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        for page in pages::read_all(&root).unwrap() {
+            for block in &page.blocks {
+                if let Ok(Execution::Scenario(name)) = &block.execution {
+                    let exists = runs().any(|run| run.scenario.name == name);
+                    assert!(exists, "{}:{}: {name}", page.path.display(), block.line);
+                }
+            }
+        }
+    }
+}

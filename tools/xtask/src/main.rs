@@ -1,0 +1,163 @@
+//! `cargo xtask`: build, test and setup commands of this project.
+//!
+//! ```text
+//!  demo ─┬─► setup ─► release build ─► three hosts, shown
+//!  test ─┘      └───► build ─► unit tests ─► scenarios: in a guest with Open vSwitch,
+//!  lint                                       and on this machine's own kernel
+//!  docs ───► weavectl generate ─► weave-book ─► website in target/book
+//!  package ─► static programs ─► .deb, .rpm, tarball, container image
+//!  vagrant ─► package ─► virtual machines with Debian's own kernel
+//!  fuzz ───► cargo-fuzz ─► every target for a while
+//!  bench ──► setup ─► release build ─► weave-bench on either kernel ─► one report of both
+//! ```
+#![forbid(unsafe_code)]
+// This program prints its results.
+#![allow(clippy::print_stdout, clippy::print_stderr)]
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use clap::{Parser, Subcommand};
+
+mod apt;
+mod bench;
+mod build;
+mod circles;
+mod command;
+mod demo;
+mod dependencies;
+mod docs;
+mod fuzz;
+mod guest;
+mod language;
+mod lint;
+mod newest;
+mod package;
+mod previous;
+mod purity;
+mod python;
+mod release;
+mod report;
+mod setup;
+mod skips;
+mod snapshot;
+mod stage;
+mod systems;
+mod test;
+mod threads;
+mod vagrant;
+
+use self::guest::{Guest, KernelOf, WHOLE_RUN};
+use self::test::Backend;
+
+/// Set up, test and demonstrate this project
+#[derive(Debug, Parser)]
+#[command(name = "cargo xtask", bin_name = "cargo xtask")]
+struct Args {
+    #[command(subcommand)]
+    task: Task,
+}
+
+#[derive(Debug, Subcommand)]
+enum Task {
+    /// Run three hosts with containers: on kernels with and without Open vSwitch, on each path, encrypted
+    Demo,
+    /// Run unit tests, then every scenario with real hosts
+    #[command(after_help = TEST_EXAMPLES)]
+    Test {
+        /// Run only scenarios whose names contain one of these, and no unit tests
+        #[arg(value_name = "SCENARIO")]
+        scenarios: Vec<String>,
+        /// Include slow scenarios, those about the datapath on the kernels of releases, and a minute of each fuzz
+        /// target
+        #[arg(long, conflicts_with = "scenarios")]
+        all: bool,
+        /// Run scenarios in a virtual machine with the kernel of this release, by default those about the datapath
+        #[arg(long, value_name = "RELEASE", conflicts_with = "all")]
+        kernel_of: Option<KernelOf>,
+        /// Run scenarios only with this back end; default: with both
+        #[arg(long)]
+        backend: Option<Backend>,
+    },
+    /// Measure every path between two hosts, compared with the kernel's own VXLAN
+    Bench(bench::Args),
+    /// Fuzz decoders and state machines with the inputs of peers, users, containers and the kernel
+    Fuzz(fuzz::Args),
+    /// Check formatting, clippy, documentation, and the dependencies of pure crates
+    Lint,
+    /// Build the documentation as a website in target/book
+    Docs,
+    /// Install missing requirements of the demo and the tests
+    Setup,
+    /// Build packages for users in target/package: .deb, .rpm, tarball and container image
+    Package {
+        /// Only these formats
+        #[arg(value_enum)]
+        formats: Vec<package::Format>,
+    },
+    /// Record the interface of a release in testing/releases/VERSION, for the tests of all later versions
+    Snapshot {
+        /// Version of the release, as in testing/releases/src/lib.rs
+        version: String,
+    },
+    /// Run the Vagrant lab: virtual machines of a Debian release with the package
+    Vagrant(vagrant::Args),
+    /// Run a command in a guest with an Open vSwitch kernel
+    Guest {
+        /// Use the kernel of this release, in a virtual machine; default: User Mode Linux
+        #[arg(long, value_name = "RELEASE")]
+        kernel_of: Option<KernelOf>,
+        /// The command
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
+        command: Vec<String>,
+    },
+}
+
+const TEST_EXAMPLES: &str = "\
+Examples:
+  cargo xtask test                      all tests required for a change
+  cargo xtask test --all                also slow scenarios, and fuzzing
+  cargo xtask test mtu restart          scenarios with one of these texts in their names, on both back ends
+  cargo xtask test --kernel-of=trixie   scenarios about the datapath, on the kernel of Debian 13";
+
+fn main() -> ExitCode {
+    let done = match Args::parse().task {
+        Task::Demo => demo::demo(),
+        Task::Test {
+            scenarios,
+            all,
+            kernel_of: None,
+            backend,
+        } => test::test(&scenarios, all, Backend::selected(backend)),
+        Task::Test {
+            scenarios,
+            kernel_of: Some(release),
+            backend,
+            ..
+        } => test::test_on(release, &scenarios, Backend::selected(backend)),
+        Task::Bench(args) => bench::bench(&args),
+        Task::Fuzz(args) => fuzz::fuzz(&args),
+        Task::Lint => lint::lint(),
+        Task::Docs => docs::docs(),
+        Task::Setup => setup::setup_for_tests(&[], false),
+        Task::Package { formats } => package::package(&formats),
+        Task::Snapshot { version } => snapshot::snapshot(&version),
+        Task::Vagrant(args) => vagrant::vagrant(&args),
+        Task::Guest { kernel_of, command } => in_guest(kernel_of, &command),
+    };
+    match done {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("xtask: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn in_guest(kernel_of: Option<KernelOf>, command: &[String]) -> Result<()> {
+    setup::setup()?;
+    let words: Vec<String> = command.iter().map(|word| command::quoted(word)).collect();
+    Guest::new(WHOLE_RUN)
+        .with_kernel_of(kernel_of)
+        .run(&words.join(" "))
+}
