@@ -6,7 +6,7 @@ use link::Links;
 use model::IfName;
 use options::{DEFAULT_RANGE, IpallocRange, WeavedOptions};
 
-use crate::store::{Slot, Store};
+use store::{Slot, Store};
 
 /// Alternative ranges in order of preference; the last two are from RFC 6598 and RFC 2544
 const OTHERS: [&str; 16] = [
@@ -231,8 +231,9 @@ async fn routed(
 
 #[cfg(test)]
 mod tests {
+    use testkit::{on_a_host, sh};
+
     use super::*;
-    use crate::testing::{on_a_host, sh};
 
     fn routes(networks: &[&str]) -> Vec<Routed> {
         let route = |network: &&str| Routed {

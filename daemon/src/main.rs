@@ -8,44 +8,24 @@
 //! datapath; others send and receive packets of the sleeve.
 
 mod address_pool;
-mod app;
 mod attachments;
-mod cipher;
 mod client_disconnect;
-mod connections;
 mod container_side;
-mod control_client;
-mod control_task;
-mod datapath;
-mod dial;
+mod credentials;
 mod dns_server;
-mod filter;
+mod driver;
 mod host_leg;
-mod identity;
 mod kernel_drops;
-mod kernel_traffic;
 mod latency;
 mod link_changes;
-mod metrics;
 mod neighbor_tables;
-mod network;
-mod nft;
 mod own_addresses;
-mod password;
-mod password_variable;
 mod privileges;
 mod reconcile;
-mod repairs;
 mod reset;
-mod rule_changes;
-mod server;
+mod routes;
 mod shutdown;
-mod sleeve;
 mod start;
-mod store;
-mod strays;
-mod subprocess;
-mod switch_drops;
 #[cfg(test)]
 mod testing;
 mod trace;
@@ -55,6 +35,7 @@ use std::process::ExitCode;
 
 use options::{OtherPasswords, PASSWORD, WeavedArgs};
 
+use crate::credentials::{password, password_variable};
 use crate::shutdown::{Ending, Shutdown};
 
 fn main() -> ExitCode {

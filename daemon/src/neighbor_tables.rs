@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use api::ProblemKind;
 use link::NeighborTable;
 
-use crate::repairs::Repairs;
+use service::repairs::Repairs;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Time for which an overflow is reported

@@ -7,7 +7,7 @@ use std::time::Duration;
 use model::ContainerId;
 
 use crate::attachments::Attachments;
-use crate::control_client::ControlClient;
+use crate::driver::control_client::ControlClient;
 use crate::host_leg::{HOST_CONTAINER, HostLeg};
 
 /// Interval of the comparison, which also joins the changes of containers that start together into one message

@@ -9,18 +9,18 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use api::ProblemKind;
+use dataplane::datapath::{Datapath, Devices};
+use dataplane::sleeve::Sleeve;
 use ipnetwork::Ipv4Network;
 use link::{LinkEvent, Links, NamespaceChange, NamespacesWatch, Watch};
 use model::IfName;
+use service::repairs::Repairs;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::address_pool;
 use crate::attachments::{Attachments, Scope};
-use crate::datapath::{Datapath, Devices};
 use crate::host_leg::HostLeg;
-use crate::repairs::Repairs;
-use crate::sleeve::Sleeve;
 use crate::transient::{RETRY, is_transient};
 
 /// Delay after a change, because changes come in bursts

@@ -4,12 +4,12 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Context as _;
+use dataplane::datapath;
 use link::Links;
 use model::IfName;
+use store::Directory;
 
-use crate::datapath;
 use crate::start::TAP;
-use crate::store::Directory;
 
 /// Removes the datapath or bridge with its ports, the TAP, the devices of containers, and the state
 ///
@@ -23,7 +23,7 @@ pub(crate) async fn reset(datapath: &IfName, state_dir: &Path, socket: &Path) ->
     if let Err(error) = crate::host_leg::remove_rules(datapath).await {
         failed.push(error.context("cannot remove the masquerading rules"));
     }
-    if let Err(error) = crate::filter::remove(datapath).await {
+    if let Err(error) = netfilter::filter::remove(datapath).await {
         failed.push(error);
     }
     let others = [state_dir.join(options::LAUNCH_RECORD), socket.to_owned()];

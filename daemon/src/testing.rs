@@ -1,55 +1,12 @@
 //! Helpers for tests of several modules.
 
-use std::cell::RefCell;
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::Once;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use gossip::{Config, Entropy, KernelPath, Mesh, MeshMode, Offer, Passwords, Timers};
-use link::Links;
-use log::{LevelFilter, Log, Metadata, Record};
 use model::{NetworkName, Uid};
-use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, unshare};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use replica::Identity;
-
-thread_local! {
-    static LINES: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
-}
-
-/// Returns the log lines of this thread during `act`, as `LEVEL text`
-pub(crate) fn logged(act: impl FnOnce()) -> Vec<String> {
-    struct ToThread;
-
-    impl Log for ToThread {
-        fn enabled(&self, _metadata: &Metadata<'_>) -> bool {
-            true
-        }
-
-        fn log(&self, record: &Record<'_>) {
-            LINES.with_borrow_mut(|lines| {
-                if let Some(lines) = lines {
-                    lines.push(format!("{} {}", record.level(), record.args()));
-                }
-            });
-        }
-
-        fn flush(&self) {}
-    }
-
-    static INSTALL: Once = Once::new();
-    INSTALL.call_once(|| {
-        log::set_logger(&ToThread).unwrap();
-        log::set_max_level(LevelFilter::Info);
-    });
-    LINES.set(Some(Vec::new()));
-    act();
-    LINES.take().unwrap_or_default()
-}
 
 /// Returns a mesh of one peer
 pub(crate) fn mesh() -> Mesh {
@@ -84,75 +41,4 @@ pub(crate) fn mesh() -> Mesh {
         timers: Timers::default(),
     };
     Mesh::new(config, rng, Instant::now())
-}
-
-/// A directory that is removed when dropped
-pub(crate) struct TempDir(PathBuf);
-
-impl TempDir {
-    pub(crate) fn new(name: &str) -> Self {
-        let dir = std::env::temp_dir().join(format!("weaved-test-{}-{name}", std::process::id()));
-        let _absent = fs::remove_dir_all(&dir);
-        fs::create_dir_all(&dir).unwrap();
-        Self(dir)
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _absent = fs::remove_dir_all(&self.0);
-    }
-}
-
-/// Runs `test` on a host of its own, with network and mount namespaces that end with its thread; needs root
-pub(crate) fn on_a_host<F, Fut>(test: F)
-where
-    F: FnOnce(Links) -> Fut + Send + 'static,
-    Fut: Future<Output = ()>,
-{
-    assert!(nix::unistd::geteuid().is_root(), "this test needs root");
-    let thread = std::thread::spawn(move || {
-        unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).unwrap();
-        let none: Option<&str> = None;
-        mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).unwrap();
-        mount(
-            Some("tmpfs"),
-            "/run",
-            Some("tmpfs"),
-            MsFlags::empty(),
-            Some("size=2m"),
-        )
-        .unwrap();
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .unwrap();
-        runtime.block_on(async {
-            let test = test(Links::open().unwrap());
-            let ended = tokio::time::timeout(Duration::from_secs(60), test).await;
-            ended.expect("ends in time");
-        });
-    });
-    if let Err(panic) = thread.join() {
-        std::panic::resume_unwind(panic);
-    }
-}
-
-/// Returns the output of a command
-#[track_caller]
-pub(crate) fn run(program: &str, arguments: &[&str]) -> String {
-    let output = Command::new(program).args(arguments).output().unwrap();
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{program} {arguments:?}: {error}");
-    String::from_utf8(output.stdout).unwrap()
-}
-
-/// Returns the output of a shell script, which ends at its first error
-#[track_caller]
-pub(crate) fn sh(script: &str) -> String {
-    run("sh", &["-ec", script])
 }

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use api::ipv4_addresses;
 use api::{AddressSpec, Addresses, ApiError};
 use control::AwaitedAddress;
 use ipnetwork::IpNetwork;
 use model::ContainerId;
 
 use super::{Attachments, Record};
-use api::ipv4_addresses;
 
 /// Addresses held for containers that ended
 #[derive(Debug, Default)]

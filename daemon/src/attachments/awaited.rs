@@ -8,9 +8,9 @@ use std::net::Ipv4Addr;
 use control::AwaitedAddress;
 use ipnetwork::IpNetwork;
 use model::ContainerId;
+use store::{Slot, Store, StoreError};
 
 use super::Record;
-use crate::store::{Slot, Store, StoreError};
 
 /// Returns the awaited addresses, and stores them; `gone` are the stored containers without an interface
 pub(super) fn update(

@@ -10,6 +10,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use api::ipv4_addresses;
 use api::{AddressSpec, ApiError, Attached, Endpoint, EndpointRequest, ErrorKind, JoinRequest};
 use ipnetwork::IpNetwork;
 use link::{Attach, LinkEvent, LinkState, Links, NetnsRef, PendingPair, Watch};
@@ -18,7 +19,6 @@ use model::{ContainerId, IfName};
 use super::address_hold::Allocation;
 use super::error::{attach_error, done_but, netns_error, waiting_error};
 use super::{Attachments, Record, chosen, container_if, not_attached, text};
-use api::ipv4_addresses;
 
 /// Time limit for the runtime to name an interface after the move
 const MOVE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -3,7 +3,7 @@
 use api::{ApiError, ErrorKind};
 use link::{AttachError, DetachError, NetnsError, PendingPairError, StepError};
 
-use crate::store::StoreError;
+use store::StoreError;
 
 /// Returns an error with all its causes, on one line
 fn line(error: impl Into<anyhow::Error>) -> String {

@@ -32,10 +32,13 @@ use api::{
 };
 use arc_swap::ArcSwap;
 use control::{AwaitedAddress, RestoredContainer};
+use dataplane::datapath::Datapath;
 use ipnetwork::IpNetwork;
 use link::{Attach, Detach, DetachStep, Links, NetnsRef};
 use model::{ContainerId, IfName, Mac};
 use serde::{Deserialize, Serialize};
+use service::repairs::Repairs;
+use store::{Store, Written};
 use tokio::sync::Mutex;
 
 use self::address_hold::HeldAddresses;
@@ -47,10 +50,7 @@ use self::subnets::DnsClients;
 pub(crate) use self::unrecorded::correct_records;
 pub(crate) use self::watch::watch_links;
 use crate::address_pool::refuse_routed;
-use crate::control_client::ControlClient;
-use crate::datapath::Datapath;
-use crate::repairs::Repairs;
-use crate::store::{Store, Written};
+use crate::driver::control_client::ControlClient;
 
 /// Name of the interface in a container
 const CONTAINER_IF: &str = "ethwe";

@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 
+use api::ipv4_addresses;
 use api::{ApiError, ErrorKind, NameRequest, RenameRequest};
 use control::OUTSIDE;
 use model::ContainerId;
@@ -10,7 +11,6 @@ use super::container::{container, default_name};
 use super::error::store_error;
 use super::outside_names::NAME_HOLDERS;
 use super::{Attachments, Record, not_attached};
-use api::ipv4_addresses;
 
 /// A DNS name to add
 #[derive(Debug)]

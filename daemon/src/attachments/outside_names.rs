@@ -5,11 +5,11 @@ use std::net::Ipv4Addr;
 use api::ApiError;
 use control::{OUTSIDE, RestoredContainer};
 use model::ContainerId;
+use store::Slot;
 
 use super::Attachments;
 use super::error::store_error;
 use crate::host_leg::HOST_CONTAINER;
-use crate::store::Slot;
 
 /// Ids that have names, but no record
 pub(super) const NAME_HOLDERS: [&str; 2] = [OUTSIDE, HOST_CONTAINER];

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use api::{ProblemKind, RepairKind};
+use dataplane::datapath::Devices;
 use ipnetwork::IpNetwork;
 use link::{Attach, AttachError, AttachPlan, LinkKind, LinkState, Links, NamespaceChange, NetnsRef, Step};
 use model::{ContainerId, IfName};
+use service::repairs::Repairs;
 
 use super::locations::Location;
 use super::{Attachments, Record, text};
-use crate::datapath::Devices;
-use crate::repairs::Repairs;
 use crate::transient::is_transient;
 
 /// Containers to check inside

@@ -6,18 +6,18 @@ use std::process::Command;
 use std::time::Instant;
 
 use api::{AddressSpecs, ContainerSpec, Endpoint, EndpointRequest, JoinRequest};
+use control::TopologyRoutes;
+use dataplane::datapath::Kernel;
+use dataplane::datapath::{self, Datapath, DatapathConfig};
 use gossip::Topology;
 use overlay::{FastdpHere, MacTable};
 use serde_json::Value;
+use service::repairs::Repairs;
+use testkit::{on_a_host, run, sh};
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::control_task::Input;
-use crate::datapath::Kernel;
-use crate::datapath::{self, Datapath, DatapathConfig};
-use crate::repairs::Repairs;
-use crate::testing::{mesh, on_a_host, run, sh};
-use control::TopologyRoutes;
+use crate::testing::mesh;
 
 mod endpoint;
 mod limits;
@@ -379,7 +379,7 @@ struct Host {
     datapath: Datapath,
     repairs: Repairs,
     /// Keeps the channel of the datapath open
-    _inputs: mpsc::Receiver<Input>,
+    _inputs: mpsc::Receiver<dataplane::Event>,
 }
 
 impl Host {

@@ -14,10 +14,10 @@ use std::path::Path;
 use api::ContainerSpec;
 use link::{LinkKind, LinkState, Links, NetnsRef};
 use model::IfName;
+use store::Store;
 
 use super::container::{container, default_name};
 use super::{Record, container_if};
-use crate::store::Store;
 
 /// Directory with the names of `ip netns`
 const NAMED: &str = "/run/netns";

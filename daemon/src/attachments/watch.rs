@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use link::{LinkEvent, Links};
 use model::IfName;
+use service::repairs::Repairs;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::Attachments;
-use crate::control_task::Input;
+use crate::driver::control_task::Input;
 use crate::link_changes::LinkChanges;
-use crate::repairs::Repairs;
 
 /// Delay after a change, because changes come in bursts
 const BURST_DELAY: Duration = Duration::from_millis(100);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-use super::ContainerSide;
+use netfilter::container_side::ContainerSide;
 
 /// Minimum interval between two log lines about refused connections
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -60,8 +60,9 @@ impl PortGuard {
 
 #[cfg(test)]
 mod tests {
+    use testkit::logged;
+
     use super::*;
-    use crate::testing::logged;
 
     #[test]
     fn counts_refused_connections_and_logs_them_once_a_minute() {

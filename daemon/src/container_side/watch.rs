@@ -6,11 +6,11 @@ use std::time::Duration;
 use ipnetwork::Ipv4Network;
 use link::{LinkEvent, Links, NetlinkError};
 use model::IfName;
+use netfilter::container_side::ContainerSide;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::ContainerSide;
-use crate::control_task::Input;
+use crate::driver::control_task::Input;
 use crate::link_changes::LinkChanges;
 
 /// Delay after a change: Docker makes several changes at once
@@ -78,8 +78,9 @@ pub(crate) async fn watch(
 
 #[cfg(test)]
 mod tests {
+    use testkit::{on_a_host, run};
+
     use super::*;
-    use crate::testing::{on_a_host, run};
 
     #[test]
     #[cfg_attr(not(has_root), ignore = "needs root")]

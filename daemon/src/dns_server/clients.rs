@@ -10,11 +10,11 @@ use arc_swap::ArcSwap;
 use ipnetwork::{IpNetwork, Ipv4Network};
 use link::{LinkEvent, LinkState, Links};
 use model::IfName;
+use netfilter::container_side::ContainerSide;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use crate::container_side::ContainerSide;
 use crate::link_changes::LinkChanges;
 
 /// Maximum age of the known addresses when an unknown client sends a query, because a change may have been missed
@@ -261,8 +261,9 @@ fn host_addresses(devices: &[LinkState]) -> Vec<HostAddress> {
 
 #[cfg(test)]
 mod tests {
+    use testkit::{on_a_host, sh};
+
     use super::*;
-    use crate::testing::{on_a_host, sh};
 
     fn at(device: &str, network: &str) -> HostAddress {
         HostAddress {

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use api::ipv4_addresses;
 use ipnetwork::IpNetwork;
 use link::{LinkEvent, Links};
 use model::IfName;
@@ -12,7 +13,6 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::link_changes::LinkChanges;
-use api::ipv4_addresses;
 
 /// Standard port of DNS servers
 const DOMAIN_PORT: u16 = 53;
@@ -134,8 +134,9 @@ fn concerns(event: &LinkEvent, bridge: &IfName) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use testkit::{on_a_host, sh};
+
     use super::*;
-    use crate::testing::{on_a_host, sh};
 
     #[test]
     fn listens_on_fixed_and_dynamic_addresses() {

@@ -138,8 +138,9 @@ fn list(servers: &[SocketAddr]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use testkit::TempDir;
+
     use super::*;
-    use crate::testing::TempDir;
 
     #[test]
     fn reads_changed_file_after_a_second() {

@@ -16,16 +16,16 @@ use arc_swap::ArcSwap;
 use ipnetwork::{IpNetwork, Ipv4Network};
 use link::{LinkEvent, Links, NetlinkError, RulesetWatch};
 use model::{IfName, Mac};
+use netfilter::rule_changes::RuleChanges;
 use serde::{Deserialize, Serialize};
+use service::repairs::Repairs;
+use store::{Slot, Store, Written};
 use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 
 use self::nft::NftError;
 use self::rules::Wanted;
 use crate::dns_server::ListenAddresses;
-use crate::repairs::Repairs;
-use crate::rule_changes::RuleChanges;
-use crate::store::{self, Slot, Store, Written};
 
 /// Container id that owns the addresses of this host
 pub(crate) const HOST_CONTAINER: &str = "weave:expose";

@@ -4,8 +4,8 @@ use std::io;
 
 use model::IfName;
 
-use crate::nft::{self, Family, TIMEOUT};
-use crate::subprocess::SubprocessError;
+use netfilter::nft::{self, Family, TIMEOUT};
+use netfilter::subprocess::SubprocessError;
 
 /// Runs a script as one transaction
 pub(super) async fn apply(script: &str) -> Result<(), NftError> {

@@ -5,21 +5,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use control::ControlPlane;
+use dataplane::datapath::Datapath;
 use ipnetwork::Ipv4Network;
 use model::ContainerId;
+use netfilter::container_side::ContainerSide;
+use netfilter::filter::{FilterReconciler, Ports};
 use options::{DnsAddress, DnsOptions, LOCAL_DNS, WeavedOptions};
+use service::repairs::Repairs;
 use tokio::sync::watch;
 
 use super::resources::Resources;
 use super::restore;
 use crate::attachments::Attachments;
-use crate::container_side::{self, ContainerSide, PortGuard};
-use crate::control_client::ControlClient;
-use crate::datapath::Datapath;
+use crate::container_side::{self, PortGuard};
 use crate::dns_server::ListenAddresses;
-use crate::filter::{FilterReconciler, Ports};
+use crate::driver::control_client::ControlClient;
 use crate::host_leg::HostLeg;
-use crate::repairs::Repairs;
 
 /// Time limit for the packet filter: a restart that takes seconds costs paths, and `nft` takes some tens of
 /// milliseconds

@@ -4,14 +4,14 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::thread;
 
+use dataplane::sleeve::UdpSocket;
 use link::Links;
 use model::IfName;
 use options::WeavedOptions;
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::standing::Standing;
-use crate::metrics;
-use crate::sleeve::UdpSocket;
+use crate::routes::metrics;
 
 /// Maximum number of connections that wait to be accepted
 const BACKLOG: u32 = 128;

@@ -24,6 +24,9 @@ use ::dns::Zone;
 use anyhow::Context as _;
 use api::ProblemKind;
 use control::{ControlConfig, ControlPlane, Randomness};
+use dataplane::datapath::{self, Datapath, DatapathConfig, Kernel};
+use dataplane::kernel_traffic::TrafficTimer;
+use dataplane::sleeve::Sleeve;
 use gossip::Entropy;
 use model::Uid;
 use options::{OnOff, WeavedArgs, WeavedOptions};
@@ -31,6 +34,7 @@ use overlay::{FastdpHere, MacTable};
 use rand::rand_core::UnwrapErr;
 use rand::rngs::{StdRng, SysRng};
 use rand::{Rng as _, SeedableRng as _};
+use store::Slot;
 use tokio::sync::{mpsc, watch};
 
 use self::containers::Containers;
@@ -38,17 +42,13 @@ use self::dns::Dns;
 use self::resources::Resources;
 pub(crate) use self::resources::TAP;
 pub(crate) use self::run::Daemon;
-use crate::app::{App, DockerProblems};
-use crate::connections::Connections;
-use crate::control_client::ControlClient;
-use crate::control_task::{Control, INPUT_QUEUE, Input, Queues, REQUEST_QUEUE, unix_ms};
-use crate::datapath::{self, Datapath, DatapathConfig, Kernel};
+use crate::driver::connections::Connections;
+use crate::driver::control_client::ControlClient;
+use crate::driver::control_task::{Control, INPUT_QUEUE, Queues, REQUEST_QUEUE, unix_ms};
 use crate::kernel_drops;
-use crate::kernel_traffic::TrafficTimer;
 use crate::latency::Latencies;
+use crate::routes::app::{App, DockerProblems};
 use crate::shutdown::Shutdown;
-use crate::sleeve::Sleeve;
-use crate::store::Slot;
 use crate::trace::Watches;
 
 /// Maximum number of MAC addresses that the sleeve remembers
@@ -149,7 +149,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         keys: resources.network.keys,
         queries,
         zone,
-        queues: Queues::new([request_queue, heartbeat_queue, input_queue]),
+        queues: Queues::new(request_queue, heartbeat_queue, input_queue),
         inputs_sender: inputs.clone(),
         traffic_timer: TrafficTimer::default(),
     };
@@ -225,7 +225,7 @@ async fn data_plane(
     kernel: Kernel,
     resources: &mut Resources,
     plane: &ControlPlane,
-    heartbeats: &mpsc::Sender<Input>,
+    heartbeats: &mpsc::Sender<dataplane::Event>,
 ) -> anyhow::Result<(Datapath, Sleeve)> {
     let (macs, drops) = (Arc::clone(&config.macs), Arc::clone(&config.drops));
     let strays = Arc::clone(&config.strays);

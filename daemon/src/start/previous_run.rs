@@ -6,7 +6,7 @@ use std::time::Duration;
 use model::{PeerName, Target};
 use serde::{Deserialize, Serialize};
 
-use crate::store::{Slot, Store, StoreError};
+use store::{Slot, Store, StoreError};
 
 /// The previous run
 #[derive(Debug, PartialEq, Eq)]
@@ -96,8 +96,9 @@ impl PreviousRun {
 
 #[cfg(test)]
 mod tests {
+    use testkit::TempDir;
+
     use super::*;
-    use crate::testing::TempDir;
 
     const GRACE: Duration = Duration::from_secs(5);
     const NOW: u64 = 1_000_000;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use dataplane::cipher;
 use fallback_sleeve::Suite;
 use link::Links;
 use model::{IfName, Uid};
@@ -12,17 +13,16 @@ use path::headers::Version;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
 use replica::Identity;
+use store::{Slot, Store};
 
 use super::listeners::Listeners;
 use super::restore::Host;
 use super::standing::Standing;
 use crate::address_pool::AddressPool;
-use crate::cipher;
-use crate::identity::{self, Machine};
-use crate::network::Network;
-use crate::password::password;
-use crate::server::Server;
-use crate::store::{Slot, Store};
+use crate::credentials::identity::{self, Machine};
+use crate::credentials::network::Network;
+use crate::credentials::password::password;
+use crate::routes::server::Server;
 
 /// Device of the sleeve
 pub(crate) const TAP: &str = "weave-sleeve";

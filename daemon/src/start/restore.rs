@@ -13,12 +13,12 @@ use overlay::{FastdpHere, Mode};
 use path::headers::Version;
 use path::mtu::inner_mtu;
 use replica::Identity;
+use store::{Mark, Slot, Store, StoreError};
 
 use super::previous_run::{Launch, PreviousRun};
 use crate::address_pool::AddressPool;
 use crate::attachments::Attachments;
 use crate::host_leg::{HOST_CONTAINER, HostLeg};
-use crate::store::{Mark, Slot, Store, StoreError};
 
 /// Inputs of [`config`] that are not options
 pub(super) struct Host {

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use api::{AddressSpec, ConnectionState, ErrorKind, ExposeRequest};
 use model::IfName;
+use store::{Restored, Slot};
 
 use super::resources::Resources;
-use crate::app::App;
 use crate::attachments;
 use crate::host_leg::Exposure;
-use crate::store::{Restored, Slot};
+use crate::routes::app::App;
 
 /// Pause between attempts
 const RETRY: Duration = Duration::from_secs(1);

@@ -4,8 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::QueryId;
+use dataplane::datapath::Datapath;
+use dataplane::sleeve::Sleeve;
 use link::Links;
 use model::IfName;
+use netfilter::filter::FilterReconciler;
+use store::{Slot, Store};
 use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
 
@@ -13,18 +17,14 @@ use super::containers::Containers;
 use super::dns::Dns;
 use super::listeners::Listeners;
 use super::restored;
-use crate::app::App;
 use crate::attachments;
 use crate::container_side;
-use crate::control_task::{self, Control, Input, unix_ms};
-use crate::datapath::Datapath;
-use crate::filter::FilterReconciler;
+use crate::driver::control_task::{self, Control, Input, unix_ms};
 use crate::neighbor_tables;
 use crate::reconcile::Reconciler;
-use crate::server::Server;
+use crate::routes::app::App;
+use crate::routes::server::Server;
 use crate::shutdown::{Ending, Shutdown};
-use crate::sleeve::Sleeve;
-use crate::store::{Slot, Store};
 use crate::trace;
 
 /// Time limit for the last write, shorter than the time limit of a stop

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use model::ShortId;
 
-use crate::store::{Slot, Store, StoreError};
+use store::{Slot, Store, StoreError};
 
 /// Knowledge of earlier runs that started
 #[derive(Debug)]

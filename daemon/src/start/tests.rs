@@ -2,10 +2,11 @@ use std::fs;
 use std::path::Path;
 use std::sync::mpsc;
 
+use store::Store;
+use testkit::{TempDir, on_a_host};
+
 use super::*;
 use crate::shutdown::Ending;
-use crate::store::Store;
-use crate::testing::{TempDir, on_a_host};
 
 /// Starts and stops weaved on a host of its own; returns the error of the start
 fn run(state: &Path) -> Option<String> {
@@ -42,7 +43,9 @@ fn refuses_a_state_with_any_part_that_cannot_be_read() {
     let sound = TempDir::new("start-sound");
     assert_eq!(run(sound.path()), None);
     // Read from their definitions, so that a new slot is covered.
-    let slots = include_str!("../store/tables.rs").split("Self(\"").skip(1);
+    let slots = include_str!("../../../host/store/src/tables.rs")
+        .split("Self(\"")
+        .skip(1);
     let slots = slots.filter_map(|rest| rest.split('"').next());
     let parts = [
         "ipam space",

@@ -8,14 +8,14 @@
 
 use api::{ApiError, StationTable, TraceAction, TraceDecision, TraceHop, TraceStation};
 use control::{Directory, MacLocation};
+use dataplane::datapath::{Frame, SwitchDecision};
+use dataplane::sleeve::SleeveDryRun;
+use dataplane::switch_drops::reason_of;
 use model::{ContainerId, IfName, Mac, PathKind, PeerName, Vni};
 use overlay::{DropReason, DryRunInput, Inject};
 use serde::{Deserialize, Serialize};
 
-use crate::app::App;
-use crate::datapath::{Frame, SwitchDecision};
-use crate::sleeve::SleeveDryRun;
-use crate::switch_drops::reason_of;
+use crate::routes::app::App;
 
 /// Frame for which a host is asked to decide
 #[derive(Debug, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use api::{ApiError, PeerRef, TraceHost, TraceNext};
 use model::{Mac, PeerName};
 
-use crate::app::App;
+use crate::routes::app::App;
 
 /// Returns the description of a host that does not answer
 pub(super) fn silent(peer: PeerRef, error: String) -> TraceHost {

@@ -11,7 +11,7 @@ use model::PeerName;
 use serde::{Deserialize, Serialize};
 
 use super::Query;
-use crate::app::App;
+use crate::routes::app::App;
 
 /// Number of hosts that are asked at a time
 const AT_ONCE: usize = 32;

@@ -38,8 +38,8 @@ use self::decide::{DecisionQuery, Origin};
 use self::locate::Found;
 use self::settings::SettingsQuery;
 pub(crate) use self::watch::Watches;
-use crate::app::App;
-use crate::control_task::{Input, unix_ms};
+use crate::driver::control_task::{Input, unix_ms};
+use crate::routes::app::App;
 
 /// Maximum number of queries of other hosts that are in progress
 const QUERIES: usize = 16;

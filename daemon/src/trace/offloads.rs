@@ -8,7 +8,7 @@ use control::OffloadProbe;
 use link::OffloadSocket;
 use model::Mac;
 
-use crate::app::App;
+use crate::routes::app::App;
 
 const ROUND: Duration = Duration::from_millis(20);
 /// Time limit, within that of weavectl

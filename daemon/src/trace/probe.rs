@@ -12,7 +12,7 @@ use path::checksum;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 
 use super::{ProbeQuery, internal};
-use crate::app::App;
+use crate::routes::app::App;
 
 /// Time for replies to an ARP request
 const ARP: Duration = Duration::from_millis(200);

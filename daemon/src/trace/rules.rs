@@ -2,10 +2,10 @@
 
 use link::NetnsRef;
 use model::Mac;
+use netfilter::filter;
 
 use super::watch::Counters;
-use crate::app::App;
-use crate::filter;
+use crate::routes::app::App;
 
 impl App {
     /// Returns the counters of this host, and of those of its containers that have one of these MAC addresses

@@ -7,8 +7,8 @@ use link::{Links, NetlinkError, NetnsRef};
 use model::ContainerId;
 use serde::{Deserialize, Serialize};
 
-use crate::app::App;
-use crate::app::switch_audit::port_fault;
+use crate::routes::app::App;
+use crate::routes::app::switch_audit::port_fault;
 
 const IGNORE_ECHOES: &str = "/proc/sys/net/ipv4/icmp_echo_ignore_all";
 

@@ -5,7 +5,7 @@ use anyhow::Result;
 use crate::build::Workspace;
 use crate::command::{cargo, run};
 use crate::stage::Stages;
-use crate::{circles, dependencies, docs, language, purity};
+use crate::{dependencies, docs, language, purity};
 
 /// Runs all checks
 pub(crate) fn lint() -> Result<()> {
@@ -21,8 +21,7 @@ pub(crate) fn lint() -> Result<()> {
     stages.run("language", || language::check(&workspace))?;
     stages.run("spelling", || language::spelling(&workspace))?;
     stages.run("unused dependencies", || dependencies::check(&workspace))?;
-    stages.run("import circles", || circles::check(&workspace))?;
-    stages.run("pure crates", || purity::check(&workspace.root))?;
+    stages.run("pure crates", purity::check)?;
     stages.run("clippy", || {
         run(cargo().args([
             "clippy",

@@ -22,7 +22,6 @@ use clap::{Parser, Subcommand};
 mod apt;
 mod bench;
 mod build;
-mod circles;
 mod command;
 mod demo;
 mod dependencies;

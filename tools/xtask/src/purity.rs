@@ -1,10 +1,6 @@
-//! Check of pure crates: their manifests have no dependencies with I/O, and they share one list of disallowed
-//! methods.
+//! Check of pure crates: their manifests have no dependencies with I/O; `core/clippy.toml` checks their code.
 
-use std::fs;
-use std::path::Path;
-
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 
 use crate::command::{cargo, output};
 
@@ -30,7 +26,7 @@ const PURE: [&str; 14] = [
 const FORBIDDEN: [&str; 7] = ["tokio", "mio", "socket2", "hyper", "nix", "rtnetlink", "neli"];
 
 /// Fails with the disallowed dependencies
-pub(crate) fn check(root: &Path) -> Result<()> {
+pub(crate) fn check() -> Result<()> {
     for name in PURE {
         let tree = output(cargo().args(["tree", "--package", name, "--edges=normal", "--prefix=none"]))?;
         let found = forbidden_in(&tree);
@@ -38,19 +34,6 @@ pub(crate) fn check(root: &Path) -> Result<()> {
             found.is_empty(),
             "{name} is a pure crate and depends on {}",
             found.join(", ")
-        );
-    }
-    let mut lists = PURE.iter().map(|name| {
-        let places = [root.join(name), root.join("core").join(name)];
-        let path = places[usize::from(!places[0].exists())].join("clippy.toml");
-        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
-    });
-    let first = lists.next().context("no pure crates")??;
-    for (list, name) in lists.zip(PURE.iter().skip(1)) {
-        ensure!(
-            list? == first,
-            "{name}/clippy.toml differs from {}/clippy.toml",
-            PURE[0]
         );
     }
     println!("{} are pure", PURE.join(", "));

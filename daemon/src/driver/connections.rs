@@ -1,0 +1,335 @@
+//! TCP connections of the mesh, with a read task and a write task each.
+//!
+//! The read task waits while the control task is behind, so that TCP slows the peer down. The queue of each write task
+//! is bounded, as is their sum; a peer that does not read loses its connection when they are full, which the mesh
+//! handles as any other loss.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use gossip::{ConnId, Disconnect};
+use model::{Bucket, Rate};
+use socket2::SockRef;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::AbortHandle;
+use tokio_util::task::TaskTracker;
+
+use crate::driver::control_task::Input;
+use crate::driver::dial::ShortLived;
+
+/// Maximum number of messages in the queue to one peer; a full table of a large mesh has a few hundred
+const WRITE_QUEUE: usize = 1024;
+/// Maximum size of the queue to one peer: twice the largest table that peers exchange
+const WRITE_QUEUE_BYTES: usize = 32 << 20;
+/// Maximum size of all queues; above it, the connection with the longest queue is closed
+const ALL_QUEUES_BYTES: usize = 48 << 20;
+/// Rate limit for bytes from one peer: the largest table at any speed, then as much as a tenth of a CPU can check; TCP
+/// delays the rest
+const READ: Rate = Rate {
+    per_second: 8e6,
+    burst: 32e6,
+};
+/// Longest delay after a read
+const MAX_READ_DELAY: Duration = Duration::from_secs(1);
+/// Time limit for the acknowledgment of sent data; heartbeats prove only that the data path works
+const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for a closing connection to send its queue
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Size of the queue to one peer, which is also part of the total
+#[derive(Debug)]
+struct Backlog {
+    bytes: AtomicUsize,
+    of_all: Arc<AtomicUsize>,
+}
+
+impl Backlog {
+    fn new(of_all: &Arc<AtomicUsize>) -> Arc<Self> {
+        Arc::new(Self {
+            bytes: AtomicUsize::new(0),
+            of_all: Arc::clone(of_all),
+        })
+    }
+
+    fn add(&self, bytes: usize) {
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.of_all.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    fn subtract(&self, bytes: usize) {
+        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.of_all.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for Backlog {
+    fn drop(&mut self) {
+        self.of_all.fetch_sub(self.bytes(), Ordering::Relaxed);
+    }
+}
+
+/// Queue to the write task of one peer
+#[derive(Debug)]
+struct Writer {
+    sender: mpsc::Sender<Vec<u8>>,
+    backlog: Arc<Backlog>,
+    /// Dropped with this writer, which starts the time limit of the write task
+    _open: oneshot::Sender<()>,
+    tasks: [AbortHandle; 2],
+}
+
+impl Writer {
+    /// Queues bytes; returns false if the queue is full
+    fn send(&self, bytes: Vec<u8>) -> bool {
+        let len = bytes.len();
+        if self.backlog.bytes().saturating_add(len) > WRITE_QUEUE_BYTES {
+            return false;
+        }
+        self.backlog.add(len);
+        let is_sent = self.sender.try_send(bytes).is_ok();
+        if !is_sent {
+            self.backlog.subtract(len);
+        }
+        is_sent
+    }
+}
+
+/// Open connections; their read tasks report to the control task
+#[derive(Debug)]
+pub(crate) struct Connections {
+    writers: BTreeMap<ConnId, Writer>,
+    /// Remote address and start of each outgoing connection
+    dialed: BTreeMap<ConnId, (SocketAddr, Instant)>,
+    short_lived: ShortLived,
+    /// Size of all queues
+    queued: Arc<AtomicUsize>,
+    inputs: mpsc::Sender<Input>,
+    tasks: TaskTracker,
+}
+
+impl Connections {
+    /// Returns an empty set; read tasks send to `inputs`
+    pub(crate) fn new(inputs: mpsc::Sender<Input>) -> Self {
+        Self {
+            writers: BTreeMap::new(),
+            dialed: BTreeMap::new(),
+            short_lived: ShortLived::default(),
+            queued: Arc::default(),
+            inputs,
+            tasks: TaskTracker::new(),
+        }
+    }
+
+    /// Starts the tasks for the connection that the mesh knows as `conn`
+    pub(crate) fn adopt(&mut self, conn: ConnId, stream: TcpStream) {
+        let _best_effort = stream.set_nodelay(true);
+        let _best_effort = SockRef::from(&stream).set_tcp_user_timeout(Some(ACKNOWLEDGE_TIMEOUT));
+        let (reader, writer) = stream.into_split();
+        let (sender, queue) = mpsc::channel(WRITE_QUEUE);
+        let backlog = Backlog::new(&self.queued);
+        let (open, closed) = oneshot::channel();
+        let reading = tokio::spawn(read(conn, reader, self.inputs.clone())).abort_handle();
+        let (reader, waiting) = (reading.clone(), Arc::clone(&backlog));
+        let writing = self.tasks.spawn(async move {
+            // After a failed write, the read task gets the same error and reports it.
+            if write(writer, queue, &waiting, closed).await == Written::All {
+                reader.abort();
+            }
+        });
+        let tasks = [reading, writing.abort_handle()];
+        let writer = Writer {
+            sender,
+            backlog,
+            _open: open,
+            tasks,
+        };
+        self.writers.insert(conn, writer);
+    }
+
+    /// Like [`Connections::adopt`], for an outgoing connection to `remote`
+    pub(crate) fn adopt_dialed(&mut self, conn: ConnId, stream: TcpStream, remote: SocketAddr) {
+        self.dialed.insert(conn, (remote, Instant::now()));
+        self.adopt(conn, stream);
+    }
+
+    /// Returns the addresses whose last outgoing connection ended at once
+    pub(crate) fn short_lived(&self) -> ShortLived {
+        self.short_lived.clone()
+    }
+
+    /// Queues bytes
+    ///
+    /// # Errors
+    ///
+    /// If a queue is full or the connection is closed; the error names the connection that the caller must abort.
+    pub(crate) fn send(&mut self, conn: ConnId, bytes: Vec<u8>) -> Result<(), ConnId> {
+        if !self.writers.get(&conn).is_some_and(|writer| writer.send(bytes)) {
+            return Err(conn);
+        }
+        if self.queued.load(Ordering::Relaxed) <= ALL_QUEUES_BYTES {
+            return Ok(());
+        }
+        let longest = self
+            .writers
+            .iter()
+            .max_by_key(|(_, writer)| writer.backlog.bytes());
+        longest.map_or(Ok(()), |(longest, _)| Err(*longest))
+    }
+
+    /// Closes a connection without sending its queue
+    pub(crate) fn abort(&mut self, conn: ConnId) {
+        if let Some(writer) = self.remove(conn) {
+            writer.tasks.iter().for_each(AbortHandle::abort);
+        }
+    }
+
+    /// Sends the queue of a connection, then closes it
+    pub(crate) fn close(&mut self, conn: ConnId) {
+        self.remove(conn);
+    }
+
+    /// Sends all queues, then closes all connections
+    pub(crate) async fn close_all(mut self) {
+        self.writers.clear();
+        self.tasks.close();
+        self.tasks.wait().await;
+    }
+
+    fn remove(&mut self, conn: ConnId) -> Option<Writer> {
+        if let Some((remote, start)) = self.dialed.remove(&conn) {
+            self.short_lived.ended(remote, start.elapsed());
+        }
+        self.writers.remove(&conn)
+    }
+}
+
+async fn read(conn: ConnId, mut reader: OwnedReadHalf, inputs: mpsc::Sender<Input>) {
+    let mut buffer = vec![0; 16 * 1024];
+    let mut allowance = Bucket::full(READ, Instant::now());
+    let why = loop {
+        tokio::time::sleep_until(allowance.ready_at(0.0, READ).into()).await;
+        match reader.read(&mut buffer).await {
+            Ok(0) => break Disconnect::Eof,
+            Ok(len) => {
+                allowance.charge(len as f64, READ, MAX_READ_DELAY, Instant::now());
+                if inputs
+                    .send(Input::Bytes {
+                        conn,
+                        bytes: buffer[..len].to_vec(),
+                    })
+                    .await
+                    .is_err()
+                {
+                    return;
+                }
+            }
+            Err(_reset) => break Disconnect::Reset,
+        }
+    };
+    let _stopping = inputs.send(Input::Disconnected { conn, why }).await;
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Written {
+    All,
+    Failed,
+}
+
+async fn write(
+    mut writer: OwnedWriteHalf,
+    mut queue: mpsc::Receiver<Vec<u8>>,
+    backlog: &Backlog,
+    closed: oneshot::Receiver<()>,
+) -> Written {
+    let all = async {
+        while let Some(bytes) = queue.recv().await {
+            let result = writer.write_all(&bytes).await;
+            backlog.subtract(bytes.len());
+            if result.is_err() {
+                return Written::Failed;
+            }
+        }
+        let _gone = writer.shutdown().await;
+        Written::All
+    };
+    // A peer that does not read must not occupy memory forever.
+    let flush_limit = async {
+        let _closed = closed.await;
+        tokio::time::sleep(FLUSH_TIMEOUT).await;
+    };
+    tokio::select! {
+        written = all => written,
+        () = flush_limit => Written::All,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::mesh;
+
+    /// Returns a connection to a peer that never reads
+    async fn adopt(connections: &mut Connections, conn: ConnId) -> TcpStream {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let dialed = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (accepted, _) = listener.accept().await.unwrap();
+        connections.adopt(conn, dialed);
+        accepted
+    }
+
+    /// Returns connection ids, which only a mesh can create
+    fn conns(count: u8) -> Vec<ConnId> {
+        let (mut mesh, now) = (mesh(), Instant::now());
+        let address = |last| SocketAddr::from(([192, 0, 2, last], 6783));
+        let accept = |n| mesh.accepted(address(100), address(n), now).unwrap();
+        (0..count).map(accept).collect()
+    }
+
+    #[tokio::test]
+    async fn limits_memory_for_peers_that_do_not_read() {
+        let (inputs, _inputs) = mpsc::channel(10);
+        let mut connections = Connections::new(inputs);
+        let conns = conns(20);
+        let mut peers = Vec::new();
+        for conn in &conns {
+            peers.push(adopt(&mut connections, *conn).await);
+        }
+        let mut given_up = Vec::new();
+        for _piece in 0..40 {
+            for conn in &conns {
+                if let Err(stuck) = connections.send(*conn, vec![0; 1 << 20]) {
+                    connections.abort(stuck);
+                    given_up.push(stuck);
+                }
+                tokio::task::yield_now().await;
+                assert!(connections.queued.load(Ordering::Relaxed) <= ALL_QUEUES_BYTES + (2 << 20));
+            }
+        }
+        assert!(conns.iter().all(|conn| given_up.contains(conn)));
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        assert_eq!(connections.queued.load(Ordering::Relaxed), 0);
+    }
+
+    #[tokio::test]
+    async fn drops_queue_of_a_closed_connection_after_the_time_limit() {
+        let (inputs, _inputs) = mpsc::channel(10);
+        let mut connections = Connections::new(inputs);
+        let conn = conns(1)[0];
+        let _peer = adopt(&mut connections, conn).await;
+        let taken = (0..100).take_while(|_| connections.send(conn, vec![0; 1 << 20]).is_ok());
+        assert!(taken.count() <= WRITE_QUEUE_BYTES >> 20);
+        connections.close(conn);
+        tokio::time::sleep(FLUSH_TIMEOUT + Duration::from_millis(300)).await;
+        assert_eq!(connections.queued.load(Ordering::Relaxed), 0);
+    }
+}

@@ -1,0 +1,479 @@
+//! Requests of other tasks to the control task.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use api::{
+    AddressSpec, Addresses, ApiError, BanRequest, Banned, Connection, ErrorKind, IpamStatus, NameEntry,
+    OwnershipChange, PasswordChanged, Peer, PeerKey, PeersPage,
+};
+use control::{
+    ControlStatus, Directory, IpamRequest, MeshRequest, NamesRequest, Request, RequestId, Response,
+};
+use ipnetwork::{IpNetwork, Ipv4Network};
+use model::{ContainerId, PeerName, Target};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::client_disconnect;
+use crate::credentials::network;
+use crate::driver::control_task::Input;
+
+/// Time limit for an address; the error has the cause of the wait
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time limit for the other voters when this host stops, a part of that for the whole stop
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Extracts the payload of the expected [`Response`]
+macro_rules! expect {
+    ($response:expr, $variant:path) => {
+        match $response {
+            $variant(payload) => Ok(payload),
+            other => Err(unexpected(&other)),
+        }
+    };
+}
+
+/// A client of the control task
+#[derive(Debug, Clone)]
+pub(crate) struct ControlClient {
+    control: mpsc::Sender<Input>,
+    next_id: Arc<AtomicU64>,
+    /// None if address allocation is disabled
+    default_subnet: Option<Ipv4Network>,
+}
+
+impl ControlClient {
+    /// `default_subnet` is none if address allocation is disabled
+    pub(crate) fn new(control: mpsc::Sender<Input>, default_subnet: Option<Ipv4Network>) -> Self {
+        Self {
+            control,
+            next_id: Arc::new(AtomicU64::new(1)),
+            default_subnet,
+        }
+    }
+
+    /// Allocates an address for a container that does not exist yet
+    pub(crate) async fn reserve(&self, spec: AddressSpec) -> Result<IpNetwork, ApiError> {
+        // A container id of its own, so that the address of no other container is returned.
+        let RequestId(number) = self.next_id();
+        let nobody: ContainerId =
+            format!("reserved:{number}")
+                .parse()
+                .map_err(|error: model::ContainerIdError| {
+                    ApiError::new(ErrorKind::Internal, error.to_string())
+                })?;
+        let address = match self.acquire_one(&nobody, spec).await {
+            Ok(address) => address,
+            Err(NotAllocated { error, .. }) => {
+                self.release(&nobody, None).await;
+                return Err(error);
+            }
+        };
+        if client_disconnect::is_disconnected() {
+            self.release(&nobody, None).await;
+            return Err(client_disconnect::error());
+        }
+        if let IpNetwork::V4(address) = address {
+            let to = api::reserved_for(address.ip());
+            self.call(IpamRequest::Transfer { address, to }).await?;
+        }
+        Ok(address)
+    }
+
+    /// Allocates addresses for a container
+    ///
+    /// If one allocation fails, all addresses that the container did not have before are released.
+    pub(crate) async fn acquire(
+        &self,
+        container: &ContainerId,
+        specs: &[AddressSpec],
+        had: &[IpNetwork],
+    ) -> Result<Addresses, ApiError> {
+        let mut got = Vec::new();
+        for spec in specs {
+            match self.acquire_one(container, *spec).await {
+                // A requested address may be equal to one that was allocated in a subnet.
+                Ok(address) if got.contains(&address) => {}
+                Ok(address) => got.push(address),
+                Err(NotAllocated { error, address }) => {
+                    got.extend(address.map(IpNetwork::V4));
+                    self.release_except(container, &got, had).await;
+                    return Err(error);
+                }
+            }
+        }
+        if client_disconnect::is_disconnected() {
+            self.release_except(container, &got, had).await;
+            return Err(client_disconnect::error());
+        }
+        match Addresses::try_from(got.clone()) {
+            Ok(addresses) => Ok(addresses),
+            Err(error) => {
+                self.release_except(container, &got, had).await;
+                Err(ApiError::new(ErrorKind::BadInput, error.to_string()))
+            }
+        }
+    }
+
+    async fn acquire_one(
+        &self,
+        container: &ContainerId,
+        spec: AddressSpec,
+    ) -> Result<IpNetwork, NotAllocated> {
+        let container = container.clone();
+        let request = match spec {
+            AddressSpec::Address(IpNetwork::V4(address)) if self.default_subnet.is_some() => {
+                IpamRequest::Claim { container, address }
+            }
+            AddressSpec::Address(address) => return Ok(address),
+            AddressSpec::DefaultSubnet => IpamRequest::Allocate {
+                container,
+                subnet: None,
+            },
+            AddressSpec::Subnet(subnet) => IpamRequest::Allocate {
+                container,
+                subnet: Some(subnet),
+            },
+        };
+        let response = self.call_and_wait(request).await?;
+        if let Response::AddressNotPersisted { address, error } = response {
+            return Err(NotAllocated {
+                error,
+                address: Some(address),
+            });
+        }
+        Ok(expect!(response, Response::Address).map(IpNetwork::V4)?)
+    }
+
+    /// Releases addresses of a container, except those that it had before
+    pub(crate) async fn release_except(&self, container: &ContainerId, got: &[IpNetwork], had: &[IpNetwork]) {
+        for address in got.iter().filter(|address| !had.contains(address)) {
+            if let IpNetwork::V4(address) = address {
+                self.release(container, Some(address.ip())).await;
+            }
+        }
+    }
+
+    /// Releases an address of a container, or all of them
+    pub(crate) async fn release(&self, container: &ContainerId, address: Option<Ipv4Addr>) {
+        let container = container.clone();
+        let _stopping = self.call(IpamRequest::Release { container, address }).await;
+    }
+
+    /// Keeps an address that a user chose for a container that ended, unless another container needs it
+    pub(crate) async fn keep(&self, container: &ContainerId, address: Ipv4Addr, time: Duration) {
+        let container = container.clone();
+        let _stopping = self
+            .call(IpamRequest::Keep {
+                container,
+                address,
+                time,
+            })
+            .await;
+    }
+
+    /// Releases the addresses that are kept for a container
+    pub(crate) async fn release_kept(&self, container: &ContainerId) {
+        let _stopping = self.call(IpamRequest::ReleaseKept(container.clone())).await;
+    }
+
+    /// Replaces the addresses for which other holders are reported
+    pub(crate) async fn set_own_addresses(&self, own: BTreeMap<IpAddr, ContainerId>) -> Result<(), ApiError> {
+        self.call(IpamRequest::SetOwn(own)).await.map(|_done| ())
+    }
+
+    /// Announces the stop of this host, and waits until the other hosts that vote have a quorum without it
+    pub(crate) async fn prepare_stop(&self) {
+        if tokio::time::timeout(HANDOVER_TIMEOUT, self.call(IpamRequest::PrepareStop))
+            .await
+            .is_err()
+        {
+            log::warn!(
+                "the hosts that vote have not confirmed this stop within {HANDOVER_TIMEOUT:?}; if this host does not \
+                 return, see 'weavectl status' on another one"
+            );
+        }
+    }
+
+    /// Releases addresses of a container and removes their names
+    pub(crate) async fn release_with_names(&self, container: &ContainerId, addresses: &[IpNetwork]) {
+        for address in addresses {
+            if let IpNetwork::V4(address) = address {
+                self.release(container, Some(address.ip())).await;
+                let filter = dns::Filter {
+                    container: Some(container.clone()),
+                    address: Some(address.ip()),
+                    name: None,
+                };
+                // This fails if names are disabled.
+                let _no_names = self.remove_names(filter).await;
+            }
+        }
+    }
+
+    /// Releases all addresses of a removed container and removes its names
+    pub(crate) async fn forget(&self, container: &ContainerId) {
+        self.release(container, None).await;
+        self.forget_names(container).await;
+    }
+
+    /// Removes all names of a container
+    pub(crate) async fn forget_names(&self, container: &ContainerId) {
+        let filter = dns::Filter {
+            container: Some(container.clone()),
+            ..dns::Filter::default()
+        };
+        let _no_names = self.remove_names(filter).await;
+    }
+
+    /// Returns the addresses among `of` that a request names
+    pub(crate) fn select(&self, specs: &[AddressSpec], of: &[IpNetwork]) -> Result<Vec<IpNetwork>, ApiError> {
+        let mut selected = Vec::new();
+        for spec in specs {
+            let subnet = match spec {
+                AddressSpec::Address(address) => {
+                    selected.push(*address);
+                    continue;
+                }
+                AddressSpec::Subnet(subnet) => *subnet,
+                AddressSpec::DefaultSubnet => self.default_subnet.ok_or_else(|| {
+                    ApiError::new(
+                        ErrorKind::NotReady,
+                        "address allocation is disabled on this host, so there is no default subnet",
+                    )
+                })?,
+            };
+            let is_in = |address: &&IpNetwork| match address {
+                IpNetwork::V4(address) => {
+                    address.network() == subnet.network() && address.prefix() == subnet.prefix()
+                }
+                IpNetwork::V6(_) => false,
+            };
+            let before = selected.len();
+            selected.extend(of.iter().filter(is_in));
+            if selected.len() == before {
+                let text = format!("there is no address of {spec}");
+                return Err(ApiError::new(ErrorKind::NotFound, text));
+            }
+        }
+        selected.dedup();
+        Ok(selected)
+    }
+
+    /// Completes the initial allocation of the range
+    pub(crate) async fn prime(&self) -> Result<(), ApiError> {
+        self.call_and_wait(IpamRequest::Prime).await.map(|_done| ())
+    }
+
+    /// Reassigns the addresses of an unreachable peer; returns their number
+    pub(crate) async fn remove_peer(&self, peer: String) -> Result<u64, ApiError> {
+        let response = self.call_and_wait(IpamRequest::RemovePeer(peer)).await?;
+        expect!(response, Response::PeerRemoved)
+    }
+
+    /// Returns the status of the address allocation
+    pub(crate) async fn ipam_status(&self) -> Result<IpamStatus, ApiError> {
+        let status = expect!(self.call(IpamRequest::Status).await?, Response::Ipam)?;
+        status.map(|status| *status).ok_or_else(|| {
+            ApiError::new(
+                ErrorKind::NotReady,
+                "address allocation is disabled on this host (--ipalloc-range is empty)",
+            )
+        })
+    }
+
+    /// Returns the latest changes of address ownership
+    pub(crate) async fn ownership_history(&self) -> Result<Vec<OwnershipChange>, ApiError> {
+        expect!(self.call(IpamRequest::History).await?, Response::OwnershipHistory)
+    }
+
+    /// Adds a name for addresses of a container; returns the new entries
+    pub(crate) async fn add_name(
+        &self,
+        name: String,
+        container: ContainerId,
+        addresses: Vec<Ipv4Addr>,
+    ) -> Result<Vec<NameEntry>, ApiError> {
+        let request = NamesRequest::Add {
+            name,
+            container,
+            addresses,
+        };
+        expect!(self.call(request).await?, Response::NamesAdded)
+    }
+
+    /// Removes all matching names; returns their number
+    pub(crate) async fn remove_names(&self, filter: dns::Filter) -> Result<usize, ApiError> {
+        expect!(
+            self.call(NamesRequest::Remove(filter)).await?,
+            Response::NamesRemoved
+        )
+    }
+
+    /// Returns all names; none if names are disabled
+    pub(crate) async fn names(&self) -> Result<Option<Vec<NameEntry>>, ApiError> {
+        expect!(self.call(NamesRequest::List).await?, Response::Names)
+    }
+
+    /// Returns the names of a container with their addresses; none if names are disabled
+    pub(crate) async fn names_of(
+        &self,
+        container: &ContainerId,
+    ) -> Result<Option<Vec<(String, Ipv4Addr)>>, ApiError> {
+        let request = NamesRequest::OfContainer(container.clone());
+        expect!(self.call(request).await?, Response::ContainerNames)
+    }
+
+    /// Returns the addresses of a name
+    pub(crate) async fn lookup(&self, name: String) -> Result<Vec<Ipv4Addr>, ApiError> {
+        expect!(self.call(NamesRequest::Lookup(name)).await?, Response::Addresses)
+    }
+
+    /// Returns an error if the text is not a valid name
+    pub(crate) async fn check_name(&self, name: &str) -> Result<(), ApiError> {
+        match self.lookup(name.to_owned()).await {
+            Err(error) if error.kind == ErrorKind::BadInput => Err(error),
+            // If names are disabled, all names are accepted.
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Returns the status of the control plane
+    pub(crate) async fn status(&self) -> Result<ControlStatus, ApiError> {
+        expect!(self.call(MeshRequest::Status).await?, Response::Status).map(|status| *status)
+    }
+
+    /// Returns the connections to peers
+    pub(crate) async fn connections(&self) -> Result<Vec<Connection>, ApiError> {
+        expect!(self.call(MeshRequest::Connections).await?, Response::Connections)
+    }
+
+    /// Returns a page of all known peers
+    pub(crate) async fn peers(&self, page: PeersPage) -> Result<Vec<Peer>, ApiError> {
+        expect!(self.call(MeshRequest::Peers(page)).await?, Response::Peers)
+    }
+
+    /// Returns the keys of peer names
+    pub(crate) async fn keys(&self) -> Result<Vec<PeerKey>, ApiError> {
+        expect!(self.call(MeshRequest::Keys).await?, Response::Keys)
+    }
+
+    /// Sends a query to another host, and returns its answer
+    pub(crate) async fn ask(&self, peer: PeerName, query: Vec<u8>) -> Result<Vec<u8>, ApiError> {
+        expect!(self.call(MeshRequest::Ask(peer, query)).await?, Response::Answer)
+    }
+
+    /// Sends a ping of a series on each path to a neighbor
+    pub(crate) async fn ping(&self, peer: PeerName, series: u32) -> Result<(), ApiError> {
+        self.call(MeshRequest::Ping(peer, series)).await.map(drop)
+    }
+
+    /// Returns the results of a series of pings so far; none unless the peer is a neighbor
+    pub(crate) async fn pings(
+        &self,
+        peer: PeerName,
+        series: u32,
+    ) -> Result<Option<Vec<api::PathPing>>, ApiError> {
+        expect!(
+            self.call(MeshRequest::Pings(peer, series)).await?,
+            Response::Pings
+        )
+    }
+
+    /// Returns names, nicknames and short ids of peers
+    pub(crate) async fn directory(&self) -> Result<Directory, ApiError> {
+        expect!(self.call(MeshRequest::Directory).await?, Response::Directory)
+    }
+
+    /// Returns, adds or removes targets, depending on the request
+    pub(crate) async fn targets(&self, request: MeshRequest) -> Result<Vec<Target>, ApiError> {
+        expect!(self.call(request).await?, Response::Targets)
+    }
+
+    /// Refuses or accepts the key of a peer on all hosts
+    pub(crate) async fn ban(&self, request: BanRequest) -> Result<Banned, ApiError> {
+        expect!(self.call(MeshRequest::Ban(request)).await?, Response::Banned)
+    }
+
+    /// Removes all information about an unreachable peer; returns true if the peer was known
+    pub(crate) async fn forget_peer(&self, peer: String) -> Result<bool, ApiError> {
+        expect!(
+            self.call(MeshRequest::ForgetPeer(peer)).await?,
+            Response::PeerForgotten
+        )
+    }
+
+    /// Replaces the password of the network
+    pub(crate) async fn change_password(
+        &self,
+        change: network::KeyChange,
+    ) -> Result<PasswordChanged, ApiError> {
+        let (reply, result) = oneshot::channel();
+        self.send(Input::Password(change, reply)).await?;
+        result.await.map_err(|_dropped| stopping())?
+    }
+
+    /// Sends a request that never waits for other hosts
+    async fn call(&self, request: impl Into<Request>) -> Result<Response, ApiError> {
+        let (reply, result) = oneshot::channel();
+        let id = self.next_id();
+        self.send(Input::Request(id, request.into(), reply)).await?;
+        result.await.map_err(|_dropped| stopping())?
+    }
+
+    /// Sends a request that may wait for other hosts; after a timeout the error has the cause of the wait
+    async fn call_and_wait(&self, request: impl Into<Request>) -> Result<Response, ApiError> {
+        let (reply, mut result) = oneshot::channel();
+        let id = self.next_id();
+        self.send(Input::Request(id, request.into(), reply)).await?;
+        // The disk has less time than other hosts, because the attachment is written to the same disk afterwards.
+        for (limit, timeout) in [
+            (store::WRITE_TIMEOUT, Some(Input::DiskTimeout(id))),
+            (REQUEST_TIMEOUT - store::WRITE_TIMEOUT, None),
+        ] {
+            tokio::select! {
+                result = &mut result => return result.map_err(|_dropped| stopping())?,
+                () = tokio::time::sleep(limit) => {}
+                () = client_disconnect::disconnected() => break,
+            }
+            if let Some(timeout) = timeout {
+                self.send(timeout).await?;
+            }
+        }
+        self.send(Input::RequestTimeout(id)).await?;
+        result.await.map_err(|_dropped| stopping())?
+    }
+
+    async fn send(&self, input: Input) -> Result<(), ApiError> {
+        self.control.send(input).await.map_err(|_closed| stopping())
+    }
+
+    fn next_id(&self) -> RequestId {
+        RequestId(self.next_id.fetch_add(1, Ordering::Relaxed))
+    }
+}
+
+/// No address was allocated, or it was not persisted
+#[derive(Debug)]
+struct NotAllocated {
+    error: ApiError,
+    /// The allocated address, which the caller releases unless the container had it before
+    address: Option<Ipv4Network>,
+}
+
+impl From<ApiError> for NotAllocated {
+    fn from(error: ApiError) -> Self {
+        Self { error, address: None }
+    }
+}
+
+fn unexpected(response: &Response) -> ApiError {
+    ApiError::new(ErrorKind::Internal, format!("unexpected response: {response:?}"))
+}
+
+fn stopping() -> ApiError {
+    ApiError::new(ErrorKind::NotReady, "weaved is stopping")
+}

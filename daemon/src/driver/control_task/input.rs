@@ -1,0 +1,53 @@
+//! Inputs of the control task.
+
+use api::{ApiError, PasswordChanged};
+use control::{QueryId, Request, RequestId, Response};
+use dataplane::Event;
+use gossip::{ConnId, DialId, Disconnect};
+use ipnetwork::IpNetwork;
+use model::Underlay;
+use tokio::net::TcpStream;
+use tokio::sync::oneshot;
+
+use crate::credentials::network;
+
+/// Receiver of the reply to a request
+pub(crate) type Reply<T> = oneshot::Sender<Result<T, ApiError>>;
+
+/// An input of the control task
+#[derive(Debug)]
+pub(crate) enum Input {
+    /// A connection attempt ended
+    Dialed {
+        dial: DialId,
+        result: Result<TcpStream, String>,
+    },
+    /// A peer connected
+    Accepted { stream: TcpStream },
+    /// Bytes arrived on a control connection
+    Bytes { conn: ConnId, bytes: Vec<u8> },
+    /// A control connection ended
+    Disconnected { conn: ConnId, why: Disconnect },
+    /// The switch or the sleeve reports something
+    Dataplane(Event),
+    /// An interface, address or route of this host changed
+    NetworkChanged(Underlay),
+    /// The networks of this host's containers
+    InternalNetworks(Vec<IpNetwork>),
+    /// A request to the control plane
+    Request(RequestId, Request, Reply<Response>),
+    /// The answer to a query of another host
+    Answered(QueryId, Vec<u8>),
+    /// A request has waited long enough for the disk, if it waits for the disk
+    DiskTimeout(RequestId),
+    /// A request has waited long enough
+    RequestTimeout(RequestId),
+    /// A change of the network's password
+    Password(network::KeyChange, Reply<PasswordChanged>),
+}
+
+impl From<Event> for Input {
+    fn from(event: Event) -> Self {
+        Self::Dataplane(event)
+    }
+}

@@ -1,0 +1,277 @@
+//! The switch thread's work: upcalls and messages in; flows and packets out.
+//!
+//! The worker connects [`Switch`], which decides, with the kernel's datapath. It is generic over the kernel's
+//! interface for the sake of its tests.
+
+mod dry_run;
+mod event_loop;
+mod flows;
+mod ports;
+mod status;
+mod traffic;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use control::TopologyRoutes;
+use control::{Fastdp, Path};
+use control::{MacLocation, OutgoingHeartbeat, TrafficMeter};
+use model::{IfName, Mac, PeerName};
+use odp::{Datapath, Dpif, UpcallBuffer, Upcalls};
+use openvswitch_sys::{Action, PortNo, SetTunnel, Ufid};
+use overlay::{Admission, Config, Path as SwitchPath, Place, PortRole, Switch, Tunnel, TunnelFault};
+use tokio::sync::{mpsc, oneshot};
+
+pub(super) use self::ports::{VXLAN_PREFIX, vxlan};
+use super::batch::{Batch, Packet};
+use super::config::DatapathConfig;
+use super::counters::Counters;
+use super::messages::Message;
+use super::moderation::Moderation;
+use super::tunnels::Tunnels;
+use crate::Event;
+use crate::switch_drops::SwitchDrops;
+
+/// Interval of checks of the upcall dispatch, which `ovs-dpctl show` and other programs change
+const DISPATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval of flow dumps, which show the age of flows and changes by other programs
+const DUMP_INTERVAL: Duration = Duration::from_secs(30);
+
+/// State of the switch thread
+pub(super) struct Worker<D, U> {
+    dpif: D,
+    datapath: Datapath,
+    upcalls: Vec<U>,
+    buffer: UpcallBuffer,
+    switch: Switch,
+    routes: TopologyRoutes,
+    control: mpsc::Sender<Event>,
+    tap: IfName,
+    /// Names and roles of all ports
+    ports: BTreeMap<PortNo, (String, PortRole)>,
+    /// The last read of the ports failed
+    are_ports_stale: bool,
+    /// VXLAN ports
+    tunnels: Tunnels,
+    /// Neighbors that may use fastdp
+    fastdp: BTreeMap<PeerName, Fastdp>,
+    /// Paths to the neighbors, chosen by the control task
+    paths: BTreeMap<PeerName, Path>,
+    /// UDP ports last reported to the control task as failing
+    reported_failing: BTreeSet<u16>,
+    /// Neighbors last reported as lacking a VXLAN port for another cause
+    reported_faults: BTreeMap<PeerName, TunnelFault>,
+    csum: bool,
+    /// Changes for the next request to the kernel
+    batch: Batch,
+    drops: Arc<SwitchDrops>,
+    counters: Counters,
+    moderation: Moderation,
+    next_dispatch_check: Instant,
+    next_dump: Instant,
+    traffic: TrafficMeter<Ufid>,
+    next_traffic_read: Instant,
+}
+
+impl<D: Dpif, U: Upcalls> Worker<D, U> {
+    /// Adds the TAP to the datapath, and adopts the ports and flows of an earlier process
+    pub(super) fn new(
+        mut dpif: D,
+        datapath: Datapath,
+        upcalls: Vec<U>,
+        config: &DatapathConfig,
+        routes: TopologyRoutes,
+        control: mpsc::Sender<Event>,
+        now: Instant,
+    ) -> anyhow::Result<Self> {
+        dpif.add_vport(&datapath, &ports::netdev(&config.tap))
+            .with_context(|| format!("cannot put {} on the datapath", config.tap))?;
+        let limits = Config {
+            mtu: config.overlay_mtu,
+            oversize_pid: Some(datapath.action_pid()),
+            ..Config::default()
+        };
+        let macs = Arc::clone(&config.macs);
+        let mut worker = Self {
+            dpif,
+            datapath,
+            upcalls,
+            buffer: UpcallBuffer::new(),
+            switch: Switch::new(limits, Arc::new(routes.clone()), macs, now),
+            routes,
+            control,
+            tap: config.tap.clone(),
+            ports: BTreeMap::new(),
+            are_ports_stale: false,
+            tunnels: Tunnels::new(config.vxlan_port, config.clear_neighbors),
+            fastdp: BTreeMap::new(),
+            paths: BTreeMap::new(),
+            reported_failing: BTreeSet::new(),
+            reported_faults: BTreeMap::new(),
+            csum: config.csum,
+            batch: Batch::default(),
+            drops: Arc::clone(&config.drops),
+            counters: Counters::default(),
+            moderation: Moderation::new(now),
+            next_dispatch_check: now + DISPATCH_INTERVAL,
+            next_dump: now + DUMP_INTERVAL,
+            traffic: TrafficMeter::default(),
+            next_traffic_read: now,
+        };
+        worker
+            .read_ports(now)
+            .context("cannot read the datapath's ports")?;
+        worker
+            .compare_flows(now)
+            .context("cannot read the datapath's flows")?;
+        worker.reconcile_tunnels(now);
+        worker.flush();
+        Ok(worker)
+    }
+
+    fn handle(&mut self, message: Message, now: Instant) {
+        match message {
+            Message::SetFastdp(peer, fastdp) => self.set_fastdp(peer, fastdp, now),
+            Message::SetPath(peer, path) => self.set_path(peer, path, now),
+            Message::SetRoutes(routes) => {
+                self.routes = routes.clone();
+                self.switch.set_routes(Arc::new(routes), now);
+            }
+            Message::SendHeartbeat(heartbeat) => self.send_heartbeat(heartbeat),
+            Message::ReconcileFlows => {
+                log::debug!("reconciling flows from before the restart");
+                self.switch.settle(now);
+                self.reconcile_tunnels(now);
+            }
+            Message::AddPort(device, reply) => respond(reply, self.add_port(&device, now)),
+            Message::RestoreDatapath(reply) => respond(reply, self.restore_datapath(now)),
+            Message::ReadStatus(reply) => respond(reply, self.status()),
+            Message::DumpFlows(reply) => respond(reply, self.dump()),
+            Message::DryRun(frame, reply) => respond(reply, self.dry_run(&frame, now)),
+            Message::ReadTraffic(reply) => {
+                self.read_traffic(now);
+                let _requester_gone = reply.send(self.traffic.totals().clone());
+            }
+            Message::ListMacs(reply) => {
+                let _requester_gone = reply.send(self.macs(now));
+            }
+        }
+        self.take_outputs();
+    }
+
+    fn set_fastdp(&mut self, peer: PeerName, fastdp: Option<Fastdp>, now: Instant) {
+        let admission = match &fastdp {
+            None => Admission::Refused,
+            Some(fastdp) => fastdp.proved.map_or(Admission::Pending, Admission::From),
+        };
+        match fastdp {
+            Some(fastdp) => self.fastdp.insert(peer, fastdp),
+            None => self.fastdp.remove(&peer),
+        };
+        self.reconcile_tunnels(now);
+        self.switch.set_ingress(peer, admission, now);
+    }
+
+    fn set_path(&mut self, peer: PeerName, path: Option<Path>, now: Instant) {
+        match path {
+            Some(path) => self.paths.insert(peer, path),
+            None => self.paths.remove(&peer),
+        };
+        let path = path.and_then(|path| self.switch_path(path));
+        self.switch.set_path(peer, path, now);
+    }
+
+    /// Adds the VXLAN port to a path; returns none while there is no such port
+    fn switch_path(&self, path: Path) -> Option<SwitchPath> {
+        match path {
+            Path::Sleeve => Some(SwitchPath::Sleeve),
+            Path::Fastdp {
+                udp_port,
+                local,
+                remote,
+                mtu,
+            } => self.tunnels.port(udp_port).map(|port| {
+                SwitchPath::Fastdp(Tunnel {
+                    port,
+                    local,
+                    remote,
+                    mtu,
+                    csum: self.csum,
+                })
+            }),
+        }
+    }
+
+    fn send_heartbeat(&mut self, heartbeat: OutgoingHeartbeat) {
+        let OutgoingHeartbeat {
+            peer,
+            vni,
+            udp_port,
+            local,
+            remote,
+            frame,
+        } = heartbeat;
+        let Some(port) = self.tunnels.port(udp_port) else {
+            return log::debug!("heartbeat to {peer} not sent: no VXLAN port for UDP port {udp_port}");
+        };
+        let tunnel = SetTunnel::unfragmented(u32::from(vni).into(), local, remote, self.csum);
+        let actions = vec![Action::SetTunnel(tunnel), Action::Output(port)];
+        self.batch
+            .packets
+            .push(Packet::new(frame, PortNo::LOCAL, actions));
+    }
+
+    fn macs(&self, now: Instant) -> Vec<MacLocation> {
+        let stations = self.switch.stations();
+        stations
+            .map(|(mac, place, seen)| location(mac, place, seen, now))
+            .collect()
+    }
+
+    /// Does periodic work that is due
+    fn housekeeping(&mut self, now: Instant) {
+        if now >= self.next_dispatch_check {
+            self.next_dispatch_check = now + DISPATCH_INTERVAL;
+            self.reconcile_tunnels(now);
+            match self.dpif.restore_dispatch(&self.datapath) {
+                Ok(None) => {}
+                Ok(Some(found)) => {
+                    log::info!("upcall dispatch restored: another program had changed it ({found:?})");
+                }
+                Err(error) => log::error!("cannot set upcall dispatch: {error}"),
+            }
+        }
+        if now >= self.next_dump {
+            self.next_dump = now + DUMP_INTERVAL;
+            if let Err(error) = self.compare_flows(now) {
+                log::error!("cannot read the datapath's flows: {error:#}");
+            }
+        }
+        self.switch.handle_timeout(now);
+        self.take_outputs();
+    }
+
+    fn take_outputs(&mut self) {
+        self.batch.append_outputs(&mut self.switch);
+    }
+}
+
+fn location(mac: Mac, place: Place, seen: Instant, now: Instant) -> MacLocation {
+    MacLocation {
+        mac,
+        peer: match place {
+            Place::Port(_) => None,
+            Place::Peer(id) => Some(id),
+        },
+        seen_ago: Some(now.saturating_duration_since(seen)),
+    }
+}
+
+fn respond<T>(reply: oneshot::Sender<Result<T, String>>, result: anyhow::Result<T>) {
+    let _requester_gone = reply.send(result.map_err(|error| format!("{error:#}")));
+}
+
+#[cfg(test)]
+mod tests;

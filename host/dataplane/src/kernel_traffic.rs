@@ -1,0 +1,68 @@
+//! Frames that the kernel's VXLAN devices have sent, from `/proc/net/dev`.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use crate::datapath::VXLAN_PREFIXES;
+
+/// Minimum time between two reads, less than an interval of keepalives, which wake the control task anyway
+const INTERVAL: Duration = Duration::from_millis(450);
+
+/// Limits the rate of reads
+#[derive(Debug, Default)]
+pub struct TrafficTimer {
+    last_read: Option<Instant>,
+}
+
+impl TrafficTimer {
+    /// Returns true if a read is due, and starts the next interval
+    pub fn take_due(&mut self, now: Instant) -> bool {
+        let is_recent = |at: Instant| now.saturating_duration_since(at) < INTERVAL;
+        let is_due = !self.last_read.is_some_and(is_recent);
+        if is_due {
+            self.last_read = Some(now);
+        }
+        is_due
+    }
+}
+
+/// Returns the number of frames that all VXLAN devices of weaved have sent; none without such a device
+pub fn sent_frames() -> Option<u64> {
+    sent_by_tunnels(&fs::read_to_string("/proc/self/net/dev").ok()?)
+}
+
+/// Returns the sum over all VXLAN devices of weaved; none without such a device
+fn sent_by_tunnels(devices: &str) -> Option<u64> {
+    let sent = devices.lines().filter_map(|line| {
+        let (name, counters) = line.split_once(':')?;
+        let is_tunnel = VXLAN_PREFIXES
+            .iter()
+            .any(|prefix| name.trim().starts_with(prefix));
+        let sent = is_tunnel.then(|| counters.split_whitespace().nth(SENT_FRAMES))??;
+        sent.parse::<u64>().ok()
+    });
+    sent.reduce(u64::wrapping_add)
+}
+
+/// Position after the eight columns for received packets, and the sent bytes
+const SENT_FRAMES: usize = 9;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DEVICES: &str = "\
+Inter-|   Receive                                                |  Transmit
+ face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop fifo colls carrier compressed
+    lo:    9000      10    0    0    0     0          0         0     9000      10    0    0    0     0       0          0
+  eth0: 7000000    9000    0    0    0     0          0         0  5000000    8000    0    0    0     0       0          0
+vxlan-6784:     100       1    0    0    0     0          0         0      700       2    0    0    0     0       0          0
+vxw000000000002:     100       1    0    0    0     0          0         0       30       2    0    0    0     0       0          0
+";
+
+    #[test]
+    fn sums_sent_frames_of_tunnels() {
+        assert_eq!(sent_by_tunnels(DEVICES), Some(4));
+        assert_eq!(sent_by_tunnels(&DEVICES[..DEVICES.find("vxlan").unwrap()]), None);
+    }
+}

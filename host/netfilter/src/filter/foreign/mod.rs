@@ -1,0 +1,293 @@
+//! Keeps rules of other programs, which are meant for routed packets, from harming containers.
+//!
+//! With br_netfilter, frames on a bridge pass the rules for IP, and no bridge can opt out. NAT and connection tracking
+//! have exemptions. A drop in another table is final, so probes detect it, and the host reports the rule.
+//!
+//! ```text
+//!  change of rules ─► survey ─► tables with exemptions ─► probe ─► culprit ─► problem
+//! ```
+
+mod culprit;
+mod probe;
+mod survey;
+mod tables;
+
+use std::io;
+use std::net::Ipv6Addr;
+use std::time::{Duration, Instant};
+
+use api::ProblemKind;
+use ipnetwork::IpNetwork;
+use link::{Links, RulesetWatch};
+use model::IfName;
+use service::repairs::Repairs;
+
+use self::probe::{Prober, Sources};
+use self::survey::Survey;
+use self::tables::Purpose;
+use super::in_force::InForce;
+use super::iptables::Family;
+use crate::nft;
+use crate::rule_changes::RuleChanges;
+use crate::subprocess::SubprocessError;
+
+/// Interval of checks for changes that the kernel does not report
+const INTERVAL: Duration = Duration::from_millis(2500);
+/// Delay after a change, because changes come in bursts
+const BURST_DELAY: Duration = Duration::from_millis(150);
+/// Interval of surveys and probes without a known change
+const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
+/// Delay after a failure
+const RETRY: Duration = Duration::from_secs(15);
+/// Bytes of rules that surveys read in a second on average, so that their cost does not grow with the rules
+const SURVEY_RATE: f64 = 20_000.0;
+
+/// The parts of weaved that the task uses
+#[derive(Debug)]
+pub(super) struct Host {
+    pub(super) links: Links,
+    pub(super) device: IfName,
+    pub(super) is_bridge: bool,
+    /// UDP port of VXLAN
+    pub(super) vxlan: u16,
+    pub(super) own_rules: InForce,
+    pub(super) repairs: Repairs,
+}
+
+/// The task
+#[derive(Debug)]
+pub struct ForeignRules {
+    host: Host,
+    survey: Survey,
+    next_survey: Instant,
+    /// Time to which a change of rules moves the next survey
+    earliest_survey: Instant,
+    /// Names of the legacy tables, whose changes the kernel does not report
+    legacy: String,
+    /// Times before which a table that the kernel refused is not written, in the order of [`Purpose::ALL`]
+    write_at: [Instant; 4],
+    /// Recent sources of IPv6 traffic; none before the first reading
+    ipv6: Option<Vec<Ipv6Addr>>,
+    prober: Option<Prober>,
+    /// Time before which no port for probes is created
+    open_at: Instant,
+    /// Sources of the last probes, if these passed and no rule has changed since
+    passed: Option<Sources>,
+    /// Subnet that is reported as cut off, and the version of the rules that was examined
+    reported: Option<(IpNetwork, u64)>,
+}
+
+impl ForeignRules {
+    pub(super) fn new(host: Host) -> Self {
+        let now = Instant::now();
+        Self {
+            host,
+            survey: Survey::default(),
+            next_survey: now,
+            earliest_survey: now,
+            legacy: String::new(),
+            write_at: [now; 4],
+            ipv6: None,
+            prober: None,
+            open_at: now,
+            passed: None,
+            reported: None,
+        }
+    }
+
+    /// Runs until it is dropped; `addresses` returns those of this host's containers
+    pub async fn run(mut self, addresses: impl Fn() -> Vec<IpNetwork>) {
+        let mut changes = RuleChanges::new(RulesetWatch::of_all);
+        loop {
+            let legacy = Family::ALL.map(Family::legacy_tables).concat();
+            if changes.forget() || legacy != self.legacy {
+                self.legacy = legacy;
+                self.rules_changed();
+            }
+            if Instant::now() >= self.next_survey {
+                self.read_rules().await;
+            }
+            self.write_tables().await;
+            if let Err(error) = self.probe(self.sources(&addresses)).await {
+                log::warn!("cannot test whether the firewall passes frames of containers: {error}");
+                // A port that has worked is replaced at once.
+                if self.prober.take().is_none() {
+                    self.open_at = Instant::now() + AUDIT_INTERVAL;
+                }
+            }
+            let pause = INTERVAL.min(self.next_survey.saturating_duration_since(Instant::now()));
+            if tokio::time::timeout(pause, changes.changed()).await.is_ok() {
+                self.rules_changed();
+                tokio::time::sleep(BURST_DELAY).await;
+            }
+        }
+    }
+
+    fn rules_changed(&mut self) {
+        self.next_survey = self.earliest_survey;
+        self.passed = None;
+    }
+
+    async fn read_rules(&mut self) {
+        self.passed = None;
+        let (usual, least) = match Survey::read(&self.host.device, self.host.vxlan).await {
+            Ok(survey) => {
+                self.survey = survey;
+                let pause = Duration::from_secs_f64(self.survey.bytes as f64 / SURVEY_RATE);
+                (pause.max(AUDIT_INTERVAL), pause)
+            }
+            Err(error) => {
+                log::debug!("cannot read the rules of other programs: nft: {error}");
+                self.survey.assume_the_worst();
+                match error {
+                    SubprocessError::Slow(_) => {
+                        // A host with so many rules has NAT as well.
+                        self.survey.translates = true;
+                        (5 * AUDIT_INTERVAL, 5 * AUDIT_INTERVAL)
+                    }
+                    SubprocessError::Run(_) | SubprocessError::Refused(_) => (RETRY, INTERVAL),
+                }
+            }
+        };
+        (self.next_survey, self.earliest_survey) = (Instant::now() + usual, Instant::now() + least);
+        let table = Purpose::Ipv6.table(&self.host.device);
+        if let Some(listing) = self.survey.own.get_mut(&table)
+            && let Ok(sources) = tables::ipv6_sources(&table).await
+        {
+            if sources.is_empty() && self.ipv6.as_ref() != Some(&sources) {
+                // Only a new table reports the first packet.
+                listing.clear();
+            }
+            self.ipv6 = Some(sources);
+        }
+    }
+
+    /// Returns true if frames of containers pass rules of others that could harm them
+    fn is_at_risk(&self, family: Family) -> bool {
+        self.host.is_bridge
+            && (self.survey.drops || self.survey.translates || !self.legacy.is_empty())
+            && family.filters_bridges()
+    }
+
+    async fn write_tables(&mut self) {
+        let Host { device, vxlan, .. } = &self.host;
+        for (at, purpose) in Purpose::ALL.into_iter().enumerate() {
+            let (table, survey) = (purpose.table(device), &self.survey);
+            let content = match purpose {
+                Purpose::NoNat
+                    if survey.translates && Family::ALL.iter().any(|family| self.is_at_risk(*family)) =>
+                {
+                    let Ok(content) = self.no_nat().await else {
+                        continue;
+                    };
+                    content
+                }
+                Purpose::NoTrack if survey.tracks && !survey.needs_tracking => Some(tables::no_track(*vxlan)),
+                Purpose::Ipv6 if self.is_at_risk(Family::V6) => Some(tables::ipv6_use(device)),
+                Purpose::NoNat | Purpose::NoTrack | Purpose::Ipv6 | Purpose::Trace => None,
+            };
+            let is_intact = match (survey.own.get(&table), &content) {
+                (Some(listing), Some(content)) => tables::is_intact(listing, content),
+                (listing, content) => listing.is_none() && content.is_none(),
+            };
+            if is_intact || Instant::now() < self.write_at[at] {
+                continue;
+            }
+            let written = tables::write(&table, content.as_deref()).await;
+            match (written, content) {
+                (Ok(()), Some(content)) => drop(self.survey.own.insert(table, content)),
+                (Ok(()), None) => drop(self.survey.own.remove(&table)),
+                (Err(error), _) => {
+                    log::debug!("cannot write the table {table}: nft: {error}");
+                    self.write_at[at] = Instant::now() + RETRY;
+                }
+            }
+        }
+    }
+
+    async fn no_nat(&self) -> Result<Option<String>, link::NetlinkError> {
+        let bridge = self.host.links.link(&self.host.device).await?;
+        Ok(bridge.and_then(|bridge| Some(tables::no_nat(&self.host.device, bridge.mac?))))
+    }
+
+    fn sources(&self, addresses: impl Fn() -> Vec<IpNetwork>) -> Sources {
+        let [ipv4, ipv6] = Family::ALL.map(|family| self.is_at_risk(family));
+        let mut addresses = if ipv4 || ipv6 { addresses() } else { Vec::new() };
+        if !addresses.is_empty() && !addresses.iter().any(IpNetwork::is_ipv6) {
+            // Containers may have IPv6 addresses of their own. Link-local ones sort last.
+            let seen = self.ipv6.iter().flatten().min();
+            addresses.extend(seen.and_then(|source| IpNetwork::new((*source).into(), 64).ok()));
+        }
+        addresses.retain(|address| if address.is_ipv4() { ipv4 } else { ipv6 });
+        probe::sources(addresses)
+    }
+
+    /// Sets or clears the problem
+    async fn probe(&mut self, sources: Sources) -> io::Result<()> {
+        if self.legacy.is_empty() && self.passed.as_ref() == Some(&sources) {
+            return Ok(());
+        }
+        self.passed = None;
+        let Host { links, device, .. } = &self.host;
+        if self.prober.is_none()
+            && !sources.is_empty()
+            && Instant::now() >= self.open_at
+            && let Some(bridge) = links.link(device).await.map_err(io::Error::other)?
+        {
+            self.prober = Some(Prober::open(links, &bridge).await?);
+        }
+        let Some(prober) = &self.prober else {
+            self.report(None);
+            return Ok(());
+        };
+        let mut cut = prober.first_cut(&sources).await?;
+        if cut.is_some() && self.reported.is_none() {
+            // The cause may be a new policy, which weaved overrides, or a flush that no survey has seen yet.
+            let table = Purpose::NoNat.table(device);
+            if self.survey.own.contains_key(&table)
+                && let Ok(Some(content)) = self.no_nat().await
+            {
+                let _repeated_after_next_survey = tables::write(&table, Some(&content)).await;
+            }
+            self.host.own_rules.reconcile().await;
+            cut = prober.first_cut(&sources).await?;
+        }
+        let Some((subnet, source)) = cut else {
+            self.passed = Some(sources);
+            self.report(None);
+            return Ok(());
+        };
+        if self.reported != Some((subnet, self.survey.version())) {
+            let cause = culprit::explain(prober, source, device).await;
+            // The rules may have changed meanwhile.
+            if prober.first_cut(&sources).await? == cut {
+                self.report(Some((subnet, cause)));
+            }
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, cut: Option<(IpNetwork, String)>) {
+        self.reported = cut
+            .as_ref()
+            .map(|(subnet, _cause)| (*subnet, self.survey.version()));
+        let problem = cut.map(|(subnet, cause)| format!("containers of {subnet} are cut off by {cause}"));
+        self.host
+            .repairs
+            .set_problem(ProblemKind::Firewall, "firewall", problem);
+    }
+}
+
+/// Removes all tables
+pub(super) async fn remove(device: &IfName) -> Result<(), SubprocessError> {
+    // A host without nftables has no table.
+    let listing = nft::run(&["list", "tables", "inet"], "")
+        .await
+        .unwrap_or_default();
+    for table in Purpose::ALL.map(|purpose| purpose.table(device)) {
+        if listing.split_whitespace().any(|word| word == table) {
+            tables::write(&table, None).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,474 @@
+//! Packet filter of this host for the network: containers cannot reach the ports of weaved, and the outside reaches
+//! containers through an exposed host only as far as the operator allows.
+//!
+//! A table of nftables drops packets; without nftables, chains of `iptables` do. Accepting packets that Docker's
+//! FORWARD policy would drop always needs `iptables`, because a packet must pass all tables.
+
+mod dropping_rules;
+mod foreign;
+mod in_force;
+mod iptables;
+mod nft;
+mod placement;
+mod policy;
+mod ports;
+mod tunnel_guard;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use api::{ExposeTo, PacketFilter, ProblemKind, RepairKind};
+use link::RulesetWatch;
+use model::IfName;
+use service::repairs::Repairs;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+pub use self::dropping_rules::dropped_by_rules;
+use self::foreign::ForeignRules;
+pub use self::in_force::InForce;
+use self::in_force::{Outcome, Requests};
+use self::iptables::{Family, Filter, Wanted};
+use self::placement::{Chain, FORWARD, INPUT};
+use self::policy::{HostState, Rule};
+pub use self::ports::Ports;
+pub use self::tunnel_guard::{Accepted, TunnelGuard, TunnelSources};
+use crate::container_side::ContainerSide;
+use crate::rule_changes::RuleChanges;
+use crate::subprocess::SubprocessError;
+
+/// Delay after a change: Docker makes dozens of changes when it starts
+const BURST_DELAY: Duration = Duration::from_millis(100);
+/// Interval of checks for changes that the kernel does not report: legacy rules, and loading of br_netfilter
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval of checks of rules whose changes the kernel reports
+const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Status of the packet filter
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FilterStatus {
+    pub filter: PacketFilter,
+    /// Reason if no filter is active, or not the one that VXLAN devices need
+    pub error: Option<String>,
+}
+
+/// Writes the rules, and restores them after changes by other programs
+#[derive(Debug)]
+pub struct FilterReconciler {
+    device: IfName,
+    is_bridge: bool,
+    has_names: bool,
+    ports: Ports,
+    container_side: watch::Receiver<Arc<ContainerSide>>,
+    exposed: watch::Receiver<Option<ExposeTo>>,
+    tunnels: Option<Tunnels>,
+    repairs: Repairs,
+    status: watch::Sender<FilterStatus>,
+    table: Table,
+    /// Chains of the usual program
+    filters: [Chains; 2],
+    /// Chains of the legacy program, on a host with both tables
+    legacy_filters: [Chains; 2],
+    has_warned: bool,
+    requests: Requests,
+    /// Time of the failure of the table after which its earlier version was removed
+    cleared_at: Option<Instant>,
+}
+
+/// Chains of weaved for one IP version
+#[derive(Debug)]
+struct Chains {
+    filter: Filter,
+    /// Last written chains, with the time of the last check
+    checked: Option<(Vec<Wanted>, Instant)>,
+}
+
+/// Sources of VXLAN packets on a host whose bridge has tunnels
+#[derive(Debug)]
+struct Tunnels {
+    guard: TunnelGuard,
+    required: watch::Receiver<TunnelSources>,
+}
+
+/// The nftables table as last written
+#[derive(Debug, Default)]
+struct Table {
+    rules: [Vec<Rule>; 2],
+    tunnels: Option<TunnelSources>,
+    /// Expected listing; none if it is unknown
+    listed: Option<String>,
+    /// Reason if the table could not be written
+    error: Option<String>,
+    /// Time of the last check or failure
+    checked_at: Option<Instant>,
+}
+
+/// Changes that the kernel has reported
+#[derive(Debug, Clone, Copy, Default)]
+struct Reported {
+    table: bool,
+    chains: bool,
+}
+
+impl FilterReconciler {
+    /// Returns a reconciler for this device, which may be a bridge, with or without tunnels; `has_names` is set if
+    /// containers use the DNS server of this host
+    pub fn new(
+        device: IfName,
+        (is_bridge, tunnels): (bool, Option<TunnelGuard>),
+        has_names: bool,
+        ports: Ports,
+        container_side: watch::Receiver<Arc<ContainerSide>>,
+        exposed: watch::Receiver<Option<ExposeTo>>,
+        repairs: Repairs,
+    ) -> Self {
+        let status = FilterStatus {
+            filter: PacketFilter::None,
+            error: None,
+        };
+        Self {
+            device,
+            is_bridge,
+            has_names,
+            ports,
+            container_side,
+            exposed,
+            tunnels: tunnels.map(|guard| Tunnels {
+                required: guard.required(),
+                guard,
+            }),
+            repairs,
+            status: watch::Sender::new(status),
+            table: Table::default(),
+            filters: Family::ALL.map(|family| Chains::new(Filter::new(family))),
+            legacy_filters: Family::ALL.map(|family| Chains::new(Filter::legacy(family))),
+            has_warned: false,
+            requests: Requests::new(),
+            cleared_at: None,
+        }
+    }
+
+    /// Returns a receiver for the status
+    pub fn status(&self) -> watch::Receiver<FilterStatus> {
+        self.status.subscribe()
+    }
+
+    /// Returns a handle that waits for the rules
+    pub fn in_force(&self) -> InForce {
+        self.requests.handle(self.container_side.clone())
+    }
+
+    /// Returns the task that deals with the rules of other programs
+    pub fn foreign_rules(&self, links: link::Links) -> ForeignRules {
+        ForeignRules::new(foreign::Host {
+            links,
+            device: self.device.clone(),
+            is_bridge: self.is_bridge,
+            vxlan: self.ports.vxlan,
+            own_rules: self.in_force(),
+            repairs: self.repairs.clone(),
+        })
+    }
+
+    /// Writes the rules before any client can connect; [`Self::run`] completes a cancelled call
+    pub async fn apply(&mut self) {
+        self.reconcile(Reported::default()).await;
+    }
+
+    /// Restores the rules until `stop`
+    pub async fn run(mut self, stop: CancellationToken) {
+        let device = self.device.clone();
+        let own = Chain::ALL.map(|chain| chain.name(&device));
+        let names = [&own[..], &[FORWARD, INPUT].map(str::to_owned)].concat();
+        let mut table = RuleChanges::new(|| RulesetWatch::of_table(device.as_str()));
+        let mut chains = RuleChanges::new(|| RulesetWatch::of_chains("filter", &names));
+        // Changes may precede the watches.
+        let mut reported = Reported {
+            table: true,
+            chains: true,
+        };
+        loop {
+            let outcome = self.reconcile(std::mem::take(&mut reported)).await;
+            self.requests.reply(&outcome);
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = tokio::time::sleep(CHECK_INTERVAL) => {}
+                () = self.requests.wait() => {}
+                // A sender that was dropped means that weaved is stopping.
+                result = self.container_side.changed() => if result.is_err() { return },
+                result = self.exposed.changed() => if result.is_err() { return },
+                () = required(&mut self.tunnels) => {}
+                () = table.changed() => reported.table = true,
+                () = chains.changed() => reported.chains = true,
+            }
+            if reported.table || reported.chains {
+                tokio::time::sleep(BURST_DELAY).await;
+            }
+            reported.table |= table.forget();
+            reported.chains |= chains.forget();
+        }
+    }
+
+    async fn reconcile(&mut self, reported: Reported) -> Outcome {
+        let container_side = Arc::clone(&self.container_side.borrow_and_update());
+        let exposed = self.exposed.borrow_and_update().clone();
+        let device = self.device.clone();
+        let host = HostState {
+            device: &device,
+            container_side: &container_side,
+            exposed: exposed.as_ref(),
+        };
+        let table = self.reconcile_table(&host, reported.table).await;
+        let by_table = table.is_ok();
+        let mut filtered = Ok(());
+        let mut outcome = Outcome::default();
+        for (chains, legacy) in self.filters.iter_mut().zip(&mut self.legacy_filters) {
+            let family = chains.filter.family();
+            let write = Write {
+                device: &device,
+                ports: self.ports,
+                repairs: &self.repairs,
+            };
+            let wanted = |by_table| wanted(&host, family, (self.is_bridge, self.has_names), by_table);
+            let result = chains.reconcile(&write, wanted(by_table), reported.chains).await;
+            if chains.filter.has_second_table() {
+                // The usual chains protect weaved, so these only accept what others would drop.
+                let result = legacy.reconcile(&write, wanted(true), reported.chains).await;
+                outcome.add(&legacy.filter, &result);
+            } else {
+                legacy.checked = None;
+            }
+            outcome.add(&chains.filter, &result);
+            // A host may have no IPv6.
+            if family == Family::V4 {
+                filtered = result;
+            }
+        }
+        // Beside the chains, a table that cannot be replaced would drop packets by outdated rules.
+        if !by_table && filtered.is_ok() && self.cleared_at != self.table.checked_at {
+            self.cleared_at = self.table.checked_at;
+            if let Err(error) = nft::remove(&device).await {
+                log::debug!("cannot remove the outdated table {device}: {error}");
+            }
+        }
+        let status = match (table, filtered) {
+            (Ok(()), _) => FilterStatus {
+                filter: PacketFilter::Nftables,
+                error: None,
+            },
+            (Err(nft), Ok(())) => FilterStatus {
+                filter: PacketFilter::Iptables,
+                // Without VXLAN devices, nftables may be absent.
+                error: self.tunnels.is_some().then(|| format!("nft: {nft}")),
+            },
+            (Err(nft), Err(iptables)) => FilterStatus {
+                filter: PacketFilter::None,
+                error: Some(format!("nft: {nft}; iptables: {iptables}")),
+            },
+        };
+        if let (PacketFilter::None, Some(error)) = (status.filter, &status.error) {
+            outcome.add_missing_filter(error);
+        }
+        self.set_status(status);
+        outcome
+    }
+
+    fn set_status(&mut self, status: FilterStatus) {
+        if let Some(error) = &status.error
+            && status.filter == PacketFilter::None
+            && !self.has_warned
+        {
+            self.has_warned = true;
+            log::warn!(
+                "no packet filter protects the ports of weaved from containers, only weaved itself refuses them: install \
+                nftables or iptables ({error})"
+            );
+        }
+        self.status.send_if_modified(|last| {
+            let differs = *last != status;
+            if differs {
+                let error = status.error.as_ref();
+                let error = error.map(|error| format!(" ({error})")).unwrap_or_default();
+                log::info!("packet filter for {}: {:?}{error}", self.device, status.filter);
+                *last = status;
+            }
+            differs
+        });
+    }
+
+    /// Writes the table if it differs from the wanted one
+    async fn reconcile_table(&mut self, host: &HostState<'_>, is_reported: bool) -> Result<(), String> {
+        let rules = [policy::input(host), policy::forward(host, self.is_bridge)];
+        let tunnels = self
+            .tunnels
+            .as_mut()
+            .map(|tunnels| tunnels.required.borrow_and_update().clone());
+        let table = &mut self.table;
+        let interval = match &table.error {
+            // VXLAN devices wait for the rules.
+            Some(_) if tunnels.is_some() => CHECK_INTERVAL,
+            Some(_) | None => AUDIT_INTERVAL,
+        };
+        let is_due = is_reported || table.checked_at.is_none_or(|at| at.elapsed() >= interval);
+        let is_wanted = rules == table.rules && tunnels == table.tunnels;
+        if is_wanted && !is_due {
+            return match &table.error {
+                None => Ok(()),
+                Some(error) => Err(error.clone()),
+            };
+        }
+        table.checked_at = Some(Instant::now());
+        let is_intact = is_wanted
+            && table.listed.is_some()
+            && nft::table(&self.device)
+                .await
+                .is_ok_and(|listed| listed == table.listed);
+        if is_intact {
+            return Ok(());
+        }
+        if is_wanted && table.listed.is_some() {
+            let subject = format_args!("nftables table {}", self.device);
+            self.repairs
+                .done(RepairKind::PacketFilter, subject, "was changed");
+        }
+        if let Some(Tunnels { guard, .. }) = &self.tunnels {
+            guard.save_dropped(&self.device).await;
+        }
+        let [input, forward] = &rules;
+        let listed = nft::apply(&self.device, self.ports, [input, forward], tunnels.as_ref()).await;
+        if let Some(Tunnels { guard, .. }) = &self.tunnels {
+            let sources = tunnels.clone().filter(|_sources| listed.is_ok());
+            guard.accept(Accepted {
+                sources: sources.unwrap_or_default(),
+                has_failed: listed.is_err(),
+            });
+            let problem = listed.as_ref().err().map(|error| {
+                format!("nft refuses the rules for VXLAN, so new tunnels wait; they need nft 0.9.8 or later: {error}")
+            });
+            self.repairs
+                .set_problem(ProblemKind::KernelPath, "no kernel path", problem);
+        }
+        table.rules = rules;
+        table.tunnels = tunnels;
+        match listed {
+            Ok(listed) => {
+                if listed.is_none() {
+                    table.checked_at = None;
+                }
+                table.listed = listed;
+                table.error = None;
+                Ok(())
+            }
+            Err(error) => {
+                table.listed = None;
+                let error = error.to_string();
+                table.error = Some(error.clone());
+                Err(error)
+            }
+        }
+    }
+}
+
+/// Returns the wanted chains for one IP version; `by_table` is set if the nftables table protects weaved
+fn wanted(
+    host: &HostState<'_>,
+    family: Family,
+    (is_bridge, has_names): (bool, bool),
+    by_table: bool,
+) -> Vec<Wanted> {
+    let bridged = is_bridge && family.filters_bridges();
+    let rules = |chain| match chain {
+        Chain::Input if !by_table => policy::input(host),
+        Chain::Forward if !by_table => policy::only_drops(policy::forward(host, bridged)),
+        // Containers use only IPv4 addresses of the DNS server.
+        Chain::Dns if has_names && family == Family::V4 => policy::dns_queries(host),
+        Chain::Bridged if bridged => vec![policy::between_containers(host)],
+        Chain::Exposed if host.exposed.is_some() => policy::forward(host, false),
+        Chain::Input | Chain::Forward | Chain::Dns | Chain::Bridged | Chain::Exposed => Vec::new(),
+    };
+    Chain::ALL
+        .map(|chain| Wanted {
+            chain,
+            rules: rules(chain),
+        })
+        .into()
+}
+
+/// Context of writing chains
+struct Write<'a> {
+    device: &'a IfName,
+    ports: Ports,
+    repairs: &'a Repairs,
+}
+
+impl Chains {
+    const fn new(filter: Filter) -> Self {
+        Self {
+            filter,
+            checked: None,
+        }
+    }
+
+    /// Writes the chains if they differ from the wanted ones
+    ///
+    /// Checks are rare, because running a program costs more than all other work on an idle host.
+    async fn reconcile(
+        &mut self,
+        write: &Write<'_>,
+        wanted: Vec<Wanted>,
+        is_reported: bool,
+    ) -> Result<(), SubprocessError> {
+        let filter = &mut self.filter;
+        if let Some((last, checked)) = &self.checked
+            && *last == wanted
+        {
+            let is_empty = wanted.iter().all(|wanted| wanted.rules.is_empty());
+            let is_unchanged = filter.reports_changes() && !is_reported;
+            if is_empty || (is_unchanged && checked.elapsed() < AUDIT_INTERVAL) {
+                return Ok(());
+            }
+        }
+        match filter.reconcile(write.device, write.ports, &wanted).await {
+            Ok(was_damaged) => {
+                if was_damaged {
+                    let subject = format_args!("{:?} rules of {}", filter.family(), write.device);
+                    write
+                        .repairs
+                        .done(RepairKind::PacketFilter, subject, "were changed");
+                }
+                self.checked = Some((wanted, Instant::now()));
+                Ok(())
+            }
+            Err(error) => {
+                log::debug!("{:?}: {error}", filter.family());
+                self.checked = None;
+                Err(error)
+            }
+        }
+    }
+}
+
+/// Removes all rules from a host that leaves the network
+pub async fn remove(device: &IfName) -> anyhow::Result<()> {
+    use anyhow::Context as _;
+
+    nft::remove(device)
+        .await
+        .context("cannot remove the nftables rules")?;
+    foreign::remove(device)
+        .await
+        .context("cannot remove the exemptions from the rules of others")?;
+    iptables::remove(device)
+        .await
+        .context("cannot remove the iptables rules")
+}
+
+/// Waits for other sources of VXLAN packets; forever on a host without them
+async fn required(tunnels: &mut Option<Tunnels>) {
+    if let Some(tunnels) = tunnels
+        && tunnels.required.changed().await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
+}

@@ -1,0 +1,49 @@
+//! Sets that may be large: each element is the end of a key, so that a change writes only the difference.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::image::{Key, bytes};
+use super::{Slot, Store, StoreError, Written};
+
+impl Store {
+    /// Returns the elements of a set
+    pub fn set<T: DeserializeOwned>(&self, slot: Slot) -> Result<Vec<T>, StoreError> {
+        let entries = self.entries(|key| element(slot, key).is_some());
+        let parse = |key| self.parse(key, element(slot, key).unwrap_or_default().as_bytes());
+        entries.iter().map(|(key, _empty)| parse(key)).collect()
+    }
+
+    /// Replaces the elements of a set
+    pub fn put_set<T: Serialize>(&self, slot: Slot, elements: &[T]) -> Written {
+        let key = |element| {
+            Ok(Key::Value(format!(
+                "{}/{}",
+                slot.name(),
+                serde_json::to_string(element)?
+            )))
+        };
+        let mut new: BTreeSet<Key> = match elements.iter().map(key).collect() {
+            Ok(keys) => keys,
+            Err(error) => return self.unwritable(&error),
+        };
+        let mut changes = Vec::new();
+        for (key, _empty) in self.entries(|key| element(slot, key).is_some()) {
+            if !new.remove(&key) {
+                changes.push((key, None));
+            }
+        }
+        changes.extend(new.into_iter().map(|key| (key, Some(bytes(Vec::new())))));
+        self.change(changes)
+    }
+}
+
+/// Returns the element of this set that a key stands for, in JSON
+fn element(slot: Slot, key: &Key) -> Option<&str> {
+    match key {
+        Key::Value(name) => name.strip_prefix(slot.name())?.strip_prefix('/'),
+        Key::Attachment(_) | Key::Part(_) | Key::Address(_) => None,
+    }
+}

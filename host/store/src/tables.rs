@@ -1,0 +1,87 @@
+//! Tables and values of the state file.
+
+use redb::TableDefinition;
+
+use super::image::Key;
+
+/// Values by name, in JSON except for secrets
+pub(super) const VALUES: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("values");
+/// Attached containers by id, in JSON
+pub(super) const ATTACHMENTS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("attachments");
+
+/// Parts of the address allocation's state by name, in the format of `ipam`
+pub(super) const IPAM: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("ipam");
+/// Containers by address, in JSON
+pub(super) const ADDRESSES: TableDefinition<'_, u32, &[u8]> = TableDefinition::new("addresses");
+
+/// Version of this format
+pub(super) const FORMAT: u32 = 2;
+
+/// Name of a stored value
+#[derive(Debug, Clone, Copy)]
+pub struct Slot(&'static str);
+
+impl Slot {
+    /// 32 bytes: the private key
+    pub const IDENTITY: Self = Self("identity");
+    /// `PeerName`: name of a peer whose key was migrated, and no longer yields the name
+    pub const NAME: Self = Self("name");
+    /// `Machine`: machine on which the key was created
+    pub const MACHINE: Self = Self("machine");
+    /// `u64`: epoch of the latest run
+    pub const EPOCH: Self = Self("epoch");
+    /// `ShortId`
+    pub const SHORT_ID: Self = Self("short-id");
+    /// `Vec<Target>`
+    pub const TARGETS: Self = Self("targets");
+    /// `Given`: peers and discovery option of the last command line
+    pub const GIVEN: Self = Self("given");
+    /// `Vec<(PeerName, SocketAddr)>`: neighbors whose paths are held through a restart
+    pub const NEIGHBORS: Self = Self("neighbours");
+    /// `u64`: time of the last orderly end, in milliseconds of Unix time
+    pub const ENDED_AT: Self = Self("ended-at");
+    /// `bool`: the last run ended by a stop request
+    pub const STOPPED: Self = Self("stopped");
+    /// `Vec<(PeerName, NickName)>`: nicknames of peers
+    pub const NICKNAMES: Self = Self("nicknames");
+    /// Name of the network, and whether it has a password, in the format of weaved
+    pub const NETWORK: Self = Self("network");
+    /// Keys of passwords, in the format of weaved
+    pub const PASSWORDS: Self = Self("passwords");
+    /// `Vec<Pin>`: peer names with their keys
+    pub const PINS: Self = Self("pins");
+    /// `Vec<Ban>`: banned keys
+    pub const BANS: Self = Self("bans");
+    /// `Ipv4Network`: automatically selected allocation range
+    pub const RANGE: Self = Self("range");
+    /// `Vec<AwaitedAddress>`: addresses of containers that have not returned since the boot
+    pub const AWAITED: Self = Self("awaited");
+    /// `Vec<Exposure>`: addresses of this host on the network
+    pub const EXPOSURES: Self = Self("exposures");
+    /// `String`: their DNS name
+    pub const EXPOSED_NAME: Self = Self("exposed-name");
+    /// `ExposeTo`: sources that reach containers through this host
+    pub const EXPOSED_TO: Self = Self("exposed-to");
+    /// `Vec<(String, Ipv4Addr)>`: all their DNS names, which take the place of [`Self::EXPOSED_NAME`]
+    pub const EXPOSED_NAMES: Self = Self("exposed-names");
+    /// `Vec<Exposure>`: addresses of this host in a restored backup, until they are allocated again
+    pub const UNCLAIMED: Self = Self("unclaimed-exposures");
+    /// Set of `(String, Ipv4Addr)`: DNS names of addresses outside the network
+    pub const OUTSIDE_NAMES: Self = Self("outside-name");
+    /// `Vec<SocketAddr>`: addresses for DNS and metrics in the options of the last successful start
+    pub const SERVED: Self = Self("served");
+    /// `Restored`: the file is a restored backup, and no other host has been met since
+    pub const RESTORED: Self = Self("restored");
+    /// `Origin`: time of the last transaction, and the file that it was written to
+    pub(super) const ORIGIN: Self = Self("origin");
+    /// `u32`: [`FORMAT`]
+    pub(super) const FORMAT: Self = Self("format");
+
+    pub(super) const fn name(self) -> &'static str {
+        self.0
+    }
+
+    pub(super) fn key(self) -> Key {
+        Key::Value(self.0.to_owned())
+    }
+}
