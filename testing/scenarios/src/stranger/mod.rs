@@ -2,7 +2,7 @@
 //! containers continues, and none of the attacker's frames reaches them.
 //!
 //! One attack is left out, because hosts cannot detect it: in a network without a password, VXLAN with the source
-//! address of a neighbor. See docs/wire/vxlan.md.
+//! address of a neighbor. See docs/security.md.
 
 mod attack;
 mod network;
