@@ -10,6 +10,8 @@ const MOVED: &[(&str, &str)] = &[
     ("weaved::credentials", "weaved"),
     ("weaved::driver", "weaved"),
     ("weaved::routes", "weaved"),
+    ("dataplane::ovs", "weaved::datapath"),
+    ("dataplane::bridge", "weaved::datapath::bridge"),
     ("dataplane", "weaved"),
     ("netfilter", "weaved"),
     ("service::repairs", "weaved::repairs"),

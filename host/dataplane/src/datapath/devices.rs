@@ -15,20 +15,20 @@ use super::{Datapath, Kind, TAP_MTU};
 
 /// Names and settings that the devices should have
 #[derive(Debug)]
-pub(super) struct DeviceSettings {
+pub(crate) struct DeviceSettings {
     /// Name of the bridge, or of the datapath's internal port
-    pub(super) name: IfName,
+    pub(crate) name: IfName,
     /// Name of the sleeve's TAP
-    pub(super) tap: IfName,
+    pub(crate) tap: IfName,
     /// MTU of the overlay network on this host
-    pub(super) mtu: u16,
+    pub(crate) mtu: u16,
     /// Ethernet address of a bridge
-    pub(super) mac: Mac,
-    pub(super) links: Links,
+    pub(crate) mac: Mac,
+    pub(crate) links: Links,
     /// Last known index of the switch, which identifies it after a rename; 0 for none
-    pub(super) switch_index: AtomicU32,
+    pub(crate) switch_index: AtomicU32,
     /// Last known index of the TAP; 0 for none
-    pub(super) tap_index: AtomicU32,
+    pub(crate) tap_index: AtomicU32,
 }
 
 /// Network devices of this host

@@ -1,20 +1,7 @@
 //! The host's switch: the kernel's Open vSwitch datapath, or a Linux bridge where there is none.
 
-mod batch;
-mod bridge;
-mod config;
-mod counters;
-mod devices;
-mod dry_run;
-mod messages;
-mod moderation;
+pub(crate) mod devices;
 mod selection;
-mod switch_thread;
-#[cfg(test)]
-mod testing;
-mod tunnels;
-mod upcall_handler;
-mod worker;
 
 use std::collections::BTreeMap;
 use std::os::fd::AsFd as _;
@@ -32,17 +19,17 @@ use netfilter::filter::TunnelGuard;
 use overlay::FastdpHere;
 use tokio::sync::mpsc;
 
-use self::bridge::Bridge;
-pub use self::config::DatapathConfig;
 use self::devices::DeviceSettings;
 pub use self::devices::Devices;
-pub use self::dry_run::{Frame, SwitchDecision};
 pub use self::selection::Kernel;
-use self::switch_thread::SwitchThread;
 use crate::Event;
+use crate::bridge::{self, Bridge};
+pub use crate::config::DatapathConfig;
+pub use crate::dry_run::{Frame, SwitchDecision};
+use crate::ovs::{self, SwitchThread};
 
 /// Starts of the names of VXLAN devices: of a datapath, and of a bridge
-pub const VXLAN_PREFIXES: [&str; 2] = [worker::VXLAN_PREFIX, bridge::PREFIX];
+pub const VXLAN_PREFIXES: [&str; 2] = [ovs::VXLAN_PREFIX, bridge::PREFIX];
 
 /// MTU of the TAP: larger than any frame of a container, as the path to each neighbor has its own limit
 const TAP_MTU: u16 = 65_000;

@@ -11,7 +11,7 @@ use odp::{Dpif as _, Odp, OpenError};
 use options::Fastdp;
 use overlay::FastdpHere;
 
-use super::{bridge, worker};
+use crate::{bridge, ovs};
 
 /// Devices that exist only during a probe
 const PROBE_SWITCH: &str = "weave-probe";
@@ -76,7 +76,7 @@ async fn probe_datapath(name: &IfName, links: &Links) -> anyhow::Result<Odp> {
     // A tunnel of the previous run is proof enough, and a restart should be quick.
     if let Some(datapath) = odp.datapath(name)? {
         let (tunnels, index) = (
-            links.tunnels(worker::VXLAN_PREFIX).await?,
+            links.tunnels(ovs::VXLAN_PREFIX).await?,
             datapath.ifindex.cast_unsigned(),
         );
         if tunnels.values().any(|tunnel| tunnel.master == Some(index)) {
@@ -86,7 +86,7 @@ async fn probe_datapath(name: &IfName, links: &Links) -> anyhow::Result<Odp> {
     remove_probe(links).await?;
     let datapath = odp.create_or_adopt(&PROBE_SWITCH.parse()?, &[]);
     let datapath = datapath.context("cannot create an Open vSwitch datapath")?;
-    let added = odp.add_vport(&datapath, &worker::vxlan(free_port()?));
+    let added = odp.add_vport(&datapath, &ovs::vxlan(free_port()?));
     remove_probe(links).await?;
     added.context("cannot add a VXLAN device to Open vSwitch (module vxlan)")?;
     Ok(odp)

@@ -389,7 +389,7 @@ impl Tunnels {
 }
 
 /// Removes all devices, then their policies
-pub(in crate::datapath) async fn remove_tunnels(links: &Links) -> anyhow::Result<()> {
+pub(crate) async fn remove_tunnels(links: &Links) -> anyhow::Result<()> {
     for (name, state) in links.tunnels(PREFIX).await.context("cannot read VXLAN devices")? {
         links
             .delete_index(state.index)

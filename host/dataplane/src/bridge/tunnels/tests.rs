@@ -4,7 +4,7 @@ use testkit::on_a_host;
 use super::super::faults::Faults;
 use super::super::neighbors::{Neighbors, OWN_END};
 use super::*;
-use crate::datapath::testing::{NEIGHBOR, NEIGHBOR_PORT, OWN, OWN_PORT, fastdp, routes};
+use crate::testing::{NEIGHBOR, NEIGHBOR_PORT, OWN, OWN_PORT, fastdp, routes};
 
 const DEVICE: &str = "vxw000000000002";
 

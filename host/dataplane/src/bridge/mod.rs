@@ -36,7 +36,7 @@ use tokio::task::AbortHandle;
 
 use self::faults::{FaultReporter, Faults};
 use self::heartbeats::HeartbeatSender;
-pub(in crate::datapath) use self::neighbors::PREFIX;
+pub(crate) use self::neighbors::PREFIX;
 use netfilter::filter::{TunnelGuard, TunnelSources};
 use service::repairs::Repairs;
 
@@ -45,10 +45,10 @@ use self::oversize::Fragments;
 use self::steering::{HOLD, Steering};
 use self::traffic::TunnelMeter;
 use self::tunnels::Tunnels;
-pub(super) use self::tunnels::remove_tunnels;
+pub(crate) use self::tunnels::remove_tunnels;
 use crate::Event;
-use crate::datapath::DatapathConfig;
-use crate::datapath::tunnels::RETRY;
+use crate::config::DatapathConfig;
+use crate::ovs::tunnels::RETRY;
 use crate::strays::Strays;
 use crate::switch_drops::SwitchDrops;
 
@@ -57,7 +57,7 @@ const STEER_DELAY: Duration = Duration::from_millis(20);
 
 /// Bridge whose neighbors are reached by the sleeve, and by the kernel if possible
 #[derive(Debug)]
-pub(super) struct Bridge {
+pub(crate) struct Bridge {
     fastdp: FastdpHere,
     macs: Arc<MacTable>,
     drops: Arc<SwitchDrops>,
@@ -94,7 +94,7 @@ impl Bridge {
     /// Returns a bridge, with paths through the kernel if they are possible
     ///
     /// Adopts the devices of an earlier run, which forward until flows are reconciled.
-    pub(super) async fn open(
+    pub(crate) async fn open(
         config: &DatapathConfig,
         fastdp: FastdpHere,
         links: &Links,
@@ -153,30 +153,30 @@ impl Bridge {
     }
 
     /// Returns the support of paths through the kernel
-    pub(super) const fn fastdp(&self) -> FastdpHere {
+    pub(crate) const fn fastdp(&self) -> FastdpHere {
         self.fastdp
     }
 
     /// Returns the sources of VXLAN packets; none without paths through the kernel
-    pub(super) fn tunnel_guard(&self) -> Option<TunnelGuard> {
+    pub(crate) fn tunnel_guard(&self) -> Option<TunnelGuard> {
         let paths = self.kernel_paths.as_ref()?;
         Some(paths.shared.guard.clone())
     }
 
-    pub(super) fn set_fastdp(&self, peer: PeerName, fastdp: Option<Fastdp>) {
+    pub(crate) fn set_fastdp(&self, peer: PeerName, fastdp: Option<Fastdp>) {
         self.change(|neighbors| neighbors.set_fastdp(peer, fastdp));
     }
 
-    pub(super) fn set_path(&self, peer: PeerName, path: Option<Path>) {
+    pub(crate) fn set_path(&self, peer: PeerName, path: Option<Path>) {
         self.change(|neighbors| neighbors.set_path(peer, path));
     }
 
-    pub(super) fn set_sleeve_floods(&self, floods: bool) {
+    pub(crate) fn set_sleeve_floods(&self, floods: bool) {
         self.change(|neighbors| neighbors.set_sleeve_floods(floods));
     }
 
     /// Isolates a new port of the sleeve from the tunnels
-    pub(super) async fn isolate_sleeve(&self, links: &Links, port: u32) -> Result<(), NetlinkError> {
+    pub(crate) async fn isolate_sleeve(&self, links: &Links, port: u32) -> Result<(), NetlinkError> {
         let Some(KernelPaths { shared, .. }) = &self.kernel_paths else {
             return links.isolate_port(port, true).await;
         };
@@ -186,12 +186,12 @@ impl Bridge {
         tunnels.isolate_sleeve(port, floods).await
     }
 
-    pub(super) fn set_routes(&self, routes: TopologyRoutes) {
+    pub(crate) fn set_routes(&self, routes: TopologyRoutes) {
         self.change(|neighbors| neighbors.set_routes(routes));
     }
 
     /// Removes the devices of an earlier run whose neighbors have not come back
-    pub(super) fn reconcile(&self) {
+    pub(crate) fn reconcile(&self) {
         self.change(Neighbors::reconcile);
     }
 
@@ -203,7 +203,7 @@ impl Bridge {
     }
 
     /// Sends a heartbeat; returns the size of the longest packet that the kernel sends to the neighbor, if it is read
-    pub(super) fn send_heartbeat(&self, heartbeat: &OutgoingHeartbeat) -> Option<u16> {
+    pub(crate) fn send_heartbeat(&self, heartbeat: &OutgoingHeartbeat) -> Option<u16> {
         let paths = self.kernel_paths.as_ref()?;
         if heartbeat.frame.starts_with(&overlay::ECHO.octets())
             && let Some(filter) = paths.shared.neighbors().echo_filter(heartbeat.peer)
@@ -215,19 +215,19 @@ impl Bridge {
     }
 
     /// Restores devices after changes by other programs; a failure is logged, as the sleeve replaces the path
-    pub(super) async fn repair(&self, repairs: &Repairs) {
+    pub(crate) async fn repair(&self, repairs: &Repairs) {
         if let Some(paths) = &self.kernel_paths {
             paths.shared.sync(Some(repairs)).await;
         }
     }
 
     /// Removes all stations that the sleeve has learned
-    pub(super) fn clear_stations(&self) {
+    pub(crate) fn clear_stations(&self) {
         self.macs.clear();
     }
 
     /// Returns the number of dropped frames by reason; `name` is that of the bridge
-    pub(super) async fn drops(&self, name: &IfName) -> BTreeMap<DropReason, u64> {
+    pub(crate) async fn drops(&self, name: &IfName) -> BTreeMap<DropReason, u64> {
         let mut drops = self.drops.by_reason();
         if let Some(KernelPaths { shared, .. }) = &self.kernel_paths {
             drops.extend(shared.heartbeat_drops.by_reason(PathKind::Fastdp));
@@ -244,7 +244,7 @@ impl Bridge {
     }
 
     /// Returns the tunnels with their counters
-    pub(super) async fn flows(&self, bridge: &IfName) -> anyhow::Result<FlowDump> {
+    pub(crate) async fn flows(&self, bridge: &IfName) -> anyhow::Result<FlowDump> {
         match &self.kernel_paths {
             Some(paths) => paths.shared.tunnels.lock().await.flows(bridge).await,
             None => Ok(FlowDump::default()),
@@ -252,7 +252,7 @@ impl Bridge {
     }
 
     /// Returns the traffic of the tunnels, by neighbor
-    pub(super) async fn traffic(&self) -> BTreeMap<PeerName, api::Traffic> {
+    pub(crate) async fn traffic(&self) -> BTreeMap<PeerName, api::Traffic> {
         let Some(KernelPaths { shared, .. }) = &self.kernel_paths else {
             return BTreeMap::new();
         };
@@ -262,7 +262,7 @@ impl Bridge {
     }
 
     /// Returns the location of each station
-    pub(super) async fn macs(&self) -> anyhow::Result<Vec<MacLocation>> {
+    pub(crate) async fn macs(&self) -> anyhow::Result<Vec<MacLocation>> {
         let mut places = match &self.kernel_paths {
             Some(paths) => paths.shared.tunnels.lock().await.stations().await?,
             None => Vec::new(),
@@ -282,7 +282,7 @@ impl Bridge {
     }
 
     /// Stops changes of devices; the kernel keeps forwarding
-    pub(super) fn stop(&self) {
+    pub(crate) fn stop(&self) {
         if let Some(paths) = &self.kernel_paths {
             paths.tasks.iter().for_each(AbortHandle::abort);
         }

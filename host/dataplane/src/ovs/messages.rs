@@ -11,7 +11,7 @@ use model::{IfName, PeerName};
 use nix::sys::eventfd::EventFd;
 use tokio::sync::oneshot;
 
-use super::dry_run::{Frame, SwitchDecision};
+use crate::dry_run::{Frame, SwitchDecision};
 
 /// Sender of the reply to a request; the error is for people
 pub(super) type ReplySender<T> = oneshot::Sender<Result<T, String>>;

@@ -10,7 +10,7 @@ use model::{IfName, PeerName, Vni};
 use overlay::Routes as _;
 
 /// Start of the names of VXLAN devices; the peer's name follows
-pub(in crate::datapath) const PREFIX: &str = "vxw";
+pub(crate) const PREFIX: &str = "vxw";
 
 /// Maximum number of devices: a bridge has 1,023 ports, and the containers need some
 pub(super) const MAX_TUNNELS: usize = 512;
@@ -207,7 +207,7 @@ mod tests {
     use model::Mac;
 
     use super::*;
-    use crate::datapath::testing::{NEIGHBOR, NEIGHBOR_PORT, OWN, OWN_PORT, fastdp, routes};
+    use crate::testing::{NEIGHBOR, NEIGHBOR_PORT, OWN, OWN_PORT, fastdp, routes};
 
     #[test]
     fn a_neighbor_has_a_port_once_it_has_proved_its_address() {

@@ -14,10 +14,10 @@ use overlay::{DropReason, DryRunInput, Routes as _};
 use super::Bridge;
 use super::neighbors::PREFIX;
 use crate::datapath::devices::DeviceSettings;
-use crate::datapath::dry_run::{Frame, SwitchDecision};
+use crate::dry_run::{Frame, SwitchDecision};
 
 impl Bridge {
-    pub(in crate::datapath) async fn dry_run(
+    pub(crate) async fn dry_run(
         &self,
         devices: &DeviceSettings,
         frame: &Frame,

@@ -8,7 +8,7 @@ use openvswitch_sys::{Action, FlowKey, Ufid};
 use overlay::SeenFlow;
 
 use super::Worker;
-use crate::datapath::batch::{Batch, FlowChange, Packet};
+use crate::ovs::batch::{Batch, FlowChange, Packet};
 
 impl<D: Dpif, U: Upcalls> Worker<D, U> {
     /// Has the switch compare the kernel's flows with its own: for their age, and for changes by other programs

@@ -11,8 +11,8 @@ use overlay::MacTable;
 use self::event_loop::Ready;
 use self::fake::{FakeKernel, FakeUpcalls, Flows, Sent};
 use super::*;
-use crate::datapath::batch::FlowChange;
-use crate::datapath::testing::{NEIGHBOR, NEIGHBOR_PORT, OWN, OWN_PORT, fastdp, routes};
+use crate::ovs::batch::FlowChange;
+use crate::testing::{NEIGHBOR, NEIGHBOR_PORT, OWN, OWN_PORT, fastdp, routes};
 
 const STATION: Mac = Mac::new([2, 0, 0, 0, 0, 1]);
 

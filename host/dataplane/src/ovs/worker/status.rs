@@ -5,7 +5,7 @@ use api::{DatapathStats, DropReason};
 use odp::{Dpif, Upcalls};
 
 use super::Worker;
-use crate::datapath::messages::Status;
+use crate::ovs::messages::Status;
 use crate::switch_drops::reason_of;
 
 impl<D: Dpif, U: Upcalls> Worker<D, U> {

@@ -24,14 +24,14 @@ use openvswitch_sys::{Action, PortNo, SetTunnel, Ufid};
 use overlay::{Admission, Config, Path as SwitchPath, Place, PortRole, Switch, Tunnel, TunnelFault};
 use tokio::sync::{mpsc, oneshot};
 
-pub(super) use self::ports::{VXLAN_PREFIX, vxlan};
+pub(crate) use self::ports::{VXLAN_PREFIX, vxlan};
 use super::batch::{Batch, Packet};
-use super::config::DatapathConfig;
 use super::counters::Counters;
 use super::messages::Message;
 use super::moderation::Moderation;
 use super::tunnels::Tunnels;
 use crate::Event;
+use crate::config::DatapathConfig;
 use crate::switch_drops::SwitchDrops;
 
 /// Interval of checks of the upcall dispatch, which `ovs-dpctl show` and other programs change

@@ -8,26 +8,26 @@ use gossip::{Link, PeerRecord, Topology};
 use model::{Mac, PathKind, PeerName, ShortId, Uid};
 use replica::{IdentityKey, Signature};
 
-pub(super) const OWN: Peer = Peer(1);
-pub(super) const NEIGHBOR: Peer = Peer(2);
+pub(crate) const OWN: Peer = Peer(1);
+pub(crate) const NEIGHBOR: Peer = Peer(2);
 /// UDP ports of this host and of the neighbor
-pub(super) const OWN_PORT: u16 = 6784;
-pub(super) const NEIGHBOR_PORT: u16 = 7000;
+pub(crate) const OWN_PORT: u16 = 6784;
+pub(crate) const NEIGHBOR_PORT: u16 = 7000;
 
 /// A peer, by the last byte of its name and address
 #[derive(Clone, Copy)]
-pub(super) struct Peer(u8);
+pub(crate) struct Peer(u8);
 
 impl Peer {
-    pub(super) fn name(self) -> PeerName {
+    pub(crate) fn name(self) -> PeerName {
         PeerName::from(Mac::new([0, 0, 0, 0, 0, self.0]))
     }
 
-    pub(super) fn short_id(self) -> ShortId {
+    pub(crate) fn short_id(self) -> ShortId {
         ShortId::truncated(self.0.into())
     }
 
-    pub(super) const fn address(self) -> IpAddr {
+    pub(crate) const fn address(self) -> IpAddr {
         IpAddr::V4(Ipv4Addr::new(192, 0, 2, self.0))
     }
 
@@ -55,7 +55,7 @@ impl Peer {
 }
 
 /// Topology of this host and one neighbor
-pub(super) fn routes() -> TopologyRoutes {
+pub(crate) fn routes() -> TopologyRoutes {
     let records = [OWN.record(NEIGHBOR), NEIGHBOR.record(OWN)];
     let records = records.into_iter().map(|record| (record.name, record));
     let topology = Topology::new(OWN.name(), records.collect(), None);
@@ -63,7 +63,7 @@ pub(super) fn routes() -> TopologyRoutes {
 }
 
 /// Returns the fastdp state of the neighbor
-pub(super) fn fastdp(proved: Option<IpAddr>) -> Fastdp {
+pub(crate) fn fastdp(proved: Option<IpAddr>) -> Fastdp {
     Fastdp {
         heartbeat_filter: Arc::new(HeartbeatFilter::new(PathKind::Fastdp)),
         echo_filter: Arc::new(HeartbeatFilter::new(PathKind::Fastdp)),

@@ -110,7 +110,7 @@ mod tests {
 
     use super::super::neighbors::{Neighbors, OWN_END};
     use super::*;
-    use crate::datapath::testing::{NEIGHBOR, OWN_PORT, fastdp, routes};
+    use crate::testing::{NEIGHBOR, OWN_PORT, fastdp, routes};
 
     #[test]
     fn names_the_cause_of_the_kernel() {

@@ -1,5 +1,13 @@
 //! The thread that owns the switch and the kernel's datapath, and its handle for other tasks.
 
+mod batch;
+mod counters;
+mod messages;
+mod moderation;
+pub(crate) mod tunnels;
+mod upcall_handler;
+mod worker;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
@@ -17,11 +25,12 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 use odp::{Dpif as _, Odp, UpcallSocket, Upcalls as _, VportEvents};
 use tokio::sync::{mpsc, oneshot};
 
-use super::config::DatapathConfig;
-use super::dry_run::{Frame, SwitchDecision};
-use super::messages::{Message, Signals, Status};
-use super::worker::Worker;
+use self::messages::{Message, Signals, Status};
+use self::worker::Worker;
+pub(crate) use self::worker::{VXLAN_PREFIX, vxlan};
 use crate::Event;
+use crate::config::DatapathConfig;
+use crate::dry_run::{Frame, SwitchDecision};
 
 /// Capacity of the message queue; heartbeats are two a second for each neighbor
 const MESSAGES: usize = 8192;
@@ -35,7 +44,7 @@ const UPCALL_SOCKETS: usize = 1 + 8;
 
 /// Handle of the running thread
 #[derive(Debug)]
-pub(super) struct SwitchThread {
+pub(crate) struct SwitchThread {
     messages: SyncSender<Message>,
     signals: Arc<Signals>,
     name: IfName,
@@ -44,7 +53,7 @@ pub(super) struct SwitchThread {
 
 impl SwitchThread {
     /// Creates or adopts the datapath and its ports, and starts the thread
-    pub(super) fn start(
+    pub(crate) fn start(
         mut odp: Odp,
         config: &DatapathConfig,
         routes: TopologyRoutes,
@@ -81,47 +90,47 @@ impl SwitchThread {
         })
     }
 
-    pub(super) fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         format!(
             "Open vSwitch datapath {} ({UPCALL_SOCKETS} upcall sockets for all ports)",
             self.name
         )
     }
 
-    pub(super) fn set_fastdp(&self, peer: PeerName, fastdp: Option<Fastdp>) {
+    pub(crate) fn set_fastdp(&self, peer: PeerName, fastdp: Option<Fastdp>) {
         self.send(Message::SetFastdp(peer, fastdp));
     }
 
-    pub(super) fn set_path(&self, peer: PeerName, path: Option<Path>) {
+    pub(crate) fn set_path(&self, peer: PeerName, path: Option<Path>) {
         self.send(Message::SetPath(peer, path));
     }
 
-    pub(super) fn set_routes(&self, routes: TopologyRoutes) {
+    pub(crate) fn set_routes(&self, routes: TopologyRoutes) {
         self.send(Message::SetRoutes(routes));
     }
 
-    pub(super) fn reconcile_flows(&self) {
+    pub(crate) fn reconcile_flows(&self) {
         self.send(Message::ReconcileFlows);
     }
 
     /// Sends a heartbeat, or drops it if the queue is full
-    pub(super) fn send_heartbeat(&self, heartbeat: OutgoingHeartbeat) {
+    pub(crate) fn send_heartbeat(&self, heartbeat: OutgoingHeartbeat) {
         if self.messages.try_send(Message::SendHeartbeat(heartbeat)).is_err() {
             self.signals.unsent_heartbeats.fetch_add(1, Ordering::Relaxed);
         }
         self.wake();
     }
 
-    pub(super) async fn add_port(&self, device: IfName) -> Result<(), String> {
+    pub(crate) async fn add_port(&self, device: IfName) -> Result<(), String> {
         self.request(|reply| Message::AddPort(device, reply)).await?
     }
 
     /// Creates the datapath again if it was deleted; returns whether it was
-    pub(super) async fn restore(&self) -> Result<bool, String> {
+    pub(crate) async fn restore(&self) -> Result<bool, String> {
         self.request(Message::RestoreDatapath).await?
     }
 
-    pub(super) async fn status(&self) -> Result<(api::Datapath, BTreeMap<DropReason, u64>), ApiError> {
+    pub(crate) async fn status(&self) -> Result<(api::Datapath, BTreeMap<DropReason, u64>), ApiError> {
         let status = self.request(Message::ReadStatus).await.map_err(internal)?;
         // Without statistics while the datapath is missing, which the status reports as a problem of its own.
         let Status { stats, mut drops } = status.unwrap_or_default();
@@ -139,27 +148,27 @@ impl SwitchThread {
         Ok((datapath, drops))
     }
 
-    pub(super) async fn flows(&self) -> Result<FlowDump, ApiError> {
+    pub(crate) async fn flows(&self) -> Result<FlowDump, ApiError> {
         self.request(Message::DumpFlows)
             .await
             .and_then(|dump| dump)
             .map_err(internal)
     }
 
-    pub(super) async fn dry_run(&self, frame: Frame) -> Result<SwitchDecision, ApiError> {
+    pub(crate) async fn dry_run(&self, frame: Frame) -> Result<SwitchDecision, ApiError> {
         let decision = self.request(|reply| Message::DryRun(frame, reply)).await;
         decision.flatten().map_err(internal)
     }
 
-    pub(super) async fn traffic(&self) -> Result<BTreeMap<PeerName, api::Traffic>, ApiError> {
+    pub(crate) async fn traffic(&self) -> Result<BTreeMap<PeerName, api::Traffic>, ApiError> {
         self.request(Message::ReadTraffic).await.map_err(internal)
     }
 
-    pub(super) async fn macs(&self) -> Result<Vec<MacLocation>, ApiError> {
+    pub(crate) async fn macs(&self) -> Result<Vec<MacLocation>, ApiError> {
         self.request(Message::ListMacs).await.map_err(internal)
     }
 
-    pub(super) fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.signals.stopping.store(true, Ordering::SeqCst);
         self.wake();
         let thread = self

@@ -7,7 +7,7 @@ use nix::errno::Errno;
 use openvswitch_sys::PortNo;
 
 /// Time between attempts to create a port whose UDP port another device has
-pub(super) const RETRY: Duration = Duration::from_secs(5);
+pub(crate) const RETRY: Duration = Duration::from_secs(5);
 
 /// Existing and failing VXLAN ports, by the UDP port that they receive on and send to
 #[derive(Debug)]

@@ -181,9 +181,9 @@ const fn errno(error: &VportError) -> Errno {
 }
 
 /// Start of the name of each VXLAN port
-pub(in crate::datapath) const VXLAN_PREFIX: &str = "vxlan-";
+pub(crate) const VXLAN_PREFIX: &str = "vxlan-";
 
-pub(in crate::datapath) fn vxlan(udp_port: u16) -> VportSpec {
+pub(crate) fn vxlan(udp_port: u16) -> VportSpec {
     let name = format!("{VXLAN_PREFIX}{udp_port}").parse();
     VportSpec {
         name: name.expect("a prefix and five digits are a valid name"),

@@ -10,8 +10,8 @@ use odp::{Dpif, Upcalls, UpcallsReceived, Vport, VportEvents};
 use overlay::DropReason;
 
 use super::Worker;
-use crate::datapath::messages::{Message, Signals};
-use crate::datapath::upcall_handler::UpcallHandler;
+use crate::ovs::messages::{Message, Signals};
+use crate::ovs::upcall_handler::UpcallHandler;
 
 /// Number of batches read from one socket before the next socket's turn
 const ROUNDS: usize = 4;
@@ -27,7 +27,7 @@ pub(super) struct Ready {
 
 impl<D: Dpif, U: Upcalls> Worker<D, U> {
     /// Runs until the thread has to stop
-    pub(in crate::datapath) fn run(
+    pub(in crate::ovs) fn run(
         &mut self,
         signals: &Signals,
         port_events: &mut VportEvents,

@@ -8,7 +8,7 @@ use openvswitch_sys::{FlowKey, PortNo};
 use overlay::{DropReason, DryRun, DryRunInput};
 
 use super::{Worker, location};
-use crate::datapath::dry_run::{Frame, SwitchDecision};
+use crate::dry_run::{Frame, SwitchDecision};
 
 impl<D: Dpif, U: Upcalls> Worker<D, U> {
     pub(super) fn dry_run(&mut self, frame: &Frame, now: Instant) -> anyhow::Result<SwitchDecision> {
