@@ -11,7 +11,7 @@ use fallback_sleeve::Suite;
 use fallback_sleeve::datagram::SessionId;
 use gossip::{Entropy, MeshMode, Passwords, Psk, Timers};
 use model::{Domain, NetworkName, PathKind, PeerName, ShortId, Target, Uid};
-use overlay::{FastdpHere, Mode};
+use overlay::FastdpHere;
 use path::headers::Version;
 use path::mtu;
 use rand::SeedableRng as _;
@@ -243,11 +243,7 @@ impl Host {
             conn_limit: None,
             trusted_subnets: Vec::new(),
             fastdp: setup.fastdp,
-            mode: if self.has_openvswitch() {
-                Mode::Tagged
-            } else {
-                Mode::Bridge
-            },
+            mode: setup.fastdp.capabilities().mode(),
             suite,
             encryption: setup.password,
             underlay_mtu: setup.underlay_mtu,

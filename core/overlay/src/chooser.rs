@@ -91,7 +91,7 @@ pub enum FastdpHere {
 impl FastdpHere {
     /// Returns true if this host has a path through the kernel
     pub const fn is_supported(self) -> bool {
-        self.reason().is_none()
+        self.capabilities().tunnels
     }
 
     /// Returns the reason if this host has no path through the kernel

@@ -3,6 +3,7 @@
 //! | type | one per | purpose |
 //! |---|---|---|
 //! | [`Switch`] | host with Open vSwitch | handles flow misses, and maintains the kernel's flows |
+//! | [`Capabilities`] | back end | says what the kernel does with frames |
 //! | [`Forwarding`] | published topology | immutable forwarding table for the sleeve's threads |
 //! | [`MacTable`] | host | lock-free table of stations, read by the sleeve's threads |
 //! | [`PathChooser`] | neighbor | chooses fastdp or sleeve, with the reason |
@@ -29,6 +30,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, clippy::arithmetic_side_effects))]
 
 mod announcer;
+mod capabilities;
 mod chooser;
 mod drops;
 mod forwarding;
@@ -39,6 +41,7 @@ mod sim;
 mod switch;
 
 pub use announcer::Announcer;
+pub use capabilities::Capabilities;
 pub use chooser::{Choice, ChooserConfig, FastdpHere, Health, Inputs, PathChooser, Reason, TunnelFault};
 pub use drops::{DropReason, Drops};
 pub use forwarding::{Forwarding, Inject, Mode, Neighbor};

@@ -8,7 +8,7 @@ use fallback_sleeve::Suite;
 use link::Links;
 use model::{IfName, Uid};
 use options::WeavedArgs;
-use overlay::{FastdpHere, Mode};
+use overlay::FastdpHere;
 use path::headers::Version;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
@@ -102,11 +102,6 @@ impl Resources {
                 Suite::Clear
             },
             fastdp,
-            mode: if fastdp == FastdpHere::Datapath {
-                Mode::Tagged
-            } else {
-                Mode::Bridge
-            },
             underlay_mtu: underlay.mtu,
             underlay_version: if has_ipv4 { Version::V4 } else { Version::V6 },
             pool: self.pool,

@@ -9,7 +9,7 @@ use fallback_sleeve::Suite;
 use gossip::MeshMode;
 use model::{ContainerId, NickName, PathKind, PeerName, Uid};
 use options::WeavedOptions;
-use overlay::{FastdpHere, Mode};
+use overlay::FastdpHere;
 use path::headers::Version;
 use path::mtu::inner_mtu;
 use replica::Identity;
@@ -32,7 +32,6 @@ pub(super) struct Host {
     /// Cipher suite with a password, [`Suite::Clear`] without one
     pub(super) suite: Suite,
     pub(super) fastdp: FastdpHere,
-    pub(super) mode: Mode,
     pub(super) underlay_mtu: u16,
     /// IP version of the underlay, the older one if it has both
     pub(super) underlay_version: Version,
@@ -73,7 +72,7 @@ pub(super) fn config(options: &WeavedOptions, host: Host) -> anyhow::Result<Cont
         conn_limit: (options.conn_limit > 0).then_some(options.conn_limit),
         trusted_subnets: options.trusted_subnets.0.clone(),
         fastdp: host.fastdp,
-        mode: host.mode,
+        mode: host.fastdp.capabilities().mode(),
         encryption: host.suite.is_sealed(),
         suite: host.suite,
         underlay_mtu: host.underlay_mtu,
