@@ -26,6 +26,7 @@ mod directory;
 mod durability;
 mod mesh_events;
 mod neighbors;
+mod offer;
 mod offload_probe;
 mod outputs;
 mod pending;

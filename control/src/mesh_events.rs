@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use api::PeerRef;
-use gossip::{Channel, Event, Hello, Topology};
+use gossip::{Channel, Event, Topology};
 use model::PeerName;
-use overlay::Mode;
 
 use crate::command::Command;
-use crate::neighbors::{HeartbeatKeys, Link};
+use crate::neighbors::PathParams;
+use crate::offer;
 use crate::outputs::SLEEVE_KEYS;
 use crate::persisted::Persist;
 use crate::plane::ControlPlane;
@@ -28,13 +28,14 @@ impl ControlPlane {
                 encrypted,
                 resumed,
             } => {
-                let link = Link {
-                    local,
-                    remote,
-                    encrypted,
+                let params = offer::path_params(&hello, &beat_key, local, remote, encrypted);
+                let peer = PeerRef {
+                    name: peer,
+                    nickname: hello.nickname.clone(),
                 };
-                let keys = HeartbeatKeys::new(&hello.beat_key, &beat_key);
-                self.neighbor_up(peer, &hello, (link, &keys), resumed, now);
+                let verb = if resumed { "reconnected to" } else { "connected to" };
+                log::info!("{verb} {peer} at {remote}");
+                self.neighbor_up(peer, params, resumed, now);
             }
             Event::NeighborHeld { peer, restarts } => {
                 log::info!(
@@ -71,17 +72,9 @@ impl ControlPlane {
         }
     }
 
-    fn neighbor_up(
-        &mut self,
-        peer: PeerName,
-        hello: &Hello,
-        (link, keys): (Link, &HeartbeatKeys),
-        resumed: bool,
-        now: Instant,
-    ) {
-        let verb = if resumed { "reconnected to" } else { "connected to" };
-        log::info!("{verb} {peer}({}) at {}", hello.nickname, link.remote);
-        self.neighbors.up(peer, hello, (link, keys), resumed, now);
+    fn neighbor_up(&mut self, neighbor: PeerRef, params: PathParams, resumed: bool, now: Instant) {
+        let peer = neighbor.name;
+        self.neighbors.up(neighbor, params, resumed, now);
         if let Some(ipam) = &mut self.ipam {
             ipam.up(peer, now);
         }
@@ -153,16 +146,17 @@ impl ControlPlane {
         }
         self.topology = topology;
         self.direct_peers.topology_changed(&self.topology, now);
-        self.neighbors.topology_changed(&self.topology, now);
+        self.neighbors
+            .routes_changed(|peer| self.topology.relayed_over(peer), now);
         self.publish();
         self.send_key_messages(now);
         self.update_reachability(now);
     }
 
-    /// Removes the MAC addresses of peers that left or have another short id, because a bridge would keep sending
+    /// Removes the MAC addresses of peers that left or have another short id, because the sleeve would keep sending
     /// frames to them
     fn forget_stations_of_removed(&mut self, topology: &Topology) {
-        if self.config.mode != Mode::Bridge {
+        if self.config.fastdp.capabilities().tags_sleeve {
             return;
         }
         for (name, before) in &self.topology.peers {

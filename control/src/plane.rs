@@ -8,13 +8,12 @@ use std::time::{Duration, Instant};
 use api::PasswordState;
 use dns::Names;
 use gossip::{
-    Config, ConnId, Departure, DialId, Disconnect, Entropy, Held, KernelPath, Mesh, Offer, Passwords,
-    Refusal, Timers, Topology,
+    Config, ConnId, Departure, DialId, Disconnect, Entropy, Held, Mesh, Passwords, Refusal, Timers, Topology,
 };
 use ipam::Ipam;
 use ipnetwork::IpNetwork;
 use model::{ContainerId, NickName, PeerName, Underlay};
-use overlay::{FastdpHere, Forwarding, Mode, TunnelFault};
+use overlay::{Forwarding, TunnelFault};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use zeroize::Zeroizing;
@@ -24,6 +23,7 @@ use crate::command::{Command, IncomingHeartbeat, SleeveHeartbeat};
 use crate::config::ControlConfig;
 use crate::durability::DurabilityQueue;
 use crate::neighbors::Neighbors;
+use crate::offer;
 use crate::pending::{OwnershipHistory, PendingRequests};
 use crate::persisted::{Persist, Persisted};
 use crate::queries::Queries;
@@ -79,7 +79,7 @@ pub struct ControlPlane {
     pub(crate) queries: Queries,
     pub(crate) restart_timers: RestartTimers,
     pub(crate) direct_peers: DirectPeers,
-    /// Next check for silent MAC addresses, on a bridge
+    /// Next check for silent MAC addresses, if the sleeve keeps their table
     pub(crate) expire_at: Option<Instant>,
     pub(crate) commands: VecDeque<Command>,
     /// Containers with addresses in the state of the previous run, until [`Self::restore_containers`]
@@ -127,20 +127,7 @@ impl ControlPlane {
                 mesh: config.mesh,
                 conn_limit: config.conn_limit,
                 trusted_subnets: config.trusted_subnets.clone(),
-                offer: Offer {
-                    kernel_path: match config.fastdp {
-                        FastdpHere::Datapath => KernelPath::Datapath,
-                        FastdpHere::Bridge => KernelPath::Bridge,
-                        FastdpHere::NoOpenVSwitch
-                        | FastdpHere::NoVxlan
-                        | FastdpHere::NoNftables
-                        | FastdpHere::Refused
-                        | FastdpHere::Disabled => KernelPath::None,
-                    },
-                    vxlan_port: config.vxlan_port(),
-                    sleeve_port: config.port,
-                    overlay_mtu: config.overlay_mtu,
-                },
+                offer: offer::own(&config),
                 held: persisted.neighbors.iter().map(held).collect(),
                 timers: Timers {
                     restart_grace: config.restart_grace,
@@ -190,7 +177,7 @@ impl ControlPlane {
             nicknames_due: None,
             restart_timers: RestartTimers::new(neighbors.collect(), config.restart_grace, now),
             direct_peers: DirectPeers::default(),
-            expire_at: (config.mode == Mode::Bridge).then(|| now + STATION_CHECK),
+            expire_at: (!config.fastdp.capabilities().tags_sleeve).then(|| now + STATION_CHECK),
             commands: VecDeque::new(),
             persisted_neighbors: None,
             unconfirmed,

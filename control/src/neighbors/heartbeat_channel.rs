@@ -7,27 +7,9 @@ use model::PathKind;
 use path::heartbeat::{Heartbeat, HeartbeatError, HeartbeatSealer};
 use path::probe::{PathProbe, Roam};
 use rand::CryptoRng;
-use zeroize::Zeroizing;
 
 use super::heartbeat_filter::HeartbeatFilter;
-
-/// Heartbeat keys of one connection
-#[derive(Clone)]
-pub(crate) struct HeartbeatKeys {
-    /// Key for heartbeats to the neighbor
-    pub(crate) outgoing: Zeroizing<[u8; 32]>,
-    /// Key for heartbeats from the neighbor
-    pub(crate) incoming: Zeroizing<[u8; 32]>,
-}
-
-impl HeartbeatKeys {
-    pub(crate) fn new(outgoing: &gossip::BeatKey, incoming: &gossip::BeatKey) -> Self {
-        Self {
-            outgoing: Zeroizing::new(*outgoing.bytes()),
-            incoming: Zeroizing::new(*incoming.bytes()),
-        }
-    }
-}
+use super::params::HeartbeatKeys;
 
 /// Heartbeats on one path; `A` is the address type
 pub(super) struct HeartbeatChannel<A> {
@@ -60,7 +42,7 @@ impl<A: Copy + Eq> HeartbeatChannel<A> {
         }
     }
 
-    /// Takes the keys of a new connection, whose remote end has this address
+    /// Takes new keys, for a neighbor at this address
     pub(super) fn reconnected(&mut self, keys: &HeartbeatKeys, remote: A) {
         *self = Self::new(self.kind, Arc::clone(&self.filter), keys, remote);
     }

@@ -9,9 +9,9 @@
 
 use std::time::{Duration, Instant};
 
-use gossip::{KernelPath, Offer};
-use overlay::{FastdpHere, Health};
+use overlay::Health;
 
+use super::params::PathParams;
 use super::settings::Settings;
 
 /// Time for which heartbeats measure the path before a larger MTU counts
@@ -68,17 +68,17 @@ impl KernelMtu {
 /// containers at the other
 ///
 /// The kernel of the receiving host drops them, and no kernel answers.
-pub(super) fn too_small_mtu(offer: &Offer, settings: &Settings, fastdp: Health) -> Option<u16> {
+pub(super) fn too_small_mtu(params: &PathParams, settings: &Settings, fastdp: Health) -> Option<u16> {
     let path_mtu = match fastdp {
         Health::Up { mtu: Some(mtu), .. } => mtu,
         Health::Up { mtu: None, .. } | Health::Unproven | Health::OneWay | Health::Down { .. } => {
             settings.underlay_mtu
         }
     };
-    let here = (settings.fastdp == FastdpHere::Bridge, settings.overlay_mtu);
-    let there = (offer.kernel_path == KernelPath::Bridge, offer.overlay_mtu);
-    let exceeds = |(has_bridge, mtu): (bool, u16), other: u16| has_bridge && mtu.min(path_mtu) > other;
-    (exceeds(here, there.1) || exceeds(there, here.1)).then_some(offer.overlay_mtu)
+    let here = (settings.fastdp.capabilities().kernel_pmtu, settings.overlay_mtu);
+    let there = (params.remote.kernel_pmtu, params.overlay_mtu);
+    let exceeds = |(by_kernel, mtu): (bool, u16), other: u16| by_kernel && mtu.min(path_mtu) > other;
+    (exceeds(here, there.1) || exceeds(there, here.1)).then_some(params.overlay_mtu)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Paths to neighbors: probes, keys and the choice between both paths.
 //!
-//! Heartbeats and the time are inputs; heartbeats, keys and changes of paths are outputs.
+//! [`PathParams`], heartbeats and the time are inputs; heartbeats, keys and changes of paths are outputs.
+//! Nothing here knows the connection over which two hosts agree on the parameters and exchange messages about keys.
 
 mod chosen_path;
 mod echoes;
@@ -9,8 +10,11 @@ mod heartbeat_filter;
 mod heartbeat_frame;
 mod kernel_mtu;
 mod neighbor;
+mod params;
 mod probes;
 mod settings;
+#[cfg(test)]
+mod tests;
 mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -18,23 +22,23 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::{PathPing, PathReason};
+use api::{PathPing, PathReason, PeerRef};
 use fallback_sleeve::Opener;
 use fallback_sleeve::datagram::SessionId;
 use fallback_sleeve::rekey::KeyMessageError;
-use gossip::{Entropy, Hello, Topology};
+use gossip::Entropy;
 use model::{Deadlines, PathKind, PeerName, Underlay};
-use overlay::{FastdpHere, TunnelFault};
+use overlay::TunnelFault;
 use path::heartbeat::Heartbeat;
 use rand::CryptoRng;
 use zeroize::Zeroizing;
 
 pub use self::chosen_path::Path;
-pub(crate) use self::heartbeat_channel::HeartbeatKeys;
 pub use self::heartbeat_filter::{HeartbeatDrop, HeartbeatDrops, HeartbeatFilter};
 pub use self::heartbeat_frame::HEARTBEAT_ETHERTYPE;
 use self::neighbor::Neighbor;
-pub(crate) use self::settings::{Link, Settings};
+pub(crate) use self::params::{HeartbeatKeys, PathParams, Protection};
+pub(crate) use self::settings::Settings;
 use self::traffic::KernelTraffic;
 use crate::session::Session;
 
@@ -131,35 +135,26 @@ impl Neighbors {
         }
     }
 
-    /// Handles a new control connection of a neighbor
-    pub(crate) fn up(
-        &mut self,
-        peer: PeerName,
-        hello: &Hello,
-        (link, keys): (Link, &HeartbeatKeys),
-        resumed: bool,
-        now: Instant,
-    ) {
-        if self
-            .all
-            .get(&peer)
-            .is_some_and(|before| !resumed || before.is_encrypted() != link.encrypted)
-        {
+    /// Starts the paths to a neighbor; if it is `resumed`, its path stays in use while the new parameters are proved
+    pub(crate) fn up(&mut self, neighbor: PeerRef, params: PathParams, resumed: bool, now: Instant) {
+        let peer = neighbor.name;
+        let starts_anew = |before: &Neighbor| !resumed || before.protection() != params.protection;
+        if self.all.get(&peer).is_some_and(starts_anew) {
             self.down(peer);
         }
         let slot = self.free_slot();
         let (settings, rng) = (&self.settings, self.entropy.rng());
         match self.all.get_mut(&peer) {
-            Some(neighbor) => neighbor.reconnected(hello, (link, keys), settings, rng, now),
+            Some(known) => known.reconnected(neighbor.nickname, params, settings, rng, now),
             None => {
-                let neighbor = Neighbor::new((peer, slot), hello, (link, keys), settings, rng, now);
-                self.all.insert(peer, neighbor);
+                self.all
+                    .insert(peer, Neighbor::new(neighbor, slot, params, settings, rng, now));
             }
         }
         self.poll_neighbor(peer, now);
     }
 
-    /// Handles the end of a control connection that may return; the path stays in use
+    /// Handles the loss of contact with a neighbor that may return; the path stays in use
     pub(crate) fn hold(&mut self, peer: PeerName, restarts: bool, now: Instant) {
         self.with(peer, now, |neighbor, _rng| neighbor.hold(restarts, now));
     }
@@ -205,7 +200,7 @@ impl Neighbors {
         });
     }
 
-    /// Handles a key message from the control connection of a neighbor
+    /// Handles a key message of a neighbor
     ///
     /// # Errors
     ///
@@ -280,12 +275,16 @@ impl Neighbors {
         }
     }
 
-    /// Handles a change of the topology
-    pub(crate) fn topology_changed(&mut self, topology: &Topology, now: Instant) {
+    /// Handles a change of routes; `relayed_over` returns another peer whose frames pass the path to a neighbor
+    pub(crate) fn routes_changed(
+        &mut self,
+        relayed_over: impl Fn(PeerName) -> Option<PeerName>,
+        now: Instant,
+    ) {
         let changed = self.all.iter().filter_map(|(peer, neighbor)| {
             // Not computed for others, as this takes long in a large network.
-            let has_bridge = neighbor.has_bridge(&self.settings);
-            let relayed = has_bridge.then(|| topology.relayed_over(*peer)).flatten();
+            let matters = neighbor.has_tunnel_without_relay(&self.settings);
+            let relayed = matters.then(|| relayed_over(*peer)).flatten();
             (relayed != neighbor.relayed()).then_some((*peer, relayed))
         });
         let changed: Vec<_> = changed.collect();
@@ -310,7 +309,7 @@ impl Neighbors {
     pub(crate) fn poll_output(&mut self) -> Option<Output> {
         let output = self.outputs.pop_front();
         if matches!(output, Some(Output::FastdpHeartbeat { .. }))
-            && self.settings.fastdp != FastdpHere::Bridge
+            && self.settings.fastdp.capabilities().counts_heartbeats
         {
             self.kernel_traffic.add_heartbeat();
         }

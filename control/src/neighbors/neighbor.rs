@@ -7,9 +7,8 @@ use std::time::{Duration, Instant};
 
 use api::PeerRef;
 use fallback_sleeve::rekey::{KeyMessageError, Keys, KeysConfig, KeysError, Output as Keyed};
-use gossip::{Hello, KernelPath, Offer};
-use model::{NickName, PathKind, PeerName, Underlay, unspecified_like};
-use overlay::{Announcer, ChooserConfig, FastdpHere, Health, Inputs, PathChooser};
+use model::{NickName, PathKind, PeerName, Underlay};
+use overlay::{Announcer, ChooserConfig, Health, Inputs, PathChooser};
 use path::heartbeat::Heartbeat;
 use path::mtu;
 use path::probe::Transmit;
@@ -17,12 +16,13 @@ use rand::CryptoRng;
 
 use super::chosen_path::{log_path, no_path, reason_id};
 use super::echoes::Echoes;
-use super::heartbeat_channel::{HeartbeatChannel, HeartbeatKeys};
+use super::heartbeat_channel::HeartbeatChannel;
 use super::heartbeat_filter::HeartbeatFilter;
 use super::heartbeat_frame::{echo_frame, heartbeat_frame};
 use super::kernel_mtu::{KernelMtu, too_small_mtu};
+use super::params::{PathParams, Protection};
 use super::probes::Probes;
-use super::settings::{Link, Settings};
+use super::settings::Settings;
 use super::traffic::BusyPaths;
 use super::{Fastdp, Output, Path, View};
 use crate::session::{Ends, Session};
@@ -37,12 +37,11 @@ const RELAY_DELAY: Duration = Duration::from_millis(500);
 /// UDP port, addresses of both ends, and proved address
 type ReportedFastdp = (u16, [IpAddr; 2], Option<IpAddr>);
 
-/// A neighbor with a control connection, or without one for a short time
+/// A host to which this one has paths, or searches for them
 pub(super) struct Neighbor {
     peer: PeerName,
     nickname: NickName,
-    link: Link,
-    offer: Offer,
+    params: PathParams,
     /// Index in session ids
     slot: u16,
     pub(super) probes: Probes,
@@ -52,16 +51,16 @@ pub(super) struct Neighbor {
     proved: Option<IpAddr>,
     /// Fastdp state that the switch has; outer none before the first report
     reported_fastdp: Option<Option<ReportedFastdp>>,
-    /// Another peer whose frames pass this connection, and the time from which this counts; only set if a bridge at one
+    /// Another peer whose frames pass this connection, and the time from which this counts; only set if the kernel at one
     /// end cannot forward them
     relayed: Option<(PeerName, Instant)>,
     /// The choice of the path takes `relayed` into account
     is_relayed: bool,
     echoes: Echoes,
     busy: BusyPaths,
-    /// Only set on a host with a bridge
+    /// Only set if the kernel of this host handles packets that are too large
     kernel_mtu: KernelMtu,
-    /// Time at which the control connection ended
+    /// Time at which the contact was lost
     held_since: Option<Instant>,
     /// Number of connections after the first one
     reconnects: u64,
@@ -82,28 +81,26 @@ pub(super) struct Neighbor {
 impl Neighbor {
     /// Returns a neighbor without a path
     pub(super) fn new(
-        (peer, slot): (PeerName, u16),
-        hello: &Hello,
-        (link, beat_keys): (Link, &HeartbeatKeys),
+        PeerRef { name: peer, nickname }: PeerRef,
+        slot: u16,
+        params: PathParams,
         settings: &Settings,
         rng: &mut dyn CryptoRng,
         now: Instant,
     ) -> Self {
-        let offer = hello.offer;
-        let probes = Probes::new(&offer, &link, settings, slot, rng, now);
-        let keys = KeysConfig::new(link.suite(settings), slot);
-        let ends = ends(&offer, &link);
+        let probes = Probes::new(&params, settings, slot, rng, now);
+        let keys = KeysConfig::new(params.protection.suite(settings), slot);
+        let ends = params.ends;
         let session = Session::new(peer, ends, settings.overlay_mtu);
         let by_fastdp = Arc::new(HeartbeatFilter::new(PathKind::Fastdp));
         let by_sleeve = Arc::clone(&session.heartbeat_filter);
         Self {
             peer,
-            nickname: hello.nickname.clone(),
-            link,
-            offer,
+            nickname,
             slot,
-            fastdp: HeartbeatChannel::new(PathKind::Fastdp, by_fastdp, beat_keys, link.remote.ip()),
-            sleeve: HeartbeatChannel::new(PathKind::Sleeve, by_sleeve, beat_keys, ends.remote),
+            fastdp: HeartbeatChannel::new(PathKind::Fastdp, by_fastdp, &params.keys, ends.remote.ip()),
+            sleeve: HeartbeatChannel::new(PathKind::Sleeve, by_sleeve, &params.keys, ends.remote),
+            params,
             proved: None,
             reported_fastdp: None,
             relayed: None,
@@ -125,24 +122,21 @@ impl Neighbor {
         }
     }
 
-    /// Handles a new connection; the path stays until the probes have measured both paths again
+    /// Handles new parameters; the path stays until the probes have measured both paths again
     pub(super) fn reconnected(
         &mut self,
-        hello: &Hello,
-        (link, beat_keys): (Link, &HeartbeatKeys),
+        nickname: NickName,
+        params: PathParams,
         settings: &Settings,
         rng: &mut dyn CryptoRng,
         now: Instant,
     ) {
-        let offer = hello.offer;
-        self.nickname = hello.nickname.clone();
-        self.probes = Probes::new(&offer, &link, settings, self.slot, rng, now);
-        let ends = ends(&offer, &link);
-        self.session.set_ends(ends);
-        self.sleeve.reconnected(beat_keys, ends.remote);
-        self.fastdp.reconnected(beat_keys, link.remote.ip());
-        self.link = link;
-        self.offer = offer;
+        self.nickname = nickname;
+        self.probes = Probes::new(&params, settings, self.slot, rng, now);
+        self.session.set_ends(params.ends);
+        self.sleeve.reconnected(&params.keys, params.ends.remote);
+        self.fastdp.reconnected(&params.keys, params.ends.remote.ip());
+        self.params = params;
         self.keys.reconnected(rng, now);
         self.held_since = None;
         self.reconnects = self.reconnects.saturating_add(1);
@@ -169,13 +163,9 @@ impl Neighbor {
     pub(super) fn shut_down(&mut self, outputs: &mut VecDeque<Output>) {
         self.keys.shut_down();
         self.take_key_outputs(outputs);
-        self.clear_heartbeat_keys();
-        outputs.push_back(Output::SetFastdp(self.peer, None));
-    }
-
-    fn clear_heartbeat_keys(&self) {
         self.sleeve.clear_key();
         self.fastdp.clear_key();
+        outputs.push_back(Output::SetFastdp(self.peer, None));
     }
 
     /// Handles a genuine heartbeat from the kernel's datapath
@@ -207,9 +197,10 @@ impl Neighbor {
         }
     }
 
-    /// Returns true if a bridge at one end forwards no frames of others
-    pub(super) fn has_bridge(&self, settings: &Settings) -> bool {
-        settings.fastdp == FastdpHere::Bridge || self.offer.kernel_path == KernelPath::Bridge
+    /// Returns true if one end has tunnels, but forwards no frames of others through them
+    pub(super) fn has_tunnel_without_relay(&self, settings: &Settings) -> bool {
+        let ends = [settings.fastdp.capabilities(), self.params.remote];
+        ends.iter().any(|end| end.tunnels && !end.relays)
     }
 
     /// Returns another peer whose frames pass this connection
@@ -294,9 +285,9 @@ impl Neighbor {
 
     /// Handles a change of the underlay
     pub(super) fn network_changed(&mut self, underlay: &Underlay, now: Instant) {
-        if !underlay.addresses.contains(&self.link.local.ip()) {
+        let is_removed = |local: &mut IpAddr| !underlay.addresses.contains(local);
+        if self.params.ends.local.take_if(is_removed).is_some() {
             // The kernel sends nothing from a removed address, and selects another one for the unspecified address.
-            self.link.local.set_ip(unspecified_like(self.link.local.ip()));
             let ends = self.session.ends();
             self.session.set_ends(Ends { local: None, ..ends });
         }
@@ -330,8 +321,8 @@ impl Neighbor {
         self.slot
     }
 
-    pub(super) const fn is_encrypted(&self) -> bool {
-        self.link.encrypted
+    pub(super) const fn protection(&self) -> Protection {
+        self.params.protection
     }
 
     /// Returns the path in use
@@ -460,8 +451,8 @@ impl Neighbor {
     fn fastdp_output(&self, remote: IpAddr, frame: Vec<u8>) -> Output {
         Output::FastdpHeartbeat {
             peer: self.peer,
-            udp_port: self.offer.vxlan_port,
-            local: self.link.tunnel_local(remote),
+            udp_port: self.params.vxlan_port,
+            local: self.params.tunnel_local(remote),
             remote,
             frame,
         }
@@ -478,8 +469,8 @@ impl Neighbor {
         let fastdp = self.probes.fastdp.is_some().then(|| Fastdp {
             heartbeat_filter: Arc::clone(self.fastdp.filter()),
             echo_filter: Arc::clone(self.echoes.filter()),
-            udp_port: self.offer.vxlan_port,
-            local: self.link.tunnel_local(self.fastdp.remote()),
+            udp_port: self.params.vxlan_port,
+            local: self.params.tunnel_local(self.fastdp.remote()),
             remote: self.fastdp.remote(),
             proved: self.proved,
         });
@@ -510,18 +501,18 @@ impl Neighbor {
             sleeve: self
                 .probes
                 .sleeve_health(before == Some(PathKind::Sleeve), sleeve_overhead, now),
-            encrypted: self.link.encrypted,
+            encrypted: self.params.protection.needs_sleeve(),
             here: settings.fastdp,
-            there: self.offer.kernel_path != KernelPath::None,
-            vxlan_port: self.offer.vxlan_port,
-            failing_port: [settings.vxlan_port, self.offer.vxlan_port]
+            there: self.params.remote.tunnels,
+            vxlan_port: self.params.vxlan_port,
+            failing_port: [settings.vxlan_port, self.params.vxlan_port]
                 .into_iter()
                 .find(|port| settings.failing_ports.contains(port)),
             fault: settings.tunnel_faults.get(&self.peer).copied(),
             relayed: self.relayed.filter(|(_, at)| *at <= now).map(|(peer, _)| peer),
             kernel_mtu: self.kernel_mtu.size().map(|size| size.saturating_sub(overhead)),
             container_mtu: settings.overlay_mtu,
-            other_mtu: too_small_mtu(&self.offer, settings, fastdp),
+            other_mtu: too_small_mtu(&self.params, settings, fastdp),
         };
         self.is_relayed = inputs.relayed.is_some();
         let _compared_by_path = self.chooser.update(inputs, now);
@@ -531,7 +522,7 @@ impl Neighbor {
             let _compared_by_path = self.chooser.release(now);
         }
         if let Health::Up { mtu: Some(mtu), .. } = inputs.sleeve {
-            self.session.set_mtu(mtu.min(self.offer.overlay_mtu));
+            self.session.set_mtu(mtu.min(self.params.overlay_mtu));
         }
         let in_use = self.chooser.choice().path;
         if before == Some(PathKind::Fastdp) && in_use == Some(PathKind::Sleeve) {
@@ -551,7 +542,11 @@ impl Neighbor {
             PathKind::Fastdp => self.fastdp.remote(),
             PathKind::Sleeve => self.sleeve.remote().ip(),
         };
-        mtu::overhead(kind, remote.into(), self.link.suite(settings).tag_len())
+        mtu::overhead(
+            kind,
+            remote.into(),
+            self.params.protection.suite(settings).tag_len(),
+        )
     }
 
     /// Returns true if the probes of a reconnected neighbor know as much as before the restart
@@ -576,11 +571,11 @@ impl Neighbor {
         Some(match choice.path? {
             PathKind::Sleeve => Path::Sleeve,
             PathKind::Fastdp => Path::Fastdp {
-                udp_port: self.offer.vxlan_port,
-                local: self.link.tunnel_local(remote),
+                udp_port: self.params.vxlan_port,
+                local: self.params.tunnel_local(remote),
                 remote,
                 // Until the path is measured, it is assumed to carry the MTU of containers.
-                mtu: choice.mtu.unwrap_or(overlay_mtu).min(self.offer.overlay_mtu),
+                mtu: choice.mtu.unwrap_or(overlay_mtu).min(self.params.overlay_mtu),
             },
         })
     }
@@ -589,11 +584,4 @@ impl Neighbor {
 /// Returns the time for the first choice to settle before it is logged: two more heartbeats with their replies
 fn grace(interval: Duration) -> Duration {
     (interval * 5 / 2).clamp(Duration::from_secs(1), Duration::from_secs(10))
-}
-
-fn ends(offer: &Offer, link: &Link) -> Ends {
-    Ends {
-        local: Some(link.local.ip()),
-        remote: SocketAddr::new(link.remote.ip(), offer.sleeve_port),
-    }
 }

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use gossip::{KernelPath, Offer};
 use model::PathKind;
 use overlay::Health;
 use path::probe::{Loss, Output, PathProbe, PathUse, ProbeConfig, ProbeReason, ProbeStatus, Transmit};
 use rand::CryptoRng;
 
-use super::settings::{Link, Settings};
+use super::params::PathParams;
+use super::settings::Settings;
 use super::traffic::BusyPaths;
 
-/// Both probes; the kernel's path has one only if both sides support fastdp
+/// Both probes; the kernel's path has one only if the parameters allow fastdp
 pub(super) struct Probes {
     pub(super) fastdp: Option<PathProbe>,
     pub(super) sleeve: PathProbe,
@@ -22,8 +22,7 @@ pub(super) struct Probes {
 impl Probes {
     /// Returns probes that start immediately
     pub(super) fn new(
-        offer: &Offer,
-        link: &Link,
+        params: &PathParams,
         settings: &Settings,
         slot: u16,
         rng: &mut dyn CryptoRng,
@@ -37,8 +36,7 @@ impl Probes {
             ceiling: settings.underlay_mtu,
             ..ProbeConfig::default()
         };
-        let capable =
-            settings.fastdp.is_supported() && offer.kernel_path != KernelPath::None && !link.encrypted;
+        let capable = params.allows_fastdp(settings.fastdp.capabilities());
         let fastdp = capable.then(|| PathProbe::new(config.clone(), rng.next_u64(), now));
         let sleeve = PathProbe::new(config, rng.next_u64(), now);
         Self {

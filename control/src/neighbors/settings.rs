@@ -1,11 +1,10 @@
-//! Settings for the paths to neighbors, and their dependence on a control connection.
+//! Settings for the paths to neighbors.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use fallback_sleeve::Suite;
-use model::{PeerName, unspecified_like};
+use model::PeerName;
 use overlay::{FastdpHere, TunnelFault};
 
 /// Settings for all neighbors
@@ -31,33 +30,4 @@ pub(crate) struct Settings {
     pub(crate) underlay_mtu: u16,
     /// MTU of container interfaces on this host
     pub(crate) overlay_mtu: u16,
-}
-
-/// Control connection of a neighbor, as far as paths depend on it
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Link {
-    pub(crate) local: SocketAddr,
-    pub(crate) remote: SocketAddr,
-    pub(crate) encrypted: bool,
-}
-
-impl Link {
-    /// Returns the cipher suite of the sleeve
-    pub(super) const fn suite(&self, settings: &Settings) -> Suite {
-        if self.encrypted {
-            settings.suite
-        } else {
-            Suite::Clear
-        }
-    }
-
-    /// Returns the address of this host for a tunnel to `remote`; unspecified if the connection has another IP version
-    pub(super) const fn tunnel_local(&self, remote: IpAddr) -> IpAddr {
-        let local = self.local.ip();
-        if local.is_ipv4() == remote.is_ipv4() {
-            local
-        } else {
-            unspecified_like(remote)
-        }
-    }
 }
