@@ -44,8 +44,6 @@ mod session;
 mod sim;
 mod status;
 #[cfg(test)]
-mod testing;
-#[cfg(test)]
 mod tests;
 
 pub use command::{Command, IncomingHeartbeat, OutgoingHeartbeat, SleeveHeartbeat};

@@ -3,12 +3,12 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use model::PathKind;
+use testkit::logged;
 
 use super::ms;
 use crate::neighbors::HeartbeatDrop;
 use crate::neighbors::Path;
 use crate::sim::{PORT, Setup, Wire, World};
-use crate::testing::logged;
 
 const USUAL: Setup = Setup::USUAL;
 const PASSWORD: Setup = Setup {

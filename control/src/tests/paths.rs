@@ -4,11 +4,11 @@ use std::net::Ipv6Addr;
 
 use model::PathKind;
 use overlay::FastdpHere;
+use testkit::logged;
 
 use super::ms;
 use crate::neighbors::Path;
 use crate::sim::{Setup, Wire, World};
-use crate::testing::logged;
 
 const FASTDP: Option<PathKind> = Some(PathKind::Fastdp);
 const SLEEVE: Option<PathKind> = Some(PathKind::Sleeve);
