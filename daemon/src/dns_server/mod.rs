@@ -8,7 +8,6 @@
 mod clients;
 mod forward;
 mod framing;
-mod listen_addresses;
 mod listeners;
 mod responder;
 mod shares;
@@ -31,7 +30,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub(crate) use self::clients::Clients;
-pub(crate) use self::listen_addresses::ListenAddresses;
 pub(crate) use self::listeners::BindError;
 use self::listeners::Listeners;
 pub(crate) use self::responder::{Counters, Settings};

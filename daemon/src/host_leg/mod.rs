@@ -25,10 +25,16 @@ use tokio_util::sync::CancellationToken;
 
 use self::nft::NftError;
 use self::rules::Wanted;
-use crate::dns_server::ListenAddresses;
+use crate::dns_addresses::ListenAddresses;
 
 /// Container id that owns the addresses of this host
 pub(crate) const HOST_CONTAINER: &str = "weave:expose";
+
+/// Returns [`HOST_CONTAINER`] as an id
+pub(crate) fn host_container() -> Result<model::ContainerId, ApiError> {
+    let internal = |error: model::ContainerIdError| ApiError::new(ErrorKind::Internal, error.to_string());
+    HOST_CONTAINER.parse().map_err(internal)
+}
 
 /// Delay before a check: a program that flushes rules often replaces them right after
 const QUIET: Duration = Duration::from_millis(100);

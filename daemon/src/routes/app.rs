@@ -1,93 +1,58 @@
-//! Handlers of API requests, one for each route.
+//! Handlers of the API requests that involve several parts of weaved.
 
-mod docker_problems;
-mod path_audit;
 mod ping;
-mod status;
-pub(crate) mod switch_audit;
 
-use std::net::Ipv4Addr;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::{
-    ApiError, AttachRequest, Attached, Attachment, BanRequest, Banned, ContainerRequest, DetachRequest,
-    Detached, DockerCalls, Endpoint, EndpointRequest, ErrorKind, ExposeRequest, Exposed, Flow, Health,
-    Hidden, HideRequest, IpamStatus, JoinRequest, LookupRequest, MacEntry, NameEntry, NameRequest,
-    PasswordChanged, PasswordRequest, PeersPage, RemovePeersRequest, RemovedPeer, RenameRequest, Report,
-    ReserveRequest, Stopping, ipv4_addresses,
+    ApiError, ContainerRequest, DockerCalls, ErrorKind, ExposeRequest, Exposed, Health, Hidden, HideRequest,
+    IpamStatus, NameEntry, NameRequest, PasswordChanged, PasswordRequest, PeersPage, RemovePeersRequest,
+    RemovedPeer, Report, ReserveRequest, Stopping, ipv4_addresses,
 };
 use control::MeshRequest;
-use dataplane::datapath::Datapath;
-use dataplane::sleeve::Sleeve;
 use ipnetwork::IpNetwork;
-use link::{KernelDrops, Links};
-use model::{ContainerId, Domain, NetworkName};
-use netfilter::filter::{FilterStatus, InForce};
+use link::KernelDrops;
+use model::NetworkName;
+use netfilter::filter::InForce;
 use prometheus_client::registry::Registry;
-use service::repairs::Repairs;
 use store::Store;
-use tokio::sync::watch;
 use zeroize::Zeroizing;
 
-pub(crate) use self::docker_problems::DockerProblems;
 use crate::attachments::Attachments;
-use crate::container_side::PortGuard;
 use crate::credentials::network;
 use crate::credentials::password::PasswordError;
-use crate::dns_server::{ListenAddresses, View};
+use crate::dns_server::View;
 use crate::driver::control_client::ControlClient;
-use crate::host_leg::{HOST_CONTAINER, HostLeg};
+use crate::host_leg::{HostLeg, host_container};
 use crate::kernel_drops;
 use crate::latency::Latencies;
 use crate::routes::metrics;
 use crate::shutdown::{Ending, Shutdown};
-use crate::trace::Watches;
+use crate::status::Reporter;
+use crate::trace::Tracer;
 
 /// State of the API handlers
 #[derive(Debug, Clone)]
 pub(crate) struct App {
     /// Client of the control task
     pub(crate) control: ControlClient,
-    /// Number of send threads of the sleeve, and of receive threads
-    pub(crate) sleeve_threads: u16,
     /// Name of the network
     pub(crate) network_name: NetworkName,
     /// Attached containers
     pub(crate) attachments: Attachments,
     /// Addresses of this host on the network
     pub(crate) host_leg: HostLeg,
-    /// The DNS server, if it is enabled
-    pub(crate) dns: Option<View>,
-    /// Filter for connections from containers
-    pub(crate) port_guard: PortGuard,
-    /// Status of the packet filter
-    pub(crate) filter_status: watch::Receiver<FilterStatus>,
     /// Waits for the rules of the packet filter
     pub(crate) rules_in_force: InForce,
-    /// Addresses of the DNS server
-    pub(crate) listen_addresses: ListenAddresses,
-    /// DNS domain of containers
-    pub(crate) dns_domain: Domain,
-    /// Datapath of the kernel
-    pub(crate) datapath: Datapath,
-    /// Packet threads
-    pub(crate) sleeve: Sleeve,
-    pub(crate) links: Links,
-    /// Repairs on this host
-    pub(crate) repairs: Repairs,
     /// Persistent state
     pub(crate) store: Arc<Store>,
-    /// Problems of weave-docker and Docker
-    pub(crate) docker_problems: DockerProblems,
-    /// Frames of probes
-    pub(crate) watches: Watches,
+    pub(crate) reporter: Arc<Reporter>,
+    pub(crate) tracer: Arc<Tracer>,
     /// Packets that the kernel drops; only with a port for Prometheus
     pub(crate) kernel_drops: Arc<OnceLock<KernelDrops>>,
     /// Response times of requests
     pub(crate) latencies: Latencies,
-    /// Time of the start
-    pub(crate) started: Instant,
     /// Stops the process
     pub(crate) shutdown: Shutdown,
 }
@@ -103,83 +68,10 @@ impl App {
         }
     }
 
-    pub(crate) async fn flows(&self) -> Result<Vec<Flow>, ApiError> {
-        let directory = self.control.directory().await?;
-        let dump = self.datapath.flows().await?;
-        Ok(control::flow_entries(&dump, &directory))
-    }
-
-    pub(crate) async fn macs(&self) -> Result<Vec<MacEntry>, ApiError> {
-        let directory = self.control.directory().await?;
-        Ok(control::mac_entries(&self.datapath.macs().await?, &directory))
-    }
-
-    pub(crate) async fn containers(&self) -> Result<Vec<Attachment>, ApiError> {
-        let mut all = Vec::new();
-        let addresses = self.host_leg.addresses();
-        if let Some(mac) = self.host_leg.mac().await
-            && !addresses.is_empty()
-        {
-            all.push(Attachment {
-                container: host()?,
-                netns: None,
-                host_interface: Some(self.host_leg.device().clone()),
-                mac,
-                addresses,
-                names: Vec::new(),
-            });
-        }
-        all.extend(self.attachments.list());
-        self.add_own_names(&mut all).await?;
-        Ok(all)
-    }
-
-    /// Adds the DNS names of containers of this host
-    pub(crate) async fn add_own_names(&self, containers: &mut [Attachment]) -> Result<(), ApiError> {
-        for container in containers {
-            let names = self.control.names_of(&container.container).await?;
-            for (name, _address) in names.into_iter().flatten() {
-                let host = self.dns_domain.host(&name).unwrap_or(&name).to_owned();
-                if !container.names.contains(&host) {
-                    container.names.push(host);
-                }
-            }
-        }
-        Ok(())
-    }
-
-    pub(crate) async fn attach(&self, request: AttachRequest) -> Result<Attached, ApiError> {
-        self.attachments.attach(request).await
-    }
-
-    pub(crate) async fn detach(&self, request: DetachRequest) -> Result<Detached, ApiError> {
-        self.attachments.detach(request).await
-    }
-
     /// Releases everything that belongs to a removed container
     pub(crate) async fn forget_container(&self, request: ContainerRequest) -> Result<(), ApiError> {
         self.attachments.forget(&request.container).await;
         self.stored().await
-    }
-
-    /// Creates an interface that a container runtime moves into its container
-    pub(crate) async fn create_endpoint(&self, request: EndpointRequest) -> Result<Endpoint, ApiError> {
-        self.attachments.create_endpoint(request).await
-    }
-
-    /// Completes an interface that the runtime has moved
-    pub(crate) async fn join_endpoint(&self, request: JoinRequest) -> Result<Attached, ApiError> {
-        self.attachments.join_endpoint(request).await
-    }
-
-    /// Removes an interface that its runtime has forgotten
-    pub(crate) async fn abandon_endpoint(&self, request: ContainerRequest) -> Result<(), ApiError> {
-        self.attachments.abandon(&request.container).await
-    }
-
-    /// Removes an interface
-    pub(crate) async fn delete_endpoint(&self, request: ContainerRequest) -> Result<(), ApiError> {
-        self.attachments.delete_endpoint(&request.container).await
     }
 
     /// Allocates an address for a later interface
@@ -211,7 +103,7 @@ impl App {
 
     /// Gives this host addresses on the network
     pub(crate) async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
-        let host = host()?;
+        let host = host_container()?;
         if let Some(name) = &request.name {
             self.control.check_name(name).await?;
         }
@@ -265,14 +157,10 @@ impl App {
             .into_iter()
             .filter(|address| !left.contains(address))
             .collect();
-        self.control.release_with_names(&host()?, &gone).await;
+        self.control.release_with_names(&host_container()?, &gone).await;
         let addresses = hidden?;
         self.rules_in_force.wait(&gone, false).await?;
         Ok(Hidden { addresses })
-    }
-
-    pub(crate) async fn ipam(&self) -> Result<IpamStatus, ApiError> {
-        self.control.ipam_status().await
     }
 
     pub(crate) async fn prime(&self) -> Result<IpamStatus, ApiError> {
@@ -291,11 +179,6 @@ impl App {
             removed.push(RemovedPeer { peer, addresses });
         }
         Ok(removed)
-    }
-
-    /// Bans the key of a peer on every host, or accepts it again
-    pub(crate) async fn ban(&self, request: BanRequest) -> Result<Banned, ApiError> {
-        self.control.ban(request).await
     }
 
     /// Replaces the password of the network, step by step
@@ -359,10 +242,6 @@ impl App {
         Ok(added)
     }
 
-    pub(crate) async fn rename(&self, request: RenameRequest) -> Result<(), ApiError> {
-        self.attachments.rename(request).await
-    }
-
     pub(crate) async fn remove_names(&self, request: NameRequest) -> Result<usize, ApiError> {
         let mut removed = 0;
         for filter in self.attachments.filters(&request)? {
@@ -382,38 +261,27 @@ impl App {
         Ok(removed)
     }
 
-    pub(crate) async fn lookup(&self, request: LookupRequest) -> Result<Vec<Ipv4Addr>, ApiError> {
-        self.control.lookup(request.name).await
-    }
-
     pub(crate) async fn report(&self, page: PeersPage) -> Result<Report, ApiError> {
         let directory = self.control.directory().await?;
         let (unicast_routes, broadcast_routes) = directory.routes();
         Ok(Report {
             ready: self.health().ready,
-            status: self.status().await?,
-            connections: self.connections().await?,
+            status: self.reporter.status().await?,
+            connections: self.reporter.connections().await?,
             peers: self.control.peers(page).await?,
             targets: self.control.targets(MeshRequest::Targets).await?,
-            containers: self.containers().await?,
-            flows: self.flows().await?,
+            containers: self.reporter.containers().await?,
+            flows: self.reporter.flows().await?,
             unicast_routes,
             broadcast_routes,
-            macs: self.macs().await?,
+            macs: self.reporter.macs().await?,
             names: self.control.names().await?.unwrap_or_default(),
             ownership: self.control.ownership_history().await?,
         })
     }
 
-    pub(crate) fn stop(&self) -> Stopping {
-        self.shutdown.request(Ending::Stop);
-        Stopping {
-            pid: std::process::id(),
-        }
-    }
-
-    pub(crate) fn reset(&self) -> Stopping {
-        self.shutdown.request(Ending::Reset);
+    pub(crate) fn end(&self, ending: Ending) -> Stopping {
+        self.shutdown.request(ending);
         Stopping {
             pid: std::process::id(),
         }
@@ -431,8 +299,8 @@ impl App {
 
     /// Returns the metrics
     pub(crate) async fn metrics(&self) -> anyhow::Result<Registry> {
-        let (status, connections) = (self.status().await?, self.connections().await?);
-        let dns = self.dns.as_ref().map(View::counters);
+        let (status, connections) = (self.reporter.status().await?, self.reporter.connections().await?);
+        let dns = self.reporter.dns.as_ref().map(View::counters);
         let drops = self.kernel_drops.get().map(kernel_drops::read);
         Ok(metrics::registry(
             &status,
@@ -442,10 +310,4 @@ impl App {
             &self.latencies,
         ))
     }
-}
-
-fn host() -> Result<ContainerId, ApiError> {
-    HOST_CONTAINER
-        .parse()
-        .map_err(|error: model::ContainerIdError| ApiError::new(ErrorKind::Internal, error.to_string()))
 }

@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use crate::client_disconnect::{self, Client};
 use crate::routes::app::App;
 use crate::routes::metrics;
+use crate::shutdown::Ending;
 
 /// Time limit for the header of a request, and for its body
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -73,126 +74,70 @@ impl Server {
     }
 }
 
+/// Returns a router with a handler for each route of [`routes`]
+macro_rules! handlers {
+    ($($route:ident => |$app:pat_param, $request:pat_param| $reply:expr,)*) => {{
+        let router = Router::new();
+        $(let router = route(router, &routes::$route, |$app, $request| async move { $reply });)*
+        router
+    }};
+}
+
 fn router(app: App) -> Router {
-    let router = Router::new();
-    let router = route(router, &routes::HEALTH, |app, ()| async move { Ok(app.health()) });
-    let router = route(
-        router,
-        &routes::OPENAPI,
-        |_app, ()| async move { Ok(api::openapi()) },
-    );
-    let router = route(
-        router,
-        &routes::STATUS,
-        |app, ()| async move { app.status().await },
-    );
-    let router = route(router, &routes::CONNECTIONS, |app, ()| async move {
-        app.connections().await
-    });
-    let router = route(router, &routes::PEERS, |app, page| async move {
-        app.control.peers(page).await
-    });
-    let router = route(router, &routes::PEER_STATUS, |app, query| async move {
-        app.peer_status(query).await
-    });
-    let router = route(router, &routes::PEER_CONTAINERS, |app, query| async move {
-        app.peer_containers(query).await
-    });
-    let router = route(router, &routes::PING, |app, request| async move {
-        app.ping(request).await
-    });
-    let router = route(router, &routes::MACS, |app, ()| async move { app.macs().await });
-    let router = route(router, &routes::ROUTES, |app, ()| async move {
-        Ok(app.control.directory().await?.routes().0)
-    });
-    let router = route(router, &routes::KEYS, |app, ()| async move {
-        app.control.keys().await
-    });
-    let router = route(router, &routes::TARGETS, |app, ()| async move {
-        app.control.targets(MeshRequest::Targets).await
-    });
-    let router = route(router, &routes::CONNECT, |app, request| async move {
-        app.control.targets(MeshRequest::Connect(request)).await
-    });
-    let router = route(router, &routes::FORGET, |app, request| async move {
-        app.control.targets(MeshRequest::ForgetTargets(request)).await
-    });
-    let router = route(router, &routes::FLOWS, |app, ()| async move { app.flows().await });
-    let router = route(router, &routes::CONTAINERS, |app, ()| async move {
-        app.containers().await
-    });
-    let router = route(router, &routes::ATTACH, |app, request| async move {
-        app.attach(request).await
-    });
-    let router = route(router, &routes::DETACH, |app, request| async move {
-        app.detach(request).await
-    });
-    let router = route(router, &routes::FORGET_CONTAINER, |app, request| async move {
-        app.forget_container(request).await
-    });
-    let router = route(router, &routes::CREATE_ENDPOINT, |app, request| async move {
-        app.create_endpoint(request).await
-    });
-    let router = route(router, &routes::JOIN_ENDPOINT, |app, request| async move {
-        app.join_endpoint(request).await
-    });
-    let router = route(router, &routes::ABANDON_ENDPOINT, |app, request| async move {
-        app.abandon_endpoint(request).await
-    });
-    let router = route(router, &routes::DELETE_ENDPOINT, |app, request| async move {
-        app.delete_endpoint(request).await
-    });
-    let router = route(router, &routes::EXPOSE, |app, request| async move {
-        app.expose(request).await
-    });
-    let router = route(router, &routes::HIDE, |app, request| async move {
-        app.hide(request).await
-    });
-    let router = route(router, &routes::IPAM, |app, ()| async move { app.ipam().await });
-    let router = route(router, &routes::RESERVE_ADDRESS, |app, request| async move {
-        app.reserve_address(request).await
-    });
-    let router = route(router, &routes::RELEASE_ADDRESS, |app, request| async move {
-        app.release_address(request).await
-    });
-    let router = route(router, &routes::PRIME, |app, ()| async move { app.prime().await });
-    let router = route(router, &routes::REMOVE_PEERS, |app, request| async move {
-        app.remove_peers(request).await
-    });
-    let router = route(router, &routes::BAN, |app, request| async move {
-        app.ban(request).await
-    });
-    let router = route(router, &routes::PASSWORD, |app, request| async move {
-        app.password(request).await
-    });
-    let router = route(router, &routes::NAMES, |app, ()| async move { app.names().await });
-    let router = route(router, &routes::ADD_NAMES, |app, request| async move {
-        app.add_names(request).await
-    });
-    let router = route(router, &routes::REMOVE_NAMES, |app, request| async move {
-        app.remove_names(request).await
-    });
-    let router = route(router, &routes::RENAME, |app, request| async move {
-        app.rename(request).await
-    });
-    let router = route(router, &routes::LOOKUP, |app, request| async move {
-        app.lookup(request).await
-    });
-    let router = route(router, &routes::REPORT, |app, page| async move {
-        app.report(page).await
-    });
-    let router = route(router, &routes::TEST_OFFLOADS, |app, query| async move {
-        app.test_offloads(query).await
-    });
-    let router = route(router, &routes::TRACE, |app, request| async move {
-        app.trace(request).await
-    });
-    let router = route(router, &routes::DOCKER_CALLS, |app, calls| async move {
-        app.docker_called(&calls);
-        Ok(())
-    });
-    let router = route(router, &routes::STOP, |app, ()| async move { Ok(app.stop()) });
-    let router = route(router, &routes::RESET, |app, ()| async move { Ok(app.reset()) });
+    let router = handlers! {
+        HEALTH => |app, ()| Ok(app.health()),
+        OPENAPI => |_app, ()| Ok(api::openapi()),
+        STOP => |app, ()| Ok(app.end(Ending::Stop)),
+        RESET => |app, ()| Ok(app.end(Ending::Reset)),
+
+        STATUS => |app, ()| app.reporter.status().await,
+        CONNECTIONS => |app, ()| app.reporter.connections().await,
+        CONTAINERS => |app, ()| app.reporter.containers().await,
+        FLOWS => |app, ()| app.reporter.flows().await,
+        MACS => |app, ()| app.reporter.macs().await,
+        REPORT => |app, page| app.report(page).await,
+        DOCKER_CALLS => |app, calls| {
+            app.docker_called(&calls);
+            Ok(())
+        },
+
+        PEER_STATUS => |app, query| app.tracer.peer_status(query).await,
+        PEER_CONTAINERS => |app, query| app.tracer.peer_containers(query).await,
+        TEST_OFFLOADS => |app, query| app.tracer.test_offloads(query).await,
+        TRACE => |app, request| app.tracer.trace(request).await,
+        PING => |app, request| app.ping(request).await,
+
+        PEERS => |app, page| app.control.peers(page).await,
+        ROUTES => |app, ()| Ok(app.control.directory().await?.routes().0),
+        KEYS => |app, ()| app.control.keys().await,
+        TARGETS => |app, ()| app.control.targets(MeshRequest::Targets).await,
+        CONNECT => |app, request| app.control.targets(MeshRequest::Connect(request)).await,
+        FORGET => |app, request| app.control.targets(MeshRequest::ForgetTargets(request)).await,
+        REMOVE_PEERS => |app, request| app.remove_peers(request).await,
+        BAN => |app, request| app.control.ban(request).await,
+        PASSWORD => |app, request| app.password(request).await,
+
+        ATTACH => |app, request| app.attachments.attach(request).await,
+        DETACH => |app, request| app.attachments.detach(request).await,
+        FORGET_CONTAINER => |app, request| app.forget_container(request).await,
+        CREATE_ENDPOINT => |app, request| app.attachments.create_endpoint(request).await,
+        JOIN_ENDPOINT => |app, request| app.attachments.join_endpoint(request).await,
+        ABANDON_ENDPOINT => |app, request| app.attachments.abandon(&request.container).await,
+        DELETE_ENDPOINT => |app, request| app.attachments.delete_endpoint(&request.container).await,
+        EXPOSE => |app, request| app.expose(request).await,
+        HIDE => |app, request| app.hide(request).await,
+
+        IPAM => |app, ()| app.control.ipam_status().await,
+        PRIME => |app, ()| app.prime().await,
+        RESERVE_ADDRESS => |app, request| app.reserve_address(request).await,
+        RELEASE_ADDRESS => |app, request| app.release_address(request).await,
+
+        NAMES => |app, ()| app.names().await,
+        ADD_NAMES => |app, request| app.add_names(request).await,
+        REMOVE_NAMES => |app, request| app.remove_names(request).await,
+        RENAME => |app, request| app.attachments.rename(request).await,
+        LOOKUP => |app, request| app.control.lookup(request.name).await,
+    };
     router
         .merge(metrics::routes())
         .fallback(|| async {

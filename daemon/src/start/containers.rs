@@ -17,10 +17,11 @@ use tokio::sync::watch;
 use super::resources::Resources;
 use super::restore;
 use crate::attachments::Attachments;
-use crate::container_side::{self, PortGuard};
-use crate::dns_server::ListenAddresses;
+use crate::container_side;
+use crate::dns_addresses::ListenAddresses;
 use crate::driver::control_client::ControlClient;
 use crate::host_leg::HostLeg;
+use crate::port_guard::PortGuard;
 
 /// Time limit for the packet filter: a restart that takes seconds costs paths, and `nft` takes some tens of
 /// milliseconds

@@ -14,7 +14,8 @@ use tokio_util::task::TaskTracker;
 use super::containers::{Containers, dns_addresses};
 use super::standing::Standing;
 use crate::address_pool::AddressPool;
-use crate::dns_server::{BindError, Clients, ListenAddresses, Server, Settings, Upstreams, View};
+use crate::dns_addresses::ListenAddresses;
+use crate::dns_server::{BindError, Clients, Server, Settings, Upstreams, View};
 
 /// The DNS server, ready to serve
 pub(super) struct Dns {

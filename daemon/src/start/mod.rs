@@ -47,9 +47,10 @@ use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::{Control, INPUT_QUEUE, Queues, REQUEST_QUEUE, unix_ms};
 use crate::kernel_drops;
 use crate::latency::Latencies;
-use crate::routes::app::{App, DockerProblems};
+use crate::routes::app::App;
 use crate::shutdown::Shutdown;
-use crate::trace::Watches;
+use crate::status::{DockerProblems, Reporter};
+use crate::trace::Tracer;
 
 /// Maximum number of MAC addresses that the sleeve remembers
 const MAX_MACS: usize = 16 << 10;
@@ -100,28 +101,35 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     served.extend(options.metrics_address);
     resources.store.put(Slot::SERVED, &served).later();
 
-    let app = App {
-        dns: dns.as_ref().map(Dns::view),
-        port_guard: containers.port_guard.clone(),
-        filter_status: packet_filter.status(),
-        rules_in_force: packet_filter.in_force(),
-        listen_addresses: containers.listen_addresses.clone(),
-        dns_domain: options.dns.dns_domain.clone(),
-        control: client,
-        network_name: resources.network.name,
-        sleeve_threads: resources.listeners.sleeve_threads,
+    let reporter = Arc::new(Reporter {
+        control: client.clone(),
         attachments: containers.attachments.clone(),
         host_leg: containers.host_leg.clone(),
+        dns: dns.as_ref().map(Dns::view),
+        listen_addresses: containers.listen_addresses.clone(),
+        dns_domain: options.dns.dns_domain.clone(),
+        port_guard: containers.port_guard.clone(),
+        filter_status: packet_filter.status(),
         datapath: datapath.clone(),
         sleeve: sleeve.clone(),
+        sleeve_threads: resources.listeners.sleeve_threads,
         links: resources.links.clone(),
         repairs: containers.repairs.clone(),
         store: Arc::clone(&resources.store),
         docker_problems: DockerProblems::new(&args.socket.socket),
-        watches: Watches::default(),
+        started: now,
+    });
+    let app = App {
+        control: client,
+        network_name: resources.network.name,
+        attachments: containers.attachments.clone(),
+        host_leg: containers.host_leg.clone(),
+        rules_in_force: packet_filter.in_force(),
+        store: Arc::clone(&resources.store),
+        tracer: Arc::new(Tracer::new(&reporter)),
+        reporter,
         kernel_drops: Arc::default(),
         latencies: Latencies::default(),
-        started: now,
         shutdown: shutdown.clone(),
     };
     if options.metrics_address.is_some() {

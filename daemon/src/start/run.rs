@@ -70,8 +70,8 @@ impl Daemon {
         let stop = shutdown.token();
         let running = Running {
             tasks: tasks.clone(),
-            sleeve: self.app.sleeve.clone(),
-            datapath: self.app.datapath.clone(),
+            sleeve: self.control.sleeve.clone(),
+            datapath: self.control.datapath.clone(),
             store: Arc::clone(&self.app.store),
         };
         let reconciler = self.reconciler();
@@ -86,10 +86,10 @@ impl Daemon {
             ..
         } = self.containers;
         let overlay_mtu = self.control.plane.config().overlay_mtu;
-        tasks.spawn(self.app.clone().audit_paths(overlay_mtu, stop.clone()));
+        tasks.spawn(Arc::clone(&self.app.reporter).audit_paths(overlay_mtu, stop.clone()));
         tasks.spawn(
             stop.clone()
-                .run_until_cancelled_owned(self.app.clone().audit_switch()),
+                .run_until_cancelled_owned(Arc::clone(&self.app.reporter).audit_switch()),
         );
         tasks.spawn(self.control.run(shutdown.clone()));
         tasks.spawn(control_task::accept(
@@ -107,7 +107,7 @@ impl Daemon {
             stop.clone(),
         ));
         tasks.spawn(trace::serve(
-            self.app.clone(),
+            Arc::clone(&self.app.tracer),
             self.queries,
             self.inputs.clone(),
             stop.clone(),
@@ -152,8 +152,8 @@ impl Daemon {
     fn reconciler(&self) -> Reconciler {
         Reconciler {
             links: self.links.clone(),
-            datapath: self.app.datapath.clone(),
-            sleeve: self.app.sleeve.clone(),
+            datapath: self.control.datapath.clone(),
+            sleeve: self.control.sleeve.clone(),
             attachments: self.containers.attachments.clone(),
             host_leg: self.containers.host_leg.clone(),
             tap: self.tap.clone(),

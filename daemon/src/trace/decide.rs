@@ -15,7 +15,7 @@ use model::{ContainerId, IfName, Mac, PathKind, PeerName, Vni};
 use overlay::{DropReason, DryRunInput, Inject};
 use serde::{Deserialize, Serialize};
 
-use crate::routes::app::App;
+use super::Tracer;
 
 /// Frame for which a host is asked to decide
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub(super) enum Origin {
     Neighbor(TraceHop),
 }
 
-impl App {
+impl Tracer {
     pub(super) async fn decide(&self, query: DecisionQuery) -> Result<TraceDecision, ApiError> {
         let DecisionQuery { origin, src, dst, to } = query;
         let mut sleeve = self.sleeve.dry_run(src, dst);

@@ -3,7 +3,7 @@
 use api::{ApiError, PeerRef, TraceHost, TraceNext};
 use model::{Mac, PeerName};
 
-use crate::routes::app::App;
+use super::Tracer;
 
 /// Returns the description of a host that does not answer
 pub(super) fn silent(peer: PeerRef, error: String) -> TraceHost {
@@ -18,7 +18,7 @@ pub(super) fn silent(peer: PeerRef, error: String) -> TraceHost {
     }
 }
 
-impl App {
+impl Tracer {
     /// Describes the next hop to the host `to`, and watches for frames with a mark
     pub(super) async fn examine(
         &self,
@@ -39,7 +39,7 @@ impl App {
         Ok(TraceHost {
             peer: own,
             error: None,
-            problems: self.status().await?.problems,
+            problems: self.reporter.status().await?.problems,
             next,
             decision: None,
             sightings: Vec::new(),

@@ -10,8 +10,7 @@ use ipnetwork::Ipv4Network;
 use model::PeerName;
 use serde::{Deserialize, Serialize};
 
-use super::Query;
-use crate::routes::app::App;
+use super::{Query, Tracer};
 
 /// Number of hosts that are asked at a time
 const AT_ONCE: usize = 32;
@@ -47,7 +46,7 @@ impl Found {
     }
 }
 
-impl App {
+impl Tracer {
     /// Finds both containers of a request
     pub(super) async fn ends(&self, request: &TraceRequest) -> Result<(Found, Found), ApiError> {
         tokio::try_join!(self.find(&request.from), self.find(&request.to))
@@ -110,7 +109,7 @@ impl App {
     pub(super) async fn locate(&self, text: &str) -> Result<Vec<Found>, ApiError> {
         let own = self.control.directory().await?.own();
         let mut containers = self.attachments.list();
-        self.add_own_names(&mut containers).await?;
+        self.reporter.add_own_names(&mut containers).await?;
         let address = text.parse::<Ipv4Addr>().ok();
         let found = containers.into_iter().filter_map(|container| {
             let networks = ipv4_networks(&container.addresses);

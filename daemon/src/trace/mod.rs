@@ -20,14 +20,17 @@ mod settings;
 mod watch;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use api::{
     ApiError, Attachment, EndSettings, ErrorKind, OffloadTest, PeerQuery, PeerStatus, Probe, Sighting, Trace,
     TraceDrop, TraceEnd, TraceHost, TraceRequest,
 };
 use control::QueryId;
-use link::NetnsRef;
-use model::{ContainerId, Mac, PeerName};
+use dataplane::datapath::Datapath;
+use dataplane::sleeve::Sleeve;
+use link::{Links, NetnsRef};
+use model::{ContainerId, Domain, IfName, Mac, PeerName};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -37,9 +40,11 @@ use tokio_util::sync::CancellationToken;
 use self::decide::{DecisionQuery, Origin};
 use self::locate::Found;
 use self::settings::SettingsQuery;
-pub(crate) use self::watch::Watches;
-use crate::driver::control_task::{Input, unix_ms};
-use crate::routes::app::App;
+use self::watch::Watches;
+use crate::attachments::Attachments;
+use crate::driver::control_client::ControlClient;
+use crate::driver::control_task::Input;
+use crate::status::Reporter;
 
 /// Maximum number of queries of other hosts that are in progress
 const QUERIES: usize = 16;
@@ -90,9 +95,25 @@ struct ProbeQuery {
     tcp_port: Option<u16>,
 }
 
+/// Asks other hosts, and answers their queries
+#[derive(Debug)]
+pub(crate) struct Tracer {
+    control: ControlClient,
+    attachments: Attachments,
+    reporter: Arc<Reporter>,
+    datapath: Datapath,
+    sleeve: Sleeve,
+    links: Links,
+    /// Device of this host on the network
+    device: IfName,
+    dns_domain: Domain,
+    /// Frames of probes
+    watches: Watches,
+}
+
 /// Answers the queries of other hosts until `stop`
 pub(crate) async fn serve(
-    app: App,
+    tracer: Arc<Tracer>,
     mut queries: mpsc::Receiver<(QueryId, Vec<u8>)>,
     answers: mpsc::Sender<Input>,
     stop: CancellationToken,
@@ -104,34 +125,37 @@ pub(crate) async fn serve(
             log::debug!("too many queries of other hosts; one is not answered");
             continue;
         }
-        let (app, answers) = (app.clone(), answers.clone());
+        let (tracer, answers) = (Arc::clone(&tracer), answers.clone());
         tasks.spawn(async move {
-            let answer = app.answer_query(&body).await;
+            let answer = tracer.answer_query(&body).await;
             let _stopping = answers.send(Input::Answered(id, answer)).await;
         });
     }
     tasks.shutdown().await;
 }
 
-impl App {
+impl Tracer {
+    /// Returns a tracer for the host of this reporter
+    pub(crate) fn new(reporter: &Arc<Reporter>) -> Self {
+        Self {
+            control: reporter.control.clone(),
+            attachments: reporter.attachments.clone(),
+            reporter: Arc::clone(reporter),
+            datapath: reporter.datapath.clone(),
+            sleeve: reporter.sleeve.clone(),
+            links: reporter.links.clone(),
+            device: reporter.host_leg.device().clone(),
+            dns_domain: reporter.dns_domain.clone(),
+            watches: Watches::default(),
+        }
+    }
+
     /// Returns the status of a peer, by default of this host
     pub(crate) async fn peer_status(&self, query: PeerQuery) -> Result<PeerStatus, ApiError> {
         match query.peer {
             Some(peer) => self.ask(peer, &Query::Status).await,
-            None => self.own_peer_status().await,
+            None => self.reporter.peer_status().await,
         }
-    }
-
-    async fn own_peer_status(&self) -> Result<PeerStatus, ApiError> {
-        let status = self.status().await?;
-        Ok(PeerStatus {
-            peer: self.control.directory().await?.own(),
-            containers: status.containers,
-            problems: [status.problems, self.docker_problems.latest()].concat(),
-            connections: self.connections().await?,
-            version: Some(status.version),
-            unix_ms: Some(unix_ms()),
-        })
     }
 
     /// Returns the containers of a peer, by default of this host
@@ -157,7 +181,13 @@ impl App {
             host_interface: None,
             ..container
         };
-        Ok(self.containers().await?.into_iter().map(public).collect())
+        Ok(self
+            .reporter
+            .containers()
+            .await?
+            .into_iter()
+            .map(public)
+            .collect())
     }
 
     /// Exchanges offloaded TCP segments with another host
@@ -333,7 +363,7 @@ impl App {
                 to_json(all.map(|all| container_pages::page(all, after.as_ref())))
             }
             Ok(Query::Offloads { mark, station }) => to_json(self.probe_offloads(mark, Some(station)).await),
-            Ok(Query::Status) => to_json(self.own_peer_status().await),
+            Ok(Query::Status) => to_json(self.reporter.peer_status().await),
             Ok(Query::Probe(query)) => to_json(self.probe(query).await),
             Ok(Query::Sightings { mark }) => to_json::<Vec<Sighting>>(Ok(self.watches.take(mark))),
             Err(_of_a_later_version) => to_json::<()>(Err(ApiError::new(

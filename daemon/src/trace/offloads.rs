@@ -8,13 +8,13 @@ use control::OffloadProbe;
 use link::OffloadSocket;
 use model::Mac;
 
-use crate::routes::app::App;
+use super::Tracer;
 
 const ROUND: Duration = Duration::from_millis(20);
 /// Time limit, within that of weavectl
 const LIMIT: Duration = Duration::from_millis(1700);
 
-impl App {
+impl Tracer {
     /// Returns the [`OffloadProbe::outcome`] of a test with the host that has the address `other`, or that sends first
     pub(super) async fn probe_offloads(
         &self,
@@ -24,8 +24,7 @@ impl App {
         let failed = |error: io::Error| {
             ApiError::new(ErrorKind::Internal, format!("cannot send test frames: {error}"))
         };
-        let socket = OffloadSocket::open(self.host_leg.device(), OffloadProbe::MARK_AT as u32, mark)
-            .map_err(failed)?;
+        let socket = OffloadSocket::open(&self.device, OffloadProbe::MARK_AT as u32, mark).map_err(failed)?;
         let mut probe = OffloadProbe::new(mark, self.datapath.mac().await?, other);
         let (start, mut buffer) = (Instant::now(), vec![0; 1 << 16]);
         while !probe.is_over() && start.elapsed() < LIMIT {

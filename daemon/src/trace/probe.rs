@@ -11,8 +11,7 @@ use model::{IfName, Mac};
 use path::checksum;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 
-use super::{ProbeQuery, internal};
-use crate::routes::app::App;
+use super::{ProbeQuery, Tracer, internal};
 
 /// Time for replies to an ARP request
 const ARP: Duration = Duration::from_millis(200);
@@ -42,7 +41,7 @@ struct Sender {
     sequence: u16,
 }
 
-impl App {
+impl Tracer {
     /// Sends a probe from a container of this host
     pub(super) async fn probe(&self, query: ProbeQuery) -> Result<Probe, ApiError> {
         let mut containers = self.attachments.list().into_iter();

@@ -4,10 +4,10 @@ use link::NetnsRef;
 use model::Mac;
 use netfilter::filter;
 
+use super::Tracer;
 use super::watch::Counters;
-use crate::routes::app::App;
 
-impl App {
+impl Tracer {
     /// Returns the counters of this host, and of those of its containers that have one of these MAC addresses
     pub(super) async fn rule_counters(&self, ends: [Mac; 2]) -> Counters {
         let counters = filter::dropped_by_rules().await.into_iter();

@@ -7,8 +7,8 @@ use link::{Links, NetlinkError, NetnsRef};
 use model::ContainerId;
 use serde::{Deserialize, Serialize};
 
-use crate::routes::app::App;
-use crate::routes::app::switch_audit::port_fault;
+use super::Tracer;
+use crate::status::port_fault;
 
 const IGNORE_ECHOES: &str = "/proc/sys/net/ipv4/icmp_echo_ignore_all";
 
@@ -22,7 +22,7 @@ pub(super) struct SettingsQuery {
     pub(super) is_reply: bool,
 }
 
-impl App {
+impl Tracer {
     pub(super) async fn end_settings(&self, query: SettingsQuery) -> Result<EndSettings, ApiError> {
         let failed = |error: anyhow::Error| ApiError::new(ErrorKind::Internal, format!("{error:#}"));
         self.read_settings(query).await.map_err(failed)

@@ -24,7 +24,7 @@ pub(super) type Counters = BTreeMap<(String, String), u64>;
 
 /// Watches for probes, by their marks
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Watches(Arc<Mutex<BTreeMap<u32, Watch>>>);
+pub(super) struct Watches(Arc<Mutex<BTreeMap<u32, Watch>>>);
 
 #[derive(Debug)]
 struct Watch {

@@ -9,7 +9,9 @@ use log::{Log, Metadata, Record};
 const MOVED: &[(&str, &str)] = &[
     ("weaved::credentials", "weaved"),
     ("weaved::driver", "weaved"),
+    ("weaved::port_guard", "weaved::container_side::port_guard"),
     ("weaved::routes", "weaved"),
+    ("weaved::status", "weaved::app"),
     ("dataplane::ovs", "weaved::datapath"),
     ("dataplane::bridge", "weaved::datapath::bridge"),
     ("dataplane", "weaved"),

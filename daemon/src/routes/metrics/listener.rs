@@ -22,7 +22,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::container_side::PortGuard;
+use crate::port_guard::PortGuard;
 use crate::routes::app::App;
 
 /// Maximum number of connections; further clients wait
@@ -149,7 +149,7 @@ fn prefers_open_metrics(accepted: &str) -> bool {
 
 /// Responds with the id of each problem of this host, one per line
 async fn health(State(app): State<App>) -> (StatusCode, String) {
-    let ids = match tokio::time::timeout(ANSWER, app.status()).await {
+    let ids = match tokio::time::timeout(ANSWER, app.reporter.status()).await {
         Ok(Ok(status)) => {
             let kinds = status.problems.iter().map(|problem| problem.kind);
             let mut kinds: Vec<_> = kinds.filter(|kind| kind.fails_probe()).collect();

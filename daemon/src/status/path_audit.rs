@@ -1,19 +1,20 @@
 //! Reads the counters of both paths at intervals, and reports frames that do not take the chosen one.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::{ApiError, Connection, PathReason, ProblemKind};
 use control::PathAudit;
 use tokio_util::sync::CancellationToken;
 
-use super::App;
+use super::Reporter;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-impl App {
+impl Reporter {
     /// Keeps the problems of the kind [`ProblemKind::WrongPath`] current until `stop`
-    pub(crate) async fn audit_paths(self, overlay_mtu: u16, stop: CancellationToken) {
+    pub(crate) async fn audit_paths(self: Arc<Self>, overlay_mtu: u16, stop: CancellationToken) {
         let mut audit = PathAudit::default();
         let audits = async {
             loop {

@@ -1,20 +1,21 @@
 //! Reports full tables of the bridge or datapath, and ports that another program has blocked.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::{PortFault, Problem, ProblemKind};
 use link::{LinkKind, LinkState, MAX_BRIDGE_PORTS, NetlinkError};
 
-use super::App;
+use super::Reporter;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Share of a table of stations that counts as full, in percent: its sets overflow before all of it is in use
 const FULL: usize = 90;
 
-impl App {
+impl Reporter {
     /// Keeps these problems current until the task is dropped
-    pub(crate) async fn audit_switch(self) {
+    pub(crate) async fn audit_switch(self: Arc<Self>) {
         let mut reported: Vec<Problem> = Vec::new();
         loop {
             tokio::time::sleep(INTERVAL).await;

@@ -1,17 +1,62 @@
-//! The status report, from all parts of weaved.
+//! The state of this host, gathered from all parts of weaved, and the audits that find problems in it.
+
+mod docker_problems;
+mod path_audit;
+mod switch_audit;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use api::{
-    ApiError, Connection, DnsStatus, DropReason, HostStatus, Problem, ProblemKind, StatusReport, StoreStatus,
+    ApiError, Attachment, Connection, DnsStatus, DropReason, Flow, HostStatus, MacEntry, PeerStatus, Problem,
+    ProblemKind, StatusReport, StoreStatus,
 };
+use dataplane::datapath::Datapath;
+use dataplane::sleeve::Sleeve;
+use link::Links;
+use model::Domain;
+use netfilter::filter::FilterStatus;
+use service::repairs::Repairs;
+use store::Store;
+use tokio::sync::watch;
 
-use super::App;
+pub(crate) use self::docker_problems::DockerProblems;
+pub(crate) use self::switch_audit::port_fault;
+use crate::attachments::Attachments;
+use crate::dns_addresses::ListenAddresses;
 use crate::dns_server::View;
+use crate::driver::control_client::ControlClient;
+use crate::driver::control_task::unix_ms;
+use crate::host_leg::{HostLeg, host_container};
+use crate::port_guard::PortGuard;
 
-impl App {
+/// Reads the state of the parts of weaved, for the API and for other hosts
+#[derive(Debug)]
+pub(crate) struct Reporter {
+    pub(crate) control: ControlClient,
+    pub(crate) attachments: Attachments,
+    pub(crate) host_leg: HostLeg,
+    /// The DNS server, if it is enabled
+    pub(crate) dns: Option<View>,
+    pub(crate) listen_addresses: ListenAddresses,
+    pub(crate) dns_domain: Domain,
+    pub(crate) port_guard: PortGuard,
+    pub(crate) filter_status: watch::Receiver<FilterStatus>,
+    pub(crate) datapath: Datapath,
+    pub(crate) sleeve: Sleeve,
+    /// Number of send threads of the sleeve, and of receive threads
+    pub(crate) sleeve_threads: u16,
+    pub(crate) links: Links,
+    pub(crate) repairs: Repairs,
+    pub(crate) store: Arc<Store>,
+    pub(crate) docker_problems: DockerProblems,
+    pub(crate) started: Instant,
+}
+
+impl Reporter {
     /// Returns the status report
     pub(crate) async fn status(&self) -> Result<StatusReport, ApiError> {
         let control = self.control.status().await?;
@@ -68,6 +113,64 @@ impl App {
             connection.traffic.add(traffic.copied().unwrap_or_default());
         }
         Ok(connections)
+    }
+
+    /// Returns the status that other hosts ask for
+    pub(crate) async fn peer_status(&self) -> Result<PeerStatus, ApiError> {
+        let status = self.status().await?;
+        Ok(PeerStatus {
+            peer: self.control.directory().await?.own(),
+            containers: status.containers,
+            problems: [status.problems, self.docker_problems.latest()].concat(),
+            connections: self.connections().await?,
+            version: Some(status.version),
+            unix_ms: Some(unix_ms()),
+        })
+    }
+
+    pub(crate) async fn flows(&self) -> Result<Vec<Flow>, ApiError> {
+        let directory = self.control.directory().await?;
+        let dump = self.datapath.flows().await?;
+        Ok(control::flow_entries(&dump, &directory))
+    }
+
+    pub(crate) async fn macs(&self) -> Result<Vec<MacEntry>, ApiError> {
+        let directory = self.control.directory().await?;
+        Ok(control::mac_entries(&self.datapath.macs().await?, &directory))
+    }
+
+    pub(crate) async fn containers(&self) -> Result<Vec<Attachment>, ApiError> {
+        let mut all = Vec::new();
+        let addresses = self.host_leg.addresses();
+        if let Some(mac) = self.host_leg.mac().await
+            && !addresses.is_empty()
+        {
+            all.push(Attachment {
+                container: host_container()?,
+                netns: None,
+                host_interface: Some(self.host_leg.device().clone()),
+                mac,
+                addresses,
+                names: Vec::new(),
+            });
+        }
+        all.extend(self.attachments.list());
+        self.add_own_names(&mut all).await?;
+        Ok(all)
+    }
+
+    /// Adds the DNS names of containers of this host
+    pub(crate) async fn add_own_names(&self, containers: &mut [Attachment]) -> Result<(), ApiError> {
+        for container in containers {
+            let names = self.control.names_of(&container.container).await?;
+            for (name, _address) in names.into_iter().flatten() {
+                let host = self.dns_domain.host(&name).unwrap_or(&name).to_owned();
+                if !container.names.contains(&host) {
+                    container.names.push(host);
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn host_status(&self) -> HostStatus {
