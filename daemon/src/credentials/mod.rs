@@ -4,3 +4,4 @@ pub(crate) mod identity;
 pub(crate) mod network;
 pub(crate) mod password;
 pub(crate) mod password_variable;
+mod strength;

@@ -17,8 +17,10 @@ use zeroize::Zeroizing;
 
 use store::{Slot, Store, StoreError, Written};
 
+use super::strength;
+
 /// Minimum strength of a password without a warning; the documentation of Weave Net recommends 50 bits as well
-const STRONG_BITS: u32 = 50;
+pub(super) const STRONG_BITS: u32 = 50;
 
 /// Length of a stored key in bytes
 const STORED_BYTES: usize = 33;
@@ -310,7 +312,7 @@ impl Key {
             .hash_password_into(password.as_bytes(), &salt, key.as_mut_slice())
             .map_err(|error| anyhow::anyhow!("{error}"))
             .context("cannot derive the network's key")?;
-        let is_weak = bits(password) < STRONG_BITS;
+        let is_weak = strength::bits(password) < STRONG_BITS;
         Ok(Self { bytes: key, is_weak })
     }
 }
@@ -328,14 +330,6 @@ impl fmt::Debug for Keys {
             .field("other", &self.other)
             .finish()
     }
-}
-
-/// Returns the estimated strength of a password in bits: the logarithm of the number of guesses
-fn bits(password: &str) -> u32 {
-    // The beginning is sufficient, and the estimate of a long text takes long.
-    let head: String = password.chars().take(100).collect();
-    let guesses = zxcvbn::zxcvbn(&head, &["weave", "weaved"]).guesses_log10();
-    (guesses * std::f64::consts::LOG2_10) as u32
 }
 
 #[cfg(test)]
@@ -430,20 +424,6 @@ mod tests {
         assert_ne!(key(weave, "a"), key(staging, "a"));
         assert_ne!(key(weave, "a"), key(weave, "b"));
         assert_eq!(format!("{:?}", key(weave, "a")), "Key(..)");
-    }
-
-    #[test]
-    fn distinguishes_weak_and_strong_passwords() {
-        for weak in ["secret", "password123", "weaveweave", "correct horse"] {
-            assert!(bits(weak) < STRONG_BITS, "{weak}: {}", bits(weak));
-        }
-        for strong in [
-            "wnt5-q3kd-8xzm-vh2j-p7ra-c4ye",
-            "correct horse battery staple purple 77",
-        ] {
-            assert!(bits(strong) >= STRONG_BITS, "{strong}: {}", bits(strong));
-        }
-        assert!(bits(&"x".repeat(100_000)) < STRONG_BITS);
     }
 
     #[test]

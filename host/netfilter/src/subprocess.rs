@@ -1,9 +1,11 @@
 //! Runs other programs to their end.
 
 use std::io;
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use nix::unistd::{AccessFlags, access};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
@@ -22,8 +24,11 @@ pub async fn run(
     let path = std::env::var_os("PATH").unwrap_or_else(|| PATH.into());
     // With the complete path, the standard library starts programs by posix_spawn. Otherwise it forks, and after a fork
     // each first write to a page costs all threads of weaved a page fault, also on the data path.
-    let found = which::which_in(program, Some(&path), "/")
-        .map_err(|error| SubprocessError::Run(io::Error::new(io::ErrorKind::NotFound, error)))?;
+    let found = std::env::split_paths(&path)
+        .map(|directory| Path::new("/").join(directory).join(program))
+        .find(|file| file.is_file() && access(file, AccessFlags::X_OK).is_ok())
+        .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "cannot find binary path"))
+        .map_err(SubprocessError::Run)?;
     let mut child = Command::new(found)
         .args(args)
         .env_clear()
