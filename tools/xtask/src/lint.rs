@@ -5,7 +5,7 @@ use anyhow::Result;
 use crate::build::Workspace;
 use crate::command::{cargo, run};
 use crate::stage::Stages;
-use crate::{dependencies, docs, language, purity};
+use crate::{bpf, dependencies, docs, language, purity};
 
 /// Runs all checks
 pub(crate) fn lint() -> Result<()> {
@@ -22,6 +22,7 @@ pub(crate) fn lint() -> Result<()> {
     stages.run("spelling", || language::spelling(&workspace))?;
     stages.run("unused dependencies", || dependencies::check(&workspace))?;
     stages.run("pure crates", purity::check)?;
+    stages.run("BPF objects", || bpf::check(&workspace))?;
     stages.run("clippy", || {
         run(cargo().args([
             "clippy",

@@ -21,6 +21,7 @@ use clap::{Parser, Subcommand};
 
 mod apt;
 mod bench;
+mod bpf;
 mod build;
 mod command;
 mod demo;
