@@ -84,12 +84,12 @@ mod tests {
 
     #[test]
     fn a_new_token_is_kept() {
-        let path = std::env::temp_dir().join(format!("weavectl-token-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("token");
         token(&path).unwrap();
         let written = fs::read_to_string(&path).unwrap();
         token(&path).unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), written);
         assert!(written.trim().len() >= 32, "{written}");
-        fs::remove_file(&path).unwrap();
     }
 }

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use serde_json::Value;
+use tempfile::tempdir;
 
-use crate::support::{Directory, MockWeaved, weavectl};
+use crate::support::{MockWeaved, weavectl};
 
 mod support;
 
@@ -33,8 +34,8 @@ fn text(bytes: &[u8]) -> &str {
 
 #[test]
 fn prints_settings_addresses_and_commands() {
-    let dir = Directory::new("import-text");
-    let path = dir.0.join("weavedata.db");
+    let dir = tempdir().unwrap();
+    let path = dir.path().join("weavedata.db");
     fs::copy(file("typical.db"), &path).unwrap();
 
     let output = import(&path, &[]);
@@ -76,14 +77,14 @@ fn attaches_containers_with_their_addresses() {
     let attached = r#"{"container":"c1","interface":"ethwe","mac":"02:00:00:00:00:01",
         "addresses":["10.32.0.2/12"],"granted":["10.32.0.2/12"]}"#;
     let health = ("GET /v1/health", 200, r#"{"ready":true,"pid":1,"version":"1"}"#);
-    let run = |name: &str, status: u16, body: &str| {
-        let mock = MockWeaved::with_replies(name, &[health, ("POST /v1/containers/attach", status, body)]);
+    let run = |status: u16, body: &str| {
+        let mock = MockWeaved::with_replies(&[health, ("POST /v1/containers/attach", status, body)]);
         let path = file("typical.db");
         let output = mock.run(&["import", "--attach", path.to_str().unwrap()]);
         (output, mock.requests())
     };
 
-    let (output, requests) = run("import-attach", 200, attached);
+    let (output, requests) = run(200, attached);
 
     assert_eq!(
         text(&output.stdout),
@@ -103,12 +104,12 @@ fn attaches_containers_with_their_addresses() {
         ]
     );
 
-    let (output, _) = run("import-gone", 404, r#"{"message":"no","kind":"not_found"}"#);
+    let (output, _) = run(404, r#"{"message":"no","kind":"not_found"}"#);
     let gone = "weavectl: container 454e61a0dab0 does not exist; skipped\n";
     assert!(text(&output.stderr).starts_with(gone), "{output:?}");
     assert_eq!(output.status.code(), Some(0));
 
-    let (output, _) = run("import-used", 409, r#"{"message":"in use","kind":"conflict"}"#);
+    let (output, _) = run(409, r#"{"message":"in use","kind":"conflict"}"#);
     let failed = "\
 weavectl: warning: container 454e61a0dab0: in use
 weavectl: warning: container 6b66866c3e47: in use
@@ -119,8 +120,8 @@ weavectl: 2 of 2 containers are not attached; remove the causes and repeat the c
 
 #[test]
 fn refuses_database_in_use() {
-    let dir = Directory::new("import-locked");
-    let path = dir.0.join("weavedata.db");
+    let dir = tempdir().unwrap();
+    let path = dir.path().join("weavedata.db");
     fs::copy(file("typical.db"), &path).unwrap();
     let lock = File::open(&path).unwrap();
     lock.lock().unwrap();

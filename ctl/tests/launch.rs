@@ -7,27 +7,29 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-use crate::support::{Directory, MockWeaved, program, weavectl};
+use tempfile::{TempDir, tempdir};
+
+use crate::support::{MockWeaved, program, weavectl};
 
 mod support;
 
 /// weavectl, and a script in the place of weaved, in their own directory
 struct Installed {
-    dir: Directory,
+    dir: TempDir,
 }
 
 impl Installed {
-    fn new(name: &str, script: &str) -> Self {
-        let dir = Directory::new(name);
+    fn new(script: &str) -> Self {
+        let dir = tempdir().unwrap();
         // Copied by other processes: a file that this process has open for writing while another test forks cannot be
         // executed ("text file busy").
-        let copy = |from: &Path, to: &str| Command::new("cp").arg(from).arg(dir.0.join(to)).status();
-        let text = format!("#!/bin/sh\ncd '{}' || exit\n{script}\n", dir.0.display());
-        fs::write(dir.0.join("script"), text).unwrap();
-        let conf = format!("WEAVE_STATE_DIR='{}'\n", dir.0.join("state").display());
-        fs::write(dir.0.join("weave.conf"), conf).unwrap();
-        fs::set_permissions(dir.0.join("script"), fs::Permissions::from_mode(0o755)).unwrap();
-        assert!(copy(&dir.0.join("script"), "weaved").unwrap().success());
+        let copy = |from: &Path, to: &str| Command::new("cp").arg(from).arg(dir.path().join(to)).status();
+        let text = format!("#!/bin/sh\ncd '{}' || exit\n{script}\n", dir.path().display());
+        fs::write(dir.path().join("script"), text).unwrap();
+        let conf = format!("WEAVE_STATE_DIR='{}'\n", dir.path().join("state").display());
+        fs::write(dir.path().join("weave.conf"), conf).unwrap();
+        fs::set_permissions(dir.path().join("script"), fs::Permissions::from_mode(0o755)).unwrap();
+        assert!(copy(&dir.path().join("script"), "weaved").unwrap().success());
         assert!(
             copy(Path::new(env!("CARGO_BIN_EXE_weavectl")), "weavectl")
                 .unwrap()
@@ -37,7 +39,7 @@ impl Installed {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.dir.0.join(name)
+        self.dir.path().join(name)
     }
 
     fn run(&self, socket: PathBuf, args: &[&str]) -> Output {
@@ -82,13 +84,12 @@ fn wait_until(mut is_so: impl FnMut() -> bool) -> bool {
 fn weaved_gets_flags_session_and_password() {
     // The script records its environment, then moves the socket of the mock into its place.
     let installed = Installed::new(
-        "launch",
         "echo \"$@\" > flags; echo \"$WEAVE_PASSWORD\" > password; readlink /proc/$$/fd/0 > stdin\n\
          tr '\\0' '\\n' </proc/$$/environ | cut -d= -f1 | sort > environment\n\
          cut -d' ' -f1,6 /proc/$$/stat > session; echo output; echo errors >&2\n\
          echo $$ > pid; mv real.sock weaved.sock; exec sleep 60",
     );
-    let mock = MockWeaved::with_replies("launch-api", &[("GET /v1/health", 200, HEALTH)]);
+    let mock = MockWeaved::with_replies(&[("GET /v1/health", 200, HEALTH)]);
     fs::rename(mock.socket(), installed.path("real.sock")).unwrap();
 
     let output = installed.run(
@@ -131,10 +132,7 @@ fn weaved_gets_flags_session_and_password() {
 #[test]
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn reports_last_error_of_failed_weaved() {
-    let installed = Installed::new(
-        "ends",
-        "echo starting; echo '[x ERROR weaved] port 6783 is taken'; exit 3",
-    );
+    let installed = Installed::new("echo starting; echo '[x ERROR weaved] port 6783 is taken'; exit 3");
     fs::write(installed.path("log"), "[x ERROR weaved] an older error\n").unwrap();
 
     let output = installed.run(installed.path("weaved.sock"), &["launch"]);
@@ -173,8 +171,8 @@ fn errors_do_not_contain_the_password() {
 
 #[test]
 fn launch_requires_root() {
-    let installed = Installed::new("user", "touch started");
-    fs::set_permissions(&installed.dir.0, fs::Permissions::from_mode(0o755)).unwrap();
+    let installed = Installed::new("touch started");
+    fs::set_permissions(installed.dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
     let mut command = if nix::unistd::geteuid().is_root() {
         let mut setpriv = Command::new("setpriv");
         setpriv
@@ -195,7 +193,7 @@ fn launch_requires_root() {
 #[test]
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn second_launch_keeps_running_weaved() {
-    let mock = MockWeaved::with_replies("second", &[("GET /v1/health", 200, HEALTH)]);
+    let mock = MockWeaved::with_replies(&[("GET /v1/health", 200, HEALTH)]);
     let output = mock.run(&[
         "launch",
         "--no-systemd",
@@ -212,8 +210,8 @@ fn second_launch_keeps_running_weaved() {
 
 #[test]
 fn waits_for_missing_socket() {
-    let installed = Installed::new("socket", "sleep 0.5; mv real.sock weaved.sock; exec sleep 60");
-    let mock = MockWeaved::with_replies("socket-api", &[("GET /v1/health", 200, HEALTH)]);
+    let installed = Installed::new("sleep 0.5; mv real.sock weaved.sock; exec sleep 60");
+    let mock = MockWeaved::with_replies(&[("GET /v1/health", 200, HEALTH)]);
     fs::rename(mock.socket(), installed.path("real.sock")).unwrap();
     let socket = installed.path("weaved.sock");
     let mut weaved = Command::new(installed.path("weaved"))
@@ -239,7 +237,7 @@ fn waits_for_missing_socket() {
 fn stop_waits_for_the_end_of_the_process() {
     let mut sleep = Command::new("sleep").arg("60").spawn().unwrap();
     let stopping = format!(r#"{{"pid":{}}}"#, sleep.id());
-    let mock = MockWeaved::with_replies("stop", &[("POST /v1/stop", 200, &stopping)]);
+    let mock = MockWeaved::with_replies(&[("POST /v1/stop", 200, &stopping)]);
 
     let weavectl = mock.command(&["stop"]).spawn().unwrap();
     assert!(wait_until(|| !mock.requests().is_empty()));
@@ -256,7 +254,7 @@ fn stop_waits_for_the_end_of_the_process() {
 #[test]
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn forced_reset_without_daemon_runs_weaved() {
-    let installed = Installed::new("reset", "echo \"$@\" > flags; test ! -e fail");
+    let installed = Installed::new("echo \"$@\" > flags; test ! -e fail");
     let run = |args: &[&str]| installed.run(installed.path("weaved.sock"), args);
 
     let done = run(&["reset", "--force", "--state-dir", "/x", "--datapath", "weave2"]);
@@ -278,7 +276,7 @@ fn forced_reset_without_daemon_runs_weaved() {
 
 #[test]
 fn reset_of_running_daemon_is_a_request() {
-    let mock = MockWeaved::with_replies("reset-api", &[("POST /v1/reset", 200, r#"{"pid":4294967294}"#)]);
+    let mock = MockWeaved::with_replies(&[("POST /v1/reset", 200, r#"{"pid":4294967294}"#)]);
     let output = weavectl(&mock.socket())
         .args(["reset", "--force"])
         .output()

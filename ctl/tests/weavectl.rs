@@ -11,10 +11,7 @@ mod support;
 
 #[test]
 fn prints_text_or_json() {
-    let mock = MockWeaved::with_replies(
-        "form",
-        &[("GET /v1/targets", 200, r#"["host1","10.0.0.2:7000"]"#)],
-    );
+    let mock = MockWeaved::with_replies(&[("GET /v1/targets", 200, r#"["host1","10.0.0.2:7000"]"#)]);
 
     let text = mock.run(&["status", "targets"]);
     let json = mock.run(&["status", "targets", "--format", "json"]);
@@ -35,18 +32,15 @@ fn prints_text_or_json() {
 
 #[test]
 fn sorts_connections_by_state() {
-    let mock = MockWeaved::with_replies(
-        "order",
-        &[(
-            "GET /v1/connections",
-            200,
-            r#"[{"outbound":true,"address":"10.0.0.9:6783","state":"failed","error":"no route to host"},
+    let mock = MockWeaved::with_replies(&[(
+        "GET /v1/connections",
+        200,
+        r#"[{"outbound":true,"address":"10.0.0.9:6783","state":"failed","error":"no route to host"},
                 {"outbound":true,"address":"10.0.0.3:6783","state":"established","path":"sleeve",
                  "peer":{"name":"7a:00:00:00:00:03","nickname":"host3"},"mtu":1438,"rtt_us":210},
                 {"outbound":false,"address":"10.0.0.2:40000","state":"established","path":"fastdp",
                  "peer":{"name":"7a:00:00:00:00:02","nickname":"host2"},"mtu":1450}]"#,
-        )],
-    );
+    )]);
 
     let output = mock.run(&["status", "connections"]);
 
@@ -67,19 +61,16 @@ host3  -> 10.0.0.3:6783   established  sleeve  1438  0.21 ms  0B    0B        0B
 
 #[test]
 fn connect_and_forget_send_targets() {
-    let mock = MockWeaved::with_replies(
-        "connect",
-        &[
-            ("POST /v1/connect", 200, "[]"),
-            (
-                "GET /v1/connections",
-                200,
-                r#"[{"outbound":true,"address":"host1","state":"retrying","error":"refused"}]"#,
-            ),
-            ("GET /v1/targets", 200, r#"["host1"]"#),
-            ("POST /v1/forget", 200, "[]"),
-        ],
-    );
+    let mock = MockWeaved::with_replies(&[
+        ("POST /v1/connect", 200, "[]"),
+        (
+            "GET /v1/connections",
+            200,
+            r#"[{"outbound":true,"address":"host1","state":"retrying","error":"refused"}]"#,
+        ),
+        ("GET /v1/targets", 200, r#"["host1"]"#),
+        ("POST /v1/forget", 200, "[]"),
+    ]);
 
     let connect = mock.run(&["connect", "--replace", "host1", "10.0.0.2:7000"]);
     let forget = mock.run(&["forget", "host1"]);
@@ -104,23 +95,20 @@ fn connect_and_forget_send_targets() {
 
 #[test]
 fn attach_and_detach_print_addresses() {
-    let mock = MockWeaved::with_replies(
-        "attach",
-        &[
-            (
-                "POST /v1/containers/attach",
-                200,
-                r#"{"container":"c1","interface":"ethwe","mac":"02:00:00:00:00:01",
+    let mock = MockWeaved::with_replies(&[
+        (
+            "POST /v1/containers/attach",
+            200,
+            r#"{"container":"c1","interface":"ethwe","mac":"02:00:00:00:00:01",
                     "addresses":["10.32.3.1/24","10.32.1.1/24","10.32.2.1/24"],
                     "granted":["10.32.1.1/24","10.32.2.1/24"]}"#,
-            ),
-            (
-                "POST /v1/containers/detach",
-                200,
-                r#"{"container":"c1","addresses":["10.32.1.1/24"],"interface_removed":true}"#,
-            ),
-        ],
-    );
+        ),
+        (
+            "POST /v1/containers/detach",
+            200,
+            r#"{"container":"c1","addresses":["10.32.1.1/24"],"interface_removed":true}"#,
+        ),
+    ]);
 
     let attach = mock.run(&["attach", "ip:10.32.1.1/24", "net:10.32.2.0/24", "c1"]);
     let default = mock.run(&["attach", "--without-dns", "c1"]);
@@ -142,13 +130,10 @@ fn attach_and_detach_print_addresses() {
 #[test]
 fn expose_prints_warnings_and_hide_addresses() {
     let exposed = r#"{"addresses":["10.32.0.1/12"],"warnings":["this host does not\u001b forward"]}"#;
-    let mock = MockWeaved::with_replies(
-        "expose",
-        &[
-            ("POST /v1/expose", 200, exposed),
-            ("POST /v1/hide", 200, r#"{"addresses":["10.32.0.1/12"]}"#),
-        ],
-    );
+    let mock = MockWeaved::with_replies(&[
+        ("POST /v1/expose", 200, exposed),
+        ("POST /v1/hide", 200, r#"{"addresses":["10.32.0.1/12"]}"#),
+    ]);
 
     let expose = mock.run(&["expose", "-h", "gateway", "--without-masquerade"]);
     let hide = mock.run(&["hide", "net:default"]);
@@ -167,14 +152,11 @@ fn expose_prints_warnings_and_hide_addresses() {
 
 #[test]
 fn adds_removes_and_looks_up_names() {
-    let mock = MockWeaved::with_replies(
-        "names",
-        &[
-            ("POST /v1/names/add", 200, "[]"),
-            ("POST /v1/names/remove", 200, "1"),
-            ("POST /v1/names/lookup", 200, r#"["10.32.0.1","10.32.0.2"]"#),
-        ],
-    );
+    let mock = MockWeaved::with_replies(&[
+        ("POST /v1/names/add", 200, "[]"),
+        ("POST /v1/names/remove", 200, "1"),
+        ("POST /v1/names/lookup", 200, r#"["10.32.0.1","10.32.0.2"]"#),
+    ]);
 
     assert_eq!(
         outcome(&mock.run(&["dns-add", "c1", "-h", "www"])),
@@ -194,7 +176,7 @@ fn adds_removes_and_looks_up_names() {
             r#"POST /v1/names/lookup {"name":"www"}"#
         ]
     );
-    let unknown = MockWeaved::with_replies("unknown", &[("POST /v1/names/lookup", 200, "[]")]);
+    let unknown = MockWeaved::with_replies(&[("POST /v1/names/lookup", 200, "[]")]);
     let nothing = "weavectl: no such name: www\n";
     assert_eq!(
         outcome(&unknown.run(&["dns-lookup", "www"])),
@@ -204,14 +186,11 @@ fn adds_removes_and_looks_up_names() {
 
 #[test]
 fn removes_peers() {
-    let mock = MockWeaved::with_replies(
-        "rmpeer",
-        &[(
-            "POST /v1/peers/remove",
-            200,
-            r#"[{"peer":"host3","addresses":4096}]"#,
-        )],
-    );
+    let mock = MockWeaved::with_replies(&[(
+        "POST /v1/peers/remove",
+        200,
+        r#"[{"peer":"host3","addresses":4096}]"#,
+    )]);
 
     let removed = "4096 IPs taken over from host3\n";
     assert_eq!(outcome(&mock.run(&["rmpeer", "host3"])), (Some(0), removed, ""));
@@ -219,14 +198,11 @@ fn removes_peers() {
 
 #[test]
 fn missing_container_has_exit_status_4() {
-    let mock = MockWeaved::with_replies(
-        "ps",
-        &[(
-            "GET /v1/containers",
-            200,
-            r#"[{"container":"c1","mac":"02:00:00:00:00:01","addresses":["10.32.1.1/24"]}]"#,
-        )],
-    );
+    let mock = MockWeaved::with_replies(&[(
+        "GET /v1/containers",
+        200,
+        r#"[{"container":"c1","mac":"02:00:00:00:00:01","addresses":["10.32.1.1/24"]}]"#,
+    )]);
 
     let c1 =
         "NAME  CONTAINER  MAC                ADDRESSES\n-     c1         02:00:00:00:00:01  10.32.1.1/24\n";
@@ -272,7 +248,7 @@ fn refusal_is_one_line_with_exit_status() {
         },
     ] {
         let body = format!(r#"{{"message":"no \u001b[31mway\n","kind":"{kind}"}}"#);
-        let mock = MockWeaved::with_replies(kind, &[("POST /v1/containers/detach", status, &body)]);
+        let mock = MockWeaved::with_replies(&[("POST /v1/containers/detach", status, &body)]);
         let output = mock.run(&["detach", "c1"]);
         assert_eq!(
             outcome(&output),
@@ -362,7 +338,7 @@ fn invalid_usage_has_exit_status_2_and_help_0() {
 #[test]
 fn closed_pipe_is_no_error() {
     let targets = format!("[{}\"last\"]", "\"host\",".repeat(100_000));
-    let mock = MockWeaved::with_replies("pipe", &[("GET /v1/targets", 200, &targets)]);
+    let mock = MockWeaved::with_replies(&[("GET /v1/targets", 200, &targets)]);
 
     let mut child = mock
         .command(&["status", "targets"])

@@ -136,9 +136,10 @@ impl Container {
 mod tests {
     use api::DockerHost;
     use serde_json::{Value, json};
+    use tempfile::tempdir;
 
     use super::*;
-    use crate::testing::{Directory, in_time, mock_server};
+    use crate::testing::{in_time, mock_server};
 
     const UNAVAILABLE_ERROR: &str = "failed to create endpoint a1 on network weave: NetworkDriver.CreateEndpoint: \
         weaved is unavailable: it does not run on this host";
@@ -179,16 +180,16 @@ mod tests {
 
     #[tokio::test]
     async fn starts_containers_each_time_weaved_is_ready_again() {
-        let directory = Directory::new();
+        let directory = tempdir().unwrap();
         let cache = Arc::new(EndpointCache::default());
         let retrier = FailedStartRetrier {
-            docker: Dockerd::new(DockerHost::Unix(directory.path("docker.sock"))),
-            weaved: crate::weaved::client(&directory.path("weaved.sock")),
+            docker: Dockerd::new(DockerHost::Unix(directory.path().join("docker.sock"))),
+            weaved: crate::weaved::client(&directory.path().join("weaved.sock")),
             cache: Arc::clone(&cache),
         };
-        let mut requests = mock_server(&directory.path("docker.sock"), docker);
+        let mut requests = mock_server(&directory.path().join("docker.sock"), docker);
         let _health = mock_server(
-            &directory.path("weaved.sock"),
+            &directory.path().join("weaved.sock"),
             |_path| json!({"ready": true, "pid": 1, "version": "1"}),
         );
         let running = tokio::spawn(retrier.run());

@@ -1,7 +1,6 @@
 //! Helpers for tests.
 
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -11,31 +10,6 @@ use tokio::sync::mpsc;
 
 /// Time limit for each step of a test
 const DEADLINE: Duration = Duration::from_secs(10);
-
-/// A temporary directory, removed on drop
-#[derive(Debug)]
-pub(crate) struct Directory(PathBuf);
-
-impl Directory {
-    pub(crate) fn new() -> Self {
-        static COUNT: AtomicUsize = AtomicUsize::new(0);
-        let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("weave-docker-test-{}-{count}", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&path).unwrap();
-        Self(path)
-    }
-
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.0.join(name)
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let _gone = std::fs::remove_dir_all(&self.0);
-    }
-}
 
 /// Returns the result of a future, or fails the test after the time limit
 pub(crate) async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {

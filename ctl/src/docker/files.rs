@@ -134,24 +134,17 @@ fn is_docker_file(path: &Path, name: &str) -> bool {
 mod tests {
     use std::os::unix::fs::{MetadataExt as _, symlink};
 
+    use tempfile::{TempDir, tempdir_in};
+
     use super::*;
 
     const ID: &str = "7e83f5abb7575f30440b528e72590664b1fb717a5843a59a09f6c819b87fd413";
     const RESOLV_CONF: &str = "nameserver 8.8.8.8\n";
     const HOSTS: &str = "127.0.0.1\tlocalhost\n172.17.0.2\tc1\n";
 
-    struct Directory(PathBuf);
-
-    impl Drop for Directory {
-        fn drop(&mut self) {
-            let _best_effort = std::fs::remove_dir_all(&self.0);
-        }
-    }
-
-    fn setup(test: &str) -> (Directory, Files) {
-        let temporary = std::fs::canonicalize(std::env::temp_dir()).unwrap();
-        let root = temporary.join(format!("weavectl-{}-{test}", std::process::id()));
-        let directory = root.join("containers").join(ID);
+    fn setup() -> (TempDir, Files) {
+        let root = tempdir_in(std::env::temp_dir().canonicalize().unwrap()).unwrap();
+        let directory = root.path().join("containers").join(ID);
         std::fs::create_dir_all(&directory).unwrap();
         let files = Files {
             hosts: directory.join("hosts"),
@@ -164,7 +157,7 @@ mod tests {
         };
         std::fs::write(&files.hosts, HOSTS).unwrap();
         std::fs::write(&files.resolv_conf, RESOLV_CONF).unwrap();
-        (Directory(root), files)
+        (root, files)
     }
 
     fn dns() -> Dns {
@@ -180,7 +173,7 @@ mod tests {
 
     #[test]
     fn changes_files_in_place_and_restores_them() {
-        let (_directory, files) = setup("place");
+        let (_directory, files) = setup();
         let inode = |path: &Path| std::fs::metadata(path).unwrap().ino();
         let before = [inode(&files.hosts), inode(&files.resolv_conf)];
         files.set_dns(&dns()).unwrap();
@@ -199,7 +192,7 @@ mod tests {
 
     #[test]
     fn keeps_custom_dns_servers() {
-        let (_directory, files) = setup("user");
+        let (_directory, files) = setup();
         let own = Files {
             has_custom_dns: true,
             ..files.clone()
@@ -218,8 +211,8 @@ mod tests {
 
     #[test]
     fn refuses_files_outside_of_dockers_directory() {
-        let (directory, files) = setup("own");
-        let outside = directory.0.join("outside");
+        let (directory, files) = setup();
+        let outside = directory.path().join("outside");
         std::fs::write(&outside, RESOLV_CONF).unwrap();
         std::fs::remove_file(&files.resolv_conf).unwrap();
         symlink(&outside, &files.resolv_conf).unwrap();
@@ -231,8 +224,8 @@ mod tests {
         assert!(mounted.set_dns(&dns()).is_err());
         assert_eq!(text(&outside), RESOLV_CONF);
         // A symbolic link in the path.
-        let link = directory.0.join("link");
-        symlink(&directory.0, &link).unwrap();
+        let link = directory.path().join("link");
+        symlink(directory.path(), &link).unwrap();
         let by_link = Files {
             hosts: link.join("containers").join(ID).join("hosts"),
             ..files
@@ -243,7 +236,7 @@ mod tests {
 
     #[test]
     fn keeps_too_large_file() {
-        let (_directory, files) = setup("large");
+        let (_directory, files) = setup();
         File::options()
             .write(true)
             .open(&files.hosts)

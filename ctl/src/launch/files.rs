@@ -78,13 +78,14 @@ fn write(path: &Path, bytes: &[u8]) -> io::Result<File> {
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
-    use super::super::testing::Directory;
+    use tempfile::tempdir;
+
     use super::*;
 
     #[test]
     fn new_file_is_private_and_the_old_one_can_return() {
-        let dir = Directory::new("secret");
-        let path = dir.path("etc/weaved.env");
+        let dir = tempdir().unwrap();
+        let path = dir.path().join("etc/weaved.env");
         let state = || {
             let mode = fs::metadata(&path).unwrap().permissions().mode() & 0o777;
             (fs::read_to_string(&path).unwrap(), mode)
@@ -97,6 +98,6 @@ mod tests {
         second.restore();
         assert_eq!(state(), ("old".to_owned(), 0o644));
         first.restore();
-        assert!(!dir.path("etc").exists());
+        assert!(!dir.path().join("etc").exists());
     }
 }

@@ -128,13 +128,14 @@ fn flags_of(text: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::Directory;
+    use tempfile::tempdir;
+
     use super::*;
 
     #[test]
     fn removes_only_files_of_launches_for_this_socket() {
-        let dir = Directory::new("launch_files");
-        let path = dir.path("weave/weaved.env");
+        let dir = tempdir().unwrap();
+        let path = dir.path().join("weave/weaved.env");
         let (default, other) = (conf::socket(), Path::new("/run/other"));
         assert!(
             removed(&path, default).unwrap(),
@@ -187,11 +188,11 @@ mod tests {
                 remains: false,
             },
         ] {
-            fs::create_dir_all(dir.path("weave")).unwrap();
+            fs::create_dir_all(dir.path().join("weave")).unwrap();
             fs::write(&path, text).unwrap();
             assert_eq!(removed(&path, socket).unwrap(), matches_socket, "{text}");
             assert_eq!(path.exists(), remains, "{text}");
         }
-        assert!(!dir.path("weave").exists());
+        assert!(!dir.path().join("weave").exists());
     }
 }

@@ -158,17 +158,18 @@ pub(super) fn set_start_on_boot(start: bool) {
 mod tests {
     use std::fs;
 
-    use super::super::testing::Directory;
+    use tempfile::tempdir;
+
     use super::*;
 
     #[test]
     fn is_usable_only_with_running_systemd_and_unit() {
-        let root = Directory::new("usable");
-        assert!(!is_usable_below(&root.path("")));
-        fs::create_dir_all(root.path("usr/lib/systemd/system")).unwrap();
-        fs::write(root.path("usr/lib/systemd/system/weaved.service"), "").unwrap();
-        assert!(!is_usable_below(&root.path("")));
-        fs::create_dir_all(root.path("run/systemd/system")).unwrap();
-        assert!(is_usable_below(&root.path("")));
+        let root = tempdir().unwrap();
+        assert!(!is_usable_below(root.path()));
+        fs::create_dir_all(root.path().join("usr/lib/systemd/system")).unwrap();
+        fs::write(root.path().join("usr/lib/systemd/system/weaved.service"), "").unwrap();
+        assert!(!is_usable_below(root.path()));
+        fs::create_dir_all(root.path().join("run/systemd/system")).unwrap();
+        assert!(is_usable_below(root.path()));
     }
 }

@@ -1,7 +1,6 @@
 //! Helpers for tests of launches.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::Result;
 use options::{ConfFile, Layer, Source};
@@ -33,25 +32,4 @@ pub(super) fn later_settings(
         last: last.as_ref(),
         repeats,
     })
-}
-
-/// A temporary directory, removed on drop
-pub(super) struct Directory(PathBuf);
-
-impl Directory {
-    pub(super) fn new(name: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("weavectl-{}-{name}", std::process::id()));
-        fs::create_dir(&path).unwrap();
-        Self(path)
-    }
-
-    pub(super) fn path(&self, name: impl AsRef<Path>) -> PathBuf {
-        self.0.join(name)
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let _left_behind = fs::remove_dir_all(&self.0);
-    }
 }

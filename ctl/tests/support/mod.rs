@@ -7,13 +7,14 @@
     reason = "a failure here fails the test"
 )]
 
-use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
+
+use tempfile::{TempDir, tempdir};
 
 /// Returns a command that runs weavectl with this socket, and without settings from the environment
 pub fn weavectl(socket: &Path) -> Command {
@@ -30,37 +31,19 @@ pub fn program(weavectl: &Path, socket: &Path) -> Command {
     command
 }
 
-/// A temporary directory, removed on drop
-#[derive(Debug)]
-pub struct Directory(pub PathBuf);
-
-impl Directory {
-    pub fn new(name: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("weavectl-{}-{name}", std::process::id()));
-        fs::create_dir(&path).unwrap();
-        Self(path)
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let _left_behind = fs::remove_dir_all(&self.0);
-    }
-}
-
 /// Method and path of a request, with status and body of the reply
 pub type Answer<'a> = (&'a str, u16, &'a str);
 
 pub struct MockWeaved {
-    dir: Directory,
+    dir: TempDir,
     requests: Arc<Mutex<Vec<String>>>,
     server: Option<JoinHandle<()>>,
 }
 
 impl MockWeaved {
-    pub fn with_replies(name: &str, answers: &[Answer<'_>]) -> Self {
-        let dir = Directory::new(name);
-        let listener = UnixListener::bind(dir.0.join("weaved.sock")).unwrap();
+    pub fn with_replies(answers: &[Answer<'_>]) -> Self {
+        let dir = tempdir().unwrap();
+        let listener = UnixListener::bind(dir.path().join("weaved.sock")).unwrap();
         let requests = Arc::<Mutex<Vec<String>>>::default();
         let answers: Vec<(String, u16, String)> = answers
             .iter()
@@ -82,7 +65,7 @@ impl MockWeaved {
     }
 
     pub fn socket(&self) -> PathBuf {
-        self.dir.0.join("weaved.sock")
+        self.dir.path().join("weaved.sock")
     }
 
     pub fn command(&self, args: &[&str]) -> Command {

@@ -104,7 +104,8 @@ fn create(store: &Store, machine: Option<&Machine>, rng: &mut impl CryptoRng) ->
 mod tests {
     use rand::SeedableRng as _;
     use rand::rngs::StdRng;
-    use testkit::{TempDir, logged};
+    use tempfile::tempdir;
+    use testkit::logged;
 
     use super::*;
 
@@ -123,8 +124,8 @@ mod tests {
             (&[None, A], false),
             (&[None, A, B], true),
         ];
-        for (index, (machines, expected)) in table.into_iter().enumerate() {
-            let dir = TempDir::new(&format!("identity-{index}"));
+        for (machines, expected) in table {
+            let dir = tempdir().unwrap();
             let mut names = Vec::new();
             let mut lines = Vec::new();
             for (start, machine) in machines.iter().enumerate() {
@@ -154,7 +155,7 @@ mod tests {
 
     #[test]
     fn copied_disk_drops_the_neighbors_and_short_id_of_the_original() {
-        let dir = TempDir::new("identity-copied");
+        let dir = tempdir().unwrap();
         let store = Store::open(dir.path()).unwrap();
         let mut rng = StdRng::seed_from_u64(1);
         load_or_create(&store, A.and_then(Machine::of), &mut rng).unwrap();

@@ -334,7 +334,7 @@ impl fmt::Debug for Keys {
 
 #[cfg(test)]
 mod tests {
-    use testkit::TempDir;
+    use tempfile::tempdir;
 
     use super::*;
     fn key(byte: u8) -> Key {
@@ -390,7 +390,7 @@ mod tests {
 
     #[test]
     fn loads_stored_keys() {
-        let dir = TempDir::new("network-keys");
+        let dir = tempdir().unwrap();
         let store = Store::open(dir.path()).unwrap();
         assert_eq!(Keys::load(&store).unwrap(), Keys::default());
         let dropped = Keys {
@@ -405,7 +405,7 @@ mod tests {
 
     #[test]
     fn reports_weak_password_until_it_is_dropped() {
-        let dir = TempDir::new("network-weak");
+        let dir = tempdir().unwrap();
         let store = Store::open(dir.path()).unwrap();
         let weak = Key::derive(NetworkName::WEAVE, "secret").unwrap();
         let added = keys(1, None).changed(KeyChange::Add(weak)).unwrap();
@@ -428,7 +428,7 @@ mod tests {
 
     #[test]
     fn refuses_to_open_a_network_that_had_a_password() {
-        let dir = TempDir::new("network-password");
+        let dir = tempdir().unwrap();
         let store = Store::open(dir.path()).unwrap();
         let options = |flags: &[&str]| {
             let args = ["weaved"].iter().chain(flags);

@@ -100,13 +100,13 @@ const CREDENTIAL: &str = "weave-password";
 mod tests {
     use std::os::unix::ffi::OsStringExt as _;
 
-    use testkit::TempDir;
+    use tempfile::tempdir;
 
     use super::*;
 
     #[test]
     fn reads_password_file_or_fails() {
-        let dir = TempDir::new("password");
+        let dir = tempdir().unwrap();
         let path = dir.path().join("password");
         let read = || {
             let password = password(Some(&path));

@@ -138,13 +138,13 @@ fn list(servers: &[SocketAddr]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use testkit::TempDir;
+    use tempfile::tempdir;
 
     use super::*;
 
     #[test]
     fn reads_changed_file_after_a_second() {
-        let dir = TempDir::new("resolv-conf");
+        let dir = tempdir().unwrap();
         let path = dir.path().join("resolv.conf");
         let servers = Servers::new(Upstreams::File(path.clone()));
         let start = Instant::now();
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn reads_files_as_people_save_them() {
-        let dir = TempDir::new("resolv-conf-forms");
+        let dir = tempdir().unwrap();
         let path = dir.path().join("resolv.conf");
         let utf16 = "\u{feff}nameserver 192.0.2.1\r\n".encode_utf16();
         let utf16: Vec<u8> = utf16.flat_map(u16::to_le_bytes).collect();

@@ -375,13 +375,13 @@ pub(crate) fn unix_ms() -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use testkit::TempDir;
+    use tempfile::tempdir;
 
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn replies_once_the_change_is_durable() {
-        let dir = TempDir::new("reply-when-written");
+        let dir = tempdir().unwrap();
         let store = Store::open(dir.path()).unwrap();
         let written = store.put(Slot::BANS, &Vec::<gossip::Ban>::new());
         let number = written.number().unwrap();

@@ -96,7 +96,7 @@ impl PreviousRun {
 
 #[cfg(test)]
 mod tests {
-    use testkit::TempDir;
+    use tempfile::tempdir;
 
     use super::*;
 
@@ -117,8 +117,8 @@ mod tests {
             ("stopped, to resume",    stopped(5_100),                true,  false, true),
             ("the clock went back",   Some((true, Some(NOW + 999))), false, true,  false),
         ];
-        for (index, (what, end, resume, held, targets)) in table.into_iter().enumerate() {
-            let dir = TempDir::new(&format!("past-{index}"));
+        for (what, end, resume, held, targets) in table {
+            let dir = tempdir().unwrap();
             let store = Store::open(dir.path()).unwrap();
             let peer: PeerName = "7a:00:00:00:00:01".parse().unwrap();
             let address: SocketAddr = "192.0.2.1:6783".parse().unwrap();
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn a_forgotten_peer_stays_forgotten_when_a_supervisor_repeats_the_command_line() {
-        let dir = TempDir::new("past-forgotten");
+        let dir = tempdir().unwrap();
         let store = Store::open(dir.path()).unwrap();
         let launched = given(&["host1", "host2"], true);
         let first = PreviousRun::load_and_mark(&store, &launched, false, GRACE, NOW).unwrap();
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn neighbors_that_were_discovered_are_not_held_without_discovery() {
-        let dir = TempDir::new("past-discovery");
+        let dir = tempdir().unwrap();
         let store = Store::open(dir.path()).unwrap();
         let neighbors: [(PeerName, SocketAddr); 2] = [
             (
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn epochs_grow_whatever_clock_and_state_do() {
-        let dir = TempDir::new("past-epochs");
+        let dir = tempdir().unwrap();
         let store = Store::open(dir.path()).unwrap();
         let mut last = 0;
         for now_ms in [NOW, NOW, NOW - 500_000, NOW + 1] {
@@ -209,7 +209,7 @@ mod tests {
             assert!(past.epoch > last, "{} after {last}", past.epoch);
             last = past.epoch;
         }
-        let dir = TempDir::new("past-lost");
+        let dir = tempdir().unwrap();
         let lost = Store::open(dir.path()).unwrap();
         let past = PreviousRun::load_and_mark(&lost, &given(&[], true), false, GRACE, NOW + 60_000).unwrap();
         assert!(past.epoch > last, "the state was lost, the clock was not");

@@ -3,7 +3,8 @@ use std::path::Path;
 use std::sync::mpsc;
 
 use store::Store;
-use testkit::{TempDir, on_a_host};
+use tempfile::tempdir;
+use testkit::on_a_host;
 
 use super::*;
 use crate::shutdown::Ending;
@@ -40,7 +41,7 @@ fn run(state: &Path) -> Option<String> {
 #[test]
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn refuses_a_state_with_any_part_that_cannot_be_read() {
-    let sound = TempDir::new("start-sound");
+    let sound = tempdir().unwrap();
     assert_eq!(run(sound.path()), None);
     // Read from their definitions, so that a new slot is covered.
     let slots = include_str!("../../../host/store/src/tables.rs")
@@ -56,7 +57,7 @@ fn refuses_a_state_with_any_part_that_cannot_be_read() {
     ];
     // Each transaction writes its origin anew.
     for name in slots.chain(parts).filter(|name| *name != "origin") {
-        let dir = TempDir::new("start-damaged");
+        let dir = tempdir().unwrap();
         fs::copy(sound.path().join("weaved.redb"), dir.path().join("weaved.redb")).unwrap();
         let store = Store::open(dir.path()).unwrap();
         store.remove(Slot::RESTORED).later();

@@ -55,7 +55,8 @@ mod tests {
 
     #[test]
     fn new_log_file_has_mode_of_old_one() {
-        let path = std::env::temp_dir().join(format!("service-{}.log", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("service.log");
         let old = path.with_extension("log.1");
         fs::write(&old, "old").unwrap();
         for mode in [0o600, 0o640] {
@@ -65,6 +66,5 @@ mod tests {
             fs::remove_file(&path).unwrap();
             assert_eq!(made, mode, "{made:o}");
         }
-        fs::remove_file(&old).unwrap();
     }
 }

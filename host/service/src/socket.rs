@@ -232,33 +232,14 @@ pub enum BindError {
 mod tests {
     use nix::sys::resource::{Resource, setrlimit};
     use nix::sys::stat::{Mode, umask};
+    use tempfile::tempdir;
 
     use super::*;
 
-    struct Directory(PathBuf);
-
-    impl Directory {
-        fn new(name: &str) -> Self {
-            let path = std::env::temp_dir().join(format!("api-{}-{name}", std::process::id()));
-            fs::create_dir(&path).unwrap();
-            Self(path)
-        }
-
-        fn path(&self, name: &str) -> PathBuf {
-            self.0.join(name)
-        }
-    }
-
-    impl Drop for Directory {
-        fn drop(&mut self) {
-            let _left_behind = fs::remove_dir_all(&self.0);
-        }
-    }
-
     #[tokio::test]
     async fn replaces_stale_socket_but_not_active_one() {
-        let directory = Directory::new("stale");
-        let path = directory.path("deep/er/docker.sock");
+        let directory = tempdir().unwrap();
+        let path = directory.path().join("deep/er/docker.sock");
         let first = Socket::bind(&path).await.unwrap();
         let error = Socket::bind(&path).await.unwrap_err().to_string();
         assert!(error.starts_with("another program listens on"), "{error}");
@@ -275,24 +256,27 @@ mod tests {
 
     #[tokio::test]
     async fn creates_file_with_right_mode() {
-        let directory = Directory::new("mode");
+        let directory = tempdir().unwrap();
         let before = umask(Mode::empty());
-        let made = bound(&directory.path("made")).map(|_socket| ());
+        let made = bound(&directory.path().join("made")).map(|_socket| ());
         umask(Mode::from_bits_truncate(0o077));
-        let served = Socket::bind(&directory.path("served")).await;
+        let served = Socket::bind(&directory.path().join("served")).await;
         umask(before);
         made.unwrap();
         let _served = served.unwrap();
         for name in ["made", "served"] {
-            let mode = fs::metadata(directory.path(name)).unwrap().permissions().mode();
+            let mode = fs::metadata(directory.path().join(name))
+                .unwrap()
+                .permissions()
+                .mode();
             assert_eq!(mode & 0o777, 0o660, "{name}");
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn creates_removed_file_again() {
-        let directory = Directory::new("removed");
-        let path = directory.path("weaved.sock");
+        let directory = tempdir().unwrap();
+        let path = directory.path().join("weaved.sock");
         let mut socket = Socket::bind(&path).await.unwrap();
         fs::remove_file(&path).unwrap();
         let connects = async {
@@ -312,8 +296,8 @@ mod tests {
 
     #[tokio::test]
     async fn keeps_file_that_is_not_a_socket() {
-        let directory = Directory::new("file");
-        let path = directory.path("file");
+        let directory = tempdir().unwrap();
+        let path = directory.path().join("file");
         fs::write(&path, "kept").unwrap();
         assert!(matches!(
             Socket::bind(&path).await,
@@ -324,10 +308,10 @@ mod tests {
 
     #[tokio::test]
     async fn keeps_file_that_replaced_the_socket() {
-        let directory = Directory::new("place");
-        let path = directory.path("docker.sock");
+        let directory = tempdir().unwrap();
+        let path = directory.path().join("docker.sock");
         let socket = Socket::bind(&path).await.unwrap();
-        fs::rename(&path, directory.path("elsewhere")).unwrap();
+        fs::rename(&path, directory.path().join("elsewhere")).unwrap();
         fs::write(&path, "another's").unwrap();
         drop(socket);
         assert!(path.exists());
@@ -335,8 +319,8 @@ mod tests {
 
     #[tokio::test]
     async fn accepts_clients_of_a_process_without_descriptors() {
-        let directory = Directory::new("descriptors");
-        let path = directory.path("socket");
+        let directory = tempdir().unwrap();
+        let path = directory.path().join("socket");
         let mut socket = Socket::bind(&path).await.unwrap();
         // The limit is that of this process, and each test has its own.
         setrlimit(Resource::RLIMIT_NOFILE, 64, 64).unwrap();

@@ -100,7 +100,8 @@ fn reports_ready_and_watchdog_to_systemd() {
         }
         return;
     }
-    let path = std::env::temp_dir().join(format!("service-test-{}", std::process::id()));
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("notify");
     let systemd = UnixDatagram::bind(&path).unwrap();
     let child = command(TEST, "alive")
         .env("NOTIFY_SOCKET", &path)
@@ -108,7 +109,6 @@ fn reports_ready_and_watchdog_to_systemd() {
         .env_remove("WATCHDOG_PID")
         .output()
         .unwrap();
-    std::fs::remove_file(&path).unwrap();
     assert!(child.status.success(), "{child:?}");
     systemd.set_nonblocking(true).unwrap();
     let mut buffer = [0; 64];

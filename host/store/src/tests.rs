@@ -4,14 +4,14 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 
 use redb::{Database, TableDefinition};
-use testkit::TempDir;
+use tempfile::tempdir;
 
 use super::tables::FORMAT;
 use super::*;
 
 #[test]
 fn values_outlive_the_store() {
-    let dir = TempDir::new("values");
+    let dir = tempdir().unwrap();
     let store = Store::open(dir.path()).unwrap();
     assert_eq!(store.value::<u64>(Slot::EPOCH).unwrap(), None);
     store.put(Slot::EPOCH, &7u64).later();
@@ -32,7 +32,7 @@ fn values_outlive_the_store() {
 
 #[tokio::test]
 async fn writes_awaited_changes_at_once_and_others_after_a_pause() {
-    let dir = TempDir::new("pause");
+    let dir = tempdir().unwrap();
     let store = Store::open(dir.path()).unwrap();
     let mut progress = store.progress();
     store.put(Slot::EPOCH, &0u64).wait().await.unwrap();
@@ -57,7 +57,7 @@ async fn writes_awaited_changes_at_once_and_others_after_a_pause() {
 
 #[test]
 fn refuses_and_keeps_damaged_files() {
-    let dir = TempDir::new("damaged");
+    let dir = tempdir().unwrap();
     let path = dir.path().join("weaved.redb");
     let whole = filled(dir.path());
     // The first four bytes identify the format of redb.
@@ -96,7 +96,7 @@ fn refuses_and_keeps_damaged_files() {
 
 #[test]
 fn refuses_and_keeps_foreign_files() {
-    let dir = TempDir::new("foreign");
+    let dir = tempdir().unwrap();
     let path = dir.path().join("weaved.redb");
     let others = {
         const TABLE: TableDefinition<'_, &str, u64> = TableDefinition::new("shopping");
@@ -118,7 +118,7 @@ fn refuses_and_keeps_foreign_files() {
 
 #[test]
 fn refuses_and_keeps_file_of_a_newer_version() {
-    let dir = TempDir::new("newer");
+    let dir = tempdir().unwrap();
     let path = dir.path().join("weaved.redb");
     filled(dir.path());
     let store = Store::open(dir.path()).unwrap();
@@ -137,7 +137,7 @@ fn refuses_and_keeps_file_of_a_newer_version() {
 
 #[test]
 fn accepts_empty_file_after_a_kill() {
-    let dir = TempDir::new("empty");
+    let dir = tempdir().unwrap();
     let path = dir.path().join("weaved.redb");
     let redb_alone = {
         drop(Database::create(&path).unwrap());
@@ -155,7 +155,7 @@ fn accepts_empty_file_after_a_kill() {
 
 #[test]
 fn keeps_durable_changes_after_a_kill() {
-    let dir = TempDir::new("kill");
+    let dir = tempdir().unwrap();
     let path = dir.path().join("weaved.redb");
     let store = Store::open(dir.path()).unwrap();
     durable(store.put(Slot::EPOCH, &7u64));
@@ -169,7 +169,7 @@ fn keeps_durable_changes_after_a_kill() {
 
 #[test]
 fn refuses_file_that_another_process_uses() {
-    let dir = TempDir::new("second");
+    let dir = tempdir().unwrap();
     let path = dir.path().join("weaved.redb");
     let content = filled(dir.path());
     let mut other = Command::new("flock")
@@ -197,14 +197,14 @@ fn refuses_file_that_another_process_uses() {
 
 #[test]
 fn refuses_to_open_the_same_state_twice() {
-    let dir = TempDir::new("twice");
+    let dir = tempdir().unwrap();
     let _first = Store::open(dir.path()).unwrap();
     assert!(matches!(Store::open(dir.path()), Err(StoreError::InUse { .. })));
 }
 
 #[test]
 fn names_a_directory_that_cannot_be_created() {
-    let dir = TempDir::new("nowhere");
+    let dir = tempdir().unwrap();
     let file = dir.path().join("file");
     fs::write(&file, b"").unwrap();
     let error = Store::open(&file.join("state")).unwrap_err();

@@ -291,11 +291,11 @@ mod tests {
 
     #[test]
     fn scenario_is_claimed_once() {
-        let queue = std::env::temp_dir().join(format!("weave-lab-queue-{}", std::process::id()));
-        std::fs::create_dir(&queue).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let queue = directory.path().to_owned();
         let runs: Vec<Run> = runs().take(2).collect();
         let claims = [0, 1, 0].map(|n: usize| claim(&queue, &runs[n]).unwrap());
-        std::fs::remove_dir_all(&queue).unwrap();
+        directory.close().unwrap();
         assert_eq!(claims, [true, true, false]);
         assert!(claim(&queue, &runs[0]).is_err(), "the directory is gone");
     }

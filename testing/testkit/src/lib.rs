@@ -2,8 +2,6 @@
 #![allow(clippy::unwrap_used, reason = "a failure fails the test")]
 
 use std::cell::RefCell;
-use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Once;
 use std::time::Duration;
@@ -45,28 +43,6 @@ pub fn logged(act: impl FnOnce()) -> Vec<String> {
     LINES.set(Some(Vec::new()));
     act();
     LINES.take().unwrap_or_default()
-}
-
-/// A directory that is removed when dropped
-pub struct TempDir(PathBuf);
-
-impl TempDir {
-    pub fn new(name: &str) -> Self {
-        let dir = std::env::temp_dir().join(format!("weaved-test-{}-{name}", std::process::id()));
-        let _absent = fs::remove_dir_all(&dir);
-        fs::create_dir_all(&dir).unwrap();
-        Self(dir)
-    }
-
-    pub fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _absent = fs::remove_dir_all(&self.0);
-    }
 }
 
 /// Runs `test` on a host of its own, with network and mount namespaces that end with its thread; needs root

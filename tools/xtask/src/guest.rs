@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use tempfile::{Builder, TempDir};
 
 use self::release_kernel::ReleaseKernel;
 pub(crate) use self::release_kernel::{KernelOf, is_accelerated};
@@ -157,38 +158,30 @@ sleep 60
 /// The files of one guest; removed on drop
 #[derive(Debug)]
 struct Files {
-    directory: PathBuf,
+    directory: TempDir,
 }
 
 impl Files {
     fn create(script: &str, modules: &Path) -> Result<Self> {
-        static COUNT: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::new(0);
-        let count = COUNT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        let name = format!("guest-{}-{count}", std::process::id());
         let scratch = Workspace::find()?.scratch()?;
         sweep(&scratch);
+        // A short name: User Mode Linux has a unix socket below it.
+        let prefix = format!("guest-{}-", std::process::id());
         let files = Self {
-            directory: scratch.join(name),
+            directory: Builder::new().prefix(&prefix).rand_bytes(2).tempdir_in(scratch)?,
         };
         ensure!(
-            !files.directory.starts_with("/run"),
+            !files.directory.path().starts_with("/run"),
             "the guest cannot access {}; use another build directory (CARGO_TARGET_DIR)",
-            files.directory.display()
+            files.directory.path().display()
         );
-        fs::create_dir_all(&files.directory)?;
-        fs::write(files.init(), init(script, &files.directory, modules))?;
+        fs::write(files.init(), init(script, files.directory.path(), modules))?;
         fs::set_permissions(files.init(), fs::Permissions::from_mode(0o755))?;
         Ok(files)
     }
 
     fn init(&self) -> PathBuf {
-        self.directory.join("init")
-    }
-}
-
-impl Drop for Files {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.directory).ok();
+        self.directory.path().join("init")
     }
 }
 

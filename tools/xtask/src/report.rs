@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
+use tempfile::TempDir;
 
 use crate::build::Workspace;
 use crate::skips;
@@ -22,7 +23,7 @@ const REASON: usize = 12;
 /// Files that parallel runs of scenarios share: results and claims; removed on drop
 #[derive(Debug)]
 pub(crate) struct Reports {
-    directory: PathBuf,
+    directory: TempDir,
     count: AtomicU32,
 }
 
@@ -53,10 +54,8 @@ enum Outcome {
 impl Reports {
     /// Creates an empty directory for the files
     pub(crate) fn create(workspace: &Workspace) -> Result<Self> {
-        let directory = workspace
-            .scratch()?
-            .join(format!("reports-{}", std::process::id()));
-        let results = directory.join(RESULTS);
+        let directory = TempDir::with_prefix_in("reports-", workspace.scratch()?)?;
+        let results = directory.path().join(RESULTS);
         fs::create_dir_all(&results).with_context(|| format!("cannot create {}", results.display()))?;
         Ok(Self {
             directory,
@@ -66,12 +65,12 @@ impl Reports {
 
     /// Returns the path of an unused result file
     pub(crate) fn file(&self) -> PathBuf {
-        self.directory.join(RESULTS).join(self.next().to_string())
+        self.directory.path().join(RESULTS).join(self.next().to_string())
     }
 
     /// Creates an empty directory in which parallel runs claim scenarios
     pub(crate) fn queue(&self) -> Result<PathBuf> {
-        let queue = self.directory.join(QUEUES).join(self.next().to_string());
+        let queue = self.directory.path().join(QUEUES).join(self.next().to_string());
         fs::create_dir_all(&queue).with_context(|| format!("cannot create {}", queue.display()))?;
         Ok(queue)
     }
@@ -85,7 +84,7 @@ impl Reports {
     /// Fails if there is no result, or an unexpected skip.
     pub(crate) fn conclude(&self) -> Result<()> {
         let mut reports = Vec::new();
-        for entry in fs::read_dir(self.directory.join(RESULTS))? {
+        for entry in fs::read_dir(self.directory.path().join(RESULTS))? {
             reports.extend(read(&entry?.path())?);
         }
         ensure!(
@@ -96,12 +95,6 @@ impl Reports {
         let verdict = skips::are_expected(skipped.map(Report::name));
         print!("{}", summary(reports));
         verdict
-    }
-}
-
-impl Drop for Reports {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.directory).ok();
     }
 }
 

@@ -1,11 +1,11 @@
 //! The client against a minimal server, and the decoder against arbitrary bytes.
 
-use std::fs;
 use std::os::unix::net::UnixListener as StdListener;
 
 use ipnetwork::IpNetwork;
 use model::Target;
 use proptest::prelude::*;
+use tempfile::{TempDir, tempdir};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixListener;
 
@@ -20,7 +20,7 @@ const EARLIER: &str = include_str!("tests/report-0.1.0.json");
 
 #[tokio::test]
 async fn sends_plain_get_without_body() {
-    let server = Server::start("plain-get");
+    let server = Server::start();
     let client = server.client();
 
     let serving = server.respond_json(200, r#"["host1","h2:6784"]"#);
@@ -36,7 +36,7 @@ async fn sends_plain_get_without_body() {
 
 #[tokio::test]
 async fn sends_body_as_json() {
-    let server = Server::start("json");
+    let server = Server::start();
     let client = server.client();
     let request = ConnectRequest {
         peers: vec!["host1:6783".parse().unwrap()],
@@ -55,7 +55,7 @@ async fn sends_body_as_json() {
 
 #[tokio::test]
 async fn returns_kind_and_message_of_api_error() {
-    let server = Server::start("refused");
+    let server = Server::start();
     let client = server.client();
 
     let serving = server.respond_json(404, r#"{"message":"no container c1","kind":"not_found"}"#);
@@ -70,7 +70,7 @@ async fn returns_kind_and_message_of_api_error() {
 
 #[tokio::test]
 async fn reports_status_of_error_in_another_form() {
-    let server = Server::start("status");
+    let server = Server::start();
     let client = server.client();
 
     let serving = server.respond_json(405, "Method Not Allowed");
@@ -85,7 +85,7 @@ async fn reports_status_of_error_in_another_form() {
 
 #[tokio::test]
 async fn reports_response_of_another_type() {
-    let server = Server::start("type");
+    let server = Server::start();
     let client = server.client();
 
     let serving = server.respond_json(200, r#"{"no":"list"}"#);
@@ -100,7 +100,7 @@ async fn reports_response_of_another_type() {
 
 #[tokio::test]
 async fn rejects_response_above_size_limit() {
-    let server = Server::start("limit");
+    let server = Server::start();
     let client = Client {
         response_limit: 100,
         ..server.client()
@@ -123,7 +123,7 @@ async fn rejects_bytes_that_are_not_http() {
         ("silence", b""),
         ("cut", b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\n[\"host1\""),
     ] {
-        let server = Server::start(name);
+        let server = Server::start();
         let client = server.client();
         let (response, _) = tokio::join!(client.call(&routes::TARGETS), server.respond(bytes));
         assert!(
@@ -135,7 +135,7 @@ async fn rejects_bytes_that_are_not_http() {
 
 #[tokio::test]
 async fn returns_timeout_without_response() {
-    let server = Server::start("timeout");
+    let server = Server::start();
     let client = server.client().with_timeout(Duration::from_millis(20));
 
     let response = client.call(&routes::HEALTH).await;
@@ -146,8 +146,8 @@ async fn returns_timeout_without_response() {
 
 #[tokio::test]
 async fn names_the_start_command_when_weaved_is_not_running() {
-    let dir = Directory::new("absent");
-    let socket = dir.0.join("weaved.sock");
+    let dir = tempdir().unwrap();
+    let socket = dir.path().join("weaved.sock");
     let message = |error: &ClientError| error.to_string();
 
     let absent = Client::new(&socket).call(&routes::HEALTH).await.unwrap_err();
@@ -327,38 +327,21 @@ fn sample_report_has_every_list() {
     assert!(!report.unicast_routes.is_empty() && !report.broadcast_routes.is_empty());
 }
 
-/// A temporary directory, removed on drop
-struct Directory(PathBuf);
-
-impl Directory {
-    fn new(name: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("weave-api-{}-{name}", std::process::id()));
-        fs::create_dir(&path).unwrap();
-        Self(path)
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let _leftover = fs::remove_dir_all(&self.0);
-    }
-}
-
 /// A server that sends given bytes as its only response
 struct Server {
-    dir: Directory,
+    dir: TempDir,
     listener: UnixListener,
 }
 
 impl Server {
-    fn start(name: &str) -> Self {
-        let dir = Directory::new(name);
-        let listener = UnixListener::bind(dir.0.join("weaved.sock")).unwrap();
+    fn start() -> Self {
+        let dir = tempdir().unwrap();
+        let listener = UnixListener::bind(dir.path().join("weaved.sock")).unwrap();
         Self { dir, listener }
     }
 
     fn client(&self) -> Client {
-        Client::new(self.dir.0.join("weaved.sock"))
+        Client::new(self.dir.path().join("weaved.sock"))
     }
 
     async fn respond_json(&self, status: u16, body: &str) -> String {
@@ -399,8 +382,8 @@ async fn distinguishes_cut_off_response_from_garbage() {
         (b"HTTP/1.1 200 OK\r\n", true),
         (b"nonsense\r\n", false),
     ] {
-        let dir = Directory::new("cut-off");
-        let socket = dir.0.join("weaved.sock");
+        let dir = tempdir().unwrap();
+        let socket = dir.path().join("weaved.sock");
         let listener = UnixListener::bind(&socket).unwrap();
         let ends = tokio::spawn(async move {
             let (mut stream, _address) = listener.accept().await.unwrap();

@@ -1,15 +1,16 @@
 use api::DockerHost;
 use docker::create::HostnamePolicy;
 use serde_json::{Value, json};
+use tempfile::{TempDir, tempdir};
 use tokio::sync::mpsc;
 
 use super::*;
 use crate::dockerd::Actor;
 use crate::policy::Settings;
-use crate::testing::{Directory, in_time, mock_server};
+use crate::testing::{in_time, mock_server};
 
-fn watcher(directory: &Directory) -> DockerWatcher {
-    let weaved = crate::weaved::client(&directory.path("weaved.sock"));
+fn watcher(directory: &TempDir) -> DockerWatcher {
+    let weaved = crate::weaved::client(&directory.path().join("weaved.sock"));
     let settings = Settings {
         default_addresses: true,
         hostname: HostnamePolicy::default(),
@@ -20,7 +21,7 @@ fn watcher(directory: &Directory) -> DockerWatcher {
     };
     DockerWatcher {
         incomplete: Notify::new(),
-        docker: Dockerd::new(DockerHost::Unix(directory.path("docker.sock"))),
+        docker: Dockerd::new(DockerHost::Unix(directory.path().join("docker.sock"))),
         weaved: weaved.clone(),
         cache: Arc::new(EndpointCache::default()),
         policies: Arc::new(Policies::new(settings, weaved)),
@@ -69,9 +70,9 @@ fn event(kind: &str, action: &str, id: &str, attributes: &[(&str, &str)]) -> Eve
 
 #[tokio::test]
 async fn loads_existing_containers_and_releases_removed_one() {
-    let directory = Directory::new();
-    let _docker = mock_server(&directory.path("docker.sock"), docker);
-    let mut weaved = mock_server(&directory.path("weaved.sock"), |_| Value::Null);
+    let directory = tempdir().unwrap();
+    let _docker = mock_server(&directory.path().join("docker.sock"), docker);
+    let mut weaved = mock_server(&directory.path().join("weaved.sock"), |_| Value::Null);
     let watcher = watcher(&directory);
     watcher.load_containers(Some("n1")).await.unwrap();
     struct Case {
@@ -127,12 +128,12 @@ async fn loads_existing_containers_and_releases_removed_one() {
 
 #[tokio::test]
 async fn reconnects_containers_of_a_removed_network() {
-    let directory = Directory::new();
-    let mut docker = mock_server(&directory.path("docker.sock"), |path| match path {
+    let directory = tempdir().unwrap();
+    let mut docker = mock_server(&directory.path().join("docker.sock"), |path| match path {
         "/containers/c2/json" => json!({"NetworkSettings": {"Networks": {"weave": {"NetworkID": ""}}}}),
         _other => docker(path),
     });
-    let _weaved = mock_server(&directory.path("weaved.sock"), |_| Value::Null);
+    let _weaved = mock_server(&directory.path().join("weaved.sock"), |_| Value::Null);
     watcher(&directory).load_containers(Some("n3")).await.unwrap();
     let mut connected = Vec::new();
     while let Ok((path, body)) = docker.try_recv() {
@@ -145,9 +146,9 @@ async fn reconnects_containers_of_a_removed_network() {
 
 #[tokio::test]
 async fn names_container_that_joined_without_the_proxy() {
-    let directory = Directory::new();
-    let _docker = mock_server(&directory.path("docker.sock"), docker);
-    let mut weaved = mock_server(&directory.path("weaved.sock"), |_| json!([]));
+    let directory = tempdir().unwrap();
+    let _docker = mock_server(&directory.path().join("docker.sock"), docker);
+    let mut weaved = mock_server(&directory.path().join("weaved.sock"), |_| json!([]));
     let watcher = watcher(&directory);
     struct Case {
         container: &'static str,
@@ -221,9 +222,9 @@ fn renaming(path: &str) -> Value {
 
 #[tokio::test]
 async fn renames_container_unless_client_chose_the_name() {
-    let directory = Directory::new();
-    let _docker = mock_server(&directory.path("docker.sock"), renaming);
-    let mut weaved = mock_server(&directory.path("weaved.sock"), |_| Value::Null);
+    let directory = tempdir().unwrap();
+    let _docker = mock_server(&directory.path().join("docker.sock"), renaming);
+    let mut weaved = mock_server(&directory.path().join("weaved.sock"), |_| Value::Null);
     let watcher = watcher(&directory);
     for container in ["c3", "c4", "c1", "c2"] {
         let renamed = event("container", "rename", container, &[("oldName", "/a1")]);
@@ -284,9 +285,9 @@ fn attached(path: &str) -> Value {
 
 #[tokio::test]
 async fn removes_interfaces_unknown_to_docker() {
-    let directory = Directory::new();
-    let _docker = mock_server(&directory.path("docker.sock"), docker);
-    let mut weaved = mock_server(&directory.path("weaved.sock"), attached);
+    let directory = tempdir().unwrap();
+    let _docker = mock_server(&directory.path().join("docker.sock"), docker);
+    let mut weaved = mock_server(&directory.path().join("weaved.sock"), attached);
     let watcher = watcher(&directory);
     let removed = [
         REMOVED[0],
@@ -322,15 +323,15 @@ async fn removes_interfaces_unknown_to_docker() {
 
 #[tokio::test]
 async fn repeats_synchronization_until_docker_and_weaved_are_back() {
-    let directory = Directory::new();
+    let directory = tempdir().unwrap();
     let (watcher, mut pause) = (watcher(&directory), RESTORE_DELAY);
     assert!(watcher.restore(&mut pause).await.is_some());
-    let _docker = mock_server(&directory.path("docker.sock"), |path| match path {
+    let _docker = mock_server(&directory.path().join("docker.sock"), |path| match path {
         "/networks/weave" => json!({"Id": "n1", "Driver": "weave"}),
         _other => docker(path),
     });
     assert!(watcher.restore(&mut pause).await.is_some());
-    let mut weaved = mock_server(&directory.path("weaved.sock"), |path| {
+    let mut weaved = mock_server(&directory.path().join("weaved.sock"), |path| {
         match path == routes::ADD_NAMES.path {
             true => json!([]),
             false => Value::Null,

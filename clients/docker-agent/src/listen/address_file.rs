@@ -27,13 +27,14 @@ impl AddressFile {
 
 #[cfg(test)]
 mod tests {
+    use tempfile::tempdir;
+
     use super::*;
-    use crate::testing::Directory;
 
     #[test]
     fn removes_file_on_drop_unless_replaced() {
-        let directory = Directory::new();
-        let path = directory.path("weave/docker.hosts");
+        let directory = tempdir().unwrap();
+        let path = directory.path().join("weave/docker.hosts");
         let addresses = |lines: &[&str]| -> Vec<DockerListener> {
             lines.iter().map(|line| line.parse().unwrap()).collect()
         };

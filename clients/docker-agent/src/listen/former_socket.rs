@@ -44,13 +44,14 @@ fn is_link_to(socket: &Path) -> bool {
 mod tests {
     use std::os::unix::net::{UnixListener, UnixStream};
 
+    use tempfile::tempdir;
+
     use super::*;
-    use crate::testing::Directory;
 
     #[test]
     fn link_leads_to_the_proxy_until_it_ends() {
-        let directory = Directory::new();
-        let (socket, former) = (directory.path("docker.sock"), directory.path(NAME));
+        let directory = tempdir().unwrap();
+        let (socket, former) = (directory.path().join("docker.sock"), directory.path().join(NAME));
         let _listener = UnixListener::bind(&socket).unwrap();
         let hosts = [DockerHost::Unix(socket.clone())];
         assert!(link_former_socket(&socket, &[]).is_none() && !former.is_symlink());
@@ -65,8 +66,8 @@ mod tests {
 
     #[test]
     fn a_socket_of_that_name_takes_precedence() {
-        let directory = Directory::new();
-        let (socket, former) = (directory.path("docker.sock"), directory.path(NAME));
+        let directory = tempdir().unwrap();
+        let (socket, former) = (directory.path().join("docker.sock"), directory.path().join(NAME));
         let hosts = [socket.clone(), former.clone()].map(DockerHost::Unix);
         std::mem::forget(link_former_socket(&socket, &hosts[..1]));
 

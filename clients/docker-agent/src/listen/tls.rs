@@ -222,14 +222,15 @@ pub(crate) enum TlsError {
 
 #[cfg(test)]
 mod tests {
+    use tempfile::tempdir;
+
     use super::*;
     use crate::body::error_line;
-    use crate::testing::Directory;
 
     #[test]
     fn errors_name_the_invalid_file() {
-        let directory = Directory::new();
-        let path = |name: &str| directory.path(name);
+        let directory = tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
         std::fs::write(path("empty"), "").unwrap();
         std::fs::write(path("cut"), "-----BEGIN CERTIFICATE-----\nAAAA\n").unwrap();
         std::fs::write(

@@ -65,8 +65,9 @@ fn preferred(text: &str, address: IpAddr) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use tempfile::tempdir;
+
     use super::*;
-    use crate::testing::Directory;
 
     const WRITTEN: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost\n172.17.0.2\ta1.weave.local a1\n\
                            172.18.0.2\tdb\n10.32.0.1\ta1.weave.local a1\n";
@@ -86,8 +87,8 @@ mod tests {
 
     #[tokio::test]
     async fn waits_for_the_line() {
-        let directory = Directory::new();
-        let path = directory.path("hosts");
+        let directory = tempdir().unwrap();
+        let path = directory.path().join("hosts");
         let (file, text) = (path.clone(), WRITTEN);
         let docker = async move { std::fs::write(file, text) };
         let (done, written) = tokio::join!(prefer(&path, [10, 32, 0, 1].into()), docker);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use docker::plugin::Call;
 use serde_json::{Value, json};
+use tempfile::{TempDir, tempdir};
 use tokio::net::UnixListener;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -13,18 +14,18 @@ use tokio_util::task::TaskTracker;
 use super::Driver;
 use crate::body::read_all;
 use crate::endpoint_cache::EndpointCache;
-use crate::testing::{Directory, in_time, mock_server};
+use crate::testing::{in_time, mock_server};
 
 struct Setup {
-    directory: Directory,
+    directory: TempDir,
     driver: Driver,
 }
 
 impl Setup {
     fn new() -> Self {
-        let directory = Directory::new();
+        let directory = tempdir().unwrap();
         let driver = Driver::new(
-            crate::weaved::client(&directory.path("weaved.sock")),
+            crate::weaved::client(&directory.path().join("weaved.sock")),
             Arc::new(EndpointCache::default()),
             true,
             true,
@@ -42,7 +43,7 @@ impl Setup {
 
     /// Starts a mock of weaved; returns the requests it receives
     fn weaved(&self) -> mpsc::UnboundedReceiver<(String, Value)> {
-        mock_server(&self.directory.path("weaved.sock"), answer)
+        mock_server(&self.directory.path().join("weaved.sock"), answer)
     }
 }
 
@@ -81,7 +82,7 @@ async fn creates_and_removes_interface() {
     assert_eq!(request["addresses"], json!(["net:default", "10.2.1.1/24"]));
     assert_eq!(request["name"], "c1.weave.local");
 
-    let netns = setup.directory.path("netns");
+    let netns = setup.directory.path().join("netns");
     let join = json!({"NetworkID": "n1", "EndpointID": "e1", "SandboxKey": netns});
     let joined = setup.call(Call::Join, join).await;
     assert_eq!(joined["InterfaceName"]["SrcName"], "vc1");
@@ -107,7 +108,7 @@ async fn creates_and_removes_interface() {
 #[tokio::test]
 async fn endpoint_info_waits_until_setup_is_complete() {
     let setup = Setup::new();
-    let netns = setup.directory.path("netns");
+    let netns = setup.directory.path().join("netns");
     let call = json!({"NetworkID": "n1", "EndpointID": "e1", "SandboxKey": netns});
     let mut requests = setup.weaved();
     setup
@@ -205,7 +206,7 @@ async fn network_without_multicast_has_no_multicast_route() {
 async fn multicast_route_moves_to_the_next_interface() {
     let setup = Setup::new();
     let mut requests = setup.weaved();
-    let netns = setup.directory.path("netns");
+    let netns = setup.directory.path().join("netns");
     for endpoint in ["e1", "e2"] {
         let options = json!({"works.weave.container": format!("key:{endpoint}")});
         let create = json!({"NetworkID": "n1", "EndpointID": endpoint, "Interface": {}, "Options": options});
@@ -248,7 +249,7 @@ async fn reports_unavailable_weaved_in_time() {
         "weaved is unavailable: it does not run on this host; start it with `weavectl launch`, then try again"
     );
     // The listener accepts the request but does not reply.
-    let _listener = UnixListener::bind(setup.directory.path("weaved.sock")).unwrap();
+    let _listener = UnixListener::bind(setup.directory.path().join("weaved.sock")).unwrap();
     let started = tokio::time::Instant::now();
     let reply = setup.call(Call::CreateEndpoint, endpoint(json!({}))).await;
     assert!(

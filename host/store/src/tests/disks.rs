@@ -8,8 +8,8 @@ use nix::sched::{CloneFlags, unshare};
 use super::*;
 
 /// Runs a test on a file system of 1 MiB, in a mount namespace that ends with its thread
-fn on_a_disk(name: &str, test: impl FnOnce(&Path) + Send + 'static) {
-    let dir = TempDir::new(name);
+fn on_a_disk(test: impl FnOnce(&Path) + Send + 'static) {
+    let dir = tempdir().unwrap();
     let path = dir.path().to_owned();
     let thread = std::thread::spawn(move || {
         unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_FS).expect("root");
@@ -58,7 +58,7 @@ fn state(store: &Store) -> (StoreState, Option<StoreReason>) {
 
 #[test]
 fn reports_full_disk_and_writes_changes_once_there_is_space() {
-    on_a_disk("full", |dir| {
+    on_a_disk(|dir| {
         let store = Store::open(dir).unwrap();
         durable(store.put(Slot::EPOCH, &7u64));
         fill(dir);
@@ -92,31 +92,27 @@ fn reports_full_disk_and_writes_changes_once_there_is_space() {
 #[test]
 fn uses_state_that_cannot_be_written() {
     struct Case {
-        name: &'static str,
         spoil: fn(&Path),
         heal: fn(&Path),
         expected: StoreReason,
     }
     for Case {
-        name,
         spoil,
         heal,
         expected,
     } in [
         Case {
-            name: "start-full",
             spoil: fill,
             heal: |dir| fs::remove_file(dir.join("filler")).unwrap(),
             expected: StoreReason::Full,
         },
         Case {
-            name: "start-read-only",
             spoil: |dir| remount(dir, MsFlags::MS_RDONLY),
             heal: |dir| remount(dir, MsFlags::empty()),
             expected: StoreReason::ReadOnly,
         },
     ] {
-        on_a_disk(name, move |dir| {
+        on_a_disk(move |dir| {
             let store = Store::open(dir).unwrap();
             durable(store.put(Slot::EPOCH, &7u64));
             // Same as after a kill: redb has to repair the file before a write.
@@ -145,7 +141,7 @@ fn uses_state_that_cannot_be_written() {
 
 #[test]
 fn starts_without_state_on_a_read_only_disk() {
-    on_a_disk("none", |dir| {
+    on_a_disk(|dir| {
         remount(dir, MsFlags::MS_RDONLY);
         let state_dir = dir.join("state");
         let store = Store::open(&state_dir).unwrap();
@@ -161,7 +157,7 @@ fn starts_without_state_on_a_read_only_disk() {
 
 #[test]
 fn does_not_overwrite_state_of_another_peer_that_appears_later() {
-    on_a_disk("appears", |dir| {
+    on_a_disk(|dir| {
         let elsewhere = dir.join("elsewhere");
         let other = Store::open(&elsewhere).unwrap();
         durable(other.put_secret(Slot::IDENTITY, &[1; 32]));
@@ -184,7 +180,7 @@ fn does_not_overwrite_state_of_another_peer_that_appears_later() {
 
 #[test]
 fn stores_and_prints_no_text_form_of_the_private_key() {
-    let dir = TempDir::new("key");
+    let dir = tempdir().unwrap();
     let store = Store::open(dir.path()).unwrap();
     let key: Vec<u8> = (100..132).collect();
     durable(store.put_secret(Slot::IDENTITY, &key));

@@ -23,7 +23,7 @@ fn writes_the_state_again_after_another_program_took_it_away() {
         ("emptied", |file, _| fs::write(file, "").unwrap(), true),
     ];
     for (name, harm, leaves_file) in harms {
-        let (dir, other) = (TempDir::new(name), TempDir::new(&format!("{name}-other")));
+        let (dir, other) = (tempdir().unwrap(), tempdir().unwrap());
         filled(dir.path());
         durable(
             Store::open(other.path())
@@ -60,12 +60,12 @@ fn writes_the_state_again_after_another_program_took_it_away() {
 
 #[test]
 fn acknowledges_no_change_in_a_deleted_file() {
-    let dir = TempDir::new("acknowledged");
+    let dir = tempdir().unwrap();
     let store = Store::open(dir.path()).unwrap();
     durable(store.put(Slot::EPOCH, &7u64));
     fs::remove_file(dir.path().join("weaved.redb")).unwrap();
     durable(store.put(Slot::STOPPED, &true));
-    let killed = TempDir::new("acknowledged-killed");
+    let killed = tempdir().unwrap();
     fs::copy(dir.path().join("weaved.redb"), killed.path().join("weaved.redb")).unwrap();
     let store = Store::open(killed.path()).unwrap();
     assert_eq!(store.value(Slot::EPOCH).unwrap(), Some(7u64));
@@ -74,7 +74,7 @@ fn acknowledges_no_change_in_a_deleted_file() {
 
 #[test]
 fn gives_a_new_file_its_name_only_with_its_first_transaction() {
-    let dir = TempDir::new("atomic");
+    let dir = tempdir().unwrap();
     let mut file = StateFile::new(dir.path());
     file.open().unwrap();
     assert!(!file.path().exists());
@@ -88,7 +88,7 @@ fn gives_a_new_file_its_name_only_with_its_first_transaction() {
 
 #[test]
 fn starts_afresh_only_from_a_file_whose_creation_failed() {
-    let dir = TempDir::new("unfinished");
+    let dir = tempdir().unwrap();
     let path = dir.path().join("weaved.redb");
     let mut damaged = filled(dir.path());
     damaged[..9].fill(0);
@@ -106,7 +106,7 @@ fn starts_afresh_only_from_a_file_whose_creation_failed() {
 
 #[test]
 fn a_reset_takes_over_any_state_that_no_weaved_uses() {
-    let dir = TempDir::new("take-over");
+    let dir = tempdir().unwrap();
     let store = Store::open(dir.path()).unwrap();
     let in_use = Directory::new(dir.path()).take_over();
     assert!(matches!(in_use, Err(StoreError::InUse { .. })));
@@ -118,7 +118,7 @@ fn a_reset_takes_over_any_state_that_no_weaved_uses() {
 
 #[test]
 fn sets_keep_exactly_their_last_elements() {
-    let dir = TempDir::new("sets");
+    let dir = tempdir().unwrap();
     let store = Store::open(dir.path()).unwrap();
     store.put_set(Slot::OUTSIDE_NAMES, &["a", "b/\"c"]).later();
     store.put_set(Slot::OUTSIDE_NAMES, &["b/\"c", "d"]).later();
@@ -142,7 +142,7 @@ fn recognizes_a_restored_file() {
         ("overwritten", |file| sh(file, "touch -d '3 minutes' $0"), true),
     ];
     for (name, change, expected) in changes {
-        let dir = TempDir::new(name);
+        let dir = tempdir().unwrap();
         filled(dir.path());
         change(&dir.path().join("weaved.redb"));
         let found = Store::open(dir.path()).unwrap().value(Slot::RESTORED).unwrap();

@@ -15,7 +15,7 @@ fn format_1(dir: &Path, identity: &serde_json::Value) -> Vec<u8> {
 
 #[test]
 fn keeps_a_signing_key_and_a_copy_of_the_file() {
-    let dir = TempDir::new("format-1");
+    let dir = tempdir().unwrap();
     let seed = [7u8; 32];
     let before = format_1(dir.path(), &json!({"seed": seed, "machine": "m"}));
     for _start in 0..2 {
@@ -34,7 +34,7 @@ fn keeps_a_signing_key_and_a_copy_of_the_file() {
 #[test]
 fn refuses_and_keeps_a_file_whose_identity_cannot_be_migrated() {
     for identity in [json!({"machine": "m"}), json!({"private_key": [1, 2]})] {
-        let dir = TempDir::new("format-1-invalid");
+        let dir = tempdir().unwrap();
         let before = format_1(dir.path(), &identity);
         let error = line(Store::open(dir.path()).unwrap_err());
         assert!(error.contains("the value \"identity\""), "{error}");

@@ -20,14 +20,14 @@ pub(super) fn command(files: &Files) -> Result<Command> {
         Path::new(MODULES).is_dir(),
         "{MODULES} is missing; is user-mode-linux installed?"
     );
-    let library = registers::library(&files.directory)?;
+    let library = registers::library(files.directory.path())?;
     let mut command = Command::new("env");
     command
         .arg(format!("LD_PRELOAD={}", library.display()))
         .arg(KERNEL);
     command.args([
         format!("mem={MEMORY}"),
-        format!("uml_dir={}", files.directory.display()),
+        format!("uml_dir={}", files.directory.path().display()),
     ]);
     command.args([
         "rootfstype=hostfs",
@@ -40,7 +40,7 @@ pub(super) fn command(files: &Files) -> Result<Command> {
     command.arg(format!("init={}", files.init().display()));
     if shared_memory_is_small() {
         // Otherwise the guest's memory is a file there.
-        command.env("TMPDIR", &files.directory);
+        command.env("TMPDIR", files.directory.path());
     }
     Ok(command)
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use api::{DockerHost, DockerListener};
 use docker::create::HostnamePolicy;
+use tempfile::{TempDir, tempdir};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio::task::JoinHandle;
@@ -14,11 +15,11 @@ use crate::listen::Listener;
 use crate::policy::{Policies, Settings};
 use crate::proxy::{Shared, serve};
 use crate::stream::Stream;
-use crate::testing::{Directory, in_time};
+use crate::testing::in_time;
 
 /// A running proxy
 pub(super) struct Setup {
-    pub(super) directory: Directory,
+    pub(super) directory: TempDir,
     port: DockerListener,
     docker: Option<UnixListener>,
     pub(super) stop: CancellationToken,
@@ -34,8 +35,8 @@ impl Setup {
 
     /// Starts a proxy, and a mock of Docker if `docker` is true
     pub(super) async fn with(docker: bool) -> Self {
-        let directory = Directory::new();
-        let path = directory.path("docker.sock");
+        let directory = tempdir().unwrap();
+        let path = directory.path().join("docker.sock");
         let settings = Settings {
             default_addresses: true,
             hostname: HostnamePolicy::default(),
@@ -44,14 +45,14 @@ impl Setup {
             dns_server: None,
             dns_domain: None,
         };
-        let weaved = crate::weaved::client(&directory.path("weaved.sock"));
+        let weaved = crate::weaved::client(&directory.path().join("weaved.sock"));
         let shared = Shared {
             docker: Dockerd::new(DockerHost::Unix(path.clone())),
             policies: Arc::new(Policies::new(settings, weaved)),
             rewrite_inspect: true,
         };
         let docker = docker.then(|| UnixListener::bind(&path).unwrap());
-        let host = DockerHost::Unix(directory.path("proxy.sock"));
+        let host = DockerHost::Unix(directory.path().join("proxy.sock"));
         let socket = Listener::bind(&host, None, None).await.unwrap();
         let any = DockerHost::parse("127.0.0.1:0", 0).unwrap();
         let port = Listener::bind(&any, None, None).await.unwrap();
@@ -70,7 +71,7 @@ impl Setup {
 
     /// Returns a client's connection to the proxy
     pub(super) async fn client(&self) -> Peer {
-        let path = self.directory.path("proxy.sock");
+        let path = self.directory.path().join("proxy.sock");
         Peer(Stream::Unix(UnixStream::connect(path).await.unwrap()))
     }
 

@@ -32,7 +32,7 @@ async fn reuses_connection_to_docker() {
 #[tokio::test]
 async fn sends_status_request_to_weaved() {
     let setup = Setup::with(false).await;
-    let client = api_client::Client::new(setup.directory.path("proxy.sock"));
+    let client = api_client::Client::new(setup.directory.path().join("proxy.sock"));
     let error = client.call(&api::routes::STATUS).await.unwrap_err().to_string();
     assert!(error.contains("start it with `weavectl launch`"), "{error}");
 }
@@ -252,7 +252,7 @@ async fn stop_completes_response_and_removes_socket() {
     client.head().await;
     client.expect("info").await;
     in_time("the end", setup.serving).await.unwrap();
-    assert!(!setup.directory.path("proxy.sock").exists());
+    assert!(!setup.directory.path().join("proxy.sock").exists());
 }
 
 #[tokio::test]
