@@ -18,22 +18,14 @@ pub(crate) struct Workspace {
     pub(crate) root: PathBuf,
     #[serde(rename = "target_directory")]
     target: PathBuf,
-    pub(crate) packages: Vec<Package>,
+    packages: Vec<Package>,
 }
 
 /// A package of this workspace
 #[derive(Debug, Deserialize)]
-pub(crate) struct Package {
-    pub(crate) name: String,
+struct Package {
+    name: String,
     version: String,
-    pub(crate) manifest_path: PathBuf,
-    pub(crate) dependencies: Vec<Dependency>,
-}
-
-/// A dependency in a manifest
-#[derive(Debug, Deserialize)]
-pub(crate) struct Dependency {
-    pub(crate) name: String,
 }
 
 impl Workspace {

@@ -1,11 +1,16 @@
 //! Static checks.
 
+use std::process::Command;
+
 use anyhow::Result;
 
 use crate::build::Workspace;
 use crate::command::{cargo, run};
 use crate::stage::Stages;
-use crate::{bpf, dependencies, docs, language, purity};
+use crate::{bpf, docs, language, purity};
+
+/// Later versions take longer to build, and need a newer Rust than this workspace
+const CARGO_SHEAR: &str = "cargo-shear@1.7.0";
 
 /// Runs all checks
 pub(crate) fn lint() -> Result<()> {
@@ -20,7 +25,7 @@ pub(crate) fn lint() -> Result<()> {
     })?;
     stages.run("language", || language::check(&workspace))?;
     stages.run("spelling", || language::spelling(&workspace))?;
-    stages.run("unused dependencies", || dependencies::check(&workspace))?;
+    stages.run("unused dependencies", || unused_dependencies(&workspace))?;
     stages.run("pure crates", purity::check)?;
     stages.run("BPF objects", || bpf::check(&workspace))?;
     stages.run("clippy", || {
@@ -74,4 +79,17 @@ pub(crate) fn lint() -> Result<()> {
     stages.run("documentation for users", docs::docs)?;
     stages.summary();
     Ok(())
+}
+
+/// Checks the manifests with `cargo-shear`, which cargo builds at the first run
+fn unused_dependencies(workspace: &Workspace) -> Result<()> {
+    let directory = workspace.directory(CARGO_SHEAR)?;
+    let shear = directory.join("bin/cargo-shear");
+    if !shear.exists() {
+        run(cargo()
+            .args(["install", "--quiet", "--locked", "--debug", CARGO_SHEAR])
+            .args(["--config=profile.dev.debug=false", "--root"])
+            .arg(&directory))?;
+    }
+    run(Command::new(shear).current_dir(&workspace.root))
 }

@@ -25,7 +25,6 @@ mod bpf;
 mod build;
 mod command;
 mod demo;
-mod dependencies;
 mod docs;
 mod fuzz;
 mod guest;
