@@ -8,9 +8,8 @@ use std::io::{BufRead, BufReader, Read};
 use std::net::Ipv4Addr;
 use std::process::{Child, Command, Stdio};
 
-use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, unshare};
 use serde_json::Value;
+pub(crate) use testkit::run;
 
 use model::IfName;
 
@@ -22,31 +21,10 @@ where
     F: FnOnce(Links) -> Fut + Send + 'static,
     Fut: Future<Output = ()>,
 {
-    assert!(nix::unistd::geteuid().is_root(), "this test needs root");
-    let thread = std::thread::spawn(move || {
-        isolate_thread();
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .unwrap();
-        runtime.block_on(async {
-            let links = Links::open().unwrap();
-            tokio::time::timeout(std::time::Duration::from_secs(60), test(links))
-                .await
-                .expect("test does not time out");
-        });
+    testkit::isolated(|| {
+        run("ip", &["link", "set", "lo", "up"]);
+        test(Links::open().unwrap())
     });
-    if let Err(panic) = thread.join() {
-        std::panic::resume_unwind(panic);
-    }
-}
-
-fn isolate_thread() {
-    unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).unwrap();
-    let none: Option<&str> = None;
-    mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).unwrap();
-    mount(Some("tmpfs"), "/run", Some("tmpfs"), MsFlags::empty(), none).unwrap();
-    run("ip", &["link", "set", "lo", "up"]);
 }
 
 /// Creates a named network namespace
@@ -134,14 +112,6 @@ impl Capture {
         self.child.wait().unwrap();
         text
     }
-}
-
-/// Runs a program in the calling thread's namespaces; panics if it fails
-pub(crate) fn run(program: &str, args: &[&str]) -> String {
-    let output = Command::new(program).args(args).output().unwrap();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{program} {args:?}: {errors}");
-    String::from_utf8(output.stdout).unwrap()
 }
 
 /// Returns the output of `ip -j`; `null` if it is empty

@@ -51,6 +51,11 @@ where
     F: FnOnce(Links) -> Fut + Send + 'static,
     Fut: Future<Output = ()>,
 {
+    isolated(|| test(Links::open().unwrap()));
+}
+
+/// Like [`on_a_host`], for the tests of `link` itself, whose [`Links`] is another type than that of the library
+pub fn isolated<Fut: Future<Output = ()>>(test: impl FnOnce() -> Fut + Send + 'static) {
     assert!(nix::unistd::geteuid().is_root(), "this test needs root");
     let thread = std::thread::spawn(move || {
         unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).unwrap();
@@ -69,8 +74,7 @@ where
             .build()
             .unwrap();
         runtime.block_on(async {
-            let test = test(Links::open().unwrap());
-            let ended = tokio::time::timeout(Duration::from_secs(60), test).await;
+            let ended = tokio::time::timeout(Duration::from_secs(60), test()).await;
             ended.expect("ends in time");
         });
     });

@@ -96,9 +96,9 @@ HandshakeErrors: 2 wrong password
     );
 }
 
-#[test]
-fn prints_host_without_open_vswitch_and_peers() {
-    let status: StatusReport = serde_json::from_value(serde_json::json!({
+/// Returns the status of a host without Open vSwitch and peers
+fn alone(password: &str) -> serde_json::Value {
+    serde_json::json!({
         "version": "0.1.0",
         "router": {
             "protocol": { "min": 1, "max": 1 },
@@ -113,13 +113,18 @@ fn prints_host_without_open_vswitch_and_peers() {
             "peers": { "total": 1, "established": 0, "pending": 0 },
             "trusted_subnets": [],
         },
-        "security": { "network": "weave", "password": "open", "weak_password": false, "banned": [], "disputes": [] },
+        "security": { "network": "weave", "password": password, "weak_password": false, "banned": [], "disputes": [] },
         "datapath": { "kind": "bridge", "name": "weave", "reason": "no openvswitch in this kernel" },
         "overlay_mtu": 1438,
-        "sleeve_threads": 1,
-        "host": { "filter": "none", "filter_error": "cannot run nft" },
-    }))
-    .unwrap();
+    })
+}
+
+#[test]
+fn prints_host_without_open_vswitch_and_peers() {
+    let mut status = alone("open");
+    status["sleeve_threads"] = 1.into();
+    status["host"] = serde_json::json!({ "filter": "none", "filter_error": "cannot run nft" });
+    let status: StatusReport = serde_json::from_value(status).unwrap();
     assert_eq!(
         Status(&status, None).to_string(),
         "\
@@ -155,26 +160,7 @@ ok: this host is the only one of its network
 
 #[test]
 fn prints_state_of_weave_docker() {
-    let report: StatusReport = serde_json::from_value(serde_json::json!({
-        "version": "0.1.0",
-        "router": {
-            "protocol": { "min": 1, "max": 1 },
-            "name": "ce:31:e0:06:45:1a",
-            "nickname": "host1",
-            "uid": "0000000000000001",
-            "port": 6783,
-            "encryption": false,
-            "peer_discovery": false,
-            "targets": 0,
-            "connections": {},
-            "peers": { "total": 1, "established": 0, "pending": 0 },
-            "trusted_subnets": [],
-        },
-        "security": { "network": "weave", "password": "set", "weak_password": false, "banned": [], "disputes": [] },
-        "datapath": { "kind": "bridge", "name": "weave", "reason": "no openvswitch in this kernel" },
-        "overlay_mtu": 1438,
-    }))
-    .unwrap();
+    let report: StatusReport = serde_json::from_value(alone("set")).unwrap();
     let listening = vec!["unix:///p".to_owned(), "tcp://0.0.0.0:1 tls".to_owned()];
     struct Case {
         state: AgentState,

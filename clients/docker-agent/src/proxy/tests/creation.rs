@@ -160,12 +160,7 @@ async fn refuses_too_large_request() {
 #[tokio::test]
 async fn inspection_shows_address_on_the_network() {
     let setup = Setup::new().await;
-    let mut client = setup.client().await;
-    client
-        .write("GET /containers/c1/json HTTP/1.1\r\nHost: d\r\n\r\n")
-        .await;
-    let mut docker = setup.docker().await;
-    docker.head().await;
+    let (mut client, mut docker) = setup.request("GET /containers/c1/json").await;
     let inspected = r#"{"NetworkSettings":{"IPAddress":"172.17.0.2","IPPrefixLen":16,"MacAddress":"a","Networks":{"weave":{"IPAddress":"10.32.0.1","IPPrefixLen":12,"MacAddress":"b"}}}}"#;
     answer(&mut docker, "200 OK", inspected).await;
     let head = client.head().await;

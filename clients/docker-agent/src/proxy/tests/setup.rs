@@ -84,6 +84,17 @@ impl Setup {
         Peer(Stream::Tcp(stream))
     }
 
+    /// Sends a request without a body, such as `GET /info`; returns the client and Docker, which has read the request
+    pub(super) async fn request(&self, request: &str) -> (Peer, Peer) {
+        let mut client = self.client().await;
+        client
+            .write(format!("{request} HTTP/1.1\r\nHost: d\r\n\r\n"))
+            .await;
+        let mut docker = self.docker().await;
+        docker.head().await;
+        (client, docker)
+    }
+
     /// Returns Docker's end of the proxy's next connection
     pub(super) async fn docker(&self) -> Peer {
         let listener = self.docker.as_ref().unwrap();

@@ -93,12 +93,7 @@ async fn forwards_bytes_after_takeover_without_upgrade() {
 #[tokio::test]
 async fn closes_open_stream_after_the_grace_period() {
     let setup = Setup::new().await;
-    let mut client = setup.client().await;
-    client
-        .write("POST /containers/c/attach HTTP/1.1\r\nHost: d\r\n\r\n")
-        .await;
-    let mut docker = setup.docker().await;
-    docker.head().await;
+    let (mut client, mut docker) = setup.request("POST /containers/c/attach").await;
     docker.write("HTTP/1.1 200 OK\r\n\r\n").await;
     client.head().await;
     setup.stop.cancel();

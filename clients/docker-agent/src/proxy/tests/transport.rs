@@ -81,10 +81,7 @@ async fn forwards_responses_without_body() {
 #[tokio::test]
 async fn forwards_chunks_immediately() {
     let setup = Setup::new().await;
-    let mut client = setup.client().await;
-    client.write("GET /events HTTP/1.1\r\nHost: d\r\n\r\n").await;
-    let mut docker = setup.docker().await;
-    docker.head().await;
+    let (mut client, mut docker) = setup.request("GET /events").await;
     docker
         .write("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
         .await;
@@ -141,10 +138,7 @@ fn expected(size: usize) -> Vec<u8> {
 #[tokio::test]
 async fn forwards_early_end_of_response() {
     let setup = Setup::new().await;
-    let mut client = setup.client().await;
-    client.write("GET /events HTTP/1.1\r\nHost: d\r\n\r\n").await;
-    let mut docker = setup.docker().await;
-    docker.head().await;
+    let (mut client, mut docker) = setup.request("GET /events").await;
     docker
         .write(format!(
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n{CHUNKED}"
@@ -160,10 +154,7 @@ async fn forwards_early_end_of_response() {
 #[tokio::test]
 async fn reports_connection_closed_by_docker() {
     let setup = Setup::new().await;
-    let mut client = setup.client().await;
-    client.write("GET /info HTTP/1.1\r\nHost: d\r\n\r\n").await;
-    let mut docker = setup.docker().await;
-    docker.head().await;
+    let (mut client, docker) = setup.request("GET /info").await;
     drop(docker);
     assert!(client.head().await.starts_with("HTTP/1.1 502 "));
     client.expect("{\"message\":\"Docker at ").await;
@@ -241,10 +232,7 @@ async fn detects_disconnect_and_half_close_over_tcp() {
 #[tokio::test]
 async fn stop_completes_response_and_removes_socket() {
     let setup = Setup::new().await;
-    let mut client = setup.client().await;
-    client.write("GET /info HTTP/1.1\r\nHost: d\r\n\r\n").await;
-    let mut docker = setup.docker().await;
-    docker.head().await;
+    let (mut client, mut docker) = setup.request("GET /info").await;
     setup.stop.cancel();
     docker
         .write("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ninfo")
