@@ -46,8 +46,9 @@ impl Installed {
         let mut command = program(&self.path("weavectl"), &socket);
         command.args(args);
         if args.first() == Some(&"launch") {
+            // A weave-docker in PATH would start, and outlive the test.
             command
-                .arg("--no-systemd")
+                .args(["--no-systemd", "--no-docker"])
                 .arg("--log-file")
                 .arg(self.path("log"))
                 .env("WEAVE_CONFIG", self.path("weave.conf"));
