@@ -1,5 +1,6 @@
 //! Reasons for which the state cannot be read or written.
 
+use std::error::Error as _;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -112,7 +113,7 @@ impl StoreError {
     }
 
     /// Returns the kind of failure, for programs
-    pub fn reason(&self) -> StoreReason {
+    pub(super) fn reason(&self) -> StoreReason {
         match self {
             Self::Disk { reason, .. } => *reason,
             Self::Slow { .. } => StoreReason::NoAnswer,
@@ -127,6 +128,14 @@ impl StoreError {
     /// Returns true if the disk is at fault, not its content; weaved then runs without it until it works again
     pub(super) const fn is_of_the_disk(&self) -> bool {
         matches!(self, Self::Disk { .. })
+    }
+}
+
+/// Returns an error with its cause, on one line
+pub fn line(error: StoreError) -> String {
+    match error.source() {
+        Some(cause) => format!("{error}: {cause}"),
+        None => error.to_string(),
     }
 }
 

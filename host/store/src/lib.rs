@@ -1,4 +1,7 @@
-//! Persistent state: identity, short id, targets, neighbors, attachments, addresses.
+//! The state of weaved on disk.
+//!
+//! A [`Store`] has values and sets, each in its [`Slot`], the records of attached interfaces, and the address
+//! allocation. Callers define the types of values and records. [`Directory`] finds the files for a reset.
 //!
 //! The state is one redb file, `weaved.redb`, in the state directory, with a copy in memory. Reads use the copy.
 //! Changes go to the copy and to a thread, which writes all waiting changes in one durable transaction; only this
@@ -33,8 +36,7 @@ use tokio::sync::watch;
 use zeroize::Zeroizing;
 
 pub use self::directory::Directory;
-use self::error::Cause;
-pub use self::error::StoreError;
+pub use self::error::{Cause, StoreError, line};
 use self::file::StateFile;
 use self::image::{Bytes, Key, bytes};
 pub use self::journal::Progress;
@@ -79,7 +81,7 @@ impl Store {
         // The migration, or the format of a new file, gets a number like every change.
         journal.put([], now);
         if let Some(error) = found.unwritable {
-            log::error!("{:#}", anyhow::Error::from(error.clone()));
+            log::error!("{}", line(error.clone()));
             journal.failed(None, error, now);
         }
         let shared = Arc::new(Shared::new(journal));
@@ -125,22 +127,22 @@ impl Store {
         self.change([(slot.key(), Some(bytes(value.to_vec())))])
     }
 
-    /// Stores an attachment under the id of its container
-    pub fn put_attachment<T: Serialize>(&self, id: &str, value: &T) -> Written {
-        self.write(Key::Attachment(id.to_owned()), value)
+    /// Stores the record of an interface
+    pub fn put_attachment<T: Serialize>(&self, key: &str, value: &T) -> Written {
+        self.write(Key::Attachment(key.to_owned()), value)
     }
 
-    /// Removes an attachment
-    pub fn remove_attachment(&self, id: &str) -> Written {
-        self.change([(Key::Attachment(id.to_owned()), None)])
+    /// Removes the record of an interface
+    pub fn remove_attachment(&self, key: &str) -> Written {
+        self.change([(Key::Attachment(key.to_owned()), None)])
     }
 
-    /// Returns true if a container has an attachment
-    pub fn has_attachment(&self, id: &str) -> bool {
-        self.bytes(&Key::Attachment(id.to_owned())).is_some()
+    /// Returns true if a record has this key
+    pub fn has_attachment(&self, key: &str) -> bool {
+        self.bytes(&Key::Attachment(key.to_owned())).is_some()
     }
 
-    /// Returns all attachments
+    /// Returns the records of all interfaces
     pub fn attachments<T: DeserializeOwned>(&self) -> Result<Vec<T>, StoreError> {
         let all = self.entries(|key| matches!(key, Key::Attachment(_)));
         all.iter().map(|(key, value)| self.parse(key, value)).collect()
@@ -278,6 +280,17 @@ impl Store {
         self.shared.stop(limit);
     }
 
+    /// Writes a value that no version can read, for tests; `name` is that of a slot or of a part of the allocation
+    #[doc(hidden)]
+    pub fn damage(&self, name: &str) {
+        let key = match name.strip_prefix("ipam ") {
+            Some(part) => Key::Part(part.to_owned()),
+            None if name == Slot::OUTSIDE_NAMES.name() => Key::Value(format!("{name}/{{")),
+            None => Key::Value(name.to_owned()),
+        };
+        self.change([(key, Some(bytes(b"{".to_vec())))]).later();
+    }
+
     fn bytes(&self, key: &Key) -> Option<Bytes> {
         self.shared.with(|journal| journal.image().get(key).cloned())
     }
@@ -361,7 +374,7 @@ impl Written {
     /// Leaves the write to the thread, for a change that no acknowledgment depends on
     pub fn later(self) {
         if let Err(error) = self.number {
-            log::error!("{:#}", anyhow::Error::from(error));
+            log::error!("{}", line(error));
         }
     }
 
@@ -379,24 +392,6 @@ fn failure(shared: &Shared, path: &Path) -> StoreError {
             waited: journal.oldest_age(Instant::now()),
         },
     })
-}
-
-/// Returns an error with its cause, on one line
-pub fn line(error: StoreError) -> String {
-    format!("{:#}", anyhow::Error::from(error))
-}
-
-impl Store {
-    /// Writes a value that no version can read, for tests; `name` is that of a slot or of a part of the allocation
-    #[doc(hidden)]
-    pub fn damage(&self, name: &str) {
-        let key = match name.strip_prefix("ipam ") {
-            Some(part) => Key::Part(part.to_owned()),
-            None if name == Slot::OUTSIDE_NAMES.name() => Key::Value(format!("{name}/{{")),
-            None => Key::Value(name.to_owned()),
-        };
-        self.change([(key, Some(bytes(b"{".to_vec())))]).later();
-    }
 }
 
 #[cfg(test)]

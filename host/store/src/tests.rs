@@ -81,7 +81,7 @@ fn refuses_and_keeps_damaged_files() {
         fs::write(&path, &bytes).unwrap();
         match Store::open(dir.path()) {
             Err(error) => {
-                let line = format!("{:#}", anyhow::Error::from(error));
+                let line = line(error);
                 assert!(line.contains("weaved.redb cannot be used"), "{what}: {line}");
                 assert!(!line.contains('\n'), "{what}: {line}");
                 assert_eq!(fs::read(&path).unwrap(), bytes, "{what}");
@@ -208,7 +208,7 @@ fn names_a_directory_that_cannot_be_created() {
     let file = dir.path().join("file");
     fs::write(&file, b"").unwrap();
     let error = Store::open(&file.join("state")).unwrap_err();
-    let line = format!("{:#}", anyhow::Error::from(error));
+    let line = line(error);
     let expected = format!("cannot open the state in {}: ", file.join("state").display());
     assert!(line.starts_with(&expected), "{line}");
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-use super::error::StoreError;
+use super::error::{StoreError, line};
 use super::file::StateFile;
 use super::image::Image;
 use super::journal::{Journal, Progress};
@@ -234,6 +234,6 @@ fn reopen(file: &mut StateFile, shared: &Shared) -> Result<(), StoreError> {
 }
 
 fn log_failure(error: &StoreError) {
-    let text = anyhow::Error::from(error.clone());
-    log::error!("{text:#}; changes stay in memory, and no addresses are allocated");
+    let text = line(error.clone());
+    log::error!("{text}; changes stay in memory, and no addresses are allocated");
 }
