@@ -4,17 +4,14 @@ use api::{ApiError, ErrorKind};
 use link::{NetnsId, NetnsRef};
 use model::ContainerId;
 
-use super::Attachments;
 use super::unrecorded::processes;
+use super::{Attachments, InterfaceId};
 
 impl Attachments {
     /// Removes such an interface and releases its held addresses; fails while a process runs in its container
     pub(crate) async fn abandon(&self, id: &ContainerId) -> Result<(), ApiError> {
-        let netns = {
-            let records = self.0.published.load();
-            records.get(id).and_then(|record| record.netns.clone())
-        };
-        if let Some(path) = netns
+        let record = self.record(&InterfaceId::of(id.clone()));
+        if let Some(path) = record.and_then(|record| record.netns)
             && let Ok(netns) = NetnsRef::Path(path).open()
             && let Some(pid) = process_in(netns.id())
         {

@@ -14,7 +14,7 @@ use control::AwaitedAddress;
 use ipnetwork::IpNetwork;
 use model::ContainerId;
 
-use super::{Attachments, Record};
+use super::{Attachments, InterfaceId, Record};
 
 /// Addresses held for containers that ended
 #[derive(Debug, Default)]
@@ -28,6 +28,8 @@ pub(super) struct HeldAddresses {
 #[derive(Debug)]
 pub(super) struct Allocation {
     pub(super) addresses: Addresses,
+    /// Addresses that were not requested individually
+    pub(super) chosen: Vec<IpNetwork>,
     /// Its previous addresses
     pub(super) previous: Vec<IpNetwork>,
     /// Addresses were held for the container
@@ -84,25 +86,22 @@ impl Record {
 impl Attachments {
     /// Removes the names of a container that ended, and releases its addresses after the hold time
     pub(super) async fn end(&self, record: &Record) {
-        let network = &self.0.network;
-        network.forget_names(&record.id).await;
+        let (network, id) = (&self.0.network, record.id.key());
+        network.forget_names(&id).await;
         if self.0.hold.is_zero() {
-            return network.release(&record.id, None).await;
+            return network.release(&id, None).await;
         }
         let chosen = ipv4_addresses(&record.chosen);
         for address in ipv4_addresses(&record.addresses) {
             if !chosen.contains(&address) {
-                network.keep(&record.id, address, self.0.hold).await;
+                network.keep(&id, address, self.0.hold).await;
             }
         }
         if chosen.is_empty() {
             return;
         }
-        let number = {
-            let mut held = self.0.held.lock().await;
-            held.hold(record.id.clone(), chosen)
-        };
-        self.release_after_hold(record.id.clone(), number);
+        let number = self.0.held.lock().await.hold(id.clone(), chosen);
+        self.release_after_hold(id, number);
     }
 
     /// Releases held addresses after the hold time
@@ -119,15 +118,21 @@ impl Attachments {
     /// Allocates the requested addresses for a container, preferably those that are held for it
     pub(super) async fn allocate(
         &self,
-        id: &ContainerId,
+        interface: &InterfaceId,
         requested: &[AddressSpec],
     ) -> Result<Allocation, ApiError> {
-        let previous = self.addresses_of(id).await;
+        let id = &interface.key();
+        let previous = self
+            .record(interface)
+            .map(|record| record.addresses)
+            .unwrap_or_default();
         self.take_held(id, requested).await;
         // The container returned, so it owns the held addresses again.
         let was_held = self.0.held.lock().await.end(id);
+        let is_chosen = |address: &IpNetwork| !requested.contains(&AddressSpec::Address(*address));
         match self.0.network.acquire(id, requested, &previous).await {
             Ok(addresses) => Ok(Allocation {
+                chosen: addresses.iter().copied().filter(is_chosen).collect(),
                 addresses,
                 previous,
                 was_held,
@@ -140,7 +145,8 @@ impl Attachments {
     }
 
     /// Reverts an allocation for a container that could not be attached
-    pub(super) async fn revert(&self, id: &ContainerId, allocation: &Allocation) {
+    pub(super) async fn revert(&self, interface: &InterfaceId, allocation: &Allocation) {
+        let id = &interface.key();
         self.0
             .network
             .release_except(id, &allocation.addresses, &allocation.previous)

@@ -2,36 +2,36 @@
 //!
 //! Their runtime may take any time to start them, and weaved may restart meanwhile: so the list is stored.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use control::AwaitedAddress;
 use ipnetwork::IpNetwork;
-use model::ContainerId;
 use store::{Slot, Store, StoreError};
 
-use super::Record;
+use super::{InterfaceId, Record, Records};
 
 /// Returns the awaited addresses, and stores them; `gone` are the stored containers without an interface
 pub(super) fn update(
     store: &Store,
-    attached: &BTreeMap<ContainerId, Record>,
+    attached: &Records,
     gone: &[Record],
 ) -> Result<Vec<AwaitedAddress>, StoreError> {
     let Some((state, mark)) = store.addresses()? else {
         return Ok(Vec::new());
     };
+    let attached: BTreeSet<_> = attached.keys().map(InterfaceId::key).collect();
     let has_rebooted = mark.elapsed().is_none();
     let before: Vec<AwaitedAddress> = store.value(Slot::AWAITED)?.unwrap_or_default();
     let awaited = |(address, held): (Ipv4Addr, ipam::Held)| {
         let container = held.container;
         let is_same = |known: &&AwaitedAddress| known.address == address && known.container == container;
         let known = before.iter().find(is_same);
-        if attached.contains_key(&container) || (known.is_none() && !has_rebooted) {
+        if attached.contains(&container) || (known.is_none() && !has_rebooted) {
             return None;
         }
         let was_given = |record: &Record| !record.chosen.iter().map(IpNetwork::ip).any(|ip| ip == address);
-        let is_fixed = match gone.iter().find(|record| record.id == container) {
+        let is_fixed = match gone.iter().find(|record| record.id.key() == container) {
             Some(record) => was_given(record),
             None => known.is_some_and(|known| known.is_fixed),
         };

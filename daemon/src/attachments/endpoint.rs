@@ -13,12 +13,13 @@ use std::time::Duration;
 use api::ipv4_addresses;
 use api::{AddressSpec, ApiError, Attached, Endpoint, EndpointRequest, ErrorKind, JoinRequest};
 use ipnetwork::IpNetwork;
-use link::{Attach, LinkEvent, LinkState, Links, NetnsRef, PendingPair, Watch};
+use link::{LinkEvent, LinkState, Links, NetnsRef, Watch};
 use model::{ContainerId, IfName};
 
-use super::address_hold::Allocation;
-use super::error::{attach_error, done_but, netns_error, waiting_error};
-use super::{Attachments, Record, chosen, container_if, not_attached, text};
+use super::ensure::Purpose;
+use super::error::{done_but, netns_error};
+use super::locks::Key;
+use super::{Attachments, InterfaceId, Record, not_attached, text};
 
 /// Time limit for the runtime to name an interface after the move
 const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,86 +30,34 @@ impl Attachments {
     /// Creates an interface for a container that is about to start
     pub(crate) async fn create_endpoint(&self, request: EndpointRequest) -> Result<Endpoint, ApiError> {
         let inner = &*self.0;
-        let id = request.container;
+        let id = InterfaceId::of(request.container);
         if let Some(name) = &request.name {
             inner.network.check_name(name).await?;
         }
+        let _guard = inner.locks.interface(&id).await;
         let allocation = self.allocate(&id, &request.addresses).await?;
-        let created = self
-            .create_on_host(
-                &id,
-                &request.addresses,
-                &allocation.addresses,
-                request.name.clone(),
-            )
-            .await;
-        let endpoint = match created {
-            Ok(endpoint) => endpoint,
-            Err(error) => {
-                self.revert(&id, &allocation).await;
-                return Err(error);
-            }
+        let mut record = Record {
+            addresses: allocation.addresses.to_vec(),
+            chosen: allocation.chosen.clone(),
+            name: request.name,
+            ..Record::new(id.clone())
         };
-        let Allocation {
-            addresses, previous, ..
-        } = allocation;
-        // Addresses of a previous life of the container that it does not request again.
-        let lost: Vec<IpNetwork> = {
-            let all = previous.iter().filter(|address| !addresses.contains(address));
-            all.copied().collect()
-        };
-        inner.network.release_with_names(&id, &lost).await;
-        self.add_name(&id, request.name, &addresses).await;
-        Ok(endpoint)
-    }
-
-    async fn create_on_host(
-        &self,
-        id: &ContainerId,
-        requested: &[AddressSpec],
-        addresses: &[IpNetwork],
-        name: Option<String>,
-    ) -> Result<Endpoint, ApiError> {
-        let inner = &*self.0;
-        let mut records = inner.records.lock().await;
-        super::refuse_taken(&records, id, addresses)?;
-        let waiting = PendingPair {
-            host_if: link::host_end(id, &container_if()),
-            pending_if: link::pending_end(id, &container_if()),
-            mtu: inner.mtu,
-            master: inner.datapath.master(),
-        };
-        let created = waiting.create(&inner.links).await.map_err(waiting_error)?;
-        for warning in &created.warnings {
-            log::warn!("container {id}: {warning}");
-        }
-        let record = Record {
-            id: id.clone(),
-            netns: None,
-            host_if: waiting.host_if.clone(),
-            container_if: container_if(),
-            mac: created.mac,
-            addresses: addresses.to_vec(),
-            chosen: chosen(requested, addresses),
-            multicast_route: false,
-            name,
-            names: None,
-        };
-        if let Err(error) = self.connect(&record).await {
-            inner.persist(id, records.get(id)).later();
-            if let Err(error) = inner.links.delete(&waiting.host_if).await {
-                log::error!("container {id}: cannot remove {}: {error}", waiting.host_if);
-            }
+        let spec = record.spec();
+        if let Err(error) = self.connect(&mut record, spec).await {
+            self.revert(&id, &allocation).await;
             return Err(error);
         }
-        records.insert(id.clone(), record);
-        inner.publish(&records);
-        log::info!("reserved {} for container {id}", text(addresses));
+        log::info!("reserved {} for container {id}", text(&record.addresses));
+        // Addresses of a previous life of the container that it does not request again.
+        let mut lost = allocation.previous;
+        lost.retain(|address| !record.addresses.contains(address));
+        inner.network.release_with_names(&id.key(), &lost).await;
+        self.add_name(&id, record.name, &record.addresses).await;
         Ok(Endpoint {
-            container: id.clone(),
-            interface: waiting.pending_if,
-            mac: created.mac,
-            addresses: addresses.to_vec(),
+            interface: link::pending_end(&id.container, &id.name),
+            container: id.container,
+            mac: record.mac,
+            addresses: record.addresses,
             mtu: inner.mtu,
         })
     }
@@ -116,67 +65,44 @@ impl Attachments {
     /// Completes an interface that the runtime has moved
     pub(crate) async fn join_endpoint(&self, request: JoinRequest) -> Result<Attached, ApiError> {
         let inner = &*self.0;
-        let id = request.container;
-        let netns = NetnsRef::Path(PathBuf::from(&request.netns));
-        let waiting = inner.records.lock().await.get(&id).cloned();
-        let waiting = waiting.ok_or_else(|| not_attached(&id))?;
-        // The records stay unlocked during the wait.
-        let (inside, found) = self.wait_for_move(&waiting, &netns).await?;
-        let mut records = inner.records.lock().await;
-        let mut record = records
-            .get(&id)
-            .filter(|record| record.mac == waiting.mac)
-            .cloned()
-            .ok_or_else(|| not_attached(&id))?;
-        let attach = Attach {
-            netns,
-            host_if: record.host_if.clone(),
+        let id = InterfaceId::of(request.container);
+        let netns = PathBuf::from(request.netns);
+        let waiting = self.record(&id).ok_or_else(|| not_attached(&id))?;
+        // The interface stays unlocked during the wait.
+        let (inside, found) = self
+            .wait_for_move(&waiting, &NetnsRef::Path(netns.clone()))
+            .await?;
+        let keys = [Key::Namespace(inside.netns().id()), Key::Interface(id.clone())];
+        let guard = inner.locks.lock(keys.into()).await;
+        let record = self.record(&id).filter(|record| record.mac == waiting.mac);
+        let mut record = Record {
+            netns: Some(netns),
             container_if: found.clone(),
-            mac: None,
-            mtu: inner.mtu,
-            addresses: record.addresses.clone(),
             // For a container's first network, the runtime adds the route a moment later, and fails if it exists.
             multicast_route: request.multicast_route,
-            master: inner.datapath.master(),
-            hairpin: false,
-            moved_in: true,
+            ..record.ok_or_else(|| not_attached(&id))?
         };
-        let plan = attach.plan(&inner.links).await.map_err(attach_error)?;
-        let plan = plan.without_announcement();
-        let attached = plan.apply(&inner.links).await.map_err(attach_error)?;
-        for warning in &attached.warnings {
-            log::warn!("container {id}: {warning}");
-        }
+        let spec = record.spec();
+        let change = self.ensure(&mut record, spec, Purpose::Join).await?;
         // The runtime numbers interfaces, but users look for this name.
-        if let Err(error) = inside.add_alternative_name(&found, &container_if()).await {
+        if let Err(error) = inside.add_alternative_name(&found, &id.name).await {
             log::debug!("container {id}: {found} has no other name: {error}");
         }
-        record.netns = Some(PathBuf::from(request.netns));
-        record.container_if = found.clone();
-        record.mac = attached.mac;
-        record.multicast_route = request.multicast_route;
-        inner.locations.set(&id, attached.netns(), attached.host_index);
-        let written = inner.store.put_attachment(id.as_str(), &record);
-        let addresses = record.addresses.clone();
-        records.insert(id.clone(), record);
-        inner.publish(&records);
-        drop(records);
+        let written = self.update(&record);
+        drop(guard);
+        let done = format!("container {id} has {} by {found}", text(&record.addresses));
         // After an error, the runtime removes the endpoint.
-        written.wait().await.map_err(|error| {
-            let done = format!("container {id} has {} by {found}", text(&addresses));
-            done_but(&done, "it counts as not started", error)
-        })?;
-        if let Err(error) = attached.announce_all(&addresses).await {
-            log::warn!("container {id}: {error}");
-        }
-        log::info!("container {id} has {} by {found}", text(&addresses));
+        let stored = written.wait().await;
+        stored.map_err(|error| done_but(&done, "it counts as not started", error))?;
+        change.announce(&record, &record.addresses).await;
+        log::info!("{done}");
         Ok(Attached {
             warnings: Vec::new(),
-            container: id,
+            container: id.container,
             interface: found,
-            mac: attached.mac,
-            granted: addresses.clone(),
-            addresses,
+            mac: record.mac,
+            granted: record.addresses.clone(),
+            addresses: record.addresses,
         })
     }
 
@@ -207,7 +133,7 @@ impl Attachments {
                     .into_iter()
                     .find(|device| Some(device.index) == host.peer && is_ready(device, host.index));
                 if let Some(device) = named {
-                    return Ok(device.name);
+                    return Ok::<_, ApiError>(device.name);
                 }
                 tokio::select! {
                     () = wait_for_device(&mut watch, host.index) => {}
@@ -228,12 +154,13 @@ impl Attachments {
     }
 
     /// Removes an interface, if it exists, wherever its other end is
-    pub(crate) async fn delete_endpoint(&self, id: &ContainerId) -> Result<(), ApiError> {
+    pub(crate) async fn delete_endpoint(&self, container: &ContainerId) -> Result<(), ApiError> {
         let inner = &*self.0;
-        let mut records = inner.records.lock().await;
-        let Some(record) = records.get(id).cloned() else {
+        let id = InterfaceId::of(container.clone());
+        let _guard = inner.locks.interface(&id).await;
+        let Some(record) = self.record(&id) else {
             // After a loss of the state, the interface may have another id.
-            let host_if = link::host_end(id, &container_if());
+            let host_if = id.host_end();
             if let Err(error) = inner.links.delete(&host_if).await {
                 log::warn!("cannot remove {host_if}: {error}");
             }
@@ -244,16 +171,11 @@ impl Attachments {
             let text = format!("cannot remove {} of container {id}: {error}", record.host_if);
             ApiError::new(ErrorKind::Internal, text)
         })?;
-        let written = inner.store.remove_attachment(id.as_str());
-        records.remove(id);
-        inner.locations.forget(id);
-        inner.publish(&records);
-        drop(records);
-        log::info!("container {id} has left");
-        self.end(&record).await;
         // A runtime that gets an error repeats the request forever; the device is removed, which the next start
         // detects.
-        written.later();
+        self.remove(&record).later();
+        log::info!("container {id} has left");
+        self.end(&record).await;
         Ok(())
     }
 
@@ -267,17 +189,18 @@ impl Attachments {
     }
 
     /// Releases the addresses of a container without an interface
-    pub(crate) async fn release(&self, id: &ContainerId) {
-        let records = self.0.records.lock().await;
-        if !records.contains_key(id) {
-            self.0.network.release(id, None).await;
+    pub(crate) async fn release(&self, container: &ContainerId) {
+        let id = InterfaceId::of(container.clone());
+        let _guard = self.0.locks.interface(&id).await;
+        if self.record(&id).is_none() {
+            self.0.network.release(container, None).await;
         }
     }
 
     /// Adds a DNS name for addresses of a container; returns a warning if that fails
     pub(super) async fn add_name(
         &self,
-        id: &ContainerId,
+        id: &InterfaceId,
         name: Option<String>,
         addresses: &[IpNetwork],
     ) -> Option<String> {
@@ -285,7 +208,7 @@ impl Attachments {
         let named = self
             .0
             .network
-            .add_name(name, id.clone(), ipv4_addresses(addresses))
+            .add_name(name, id.key(), ipv4_addresses(addresses))
             .await;
         let error = named.err().filter(|error| error.kind != ErrorKind::NotReady)?;
         let warning = format!("cannot add a DNS name for container {id}: {}", error.message);

@@ -1,9 +1,10 @@
 //! Conversion of errors to those of the API.
 
 use api::{ApiError, ErrorKind};
-use link::{AttachError, DetachError, NetnsError, PendingPairError, StepError};
-
+use link::{AttachError, DetachError, NetnsError, StepError};
 use store::StoreError;
+
+use super::ensure::EnsureError;
 
 /// Returns an error with all its causes, on one line
 fn line(error: impl Into<anyhow::Error>) -> String {
@@ -34,7 +35,17 @@ pub(super) fn netns_error(error: &NetnsError) -> ApiError {
     ApiError::new(kind, error.to_string())
 }
 
-pub(super) fn attach_error(error: AttachError) -> ApiError {
+impl From<EnsureError> for ApiError {
+    fn from(error: EnsureError) -> Self {
+        match error {
+            EnsureError::Attach(error) => attach_error(error),
+            EnsureError::Waiting(error) => Self::new(ErrorKind::Internal, line(error)),
+            EnsureError::Port(error) => error,
+        }
+    }
+}
+
+fn attach_error(error: AttachError) -> ApiError {
     let kind = match &error {
         AttachError::Netns(error) => return netns_error(error),
         AttachError::NotAnAddress(_) => ErrorKind::BadInput,
@@ -65,8 +76,4 @@ pub(super) fn detach_error(error: DetachError) -> ApiError {
         DetachError::Open(_) | DetachError::Read(_) | DetachError::Step { .. } => ErrorKind::Internal,
     };
     ApiError::new(kind, line(error))
-}
-
-pub(super) fn waiting_error(error: PendingPairError) -> ApiError {
-    ApiError::new(ErrorKind::Internal, line(error))
 }

@@ -1,14 +1,14 @@
 //! The id and name of a container in the alias of its host end, where they outlive a lost state.
 
 use link::Links;
-use model::ContainerId;
 use serde::{Deserialize, Serialize};
 
-use super::{Record, container_if};
+use super::{InterfaceId, Record};
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Label {
-    id: ContainerId,
+    #[serde(flatten)]
+    id: InterfaceId,
     /// None if the container has no name, or a very long one
     #[serde(default, skip_serializing_if = "Option::is_none")]
     name: Option<String>,
@@ -34,7 +34,7 @@ impl Record {
     pub(super) async fn read_label(&mut self, links: &Links) {
         let alias = links.alias(&self.host_if).await.ok().flatten();
         let label = alias.and_then(|alias| serde_json::from_str::<Label>(&alias).ok());
-        let is_ours = |label: &Label| link::host_end(&label.id, &container_if()) == self.host_if;
+        let is_ours = |label: &Label| label.id.host_end() == self.host_if;
         if let Some(Label { id, name }) = label.filter(is_ours) {
             (self.id, self.name) = (id, name);
         }

@@ -4,13 +4,15 @@ use std::net::Ipv4Addr;
 
 use api::ipv4_addresses;
 use api::{ApiError, ErrorKind, NameRequest, RenameRequest};
-use control::OUTSIDE;
+use control::{OUTSIDE, RestoredContainer};
 use model::ContainerId;
+use store::Slot;
 
 use super::container::{container, default_name};
 use super::error::store_error;
-use super::outside_names::NAME_HOLDERS;
-use super::{Attachments, Record, not_attached};
+use super::locks::Guard;
+use super::{Attachments, InterfaceId, Record, not_attached};
+use crate::host_leg::HOST_CONTAINER;
 
 /// A DNS name to add
 #[derive(Debug)]
@@ -38,9 +40,8 @@ impl Attachments {
                 name,
             });
         };
-        let (_reference, id) = container(spec)?;
-        let records = self.0.published.load();
-        let record = records.get(&id).ok_or_else(|| not_attached(&id))?;
+        let id = InterfaceId::of(container(spec)?.1);
+        let record = self.record(&id).ok_or_else(|| not_attached(&id))?;
         let name = request
             .name
             .clone()
@@ -50,12 +51,12 @@ impl Attachments {
         let addresses = match request.addresses.as_slice() {
             [] => ipv4_addresses(&record.addresses),
             given => match given.iter().find(|address| !record.has(**address)) {
-                Some(address) => return Err(not_of_container(record, *address)),
+                Some(address) => return Err(not_of_container(&record, *address)),
                 None => given.to_vec(),
             },
         };
         Ok(Named {
-            container: id,
+            container: id.key(),
             addresses,
             name,
         })
@@ -81,36 +82,29 @@ impl Attachments {
             addresses => addresses.iter().map(|address| filter(Some(*address))).collect(),
         })
     }
-}
 
-impl Attachments {
     /// Replaces the own name of a container; names that were added individually stay
     pub(crate) async fn rename(&self, request: RenameRequest) -> Result<(), ApiError> {
         let inner = &*self.0;
-        let RenameRequest {
-            container: id,
-            former,
-            name,
-        } = request;
+        let (id, name) = (InterfaceId::of(request.container), request.name);
         inner.network.check_name(&name).await?;
-        let mut records = inner.records.lock().await;
-        let mut record = records.get(&id).cloned().ok_or_else(|| not_attached(&id))?;
-        let is_other = former.is_some_and(|former| record.name.as_ref() != Some(&former));
+        let guard = inner.locks.interface(&id).await;
+        let mut record = self.record(&id).ok_or_else(|| not_attached(&id))?;
+        let is_other = request
+            .former
+            .is_some_and(|former| record.name.as_ref() != Some(&former));
         if is_other || record.name.as_ref() == Some(&name) {
             return Ok(());
         }
         let before = record.name.replace(name.clone());
         let addresses = ipv4_addresses(&record.addresses);
         record.write_label(&inner.links).await;
-        let written = inner.store.put_attachment(id.as_str(), &record);
-        records.insert(id.clone(), record);
-        inner.publish(&records);
-        drop(records);
+        let written = self.update(&record);
         let had_it = match before {
             Some(before) => {
                 let filter = dns::Filter {
                     name: Some(before),
-                    container: Some(id.clone()),
+                    container: Some(id.key()),
                     address: None,
                 };
                 inner.network.remove_names(filter).await? > 0
@@ -119,41 +113,62 @@ impl Attachments {
         };
         // If the own name was removed individually, the new one is not added.
         if had_it {
-            inner
-                .network
-                .add_name(name.clone(), id.clone(), addresses)
-                .await?;
+            inner.network.add_name(name.clone(), id.key(), addresses).await?;
         }
         log::info!("container {id} has the name {name}");
-        written.wait().await.map_err(store_error)?;
-        self.store_names(&id, false).await
+        self.store_names_of(&id, false, guard).await?;
+        written.wait().await.map_err(store_error)
     }
 
-    /// Stores the names of a container individually, if some were added or removed, or if `begin` is set; the next
-    /// start restores them
-    pub(crate) async fn store_names(&self, id: &ContainerId, begin: bool) -> Result<(), ApiError> {
+    /// Stores the names of a container, of addresses outside the network, or of this host; the next start restores them
+    pub(crate) async fn store_names(&self, container: &ContainerId) -> Result<(), ApiError> {
+        let id = InterfaceId::of(container.clone());
+        // The lock keeps the names of an earlier request from being stored last.
+        let guard = self.0.locks.interface(&id).await;
+        self.store_names_of(&id, true, guard).await
+    }
+
+    /// Stores names individually, if some were added or removed, or if `begin` is set; unlocks before the wait
+    pub(super) async fn store_names_of(
+        &self,
+        id: &InterfaceId,
+        begin: bool,
+        guard: Guard<'_>,
+    ) -> Result<(), ApiError> {
         let inner = &*self.0;
-        if NAME_HOLDERS.contains(&id.as_str()) {
-            return self.store_outside_names(id).await;
-        }
-        let mut records = inner.records.lock().await;
-        let Some(record) = records.get(id).filter(|record| begin || record.names.is_some()) else {
+        let record = self.record(id);
+        if !begin && record.as_ref().is_none_or(|record| record.names.is_none()) {
             return Ok(());
-        };
-        let Ok(Some(names)) = inner.network.names_of(id).await else {
+        }
+        let Ok(Some(names)) = inner.network.names_of(&id.key()).await else {
             // Names are disabled, or weaved is stopping.
             return Ok(());
         };
-        if record.names.as_ref() == Some(&names) {
-            return Ok(());
-        }
-        let mut record = record.clone();
-        record.names = Some(names);
-        let written = inner.store.put_attachment(id.as_str(), &record);
-        records.insert(id.clone(), record);
-        inner.publish(&records);
-        drop(records);
+        let written = match (id.container.as_str(), record) {
+            (OUTSIDE, _) => inner.store.put_set(Slot::OUTSIDE_NAMES, &names),
+            (HOST_CONTAINER, _) => inner.store.put(Slot::EXPOSED_NAMES, &names),
+            (_, Some(mut record)) if record.names.as_ref() != Some(&names) => {
+                record.names = Some(names);
+                self.update(&record)
+            }
+            _ => return Ok(()),
+        };
+        drop(guard);
         written.wait().await.map_err(store_error)
+    }
+
+    /// Returns the stored names of addresses outside the network
+    pub(crate) fn outside_names(&self) -> anyhow::Result<RestoredContainer> {
+        Ok(RestoredContainer {
+            id: OUTSIDE.parse()?,
+            addresses: Vec::new(),
+            names: self.0.store.set(Slot::OUTSIDE_NAMES)?,
+        })
+    }
+
+    /// Returns the stored names of this host; none if only an earlier version stored its name
+    pub(crate) fn host_names(&self) -> anyhow::Result<Option<Vec<(String, Ipv4Addr)>>> {
+        Ok(self.0.store.value(Slot::EXPOSED_NAMES)?)
     }
 }
 

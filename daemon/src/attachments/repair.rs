@@ -1,17 +1,22 @@
 //! Repair of container interfaces after changes by other programs.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use api::{ProblemKind, RepairKind};
 use dataplane::datapath::Devices;
 use ipnetwork::IpNetwork;
-use link::{Attach, AttachError, AttachPlan, LinkKind, LinkState, Links, NamespaceChange, NetnsRef, Step};
-use model::{ContainerId, IfName};
+use link::{AttachError, LinkKind, LinkState, Links, NamespaceChange, NetnsRef};
+use model::{IfName, Mac};
 use service::repairs::Repairs;
 
-use super::locations::Location;
+use super::ensure::{EnsureError, InterfaceSpec, Purpose};
+use super::locks::Key;
 use super::{Attachments, Record, text};
 use crate::transient::is_transient;
+
+/// Time for which a check waits for the change of an interface, which may wait for other hosts or the disk
+const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Containers to check inside
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,36 +48,77 @@ impl Scope {
 impl Attachments {
     /// Checks the host end of each container, and the container itself if that end has a fault or `scope` includes it
     ///
-    /// Returns false if a transient error prevented a check.
+    /// Returns false if a transient error or a long change prevented a check.
     pub(crate) async fn reconcile(&self, devices: &Devices, scope: &Scope, repairs: &Repairs) -> bool {
         let inner = &*self.0;
-        let records = inner.published.load_full();
-        for record in records.values() {
-            let index = inner
-                .locations
-                .get(&record.id)
-                .map(|location| location.host_index);
-            let Some(host) = devices.find(&record.host_if, index) else {
-                if !self.restore_missing(record, devices, repairs).await {
-                    return false;
+        let mut is_complete = true;
+        for record in self.records().values() {
+            let index = record.location.as_ref().map(|location| location.host_index);
+            let host = devices.find(&record.host_if, index);
+            if let Some(host) = host {
+                let is_intact = host.running
+                    && host.master == Some(devices.switch)
+                    && host.mtu == u32::from(inner.mtu)
+                    && index.is_some();
+                if record.netns.is_none() || (is_intact && !scope.includes(host.peer_netns)) {
+                    continue;
                 }
+            }
+            let locked = tokio::time::timeout(LOCK_TIMEOUT, inner.locks.interface(&record.id));
+            let Ok(_guard) = locked.await else {
+                is_complete = false;
                 continue;
             };
-            let is_intact = host.running
-                && host.master == Some(devices.switch)
-                && host.mtu == u32::from(inner.mtu)
-                && index.is_some();
-            if record.netns.is_some()
-                && (!is_intact || scope.includes(host.peer_netns))
-                && !self.repair(&record.id, repairs).await
-            {
+            let is_checked = match (self.record(&record.id), host) {
+                (None, _) => true,
+                (Some(record), Some(_)) => self.repair(&record, repairs).await,
+                (Some(record), None) => self.restore_missing(&record, devices, repairs).await,
+            };
+            if !is_checked {
                 return false;
             }
         }
-        let records = inner.published.load_full();
-        repairs.retain_problems(ProblemKind::Container, |id| {
-            records.keys().any(|known| known.as_str() == id)
+        let records = self.records();
+        repairs.retain_problems(ProblemKind::Container, |key| {
+            records.keys().any(|known| known.key().as_str() == key)
         });
+        is_complete
+    }
+
+    /// Handles the removal of a device, which may have belonged to a container that ended
+    pub(super) async fn device_removed(&self, name: &IfName, repairs: &Repairs) {
+        // An interface has its lock before its device, and its record only later.
+        let locked = self.0.locks.keys().into_iter().find_map(|key| match key {
+            Key::Interface(id) => (id.host_end() == *name).then_some(id),
+            Key::Namespace(_) | Key::Address(_) => None,
+        });
+        let has_it = |record: &Record| record.host_if == *name;
+        let recorded = self.records().values().find(|record| has_it(record)).cloned();
+        let Some(id) = recorded.map(|record| record.id).or(locked) else {
+            return;
+        };
+        let _guard = self.0.locks.interface(&id).await;
+        if let Some(record) = self.record(&id).filter(has_it) {
+            self.restore_or_remove(&record, repairs).await;
+        }
+    }
+
+    /// Restores a deleted interface, or detaches its container if that ended; returns false after a transient error
+    async fn restore_or_remove(&self, record: &Record, repairs: &Repairs) -> bool {
+        // Another device may have got the name meanwhile: the container was detached and attached again.
+        let found = self.0.links.index(&record.host_if).await;
+        if found != Ok(None) {
+            return found.is_ok();
+        }
+        if record.is_running() {
+            return self.repair(record, repairs).await;
+        }
+        log::info!(
+            "the interface of container {} was deleted; the container is detached",
+            record.id
+        );
+        self.remove(record).later();
+        self.end(record).await;
         true
     }
 
@@ -80,7 +126,7 @@ impl Attachments {
     async fn restore_missing(&self, record: &Record, devices: &Devices, repairs: &Repairs) -> bool {
         let inner = &*self.0;
         match self.find_renamed(record, devices).await {
-            None => return self.device_removed(&record.host_if, repairs).await,
+            None => return self.restore_or_remove(record, repairs).await,
             Some(device) => match inner.links.rename(device.index, &record.host_if).await {
                 Ok(()) => repairs.done(RepairKind::Port, &record.host_if, "was renamed"),
                 Err(error) => log::warn!("{} cannot be renamed to {}: {error}", device.name, record.host_if),
@@ -92,7 +138,7 @@ impl Attachments {
     /// Returns the host end of a container under its current name; after a deletion, another device may have its index
     async fn find_renamed<'a>(&self, record: &Record, devices: &'a Devices) -> Option<&'a LinkState> {
         let links = &self.0.links;
-        let index = self.0.locations.get(&record.id)?.host_index;
+        let index = record.location.as_ref()?.host_index;
         let device = devices.all.iter().find(|device| device.index == index)?;
         let netns = NetnsRef::Path(record.netns.clone()?).open().ok()?;
         let inside = Links::open_in(&netns).await.ok()?;
@@ -102,8 +148,9 @@ impl Attachments {
     }
 
     /// Restores the interface of a container, and reports a failure as a problem; returns false after a transient error
-    pub(super) async fn repair(&self, id: &ContainerId, repairs: &Repairs) -> bool {
-        let problem = match self.try_to_repair(id, repairs).await {
+    async fn repair(&self, record: &Record, repairs: &Repairs) -> bool {
+        let id = &record.id;
+        let problem = match self.try_to_repair(record, repairs).await {
             Err(error) if is_transient(&error) => {
                 log::warn!(
                     "cannot check container {id}: {:#}; weaved tries again",
@@ -112,7 +159,7 @@ impl Attachments {
                 return false;
             }
             // The container ended meanwhile.
-            Ok(()) | Err(AttachError::Netns(_) | AttachError::OtherNetns(_)) => None,
+            Ok(()) | Err(EnsureError::Attach(AttachError::Netns(_) | AttachError::OtherNetns(_))) => None,
             Err(error) => {
                 let error = anyhow::Error::from(error);
                 Some(format!(
@@ -120,146 +167,97 @@ impl Attachments {
                 ))
             }
         };
-        repairs.set_problem(ProblemKind::Container, id, problem);
+        repairs.set_problem(ProblemKind::Container, id.key(), problem);
         true
     }
 
-    async fn try_to_repair(&self, id: &ContainerId, repairs: &Repairs) -> Result<(), AttachError> {
-        let inner = &*self.0;
-        let mut records = inner.records.lock().await;
-        let Some(record) = records.get(id).cloned() else {
+    async fn try_to_repair(&self, before: &Record, repairs: &Repairs) -> Result<(), EnsureError> {
+        let links = &self.0.links;
+        let Some(netns) = before.netns.clone().map(NetnsRef::Path) else {
             return Ok(());
         };
-        let Some(netns) = record.netns.clone().map(NetnsRef::Path) else {
-            return Ok(());
-        };
-        let last = inner.locations.get(id);
+        let last = before.location.clone();
         let (earlier_losses, mut restored) = last
             .map(|last| (last.carrier_losses, last.restored))
             .unwrap_or_default();
-        withdraw_moved(&record, &netns, &mut restored).await?;
-        let carrier_losses = inner.links.carrier_losses(&record.host_if).await?;
+        withdraw_moved(before, &netns, &mut restored).await?;
+        let carrier_losses = links
+            .carrier_losses(&before.host_if)
+            .await
+            .map_err(AttachError::from)?;
         let was_down = earlier_losses.is_some() && earlier_losses != carrier_losses;
-        let locate = |netns, host_index, restored| {
-            inner.locations.insert(
-                id,
-                Location {
-                    netns,
-                    host_index,
-                    carrier_losses,
-                    restored,
-                },
-            );
+        let purpose = Purpose::Repair { was_down, repairs };
+        let spec = |mac| InterfaceSpec {
+            mac: Some(mac),
+            ..before.spec()
         };
-        let Some(plan) = self.plan(&record, &netns, was_down).await? else {
-            return Ok(());
-        };
-        let host = inner.links.link(&record.host_if).await?;
-        if let Some(host) = &host
-            && plan.steps().is_empty()
-            && *plan.container_if() == record.container_if
-            && inner.datapath.has_port(host)
-        {
-            locate(plan.netns(), host.index, restored);
-            return Ok(());
-        }
-        let attached = plan.apply(&inner.links).await?;
-        // The steps after the creation of an interface are no faults of their own.
-        let faults = plan
-            .steps()
-            .iter()
-            .filter(|step| !attached.created || matches!(step, Step::CreatePair));
-        for (kind, found) in faults.filter_map(repair_of) {
-            repairs.done(kind, format_args!("container {id}"), found);
-        }
-        restored.retain(|address| !attached.added.contains(address));
-        restored.extend(&attached.added);
-        locate(attached.netns(), attached.host_index, restored);
-        // A datapath needs separate requests for its ports.
-        let joined = match host.filter(|_host| !attached.created) {
-            Some(host) => inner.datapath.restore_port(&host, repairs).await,
-            None => inner.datapath.join(&record.host_if).await,
-        };
-        if let Err(error) = joined {
-            log::error!("container {id} is cut off: {error:#}");
-        }
-        if !attached.added.is_empty() {
-            record.write_label(&inner.links).await;
-            log::info!("container {id} has {} again", text(&attached.added));
-            if let Err(error) = attached.announce().await {
-                log::warn!("container {id}: {error}");
+        let mut record = before.clone();
+        let change = match self.ensure(&mut record, spec(before.mac), purpose).await {
+            Err(EnsureError::Attach(obstacle)) => {
+                let Some(mac) = self.resolve(before, &netns, obstacle).await? else {
+                    return Ok(());
+                };
+                self.ensure(&mut record, spec(mac), purpose).await?
             }
+            other => other?,
+        };
+        let added = change.added();
+        if !added.is_empty() {
+            record.write_label(links).await;
+            log::info!("container {} has {} again", record.id, text(added));
+            change.announce(&record, added).await;
         }
-        if (record.mac, &record.container_if) != (attached.mac, &attached.container_if) {
-            let record = Record {
-                mac: attached.mac,
-                container_if: attached.container_if.clone(),
-                ..record
-            };
-            inner.store.put_attachment(id.as_str(), &record).later();
-            records.insert(id.clone(), record);
-            inner.publish(&records);
+        restored.retain(|address| !added.contains(address));
+        restored.extend(added);
+        if let Some(location) = &mut record.location {
+            (location.carrier_losses, location.restored) = (carrier_losses, restored);
+        }
+        if (record.mac, &record.container_if) != (before.mac, &before.container_if) {
+            self.update(&record).later();
+        } else if record != *before {
+            self.publish(&record);
         }
         Ok(())
     }
 
-    /// Plans the missing steps; returns none while the runtime of the container changes the interface
-    async fn plan(
+    /// Removes the cause of a failed repair; returns the MAC address for the next attempt, or none while the runtime of
+    /// the container changes the interface
+    async fn resolve(
         &self,
         record: &Record,
         netns: &NetnsRef,
-        was_down: bool,
-    ) -> Result<Option<AttachPlan>, AttachError> {
-        let inner = &*self.0;
-        let attach = |mac| Attach {
-            netns: netns.clone(),
-            host_if: record.host_if.clone(),
-            container_if: record.container_if.clone(),
-            mac: Some(mac),
-            mtu: inner.mtu,
-            addresses: record.addresses.clone(),
-            multicast_route: record.multicast_route,
-            master: inner.datapath.master(),
-            hairpin: false,
-            moved_in: false,
-        };
-        let plan = |mac| attach(mac).plan_repair(&inner.links, was_down);
-        match plan(record.mac).await {
+        error: AttachError,
+    ) -> Result<Option<Mac>, AttachError> {
+        let links = &self.0.links;
+        match error {
             // A program in the container changed the MAC address.
-            Err(AttachError::OtherMac { found, .. }) => plan(found).await.map(Some),
+            AttachError::OtherMac { found, .. } => Ok(Some(found)),
             // One end has moved. An end in the host's namespace belongs to a runtime that removes it or will move it
             // in. A move leaves it down, so one that is up elsewhere is in use.
-            Err(AttachError::OtherHostInterface { name, .. }) => {
-                let host = inner.links.link(&name).await?;
+            AttachError::OtherHostInterface { name, .. } => {
+                let host = links.link(&name).await?;
                 if host.is_none_or(|host| host.peer_netns.is_none() || host.running) {
                     return Ok(None);
                 }
-                inner.links.delete(&name).await?;
-                plan(record.mac).await.map(Some)
+                links.delete(&name).await?;
+                Ok(Some(record.mac))
             }
-            Err(AttachError::OtherInterface { name, .. }) => {
-                if !self.delete_orphan(record, netns, &name).await? {
-                    return Ok(None);
-                }
-                plan(record.mac).await.map(Some)
+            // This may be the container end of a pair whose host end is gone.
+            AttachError::OtherInterface { name, .. } => {
+                let inside = Links::open_in(&netns.open()?).await?;
+                let found = inside.link(&name).await?;
+                let is_ours =
+                    found.is_some_and(|end| end.kind == LinkKind::Veth && end.mac == Some(record.mac));
+                Ok((is_ours && inside.delete(&name).await?).then_some(record.mac))
             }
-            other => other.map(Some),
+            AttachError::Netns(_)
+            | AttachError::OtherNetns(_)
+            | AttachError::Open(_)
+            | AttachError::Read(_)
+            | AttachError::Overlap { .. }
+            | AttachError::NotAnAddress(_)
+            | AttachError::Step { .. } => Err(error),
         }
-    }
-
-    /// Deletes the container end of a pair whose host end is gone
-    async fn delete_orphan(
-        &self,
-        record: &Record,
-        netns: &NetnsRef,
-        name: &IfName,
-    ) -> Result<bool, AttachError> {
-        let inside = Links::open_in(&netns.open()?).await?;
-        let is_ours = |device: &LinkState| device.kind == LinkKind::Veth && device.mac == Some(record.mac);
-        if !inside.link(name).await?.as_ref().is_some_and(is_ours) {
-            return Ok(false);
-        }
-        Ok(inside.delete(name).await?)
     }
 }
 
@@ -293,17 +291,4 @@ async fn withdraw_moved(
         inside.remove_address(&end.name, address).await?;
     }
     Ok(())
-}
-
-/// Returns the kind of repair and the fault for a step
-const fn repair_of(step: &Step) -> Option<(RepairKind, &'static str)> {
-    match step {
-        Step::CreatePair => Some((RepairKind::ContainerInterface, "had lost its interface")),
-        Step::SetMaster(_) => Some((RepairKind::Port, "was cut off from the bridge")),
-        Step::HostUp => Some((RepairKind::Port, "had its interface on the host down")),
-        Step::ContainerUp => Some((RepairKind::ContainerInterface, "had its interface down")),
-        Step::AddAddress(_) => Some((RepairKind::ContainerAddress, "had lost an address")),
-        Step::SetMtu(_) | Step::SetHostMtu(_) => Some((RepairKind::Port, "had another MTU")),
-        Step::SetSysctls | Step::AddMulticastRoute | Step::Announce => None,
-    }
 }

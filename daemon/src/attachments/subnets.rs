@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use ipnetwork::{IpNetwork, Ipv4Network};
 use link::{Links, NetnsRef};
-use model::{ContainerId, Mac};
+use model::Mac;
 use tokio::time::Instant;
 
-use super::{Attachments, Record};
+use super::{Attachments, InterfaceId, Record, Records};
 use crate::transient::is_transient;
 
 /// Minimum interval between two complete reads, which forged addresses could otherwise cause without limit
@@ -33,8 +33,8 @@ pub(super) struct DnsClients {
 
 #[derive(Debug, Default)]
 struct Known {
-    /// By container: MAC address of its interface on the network at the time of the read, and all its addresses
-    inside: BTreeMap<ContainerId, (Mac, Vec<IpAddr>)>,
+    /// By interface: its MAC address at the time of the read, and all addresses of its container
+    inside: BTreeMap<InterfaceId, (Mac, Vec<IpAddr>)>,
     /// Addresses that no container had when they sent a query
     others: BTreeSet<Ipv4Addr>,
 }
@@ -63,7 +63,7 @@ impl Attachments {
     /// Returns the subnets of the container with this address; none if [`Attachments::find_subnets`] must read
     /// containers first
     pub(crate) fn subnets(&self, client: Ipv4Addr) -> Option<Vec<Ipv4Network>> {
-        let records = self.0.published.load();
+        let records = self.records();
         let known = self.0.dns_clients.known();
         if let Some(record) = records.values().find(|record| known.has(record, client)) {
             return Some(subnets_in(&records, record));
@@ -102,7 +102,7 @@ impl Attachments {
 
     /// Reads the addresses of all containers, or only of those that are not cached
     async fn read_inside(&self, all: bool) {
-        let records = self.0.published.load_full();
+        let records = self.records();
         let mut read = Vec::new();
         for record in records.values() {
             let is_known = self.0.dns_clients.known().inside(record).is_some();
@@ -122,7 +122,7 @@ impl Attachments {
 }
 
 /// Returns the subnets of all interfaces of a container on the network, each of which has a record
-fn subnets_in(records: &BTreeMap<ContainerId, Record>, container: &Record) -> Vec<Ipv4Network> {
+fn subnets_in(records: &Records, container: &Record) -> Vec<Ipv4Network> {
     let is_same = |record: &&Record| {
         record.id == container.id || (record.netns.is_some() && record.netns == container.netns)
     };
@@ -164,7 +164,7 @@ mod tests {
         ];
         let records = records.map(|record| (record.id.clone(), record)).into();
         let subnets = |id: &str| -> Vec<String> {
-            let subnets = subnets_in(&records, &records[&id.parse().unwrap()]);
+            let subnets = subnets_in(&records, &records[&InterfaceId::of(id.parse().unwrap())]);
             subnets.iter().map(ToString::to_string).collect()
         };
         assert_eq!(subnets("one"), ["10.1.0.1/24"]);

@@ -10,6 +10,7 @@ use control::TopologyRoutes;
 use dataplane::datapath::Kernel;
 use dataplane::datapath::{self, Datapath, DatapathConfig};
 use gossip::Topology;
+use model::IfName;
 use overlay::{FastdpHere, MacTable};
 use serde_json::Value;
 use service::repairs::Repairs;
@@ -22,6 +23,7 @@ use crate::testing::mesh;
 mod endpoint;
 mod limits;
 mod owner;
+mod races;
 
 const STATE: &str = "/run/state";
 
@@ -284,7 +286,7 @@ fn late_event_does_not_affect_a_new_device_with_the_same_name() {
         let host = Host::open(links).await;
         host.container("one");
         host.attach("one", &["10.1.0.1/24"]).await.unwrap();
-        let device = link::host_end(&"one".parse().unwrap(), &container_if());
+        let device = host_end("one");
         host.detach("one", &[]).await.unwrap();
         host.attach("one", &["10.1.0.2/24"]).await.unwrap();
         host.device_removed(&device).await;
@@ -299,7 +301,7 @@ fn removes_a_container_that_ended() {
         let host = Host::open(links).await;
         host.container("one");
         host.attach("one", &["10.1.0.1/24"]).await.unwrap();
-        let device = link::host_end(&"one".parse().unwrap(), &"ethwe".parse().unwrap());
+        let device = host_end("one");
         host.device_removed(&"vwnobody".parse().unwrap()).await;
         assert_eq!(host.listed().len(), 1);
         run("ip", &["netns", "delete", "one"]);
@@ -325,7 +327,7 @@ fn restores_an_interface_that_was_removed_from_a_running_container() {
             .unwrap()
             .mac
             .to_string();
-        let device = link::host_end(&"one".parse().unwrap(), &container_if());
+        let device = host_end("one");
         let device = device.as_str();
         for line in [
             &format!("link delete {device}"),
@@ -384,6 +386,11 @@ struct Host {
 
 impl Host {
     async fn open(links: Links) -> Self {
+        // No task allocates addresses or adds names.
+        Self::with_control(links, ControlClient::new(mpsc::channel(1).0, None)).await
+    }
+
+    async fn with_control(links: Links, network: ControlClient) -> Self {
         let (sender, inputs) = mpsc::channel(16);
         let plan = DatapathConfig {
             name: "weave".parse().unwrap(),
@@ -408,8 +415,6 @@ impl Host {
         );
         let datapath = opened.await.unwrap().datapath;
         let store = Arc::new(Store::open(Path::new(STATE)).unwrap());
-        // No task allocates addresses or adds names.
-        let network = ControlClient::new(mpsc::channel(1).0, None);
         let attachments = Attachments::open(
             links.clone(),
             datapath.clone(),
@@ -438,12 +443,12 @@ impl Host {
         self.attachments.device_removed(device, &self.repairs).await;
     }
 
-    /// Makes a complete check, as after an event
-    async fn reconcile(&self) {
+    /// Makes a complete check, as after an event; returns false if it has to be repeated
+    async fn reconcile(&self) -> bool {
         let devices = self.datapath.set_up(false, Some(&self.repairs)).await.unwrap();
         self.attachments
             .reconcile(&devices, &Scope::All, &self.repairs)
-            .await;
+            .await
     }
 
     fn container(&self, name: &str) {
@@ -520,7 +525,7 @@ impl Host {
     /// Returns true if either end of a container's pair exists
     fn is_attached(&self, container: &str) -> bool {
         let inside = run("ip", &["-netns", container, "-json", "link"]);
-        let device = link::host_end(&container.parse().unwrap(), &"ethwe".parse().unwrap());
+        let device = host_end(container);
         let outside = run("ip", &["-json", "link"]);
         inside.contains("ethwe") || outside.contains(device.as_str())
     }
@@ -542,6 +547,10 @@ impl Host {
 
 fn topology() -> Arc<Topology> {
     Arc::clone(mesh().topology())
+}
+
+fn host_end(container: &str) -> IfName {
+    link::host_end(&container.parse().unwrap(), &"ethwe".parse().unwrap())
 }
 
 fn texts(addresses: &[IpNetwork]) -> Vec<String> {

@@ -17,7 +17,7 @@ use model::IfName;
 use store::Store;
 
 use super::container::{container, default_name};
-use super::{Record, container_if};
+use super::{InterfaceId, Record};
 
 /// Directory with the names of `ip netns`
 const NAMED: &str = "/run/netns";
@@ -60,7 +60,7 @@ pub(crate) async fn correct_records(links: &Links, store: &Store) -> anyhow::Res
             found.host_if == record.host_if && addresses(found) == addresses(&record)
         };
         if !running.iter().any(is_same) {
-            store.remove_attachment(record.id.as_str()).later();
+            record.erase(store).later();
         }
     }
     Ok(())
@@ -91,14 +91,14 @@ fn entries(directory: &Path) -> impl Iterator<Item = String> {
 /// Returns the container with this name, if it has one of the host ends
 async fn find_by_id(links: &Links, ends: &mut BTreeSet<IfName>, spec: &ContainerSpec) -> Option<Record> {
     let (reference, id) = container(spec).ok()?;
-    let container_if = container_if();
-    let host_if = link::host_end(&id, &container_if);
+    let id = InterfaceId::of(id);
+    let host_if = id.host_end();
     if !ends.contains(&host_if) {
         return None;
     }
     let netns = reference.open_container(links.netns().id()).ok()?;
     let inside = Links::open_in(&netns).await.ok()?;
-    let device = inside.link(&container_if).await.ok()??;
+    let device = inside.link(&id.name).await.ok()??;
     let addresses: Vec<_> = device.addresses.iter().copied().filter(is_assigned).collect();
     // This host end has its container, even if that has no address.
     ends.remove(&host_if);
@@ -107,16 +107,11 @@ async fn find_by_id(links: &Links, ends: &mut BTreeSet<IfName>, spec: &Container
         return None;
     }
     Some(Record {
-        id,
         netns: Some(reference.path().ok()?),
-        host_if,
-        container_if,
         mac: device.mac?,
         addresses,
-        chosen: Vec::new(),
-        multicast_route: false,
         name: default_name(spec),
-        names: None,
+        ..Record::new(id)
     })
 }
 
@@ -147,23 +142,22 @@ async fn find_by_process(links: &Links, ends: &mut BTreeSet<IfName>, devices: &[
                 continue;
             };
             let mut id = runtime_id(pid).unwrap_or_else(|| pid.to_string());
-            if found.iter().any(|other: &Record| other.id.as_str() == id) {
+            if found
+                .iter()
+                .any(|other: &Record| other.id.container.as_str() == id)
+            {
                 // The container has several interfaces.
                 id = format!("{id}:{}", device.name);
             }
             let Ok(id) = id.parse() else { continue };
             ends.remove(&end.name);
             found.push(Record {
-                id,
                 netns: Some(path),
                 host_if: end.name.clone(),
                 container_if: device.name.clone(),
                 mac,
                 addresses,
-                chosen: Vec::new(),
-                multicast_route: false,
-                name: None,
-                names: None,
+                ..Record::new(InterfaceId::of(id))
             });
         }
     }

@@ -136,7 +136,7 @@ impl App {
                 Err(error) => warnings.push(format!("the addresses have no name: {}", error.message)),
             }
         }
-        let named = self.attachments.store_names(&host, true).await;
+        let named = self.attachments.store_names(&host).await;
         warnings.extend(named.err().map(|error| error.message));
         warnings.extend(self.rules_in_force.wait(&addresses, true).await?);
         let addresses = addresses.to_vec();
@@ -234,7 +234,7 @@ impl App {
             .control
             .add_name(named.name, named.container, named.addresses)
             .await?;
-        let remembered = self.attachments.store_names(&container, true).await;
+        let remembered = self.attachments.store_names(&container).await;
         remembered.map_err(|error| {
             let text = format!("the name was added, but a restart may lose it: {}", error.message);
             ApiError::new(error.kind, text)
@@ -248,7 +248,7 @@ impl App {
             let container = filter.container.clone();
             removed += self.control.remove_names(filter).await?;
             if let Some(container) = container {
-                let remembered = self.attachments.store_names(&container, true).await;
+                let remembered = self.attachments.store_names(&container).await;
                 remembered.map_err(|error| {
                     let text = format!(
                         "the name was removed, but a restart may restore it: {}",

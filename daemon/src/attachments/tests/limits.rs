@@ -1,7 +1,5 @@
 //! Limits of the kernel, and lookups that can have several results.
 
-use std::collections::BTreeSet;
-
 use super::*;
 
 #[test]

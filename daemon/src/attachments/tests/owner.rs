@@ -1,5 +1,7 @@
 //! Repairs keep what the owner of a container configured.
 
+use std::collections::BTreeMap;
+
 use super::*;
 
 const ADDRESSES: [&str; 2] = ["10.1.0.1/24", "10.2.0.1/24"];
@@ -63,7 +65,7 @@ fn address_moves_to_a_device_on_top_of_the_interface_in_any_order() {
 fn keeps_a_smaller_mtu_and_resets_a_larger_one() {
     on_a_host(|links| async move {
         let host = attached(links).await;
-        let port = link::host_end(&"one".parse().unwrap(), &container_if());
+        let port = host_end("one");
         let assert_mtus = |of_container: &str| {
             assert!(inside("ip link show ethwe").contains(of_container));
             assert!(sh(&format!("ip link show {port}")).contains("mtu 1400"));

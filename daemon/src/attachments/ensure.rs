@@ -1,0 +1,214 @@
+//! The one path from the description of an interface to its devices: for an attach, a runtime and a repair.
+
+use api::{ApiError, RepairKind};
+use ipnetwork::IpNetwork;
+use link::{Attach, AttachError, NetnsRef, PendingPair, PendingPairError, Step};
+use model::Mac;
+use service::repairs::Repairs;
+
+use super::{Attachments, Record};
+
+/// Desired state of an interface; the names of its ends are in its record
+#[derive(Debug)]
+pub(super) struct InterfaceSpec {
+    /// None for an interface that waits on the host until a runtime moves it
+    pub(super) netns: Option<NetnsRef>,
+    /// None accepts any
+    pub(super) mac: Option<Mac>,
+    /// Required addresses; others stay
+    pub(super) addresses: Vec<IpNetwork>,
+    pub(super) multicast_route: bool,
+}
+
+/// Reason for [`Attachments::ensure`]
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Purpose<'a> {
+    /// A client requests the interface
+    Request,
+    /// A runtime has moved the interface into its container
+    Join,
+    /// Settings of the container's owner stay, and each other difference is reported as a fault
+    Repair {
+        /// The interface was down since the last check
+        was_down: bool,
+        repairs: &'a Repairs,
+    },
+}
+
+/// Changes that [`Attachments::ensure`] has made
+#[derive(Debug)]
+pub(super) enum Change {
+    None,
+    /// The interface waits on the host
+    Waiting,
+    Applied(Box<link::Attached>),
+}
+
+/// The interface is not as described; the changes were undone
+#[derive(Debug, thiserror::Error)]
+pub(super) enum EnsureError {
+    #[error(transparent)]
+    Attach(#[from] AttachError),
+    #[error(transparent)]
+    Waiting(#[from] PendingPairError),
+    /// The end on the host is no port of the switch
+    #[error("{}", .0.message)]
+    Port(ApiError),
+}
+
+impl Record {
+    /// Returns the complete description of the interface, with any MAC address
+    pub(super) fn spec(&self) -> InterfaceSpec {
+        InterfaceSpec {
+            netns: self.netns.clone().map(NetnsRef::Path),
+            mac: None,
+            addresses: self.addresses.clone(),
+            multicast_route: self.multicast_route,
+        }
+    }
+}
+
+impl Attachments {
+    /// Creates what is missing of an interface and its port, and corrects what differs; needs the interface's lock
+    ///
+    /// The record gets the MAC address, name and location that the interface has in the kernel.
+    pub(super) async fn ensure(
+        &self,
+        record: &mut Record,
+        spec: InterfaceSpec,
+        purpose: Purpose<'_>,
+    ) -> Result<Change, EnsureError> {
+        let inner = &*self.0;
+        let links = &inner.links;
+        let _permit = inner.kernel_work.acquire().await;
+        let (host_if, mtu, master) = (record.host_if.clone(), inner.mtu, inner.datapath.master());
+        let Some(netns) = spec.netns else {
+            let pair = PendingPair {
+                host_if,
+                pending_if: link::pending_end(&record.id.container, &record.id.name),
+                mtu,
+                master,
+            };
+            let created = pair.create(links).await?;
+            for warning in &created.warnings {
+                log::warn!("container {}: {warning}", record.id);
+            }
+            record.mac = created.mac;
+            return self.add_port(record, Change::Waiting).await;
+        };
+        let attach = Attach {
+            netns,
+            host_if,
+            container_if: record.container_if.clone(),
+            mac: spec.mac,
+            mtu,
+            addresses: spec.addresses,
+            multicast_route: spec.multicast_route,
+            master,
+            hairpin: false,
+            moved_in: matches!(purpose, Purpose::Join),
+        };
+        let (plan, host) = match purpose {
+            Purpose::Request | Purpose::Join => (attach.plan(links).await?, None),
+            Purpose::Repair { was_down, .. } => {
+                let plan = attach.plan_repair(links, was_down).await?;
+                (
+                    plan,
+                    links.link(&record.host_if).await.map_err(AttachError::from)?,
+                )
+            }
+        };
+        // Most checks end here, and do not enter the container again.
+        if let Some(host) = &host
+            && plan.steps().is_empty()
+            && *plan.container_if() == record.container_if
+            && inner.datapath.has_port(host)
+        {
+            record.locate(plan.netns(), host.index);
+            return Ok(Change::None);
+        }
+        let plan = plan.without_announcement();
+        let attached = Box::new(plan.apply(links).await?);
+        (record.mac, record.container_if) = (attached.mac, attached.container_if.clone());
+        record.locate(attached.netns(), attached.host_index);
+        let Purpose::Repair { repairs, .. } = purpose else {
+            for warning in &attached.warnings {
+                log::warn!("container {}: {warning}", record.id);
+            }
+            return self.add_port(record, Change::Applied(attached)).await;
+        };
+        // The steps after the creation of an interface are no faults of their own.
+        let is_fault = |step: &&Step| !attached.created || matches!(step, Step::CreatePair);
+        for (kind, found) in plan.steps().iter().filter(is_fault).filter_map(repair_of) {
+            repairs.done(kind, format_args!("container {}", record.id), found);
+        }
+        // A datapath needs separate requests for its ports. The other repairs stay if one fails.
+        let joined = match host.filter(|_host| !attached.created) {
+            Some(host) => inner.datapath.restore_port(&host, repairs).await,
+            None => inner.datapath.join(&record.host_if).await,
+        };
+        if let Err(error) = joined {
+            log::error!("container {} is cut off: {error:#}", record.id);
+        }
+        Ok(Change::Applied(attached))
+    }
+
+    /// Connects the end on the host to the switch, or undoes the change
+    async fn add_port(&self, record: &Record, change: Change) -> Result<Change, EnsureError> {
+        if let Err(error) = self.0.datapath.add_port(&record.host_if).await {
+            self.undo(record, change).await;
+            return Err(EnsureError::Port(error));
+        }
+        Ok(change)
+    }
+
+    /// Restores the devices as they were before a change
+    pub(super) async fn undo(&self, record: &Record, change: Change) {
+        let (links, id) = (&self.0.links, &record.id);
+        match change {
+            Change::None => {}
+            Change::Waiting => {
+                if let Err(error) = links.delete(&record.host_if).await {
+                    log::error!("container {id}: cannot remove {}: {error}", record.host_if);
+                }
+            }
+            Change::Applied(attached) => {
+                for leftover in attached.undo(links).await {
+                    log::error!("container {id}: {leftover}");
+                }
+            }
+        }
+    }
+}
+
+impl Change {
+    /// Returns the addresses that the interface got
+    pub(super) fn added(&self) -> &[IpNetwork] {
+        match self {
+            Self::None | Self::Waiting => &[],
+            Self::Applied(attached) => &attached.added,
+        }
+    }
+
+    /// Announces addresses of an interface in its container to the neighbors
+    pub(super) async fn announce(&self, record: &Record, addresses: &[IpNetwork]) {
+        if let Self::Applied(attached) = self
+            && let Err(error) = attached.announce_all(addresses).await
+        {
+            log::warn!("container {}: {error}", record.id);
+        }
+    }
+}
+
+/// Returns the kind of repair and the fault for a step
+const fn repair_of(step: &Step) -> Option<(RepairKind, &'static str)> {
+    match step {
+        Step::CreatePair => Some((RepairKind::ContainerInterface, "had lost its interface")),
+        Step::SetMaster(_) => Some((RepairKind::Port, "was cut off from the bridge")),
+        Step::HostUp => Some((RepairKind::Port, "had its interface on the host down")),
+        Step::ContainerUp => Some((RepairKind::ContainerInterface, "had its interface down")),
+        Step::AddAddress(_) => Some((RepairKind::ContainerAddress, "had lost an address")),
+        Step::SetMtu(_) | Step::SetHostMtu(_) => Some((RepairKind::Port, "had another MTU")),
+        Step::SetSysctls | Step::AddMulticastRoute | Step::Announce => None,
+    }
+}
