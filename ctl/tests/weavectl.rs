@@ -282,22 +282,14 @@ fn reports_invalid_arguments_without_a_daemon() {
             "weavectl: --state-dir requires --force; a running weaved knows its own\n",
         ),
     ] {
-        let output = weavectl(Path::new("/nonexistent.sock"))
-            .args(args)
-            .output()
-            .unwrap();
+        let output = without_weaved(args);
         assert_eq!(outcome(&output), (Some(2), "", line), "{args:?}");
     }
 }
 
 #[test]
 fn reports_stopped_daemon_and_remedy() {
-    let run = |args: &[&str]| {
-        weavectl(Path::new("/nonexistent.sock"))
-            .args(args)
-            .output()
-            .unwrap()
-    };
+    let run = without_weaved;
     let hint =
         "weavectl: weaved is not running (no socket at /nonexistent.sock); start it with: weavectl launch\n";
 
@@ -322,12 +314,7 @@ fn reports_stopped_daemon_and_remedy() {
 
 #[test]
 fn invalid_usage_has_exit_status_2_and_help_0() {
-    let run = |args: &[&str]| {
-        weavectl(Path::new("/nonexistent.sock"))
-            .args(args)
-            .output()
-            .unwrap()
-    };
+    let run = without_weaved;
     assert_eq!(run(&["status", "nothing"]).status.code(), Some(2));
     assert_eq!(run(&[]).status.code(), Some(2));
     let help = run(&["help", "attach"]);
@@ -354,10 +341,7 @@ fn closed_pipe_is_no_error() {
 
 #[test]
 fn completion_script_is_valid_bash() {
-    let output = weavectl(Path::new("/nonexistent.sock"))
-        .args(["completion", "bash"])
-        .output()
-        .unwrap();
+    let output = without_weaved(&["completion", "bash"]);
     assert_eq!(output.status.code(), Some(0));
     let mut bash = Command::new("bash")
         .args(["-n"])
@@ -366,6 +350,13 @@ fn completion_script_is_valid_bash() {
         .unwrap();
     bash.stdin.take().unwrap().write_all(&output.stdout).unwrap();
     assert!(bash.wait().unwrap().success());
+}
+
+fn without_weaved(args: &[&str]) -> Output {
+    weavectl(Path::new("/nonexistent.sock"))
+        .args(args)
+        .output()
+        .unwrap()
 }
 
 /// Returns exit status, standard output and standard error

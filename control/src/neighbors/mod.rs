@@ -248,31 +248,19 @@ impl Neighbors {
     /// Sets the UDP ports for which no VXLAN port can be created
     pub(crate) fn set_failing_vxlan_ports(&mut self, ports: BTreeSet<u16>, now: Instant) {
         self.settings.failing_ports = ports;
-        self.choose_again(now);
+        self.with_all(now, |_neighbor| {});
     }
 
     /// Sets the neighbors for which no device can be created
     pub(crate) fn set_tunnel_faults(&mut self, faults: BTreeMap<PeerName, TunnelFault>, now: Instant) {
         self.settings.tunnel_faults = faults;
-        self.choose_again(now);
-    }
-
-    fn choose_again(&mut self, now: Instant) {
-        let peers: Vec<PeerName> = self.all.keys().copied().collect();
-        for peer in peers {
-            self.with(peer, now, |_neighbor, _rng| {});
-        }
+        self.with_all(now, |_neighbor| {});
     }
 
     /// Handles a change of the underlay: MTU or addresses of this host
     pub(crate) fn network_changed(&mut self, underlay: &Underlay, now: Instant) {
         self.settings.underlay_mtu = underlay.mtu;
-        let peers: Vec<PeerName> = self.all.keys().copied().collect();
-        for peer in peers {
-            self.with(peer, now, |neighbor, _rng| {
-                neighbor.network_changed(underlay, now)
-            });
-        }
+        self.with_all(now, |neighbor| neighbor.network_changed(underlay, now));
     }
 
     /// Handles a change of routes; `relayed_over` returns another peer whose frames pass the path to a neighbor
@@ -371,6 +359,13 @@ impl Neighbors {
         if let Some(neighbor) = self.all.get_mut(&peer) {
             change(neighbor, self.entropy.rng());
             self.poll_neighbor(peer, now);
+        }
+    }
+
+    /// Does the same for every neighbor, each of which chooses its path again
+    fn with_all(&mut self, now: Instant, change: impl Fn(&mut Neighbor)) {
+        for peer in self.all.keys().copied().collect::<Vec<_>>() {
+            self.with(peer, now, |neighbor, _rng| change(neighbor));
         }
     }
 

@@ -2,13 +2,14 @@
 
 use std::future::Future;
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
 use dns::{Forward, ServerReply, Transport};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use model::unspecified_like;
 use tokio::io::Interest;
 use tokio::net::{TcpStream, UdpSocket};
 
@@ -72,11 +73,7 @@ type Waiting = Pin<Box<dyn Future<Output = (SocketAddr, io::Result<Vec<u8>>)> + 
 
 /// Opens a separate socket for each server, with a port that only this server learns
 async fn open(server: SocketAddr, query: &[u8]) -> io::Result<Arc<UdpSocket>> {
-    let any: SocketAddr = match server {
-        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
-        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
-    };
-    let socket = UdpSocket::bind(any).await?;
+    let socket = UdpSocket::bind((unspecified_like(server.ip()), 0)).await?;
     socket.connect(server).await?;
     socket.send(query).await?;
     Ok(Arc::new(socket))

@@ -354,13 +354,17 @@ impl Control {
 /// Replies once a change is durable, so that it holds after a restart
 fn reply_when_written<T: Send + 'static>(written: Written, response: T, reply: Reply<T>) {
     tokio::spawn(async move {
-        let result = written.wait().await.map(|()| response).map_err(|error| {
-            let cause = store::line(error);
-            let text = format!("the change is in effect, but lost when weaved restarts: {cause}");
-            ApiError::new(ErrorKind::Internal, text)
-        });
-        let _client_gone = reply.send(result);
+        let _client_gone = reply.send(durable(written).await.map(|()| response));
     });
+}
+
+/// Waits until a change that is in effect is on disk
+pub(crate) async fn durable(written: Written) -> Result<(), ApiError> {
+    written.wait().await.map_err(|error| {
+        let cause = store::line(error);
+        let text = format!("the change is in effect, but lost when weaved restarts: {cause}");
+        ApiError::new(ErrorKind::Internal, text)
+    })
 }
 
 fn addresses(stream: &TcpStream) -> std::io::Result<(SocketAddr, SocketAddr)> {

@@ -24,6 +24,7 @@ use crate::credentials::network;
 use crate::credentials::password::PasswordError;
 use crate::dns_server::View;
 use crate::driver::control_client::ControlClient;
+use crate::driver::control_task::durable;
 use crate::host_leg::{HostLeg, host_container};
 use crate::kernel_drops;
 use crate::latency::Latencies;
@@ -94,11 +95,7 @@ impl App {
     async fn stored(&self) -> Result<(), ApiError> {
         // The control task hands them to the store before it handles the next request.
         self.control.targets(MeshRequest::Targets).await?;
-        self.store.written().wait().await.map_err(|error| {
-            let cause = store::line(error);
-            let text = format!("the change is in effect, but lost when weaved restarts: {cause}");
-            ApiError::new(ErrorKind::Internal, text)
-        })
+        durable(self.store.written()).await
     }
 
     /// Gives this host addresses on the network

@@ -80,12 +80,7 @@ impl Tracer {
     ) -> Result<Option<DryRunInput<IfName>>, DropReason> {
         match origin {
             Origin::Container(id) => {
-                let container = self
-                    .attachments
-                    .list()
-                    .into_iter()
-                    .find(|found| found.container == *id);
-                let device = container.and_then(|container| container.host_interface);
+                let device = self.container(id).and_then(|container| container.host_interface);
                 Ok(Some(DryRunInput::Port(device.ok_or(DropReason::UnknownPort)?)))
             }
             Origin::Neighbor(TraceHop { peer, path, vni }) => Ok(match path {

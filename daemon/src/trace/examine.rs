@@ -5,11 +5,11 @@ use model::{Mac, PeerName};
 
 use super::Tracer;
 
-/// Returns the description of a host that does not answer
-pub(super) fn silent(peer: PeerRef, error: String) -> TraceHost {
+/// Returns the description of a host without findings; `error` is set if it does not answer
+pub(super) fn blank(peer: PeerRef, error: Option<String>) -> TraceHost {
     TraceHost {
         peer,
-        error: Some(error),
+        error,
         problems: Vec::new(),
         next: None,
         decision: None,
@@ -37,13 +37,9 @@ impl Tracer {
             Some(peer) => Some(self.next(peer).await?),
         };
         Ok(TraceHost {
-            peer: own,
-            error: None,
             problems: self.reporter.status().await?.problems,
             next,
-            decision: None,
-            sightings: Vec::new(),
-            drops: Vec::new(),
+            ..blank(own, None)
         })
     }
 

@@ -326,12 +326,17 @@ impl Tracer {
             };
             let host = match self.ask::<TraceHost>(peer.name, &query).await {
                 Ok(host) => host,
-                Err(error) => examine::silent(peer, error.message),
+                Err(error) => examine::blank(peer, Some(error.message)),
             };
             next = host.next.as_ref().map(|next| next.peer.clone());
             hosts.push(host);
         }
         hosts
+    }
+
+    /// Returns a container of this host
+    fn container(&self, id: &ContainerId) -> Option<Attachment> {
+        self.attachments.list().into_iter().find(|it| it.container == *id)
     }
 
     /// Asks a host, which may be this one

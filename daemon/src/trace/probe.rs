@@ -44,19 +44,15 @@ struct Sender {
 impl Tracer {
     /// Sends a probe from a container of this host
     pub(super) async fn probe(&self, query: ProbeQuery) -> Result<Probe, ApiError> {
-        let mut containers = self.attachments.list().into_iter();
-        let container = containers
-            .find(|container| container.container == query.container)
+        let container = self
+            .container(&query.container)
             .ok_or_else(|| ApiError::new(ErrorKind::NotFound, "the container is not attached any more"))?;
         let Some(own) = ipv4_networks(&container.addresses)
             .into_iter()
             .find(|network| network.contains(query.to))
         else {
             let error = format!("it has no address in the subnet of {}", query.to);
-            return Ok(Probe {
-                echo: Echo::NotSent { error },
-                ..Probe::default()
-            });
+            return Ok(unsent(error));
         };
         let netns = container.netns.ok_or_else(|| {
             ApiError::new(
@@ -83,16 +79,9 @@ impl Tracer {
 
 impl Sender {
     fn run(mut self) -> Probe {
-        let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4));
-        let socket = match socket {
+        let socket = match Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4)) {
             Ok(socket) => socket,
-            Err(error) => {
-                let error = format!("cannot open an ICMP socket: {error}");
-                return Probe {
-                    echo: Echo::NotSent { error },
-                    ..Probe::default()
-                };
-            }
+            Err(error) => return unsent(format!("cannot open an ICMP socket: {error}")),
         };
         let small = IPV4 + ICMP + 4;
         let echo = self.echo(&socket, small);
@@ -249,6 +238,13 @@ impl Sender {
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => PortState::Closed,
             Err(_no_response) => PortState::Filtered,
         }
+    }
+}
+
+fn unsent(error: String) -> Probe {
+    Probe {
+        echo: Echo::NotSent { error },
+        ..Probe::default()
     }
 }
 

@@ -30,8 +30,7 @@ impl Tracer {
 
     async fn read_settings(&self, query: SettingsQuery) -> anyhow::Result<EndSettings> {
         let mut settings = EndSettings::default();
-        let mut containers = self.attachments.list().into_iter();
-        let Some(container) = containers.find(|container| container.container == query.container) else {
+        let Some(container) = self.container(&query.container) else {
             return Ok(settings);
         };
         if let Some(name) = &container.host_interface
