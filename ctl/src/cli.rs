@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use clap::{ColorChoice, Parser, Subcommand};
 use options::{Flags, SocketOption};
 
+pub(crate) use self::groups::GROUPS;
 use self::groups::Groups as _;
 pub(crate) use self::parse::parse;
 use crate::check::CheckArgs;

@@ -3,8 +3,7 @@
 //! ```text
 //!  README.md, docs/**/*.md ──► checks: links, anchors, code blocks, table of contents
 //!            │
-//!            ├──► copy with the files that pages link to ──► mdBook ──► website
-//!  weavectl generate ──► references of commands and options ──┘
+//!            └──► copy with the files that pages link to ──► mdBook ──► website
 //! ```
 //! The website has the layout of the repository, so relative links work in both.
 #![forbid(unsafe_code)]
@@ -26,9 +25,6 @@ use clap::Parser;
 struct Args {
     /// Directory of the workspace
     root: PathBuf,
-    /// Directory with the references that `weavectl generate` wrote
-    #[arg(long, value_name = "DIR")]
-    generated: PathBuf,
     /// Directory for the sources of the website, which is replaced
     #[arg(long, value_name = "DIR")]
     sources: PathBuf,
@@ -42,7 +38,7 @@ fn main() -> Result<()> {
     let pages = pages::read_all(&args.root)?;
     let summary = summary::read(&args.root)?;
     check::check(&args.root, &pages, &summary)?;
-    render::copy(&args.root, &pages, &args.generated, &args.sources)?;
+    render::copy(&args.root, &pages, &args.sources)?;
     render::render(summary, &args.sources, &args.output)?;
     println!(
         "{} pages: {}",

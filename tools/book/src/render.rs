@@ -1,4 +1,4 @@
-//! The website: mdBook renders a copy of the pages, with the generated references.
+//! The website: mdBook renders a copy of the pages.
 
 use std::fs;
 use std::path::Path;
@@ -12,20 +12,16 @@ use pages::Page;
 use crate::check::is_external;
 use crate::summary::resolve;
 
-/// Replaced by the generated file with this name, in a line of its own
-const BEGIN: &str = "<!-- generated: ";
-const END: &str = " -->";
-
 /// Style sheet in addition to those of mdBook
 const STYLE: &str = "pages.css";
 
-/// Copies all pages, with their generated parts, and the files that they link to
-pub(crate) fn copy(root: &Path, pages: &[Page], generated: &Path, sources: &Path) -> Result<()> {
+/// Copies all pages, and the files that they link to
+pub(crate) fn copy(root: &Path, pages: &[Page], sources: &Path) -> Result<()> {
     if sources.exists() {
         fs::remove_dir_all(sources).with_context(|| format!("cannot remove {}", sources.display()))?;
     }
     for page in pages {
-        write(&sources.join(&page.path), complete(page, generated)?)?;
+        write(&sources.join(&page.path), &page.text)?;
         for link in &page.links {
             copy_linked(root, page, &link.target, sources)?;
         }
@@ -43,34 +39,10 @@ pub(crate) fn render(summary: Summary, sources: &Path, output: &Path) -> Result<
     config.set("output.html.smart-punctuation", false)?;
     write(
         &sources.join(STYLE),
-        "/* Tables, and help texts of 100 columns */\n:root { --content-max-width: 1000px; }\n",
+        "/* For wide tables */\n:root { --content-max-width: 1000px; }\n",
     )?;
     config.set("output.html.additional-css", [STYLE])?;
     MDBook::load_with_config_and_summary(sources, config, summary)?.build()
-}
-
-/// Returns the text of a page with its generated parts
-fn complete(page: &Page, generated: &Path) -> Result<String> {
-    let mut text = String::with_capacity(page.text.len());
-    for line in page.text.lines() {
-        let name = line.strip_prefix(BEGIN).and_then(|rest| rest.strip_suffix(END));
-        match name {
-            Some(name) => {
-                let path = generated.join(name);
-                let part = fs::read_to_string(&path).with_context(|| {
-                    format!(
-                        "{} needs {}, which does not exist",
-                        page.path.display(),
-                        path.display()
-                    )
-                })?;
-                text.push_str(&part);
-            }
-            None => text.push_str(line),
-        }
-        text.push('\n');
-    }
-    Ok(text)
 }
 
 /// Copies a linked file that is no page, such as an image
