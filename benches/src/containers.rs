@@ -8,8 +8,7 @@ use lab::topology::Lab;
 use lab::weave::Launch;
 use serde::{Deserialize, Serialize};
 
-use crate::series::Series;
-use crate::table::Table;
+use crate::table::{Line, Table};
 
 /// Name of each container
 const NAME: &str = "started";
@@ -100,20 +99,18 @@ fn start(client: &Client, options: &[&str]) -> Result<f64> {
 
 /// Returns the results with this version of Docker as a table
 pub(crate) fn table(release: Release, samples: &[Starts]) -> Option<Table> {
-    let samples: Vec<&Starts> = samples.iter().filter(|sample| sample.docker == release).collect();
-    let title = format!("docker start, Docker {}", samples.first()?.version);
-    let mut table = Table::new([title.as_str(), "median (lowest–highest)"]);
-    let mut line = |label: &str, of: fn(&Starts) -> f64| {
-        let series: Series = samples.iter().map(|sample| of(sample)).collect();
-        table.row([label.to_owned(), series.to_string()]);
-    };
-    line("without a network, ms", |sample| sample.without);
-    line("with this network, ms", |sample| sample.alone);
-    line("with Docker's bridge, ms", |sample| sample.bridge);
-    line("with both, ms", |sample| sample.beside);
-    line("with a network of Docker's driver, ms", |sample| sample.own);
-    line("added by this network, ms", Starts::added);
-    line("added beside Docker's bridge, ms", Starts::added_beside);
-    line("added by a network of Docker's driver, ms", Starts::added_by_own);
-    Some(table)
+    let mut rounds = samples.to_vec();
+    rounds.retain(|round| round.docker == release);
+    let title = format!("docker start, Docker {}", rounds.first()?.version);
+    let lines: &[Line<Starts>] = &[
+        ("without a network, ms", |it| it.without),
+        ("with this network, ms", |it| it.alone),
+        ("with Docker's bridge, ms", |it| it.bridge),
+        ("with both, ms", |it| it.beside),
+        ("with a network of Docker's driver, ms", |it| it.own),
+        ("added by this network, ms", Starts::added),
+        ("added beside Docker's bridge, ms", Starts::added_beside),
+        ("added by a network of Docker's driver, ms", Starts::added_by_own),
+    ];
+    Table::of_rounds(&title, &rounds, lines)
 }

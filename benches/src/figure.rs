@@ -49,7 +49,8 @@ pub enum Measure {
     Flood,
     /// Flow setups, with Open vSwitch
     Setups,
-    /// An idle weaved
+    /// An idle weaved, without and with a password
+    #[value(name = "idle", alias = "rest")]
     Rest,
     /// Responses of a DNS server
     Names,

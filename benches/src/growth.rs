@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use api::{AttachRequest, routes};
 use api_client::Client;
+use lab::requirement::is_guest;
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::scaled;
 use lab::weave::Launch;
@@ -20,7 +21,6 @@ use nix::time::clock_getcpuclockid;
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
-use crate::machine::Machine;
 use crate::series::Series;
 use crate::table::Table;
 
@@ -61,7 +61,8 @@ pub fn measure(log: &mut impl FnMut(&str)) -> Result<Growth> {
 impl Growth {
     /// Returns the results as a table
     pub(crate) fn table(&self) -> Table {
-        let mut table = Table::new(["cost of weaved", "small host", "large host"]);
+        let title = format!("cost of weaved, samples: {}", self.route_ms[0].count());
+        let mut table = Table::new([title.as_str(), "small host", "large host"]);
         let mut row = |label: &str, [small, large]: [String; 2]| table.row([label.to_owned(), small, large]);
         let texts = |both: &[Series; 2]| both.each_ref().map(Series::to_string);
         row("new route beside 10 and 50,000, CPU ms", texts(&self.route_ms));
@@ -88,7 +89,7 @@ fn with_routes(lab: &mut Lab) -> Result<([Series; 2], Option<[f64; 2]>)> {
     let times = in_turns(&hosts, |host, sample| {
         add_routes(host, FULL_TABLE + sample..FULL_TABLE + sample + 1)
     })?;
-    if Machine::here().is_guest {
+    if is_guest() {
         return Ok((times, None));
     }
     let [small, large] = &hosts;

@@ -4,12 +4,7 @@
 //! `weave-bench` measures whole paths between hosts with the kernel and real weaveds, compared with the kernel's own
 //! VXLAN and with WireGuard in user space; the resources of an idle weaved; and its DNS server.
 //!
-//! ```sh
-//! cargo xtask bench --quick           # everything, a short run
-//! cargo xtask bench                   # everything, precise results
-//! cargo xtask bench --pieces          # components only
-//! target/release/weave-bench --help   # single measurements
-//! ```
+//! `docs/measuring.md` has the commands and the methods.
 //!
 //! | module | subject |
 //! |---|---|
@@ -21,10 +16,12 @@
 //! | [`growth`] | a weaved beside many routes or containers |
 //! | [`names`] | DNS queries to a weaved |
 //! | [`containers`] | starts of Docker containers |
-//! | [`report`], [`target`], [`plot`] | results: tables, verdicts, a chart |
+//! | [`scale`] | networks of many hosts |
+//! | [`report`], [`target`], [`plot`] | results: tables, verdicts, charts |
+//! | [`page`] | `docs/benchmarks.md` |
 //! | [`pieces`] | inputs for benchmarks of components |
 //!
-//! Not here: tests. No result is a failure; `docs/benchmarks.md` has measured results, and the targets.
+//! Not here: tests. No result is a failure.
 //!
 //! [`path`], [`load`], [`idle`], [`growth`], [`names`] and [`containers`] do I/O, all of it in namespaces of a
 //! [`Lab`](lab::topology::Lab). [`series`], [`table`] and [`report`] are pure.
@@ -45,6 +42,7 @@ pub mod load;
 pub mod machine;
 pub mod measure;
 pub mod names;
+pub mod page;
 pub mod path;
 pub mod pieces;
 pub mod plan;

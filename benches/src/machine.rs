@@ -3,18 +3,24 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs;
+use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use lab::command::run_here;
+use lab::requirement::is_guest;
+use lab::weave::program;
 use serde::{Deserialize, Serialize};
 
 /// The machine, its kernel, and the versions of involved programs
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Machine {
     /// Release of the kernel
     pub kernel: String,
     /// The kernel is that of a guest
     pub is_guest: bool,
+    /// The CPU is that of a virtual machine
+    #[serde(default)]
+    pub is_virtual: bool,
     /// Model of the CPU
     pub cpu: String,
     /// Number of CPUs available to this program
@@ -23,6 +29,9 @@ pub struct Machine {
     pub load: String,
     /// Unix time in seconds
     pub time: u64,
+    /// Cargo profile of the measured programs, from the name of their directory
+    #[serde(default)]
+    pub profile: String,
     /// Versions of involved programs
     pub versions: BTreeMap<String, String>,
 }
@@ -33,17 +42,18 @@ impl Machine {
         let read = |path| fs::read_to_string(path).unwrap_or_default();
         let cpuinfo = read("/proc/cpuinfo");
         let time = SystemTime::now().duration_since(UNIX_EPOCH);
+        let weaved = program("weaved").unwrap_or_default();
+        let programs = [weaved.as_path()].into_iter().chain(PROGRAMS.map(Path::new));
         Self {
             kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
-            is_guest: std::env::var_os("WEAVE_LAB_GUEST").is_some(),
+            is_guest: is_guest(),
+            is_virtual: field(&cpuinfo, "flags").is_some_and(|flags| flags.contains("hypervisor")),
             cpu: field(&cpuinfo, "model name").unwrap_or_default().to_owned(),
             cpus: std::thread::available_parallelism().map_or(1, usize::from),
             load: first_word(&read("/proc/loadavg")).to_owned(),
             time: time.map_or(0, |since| since.as_secs()),
-            versions: PROGRAMS
-                .iter()
-                .filter_map(|program| Some(((*program).to_owned(), version(program)?)))
-                .collect(),
+            profile: profile(&weaved).to_owned(),
+            versions: programs.filter_map(version).collect(),
         }
     }
 
@@ -63,9 +73,10 @@ impl fmt::Display for Machine {
             ..
         } = self;
         let place = self.place();
+        let kind = if self.is_virtual { " (virtual)" } else { "" };
         write!(
             f,
-            "{place}, Linux {kernel}, {cpus} × {cpu}, load {load} at the start"
+            "{place}, Linux {kernel}, {cpus} × {cpu}{kind}, load {load} at the start"
         )
     }
 }
@@ -73,10 +84,23 @@ impl fmt::Display for Machine {
 /// Programs with recorded versions
 const PROGRAMS: [&str; 4] = ["iperf3", "wireguard-go", "ovs-dpctl", "rustc"];
 
-/// Returns the first line of a program's `--version`
-fn version(program: &str) -> Option<String> {
-    let said = run_here(&[program, "--version"]).ok()?.ok().ok()?;
-    Some(said.lines().next()?.trim().to_owned())
+/// Returns the name of a program, and the first line of its `--version`
+fn version(program: &Path) -> Option<(String, String)> {
+    let said = run_here(&[program.to_str()?, "--version"]).ok()?.ok().ok()?;
+    let name = program.file_name()?.to_str()?;
+    Some((name.to_owned(), said.lines().next()?.trim().to_owned()))
+}
+
+fn profile(program: &Path) -> &'static str {
+    match program
+        .parent()
+        .and_then(|directory| directory.file_name()?.to_str())
+    {
+        Some("dist") => "dist: static, as packaged",
+        Some("release") => "release",
+        Some("debug") => "dev: not optimized",
+        Some(_) | None => "unknown",
+    }
 }
 
 /// Returns the value of the first line `name : value`
@@ -102,8 +126,7 @@ pub(crate) mod tests {
             cpu: "CPU".to_owned(),
             cpus: 2,
             load: "0.10".to_owned(),
-            time: 0,
-            versions: BTreeMap::new(),
+            ..Machine::default()
         }
     }
 

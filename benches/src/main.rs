@@ -15,10 +15,9 @@ use benches::figure::Measure;
 use benches::path::Way;
 use benches::plan::Plan;
 use benches::report::Report;
-use benches::{plot, run, scale, target};
+use benches::{page, plot, run, scale, target};
 use clap::{Parser, Subcommand};
 use lab::topology::Lab;
-use serde::Serialize;
 
 /// Measures every path between two hosts, and the resources of weaved
 #[derive(Debug, Parser)]
@@ -33,10 +32,10 @@ struct Args {
     #[arg(long)]
     quick: bool,
     /// Measure only this path, and the kernel's VXLAN for comparison; can be repeated
-    #[arg(long, value_name = "WAY")]
+    #[arg(long, value_name = "WAY", value_delimiter = ',')]
     only: Vec<Way>,
     /// Run only this measurement; can be repeated
-    #[arg(long, value_name = "WHAT")]
+    #[arg(long, value_name = "WHAT", value_delimiter = ',')]
     measure: Vec<Measure>,
     /// Also measure boringtun, with this program
     #[arg(long, value_name = "PROGRAM")]
@@ -73,6 +72,17 @@ enum Command {
         #[arg(long, value_name = "FILE")]
         svg: Option<PathBuf>,
     },
+    /// Add runs to benchmarks.json in a directory, and generate benchmarks.md and its chart
+    Publish {
+        /// Directory of the documentation
+        docs: PathBuf,
+        /// Files written by --json
+        #[arg(requires = "command")]
+        runs: Vec<PathBuf>,
+        /// Command line that repeats the runs
+        #[arg(long)]
+        command: Option<String>,
+    },
 }
 
 const EXAMPLES: &str = "\
@@ -84,9 +94,9 @@ Examples:
   weave-bench --json native.json
   weave-bench scale --hosts 100
   weave-bench report native.json guest.json --svg throughput.svg
-  cargo xtask guest \"$PWD/target/release/weave-bench\"    on a kernel with Open vSwitch
+  cargo xtask guest \"$PWD/target/debug/weave-bench\"    on a kernel with Open vSwitch
 
-Root only; weaved and weavectl are taken from beside this program.";
+Root only. The measured programs are those in the directory WEAVE_BIN_DIR, or else beside this one.";
 
 fn main() -> ExitCode {
     match run(&Args::parse()) {
@@ -99,14 +109,18 @@ fn main() -> ExitCode {
 }
 
 fn run(args: &Args) -> Result<()> {
-    if let Some(Command::Report { runs, json, svg }) = &args.command {
-        return show(runs, json.as_deref(), svg.as_deref());
+    match &args.command {
+        None => measure(args),
+        Some(Command::Scale { hosts, json, svg }) => scale(hosts, json.as_deref(), svg.as_deref()),
+        Some(Command::Report { runs, json, svg }) => show(&read(runs)?, json.as_deref(), svg.as_deref()),
+        Some(Command::Publish { docs, runs, command }) => {
+            page::publish(docs, read(runs)?, command.as_deref().unwrap_or_default())
+        }
     }
-    lab::namespace::sweep_dead()?;
-    lab::signals::clean_up_on_signals()?;
-    if let Some(Command::Scale { hosts, json, svg }) = &args.command {
-        return scale(hosts, json.as_deref(), svg.as_deref());
-    }
+}
+
+fn measure(args: &Args) -> Result<()> {
+    prepare_lab()?;
     let plan = if args.quick { Plan::quick() } else { Plan::full() };
     let plan = plan
         .rounds(args.rounds)
@@ -114,53 +128,50 @@ fn run(args: &Args) -> Result<()> {
         .only(&args.only)
         .measuring(&args.measure);
     let report = run::run(&plan, |line| eprintln!("{line}"))?;
-    if let Some(path) = &args.json {
-        write(path, &serde_json::to_string_pretty(&report)?)?;
-    }
-    print!("{report}\n{}", target::table(std::slice::from_ref(&report)));
-    Ok(())
+    write(args.json.as_deref(), serde_json::to_string_pretty(&report)?)?;
+    show(&[report], None, None)
 }
 
 fn scale(hosts: &[u8], json: Option<&Path>, svg: Option<&Path>) -> Result<()> {
-    let mut networks = Vec::new();
+    prepare_lab()?;
+    let mut report = Report::here(1);
     for count in hosts {
         let log = |line: &str| eprintln!("{line}");
-        networks.push(scale::measure(&mut Lab::new()?, *count, log)?);
+        report
+            .networks
+            .push(scale::measure(&mut Lab::new()?, *count, log)?);
         // A larger network may fail.
-        println!("\n{}", scale::table(&networks));
+        println!("\n{}", scale::table(&report.networks));
+        write(json, serde_json::to_string_pretty(&report)?)?;
     }
-    save(&networks, json, svg, || plot::scale(&networks))
+    write(svg, plot::scale(&report.networks))
 }
 
-fn show(runs: &[PathBuf], json: Option<&Path>, svg: Option<&Path>) -> Result<()> {
-    let mut reports = Vec::new();
-    for path in runs {
-        let file = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
-        let report: Report = serde_json::from_reader(file)
-            .with_context(|| format!("{} is not a result of weave-bench", path.display()))?;
+fn prepare_lab() -> Result<()> {
+    lab::namespace::sweep_dead()?;
+    lab::signals::clean_up_on_signals()
+}
+
+fn show(reports: &[Report], json: Option<&Path>, svg: Option<&Path>) -> Result<()> {
+    for report in reports {
         println!("{report}");
-        reports.push(report);
     }
-    print!("{}", target::table(&reports));
-    save(&reports, json, svg, || plot::throughput(&reports))
+    print!("{}", target::table(reports));
+    write(json, serde_json::to_string_pretty(reports)?)?;
+    write(svg, plot::throughput(reports))
 }
 
-/// Writes results, and a chart of them, to the files that the operator named
-fn save<T: Serialize>(
-    results: &[T],
-    json: Option<&Path>,
-    svg: Option<&Path>,
-    chart: impl FnOnce() -> String,
-) -> Result<()> {
-    if let Some(path) = json {
-        write(path, &serde_json::to_string_pretty(results)?)?;
-    }
-    if let Some(path) = svg {
-        write(path, &chart())?;
-    }
-    Ok(())
+fn read(runs: &[PathBuf]) -> Result<Vec<Report>> {
+    let read = |path: &PathBuf| {
+        let file = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
+        serde_json::from_reader(file)
+            .with_context(|| format!("{} is not a result of weave-bench", path.display()))
+    };
+    runs.iter().map(read).collect()
 }
 
-fn write(path: &Path, text: &str) -> Result<()> {
+/// Writes a file, if the operator named one
+fn write(path: Option<&Path>, text: String) -> Result<()> {
+    let Some(path) = path else { return Ok(()) };
     std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }

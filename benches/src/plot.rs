@@ -8,7 +8,8 @@ use crate::scale::Scale;
 
 /// Returns an SVG image with the throughput of one TCP stream over each path
 pub fn throughput(reports: &[Report]) -> String {
-    image(reports.iter().map(|report| (title(report), ways(report))))
+    let panels = reports.iter().map(|report| (title(report), ways(report)));
+    image(panels.filter(|(_title, bars)| !bars.is_empty()))
 }
 
 /// Returns an SVG image with the costs of networks of different sizes

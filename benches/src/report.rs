@@ -4,23 +4,28 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use lab::docker::Release;
+use lab::requirement::Kernel;
 use serde::{Deserialize, Serialize};
 
 use crate::containers::{self, Starts};
 use crate::figure::Figure;
 use crate::growth::Growth;
 use crate::idle::Idle;
-use crate::load::flood::Flood;
-use crate::load::setups::Setups;
+use crate::load::flood::{self, Flood};
+use crate::load::setups::{self, Setups};
 use crate::machine::Machine;
 use crate::names::{self, Names};
 use crate::path::Way;
+use crate::scale::{self, Scale};
 use crate::series::Series;
 use crate::table::Table;
 
 /// All results of one run
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Report {
+    /// Command line of a published run
+    #[serde(default)]
+    pub command: String,
     /// The machine
     pub machine: Machine,
     /// The kernel has Open vSwitch
@@ -46,7 +51,37 @@ pub struct Report {
     /// A weaved beside many routes or containers, if measured
     #[serde(default)]
     pub growth: Option<Growth>,
+    /// Networks of many hosts, if measured
+    #[serde(default)]
+    pub networks: Vec<Scale>,
 }
+
+/// Results that are shown and replaced together
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Part {
+    Paths,
+    Newcomers,
+    Flood,
+    Setups,
+    Idle,
+    Names,
+    Containers,
+    Growth,
+    Networks,
+}
+
+/// All parts with their headings, in the order of the text
+pub(crate) const PARTS: [(Part, &str); 9] = [
+    (Part::Paths, "Paths"),
+    (Part::Newcomers, "New containers"),
+    (Part::Flood, "Floods"),
+    (Part::Setups, "Flow setups"),
+    (Part::Idle, "Idle"),
+    (Part::Names, "DNS"),
+    (Part::Containers, "Docker"),
+    (Part::Growth, "Hosts with many routes or containers"),
+    (Part::Networks, "Networks of many hosts"),
+];
 
 /// Results of one path
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -81,6 +116,16 @@ const TABLES: [(&str, &[Figure]); 3] = [
 ];
 
 impl Report {
+    /// Creates a report of this machine without results
+    pub fn here(rounds: u16) -> Self {
+        Self {
+            machine: Machine::here(),
+            has_open_vswitch: Kernel::OpenVswitch.lacks().is_none(),
+            rounds,
+            ..Self::default()
+        }
+    }
+
     /// Returns the samples of a path
     pub fn series(&self, way: Way, figure: Figure) -> Option<&Series> {
         let row = self.ways.iter().find(|row| row.way == way)?;
@@ -101,6 +146,72 @@ impl Report {
         row.figures.get(&figure)?.ratio_to(yardstick)
     }
 
+    /// Returns the measured parts with their texts
+    pub(crate) fn parts(&self) -> impl Iterator<Item = (Part, String)> {
+        PARTS
+            .into_iter()
+            .filter_map(|(part, _heading)| Some((part, self.text(part)?)))
+    }
+
+    /// Returns a part in Markdown, if it is measured
+    pub(crate) fn text(&self, part: Part) -> Option<String> {
+        let tables = match part {
+            Part::Paths => TABLES.map(|(name, figures)| self.paths(name, figures)).to_vec(),
+            Part::Newcomers => vec![self.newcomers()],
+            Part::Flood => vec![flood::table(&self.floods)],
+            Part::Setups => vec![setups::table(&self.setups)],
+            Part::Idle => vec![self.rest.as_ref().map(Idle::table)],
+            Part::Names => vec![names::table(&self.names)],
+            Part::Containers => Release::ALL
+                .map(|docker| containers::table(docker, &self.containers))
+                .to_vec(),
+            Part::Growth => vec![self.growth.as_ref().map(Growth::table)],
+            Part::Networks => vec![self.networks.first().map(|_any| scale::table(&self.networks))],
+        };
+        let mut blocks: Vec<String> = tables.iter().flatten().map(Table::to_string).collect();
+        if part == Part::Paths {
+            let missing = |row: &Row| Some(format!("{}: {}\n", row.way.label(), row.missing.as_ref()?));
+            blocks.extend(self.ways.iter().filter_map(missing));
+        }
+        (!blocks.is_empty()).then(|| blocks.join("\n"))
+    }
+
+    /// Removes the results of a part
+    pub(crate) fn remove(&mut self, part: Part) {
+        match part {
+            Part::Paths => self.ways.clear(),
+            Part::Newcomers => self.newcomers = Series::default(),
+            Part::Flood => self.floods.clear(),
+            Part::Setups => self.setups.clear(),
+            Part::Idle => self.rest = None,
+            Part::Names => self.names.clear(),
+            Part::Containers => self.containers.clear(),
+            Part::Growth => self.growth = None,
+            Part::Networks => self.networks.clear(),
+        }
+    }
+
+    /// Returns a table of the paths with these columns, if any is measured
+    fn paths(&self, name: &str, figures: &[Figure]) -> Option<Table> {
+        let mut figures = figures.to_vec();
+        figures.retain(|figure| self.ways.iter().any(|row| row.figures.contains_key(figure)));
+        let labels = figures.iter().map(|figure| figure.label());
+        let mut table = Table::new(std::iter::once(name).chain(labels));
+        let has_any = |row: &&Row| figures.iter().any(|figure| row.figures.contains_key(figure));
+        for row in self.ways.iter().filter(has_any) {
+            let cells = figures.iter().map(|figure| self.cell(row, *figure));
+            table.row(std::iter::once(row.way.label().to_owned()).chain(cells));
+        }
+        (!figures.is_empty()).then_some(table)
+    }
+
+    fn newcomers(&self) -> Option<Table> {
+        let pairs = self.newcomers.count();
+        let mut table = Table::new(["newly attached containers", &format!("{pairs} pairs")]);
+        table.row(["first ping with ARP, ms".to_owned(), self.newcomers.to_string()]);
+        (pairs > 0).then_some(table)
+    }
+
     fn cell(&self, row: &Row, figure: Figure) -> String {
         let Some(series) = row.figures.get(&figure) else {
             return "–".to_owned();
@@ -117,103 +228,9 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}, {} rounds\n", self.machine, self.rounds)?;
-        for (name, figures) in TABLES {
-            let is_measured =
-                |figure: &&Figure| self.ways.iter().any(|row| row.figures.contains_key(*figure));
-            let figures: Vec<&Figure> = figures.iter().filter(is_measured).collect();
-            if figures.is_empty() {
-                continue;
-            }
-            let labels = figures.iter().map(|figure| figure.label());
-            let mut table = Table::new(std::iter::once(name).chain(labels));
-            let has_any = |row: &&Row| figures.iter().any(|figure| row.figures.contains_key(*figure));
-            for row in self.ways.iter().filter(has_any) {
-                let cells = figures.iter().map(|figure| self.cell(row, **figure));
-                table.row(std::iter::once(row.way.label().to_owned()).chain(cells));
-            }
-            writeln!(f, "{table}")?;
-        }
-        for row in &self.ways {
-            if let Some(why) = &row.missing {
-                writeln!(f, "{}: {why}", row.way.label())?;
-            }
-        }
-        if self.newcomers.median().is_some() {
-            let mut table = Table::new(["newly attached containers", ""]);
-            table.row(["first ping of a pair, ms".to_owned(), self.newcomers.to_string()]);
-            writeln!(f, "{table}")?;
-        }
-        if !self.floods.is_empty() {
-            writeln!(f, "{}", floods_table(&self.floods))?;
-        }
-        if !self.setups.is_empty() {
-            writeln!(f, "{}", setups_table(&self.setups))?;
-        }
-        if !self.names.is_empty() {
-            writeln!(f, "{}", names::table(&self.names))?;
-        }
-        for docker in Release::ALL {
-            if let Some(table) = containers::table(docker, &self.containers) {
-                writeln!(f, "{table}")?;
-            }
-        }
-        if let Some(growth) = &self.growth {
-            writeln!(f, "{}", growth.table())?;
-        }
-        if let Some(rest) = &self.rest {
-            write!(f, "{}", rest.table())?;
-        }
-        Ok(())
+        writeln!(f, "{}, {} rounds", self.machine, self.rounds)?;
+        self.parts().try_for_each(|(_part, text)| write!(f, "\n{text}"))
     }
-}
-
-fn floods_table(samples: &[Flood]) -> Table {
-    let mut table = Table::new([
-        "a stream beside 2,000 frames per second",
-        "median (lowest–highest)",
-    ]);
-    let mut line = |label: &str, of: fn(&Flood) -> f64| {
-        let series: Series = samples.iter().map(of).collect();
-        table.row([label.to_owned(), series.to_string()]);
-    };
-    line("alone, Gbit/s", |sample| sample.alone);
-    line("beside frames dropped by a kernel flow, Gbit/s", |sample| {
-        sample.dropped
-    });
-    line("beside frames between unknown stations, Gbit/s", |sample| {
-        sample.strangers
-    });
-    line("relative to the stream alone", Flood::kept);
-    line(
-        "relative to the stream beside dropped frames",
-        Flood::kept_of_sending,
-    );
-    table
-}
-
-fn setups_table(samples: &[Setups]) -> Table {
-    let mut table = Table::new(["flow setups", "median (lowest–highest)"]);
-    let mut line = |label: &str, of: fn(&Setups) -> f64| {
-        let series: Series = samples.iter().map(of).collect();
-        table.row([label.to_owned(), series.to_string()]);
-    };
-    line("pairs of stations", |sample| sample.pairs as f64);
-    line("time until the first packet of every pair arrived, s", |sample| {
-        sample.seconds
-    });
-    line("flows per second, both hosts", Setups::per_second);
-    line("installed flows, sending host", |sample| sample.flows[0] as f64);
-    line("installed flows, receiving host", |sample| sample.flows[1] as f64);
-    line("misses, both hosts", |sample| {
-        sample.misses.iter().sum::<u64>() as f64
-    });
-    line("misses lost by the kernel, both hosts", |sample| {
-        sample.lost.iter().sum::<u64>() as f64
-    });
-    line("retransmitted frames", |sample| sample.again as f64);
-    line("resident memory, MB", |sample| sample.resident_mb);
-    table
 }
 
 #[cfg(test)]
@@ -229,17 +246,10 @@ pub(crate) mod tests {
             missing: None,
         };
         Report {
-            growth: None,
             machine: some_machine(false),
-            has_open_vswitch: false,
             rounds: 3,
             ways: ways.iter().map(row).collect(),
-            newcomers: Series::default(),
-            floods: vec![],
-            setups: vec![],
-            rest: None,
-            names: vec![],
-            containers: vec![],
+            ..Report::default()
         }
     }
 

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use lab::docker::Release;
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 
 use crate::containers;
@@ -16,39 +15,24 @@ use crate::growth;
 use crate::idle;
 use crate::load::setups;
 use crate::load::{flood, newcomers};
-use crate::machine::Machine;
 use crate::measure::{Lengths, measure_path};
 use crate::names;
 use crate::path::{Path, Way};
 use crate::plan::Plan;
 use crate::report::{Report, Row};
-use crate::series::Series;
 
 /// Executes a plan; reports progress to `log`
 pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
-    let machine = Machine::here();
-    let mut report = Report {
-        machine,
-        has_open_vswitch: Kernel::OpenVswitch.lacks().is_none(),
-        rounds: plan.rounds,
-        ways: Vec::new(),
-        newcomers: Series::default(),
-        floods: Vec::new(),
-        setups: Vec::new(),
-        rest: None,
-        names: Vec::new(),
-        containers: Vec::new(),
-        growth: None,
-    };
+    let mut report = Report::here(plan.rounds);
     if plan.measures.iter().any(|measure| measure.is_of_ways()) {
         report.ways = ways(plan, plan.tail(report.has_open_vswitch), &mut log)?;
     }
     if plan.wants(Measure::Newcomers) {
-        log("first pings of newly attached containers");
+        log(Measure::Newcomers.label());
         report.newcomers = newcomers::measure(&mut Lab::new()?, plan.newcomers())?;
     }
     if plan.wants(Measure::Flood) {
-        log("a stream during a flood from unknown addresses");
+        log(Measure::Flood.label());
         report.floods = flood::measure(&mut Lab::new()?, plan.setups)?;
     }
     if plan.wants(Measure::Setups) && report.has_open_vswitch {
@@ -65,11 +49,11 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
         }
     }
     if plan.wants(Measure::Rest) {
-        log("an idle weaved");
+        log(Measure::Rest.label());
         report.rest = Some(idle::measure(&mut Lab::new()?, &plan.idle)?);
     }
     if plan.wants(Measure::Names) {
-        log("responses of a DNS server");
+        log(Measure::Names.label());
         match names::measure(&mut Lab::new()?, plan.setups, plan.names, &mut log) {
             Ok(samples) => report.names = samples,
             Err(error) => log(&format!("  failed: {error:#}")),
@@ -77,7 +61,7 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
     }
     // In the guest, the time of Docker's own programs hides that of the network.
     if plan.wants(Measure::Containers) && !report.has_open_vswitch {
-        log("starts of Docker containers");
+        log(Measure::Containers.label());
         for docker in Release::ALL {
             match containers::measure(docker, plan.rounds, &mut log) {
                 Ok(samples) => report.containers.extend(samples),

@@ -15,6 +15,11 @@ impl Series {
         self.0.push(sample);
     }
 
+    /// Returns the number of samples
+    pub(crate) fn count(&self) -> usize {
+        self.0.len()
+    }
+
     /// Returns the median
     pub fn median(&self) -> Option<f64> {
         let sorted = self.sorted();

@@ -2,6 +2,11 @@
 
 use std::fmt;
 
+use crate::series::Series;
+
+/// Label of a row, and its value in a round
+pub(crate) type Line<T> = (&'static str, fn(&T) -> f64);
+
 /// A table; all rows have as many cells as the header
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Table {
@@ -14,6 +19,19 @@ impl Table {
         Self {
             rows: vec![head.into_iter().map(str::to_owned).collect()],
         }
+    }
+
+    /// Creates a table with a row for each quantity of these rounds; none without rounds
+    pub(crate) fn of_rounds<T>(title: &str, rounds: &[T], lines: &[Line<T>]) -> Option<Self> {
+        let mut table = Self::new([
+            title,
+            &format!("median (lowest–highest), rounds: {}", rounds.len()),
+        ]);
+        for (label, value) in lines {
+            let series: Series = rounds.iter().map(value).collect();
+            table.row([(*label).to_owned(), series.to_string()]);
+        }
+        (!rounds.is_empty()).then_some(table)
     }
 
     /// Adds a row

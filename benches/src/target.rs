@@ -2,7 +2,7 @@
 
 mod list;
 
-use self::list::TARGETS;
+use self::list::targets;
 use crate::figure::Figure;
 use crate::path::Way;
 use crate::report::Report;
@@ -60,7 +60,7 @@ impl Source {
 const TOLERANCE: f64 = 0.1;
 
 struct Target {
-    what: &'static str,
+    what: String,
     place: Place,
     measured: Source,
     bound: Bound,
@@ -82,7 +82,7 @@ pub fn table(reports: &[Report]) -> Table {
         "interquartile range",
         "",
     ]);
-    for target in &TARGETS {
+    for target in targets() {
         let Some((place, measured)) = target.find(reports) else {
             continue;
         };
@@ -102,7 +102,7 @@ pub fn table(reports: &[Report]) -> Table {
             false => "–".to_owned(),
         };
         table.row([
-            target.what.to_owned(),
+            target.what.clone(),
             place.to_owned(),
             format!("{sign} {bound}{unit}"),
             aim,
@@ -176,6 +176,7 @@ impl Target {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::idle::Idle;
     use crate::names::tests::sample;
     use crate::report::tests::report;
 
@@ -210,6 +211,26 @@ mod tests {
         };
         has(0, ["0.30 ms", "met"]);
         has(1, ["15000/s", "**not met**"]);
+    }
+
+    #[test]
+    fn checks_idle_memory_without_and_with_a_password() {
+        let idle = |resident, with_password| Idle {
+            resident_mb: [9.0, 9.0, 9.0, resident],
+            with_password,
+            ..Idle::default()
+        };
+        let mut report = report(&[]);
+        report.rest = Some(idle(11.5, Some(Box::new(idle(13.0, None)))));
+        let text = table(&[report]).to_string();
+        let has = |value, verdict| {
+            text.lines()
+                .any(|line| line.contains(value) && line.contains(verdict))
+        };
+        assert!(
+            has("| 11.50 MB", "| met") && has("| 1.50 MB", "not met"),
+            "{text}"
+        );
     }
 
     #[test]

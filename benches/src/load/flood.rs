@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::batch::{BATCH, Batch};
 use super::station::{Frame, Mac, PacketSocket, fresh};
+use crate::table::{Line, Table};
 
 /// Frames per second: ten times weaved's limit for unknown stations of one container
 const RATE: u32 = 2000;
@@ -43,6 +44,18 @@ impl Flood {
     pub fn kept_of_sending(&self) -> f64 {
         self.strangers / self.dropped
     }
+}
+
+/// Returns the results as a table
+pub(crate) fn table(rounds: &[Flood]) -> Option<Table> {
+    let lines: &[Line<Flood>] = &[
+        ("alone, Gbit/s", |it| it.alone),
+        ("beside frames that the kernel drops, Gbit/s", |it| it.dropped),
+        ("beside frames of unknown stations, Gbit/s", |it| it.strangers),
+        ("relative to the stream alone", Flood::kept),
+        ("relative to that beside dropped frames", Flood::kept_of_sending),
+    ];
+    Table::of_rounds("a stream beside 2,000 frames per second", rounds, lines)
 }
 
 /// Runs a stream between two hosts, and beside it, on the sending host, each kind of traffic in each round

@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use nix::sys::socket::{setsockopt, sockopt};
 
 use super::batch::{BATCH, Batch};
+use super::round_trips::connected;
 use super::{PATIENCE, RECEIVE_BUFFER};
 use crate::path::Path;
 
@@ -27,11 +28,7 @@ pub fn per_second(path: &Path, lasts: Duration) -> Result<f64> {
     let far = path.to.enter(|| Ok(UdpSocket::bind((path.address, 0))?))?;
     setsockopt(&far, sockopt::RcvBufForce, &RECEIVE_BUFFER)?;
     let at = far.local_addr()?;
-    let near = path.from.enter(|| {
-        let near = UdpSocket::bind("0.0.0.0:0")?;
-        near.connect(at)?;
-        Ok(near)
-    })?;
+    let near = path.from.enter(|| connected(at))?;
     near.set_write_timeout(Some(PATIENCE))?;
     let (stop, gone, received) = (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));
     std::thread::scope(|scope| {

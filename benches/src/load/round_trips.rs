@@ -104,7 +104,7 @@ fn is_answered(near: &UdpSocket, number: u8) -> Result<bool> {
     }
 }
 
-fn connected(at: SocketAddr) -> Result<UdpSocket> {
+pub(super) fn connected(at: SocketAddr) -> Result<UdpSocket> {
     let near = UdpSocket::bind("0.0.0.0:0")?;
     near.connect(at)?;
     Ok(near)

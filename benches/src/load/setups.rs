@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::batch::{BATCH, Batch};
 use super::station::{EVERYBODY, Frame, Mac, PacketSocket, fresh};
 use crate::idle::resident_memory;
+use crate::table::{Line, Table};
 
 /// Number of sending containers: each port has its own limits
 const PORTS: usize = 4;
@@ -54,6 +55,24 @@ impl Setups {
         let flows: u64 = self.flows.iter().sum();
         flows as f64 / self.seconds
     }
+}
+
+/// Returns the results as a table
+pub(crate) fn table(rounds: &[Setups]) -> Option<Table> {
+    let lines: &[Line<Setups>] = &[
+        ("pairs of stations", |it| it.pairs as f64),
+        ("until a packet of every pair arrived, s", |it| it.seconds),
+        ("flows per second, both hosts", Setups::per_second),
+        ("installed flows, sending host", |it| it.flows[0] as f64),
+        ("installed flows, receiving host", |it| it.flows[1] as f64),
+        ("misses, both hosts", |it| it.misses.iter().sum::<u64>() as f64),
+        ("misses lost by the kernels", |it| {
+            it.lost.iter().sum::<u64>() as f64
+        }),
+        ("retransmitted frames", |it| it.again as f64),
+        ("resident memory, MB", |it| it.resident_mb),
+    ];
+    Table::of_rounds("flow setups", rounds, lines)
 }
 
 /// Starts two hosts, and sends a frame for each of 10,000 pairs of stations on different hosts

@@ -17,8 +17,7 @@ use self::asking::Asker;
 use self::cores::Cores;
 use self::question::NAMES;
 use crate::idle::{resident_memory, run_time};
-use crate::series::Series;
-use crate::table::Table;
+use crate::table::{Line, Table};
 
 /// Results of one round
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -117,21 +116,18 @@ pub fn measure(
 }
 
 /// Returns the results as a table
-pub(crate) fn table(samples: &[Names]) -> Table {
-    let mut table = Table::new(["10,000 names", "median (lowest–highest)"]);
-    let mut line = |label: &str, of: fn(&Names) -> f64| {
-        let series: Series = samples.iter().map(of).collect();
-        table.row([label.to_owned(), series.to_string()]);
-    };
-    line("sequential queries, p50, ms", |sample| sample.median_ms);
-    line("p95, ms", |sample| sample.p95_ms);
-    line("p99, ms", |sample| sample.p99_ms);
-    line("parallel queries, responses per second", Names::per_second);
-    line("responses per second of weaved's CPU time", Names::per_cpu_second);
-    line("utilization of weaved's core, %", Names::busy_percent);
-    line("queries without a response", |sample| sample.lost as f64);
-    line("resident memory, MB", |sample| sample.resident_mb);
-    table
+pub(crate) fn table(rounds: &[Names]) -> Option<Table> {
+    let lines: &[Line<Names>] = &[
+        ("sequential queries, p50, ms", |it| it.median_ms),
+        ("p95, ms", |it| it.p95_ms),
+        ("p99, ms", |it| it.p99_ms),
+        ("parallel queries, responses per second", Names::per_second),
+        ("responses per second of weaved's CPU time", Names::per_cpu_second),
+        ("utilization of weaved's core, %", Names::busy_percent),
+        ("queries without a response", |it| it.lost as f64),
+        ("resident memory, MB", |it| it.resident_mb),
+    ];
+    Table::of_rounds("10,000 names", rounds, lines)
 }
 
 /// Expected time to register the names
@@ -157,7 +153,9 @@ pub(crate) mod tests {
 
     #[test]
     fn table_has_rates_per_time_and_cpu_time() {
-        let text = table(&[sample(0.1, 50_000), sample(0.3, 70_000)]).to_string();
+        let text = table(&[sample(0.1, 50_000), sample(0.3, 70_000)])
+            .unwrap()
+            .to_string();
         let has = |label: &str, value: &str| {
             let line = text.lines().find(|line| line.contains(label)).unwrap();
             assert!(line.contains(value), "{line}");

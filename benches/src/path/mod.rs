@@ -149,10 +149,7 @@ impl Way {
             Self::FastdpBridge => weave(&Launch::plain().flag("--fastdp=bridge"), PathKind::Fastdp),
             Self::FastdpMixed => weave::mixed(lab, tag, &[&near, &far]),
             Self::SleeveClear => weave(&Launch::plain().flag("--fastdp=off"), PathKind::Sleeve),
-            Self::SleeveEncrypted => {
-                let launch = Launch::plain().password("a password for measurements");
-                weave(&launch, PathKind::Sleeve)
-            }
+            Self::SleeveEncrypted => weave(&Launch::plain().password(PASSWORD), PathKind::Sleeve),
             Self::WireguardGo => wireguard::routed(lab, tag, &near, &far, "wireguard-go".as_ref()),
             Self::Boringtun => {
                 let program = boringtun.context("no program given")?;
@@ -203,6 +200,8 @@ fn between(near: &Namespace, far: &Namespace, device: &str) -> Path {
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
+
+pub(crate) const PASSWORD: &str = "a password for measurements";
 
 const NEAR: Ipv4Addr = Ipv4Addr::new(10, 32, 0, 1);
 const FAR: Ipv4Addr = Ipv4Addr::new(10, 32, 0, 2);

@@ -8,9 +8,10 @@ use anyhow::{Result, ensure};
 use clap::ValueEnum;
 use clap::builder::PossibleValuesParser;
 
-use crate::build::{self, BENCH, Profile, Workspace};
+use crate::build::{Profile, Workspace};
 use crate::command::{cargo, is_installed, quoted, run};
 use crate::guest::Guest;
+use crate::package;
 use crate::setup::{Needed, setup_with};
 use crate::stage::Stages;
 use crate::test::has_open_vswitch;
@@ -30,18 +31,30 @@ pub(crate) struct Args {
     #[arg(long, value_name = "KERNEL")]
     kernel: Option<Kernel>,
     /// Measure only this path, and the kernel's VXLAN for comparison; can be repeated
-    #[arg(long, value_name = "WAY", value_parser = PossibleValuesParser::new(WAYS.map(|way| way.0)))]
+    #[arg(long, value_name = "WAY", value_delimiter = ',', value_parser = PossibleValuesParser::new(WAYS.map(|way| way.0)))]
     only: Vec<String>,
+    /// Run only this measurement, such as idle; `weave-bench --help` lists all; can be repeated
+    #[arg(long, value_name = "WHAT", value_delimiter = ',')]
+    measure: Vec<String>,
+    /// Measure weaved, weavectl and weave-docker in this directory [default: build those of the packages]
+    #[arg(long, value_name = "DIR")]
+    programs: Option<PathBuf>,
     /// Also measure boringtun; cargo builds it first, which takes minutes
     #[arg(long)]
     with_boringtun: bool,
     /// Measure the time-critical components instead: time, and number of instructions (with valgrind)
-    #[arg(long, conflicts_with_all = ["quick", "rounds", "kernel", "only", "with_boringtun", "json", "svg"])]
+    #[arg(long, exclusive = true)]
     pieces: bool,
     /// Measure networks of many hosts on this machine instead, with these numbers of hosts
     #[arg(long, value_name = "COUNT,...", num_args = 0..=1, require_equals = true, default_missing_value = "25,50,100,200",
-        conflicts_with_all = ["quick", "rounds", "kernel", "only", "with_boringtun", "pieces"])]
+        conflicts_with_all = ["quick", "rounds", "kernel", "only", "measure", "with_boringtun"])]
     scale: Option<String>,
+    /// Put the results into docs/benchmarks.json and docs/benchmarks.md; sections that are not measured stay
+    #[arg(long)]
+    publish: bool,
+    /// Only generate docs/benchmarks.md from docs/benchmarks.json
+    #[arg(long, exclusive = true)]
+    render: bool,
     /// Write every sample, the machine, its kernels and versions to this file
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -53,14 +66,15 @@ pub(crate) struct Args {
 const EXAMPLES: &str = "\
 Examples:
   cargo xtask bench --quick                        a short run
-  cargo xtask bench --json result.json             precise results: seven rounds, about ten minutes
-  cargo xtask bench --only sleeve-encrypted --only wireguard-go --kernel native
+  cargo xtask bench --publish                      precise results for the documentation: seven rounds
+  cargo xtask bench --only sleeve-encrypted,wireguard-go --kernel native
+  cargo xtask bench --measure idle --kernel native memory and CPU time of an idle weaved
+  cargo xtask bench --programs ../old/target/release --json old.json
   cargo xtask bench --pieces                       components only, no network
   cargo xtask bench --scale                        networks of 25, 50, 100 and 200 hosts
-  cargo xtask bench --scale=100
+  cargo xtask bench --scale=100 --publish";
 
-To repeat a single measurement after `cargo xtask bench` has built the program:
-  cargo xtask guest \"$PWD/target/release/weave-bench\" --only fastdp --measure packets --measure setups";
+const BENCH: &str = "weave-bench";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Kernel {
@@ -85,7 +99,7 @@ enum On {
 
 /// The paths of `weave-bench`
 const WAYS: [(&str, On); 11] = [
-    ("underlay", On::Both),
+    ("underlay", On::Native),
     ("kernel-vxlan", On::Both),
     ("fastdp", On::Guest),
     ("fastdp-zero-csum", On::Guest),
@@ -94,25 +108,20 @@ const WAYS: [(&str, On); 11] = [
     ("fastdp-bridge", On::Native),
     ("sleeve-clear", On::Native),
     ("sleeve-encrypted", On::Native),
-    (WIREGUARD_GO, On::Both),
+    ("wireguard-go", On::Native),
     (BORINGTUN, On::Native),
 ];
 
-/// Paths and measurements of a quick run in the guest if both kernels are used: only those that need Open vSwitch
-const FIRST_LOOK: ([&str; 3], [&str; 7]) = (
-    ["kernel-vxlan", "fastdp", "fastdp-relay"],
-    [
-        "stream",
-        "packets",
-        "round-trips",
-        "first",
-        "newcomers",
-        "flood",
-        "setups",
-    ],
-);
+/// Paths of a quick run in the guest if both kernels are used
+const QUICK_IN_GUEST: [&str; 3] = ["kernel-vxlan", "fastdp", "fastdp-relay"];
 
-const WIREGUARD_GO: &str = "wireguard-go";
+/// Measurements in the guest if both kernels are used, in a quick run and in addition in a full one; the others do
+/// not depend on Open vSwitch, or take many minutes there
+const MEASURES_IN_GUEST: [&str; 2] = [
+    "stream,packets,round-trips,first,newcomers,flood,setups",
+    "paced-stream,streams,idle",
+];
+
 const BORINGTUN: &str = "boringtun";
 
 const PACKAGES: &[Needed] = &[
@@ -133,75 +142,127 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
     if args.pieces {
         return pieces(&workspace, &mut stages);
     }
+    let bench = stages.run("build of weave-bench", || build_driver(&workspace))?;
+    let mut publish = Command::new(&bench);
+    publish.arg("publish").arg(workspace.root.join("docs"));
+    if args.render {
+        return run(&mut publish);
+    }
     stages.run("setup", || setup_with(PACKAGES))?;
-    stages.run("release build", || {
-        build::programs(Profile::Release, &["weaved", "weavectl", BENCH])
-    })?;
-    let files = workspace.directory("bench")?;
-    if let Some(hosts) = &args.scale {
-        let svg = args.svg.clone().unwrap_or_else(|| files.join("scale.svg"));
-        let mut bench = Command::new(workspace.program(Profile::Release, BENCH));
-        bench.args(["scale", "--hosts", hosts]).arg("--svg").arg(&svg);
-        if let Some(json) = &args.json {
-            bench.arg("--json").arg(json);
-        }
-        stages.run("networks of many hosts", || run(&mut bench))?;
-        println!("\nchart: {}", svg.display());
-        stages.summary();
-        return Ok(());
+    let programs = match &args.programs {
+        Some(directory) => std::path::absolute(directory)?,
+        None => stages.run("static programs", || package::static_programs(&workspace))?,
+    };
+    // The lab would take a missing program from the directory of weave-bench.
+    for program in ["weaved", "weavectl", "weave-docker"] {
+        ensure!(
+            programs.join(program).is_file(),
+            "{} has no {program}",
+            programs.display()
+        );
     }
-    let boringtun = args.with_boringtun.then(|| {
-        let root = files.join("tools");
-        let built = stages.run("build of boringtun", || install(&root, "boringtun-cli", "0.7.1"));
-        if let Err(error) = built {
-            println!("boringtun will not be measured: {error:#}");
-        }
-        root.join("bin/boringtun-cli")
-    });
-    let bench = workspace.program(Profile::Release, BENCH);
-    let mut runs = Vec::new();
-    for kernel in args.kernels() {
-        let Some(mut words) = args.words(kernel) else {
-            continue;
-        };
-        if let Some(program) = &boringtun {
-            words.push(format!("--boringtun={}", program.display()));
-        }
-        let result = files.join(format!("{}.json", kernel.name()));
-        words.push(format!("--json={}", result.display()));
-        stages.run(kernel.headline(), || match kernel {
-            Kernel::Guest => {
-                let line: Vec<String> = words.iter().map(|word| quoted(word)).collect();
-                let line = format!("{} {}", quoted(&bench.to_string_lossy()), line.join(" "));
-                Guest::new(args.limit()).run(&line)
-            }
-            Kernel::Native | Kernel::Both => run(Command::new(&bench).args(&words)),
-        })?;
-        runs.push((kernel.name(), result));
+    let driver = Driver {
+        bench,
+        programs,
+        files: workspace.directory("bench")?,
+    };
+    let runs = match &args.scale {
+        Some(hosts) => vec![driver.scale(hosts, args, &mut stages)?],
+        None => driver.paths(args, &mut stages)?,
+    };
+    if args.publish {
+        let words: Vec<String> = std::env::args().skip(1).collect();
+        publish.arg(format!("--command=cargo xtask {}", words.join(" ")));
+        stages.run("docs/benchmarks.md", || run(publish.args(runs)))?;
     }
-    ensure!(
-        !runs.is_empty(),
-        "none of the selected paths is measured on that kernel"
-    );
-    let names: Vec<&str> = runs.iter().map(|(name, _result)| *name).collect();
-    let svg = args.svg.clone();
-    let svg = svg.unwrap_or_else(|| files.join(format!("throughput-{}.svg", names.join("-"))));
-    stages.run("report", || report(&bench, &runs, args.json.as_deref(), &svg))?;
-    println!("\nchart: {}", svg.display());
     stages.summary();
     Ok(())
 }
 
-fn report(bench: &Path, runs: &[(&str, PathBuf)], json: Option<&Path>, svg: &Path) -> Result<()> {
-    let mut command = Command::new(bench);
-    command
-        .arg("report")
-        .args(runs.iter().map(|(_name, result)| result));
-    command.arg("--svg").arg(svg);
-    if let Some(json) = json {
-        command.arg("--json").arg(json);
+/// Builds weave-bench from the dependencies of the tests; its own code generates load and takes times, so it is
+/// optimized
+fn build_driver(workspace: &Workspace) -> Result<PathBuf> {
+    let settings = ["opt-level=2", "debug-assertions=false", "overflow-checks=false"];
+    let settings = settings.map(|setting| format!("--config=profile.dev.package.benches.{setting}"));
+    run(cargo().args(["build", "--bin", BENCH]).args(settings))?;
+    Ok(workspace.program(Profile::Dev, BENCH))
+}
+
+/// weave-bench, with the directories of the programs that it measures and of its results
+struct Driver {
+    bench: PathBuf,
+    programs: PathBuf,
+    files: PathBuf,
+}
+
+impl Driver {
+    /// Measures networks of many hosts; returns the file with the results
+    fn scale(&self, hosts: &str, args: &Args, stages: &mut Stages) -> Result<PathBuf> {
+        let json = args.json.clone().unwrap_or_else(|| self.files.join("scale.json"));
+        let svg = args.svg.clone().unwrap_or_else(|| self.files.join("scale.svg"));
+        let words = [
+            "scale".to_owned(),
+            format!("--hosts={hosts}"),
+            format!("--json={}", json.display()),
+            format!("--svg={}", svg.display()),
+        ];
+        stages.run("networks of many hosts", || {
+            self.run(Kernel::Native, &words, args)
+        })?;
+        println!("\nchart: {}", svg.display());
+        Ok(json)
     }
-    run(&mut command)
+
+    /// Measures on each kernel, and prints one report of all; returns the files with the results
+    fn paths(&self, args: &Args, stages: &mut Stages) -> Result<Vec<PathBuf>> {
+        let boringtun = args.with_boringtun.then(|| {
+            let root = self.files.join("tools");
+            let built = stages.run("build of boringtun", || install(&root, "boringtun-cli", "0.7.1"));
+            if let Err(error) = built {
+                println!("boringtun will not be measured: {error:#}");
+            }
+            format!("--boringtun={}", root.join("bin/boringtun-cli").display())
+        });
+        let (mut names, mut runs) = (Vec::new(), Vec::new());
+        for kernel in args.kernels() {
+            let Some(mut words) = args.words(kernel) else {
+                continue;
+            };
+            let result = self.files.join(format!("{}.json", kernel.name()));
+            words.extend(boringtun.clone());
+            words.push(format!("--json={}", result.display()));
+            stages.run(kernel.headline(), || self.run(kernel, &words, args))?;
+            names.push(kernel.name());
+            runs.push(result);
+        }
+        ensure!(
+            !runs.is_empty(),
+            "none of the selected paths is measured on that kernel"
+        );
+        let default = || self.files.join(format!("throughput-{}.svg", names.join("-")));
+        let svg = args.svg.clone().unwrap_or_else(default);
+        let mut report = Command::new(&self.bench);
+        report.arg("report").args(&runs).arg("--svg").arg(&svg);
+        if let Some(json) = &args.json {
+            report.arg("--json").arg(json);
+        }
+        stages.run("report", || run(&mut report))?;
+        println!("\nchart: {}", svg.display());
+        Ok(runs)
+    }
+
+    fn run(&self, kernel: Kernel, words: &[String], args: &Args) -> Result<()> {
+        let mut line = vec![
+            format!("WEAVE_BIN_DIR={}", self.programs.display()),
+            self.bench.display().to_string(),
+        ];
+        line.extend_from_slice(words);
+        if kernel != Kernel::Guest {
+            return run(Command::new("env").args(line));
+        }
+        let line: Vec<String> = line.iter().map(|word| quoted(word)).collect();
+        Guest::new(args.limit()).run(&format!("env {}", line.join(" ")))
+    }
 }
 
 impl Args {
@@ -221,7 +282,9 @@ impl Args {
         let is_measured = |(name, on): &(&str, On)| {
             let here = !is_divided
                 || match kernel {
-                    Kernel::Guest if self.quick => FIRST_LOOK.0.contains(name),
+                    Kernel::Guest if self.quick => QUICK_IN_GUEST.contains(name),
+                    // Its bridge needs nftables, which User Mode Linux lacks.
+                    Kernel::Guest if *name == "fastdp-mixed" => !self.only.is_empty(),
                     Kernel::Guest => *on != On::Native,
                     Kernel::Native | Kernel::Both => *on != On::Guest,
                 };
@@ -237,9 +300,11 @@ impl Args {
         }
         let mut words: Vec<String> = ways.iter().map(|way| format!("--only={way}")).collect();
         words.extend(self.quick.then(|| "--quick".to_owned()));
-        if self.quick && is_divided && kernel == Kernel::Guest {
-            words.extend(FIRST_LOOK.1.iter().map(|measure| format!("--measure={measure}")));
+        let mut measures: Vec<&str> = self.measure.iter().map(String::as_str).collect();
+        if measures.is_empty() && is_divided && kernel == Kernel::Guest {
+            measures.extend(&MEASURES_IN_GUEST[..if self.quick { 1 } else { 2 }]);
         }
+        words.extend(measures.iter().map(|measure| format!("--measure={measure}")));
         words.extend(self.rounds.map(|rounds| format!("--rounds={rounds}")));
         Some(words)
     }
@@ -323,38 +388,33 @@ mod tests {
 
     #[test]
     fn splits_measurements_between_both_kernels() {
-        let both = args(&["--kernel=both", "--only=fastdp", "--only=wireguard-go"]);
-        assert_eq!(both.words(Kernel::Native).unwrap(), ["--only=wireguard-go"]);
-        assert_eq!(
-            both.words(Kernel::Guest).unwrap(),
-            ["--only=fastdp", "--only=wireguard-go"]
-        );
+        let both = args(&["--kernel=both", "--only=fastdp,kernel-vxlan", "--measure=idle"]);
+        let words = ["--only=kernel-vxlan", "--only=fastdp", "--measure=idle"];
+        assert_eq!(both.words(Kernel::Native).unwrap(), [words[0], words[2]]);
+        assert_eq!(both.words(Kernel::Guest).unwrap(), words);
         for (way, kernel) in [
             ("sleeve-clear", Kernel::Guest),
             ("fastdp-bridge", Kernel::Guest),
             ("fastdp-mixed", Kernel::Native),
         ] {
             let only = format!("--only={way}");
-            let args = args(&["--kernel=both", &only]);
+            let args = args(&["--kernel=both", &only, "--measure=idle"]);
             assert_eq!(args.words(kernel), None, "{way}");
             let other = match kernel {
                 Kernel::Guest => Kernel::Native,
                 Kernel::Native | Kernel::Both => Kernel::Guest,
             };
-            assert_eq!(args.words(other), Some(vec![only]), "{way}");
+            assert_eq!(args.words(other).unwrap(), [&only, "--measure=idle"]);
         }
     }
 
     #[test]
     fn quick_run_in_guest_measures_only_kernel_paths() {
         let words = args(&["--kernel=both", "--quick"]).words(Kernel::Guest).unwrap();
-        assert!(words.contains(&"--only=fastdp-relay".to_owned()), "{words:?}");
-        assert!(words.contains(&"--measure=setups".to_owned()), "{words:?}");
-        let native = ["--only=underlay", "--only=wireguard-go", "--measure=names"];
-        assert!(
-            !words.iter().any(|word| native.contains(&word.as_str())),
-            "{words:?}"
-        );
+        let line = words.join(" ");
+        assert!(line.contains("fastdp-relay") && line.contains("setups"), "{line}");
+        let native = ["underlay", "wireguard-go", "names", "idle"];
+        assert!(!native.iter().any(|word| line.contains(word)), "{line}");
     }
 
     #[test]

@@ -60,9 +60,6 @@ impl Workspace {
     }
 }
 
-/// The benchmark program
-pub(crate) const BENCH: &str = "weave-bench";
-
 /// A cargo profile
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Profile {

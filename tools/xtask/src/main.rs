@@ -4,11 +4,11 @@
 //!  demo ─┬─► setup ─► release build ─► three hosts, shown
 //!  test ─┘      └───► build ─► unit tests ─► scenarios: in a guest with Open vSwitch,
 //!  lint                                       and on this machine's own kernel
-//!  docs ───► weavectl generate ─► weave-book ─► website in target/book
+//!  docs ───► weave-book ─► website in target/book
 //!  package ─► static programs ─► .deb, .rpm, tarball, container image
 //!  vagrant ─► package ─► virtual machines with Debian's own kernel
 //!  fuzz ───► cargo-fuzz ─► every target for a while
-//!  bench ──► setup ─► release build ─► weave-bench on either kernel ─► one report of both
+//!  bench ──► static programs ─► weave-bench on either kernel ─► one report of both ─► docs/benchmarks.md
 //! ```
 #![forbid(unsafe_code)]
 // This program prints its results.

@@ -31,7 +31,6 @@ use crate::stage::Stages;
 
 /// Requirements of this command
 const NEEDED: &[Needed] = &[
-    ("musl-gcc", "musl-tools", "links programs statically"),
     ("dpkg-deb", "dpkg", "builds the .deb"),
     ("rpmbuild", "rpm", "builds the .rpm"),
 ];
@@ -59,7 +58,7 @@ pub(crate) fn package(formats: &[Format]) -> Result<()> {
     let output_directory = workspace.directory("package")?;
     let mut stages = Stages::default();
     stages.run("setup", || setup_only(NEEDED))?;
-    let programs = stages.run("static programs", || build(&workspace))?;
+    let programs = stages.run("static programs", || static_programs(&workspace))?;
     let epoch = commit_time(&workspace)?;
     let tree = stages.run("files", || {
         Tree::create(&workspace, &programs, &output_directory.join("tree"))
@@ -89,7 +88,8 @@ pub(crate) fn package(formats: &[Format]) -> Result<()> {
 }
 
 /// Builds static programs, and returns their directory
-fn build(workspace: &Workspace) -> Result<PathBuf> {
+pub(crate) fn static_programs(workspace: &Workspace) -> Result<PathBuf> {
+    setup_only(&[("musl-gcc", "musl-tools", "links programs statically")])?;
     let target = format!("{}-unknown-linux-musl", architecture());
     // Without rustup, the toolchain has to have the target already.
     let _optional = run_quietly(Command::new("rustup").args(["target", "add", &target]));

@@ -1,0 +1,209 @@
+//! The page of measured figures, `docs/benchmarks.md`, and the runs from which it is generated.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+use jiff::Timestamp;
+use jiff::tz::Offset;
+use serde_json::Value;
+
+use crate::plot;
+use crate::report::{PARTS, Part, Report};
+use crate::table::Table;
+
+/// File with the runs, one in each line
+const RUNS: &str = "benchmarks.json";
+
+const INTRODUCTION: &str = "\
+# Benchmarks
+
+This page is generated from [the samples](benchmarks.json) of the runs below. [Measuring](measuring.md) has the method
+and the limits of each measurement. A cell shows the median, the lowest and the highest sample, and in bold the median
+ratio to the kernel's own VXLAN device on a bridge. *Native* is the machine's own kernel. *Guest* is User Mode Linux on
+it, with one CPU and slow system calls: compare its paths with each other, not with native ones.
+";
+
+/// Adds runs of a command to those in the directory `docs`, and rewrites the page and its chart
+///
+/// Each part of a new run replaces the same part of earlier runs on that kind of kernel.
+pub fn publish(docs: &Path, new: Vec<Report>, command: &str) -> Result<()> {
+    let path = docs.join(RUNS);
+    let mut runs = if path.exists() { read(&path)? } else { Vec::new() };
+    for mut run in new {
+        command.clone_into(&mut run.command);
+        for row in &mut run.ways {
+            // The reason has output of programs, with paths of the machine.
+            row.missing = row.missing.take().map(|_why| "samples are missing".to_owned());
+        }
+        add(&mut runs, run);
+    }
+    let write = |name: &str, text: String| {
+        fs::write(docs.join(name), text).with_context(|| format!("cannot write {name}"))
+    };
+    write(RUNS, compact(&runs)?)?;
+    // The page shows the rounded samples.
+    let files = files(&read(&path)?);
+    files.into_iter().try_for_each(|(name, text)| write(name, text))
+}
+
+fn read(path: &Path) -> Result<Vec<Report>> {
+    let text = fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    serde_json::from_str(&text).with_context(|| format!("{} is not a list of runs", path.display()))
+}
+
+fn add(runs: &mut Vec<Report>, new: Report) {
+    for run in runs
+        .iter_mut()
+        .filter(|run| run.machine.is_guest == new.machine.is_guest)
+    {
+        new.parts().for_each(|(part, _text)| run.remove(part));
+    }
+    runs.push(new);
+    runs.retain(|run| run.parts().next().is_some());
+    runs.sort_by_key(|run| run.machine.is_guest);
+}
+
+/// Returns JSON with a line for each run, and five digits of each sample
+fn compact(runs: &[Report]) -> Result<String> {
+    fn round(value: &mut Value) {
+        match value {
+            Value::Array(items) => items.iter_mut().for_each(round),
+            Value::Object(fields) => fields.values_mut().for_each(round),
+            Value::Number(number) if number.is_f64() => {
+                let rounded = number
+                    .as_f64()
+                    .and_then(|exact| format!("{exact:.4e}").parse::<f64>().ok());
+                *value = rounded.into();
+            }
+            Value::Number(_) | Value::Null | Value::Bool(_) | Value::String(_) => {}
+        }
+    }
+    let mut lines = Vec::new();
+    for run in runs {
+        let mut value = serde_json::to_value(run)?;
+        round(&mut value);
+        lines.push(value.to_string());
+    }
+    Ok(format!("[{}]\n", lines.join(",\n")))
+}
+
+/// Returns the names and texts of the generated files
+fn files(runs: &[Report]) -> [(&'static str, String); 2] {
+    [
+        ("benchmarks.md", page(runs)),
+        ("throughput.svg", plot::throughput(runs)),
+    ]
+}
+
+fn page(runs: &[Report]) -> String {
+    let mut page = format!("{INTRODUCTION}\n{}", conditions(runs));
+    for (part, heading) in PARTS {
+        let _infallible = writeln!(page, "\n## {heading}");
+        if part == Part::Paths {
+            page.push_str("\n![One TCP stream over each path](throughput.svg)\n");
+        }
+        let before = page.len();
+        for (number, run) in (1..).zip(runs) {
+            let Some(text) = run.text(part) else { continue };
+            let _infallible = write!(page, "\nRun {number}, {}", run.machine.place());
+            if part == Part::Paths {
+                let _infallible = write!(page, ", rounds: {}", run.rounds);
+            }
+            let _infallible = write!(page, "\n\n{text}");
+        }
+        if page.len() == before {
+            page.push_str("\nNot measured.\n");
+        }
+    }
+    page
+}
+
+/// Returns a table with a row for each run
+fn conditions(runs: &[Report]) -> Table {
+    let mut table = Table::new(["run", "command", "day", "machine", "build profile", "versions"]);
+    for (number, run) in (1..).zip(runs) {
+        let machine = &run.machine;
+        let time = Timestamp::from_second(machine.time.cast_signed()).unwrap_or_default();
+        table.row([
+            format!("{number}"),
+            format!("`{}`", run.command),
+            Offset::UTC.to_datetime(time).date().to_string(),
+            machine.to_string(),
+            machine.profile.clone(),
+            machine.versions.values().cloned().collect::<Vec<_>>().join(", "),
+        ]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use super::*;
+    use crate::names::tests::sample;
+    use crate::path::Way;
+    use crate::report::tests::report;
+
+    #[test]
+    fn page_is_current() {
+        for (name, text) in files(&read(&docs().join(RUNS)).unwrap()) {
+            assert!(
+                fs::read_to_string(docs().join(name)).unwrap() == text,
+                "docs/{name} differs from docs/{RUNS}; `cargo xtask bench --render` rewrites it"
+            );
+        }
+    }
+
+    #[test]
+    fn figures_of_readme_are_on_page() {
+        let readme = fs::read_to_string(docs().join("../README.md")).unwrap();
+        let section = readme
+            .split("\n## ")
+            .find_map(|text| text.strip_prefix("Speed\n"));
+        let mut figures = numbers(section.expect("the README has a section Speed"));
+        let page = numbers(&fs::read_to_string(docs().join("benchmarks.md")).unwrap());
+        figures.retain(|figure| !page.contains(figure));
+        assert!(
+            figures.is_empty(),
+            "docs/benchmarks.md lacks {figures:?} of the README"
+        );
+    }
+
+    #[test]
+    fn finds_numbers_except_ranges() {
+        let text = "7.55 (5.19–9.19) **0.53×** with 10,000 names, and 3.";
+        assert_eq!(numbers(text), ["7.55", "0.53", "10000", "3"]);
+    }
+
+    #[test]
+    fn run_replaces_only_its_parts_on_its_kernel() {
+        let paths = report(&[(Way::KernelVxlan, [4.0; 3])]);
+        let mut names = report(&[]);
+        names.names = vec![sample(0.1, 1000)];
+        let (mut both, mut guest) = (paths.clone(), paths.clone());
+        both.names = vec![sample(0.2, 2000)];
+        guest.machine.is_guest = true;
+
+        let mut runs = vec![both, guest.clone()];
+        add(&mut runs, names.clone());
+        assert_eq!(runs, [paths.clone(), names.clone(), guest.clone()]);
+        add(&mut runs, paths.clone());
+        assert_eq!(runs, [names, paths, guest]);
+    }
+
+    fn docs() -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs")
+    }
+
+    /// Returns the numbers of a text, without those of ranges, which would match many a figure by chance
+    fn numbers(text: &str) -> Vec<String> {
+        let words = text.split(|c: char| !c.is_ascii_digit() && !".,–".contains(c));
+        let words = words.map(|word| word.trim_matches(['.', ',']).replace(',', ""));
+        words
+            .filter(|word| !word.is_empty() && !word.contains('–'))
+            .collect()
+    }
+}
