@@ -165,7 +165,11 @@ struct Node {
 impl Node {
     /// Adds addresses in ascending order
     fn insert_all(&mut self, sorted: impl ExactSizeIterator<Item = Ipv4Addr>) {
+        let known = self.addresses.len();
         self.addresses.extend(sorted.map(|address| (address, 1)));
+        if self.addresses[known.saturating_sub(1)..].is_sorted_by(|a, b| a.0 < b.0) {
+            return;
+        }
         // A stable sort merges two sorted runs in one pass.
         self.addresses.sort_by_key(|(address, _)| *address);
         self.addresses.dedup_by(|again, first| {

@@ -7,6 +7,9 @@ use anyhow::{Result, bail};
 
 const POLL: Duration = Duration::from_millis(25);
 
+/// Limit of that interval, which grows with the wait: most checks start a program, and a measured time stays within 5 %
+const LONGEST_POLL: Duration = Duration::from_millis(150);
+
 /// Factor of all deadlines, for emulated CPUs, on which everything takes several times as long
 static SLOWNESS: LazyLock<u32> = LazyLock::new(|| {
     let value = std::env::var("WEAVE_LAB_SLOWNESS");
@@ -54,7 +57,7 @@ pub fn wait_for<T>(
         if late {
             bail!("not within {deadline:?}: {what}; instead: {state}");
         }
-        std::thread::sleep(scaled(POLL));
+        std::thread::sleep((begun.elapsed() / 20).clamp(scaled(POLL), scaled(LONGEST_POLL)));
     }
 }
 
