@@ -12,10 +12,10 @@ use crate::diagnose::diagnosis;
 use crate::judge::{iperf, ovs};
 use crate::namespace::sweep_dead;
 use crate::resolving;
+use crate::signals::clean_up_on_signals;
 use crate::site::{Site, on_one_network, ping_all_pairs};
 use crate::topology::{ETHERNET, Lab};
 use crate::weave::{Launch, describe, launch_mesh};
-use crate::signals::clean_up_on_signals;
 
 const STREAM: Duration = Duration::from_secs(3);
 

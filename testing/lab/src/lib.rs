@@ -27,6 +27,7 @@
 pub mod backend;
 mod cgroup;
 pub mod command;
+pub mod demo;
 pub mod diagnose;
 pub mod docker;
 pub mod download;

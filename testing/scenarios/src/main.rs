@@ -11,7 +11,6 @@ mod clock_jump;
 mod completion;
 mod cut;
 mod dashboard;
-mod demo;
 mod disk;
 mod docker;
 mod expose;
@@ -162,7 +161,7 @@ fn main() -> ExitCode {
             },
             report.as_deref(),
         ),
-        Command::Demo => demo::run(),
+        Command::Demo => lab::demo::run(),
         Command::Hold { name } => run::act(&name, backend, true),
         Command::Act { name } => run::act(&name, backend, false),
     };

@@ -7,9 +7,6 @@ use serde::Deserialize;
 
 use crate::command::{cargo, output, run};
 
-/// Programs used by the lab
-const PROGRAMS: [&str; 4] = ["weaved", "weavectl", "weave-docker", "weave-lab"];
-
 /// Packages of this workspace, its directory, and the one of cargo's output
 #[derive(Debug, Deserialize)]
 pub(crate) struct Workspace {
@@ -85,9 +82,18 @@ impl Profile {
     }
 }
 
-/// Builds the programs of the lab
-pub(crate) fn lab(profile: Profile) -> Result<()> {
-    programs(profile, &PROGRAMS)
+/// Builds the programs that the demo shows
+///
+/// The demo is an example: like a test, that selects the features of all development dependencies, so [`all`]
+/// continues from this build.
+pub(crate) fn demo() -> Result<()> {
+    run(cargo().args([
+        "build",
+        "--workspace",
+        "--bin=weaved",
+        "--bin=weavectl",
+        "--example=demo",
+    ]))
 }
 
 /// Builds all programs and tests of the workspace with the test profile

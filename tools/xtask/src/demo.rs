@@ -7,7 +7,7 @@ use anyhow::Result;
 use crate::build::{self, Profile, Workspace};
 use crate::command::{quoted, run};
 use crate::guest::{Guest, WHOLE_RUN};
-use crate::setup::setup;
+use crate::setup::setup_for_demo;
 use crate::stage::Stages;
 use crate::test::has_open_vswitch;
 
@@ -15,22 +15,19 @@ use crate::test::has_open_vswitch;
 pub(crate) fn demo() -> Result<()> {
     let workspace = Workspace::find()?;
     let mut stages = Stages::default();
-    stages.run("setup", setup)?;
-    stages.run("release build", || build::lab(Profile::Release))?;
-    let lab = workspace.program(Profile::Release, "weave-lab");
-    if has_open_vswitch() {
-        stages.run("three hosts on this kernel", || {
-            run(Command::new(&lab).arg("demo"))
-        })?;
-    } else {
+    stages.run("setup", setup_for_demo)?;
+    stages.run("build", build::demo)?;
+    let path = |name| quoted(&workspace.program(Profile::Dev, name).to_string_lossy());
+    let line = format!("WEAVE_BIN_DIR={} {}", path(""), path("examples/demo"));
+    if !has_open_vswitch() {
         stages.run("three hosts on a kernel with Open vSwitch", || {
-            Guest::new(WHOLE_RUN).run(&format!("{} demo", quoted(&lab.to_string_lossy())))
-        })?;
-        stages.run("three hosts on this kernel, which has no Open vSwitch", || {
-            run(Command::new(&lab).arg("demo"))
+            Guest::new(WHOLE_RUN).run(&line)
         })?;
     }
+    stages.run("three hosts on this kernel", || {
+        run(Command::new("sh").args(["-c", &line]))
+    })?;
     stages.summary();
-    println!("\nall checks passed");
+    println!("\nall checks passed; this build is not optimized: docs/benchmarks.md has the speed");
     Ok(())
 }

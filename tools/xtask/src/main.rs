@@ -1,9 +1,9 @@
 //! `cargo xtask`: build, test and setup commands of this project.
 //!
 //! ```text
-//!  demo ─┬─► setup ─► release build ─► three hosts, shown
-//!  test ─┘      └───► build ─► unit tests ─► scenarios: in a guest with Open vSwitch,
-//!  lint                                       and on this machine's own kernel
+//!  demo ───► setup ─► build ─► three hosts, shown
+//!  test ───► setup ─► rest of that build ─► unit tests ─► scenarios: in a guest with Open vSwitch,
+//!  lint                                                   and on this machine's own kernel
 //!  docs ───► weave-book ─► website in target/book
 //!  package ─► static programs ─► .deb, .rpm, tarball, container image
 //!  vagrant ─► package ─► virtual machines with Debian's own kernel
@@ -28,6 +28,7 @@ mod demo;
 mod docs;
 mod fuzz;
 mod guest;
+mod installed;
 mod language;
 mod lint;
 mod newest;
@@ -67,8 +68,8 @@ enum Task {
         /// Run only scenarios whose names contain one of these, and no unit tests
         #[arg(value_name = "SCENARIO")]
         scenarios: Vec<String>,
-        /// Include slow scenarios, those about the datapath on the kernels of releases, and a minute of each fuzz
-        /// target
+        /// Include slow scenarios, those about the datapath on the kernels of releases, --installed, and a minute of
+        /// each fuzz target
         #[arg(long, conflicts_with = "scenarios")]
         all: bool,
         /// Run scenarios in a virtual machine with the kernel of this release, by default those about the datapath
@@ -77,6 +78,9 @@ enum Task {
         /// Run scenarios only with this back end; default: with both
         #[arg(long)]
         backend: Option<Backend>,
+        /// Run the main job with the programs that `cargo install` makes of the last commit
+        #[arg(long, exclusive = true)]
+        installed: bool,
     },
     /// Measure every path between two hosts, compared with the kernel's own VXLAN
     Bench(bench::Args),
@@ -122,11 +126,13 @@ Examples:
 fn main() -> ExitCode {
     let done = match Args::parse().task {
         Task::Demo => demo::demo(),
+        Task::Test { installed: true, .. } => installed::test(),
         Task::Test {
             scenarios,
             all,
             kernel_of: None,
             backend,
+            ..
         } => test::test(&scenarios, all, Backend::selected(backend)),
         Task::Test {
             scenarios,

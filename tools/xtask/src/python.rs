@@ -40,8 +40,8 @@ pub(crate) fn docker_py() -> Result<()> {
     })
 }
 
-/// Downloads into `target/NAME/root` by the lists in `testing/scenarios/NAME`, unless that exists; prints the reason if it is
-/// not available
+/// Downloads into `target/NAME/root` by the lists in `testing/scenarios/NAME`, unless that exists; prints the reason
+/// if it is not available
 fn provide(name: &str, fetch: impl FnOnce(&Path, &Path) -> Result<()>) -> Result<()> {
     let workspace = Workspace::find()?;
     let directory = workspace.directory(name)?;

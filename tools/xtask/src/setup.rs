@@ -27,22 +27,26 @@ const NEEDED: &[Needed] = &[
     ),
     ("ip", "iproute2", "creates hosts: namespaces, links, addresses"),
     ("modprobe", "kmod", "loads Open vSwitch in the guest"),
-    ("iptables-legacy", "iptables", "blocks traffic between hosts"),
     ("nft", "nftables", "masquerades, and lists packet filter rules"),
-    ("dig", "bind9-dnsutils", "sends DNS queries"),
-    ("dnsmasq", "dnsmasq-base", "serves external names"),
     ("ping", "iputils-ping", "measures packet loss"),
     ("iperf3", "iperf3", "measures throughput"),
     ("ethtool", "ethtool", "shows a device's offloads"),
+    ("setpriv", "util-linux", "ends programs together with the lab"),
+    ("mount", "mount", "the guest's file systems"),
+];
+
+/// Requirements of all commands but the demo
+const NEEDED_FOR_TESTS: &[Needed] = &[
+    ("iptables-legacy", "iptables", "blocks traffic between hosts"),
+    ("dig", "bind9-dnsutils", "sends DNS queries"),
+    ("dnsmasq", "dnsmasq-base", "serves external names"),
     ("tcpdump", "tcpdump", "captures packets"),
     ("tshark", "tshark", "decodes VXLAN"),
-    ("setpriv", "util-linux", "ends programs together with the lab"),
     (
         "systemctl",
         "systemd",
         "runs weaved's unit on a host of the lab, and checks its security",
     ),
-    ("mount", "mount", "the guest's file systems"),
     ("dockerd", "docker.io", "runs containers on hosts of the lab"),
     // A separate package since Debian 13.
     ("docker", "docker-cli", "asks it to"),
@@ -78,6 +82,12 @@ pub(crate) const NEEDED_FOR_RELEASES: &[Needed] = &[(
 /// Installs missing requirements, and lists them with their purpose
 pub(crate) fn setup() -> Result<()> {
     setup_with(&[])
+}
+
+/// Installs only what the demo runs
+pub(crate) fn setup_for_demo() -> Result<()> {
+    ensure_root("this command creates network namespaces")?;
+    get(NEEDED.iter())
 }
 
 /// Also installs the requirements of these tests, if available; all tests by default
@@ -116,7 +126,7 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
 /// Also installs additional requirements
 pub(crate) fn setup_with(more: &[Needed]) -> Result<()> {
     ensure_root("this command creates network namespaces")?;
-    get(NEEDED.iter().chain(more))
+    get(NEEDED.iter().chain(NEEDED_FOR_TESTS).chain(more))
 }
 
 /// Installs only these requirements

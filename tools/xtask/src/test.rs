@@ -10,8 +10,9 @@ use crate::build::{self, Profile, Workspace};
 use crate::command::{cargo, is_installed, quoted, run, run_labeled};
 use crate::fuzz;
 use crate::guest::{Guest, KernelOf, WHOLE_RUN};
+use crate::installed;
 use crate::report::Reports;
-use crate::setup::setup_for_tests;
+use crate::setup::{setup, setup_for_tests};
 use crate::skips;
 use crate::stage::Stages;
 use crate::threads;
@@ -40,10 +41,15 @@ impl Backend {
 pub(crate) fn test(filters: &[String], all: bool, backends: &[Backend]) -> Result<()> {
     let workspace = Workspace::find()?;
     let mut stages = Stages::default();
-    stages.run("setup", || setup_for_tests(filters, all))?;
-    stages.run("build", || match filters {
-        [] => build::all(),
-        [_, ..] => build::all_programs(),
+    stages.run("setup", setup)?;
+    // One waits for the network, the other for the CPUs.
+    let prepare = |number| match (number, filters) {
+        (1, _) => setup_for_tests(filters, all),
+        (_, []) => build::all(),
+        (_, [_, ..]) => build::all_programs(),
+    };
+    stages.run("downloads and build", || {
+        threads::run(2, prepare).into_iter().collect::<Result<()>>()
     })?;
     if filters.is_empty() {
         stages.run("unit tests", unit_tests)?;
@@ -60,6 +66,7 @@ pub(crate) fn test(filters: &[String], all: bool, backends: &[Backend]) -> Resul
     }
     scenarios(&mut stages, &workspace, filters, all, backends)?;
     if all {
+        stages.run("programs of cargo install", installed::test)?;
         stages.run("a network of a thousand simulated hosts", thousand_hosts)?;
         stages.run("a minute of each fuzz target", fuzz::a_minute_of_each)?;
     }
@@ -216,7 +223,7 @@ impl Runs {
 const GUESTS: usize = 2;
 
 /// Number of parallel runs on this machine: most scenarios spend most of their time waiting
-const RUNS: usize = 3;
+const RUNS: usize = 6;
 
 /// Returns true if this machine's own kernel has Open vSwitch, already loaded
 pub(crate) fn has_open_vswitch() -> bool {

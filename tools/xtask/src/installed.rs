@@ -1,0 +1,31 @@
+//! Test of the installation from source, as docs/install.md describes it.
+
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::build::{self, Profile, Workspace};
+use crate::command::{cargo, run};
+use crate::setup::setup;
+
+/// The main job: containers of several hosts on the kernel's path, and with Docker
+const SCENARIOS: [&str; 2] = ["--filter=kernel-path", "--filter=docker-first-steps"];
+
+/// Installs the last commit outside the checkout, and runs hosts with these programs
+pub(crate) fn test() -> Result<()> {
+    let workspace = Workspace::find()?;
+    setup()?;
+    build::all_programs()?;
+    let root = tempfile::tempdir()?;
+    run(cargo()
+        .current_dir(root.path())
+        .args(["install", "--locked", "--root=.", "--git"])
+        .arg(format!("file://{}", workspace.root.display()))
+        .args(["daemon", "ctl", "docker-agent", "--target-dir"])
+        .arg(workspace.directory("installed")?))?;
+    run(Command::new(workspace.program(Profile::Dev, "weave-lab"))
+        .current_dir(root.path())
+        .env("WEAVE_BIN_DIR", root.path().join("bin"))
+        .arg("run")
+        .args(SCENARIOS))
+}
