@@ -3,18 +3,21 @@
 //! A client has some seconds for its request; then the connection is closed, so that idle clients occupy no resources.
 
 use std::any::TypeId;
+use std::fmt::Display;
 use std::os::fd::AsFd as _;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::{ApiError, ErrorKind, REQUEST_LIMIT, Route, routes};
 use axum::Router;
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{RawQuery, State};
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
 use control::MeshRequest;
+use futures_util::future::{BoxFuture, FutureExt as _};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulShutdown;
@@ -149,74 +152,96 @@ fn router(app: App) -> Router {
         .with_state(app)
 }
 
+/// Parses the input of a request, and returns the work that yields its response
+type Start = Arc<dyn Fn(App, &[u8]) -> Result<BoxFuture<'static, Response>, ApiError> + Send + Sync>;
+
 /// Adds a route of the API, with its declared types
-fn route<Request, Reply, Handler, Handling>(
+///
+/// Only parsing and the reply are generic: the rest would be compiled, and be resident, once for each route.
+fn route<Request, Reply, Handling>(
     router: Router<App>,
     route: &'static Route<Request, Reply>,
-    handler: Handler,
+    handler: fn(App, Request) -> Handling,
 ) -> Router<App>
 where
-    Request: DeserializeOwned + Send + 'static,
-    Reply: Serialize + Send + 'static,
-    Handler: Fn(App, Request) -> Handling + Clone + Send + Sync + 'static,
+    Request: DeserializeOwned + 'static,
+    Reply: Serialize,
     Handling: Future<Output = Result<Reply, ApiError>> + Send + 'static,
 {
-    let Ok(method) = MethodFilter::try_from(route.method.clone()) else {
+    let in_query = route.method == Method::GET && TypeId::of::<Request>() != TypeId::of::<()>();
+    let start: Start = Arc::new(move |app, input| {
+        let request = if in_query {
+            serde_urlencoded::from_bytes(input)
+                .map_err(|error| bad("a parameter of the request is invalid", &error))
+        } else {
+            serde_json::from_slice(input).map_err(|error| bad("the request is invalid", &error))
+        };
+        let response = handler(app, request?).map(|result| match result {
+            Ok(reply) => json(StatusCode::OK, &reply),
+            Err(error) => failure(&error),
+        });
+        Ok(response.boxed())
+    });
+    add(router, &route.method, route.path, in_query, start)
+}
+
+fn add(
+    router: Router<App>,
+    method: &Method,
+    path: &'static str,
+    in_query: bool,
+    start: Start,
+) -> Router<App> {
+    let Ok(filter) = MethodFilter::try_from(method.clone()) else {
         return router;
     };
-    let only_reads = route.method == Method::GET || route.path == routes::LOOKUP.path;
-    let handle = move |State(app): State<App>, RawQuery(query): RawQuery, body: Body| async move {
+    let only_reads = method == Method::GET || path == routes::LOOKUP.path;
+    let respond = async move |app: App, query: Option<String>, body: Body| {
         if !only_reads && !client_disconnect::is_privileged() {
-            return failure(&ApiError::new(
+            return Err(ApiError::new(
                 ErrorKind::Forbidden,
                 "only root may change the network; members of the group weave may read its state",
             ));
         }
-        let has_parameters = route.method == Method::GET && TypeId::of::<Request>() != TypeId::of::<()>();
-        let request = if has_parameters {
-            parse_query(&query.unwrap_or_default())
+        let input = if in_query {
+            query.unwrap_or_default().into()
         } else {
-            read_request(body).await
+            read_body(body).await?
         };
-        let request = match request {
-            Ok(request) => request,
-            Err(error) => return failure(&error),
-        };
+        let latencies = app.latencies.clone();
+        let work = start(app, &input)?;
         // A separate task completes each change, although this future is dropped when the client disconnects. The
         // handler detects that, and ends its waits.
         let (client, _on_drop) = Client::of_connection();
-        let (begun, latencies) = (Instant::now(), app.latencies.clone());
-        let result = tokio::spawn(client.serve(handler(app, request))).await;
-        latencies.requests.observe(route.path, begun.elapsed());
-        match result {
-            Ok(Ok(reply)) => json(StatusCode::OK, &reply),
-            Ok(Err(error)) => failure(&error),
-            Err(error) => failure(&ApiError::new(ErrorKind::Internal, error.to_string())),
-        }
+        let begun = Instant::now();
+        let result = tokio::spawn(client.serve(work)).await;
+        latencies.requests.observe(path, begun.elapsed());
+        result.map_err(|error| ApiError::new(ErrorKind::Internal, error.to_string()))
     };
-    router.route(route.path, on(method, handle))
+    let handle = move |State(app), RawQuery(query), body| async move {
+        respond(app, query, body)
+            .await
+            .unwrap_or_else(|error| failure(&error))
+    };
+    router.route(path, on(filter, handle))
 }
 
-fn parse_query<Request: DeserializeOwned>(query: &str) -> Result<Request, ApiError> {
-    serde_urlencoded::from_str(query).map_err(|error| {
-        ApiError::new(
-            ErrorKind::BadInput,
-            format!("a parameter of the request is invalid: {error}"),
-        )
-    })
-}
-
-async fn read_request<Request: DeserializeOwned>(body: Body) -> Result<Request, ApiError> {
-    let bad = |text: String| ApiError::new(ErrorKind::BadInput, text);
+async fn read_body(body: Body) -> Result<Bytes, ApiError> {
     let bytes = tokio::time::timeout(REQUEST_TIMEOUT, to_bytes(body, REQUEST_LIMIT))
         .await
         .map_err(|_elapsed| {
             let limit = REQUEST_TIMEOUT.as_secs();
-            bad(format!("the request did not arrive within {limit} s"))
+            ApiError::new(
+                ErrorKind::BadInput,
+                format!("the request did not arrive within {limit} s"),
+            )
         })?
-        .map_err(|error| bad(format!("the request cannot be read or is too large: {error}")))?;
-    let bytes: &[u8] = if bytes.is_empty() { b"null" } else { &bytes };
-    serde_json::from_slice(bytes).map_err(|error| bad(format!("the request is invalid: {error}")))
+        .map_err(|error| bad("the request cannot be read or is too large", &error))?;
+    Ok(if bytes.is_empty() { "null".into() } else { bytes })
+}
+
+fn bad(what: &str, cause: &dyn Display) -> ApiError {
+    ApiError::new(ErrorKind::BadInput, format!("{what}: {cause}"))
 }
 
 fn failure(error: &ApiError) -> Response {
