@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use clap::ValueEnum;
 use clap::builder::PossibleValuesParser;
 
-use crate::build::{Profile, Workspace};
+use crate::build::{self, Workspace};
 use crate::command::{cargo, is_installed, quoted, run};
 use crate::guest::Guest;
 use crate::package;
@@ -184,8 +184,8 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
 fn build_driver(workspace: &Workspace) -> Result<PathBuf> {
     let settings = ["opt-level=2", "debug-assertions=false", "overflow-checks=false"];
     let settings = settings.map(|setting| format!("--config=profile.dev.package.benches.{setting}"));
-    run(cargo().args(["build", "--bin", BENCH]).args(settings))?;
-    Ok(workspace.program(Profile::Dev, BENCH))
+    run(build::programs(&["--bin", BENCH]).args(settings))?;
+    Ok(workspace.program(BENCH))
 }
 
 /// weave-bench, with the directories of the programs that it measures and of its results

@@ -1,6 +1,7 @@
 //! Builds of this workspace, and their output directories.
 
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
@@ -39,9 +40,9 @@ impl Workspace {
         Ok(&daemon.version)
     }
 
-    /// Returns the path of a program built with this profile
-    pub(crate) fn program(&self, profile: Profile, name: &str) -> PathBuf {
-        self.target.join(profile.directory()).join(name)
+    /// Returns the path of a program of the development build
+    pub(crate) fn program(&self, name: &str) -> PathBuf {
+        self.target.join("debug").join(name)
     }
 
     /// Creates a directory for files of one run
@@ -57,68 +58,26 @@ impl Workspace {
     }
 }
 
-/// A cargo profile
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Profile {
-    /// For tests: with overflow checks, and mostly built for the unit tests anyway
-    Dev,
-    /// For measurements and the demo
-    Release,
-}
-
-impl Profile {
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Dev => "dev",
-            Self::Release => "release",
-        }
-    }
-
-    const fn directory(self) -> &'static str {
-        match self {
-            Self::Dev => "debug",
-            Self::Release => "release",
-        }
-    }
-}
-
-/// Builds the programs that the demo shows
+/// Returns the command that builds these programs, or with `--bins` all, as the tests need them
 ///
-/// The demo is an example: like a test, that selects the features of all development dependencies, so [`all`]
-/// continues from this build.
-pub(crate) fn demo() -> Result<()> {
-    run(cargo().args([
-        "build",
-        "--workspace",
-        "--bin=weaved",
-        "--bin=weavectl",
-        "--example=demo",
-    ]))
-}
-
-/// Builds all programs and tests of the workspace with the test profile
-///
-/// A single run of cargo: separate runs would select other features of shared crates, and rebuild those.
-pub(crate) fn all() -> Result<()> {
-    run(cargo().args(["build", "--workspace", "--bins", "--tests"]))
-}
-
-/// Builds all programs of the workspace with the test profile
-///
-/// One small test is built with them: its development dependencies select the same features of shared crates as
-/// [`all`], so that neither build makes the other one start again.
-pub(crate) fn all_programs() -> Result<()> {
-    run(cargo().args(["build", "--workspace", "--bins", "--test=kernel"]))
-}
-
-/// Builds these programs
-pub(crate) fn programs(profile: Profile, programs: &[&str]) -> Result<()> {
+/// The demo is an example: like a test, it selects the features of all development dependencies. With other features
+/// of shared crates, this build and [`all`] would each start from the beginning.
+pub(crate) fn programs(selection: &[&str]) -> Command {
     let mut command = cargo();
-    command.args(["build", "--profile", profile.name()]);
-    for program in programs {
-        command.args(["--bin", program]);
-    }
-    run(&mut command)
+    command
+        .args(["build", "--workspace", "--example=demo"])
+        .args(selection);
+    command
+}
+
+/// Builds all programs of the workspace
+pub(crate) fn all_programs() -> Result<()> {
+    run(&mut programs(&["--bins"]))
+}
+
+/// Builds all programs and tests of the workspace
+pub(crate) fn all() -> Result<()> {
+    run(&mut programs(&["--bins", "--tests"]))
 }
 
 /// Builds the test with this name, and returns its program

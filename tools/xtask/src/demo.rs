@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::build::{self, Profile, Workspace};
+use crate::build::{self, Workspace};
 use crate::command::{quoted, run};
 use crate::guest::{Guest, WHOLE_RUN};
 use crate::setup::setup_for_demo;
@@ -16,8 +16,10 @@ pub(crate) fn demo() -> Result<()> {
     let workspace = Workspace::find()?;
     let mut stages = Stages::default();
     stages.run("setup", setup_for_demo)?;
-    stages.run("build", build::demo)?;
-    let path = |name| quoted(&workspace.program(Profile::Dev, name).to_string_lossy());
+    stages.run("build", || {
+        run(&mut build::programs(&["--bin=weaved", "--bin=weavectl"]))
+    })?;
+    let path = |name| quoted(&workspace.program(name).to_string_lossy());
     let line = format!("WEAVE_BIN_DIR={} {}", path(""), path("examples/demo"));
     if !has_open_vswitch() {
         stages.run("three hosts on a kernel with Open vSwitch", || {

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::build::{self, Profile, Workspace};
+use crate::build::{self, Workspace};
 use crate::command::{cargo, run};
 use crate::setup::setup;
 
@@ -23,7 +23,7 @@ pub(crate) fn test() -> Result<()> {
         .arg(format!("file://{}", workspace.root.display()))
         .args(["daemon", "ctl", "docker-agent", "--target-dir"])
         .arg(workspace.directory("installed")?))?;
-    run(Command::new(workspace.program(Profile::Dev, "weave-lab"))
+    run(Command::new(workspace.program("weave-lab"))
         .current_dir(root.path())
         .env("WEAVE_BIN_DIR", root.path().join("bin"))
         .arg("run")

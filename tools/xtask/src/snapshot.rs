@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::Result;
 use releases::Release;
 
-use crate::build::{self, Profile, Workspace};
+use crate::build::{self, Workspace};
 use crate::command::{quoted, run};
 use crate::guest::{Guest, WHOLE_RUN};
 use crate::test::has_open_vswitch;
@@ -17,7 +17,7 @@ pub(crate) fn snapshot(version: &str) -> Result<()> {
     setup::setup()?;
     previous::programs(release)?;
     build::all_programs()?;
-    let lab = Workspace::find()?.program(Profile::Dev, "weave-lab");
+    let lab = Workspace::find()?.program("weave-lab");
     let lab = quoted(&lab.to_string_lossy());
     let line = |backend| format!("WEAVE_RELEASE={version} {lab} act snapshot --backend={backend}");
     let here = |line: String| run(Command::new("sh").args(["-c", &line]));

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::Result;
 use clap::ValueEnum;
 
-use crate::build::{self, Profile, Workspace};
+use crate::build::{self, Workspace};
 use crate::command::{cargo, is_installed, quoted, run, run_labeled};
 use crate::fuzz;
 use crate::guest::{Guest, KernelOf, WHOLE_RUN};
@@ -153,7 +153,7 @@ struct Runs {
 impl Runs {
     fn create(workspace: &Workspace) -> Result<Self> {
         Ok(Self {
-            lab: workspace.program(Profile::Dev, "weave-lab"),
+            lab: workspace.program("weave-lab"),
             reports: Reports::create(workspace)?,
         })
     }

@@ -103,7 +103,8 @@ pub(crate) fn static_programs(workspace: &Workspace) -> Result<PathBuf> {
     );
     let mut command = cargo();
     command.args(["build", "--profile=dist", "--locked", "--target", &target]);
-    command.args(["--bin=weaved", "--bin=weavectl", "--bin=weave-docker"]);
+    // By packages: the whole workspace would select the features that only tests need.
+    command.args(["--package=daemon", "--package=ctl", "--package=docker-agent"]);
     run(command.env("RUSTFLAGS", flags))?;
     Ok(workspace.directory(&target)?.join("dist"))
 }
