@@ -110,6 +110,13 @@ impl Namespace {
         serde_json::from_str(if text.trim().is_empty() { "[]" } else { &text }).context("ip -j is not JSON")
     }
 
+    /// Returns the MAC address of a device
+    pub fn mac(&self, device: &str) -> Result<String> {
+        let links = self.ip_json(&["link", "show", "dev", device])?;
+        let mac = links[0]["address"].as_str().map(str::to_owned);
+        mac.with_context(|| format!("{device} has no address"))
+    }
+
     /// Returns the names of the devices
     pub fn devices(&self) -> Result<BTreeSet<String>> {
         let links = self.ip_json(&["link", "show"])?;

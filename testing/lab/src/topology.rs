@@ -370,6 +370,11 @@ impl Container {
         &self.0.namespace
     }
 
+    /// Returns the MAC address of the interface created by weaved
+    pub fn mac(&self) -> Result<String> {
+        self.namespace().mac(Self::INTERFACE)
+    }
+
     /// Returns the id of the process
     pub fn pid(&self) -> u32 {
         self.0.pid

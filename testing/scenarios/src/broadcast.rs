@@ -80,7 +80,7 @@ impl Station {
             host: host.clone(),
             container: container.clone(),
             address,
-            mac: mac(container.namespace())?,
+            mac: container.mac()?,
         })
     }
 
@@ -247,14 +247,6 @@ fn knows(from: &Station, to: &Station, address: IpAddr) -> Result<()> {
         to.mac
     );
     Ok(())
-}
-
-fn mac(namespace: &Namespace) -> Result<String> {
-    let links = namespace.ip_json(&["link", "show", "dev", Container::INTERFACE])?;
-    Ok(links[0]["address"]
-        .as_str()
-        .context("no Ethernet address")?
-        .to_owned())
 }
 
 fn link_local(namespace: &Namespace) -> Result<Ipv6Addr> {

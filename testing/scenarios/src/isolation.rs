@@ -276,15 +276,5 @@ fn by_an_address(from: &Party, to: &Party) -> Result<()> {
 }
 
 fn mac(container: &Container) -> Result<[u8; 6]> {
-    let links = container
-        .namespace()
-        .ip_json(&["link", "show", "dev", INTERFACE])?;
-    let text = links[0]["address"]
-        .as_str()
-        .context("an interface without an address")?;
-    let octets: Result<Vec<u8>, _> = text
-        .split(':')
-        .map(|octet| u8::from_str_radix(octet, 16))
-        .collect();
-    <[u8; 6]>::try_from(octets?).map_err(|octets| anyhow::anyhow!("invalid address {octets:?}"))
+    Ok(container.mac()?.parse::<model::Mac>()?.octets())
 }

@@ -8,10 +8,9 @@ use lab::command::Background;
 use lab::requirement::Kernel;
 use lab::site::on_one_network;
 use lab::topology::{Container, ETHERNET, Host, Lab};
-use lab::wait::{Look, wait_for};
 use lab::weave::{Launch, MEETING, usual_path};
 
-use super::{only, ping};
+use super::{only, ping, wait_state};
 use crate::scenario::{LIMIT, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -50,7 +49,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     // The observer starts the vote, but has none itself.
     let mut asking = ask(observer, &sites[1].container)?;
     for host in [elector, observer] {
-        wait_state(host, IpamState::AwaitingConsensus)?;
+        wait_state(host, IpamState::AwaitingConsensus, MEETING)?;
     }
     ensure!(observer.ipam()?.pending.len() == 1, "{:?}", observer.ipam()?);
     by_hand_nothing_waits(lab, elector, &mut asking)?;
@@ -72,17 +71,6 @@ fn act(lab: &mut Lab) -> Result<()> {
 /// Requests any address of the range in the background
 fn ask(host: &Host, container: &Container) -> Result<Background> {
     host.weavectl_beside(&["attach", container.namespace().name()])
-}
-
-fn wait_state(host: &Host, wanted: IpamState) -> Result<()> {
-    wait_for(&format!("{host}: {wanted}"), MEETING, || {
-        let status = host.ipam()?;
-        Ok(match status.state == wanted {
-            true => Look::Done(()),
-            false => Look::NotYet(format!("{status:?}")),
-        })
-    })?;
-    Ok(())
 }
 
 /// Addresses outside the range, and all releases, need no vote

@@ -5,13 +5,14 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use api::IpamState;
 use lab::requirement::Kernel;
 use lab::site::on_one_network;
 use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, launch_mesh, usual_path};
 
-use super::{attach_all, only, share, wait_agreed, wait_ready};
+use super::{AGREED, attach_all, only, share, wait_agreed, wait_state};
 use crate::scenario::{LIMIT, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -112,7 +113,7 @@ fn leaves_and_returns(host: &Host, other: &Host, container: &Container) -> Resul
         begun.elapsed()
     );
     host.wait_path(other, usual_path(), MEETING)?;
-    wait_ready(host)?;
+    wait_state(host, IpamState::Ready, AGREED)?;
     wait_agreed(&[host, other])?;
     Ok(address)
 }

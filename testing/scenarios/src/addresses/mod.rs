@@ -102,13 +102,13 @@ pub(super) fn ping(from: &Container, to: Ipv4Addr) -> Result<()> {
     pings.with_context(|| format!("{from} pings {to}")).map(drop)
 }
 
-/// Waits until a host can allocate addresses
-fn wait_ready(host: &Host) -> Result<()> {
-    wait_for(&format!("{host} allocates addresses"), AGREED, || {
+/// Waits until the allocator of a host is in this state
+fn wait_state(host: &Host, wanted: IpamState, deadline: Duration) -> Result<()> {
+    wait_for(&format!("{host}: {wanted}"), deadline, || {
         let status = host.ipam()?;
-        Ok(match status.state == IpamState::Ready {
+        Ok(match status.state == wanted {
             true => Look::Done(()),
-            false => Look::NotYet(format!("{} {:?}", status.state, status.why)),
+            false => Look::NotYet(format!("{status:?}")),
         })
     })?;
     Ok(())

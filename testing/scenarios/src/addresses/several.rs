@@ -120,10 +120,7 @@ fn told_alike(
         printed.iter().map(String::as_str).collect::<BTreeSet<_>>() == kernel,
         "attach printed {printed:?}, the kernel has {inside:?}"
     );
-    let link = container
-        .namespace()
-        .ip_json(&["link", "show", Container::INTERFACE])?;
-    let mac = link[0]["address"].as_str().unwrap_or_default().to_owned();
+    let mac = container.mac()?;
     let name = container.namespace().name();
     let line = host.weavectl(&["ps", "--weave-net", name])?.ok()?;
     let words: Vec<&str> = line.split_whitespace().collect();

@@ -12,7 +12,6 @@ use lab::weave::{MEETING, VXLAN_PORT};
 use model::PathKind::Fastdp;
 use model::Vni;
 
-use super::steering::mac;
 use super::underlay::Underlay;
 use crate::faults::reports::sh;
 
@@ -39,7 +38,7 @@ fn guarded(lab: &mut Lab, version: u8) -> Result<()> {
          ip address add {} dev vx; ip neighbor add {} lladdr {} dev vx",
         stranger.cidr(),
         near.address,
-        mac(near)?
+        near.container.mac()?
     );
     sh(stranger.host.namespace(), &tunnel)?;
     let _sending = Ping::to(near.address)

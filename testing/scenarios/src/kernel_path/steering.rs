@@ -26,7 +26,7 @@ pub(super) fn join(lab: &mut Lab) -> Result<()> {
         let entry = format!(
             "ip neighbor add {} lladdr {} dev {}",
             to.address,
-            mac(to)?,
+            to.container.mac()?,
             Container::INTERFACE
         );
         sh(from.container.namespace(), &entry)?;
@@ -50,7 +50,7 @@ fn one_side_stays_on_the_sleeve(near: &Site, far: &Site) -> Result<()> {
     witness.follows(&near.host, Sleeve)?;
     let first = verdict(&near.host)?;
     ensure!(first.contains("no kernel path"), "{first}");
-    let entry = format!("{} dev weave-sleeve master", mac(far)?);
+    let entry = format!("{} dev weave-sleeve master", far.container.mac()?);
     sh(
         near.host.namespace(),
         &format!("bridge fdb replace {entry} static sticky"),
@@ -91,13 +91,4 @@ fn sent_to_tap(site: &Site) -> Result<u64> {
     links[0]["stats64"]["tx"]["packets"]
         .as_u64()
         .context("no counter")
-}
-
-/// Returns the MAC address of a site's container
-pub(super) fn mac(site: &Site) -> Result<String> {
-    let links = site
-        .container
-        .namespace()
-        .ip_json(&["link", "show", Container::INTERFACE])?;
-    Ok(links[0]["address"].as_str().context("no address")?.to_owned())
 }

@@ -201,17 +201,12 @@ fn is_listed(same: &Same<'_>, servers: &[Ipv4Addr]) -> Result<()> {
     let [host1, ..] = same.hosts;
     let (container, address) = &same.containers[0];
     let name = container.namespace().name();
-    let mac = |namespace: &lab::namespace::Namespace, device: &str| -> Result<String> {
-        let links = namespace.ip_json(&["link", "show", "dev", device])?;
-        let mac = links[0]["address"].as_str();
-        mac.map(str::to_owned).context("a device without an address")
-    };
     let of_the_host = format!(
         "weave:expose {} {}/12",
-        mac(host1.namespace(), "weave")?,
+        host1.namespace().mac("weave")?,
         servers[0]
     );
-    let inside = mac(container.namespace(), Container::INTERFACE)?;
+    let inside = container.mac()?;
     let of_the_container = format!("{name} {inside} {address}/12");
     let words = |text: String| -> Vec<String> {
         let lines = text
