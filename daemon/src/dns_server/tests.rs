@@ -15,203 +15,72 @@ mod limits;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dig_reads_responses() {
-    struct Case {
-        query_args: &'static str,
-        status: &'static str,
-        flags: &'static str,
-        answer: &'static str,
-    }
     let server = Running::start(zone(), Upstreams::Given(vec![]));
-    for Case {
-        query_args,
-        status,
-        flags,
-        answer,
-    } in [
-        Case {
-            query_args: "c1.weave.local A",
-            status: "NOERROR",
-            flags: "qr aa rd ra",
-            answer: "c1.weave.local. 1 IN A 10.32.0.1",
-        },
-        Case {
-            query_args: "C1.Weave.LOCAL A",
-            status: "NOERROR",
-            flags: "qr aa rd ra",
-            answer: "C1.Weave.LOCAL. 1 IN A 10.32.0.1",
-        },
-        Case {
-            query_args: "c1.weave.local ANY",
-            status: "NOERROR",
-            flags: "qr aa rd ra",
-            answer: "c1.weave.local. 1 IN A 10.32.0.1",
-        },
-        Case {
-            query_args: "c1. A",
-            status: "NOERROR",
-            flags: "qr aa rd ra",
-            answer: "c1. 1 IN A 10.32.0.1",
-        },
-        Case {
-            query_args: "-x 10.32.0.1",
-            status: "NOERROR",
-            flags: "qr aa rd ra",
-            answer: "1.0.32.10.in-addr.arpa. 1 IN PTR C1.weave.local.",
-        },
-        Case {
-            query_args: "weave.local NS",
-            status: "NOERROR",
-            flags: "qr aa rd ra",
-            answer: "weave.local. 1 IN NS weave.local.",
-        },
-        Case {
-            query_args: "c1.weave.local AAAA",
-            status: "NOERROR",
-            flags: "qr aa rd ra",
-            answer: SOA,
-        },
-        Case {
-            query_args: "c1.weave.local MX",
-            status: "NOERROR",
-            flags: "qr aa rd ra",
-            answer: SOA,
-        },
-        Case {
-            query_args: "b.weave.local A",
-            status: "NOERROR",
-            flags: "qr aa rd ra",
-            answer: SOA,
-        },
-        Case {
-            query_args: "none.weave.local A",
-            status: "NXDOMAIN",
-            flags: "qr aa rd ra",
-            answer: SOA,
-        },
-        Case {
-            query_args: "none. A",
-            status: "NXDOMAIN",
-            flags: "qr aa rd ra",
-            answer: "",
-        },
-        Case {
-            query_args: "-x 10.32.9.9",
-            status: "NXDOMAIN",
-            flags: "qr aa rd ra",
-            answer: "32.10.in-addr.arpa. 1 IN SOA weave.local.",
-        },
-        Case {
-            query_args: "c1.weave.local A -c CH",
-            status: "REFUSED",
-            flags: "qr aa rd ra",
-            answer: "",
-        },
-        Case {
-            query_args: "c1.weave.local A +edns=1 +noednsneg",
-            status: "BADVERS",
-            flags: "qr aa rd ra",
-            answer: "",
-        },
-        Case {
-            query_args: "c1.weave.local A +opcode=4",
-            status: "NOTIMP",
-            flags: "qr rd",
-            answer: "",
-        },
-        Case {
-            query_args: "www.example.com A",
-            status: "SERVFAIL",
-            flags: "qr rd ra",
-            answer: "",
-        },
+    for (query_args, status, answer) in [
+        ("c1.weave.local A", "NOERROR", "c1.weave.local. 1 IN A 10.32.0.1"),
+        ("C1.Weave.LOCAL A", "NOERROR", "C1.Weave.LOCAL. 1 IN A 10.32.0.1"),
+        (
+            "c1.weave.local ANY",
+            "NOERROR",
+            "c1.weave.local. 1 IN A 10.32.0.1",
+        ),
+        ("c1. A", "NOERROR", "c1. 1 IN A 10.32.0.1"),
+        (
+            "-x 10.32.0.1",
+            "NOERROR",
+            "1.0.32.10.in-addr.arpa. 1 IN PTR C1.weave.local.",
+        ),
+        ("weave.local NS", "NOERROR", "weave.local. 1 IN NS weave.local."),
+        ("c1.weave.local AAAA", "NOERROR", SOA),
+        ("c1.weave.local MX", "NOERROR", SOA),
+        ("b.weave.local A", "NOERROR", SOA),
+        ("none.weave.local A", "NXDOMAIN", SOA),
+        ("none. A", "NXDOMAIN", ""),
+        (
+            "-x 10.32.9.9",
+            "NXDOMAIN",
+            "32.10.in-addr.arpa. 1 IN SOA weave.local.",
+        ),
+        ("c1.weave.local -c CH -t A", "REFUSED", ""),
+        ("c1.weave.local A +edns=1 +noednsneg", "BADVERS", ""),
     ] {
-        for transport in ["", " +tcp"] {
-            let dug = server
-                .dig(&format!(
-                    "{}{transport}",
-                    query_args.replace("A -c CH", "-c CH -t A")
-                ))
-                .await;
-            assert_eq!(
-                (dug.status.as_str(), dug.flags.as_str()),
-                (status, flags),
-                "{query_args}: {}",
-                dug.text
-            );
-            let text = dug.records.join("\n");
-            assert!(
-                text.starts_with(answer) && text.is_empty() == answer.is_empty(),
-                "{query_args}: {}",
-                dug.text
-            );
-        }
+        assert_response(&server, query_args, status, "qr aa rd ra", answer).await;
     }
+    assert_response(&server, "c1.weave.local A +opcode=4", "NOTIMP", "qr rd", "").await;
+    assert_response(&server, "www.example.com A", "SERVFAIL", "qr rd ra", "").await;
     server.stop().await;
+}
+
+/// Checks the response over UDP and TCP; `answer` is the beginning of its records, or empty if it has none
+async fn assert_response(server: &Running, query_args: &str, status: &str, flags: &str, answer: &str) {
+    for transport in ["", " +tcp"] {
+        let dug = server.dig(&format!("{query_args}{transport}")).await;
+        let case = format!("{query_args}: {}", dug.text);
+        assert_eq!(
+            (dug.status.as_str(), dug.flags.as_str()),
+            (status, flags),
+            "{case}"
+        );
+        let text = dug.records.join("\n");
+        assert!(
+            text.starts_with(answer) && text.is_empty() == answer.is_empty(),
+            "{case}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn truncates_large_responses_over_udp() {
-    struct Case {
-        query_args: &'static str,
-        records: usize,
-        is_truncated: bool,
-        retries: bool,
-    }
     let server = Running::start(zone(), Upstreams::Given(vec![]));
-    for Case {
-        query_args,
-        records,
-        is_truncated,
-        retries,
-    } in [
-        Case {
-            query_args: "+noedns +ignore",
-            records: 29,
-            is_truncated: true,
-            retries: false,
-        },
-        Case {
-            query_args: "+bufsize=512 +ignore",
-            records: 29,
-            is_truncated: true,
-            retries: false,
-        },
-        Case {
-            query_args: "+bufsize=700 +ignore",
-            records: 40,
-            is_truncated: true,
-            retries: false,
-        },
-        Case {
-            query_args: "+bufsize=1232 +ignore",
-            records: 50,
-            is_truncated: false,
-            retries: false,
-        },
-        Case {
-            query_args: "+bufsize=4096 +ignore",
-            records: 50,
-            is_truncated: false,
-            retries: false,
-        },
-        Case {
-            query_args: "+noedns",
-            records: 50,
-            is_truncated: false,
-            retries: true,
-        },
-        Case {
-            query_args: "+bufsize=700",
-            records: 50,
-            is_truncated: false,
-            retries: true,
-        },
-        Case {
-            query_args: "+tcp",
-            records: 50,
-            is_truncated: false,
-            retries: false,
-        },
+    for (query_args, records, is_truncated, retries) in [
+        ("+noedns +ignore", 29, true, false),
+        ("+bufsize=512 +ignore", 29, true, false),
+        ("+bufsize=700 +ignore", 40, true, false),
+        ("+bufsize=1232 +ignore", 50, false, false),
+        ("+bufsize=4096 +ignore", 50, false, false),
+        ("+noedns", 50, false, true),
+        ("+bufsize=700", 50, false, true),
+        ("+tcp", 50, false, false),
     ] {
         let dug = server.dig(&format!("many.weave.local A {query_args}")).await;
         assert_eq!(dug.records.len(), records, "{query_args}");
@@ -233,17 +102,7 @@ async fn truncates_large_responses_over_udp() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forwards_other_names_and_returns_upstream_responses() {
-    struct Case {
-        query_args: &'static str,
-        status: &'static str,
-        records: usize,
-    }
-    let mut names = Names::new(
-        "02:00:00:00:00:09".parse().unwrap(),
-        replica::Identity::from_seed([7; 32].into()),
-        1,
-        "example.com".parse().unwrap(),
-    );
+    let mut names = empty_names("02:00:00:00:00:09", "example.com".parse().unwrap());
     for n in 0..50 {
         names
             .add(
@@ -258,46 +117,14 @@ async fn forwards_other_names_and_returns_upstream_responses() {
     let refusing = Running::start(zone(), Upstreams::Given(vec![]));
     let upstreams = vec![unused(), refusing.address, elsewhere.address];
     let server = Running::start(zone(), Upstreams::Given(upstreams));
-    for Case {
-        query_args,
-        status,
-        records,
-    } in [
-        Case {
-            query_args: "www.example.com A +tcp",
-            status: "NOERROR",
-            records: 50,
-        },
-        Case {
-            query_args: "www.example.com A +bufsize=1232",
-            status: "NOERROR",
-            records: 50,
-        },
-        Case {
-            query_args: "www.example.com A +noedns +ignore",
-            status: "NOERROR",
-            records: 29,
-        },
-        Case {
-            query_args: "www.example.com A +noedns",
-            status: "NOERROR",
-            records: 50,
-        },
-        Case {
-            query_args: "www.example.com AAAA",
-            status: "NOERROR",
-            records: 1,
-        },
-        Case {
-            query_args: "none.example.com A",
-            status: "NXDOMAIN",
-            records: 1,
-        },
-        Case {
-            query_args: "-x 192.0.2.7",
-            status: "NOERROR",
-            records: 1,
-        },
+    for (query_args, status, records) in [
+        ("www.example.com A +tcp", "NOERROR", 50),
+        ("www.example.com A +bufsize=1232", "NOERROR", 50),
+        ("www.example.com A +noedns +ignore", "NOERROR", 29),
+        ("www.example.com A +noedns", "NOERROR", 50),
+        ("www.example.com AAAA", "NOERROR", 1),
+        ("none.example.com A", "NXDOMAIN", 1),
+        ("-x 192.0.2.7", "NOERROR", 1),
     ] {
         let (by_us, directly) = tokio::join!(server.dig(query_args), elsewhere.dig(query_args));
         assert_eq!(
@@ -328,12 +155,7 @@ async fn forwards_other_names_and_returns_upstream_responses() {
 #[tokio::test(flavor = "multi_thread")]
 async fn follows_changes_of_names_and_addresses() {
     let server = Running::start(zone(), Upstreams::Given(vec![]));
-    let mut names = Names::new(
-        "02:00:00:00:00:01".parse().unwrap(),
-        replica::Identity::from_seed([7; 32].into()),
-        1,
-        Domain::default(),
-    );
+    let mut names = empty_names("02:00:00:00:00:01", Domain::default());
     names
         .add("c1", "a".parse().unwrap(), Ipv4Addr::new(10, 32, 0, 77))
         .unwrap();
@@ -480,13 +302,13 @@ fn networks() -> Vec<ipnetwork::Ipv4Network> {
     vec!["10.32.0.0/12".parse().unwrap()]
 }
 
+fn empty_names(peer: &str, domain: Domain) -> Names {
+    let identity = replica::Identity::from_seed([7; 32].into());
+    Names::new(peer.parse().unwrap(), identity, 1, domain)
+}
+
 fn zone() -> Zone {
-    let mut names = Names::new(
-        "02:00:00:00:00:01".parse().unwrap(),
-        replica::Identity::from_seed([7; 32].into()),
-        1,
-        Domain::default(),
-    );
+    let mut names = empty_names("02:00:00:00:00:01", Domain::default());
     let mut add = |name: &str, container: &str, address: Ipv4Addr| {
         names.add(name, container.parse().unwrap(), address).unwrap();
     };

@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
-pub(crate) use testkit::run;
+pub(crate) use testkit::{run, sh};
 
 use model::IfName;
 

@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Measurement, Trial};
-use odp::{Dpif, Execute, PacketKey};
-use openvswitch_sys::{Action, FlowKey, PortNo, Vlans};
+use odp::Dpif;
+use openvswitch_sys::{Action, FlowKey, Vlans};
 
 use crate::flows::many;
-use crate::host::{Host, frame, put_flows};
+use crate::host::{Host, frame, from_local, put_flows};
 use crate::namespace::on_own_thread;
 
 type Flows = Vec<(FlowKey, Vec<Action>)>;
@@ -47,16 +47,7 @@ pub(crate) fn all(ignored: bool) -> Vec<Trial> {
 
 fn install_and_execute(host: &mut Host, flows: &Flows, at_a_time: usize) {
     let (packet, near) = (frame(&[0x88, 0xb5], 100), [Action::Output(host.near)]);
-    let key = PacketKey::InPort(PortNo::LOCAL);
-    let packets = vec![
-        Execute {
-            packet: &packet,
-            key,
-            actions: &near,
-            hash: None
-        };
-        at_a_time
-    ];
+    let packets = vec![from_local(&packet, &near); at_a_time];
     for some in flows.chunks(at_a_time) {
         host.odp
             .install_and_execute(&host.dp, some, &packets[..some.len()])

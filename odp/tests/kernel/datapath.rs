@@ -3,7 +3,7 @@
 use odp::{DatapathError, Dpif, ItemError, Odp, OpenError, RequestError, UpcallSocket, Upcalls};
 use openvswitch_sys::{Action, PortNo, Vlans};
 
-use crate::host::{Host, netdev, put_flows, vxlan};
+use crate::host::{Host, netdev, open_datapath, put_flows, vxlan};
 use crate::namespace::sh;
 
 pub(crate) fn a_datapath_is_created_once_and_adopted_afterwards() {
@@ -35,11 +35,7 @@ pub(crate) fn ports_and_flows_survive_their_process_and_are_adopted() {
     let ifindex = host.dp.ifindex;
     drop(host);
 
-    let mut odp = Odp::open().unwrap();
-    let upcalls = UpcallSocket::open(1 << 20).unwrap();
-    let dp = odp
-        .create_or_adopt(&"weave".parse().unwrap(), &[upcalls.pid()])
-        .unwrap();
+    let (mut odp, _upcalls, dp) = open_datapath();
 
     assert_eq!(dp.ifindex, ifindex);
     assert_eq!(odp.dump_flows(&dp).unwrap(), before);
@@ -62,19 +58,14 @@ pub(crate) fn requests_for_a_deleted_datapath_fail_with_datapath_gone() {
     let mut host = Host::new();
     sh("ovs-dpctl del-dp weave");
     let (dp, key) = (host.dp.clone(), host.key(Vlans::None));
-    assert!(matches!(host.odp.vports(&dp), Err(RequestError::DatapathGone)));
-    assert!(matches!(
-        host.odp.dump_flows(&dp),
-        Err(RequestError::DatapathGone)
-    ));
-    assert!(matches!(
-        host.odp.restore_dispatch(&dp),
-        Err(RequestError::DatapathGone)
-    ));
-    assert!(matches!(
+    for result in [
+        host.odp.vports(&dp).map(drop),
+        host.odp.dump_flows(&dp).map(drop),
+        host.odp.restore_dispatch(&dp).map(drop),
         host.odp.del_flows(&dp, &[key.ufid()]),
-        Err(RequestError::DatapathGone)
-    ));
+    ] {
+        assert!(matches!(result, Err(RequestError::DatapathGone)), "{result:?}");
+    }
     let put = put_flows(&mut host.odp, &dp, &[(key, vec![]), (key, vec![])]);
     assert_eq!(put, [Err(ItemError::DatapathGone); 2]);
     host.odp.del_vport(&dp, host.near).unwrap();

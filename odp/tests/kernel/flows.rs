@@ -6,7 +6,7 @@ use model::Mac;
 use odp::{Dpif, Execute, FlowMatch, ItemError, PacketKey, Upcalls};
 use openvswitch_sys::{Action, FlowKey, PortNo, Ufid, Vlans};
 
-use crate::host::{DST, Host, SRC, frame, put_flows, send_packet};
+use crate::host::{DST, Host, SRC, frame, from_local, put_flows, send_packet};
 use crate::namespace::{eventually, sh};
 
 pub(crate) fn many(host: &Host, n: u32) -> Vec<(FlowKey, Vec<Action>)> {
@@ -38,10 +38,7 @@ pub(crate) fn three_thousand_flows_are_put_dumped_and_deleted() {
         .collect();
     assert_eq!(keys, flows.iter().cloned().collect());
     assert_eq!(sh("ovs-dpctl dump-flows weave").lines().count(), 3000);
-    assert_eq!(
-        host.odp.datapath(&host.dp.name).unwrap().unwrap().stats.flows,
-        3000
-    );
+    assert_eq!(host.state().stats.flows, 3000);
 
     let ufids: Vec<Ufid> = flows.iter().map(|(key, _)| key.ufid()).collect();
     host.odp.del_flows(&host.dp, &ufids[..2000]).unwrap();
@@ -129,13 +126,8 @@ pub(crate) fn installs_a_flow_and_sends_its_packet_in_one_request() {
     );
     assert_eq!(host.odp.dump_flows(&host.dp).unwrap().len(), 1);
 
-    let bad = Execute {
-        packet: &[0; 60],
-        key: PacketKey::InPort(PortNo::LOCAL),
-        actions: &[Action::Output(PortNo(70_000))],
-        hash: None,
-    };
-    let results = send_packet(&mut host.odp, &host.dp, bad);
+    let bad = [Action::Output(PortNo(70_000))];
+    let results = send_packet(&mut host.odp, &host.dp, from_local(&[0; 60], &bad));
     assert_eq!(results, [Err(ItemError::Invalid)]);
 }
 
@@ -156,15 +148,10 @@ pub(crate) fn statistics_count_what_matched() {
     let ago = flow.used_ms_ago(odp::monotonic_ms()).unwrap();
     // The kernel's tick is coarser than its clock.
     assert!(ago <= odp::monotonic_ms() - before + 20, "{ago} ms ago");
-    let state = host.odp.datapath(&host.dp.name).unwrap().unwrap();
+    let state = host.state();
     assert_eq!((state.stats.hit, state.stats.missed, state.stats.lost), (5, 0, 0));
     assert_eq!((state.stats.flows, state.megaflow_stats.masks), (1, 1));
-    let near = host
-        .odp
-        .vports(&host.dp)
-        .unwrap()
-        .into_iter()
-        .find(|v| v.port == host.near)
-        .unwrap();
+    let vports = host.odp.vports(&host.dp).unwrap();
+    let near = vports.iter().find(|v| v.port == host.near).unwrap();
     assert_eq!((near.stats.tx_packets, near.stats.tx_bytes), (5, 500));
 }

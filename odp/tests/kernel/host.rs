@@ -2,8 +2,8 @@
 
 use model::Mac;
 use odp::{
-    Datapath, Dpif, Execute, ItemError, Odp, PacketKey, UpcallBuffer, UpcallSocket, Upcalls, UpcallsReceived,
-    VportKind, VportSpec,
+    Datapath, DatapathState, Dpif, Execute, ItemError, Odp, PacketKey, UpcallBuffer, UpcallSocket, Upcalls,
+    UpcallsReceived, VportKind, VportSpec,
 };
 use openvswitch_sys::{Action, FlowKey, PortNo, UpcallCommand, UpcallKey, Vlans};
 
@@ -33,15 +33,11 @@ pub(crate) struct Seen {
 
 impl Host {
     pub(crate) fn new() -> Self {
-        let mut odp = Odp::open().unwrap();
         // Without IPv6 the kernel sends nothing by itself.
         sh("echo 1 > /proc/sys/net/ipv6/conf/default/disable_ipv6
             ip link add near type veth peer name far
             ip link set near up; ip link set far up");
-        let upcalls = UpcallSocket::open(1 << 20).unwrap();
-        let dp = odp
-            .create_or_adopt(&"weave".parse().unwrap(), &[upcalls.pid()])
-            .unwrap();
+        let (mut odp, upcalls, dp) = open_datapath();
         let mut add = |name: &str| odp.add_vport(&dp, &netdev(name)).unwrap();
         let (near, far) = (add("near"), add("far"));
         Self {
@@ -61,13 +57,7 @@ impl Host {
 
     /// Executes actions on a frame
     pub(crate) fn send(&mut self, frame: &[u8], actions: &[Action]) {
-        let key = PacketKey::InPort(PortNo::LOCAL);
-        let execute = Execute {
-            packet: frame,
-            key,
-            actions,
-            hash: None,
-        };
+        let execute = from_local(frame, actions);
         assert_eq!(send_packet(&mut self.odp, &self.dp, execute), [Ok(())]);
     }
 
@@ -92,12 +82,35 @@ impl Host {
         assert_eq!(put_flows(&mut self.odp, &self.dp, &[(key, actions)]), [Ok(())]);
     }
 
+    pub(crate) fn state(&mut self) -> DatapathState {
+        self.odp.datapath(&self.dp.name).unwrap().unwrap()
+    }
+
     /// Returns an action that sends an upcall with this cookie
     pub(crate) fn userspace(&self, cookie: u64) -> Action {
         Action::Userspace {
             pid: self.dp.action_pid(),
             cookie,
         }
+    }
+}
+
+/// Creates or adopts the datapath `weave`, with a new socket for its upcalls
+pub(crate) fn open_datapath() -> (Odp, UpcallSocket, Datapath) {
+    let mut odp = Odp::open().unwrap();
+    let upcalls = UpcallSocket::open(1 << 20).unwrap();
+    let name = "weave".parse().unwrap();
+    let dp = odp.create_or_adopt(&name, &[upcalls.pid()]).unwrap();
+    (odp, upcalls, dp)
+}
+
+/// Returns a request to execute actions on a packet from the local port
+pub(crate) fn from_local<'a>(packet: &'a [u8], actions: &'a [Action]) -> Execute<'a> {
+    Execute {
+        packet,
+        key: PacketKey::InPort(PortNo::LOCAL),
+        actions,
+        hash: None,
     }
 }
 
@@ -145,18 +158,19 @@ pub(crate) fn drain(socket: &UpcallSocket) -> UpcallsReceived {
     }
 }
 
-pub(crate) fn netdev(name: &str) -> VportSpec {
+pub(crate) fn spec(name: &str, kind: VportKind) -> VportSpec {
     VportSpec {
         name: name.parse().unwrap(),
-        kind: VportKind::Netdev,
+        kind,
     }
 }
 
+pub(crate) fn netdev(name: &str) -> VportSpec {
+    spec(name, VportKind::Netdev)
+}
+
 pub(crate) fn vxlan() -> VportSpec {
-    VportSpec {
-        name: "vxlan-6784".parse().unwrap(),
-        kind: VportKind::Vxlan { udp_port: 6784 },
-    }
+    spec("vxlan-6784", VportKind::Vxlan { udp_port: 6784 })
 }
 
 /// Returns a frame of `len` bytes with these bytes after the addresses

@@ -76,13 +76,7 @@ pub(crate) fn every_key_is_accepted_matched_and_dumped_as_itself() {
         assert_eq!(hit.packet, frame);
         assert_dumped(&mut host, key, &actions);
     }
-    let masks = host
-        .odp
-        .datapath(&host.dp.name)
-        .unwrap()
-        .unwrap()
-        .megaflow_stats
-        .masks;
+    let masks = host.state().megaflow_stats.masks;
     assert_eq!(masks, 3, "one mask for each number of tags");
 }
 

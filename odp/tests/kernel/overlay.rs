@@ -3,10 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use model::Mac;
-use odp::{Dpif, FlowMatch, Odp, UpcallSocket, Upcalls};
+use odp::{Dpif, FlowMatch, Odp, UpcallSocket};
 use openvswitch_sys::{Action, FlowKey, PortNo, SetTunnel, TunnelKey, UpcallCommand, Vlans};
 
-use crate::host::{frame, next_upcall, put_flows, send_packet, vxlan};
+use crate::host::{frame, from_local, next_upcall, open_datapath, put_flows, send_packet, vxlan};
 use crate::namespace::{Namespace, eventually, sh};
 
 struct Node {
@@ -49,11 +49,7 @@ fn pair(underlay: Underlay) -> [Node; 2] {
         eventually("the underlay is ready", || {
             sh("ip addr show dev under tentative").is_empty()
         });
-        let mut odp = Odp::open().unwrap();
-        let upcalls = UpcallSocket::open(1 << 20).unwrap();
-        let dp = odp
-            .create_or_adopt(&"weave".parse().unwrap(), &[upcalls.pid()])
-            .unwrap();
+        let (mut odp, upcalls, dp) = open_datapath();
         let vxlan = odp.add_vport(&dp, &vxlan()).unwrap();
         let mac = Mac::new([2, 0, 0, 0, 9, n]);
         sh(&format!(
@@ -149,13 +145,7 @@ fn send_heartbeat_over(underlay: Underlay) {
     let mut beat = frame(&[0x88, 0xb5], 1414);
     beat[..12].fill(0);
     let actions = [to(&a, &b, 0x2001), Action::Output(a.vxlan)];
-    let key = odp::PacketKey::InPort(PortNo::LOCAL);
-    let execute = odp::Execute {
-        packet: &beat,
-        key,
-        actions: &actions,
-        hash: None,
-    };
+    let execute = from_local(&beat, &actions);
     assert_eq!(send_packet(&mut a.odp, &a.dp, execute), [Ok(())]);
 
     let seen = next_upcall(&b.upcalls).expect("the heartbeat");

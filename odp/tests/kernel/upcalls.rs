@@ -10,10 +10,6 @@ fn any_frame() -> Vec<u8> {
     frame(&[0x88, 0xb5], 60)
 }
 
-fn lost(host: &mut Host) -> u64 {
-    host.odp.datapath(&host.dp.name).unwrap().unwrap().stats.lost
-}
-
 pub(crate) fn upcalls_arrive_while_ovs_dpctl_changes_the_dispatch() {
     let mut host = Host::new();
     assert_eq!(host.odp.restore_dispatch(&host.dp).unwrap(), None);
@@ -26,7 +22,7 @@ pub(crate) fn upcalls_arrive_while_ovs_dpctl_changes_the_dispatch() {
     sh("ovs-dpctl show");
     host.inject(&any_frame());
     assert_eq!(host.upcall().command, UpcallCommand::Miss, "per-CPU dispatch");
-    assert_eq!(lost(&mut host), 0);
+    assert_eq!(host.state().stats.lost, 0);
 
     let found = Some(UserFeatures::PER_CPU);
     assert_eq!(host.odp.restore_dispatch(&host.dp).unwrap(), found);
@@ -55,7 +51,7 @@ pub(crate) fn flows_keep_forwarding_while_upcalls_are_disabled() {
     host.odp.disable_upcalls(&host.dp).unwrap();
     host.inject(&any_frame());
     host.inject(&frame(&[0x81, 0, 0, 5, 0x88, 0xb5], 60));
-    eventually("both upcalls are dropped", || lost(&mut host) == 2);
+    eventually("both upcalls are dropped", || host.state().stats.lost == 2);
     assert_eq!(drain(&host.upcalls).count, 0);
     assert_eq!(host.odp.dump_flows(&host.dp).unwrap()[0].stats.packets, 1);
 
@@ -73,14 +69,12 @@ pub(crate) fn an_overflow_is_reported_and_the_socket_keeps_receiving() {
     for _ in 0..burst {
         host.inject(&frame(&[0x88, 0xb5], 1400));
     }
-    eventually("all frames were looked up", || {
-        host.odp.datapath(&host.dp.name).unwrap().unwrap().stats.missed >= burst
-    });
+    eventually("all frames were looked up", || host.state().stats.missed >= burst);
 
     let received = drain(&small);
     assert!(received.overrun);
     assert!(received.count > 0 && received.malformed == 0, "{received:?}");
-    let dropped = lost(&mut host);
+    let dropped = host.state().stats.lost;
     assert_eq!(
         received.count as u64 + dropped,
         burst,

@@ -3,15 +3,12 @@
 use odp::{DelVportError, Dpif, VportError, VportEvents, VportKind, VportSpec};
 use openvswitch_sys::PortNo;
 
-use crate::host::{Host, netdev, vxlan};
+use crate::host::{Host, netdev, spec, vxlan};
 use crate::namespace::{sh, wait};
 
 pub(crate) fn ports_are_added_adopted_and_removed() {
     let mut host = Host::new();
-    let internal = VportSpec {
-        name: "inside".parse().unwrap(),
-        kind: VportKind::Internal,
-    };
+    let internal = spec("inside", VportKind::Internal);
     let mut ports = vec![];
     for spec in [vxlan(), internal] {
         let port = host.odp.add_vport(&host.dp, &spec).unwrap();
@@ -64,10 +61,7 @@ pub(crate) fn a_port_that_cannot_be_added_gives_the_reason() {
     assert!(matches!(error, VportError::NoDevice { .. }), "{error:?}");
     let error = add(&netdev("lo"));
     assert!(matches!(error, VportError::Unsuitable { .. }), "{error:?}");
-    let error = add(&VportSpec {
-        name: "near".parse().unwrap(),
-        kind: VportKind::Internal,
-    });
+    let error = add(&spec("near", VportKind::Internal));
     assert!(
         matches!(
             error,
@@ -88,10 +82,7 @@ pub(crate) fn a_port_that_cannot_be_added_gives_the_reason() {
     assert!(matches!(error, VportError::DeviceExists { .. }), "{error:?}");
 
     let _holder = std::net::UdpSocket::bind("0.0.0.0:6785").unwrap();
-    let error = add(&VportSpec {
-        name: "vx".parse().unwrap(),
-        kind: VportKind::Vxlan { udp_port: 6785 },
-    });
+    let error = add(&spec("vx", VportKind::Vxlan { udp_port: 6785 }));
     assert!(
         matches!(error, VportError::PortInUse { udp_port: 6785 }),
         "{error:?}"

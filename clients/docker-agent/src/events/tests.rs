@@ -75,31 +75,10 @@ async fn loads_existing_containers_and_releases_removed_one() {
     let mut weaved = mock_server(&directory.path().join("weaved.sock"), |_| Value::Null);
     let watcher = watcher(&directory);
     watcher.load_containers(Some("n1")).await.unwrap();
-    struct Case {
-        endpoint: &'static str,
-        key: &'static str,
-        by_proxy: bool,
-    }
-    for Case {
-        endpoint,
-        key,
-        by_proxy,
-    } in [
-        Case {
-            endpoint: "e1",
-            key: "c1",
-            by_proxy: true,
-        },
-        Case {
-            endpoint: "0123456789abcdef",
-            key: "endpoint:0123456789ab",
-            by_proxy: false,
-        },
-        Case {
-            endpoint: "e2",
-            key: "address:10.3.0.2",
-            by_proxy: false,
-        },
+    for (endpoint, key, by_proxy) in [
+        ("e1", "c1", true),
+        ("0123456789abcdef", "endpoint:0123456789ab", false),
+        ("e2", "address:10.3.0.2", false),
     ] {
         let known = watcher.cache.get(endpoint).unwrap();
         assert_eq!((known.container.as_str(), known.by_proxy), (key, by_proxy));
@@ -150,36 +129,11 @@ async fn names_container_that_joined_without_the_proxy() {
     let _docker = mock_server(&directory.path().join("docker.sock"), docker);
     let mut weaved = mock_server(&directory.path().join("weaved.sock"), |_| json!([]));
     let watcher = watcher(&directory);
-    struct Case {
-        container: &'static str,
-        kind: &'static str,
-        network: &'static str,
-    }
-    for Case {
-        container,
-        kind,
-        network,
-    } in [
-        Case {
-            container: "c1",
-            kind: "weave",
-            network: "n1",
-        },
-        Case {
-            container: "c2",
-            kind: "bridge",
-            network: "n1",
-        },
-        Case {
-            container: "c2",
-            kind: "weave",
-            network: "n1",
-        },
-        Case {
-            container: "c2",
-            kind: "weave",
-            network: "n2",
-        },
+    for (container, kind, network) in [
+        ("c1", "weave", "n1"),
+        ("c2", "bridge", "n1"),
+        ("c2", "weave", "n1"),
+        ("c2", "weave", "n2"),
     ] {
         let attributes = [("container", container), ("type", kind)];
         watcher

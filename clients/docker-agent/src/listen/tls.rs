@@ -238,54 +238,18 @@ mod tests {
             "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
         )
         .unwrap();
-        struct Case {
-            clients: Option<&'static str>,
-            certificates: &'static str,
-            key: &'static str,
-            expected: &'static str,
-        }
-        for Case {
-            clients,
-            certificates,
-            key,
-            expected,
-        } in [
-            Case {
-                clients: None,
-                certificates: "absent",
-                key: "absent",
-                expected: "cannot read",
-            },
-            Case {
-                clients: Some("absent"),
-                certificates: "empty",
-                key: "empty",
-                expected: "cannot read",
-            },
-            Case {
-                clients: None,
-                certificates: "empty",
-                key: "empty",
-                expected: "no valid certificate",
-            },
-            Case {
-                clients: None,
-                certificates: "cut",
-                key: "empty",
-                expected: "no valid certificate",
-            },
-            Case {
-                clients: None,
-                certificates: "nonsense",
-                key: "empty",
-                expected: "no private key",
-            },
-            Case {
-                clients: Some("nonsense"),
-                certificates: "nonsense",
-                key: "empty",
-                expected: "invalid certificate authority",
-            },
+        for (clients, certificates, key, expected) in [
+            (None, "absent", "absent", "cannot read"),
+            (Some("absent"), "empty", "empty", "cannot read"),
+            (None, "empty", "empty", "no valid certificate"),
+            (None, "cut", "empty", "no valid certificate"),
+            (None, "nonsense", "empty", "no private key"),
+            (
+                Some("nonsense"),
+                "nonsense",
+                "empty",
+                "invalid certificate authority",
+            ),
         ] {
             let files = TlsFiles {
                 client_authorities: clients.map(path),

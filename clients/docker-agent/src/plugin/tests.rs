@@ -41,6 +41,11 @@ impl Setup {
         serde_json::from_slice(&body).unwrap()
     }
 
+    async fn delete_endpoint(&self, id: &str) -> Value {
+        let body = json!({"NetworkID": "n1", "EndpointID": id});
+        self.call(Call::DeleteEndpoint, body).await
+    }
+
     /// Starts a mock of weaved; returns the requests it receives
     fn weaved(&self) -> mpsc::UnboundedReceiver<(String, Value)> {
         mock_server(&self.directory.path().join("weaved.sock"), answer)
@@ -61,6 +66,13 @@ fn answer(path: &str) -> Value {
     }
 }
 
+/// Returns the body of the next request to weaved, which must have this path
+async fn next_request(requests: &mut mpsc::UnboundedReceiver<(String, Value)>, path: &str) -> Value {
+    let (requested, body) = in_time(path, requests.recv()).await.unwrap();
+    assert_eq!(requested, path);
+    body
+}
+
 fn endpoint(options: Value) -> Value {
     json!({"NetworkID": "n1", "EndpointID": "e1", "Interface": {}, "Options": options})
 }
@@ -77,8 +89,7 @@ async fn creates_and_removes_interface() {
     let made = setup.call(Call::CreateEndpoint, endpoint(options)).await;
     let expected = json!({"Address": "10.32.0.1/12", "MacAddress": "02:00:00:00:00:01"});
     assert_eq!(made["Interface"], expected);
-    let (path, request) = in_time("request", requests.recv()).await.unwrap();
-    assert_eq!(path, "/v1/endpoints/create");
+    let request = next_request(&mut requests, "/v1/endpoints/create").await;
     assert_eq!(request["addresses"], json!(["net:default", "10.2.1.1/24"]));
     assert_eq!(request["name"], "c1.weave.local");
 
@@ -90,18 +101,13 @@ async fn creates_and_removes_interface() {
     assert_eq!(joined["DisableGatewayService"], true);
     // The request follows after the namespace exists.
     std::fs::write(&netns, "").unwrap();
-    let (path, _request) = in_time("join request", requests.recv()).await.unwrap();
-    assert_eq!(path, "/v1/endpoints/join");
+    next_request(&mut requests, "/v1/endpoints/join").await;
 
-    let removed = json!({"NetworkID": "n1", "EndpointID": "e1"});
     for _ in 0..2 {
-        assert_eq!(setup.call(Call::DeleteEndpoint, removed.clone()).await, json!({}));
+        assert_eq!(setup.delete_endpoint("e1").await, json!({}));
     }
-    let (path, request) = in_time("request", requests.recv()).await.unwrap();
-    assert_eq!(
-        (path.as_str(), request),
-        ("/v1/endpoints/delete", json!({"container": "key:1"}))
-    );
+    let request = next_request(&mut requests, "/v1/endpoints/delete").await;
+    assert_eq!(request, json!({"container": "key:1"}));
     assert!(requests.try_recv().is_err(), "request for an unknown interface");
 }
 
@@ -111,12 +117,8 @@ async fn endpoint_info_waits_until_setup_is_complete() {
     let netns = setup.directory.path().join("netns");
     let call = json!({"NetworkID": "n1", "EndpointID": "e1", "SandboxKey": netns});
     let mut requests = setup.weaved();
-    setup
-        .call(
-            Call::CreateEndpoint,
-            endpoint(json!({"works.weave.container": "key:1"})),
-        )
-        .await;
+    let options = json!({"works.weave.container": "key:1"});
+    setup.call(Call::CreateEndpoint, endpoint(options)).await;
     setup.call(Call::Join, call.clone()).await;
     // Docker creates the namespace only after this reply.
     setup.call(Call::EndpointOperInfo, call.clone()).await;
@@ -147,12 +149,8 @@ async fn requests_addresses_chosen_by_docker_and_omits_them_in_the_reply() {
 async fn reserves_and_releases_addresses_of_the_range() {
     let setup = Setup::new();
     let mut requests = setup.weaved();
-    let pool = setup
-        .call(
-            Call::RequestPool,
-            json!({"Pool": "10.32.5.0/24", "SubPool": "10.32.5.128/25"}),
-        )
-        .await;
+    let wanted = json!({"Pool": "10.32.5.0/24", "SubPool": "10.32.5.128/25"});
+    let pool = setup.call(Call::RequestPool, wanted).await;
     assert_eq!(pool["Pool"], "10.32.5.0/24");
     let with_pool = |more: Value| {
         let mut call = json!({"PoolID": pool["PoolID"], "Address": ""});
@@ -166,11 +164,8 @@ async fn reserves_and_releases_addresses_of_the_range() {
     assert_eq!(reply["Address"], "10.32.5.0/24", "not a container's address");
     let any = setup.call(Call::RequestAddress, with_pool(json!({}))).await;
     assert_eq!(any["Address"], "10.32.5.129/24");
-    let (path, request) = in_time("request", requests.recv()).await.unwrap();
-    assert_eq!(
-        (path.as_str(), request),
-        ("/v1/ipam/reserve", json!({"address": "net:10.32.5.128/25"}))
-    );
+    let request = next_request(&mut requests, "/v1/ipam/reserve").await;
+    assert_eq!(request, json!({"address": "net:10.32.5.128/25"}));
     let outside = setup
         .call(Call::RequestAddress, with_pool(json!({"Address": "10.4.0.1"})))
         .await;
@@ -180,11 +175,8 @@ async fn reserves_and_releases_addresses_of_the_range() {
     );
     let given = json!({"PoolID": pool["PoolID"], "Address": "10.32.5.129"});
     assert_eq!(setup.call(Call::ReleaseAddress, given).await, json!({}));
-    let (path, request) = in_time("request", requests.recv()).await.unwrap();
-    assert_eq!(
-        (path.as_str(), request),
-        ("/v1/ipam/release", json!({"container": "address:10.32.5.129"}))
-    );
+    let request = next_request(&mut requests, "/v1/ipam/release").await;
+    assert_eq!(request, json!({"container": "address:10.32.5.129"}));
 }
 
 #[tokio::test]
@@ -216,12 +208,7 @@ async fn multicast_route_moves_to_the_next_interface() {
         let has_route = joined["StaticRoutes"] != Value::Null;
         assert_eq!(has_route, endpoint == "e1", "Docker refuses a second route");
     }
-    setup
-        .call(
-            Call::DeleteEndpoint,
-            json!({"NetworkID": "n1", "EndpointID": "e1"}),
-        )
-        .await;
+    setup.delete_endpoint("e1").await;
     let expected = json!({"container": "key:e2", "netns": netns, "multicast_route": true});
     loop {
         let (path, request) = in_time("request", requests.recv()).await.unwrap();
@@ -230,14 +217,8 @@ async fn multicast_route_moves_to_the_next_interface() {
             break;
         }
     }
-    setup
-        .call(
-            Call::DeleteEndpoint,
-            json!({"NetworkID": "n1", "EndpointID": "e2"}),
-        )
-        .await;
-    let (path, _request) = in_time("request", requests.recv()).await.unwrap();
-    assert_eq!(path, "/v1/endpoints/delete");
+    setup.delete_endpoint("e2").await;
+    next_request(&mut requests, "/v1/endpoints/delete").await;
 }
 
 #[tokio::test(start_paused = true)]

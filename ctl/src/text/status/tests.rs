@@ -162,47 +162,34 @@ ok: this host is the only one of its network
 fn prints_state_of_weave_docker() {
     let report: StatusReport = serde_json::from_value(alone("set")).unwrap();
     let listening = vec!["unix:///p".to_owned(), "tcp://0.0.0.0:1 tls".to_owned()];
-    struct Case {
-        state: AgentState,
-        listening: Vec<String>,
-        first: &'static str,
-        last: &'static str,
-    }
-    for Case {
-        state,
-        listening,
-        first,
-        last,
-    } in [
-        Case {
-            state: AgentState::Running,
+    for (state, listening, first, last) in [
+        (
+            AgentState::Running,
             listening,
-            first: "ok: ",
-            last: "Status: running\n      Listening: unix:///p, tcp://0.0.0.0:1 tls",
-        },
-        Case {
-            state: AgentState::WaitingForDocker,
-            listening: vec![],
-            first: "ok: ",
-            last: "Status: waiting for Docker",
-        },
-        Case {
-            state: AgentState::NotRunning,
-            listening: vec![],
-            first: "degraded: weave-docker: was launched but is not running",
-            last: "Status: not running",
-        },
+            "ok: ",
+            "Status: running\n      Listening: unix:///p, tcp://0.0.0.0:1 tls",
+        ),
+        (
+            AgentState::WaitingForDocker,
+            vec![],
+            "ok: ",
+            "Status: waiting for Docker",
+        ),
+        (
+            AgentState::NotRunning,
+            vec![],
+            "degraded: weave-docker: was launched but is not running",
+            "Status: not running",
+        ),
     ] {
-        let host = HostStatus::new(
-            report.clone(),
-            Some(Agent {
-                state,
-                listening,
-                engine: None,
-                driver: None,
-                proxy: None,
-            }),
-        );
+        let agent = Agent {
+            state,
+            listening,
+            engine: None,
+            driver: None,
+            proxy: None,
+        };
+        let host = HostStatus::new(report.clone(), Some(agent));
         let text = Status(&host.weaved, host.agent.as_ref()).to_string();
         assert!(text.trim_start().starts_with(first), "{text}");
         assert!(text.trim_end().ends_with(last), "{text}");

@@ -93,8 +93,7 @@ async fn refused_clients_occupy_no_connections_of_others() {
         let refused: Vec<TcpStream> = (0..40).map(|_| connect([127, 0, 0, 9], address)).collect();
         let mut last = refused.last().unwrap();
         let one = query(1, "c1.weave.local");
-        last.write_all(&[&(one.len() as u16).to_be_bytes()[..], &one].concat())
-            .unwrap();
+        last.write_all(&framed(&one)).unwrap();
         let mut all = Vec::new();
         last.read_to_end(&mut all).unwrap();
         assert_eq!((all.len(), all[5] & 15), (2 + one.len(), 5));
@@ -177,8 +176,7 @@ async fn client_with_all_connections_loses_one_to_another_client() {
         let ended = first.read(&mut [0]);
         let mut last = held.last().unwrap();
         let one = query(1, "c1.weave.local");
-        last.write_all(&[&(one.len() as u16).to_be_bytes()[..], &one].concat())
-            .unwrap();
+        last.write_all(&framed(&one)).unwrap();
         (ended.ok(), last.read(&mut [0; 512]).unwrap() > 0)
     });
     assert_eq!(
@@ -210,10 +208,8 @@ async fn survives_malformed_queries() {
         // On a connection: two queries at once, then garbage, which closes the connection.
         let mut stream = TcpStream::connect(address).unwrap();
         let one = query(1, "c1.weave.local");
-        let framed = [&(one.len() as u16).to_be_bytes()[..], &one].concat();
-        stream
-            .write_all(&[&framed[..], &framed, &[0, 3, 1, 2, 3]].concat())
-            .unwrap();
+        let sent = [framed(&one), framed(&one), framed(&[1, 2, 3])].concat();
+        stream.write_all(&sent).unwrap();
         let mut all = Vec::new();
         stream.read_to_end(&mut all).unwrap();
         assert_eq!(all.len(), 2 * (2 + one.len() + 16));
@@ -222,4 +218,9 @@ async fn survives_malformed_queries() {
     assert_eq!(server.dig("c1.weave.local A").await.status, "NOERROR");
     assert_eq!(server.counters.dropped.load(Ordering::Relaxed), 4);
     server.stop().await;
+}
+
+/// Returns a message with the length that precedes it on a connection
+fn framed(message: &[u8]) -> Vec<u8> {
+    [&(message.len() as u16).to_be_bytes()[..], message].concat()
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::links::Links;
 use crate::testing::{
     Capture, Process, addresses_of, assert_same, attach, detach, has_ipv6, ip, name, named_container, run,
-    snapshot, sysctl_in, with_test_host,
+    sh, snapshot, sysctl_in, with_test_host,
 };
 
 mod detach;
@@ -18,7 +18,7 @@ fn configures_interface_and_sysctls() {
     with_test_host(|links| async move {
         let mut requested = attach(named_container("c1"), &["10.32.0.5/12", "10.48.0.5/24"]);
         requested.mac = Some("7a:c0:00:12:34:56".parse().unwrap());
-        let attached = requested.plan(&links).await.unwrap().apply(&links).await.unwrap();
+        let attached = apply_attach(&links, requested).await;
 
         let inside = ip(&["-n", "c1", "-d", "addr"]);
         assert_eq!(addresses_of(&inside, "ethwe"), ["10.32.0.5/12", "10.48.0.5/24"]);
@@ -62,13 +62,7 @@ fn completes_renamed_interface_without_renaming_it() {
     with_test_host(|links| async move {
         let container = named_container("c1");
         let requested = || attach(container.clone(), &["10.32.0.5/12"]);
-        requested()
-            .plan(&links)
-            .await
-            .unwrap()
-            .apply(&links)
-            .await
-            .unwrap();
+        apply_attach(&links, requested()).await;
         run("ip", &["-n", "c1", "link", "set", "ethwe", "down"]);
         run("ip", &["-n", "c1", "link", "set", "ethwe", "name", "other"]);
         run("ip", &["-n", "c1", "address", "flush", "dev", "other"]);
@@ -115,7 +109,7 @@ fn second_attachment_only_adds_addresses() {
     with_test_host(|links| async move {
         let container = named_container("c1");
         let first = attach(container.clone(), &["10.32.0.5/12"]);
-        first.plan(&links).await.unwrap().apply(&links).await.unwrap();
+        apply_attach(&links, first).await;
         let before = snapshot(&["c1"]);
 
         let second = attach(container, &["10.48.0.5/24", "10.32.0.6/12"]);
@@ -123,9 +117,8 @@ fn second_attachment_only_adds_addresses() {
         let added = ["10.48.0.5/24", "10.32.0.6/12"].map(|a| Step::AddAddress(a.parse().unwrap()));
         assert_eq!(plan.steps(), [added[0], added[1], Step::Announce]);
         let attached = plan.apply(&links).await.unwrap();
-        let inside = ip(&["-n", "c1", "addr"]);
         assert_eq!(
-            addresses_of(&inside, "ethwe"),
+            container_addresses(),
             ["10.32.0.5/12", "10.48.0.5/24", "10.32.0.6/12"]
         );
 
@@ -142,7 +135,7 @@ fn undo_restores_previous_state() {
         let mut requested = attach(named_container("c1"), &["10.32.0.5/12"]);
         requested.master = Some(bridge.index);
         let before = snapshot(&["c1"]);
-        let attached = requested.plan(&links).await.unwrap().apply(&links).await.unwrap();
+        let attached = apply_attach(&links, requested).await;
         assert_ne!(snapshot(&["c1"]), before);
         assert!(attached.undo(&links).await.is_empty());
         assert_same(&snapshot(&["c1"]), &before, "final state");
@@ -159,7 +152,7 @@ fn sets_hairpin_mode_of_bridge_port() {
             let mut requested = attach(container.clone(), &["10.32.0.5/12"]);
             requested.master = Some(bridge.index);
             requested.hairpin = hairpin;
-            let attached = requested.plan(&links).await.unwrap().apply(&links).await.unwrap();
+            let attached = apply_attach(&links, requested).await;
             let port = &ip(&["-d", "link", "show", "vethwepltest"])[0];
             assert_eq!(port["master"], "weave");
             assert_eq!(port["linkinfo"]["info_slave_data"]["hairpin"], hairpin);
@@ -177,25 +170,20 @@ fn announces_every_new_address() {
         let mut requested = attach(named_container("c1"), &["10.32.0.5/12", "fd00::5/64"]);
         requested.mac = Some("7a:c0:00:12:34:56".parse().unwrap());
         requested.master = Some(bridge.index);
-        let attached = requested.plan(&links).await.unwrap().apply(&links).await.unwrap();
+        let attached = apply_attach(&links, requested).await;
         assert!(attached.warnings.is_empty(), "{:?}", attached.warnings);
         let captured = capture.text();
-        assert!(
-            captured.contains("7a:c0:00:12:34:56 > ff:ff:ff:ff:ff:ff"),
-            "{captured}"
-        );
+        for part in [
+            "7a:c0:00:12:34:56 > ff:ff:ff:ff:ff:ff",
+            "7a:c0:00:12:34:56 > 33:33:00:00:00:01",
+            "neighbor advertisement",
+            "tgt is fd00::5, Flags [override]",
+        ] {
+            assert!(captured.contains(part), "{part}: {captured}");
+        }
         assert!(
             captured.contains("Announcement 10.32.0.5")
                 || captured.contains("who-has 10.32.0.5 tell 10.32.0.5"),
-            "{captured}"
-        );
-        assert!(
-            captured.contains("7a:c0:00:12:34:56 > 33:33:00:00:00:01"),
-            "{captured}"
-        );
-        assert!(captured.contains("neighbor advertisement"), "{captured}");
-        assert!(
-            captured.contains("tgt is fd00::5, Flags [override]"),
             "{captured}"
         );
         assert!(!captured.contains("bad icmp6 cksum"), "{captured}");
@@ -223,7 +211,7 @@ fn pair_disappears_with_its_process() {
     with_test_host(|links| async move {
         let process = Process::start();
         let requested = attach(process.netns(), &["10.32.0.5/12"]);
-        let attached = requested.plan(&links).await.unwrap().apply(&links).await.unwrap();
+        let attached = apply_attach(&links, requested).await;
         assert!(run("ip", &["link"]).contains("vethwepltest"));
         let mut events = links.watch().await.unwrap();
         drop(process);
@@ -244,21 +232,7 @@ fn pair_disappears_with_its_process() {
 fn completes_unfinished_attachment() {
     with_test_host(|links| async move {
         let container = named_container("c1");
-        run(
-            "ip",
-            &[
-                "link",
-                "add",
-                "vethwepltest",
-                "type",
-                "veth",
-                "peer",
-                "name",
-                "ethwe",
-                "netns",
-                "c1",
-            ],
-        );
+        add_unconfigured_pair();
         let requested = attach(container, &["10.32.0.5/12"]);
         let plan = requested.clone().plan(&links).await.unwrap();
         assert!(!plan.steps().contains(&Step::CreatePair));
@@ -282,17 +256,14 @@ fn unwritable_sysctls_are_warnings() {
         run("mount", &["-o", "bind", "/proc/sys", "/proc/sys"]);
         run("mount", &["-o", "remount,bind,ro", "/proc/sys"]);
         let requested = attach(named_container("c1"), &["10.32.0.5/12"]);
-        let attached = requested.plan(&links).await.unwrap().apply(&links).await.unwrap();
+        let attached = apply_attach(&links, requested).await;
         assert!(!attached.warnings.is_empty());
         assert!(
             attached.warnings.iter().all(|w| matches!(w, Warning::Sysctl(_))),
             "{:?}",
             attached.warnings
         );
-        assert_eq!(
-            addresses_of(&ip(&["-n", "c1", "addr"]), "ethwe"),
-            ["10.32.0.5/12"]
-        );
+        assert_eq!(container_addresses(), ["10.32.0.5/12"]);
     });
 }
 
@@ -305,7 +276,7 @@ fn keeps_other_multicast_route_with_a_warning() {
         run("ip", &["-n", "c1", "link", "set", "eth0", "up"]);
         run("ip", &["-n", "c1", "route", "add", "224.0.0.0/4", "dev", "eth0"]);
         let requested = attach(container, &["10.32.0.5/12"]);
-        let attached = requested.plan(&links).await.unwrap().apply(&links).await.unwrap();
+        let attached = apply_attach(&links, requested).await;
         assert!(
             matches!(attached.warnings[..], [Warning::OtherMulticastRoute]),
             "{:?}",
@@ -324,25 +295,10 @@ fn enables_ipv6_for_an_ipv6_address() {
             let path = format!("net.ipv6.conf.{scope}.disable_ipv6=1");
             run("ip", &["netns", "exec", "c1", "sysctl", "-qw", &path]);
         }
-        attach(container.clone(), &["10.32.0.5/12"])
-            .plan(&links)
-            .await
-            .unwrap()
-            .apply(&links)
-            .await
-            .unwrap();
+        apply_attach(&links, attach(container.clone(), &["10.32.0.5/12"])).await;
         assert_eq!(sysctl_in("c1", "ipv6/conf/ethwe/disable_ipv6"), "1");
-        attach(container, &["fd00::5/64"])
-            .plan(&links)
-            .await
-            .unwrap()
-            .apply(&links)
-            .await
-            .unwrap();
-        assert_eq!(
-            addresses_of(&ip(&["-n", "c1", "addr"]), "ethwe"),
-            ["10.32.0.5/12", "fd00::5/64"]
-        );
+        apply_attach(&links, attach(container, &["fd00::5/64"])).await;
+        assert_eq!(container_addresses(), ["10.32.0.5/12", "fd00::5/64"]);
     });
 }
 
@@ -355,70 +311,31 @@ fn attached_containers_communicate_over_a_bridge() {
             let mut requested = attach(named_container(container), &[address]);
             requested.host_if = crate::host_end(&container.parse().unwrap(), &requested.container_if);
             requested.master = Some(bridge.index);
-            requested.plan(&links).await.unwrap().apply(&links).await.unwrap();
+            apply_attach(&links, requested).await;
         }
-        run(
-            "ip",
-            &[
-                "netns",
-                "exec",
-                "c1",
-                "ping",
-                "-q",
-                "-c",
-                "1",
-                "-W",
-                "5",
-                "10.32.0.2",
-            ],
-        );
+        sh("ip netns exec c1 ping -q -c 1 -W 5 10.32.0.2");
         // Full-size packets without fragmentation show that both ends have the requested MTU.
-        run(
-            "ip",
-            &[
-                "netns",
-                "exec",
-                "c1",
-                "ping",
-                "-q",
-                "-c",
-                "1",
-                "-W",
-                "5",
-                "-M",
-                "do",
-                "-s",
-                "1372",
-                "10.32.0.2",
-            ],
-        );
-        let too_big = [
-            "netns",
-            "exec",
-            "c1",
-            "ping",
-            "-q",
-            "-c",
-            "1",
-            "-W",
-            "1",
-            "-M",
-            "do",
-            "-s",
-            "1373",
-            "10.32.0.2",
-        ];
-        assert!(
-            !Command::new("ip")
-                .args(too_big)
-                .output()
-                .unwrap()
-                .status
-                .success()
-        );
+        sh("ip netns exec c1 ping -q -c 1 -W 5 -M do -s 1372 10.32.0.2");
+        let too_big = "netns exec c1 ping -q -c 1 -W 1 -M do -s 1373 10.32.0.2";
+        let output = Command::new("ip").args(too_big.split(' ')).output().unwrap();
+        assert!(!output.status.success());
     });
 }
 
 fn kernel(errno: Errno) -> StepError {
     StepError::Netlink(NetlinkError::Kernel(errno))
+}
+
+async fn apply_attach(links: &Links, requested: Attach) -> Attached {
+    requested.plan(links).await.unwrap().apply(links).await.unwrap()
+}
+
+/// Creates the veth pair of c1, without any of the settings of an attachment
+fn add_unconfigured_pair() {
+    sh("ip link add vethwepltest type veth peer name ethwe netns c1");
+}
+
+/// Returns the addresses of `ethwe` in c1
+fn container_addresses() -> Vec<String> {
+    addresses_of(&ip(&["-n", "c1", "addr"]), "ethwe")
 }

@@ -1,6 +1,6 @@
 use super::*;
 use crate::testing::{
-    addresses_of, assert_same, ethernet_card, has_ipv6, ip, name, named_container, run, snapshot,
+    addresses_of, assert_same, ethernet_card, has_ipv6, ip, name, named_container, run, sh, snapshot,
     with_test_host,
 };
 
@@ -16,22 +16,7 @@ fn bridge_keeps_its_mtu_and_address() {
             let state = links.ensure_bridge(&bridge, mtu, Some(mac)).await.unwrap();
             assert_same(&snapshot(&[]), &once, "final state");
             // Without fixed values, a port with a smaller MTU and a lower address would change both.
-            run(
-                "ip",
-                &[
-                    "link",
-                    "add",
-                    "p0",
-                    "address",
-                    "02:00:00:00:00:01",
-                    "mtu",
-                    "1280",
-                    "type",
-                    "veth",
-                    "peer",
-                    "p1",
-                ],
-            );
+            sh("ip link add p0 address 02:00:00:00:00:01 mtu 1280 type veth peer p1");
             links.set_master(&name("p0"), Some(state.index)).await.unwrap();
             let actual = &ip(&["-d", "link", "show", "weave"])[0];
             assert_eq!(actual["mtu"], mtu);
@@ -122,12 +107,7 @@ fn list_matches_output_of_ip() {
     with_test_host(|links| async move {
         links.ensure_veth(&name("a0"), &name("b0"), 1300).await.unwrap();
         links.ensure_veth(&name("a0"), &name("b0"), 1300).await.unwrap();
-        run(
-            "ip",
-            &[
-                "link", "add", "vx0", "type", "vxlan", "external", "dstport", "6784",
-            ],
-        );
+        sh("ip link add vx0 type vxlan external dstport 6784");
         run("ip", &["tuntap", "add", "tap0", "mode", "tap"]);
         run("ip", &["addr", "add", "10.1.2.3/24", "dev", "a0"]);
         let list = links.list().await.unwrap();

@@ -4,7 +4,7 @@ use model::Vni;
 
 use super::*;
 use crate::Tunnel;
-use crate::testing::{run, with_test_host};
+use crate::testing::{sh, with_test_host};
 
 const MTU: u16 = 1430;
 
@@ -49,14 +49,12 @@ fn oversize_socket_receives_what_the_kernel_neither_answers_nor_fragments() {
             };
             let index = links.create_tunnel(&"vx0".parse().unwrap(), &tunnel).await;
             let index = index.unwrap();
-            run("ip", &["address", "add", "10.9.0.1/24", "dev", "vx0"]);
-            run("ip", &["route", "add", "239.0.0.0/8", "dev", "vx0"]);
+            sh("ip address add 10.9.0.1/24 dev vx0");
+            sh("ip route add 239.0.0.0/8 dev vx0");
             // The VXLAN device itself has no IPv6.
             std::fs::write("/proc/sys/net/ipv6/conf/vx0/disable_ipv6", "0").unwrap();
-            let address = "address add fd00::1/64 dev vx0 nodad";
-            run("ip", &address.split(' ').collect::<Vec<_>>());
-            let neighbor = "neighbor add 10.9.0.2 lladdr 02:00:00:00:00:02 dev vx0";
-            run("ip", &neighbor.split(' ').collect::<Vec<_>>());
+            sh("ip address add fd00::1/64 dev vx0 nodad");
+            sh("ip neighbor add 10.9.0.2 lladdr 02:00:00:00:00:02 dev vx0");
             let socket = OversizeSocket::open(index, MTU, remote.ip()).unwrap();
 
             let over_ipv6 = remote.is_ipv6();

@@ -9,17 +9,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::*;
-use crate::testing::{ip, name, named_container, run, with_test_host};
+use crate::testing::{ip, name, named_container, run, sh, with_test_host};
 
 #[test]
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn adopts_persistent_tap_with_its_index() {
     with_test_host(|_links| async {
         let tap = name("weave-sleeve");
-        let options = TapOptions {
-            queues: 2,
-            ..TapOptions::default()
-        };
+        let options = with_queues(2);
         let first = Tap::open(&tap, options).unwrap();
         assert!(!first.adopted);
         assert_eq!(first.queues.len(), 2);
@@ -55,10 +52,7 @@ fn adopts_tap_with_any_number_of_queues() {
         run("ip", &["link", "add", "br0", "type", "bridge"]);
         let mut index = None;
         for queues in [1, 3, 2, 1, 4] {
-            let options = TapOptions {
-                queues,
-                ..TapOptions::default()
-            };
+            let options = with_queues(queues);
             let opened = Tap::open(&tap, options).unwrap();
             assert_eq!(opened.queues.len(), queues);
             let seen = ip(&["-d", "link", "show", "weave-sleeve"])[0].clone();
@@ -83,10 +77,7 @@ fn next_run_takes_over_open_files_with_their_frames() {
     with_test_host(|_links| async {
         for queues in [1, 3] {
             let tap = name("weave-sleeve");
-            let options = TapOptions {
-                queues,
-                ..TapOptions::default()
-            };
+            let options = with_queues(queues);
             let first = Tap::open(&tap, options).unwrap();
             run("ip", &["link", "set", "weave-sleeve", "up"]);
             let files = |tap: &Tap| {
@@ -130,10 +121,7 @@ fn restore_attaches_open_files_to_a_new_device() {
     with_test_host(|links| async move {
         for queues in [1, 3] {
             let tap = name("weave-sleeve");
-            let options = TapOptions {
-                queues,
-                ..TapOptions::default()
-            };
+            let options = with_queues(queues);
             let opened = Tap::open(&tap, options).unwrap();
             assert!(matches!(opened.restore(&tap), Err(TapError::Elsewhere(_))));
             let here = links.netns().id();
@@ -211,6 +199,13 @@ fn replaces_tap_that_another_user_has_open() {
     });
 }
 
+fn with_queues(queues: usize) -> TapOptions {
+    TapOptions {
+        queues,
+        ..TapOptions::default()
+    }
+}
+
 /// Creates a TAP that [`Tap::open`] can adopt
 fn add_tap(owner: &[&str]) {
     run("ip", &[&["tuntap", "add"], &TAP[..], owner].concat());
@@ -236,19 +231,12 @@ fn make_tun_accessible_to_all_users() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn replies_do_not_move_a_flow_to_another_queue() {
     with_test_host(|_links| async {
-        let options = TapOptions {
-            queues: 3,
-            ..TapOptions::default()
-        };
+        let options = with_queues(3);
         let tap = Tap::open(&name("tap0"), options).unwrap();
         run("sysctl", &["-qw", "net.ipv6.conf.tap0.disable_ipv6=1"]);
         run("ip", &["addr", "add", "10.9.0.1/24", "dev", "tap0"]);
         run("ip", &["link", "set", "tap0", "up"]);
-        let station = "02:00:00:00:00:02";
-        run(
-            "ip",
-            &["neigh", "add", "10.9.0.2", "lladdr", station, "dev", "tap0"],
-        );
+        sh("ip neigh add 10.9.0.2 lladdr 02:00:00:00:00:02 dev tap0");
         let flows: Vec<UdpSocket> = (0..64)
             .map(|_flow| {
                 let socket = UdpSocket::bind("10.9.0.1:0").unwrap();
@@ -318,8 +306,7 @@ fn nonpersistent_tap_disappears_with_its_queue() {
         for queues in [1, 2] {
             let options = TapOptions {
                 persist: false,
-                queues,
-                ..TapOptions::default()
+                ..with_queues(queues)
             };
             let tap = Tap::open(&name("tap0"), options).unwrap();
             assert!(run("ip", &["link"]).contains("tap0"));

@@ -4,13 +4,9 @@ use serde_json::Value;
 
 use super::*;
 use crate::packet::FrameReader;
-use crate::testing::{run, with_test_host};
+use crate::testing::{name, run, with_test_host};
 
 const ETHERTYPE: u16 = 0x88b5;
-
-fn name(text: &str) -> IfName {
-    text.parse().unwrap()
-}
 
 fn tunnel(remote: &str) -> Tunnel {
     Tunnel {

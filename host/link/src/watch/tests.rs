@@ -21,42 +21,19 @@ fn reports_changes_of_devices_addresses_and_routes() {
         let d0 = name("d0");
         let address: IpNetwork = "10.1.0.1/24".parse().unwrap();
         let route = |r: &RouteState| r.destination == "192.0.2.0/24".parse().unwrap();
-        wait_for(
-            &mut watch,
-            |e| matches!(e, LinkEvent::Link(l) if l.name == d0 && !l.up),
-        )
-        .await;
-        wait_for(
-            &mut watch,
-            |e| matches!(e, LinkEvent::Link(l) if l.name == d0 && l.up),
-        )
-        .await;
-        wait_for(
-            &mut watch,
-            |e| matches!(e, LinkEvent::Address { address: a, .. } if *a == address),
-        )
-        .await;
-        wait_for(&mut watch, |e| matches!(e, LinkEvent::Route(r) if route(r))).await;
-        wait_for(
-            &mut watch,
-            |e| matches!(e, LinkEvent::RouteRemoved(r) if route(r)),
-        )
-        .await;
-        wait_for(
-            &mut watch,
-            |e| matches!(e, LinkEvent::AddressRemoved { address: a, .. } if *a == address),
-        )
-        .await;
-        wait_for(
-            &mut watch,
-            |e| matches!(e, LinkEvent::Link(l) if l.name == d0 && !l.up),
-        )
-        .await;
-        wait_for(
-            &mut watch,
-            |e| matches!(e, LinkEvent::LinkRemoved { name, .. } if *name == d0),
-        )
-        .await;
+        let in_order: [&dyn Fn(&LinkEvent) -> bool; 8] = [
+            &|e| matches!(e, LinkEvent::Link(l) if l.name == d0 && !l.up),
+            &|e| matches!(e, LinkEvent::Link(l) if l.name == d0 && l.up),
+            &|e| matches!(e, LinkEvent::Address { address: a, .. } if *a == address),
+            &|e| matches!(e, LinkEvent::Route(r) if route(r)),
+            &|e| matches!(e, LinkEvent::RouteRemoved(r) if route(r)),
+            &|e| matches!(e, LinkEvent::AddressRemoved { address: a, .. } if *a == address),
+            &|e| matches!(e, LinkEvent::Link(l) if l.name == d0 && !l.up),
+            &|e| matches!(e, LinkEvent::LinkRemoved { name, .. } if *name == d0),
+        ];
+        for expected in in_order {
+            wait_for(&mut watch, expected).await;
+        }
         assert_eq!(watch.lost(), 0);
     });
 }

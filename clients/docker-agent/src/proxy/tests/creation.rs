@@ -22,12 +22,8 @@ async fn answer(peer: &mut Peer, status: &str, body: &str) {
 
 async fn create(setup: &Setup, request: &str) -> Peer {
     let mut client = setup.client().await;
-    let length = request.len();
-    client
-        .write(format!(
-            "POST /v1.41/containers/create?name=c HTTP/1.1\r\nHost: d\r\nContent-Length: {length}\r\n\r\n{request}"
-        ))
-        .await;
+    let path = "/v1.41/containers/create?name=c";
+    client.post(path, request.len(), request).await;
     client
 }
 
@@ -41,15 +37,14 @@ async fn connects_container_before_the_response() {
     let created = "{\"Id\":\"c1\",\"Warnings\":[]}\n";
     answer(&mut docker, "201 Created", created).await;
     let mut connecting = setup.docker().await;
-    let head = connecting.head().await;
-    assert!(head.starts_with("POST /networks/weave/connect "), "{head}");
+    let head = connecting.expect_head("POST /networks/weave/connect ").await;
     let request = body(&mut connecting, &head).await;
     assert_eq!(request["Container"], "c1");
     let options = &request["EndpointConfig"]["DriverOpts"];
     assert_eq!(options["works.weave.addresses"], "10.2.1.1/24");
     assert_eq!(options["works.weave.container"], "c1");
     answer(&mut connecting, "200 OK", "").await;
-    assert!(client.head().await.starts_with("HTTP/1.1 201 Created\r\n"));
+    client.expect_head("HTTP/1.1 201 Created\r\n").await;
     client.expect(created).await;
 }
 
@@ -65,11 +60,9 @@ async fn reconnects_container_that_its_creation_connected() {
     answer(&mut docker, "201 Created", created).await;
     for path in ["disconnect", "connect"] {
         let mut connecting = setup.docker().await;
-        let head = connecting.head().await;
-        assert!(
-            head.starts_with(&format!("POST /networks/weave/{path} ")),
-            "{head}"
-        );
+        let head = connecting
+            .expect_head(&format!("POST /networks/weave/{path} "))
+            .await;
         let request = body(&mut connecting, &head).await;
         assert_eq!(request["Container"], "c1");
         if path == "connect" {
@@ -78,7 +71,7 @@ async fn reconnects_container_that_its_creation_connected() {
         }
         answer(&mut connecting, "200 OK", "").await;
     }
-    assert!(client.head().await.starts_with("HTTP/1.1 201 Created\r\n"));
+    client.expect_head("HTTP/1.1 201 Created\r\n").await;
     client.expect(created).await;
 }
 
@@ -91,22 +84,12 @@ async fn removes_container_that_cannot_be_connected() {
     answer(&mut docker, "201 Created", "{\"Id\":\"c1\"}").await;
     let mut connecting = setup.docker().await;
     connecting.head().await;
-    answer(
-        &mut connecting,
-        "500 Internal Server Error",
-        "{\"message\":\"because\"}",
-    )
-    .await;
+    let refusal = "{\"message\":\"because\"}";
+    answer(&mut connecting, "500 Internal Server Error", refusal).await;
     let mut removing = setup.docker().await;
-    assert!(
-        removing
-            .head()
-            .await
-            .starts_with("DELETE /containers/c1?force=1&v=1 ")
-    );
+    removing.expect_head("DELETE /containers/c1?force=1&v=1 ").await;
     removing.write("HTTP/1.1 204 No Content\r\n\r\n").await;
-    let head = client.head().await;
-    assert!(head.starts_with("HTTP/1.1 500 "), "{head}");
+    let head = client.expect_head("HTTP/1.1 500 ").await;
     let error = body(&mut client, &head).await;
     assert_eq!(
         error["message"],
@@ -138,8 +121,7 @@ async fn forwards_invalid_and_unrelated_requests_unchanged() {
 async fn refuses_invalid_address_without_a_request_to_docker() {
     let setup = Setup::new().await;
     let mut client = create(&setup, r#"{"Env":["WEAVE_CIDR=10.2.1.1/24 10.2"]}"#).await;
-    let head = client.head().await;
-    assert!(head.starts_with("HTTP/1.1 400 "), "{head}");
+    let head = client.expect_head("HTTP/1.1 400 ").await;
     let error = body(&mut client, &head).await;
     assert!(error["message"].as_str().unwrap().contains("\"10.2\""), "{error}");
 }
@@ -148,13 +130,8 @@ async fn refuses_invalid_address_without_a_request_to_docker() {
 async fn refuses_too_large_request() {
     let setup = Setup::new().await;
     let mut client = setup.client().await;
-    let length = (16 << 20) + 1;
-    client
-        .write(format!(
-            "POST /containers/create HTTP/1.1\r\nHost: d\r\nContent-Length: {length}\r\n\r\n"
-        ))
-        .await;
-    assert!(client.head().await.starts_with("HTTP/1.1 413 "));
+    client.post("/containers/create", (16 << 20) + 1, "").await;
+    client.expect_head("HTTP/1.1 413 ").await;
 }
 
 #[tokio::test]
@@ -174,43 +151,32 @@ async fn start_by_old_client_keeps_network_settings() {
     let setup = Setup::new().await;
     let mut client = setup.client().await;
     let request = r#"{"HostConfig":{"NetworkMode":"none"}}"#;
-    let length = request.len();
     client
-        .write(format!(
-            "POST /v1.18/containers/c/start HTTP/1.1\r\nHost: d\r\nContent-Length: {length}\r\n\r\n{request}"
-        ))
+        .post("/v1.18/containers/c/start", request.len(), request)
         .await;
     let mut inspecting = setup.docker().await;
-    let head = inspecting.head().await;
-    assert!(head.starts_with("GET /containers/c/json "), "{head}");
+    inspecting.expect_head("GET /containers/c/json ").await;
     let inspected = r#"{"Id":"c1","State":{"Running":false},"HostConfig":{"NetworkMode":"default","Dns":["10.0.0.1"]},"NetworkSettings":{"Networks":{"bridge":{},"weave":{"DriverOpts":{"works.weave.container":"c1"}}}}}"#;
     answer(&mut inspecting, "200 OK", inspected).await;
     let mut leaving = setup.docker().await;
-    let head = leaving.head().await;
-    assert!(head.starts_with("POST /networks/bridge/disconnect "), "{head}");
+    let head = leaving.expect_head("POST /networks/bridge/disconnect ").await;
     assert_eq!(body(&mut leaving, &head).await["Container"], "c1");
     answer(&mut leaving, "200 OK", "").await;
     let mut docker = setup.docker().await;
-    let head = docker.head().await;
-    assert!(head.starts_with("POST /v1.18/containers/c/start "), "{head}");
+    let head = docker.expect_head("POST /v1.18/containers/c/start ").await;
     let host = &body(&mut docker, &head).await["HostConfig"];
     assert_eq!(
         (&host["NetworkMode"], &host["Dns"][0]),
         (&"default".into(), &"10.0.0.1".into())
     );
     docker.write("HTTP/1.1 204 No Content\r\n\r\n").await;
-    assert!(client.head().await.starts_with("HTTP/1.1 204 "));
+    client.expect_head("HTTP/1.1 204 ").await;
     // A start without host settings is forwarded unchanged over the same connection.
     for request in ["", "null"] {
-        let length = request.len();
-        client
-            .write(format!(
-                "POST /containers/c/start HTTP/1.1\r\nHost: d\r\nContent-Length: {length}\r\n\r\n{request}"
-            ))
-            .await;
+        client.post("/containers/c/start", request.len(), request).await;
         docker.head().await;
         docker.expect(request).await;
         docker.write("HTTP/1.1 204 No Content\r\n\r\n").await;
-        assert!(client.head().await.starts_with("HTTP/1.1 204 "));
+        client.expect_head("HTTP/1.1 204 ").await;
     }
 }

@@ -87,9 +87,7 @@ impl Setup {
     /// Sends a request without a body, such as `GET /info`; returns the client and Docker, which has read the request
     pub(super) async fn request(&self, request: &str) -> (Peer, Peer) {
         let mut client = self.client().await;
-        client
-            .write(format!("{request} HTTP/1.1\r\nHost: d\r\n\r\n"))
-            .await;
+        client.send(request).await;
         let mut docker = self.docker().await;
         docker.head().await;
         (client, docker)
@@ -115,6 +113,17 @@ impl Peer {
             .unwrap();
     }
 
+    /// Sends a request without a body, such as `GET /info`
+    pub(super) async fn send(&mut self, request: &str) {
+        self.write(format!("{request} HTTP/1.1\r\nHost: d\r\n\r\n")).await;
+    }
+
+    /// Sends a POST request that announces a body of this length, followed by `bytes`
+    pub(super) async fn post(&mut self, path: &str, length: usize, bytes: &str) {
+        let head = format!("POST {path} HTTP/1.1\r\nHost: d\r\nContent-Length: {length}\r\n\r\n");
+        self.write(head + bytes).await;
+    }
+
     /// Closes the sending direction
     pub(super) async fn shut_down(&mut self) {
         self.0.shutdown().await.unwrap();
@@ -131,6 +140,13 @@ impl Peer {
             }
         }
         String::from_utf8(head).unwrap()
+    }
+
+    /// Reads a header section that must begin with this text
+    pub(super) async fn expect_head(&mut self, start: &str) -> String {
+        let head = self.head().await;
+        assert!(head.starts_with(start), "expected {start:?}: {head}");
+        head
     }
 
     /// Reads this number of bytes

@@ -52,8 +52,8 @@ async fn refused_upgrade_keeps_connection_for_requests() {
     let answer = "HTTP/1.1 404 Not Found\r\nContent-Length: 2\r\n\r\nno";
     docker.write(answer).await;
     client.expect(answer).await;
-    client.write("GET /_ping HTTP/1.1\r\nHost: d\r\n\r\n").await;
-    assert!(docker.head().await.starts_with("GET /_ping "));
+    client.send("GET /_ping").await;
+    docker.expect_head("GET /_ping ").await;
 }
 
 #[tokio::test]
@@ -63,21 +63,13 @@ async fn forwards_bytes_after_takeover_without_upgrade() {
         ("/containers/c/attach?stdin=1", ""),
         ("/v1.18/exec/e/start", "{\"Tty\":false}"),
     ] {
-        let mut client = setup.client().await;
-        client.write("GET /_ping HTTP/1.1\r\nHost: d\r\n\r\n").await;
-        let mut first = setup.docker().await;
-        first.head().await;
+        let (mut client, mut first) = setup.request("GET /_ping").await;
         first
             .write("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nOK")
             .await;
         client.head().await;
         client.expect("OK").await;
-        let length = body.len();
-        client
-            .write(format!(
-                "POST {path} HTTP/1.1\r\nHost: d\r\nContent-Length: {length}\r\n\r\n{body}early"
-            ))
-            .await;
+        client.post(path, body.len(), &format!("{body}early")).await;
         let mut docker = setup.docker().await;
         let head = docker.head().await.to_lowercase();
         assert!(head.starts_with(&format!("post {path} http/1.1\r\n")), "{head}");

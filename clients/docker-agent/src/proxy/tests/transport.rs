@@ -5,6 +5,8 @@ use super::setup::{Peer, Setup};
 use crate::proxy::connection::HEAD_TIMEOUT;
 use crate::testing::in_time;
 
+const CHUNKED_HEAD: &str = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
+
 /// Chunks that the proxy has to forward unchanged
 const CHUNKED: &str = "5\r\nhello\r\n1\r\n \r\n";
 
@@ -12,17 +14,17 @@ const CHUNKED: &str = "5\r\nhello\r\n1\r\n \r\n";
 async fn reuses_connection_to_docker() {
     let setup = Setup::new().await;
     let mut client = setup.client().await;
-    client.write("GET /_ping HTTP/1.1\r\nHost: d\r\n\r\n").await;
+    client.send("GET /_ping").await;
     let mut docker = setup.docker().await;
     for turn in 0..3 {
-        assert!(docker.head().await.starts_with("GET /_ping HTTP/1.1\r\n"));
+        docker.expect_head("GET /_ping HTTP/1.1\r\n").await;
         docker
             .write(format!("HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n{turn}"))
             .await;
         client.head().await;
         client.expect(&turn.to_string()).await;
         if turn < 2 {
-            client.write("GET /_ping HTTP/1.1\r\nHost: d\r\n\r\n").await;
+            client.send("GET /_ping").await;
         }
     }
     drop(client);
@@ -45,11 +47,9 @@ async fn keeps_case_of_headers_and_reason_phrase() {
         .write("GET //v1.41/a%2Fb?x={\"y\":1}&z=%7B HTTP/1.1\r\nHOST: /var/run/docker.sock\r\nX-Registry-AUTH: abc\r\n\r\n")
         .await;
     let mut docker = setup.docker().await;
-    let head = docker.head().await;
-    assert!(
-        head.starts_with("GET //v1.41/a%2Fb?x={%22y%22:1}&z=%7B HTTP/1.1\r\n"),
-        "{head}"
-    );
+    let head = docker
+        .expect_head("GET //v1.41/a%2Fb?x={%22y%22:1}&z=%7B HTTP/1.1\r\n")
+        .await;
     assert!(
         head.contains("HOST: docker\r\nX-Registry-AUTH: abc\r\n"),
         "{head}"
@@ -63,7 +63,7 @@ async fn keeps_case_of_headers_and_reason_phrase() {
 async fn forwards_responses_without_body() {
     let setup = Setup::new().await;
     let mut client = setup.client().await;
-    client.write("HEAD /_ping HTTP/1.1\r\nHost: d\r\n\r\n").await;
+    client.send("HEAD /_ping").await;
     let mut docker = setup.docker().await;
     for (next, answer) in [
         ("GET /x", "HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n"),
@@ -73,22 +73,18 @@ async fn forwards_responses_without_body() {
         docker.head().await;
         docker.write(answer).await;
         client.expect(answer).await;
-        client.write(format!("{next} HTTP/1.1\r\nHost: d\r\n\r\n")).await;
+        client.send(next).await;
     }
-    assert!(docker.head().await.starts_with("GET /z "));
+    docker.expect_head("GET /z ").await;
 }
 
 #[tokio::test]
 async fn forwards_chunks_immediately() {
     let setup = Setup::new().await;
     let (mut client, mut docker) = setup.request("GET /events").await;
-    docker
-        .write("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
-        .await;
+    docker.write(CHUNKED_HEAD).await;
     // Clients wait for the headers, before there is any event.
-    client
-        .expect("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
-        .await;
+    client.expect(CHUNKED_HEAD).await;
     for chunk in ["5\r\nhello\r\n", "1\r\n!\r\n", "0\r\n\r\n"] {
         docker.write(chunk).await;
         client.expect(chunk).await;
@@ -100,11 +96,7 @@ async fn streams_large_bodies_with_backpressure() {
     const SIZE: usize = 20 << 20;
     let setup = Setup::new().await;
     let mut client = setup.client().await;
-    client
-        .write(format!(
-            "POST /images/load HTTP/1.1\r\nHost: d\r\nContent-Length: {SIZE}\r\n\r\n"
-        ))
-        .await;
+    client.post("/images/load", SIZE, "").await;
     let mut docker = setup.docker().await;
     docker.head().await;
     // Docker does not read: the client has to wait once all buffers are full.
@@ -139,11 +131,7 @@ fn expected(size: usize) -> Vec<u8> {
 async fn forwards_early_end_of_response() {
     let setup = Setup::new().await;
     let (mut client, mut docker) = setup.request("GET /events").await;
-    docker
-        .write(format!(
-            "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n{CHUNKED}"
-        ))
-        .await;
+    docker.write(format!("{CHUNKED_HEAD}{CHUNKED}")).await;
     client.head().await;
     client.expect(CHUNKED).await;
     drop(docker);
@@ -156,32 +144,25 @@ async fn reports_connection_closed_by_docker() {
     let setup = Setup::new().await;
     let (mut client, docker) = setup.request("GET /info").await;
     drop(docker);
-    assert!(client.head().await.starts_with("HTTP/1.1 502 "));
+    client.expect_head("HTTP/1.1 502 ").await;
     client.expect("{\"message\":\"Docker at ").await;
     // The next client gets a new connection to Docker.
-    let mut client = setup.client().await;
-    client.write("GET /info HTTP/1.1\r\nHost: d\r\n\r\n").await;
-    setup.docker().await.head().await;
+    setup.request("GET /info").await;
 }
 
 #[tokio::test]
 async fn reports_unreachable_docker() {
     let setup = Setup::with(false).await;
     let mut client = setup.client().await;
-    client.write("GET /info HTTP/1.1\r\nHost: d\r\n\r\n").await;
-    let head = client.head().await;
-    assert!(
-        head.starts_with("HTTP/1.1 502 ") && head.contains("application/json"),
-        "{head}"
-    );
+    client.send("GET /info").await;
+    let head = client.expect_head("HTTP/1.1 502 ").await;
+    assert!(head.contains("application/json"), "{head}");
     client.expect("{\"message\":\"cannot reach Docker at ").await;
 }
 
 /// Disconnects a client after part of the response, and expects the disconnect at Docker's end
 async fn assert_disconnect_forwarded(setup: &Setup, mut client: Peer, request: &str, answer: &str) {
-    client
-        .write(format!("{request} HTTP/1.1\r\nHost: d\r\n\r\n"))
-        .await;
+    client.send(request).await;
     let mut docker = setup.docker().await;
     docker.head().await;
     docker.write(answer).await;
@@ -193,7 +174,7 @@ async fn assert_disconnect_forwarded(setup: &Setup, mut client: Peer, request: &
 #[tokio::test]
 async fn forwards_disconnect_of_client() {
     let setup = Setup::new().await;
-    for answer in ["", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"] {
+    for answer in ["", CHUNKED_HEAD] {
         let client = setup.client().await;
         assert_disconnect_forwarded(&setup, client, "POST /containers/c/wait", answer).await;
     }
@@ -201,7 +182,7 @@ async fn forwards_disconnect_of_client() {
 
 /// Closes the sending direction of a client, and expects the response
 async fn assert_response_after_half_close(setup: &Setup, mut client: Peer) {
-    client.write("GET /info HTTP/1.1\r\nHost: d\r\n\r\n").await;
+    client.send("GET /info").await;
     client.shut_down().await;
     let mut docker = setup.docker().await;
     docker.head().await;
@@ -223,7 +204,7 @@ async fn detects_disconnect_and_half_close_over_tcp() {
     let client = setup.tcp_client().await;
     assert_response_after_half_close(&setup, client).await;
 
-    for answer in ["", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"] {
+    for answer in ["", CHUNKED_HEAD] {
         let client = setup.tcp_client().await;
         assert_disconnect_forwarded(&setup, client, "GET /events", answer).await;
     }
@@ -248,7 +229,7 @@ async fn closes_idle_connection() {
     for begun in ["", "GET /_ping HTTP/1.1\r\nHost: d\r\n"] {
         let setup = Setup::new().await;
         let mut client = setup.tcp_client().await;
-        client.write("GET /_ping HTTP/1.1\r\nHost: d\r\n\r\n").await;
+        client.send("GET /_ping").await;
         let mut docker = setup.docker().await;
         docker.head().await;
         docker.write("HTTP/1.1 204 No Content\r\n\r\n").await;

@@ -19,21 +19,7 @@ fn failed_step_undoes_completion_of_an_attachment() {
     with_test_host(|links| async move {
         let bridge = links.ensure_bridge(&name("weave"), 1400, None).await.unwrap();
         let container = named_container("c1");
-        run(
-            "ip",
-            &[
-                "link",
-                "add",
-                "vethwepltest",
-                "type",
-                "veth",
-                "peer",
-                "name",
-                "ethwe",
-                "netns",
-                "c1",
-            ],
-        );
+        add_unconfigured_pair();
         let mut requested = attach(container, &["10.32.0.5/12", "10.48.0.5/24"]);
         requested.master = Some(bridge.index);
         let plan = requested.plan(&links).await.unwrap();
@@ -66,13 +52,8 @@ fn step_rejected_by_the_kernel_undoes_all() {
         let mut requested = attach(named_container("c1"), &["10.32.0.5/12"]);
         requested.master = Some(4711);
         let before = snapshot(&["c1"]);
-        let error = requested
-            .plan(&links)
-            .await
-            .unwrap()
-            .apply(&links)
-            .await
-            .unwrap_err();
+        let plan = requested.plan(&links).await.unwrap();
+        let error = plan.apply(&links).await.unwrap_err();
         assert!(
             matches!(
                 error,
@@ -94,10 +75,8 @@ fn container_that_ends_during_attachment_leaves_nothing() {
         let before = snapshot(&[]);
         for dying in 0..=7 {
             let mut process = Process::start();
-            let plan = attach(process.netns(), &["10.32.0.5/12"])
-                .plan(&links)
-                .await
-                .unwrap();
+            let requested = attach(process.netns(), &["10.32.0.5/12"]);
+            let plan = requested.plan(&links).await.unwrap();
             assert_eq!(plan.steps().len(), 6);
             let result = plan
                 .apply_unless(&links, |step| {
@@ -126,10 +105,8 @@ fn container_that_ends_during_attachment_leaves_nothing() {
 fn missing_or_replaced_namespace_is_rejected_without_changes() {
     with_test_host(|links| async move {
         let before = snapshot(&[]);
-        let plan = attach(named_container("c1"), &["10.32.0.5/12"])
-            .plan(&links)
-            .await
-            .unwrap();
+        let requested = attach(named_container("c1"), &["10.32.0.5/12"]);
+        let plan = requested.plan(&links).await.unwrap();
         run("ip", &["netns", "del", "c1"]);
         let error = plan.apply(&links).await.unwrap_err();
         assert!(
@@ -150,10 +127,7 @@ fn missing_or_replaced_namespace_is_rejected_without_changes() {
 fn does_not_attach_the_namespace_of_the_host() {
     with_test_host(|links| async move {
         let own = NetnsRef::Path("/proc/thread-self/ns/net".into());
-        let error = attach(own.clone(), &["10.32.0.5/12"])
-            .plan(&links)
-            .await
-            .unwrap_err();
+        let error = plan_error(&links, attach(own.clone(), &["10.32.0.5/12"])).await;
         assert!(
             matches!(error, AttachError::Netns(NetnsError::Host(_))),
             "{error:?}"
@@ -174,7 +148,7 @@ fn does_not_change_unrelated_interfaces() {
         run("ip", &["-n", "c1", "link", "add", "ethwe", "type", "bridge"]);
         let before = snapshot(&["c1"]);
         let requested = attach(container.clone(), &["10.32.0.5/12"]);
-        let error = requested.clone().plan(&links).await.unwrap_err();
+        let error = plan_error(&links, requested.clone()).await;
         assert_eq!(
             error.to_string(),
             "the container has another interface ethwe (bridge)"
@@ -184,7 +158,7 @@ fn does_not_change_unrelated_interfaces() {
 
         run("ip", &["-n", "c1", "link", "del", "ethwe"]);
         run("ip", &["link", "add", "vethwepltest", "type", "bridge"]);
-        let error = requested.plan(&links).await.unwrap_err();
+        let error = plan_error(&links, requested).await;
         assert_eq!(
             error.to_string(),
             "the host has another device vethwepltest (bridge)"
@@ -201,25 +175,15 @@ fn does_not_change_unrelated_interfaces() {
 fn equal_indices_in_two_containers_are_not_a_pair() {
     with_test_host(|links| async move {
         let (c1, c2) = (named_container("c1"), named_container("c2"));
-        attach(c1, &["10.32.0.5/12"])
-            .plan(&links)
-            .await
-            .unwrap()
-            .apply(&links)
-            .await
-            .unwrap();
+        apply_attach(&links, attach(c1, &["10.32.0.5/12"])).await;
         // The interface in c2 has the same name, type, index and peer index, but its peer is in c3.
         named_container("c3");
         let host = ip(&["link", "show", "vethwepltest"])[0]["ifindex"].to_string();
         let inside = ip(&["-n", "c1", "link", "show", "ethwe"])[0]["ifindex"].to_string();
-        run(
-            "ip",
-            &[
-                "-n", "c2", "link", "add", "ethwe", "index", &inside, "type", "veth", "peer", "name", "x",
-                "netns", "c3", "index", &host,
-            ],
-        );
-        let error = attach(c2, &["10.32.0.6/12"]).plan(&links).await.unwrap_err();
+        sh(&format!(
+            "ip -n c2 link add ethwe index {inside} type veth peer name x netns c3 index {host}"
+        ));
+        let error = plan_error(&links, attach(c2, &["10.32.0.6/12"])).await;
         assert_eq!(
             error.to_string(),
             "the container has another interface ethwe (veth)"
@@ -233,22 +197,20 @@ fn rejects_conflicting_addresses() {
     with_test_host(|links| async move {
         let container = named_container("c1");
         let first = attach(container.clone(), &["10.32.0.5/12"]);
-        first.plan(&links).await.unwrap().apply(&links).await.unwrap();
+        apply_attach(&links, first).await;
         let before = snapshot(&["c1"]);
-        let error = attach(container.clone(), &["10.32.1.5/24"])
-            .plan(&links)
-            .await
-            .unwrap_err();
+        let error = plan_error(&links, attach(container.clone(), &["10.32.1.5/24"])).await;
         assert_eq!(error.to_string(), "10.32.1.5/24 overlaps 10.32.0.5/12");
-        let error = attach(container.clone(), &["10.32.0.5/24"])
-            .plan(&links)
-            .await
-            .unwrap_err();
+        let error = plan_error(&links, attach(container.clone(), &["10.32.0.5/24"])).await;
         assert!(matches!(error, AttachError::Overlap { .. }), "{error:?}");
         let mut other_mac = attach(container, &[]);
         other_mac.mac = Some("7a:c0:00:00:00:01".parse().unwrap());
-        let error = other_mac.plan(&links).await.unwrap_err();
+        let error = plan_error(&links, other_mac).await;
         assert!(matches!(error, AttachError::OtherMac { .. }), "{error:?}");
         assert_same(&snapshot(&["c1"]), &before, "final state");
     });
+}
+
+async fn plan_error(links: &Links, requested: Attach) -> AttachError {
+    requested.plan(links).await.unwrap_err()
 }
