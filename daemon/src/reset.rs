@@ -20,9 +20,6 @@ pub(crate) async fn reset(datapath: &IfName, state_dir: &Path, socket: &Path) ->
     let mut directory = Directory::new(state_dir);
     directory.take_over()?;
     let mut failed = datapath::remove(datapath, &TAP.parse()?, &links).await;
-    if let Err(error) = crate::host_leg::remove_rules(datapath).await {
-        failed.push(error.context("cannot remove the masquerading rules"));
-    }
     if let Err(error) = netfilter::filter::remove(datapath).await {
         failed.push(error);
     }

@@ -10,6 +10,7 @@ use ipnetwork::Ipv4Network;
 use model::ContainerId;
 use netfilter::container_side::ContainerSide;
 use netfilter::filter::{FilterReconciler, Ports};
+use netfilter::tables::Tables;
 use options::{DnsAddress, DnsOptions, LOCAL_DNS, WeavedOptions};
 use service::repairs::Repairs;
 use tokio::sync::watch;
@@ -33,6 +34,7 @@ pub(super) struct Containers {
     /// Holders of addresses that were allocated before their interface exists
     reserved: Vec<ContainerId>,
     pub(super) host_leg: HostLeg,
+    pub(super) tables: Tables,
     /// Devices and addresses of this host's containers
     pub(super) side: watch::Sender<Arc<ContainerSide>>,
     /// Range of the address allocation
@@ -73,10 +75,11 @@ impl Containers {
             options.ipalloc.ipalloc_hold.get(),
         )
         .await?;
+        let tables = Tables::new(options.datapath.clone(), repairs.clone());
         let host_leg = HostLeg::open(
             links.clone(),
             Arc::clone(store),
-            options.datapath.clone(),
+            tables.clone(),
             range,
             listen_addresses.clone(),
             repairs.clone(),
@@ -90,6 +93,7 @@ impl Containers {
             attachments,
             reserved,
             host_leg,
+            tables,
             port_guard: PortGuard::new(side.subscribe()),
             side,
             range,
@@ -122,7 +126,7 @@ impl Containers {
             metrics: self.metrics_port,
         };
         let mut packet_filter = FilterReconciler::new(
-            options.datapath.clone(),
+            self.tables.clone(),
             (datapath.master().is_some(), datapath.tunnel_guard()),
             !options.dns.no_dns,
             ports,

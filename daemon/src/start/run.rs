@@ -78,6 +78,7 @@ impl Daemon {
         let Containers {
             attachments,
             host_leg,
+            tables,
             side,
             range,
             port_guard,
@@ -126,6 +127,7 @@ impl Daemon {
         tasks.spawn(stop.clone().run_until_cancelled_owned(overflows));
         let restored = restored::complete(self.app.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(restored));
+        tasks.spawn(stop.clone().run_until_cancelled_owned(tables.run()));
         tasks.spawn(self.packet_filter.run(stop.clone()));
         tasks.spawn(self.server.serve(self.app.clone(), stop.clone()));
         if let Some(listener) = self.listeners.metrics {

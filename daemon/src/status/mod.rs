@@ -86,7 +86,7 @@ impl Reporter {
                 .as_ref()
                 .map(|dns| self.dns_status(dns, control.name_count)),
             names: Some(control.names),
-            host: Some(self.host_status().await),
+            host: Some(self.host_status()),
             repairs: self.repairs.counts(),
             latest_repairs: self.repairs.latest(),
             // Problems of this host first: they may be the cause of those with peers.
@@ -173,13 +173,13 @@ impl Reporter {
         Ok(())
     }
 
-    async fn host_status(&self) -> HostStatus {
+    fn host_status(&self) -> HostStatus {
         let filter_status = self.filter_status.borrow().clone();
         HostStatus {
             filter: filter_status.filter,
             filter_error: filter_status.error,
             exposed: self.host_leg.addresses(),
-            exposed_to: self.host_leg.to().await,
+            exposed_to: self.host_leg.to(),
         }
     }
 

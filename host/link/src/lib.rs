@@ -57,6 +57,7 @@ mod namespaces;
 mod neighbor_table;
 mod netns;
 mod nexthops;
+mod nft_table;
 mod packet;
 mod rtnl;
 mod rule_trace;
@@ -93,6 +94,7 @@ pub use names::{HOST_END_PREFIX, PENDING_END_PREFIX, host_end, pending_end};
 pub use namespaces::{NamespaceChange, NamespacesWatch};
 pub use neighbor_table::NeighborTable;
 pub use netns::{EnterError, Netns, NetnsError, NetnsId, NetnsRef};
+pub use nft_table::NftTable;
 pub use packet::{
     FrameReader, MarkReader, MarkedFrame, OffloadSocket, OversizeSocket, PacketSocket, TunnelReader,
 };

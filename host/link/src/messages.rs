@@ -78,7 +78,7 @@ fn first(bytes: &[u8]) -> Option<(u16, &[u8])> {
 }
 
 /// `sizeof(struct nlmsghdr)`
-const HEADER: usize = 16;
+pub(crate) const HEADER: usize = 16;
 
 #[cfg(test)]
 mod tests {

@@ -4,11 +4,10 @@ use std::fmt;
 use std::io;
 
 use nix::errno::Errno;
-use rtnetlink::packet_core::NlasIterator;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use rtnetlink::sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket};
 
-use crate::messages::{Message, Messages, Truncated};
+use crate::messages::{Message, Messages, Truncated, attribute};
 
 /// Watches a table or a chain in the nftables rules of one network namespace
 ///
@@ -22,11 +21,13 @@ pub struct RulesetWatch {
 
 /// Watched tables and chains, in every address family
 #[derive(Debug)]
-struct WatchedRules {
-    /// None: all tables
-    table: Option<String>,
-    /// Empty: all chains
-    chains: Vec<String>,
+enum WatchedRules {
+    /// Chains of a table; all if there are none
+    Chains { table: String, chains: Vec<String> },
+    /// Tables whose names begin like this
+    Prefix(String),
+    /// Everything but elements of sets, and the chains of a table whose names begin with a prefix
+    All { except: Option<(String, String)> },
 }
 
 impl fmt::Debug for RulesetWatch {
@@ -59,18 +60,26 @@ impl RulesetWatch {
 
     /// Watches several chains, like [`RulesetWatch::of_chain`]
     pub fn of_chains(table: &str, chains: &[String]) -> io::Result<Self> {
-        Self::open(WatchedRules {
-            table: Some(table.to_owned()),
+        Self::open(WatchedRules::Chains {
+            table: table.to_owned(),
             chains: chains.to_vec(),
         })
     }
 
     /// Watches all tables, like [`RulesetWatch::of_table`]; elements of sets do not count
     pub fn of_all() -> io::Result<Self> {
-        Self::open(WatchedRules {
-            table: None,
-            chains: Vec::new(),
-        })
+        Self::open(WatchedRules::All { except: None })
+    }
+
+    /// Watches like [`RulesetWatch::of_all`], without the chains of a table whose names begin with `prefix`
+    pub fn of_all_except(table: &str, prefix: &str) -> io::Result<Self> {
+        let except = Some((table.to_owned(), prefix.to_owned()));
+        Self::open(WatchedRules::All { except })
+    }
+
+    /// Watches the tables whose names begin with `prefix`, like [`RulesetWatch::of_table`]
+    pub fn of_prefix(prefix: &str) -> io::Result<Self> {
+        Self::open(WatchedRules::Prefix(prefix.to_owned()))
     }
 
     fn open(watched: WatchedRules) -> io::Result<Self> {
@@ -113,15 +122,36 @@ impl RulesetWatch {
     /// A change causes at least one message, so call this before reading the rules, which covers all of them.
     pub fn forget(&mut self) -> bool {
         let mut changed = false;
+        let has_overflowed = self.drain(|watched, datagram| changed |= watched.may_concern(datagram));
+        changed || has_overflowed
+    }
+
+    /// Discards pending changes; returns the number of their transactions, without those whose reports were lost
+    pub fn transactions(&mut self) -> usize {
+        let (mut count, mut is_counted) = (0, false);
+        self.drain(|watched, datagram| {
+            for message in Messages::of(datagram).map_while(Result::ok) {
+                is_counted &= message.kind != of_nftables(NFT_MSG_NEWGEN);
+                if !is_counted && watched.concerns(&message) {
+                    (count, is_counted) = (count + 1, true);
+                }
+            }
+        });
+        count
+    }
+
+    /// Reads all pending datagrams; returns true if some were lost
+    fn drain(&mut self, mut read: impl FnMut(&WatchedRules, &[u8])) -> bool {
+        let mut has_overflowed = false;
         loop {
             self.buffer.clear();
             match self.socket.socket_ref().recv(&mut self.buffer, 0) {
-                Ok(_length) => changed |= self.watched.may_concern(&self.buffer),
+                Ok(_length) => read(&self.watched, &self.buffer),
                 Err(error) => match error.raw_os_error().map(Errno::from_raw) {
-                    Some(Errno::ENOBUFS) => changed = true,
+                    Some(Errno::ENOBUFS) => has_overflowed = true,
                     Some(Errno::EINTR) => {}
                     // Other errors are reported by the next wait.
-                    _ => return changed,
+                    _ => return has_overflowed,
                 },
             }
         }
@@ -143,36 +173,41 @@ impl WatchedRules {
         if message.kind == of_nftables(NFT_MSG_NEWGEN) {
             return false;
         }
-        let Some(table) = &self.table else {
-            return ![NFT_MSG_NEWSETELEM, NFT_MSG_DELSETELEM]
-                .map(of_nftables)
-                .contains(&message.kind);
-        };
         let attributes = message.payload().get(NFGENMSG..).unwrap_or_default();
-        // A message without a name may match.
-        let is = |kind: u16, name: &str| {
-            let found = NlasIterator::new(attributes)
-                .map_while(Result::ok)
-                .find(|attribute| attribute.kind() == kind);
-            found.is_none_or(|found| found.value().strip_suffix(&[0]) == Some(name.as_bytes()))
+        let name = |kind| attribute(attributes, kind)?.strip_suffix(&[0]);
+        let is_about = |kinds: [u16; 2]| kinds.map(of_nftables).contains(&message.kind);
+        let chain = if is_about([NFT_MSG_NEWRULE, NFT_MSG_DELRULE]) {
+            name(NFTA_RULE_CHAIN)
+        } else {
+            name(NFTA_CHAIN_NAME).filter(|_| is_about([NFT_MSG_NEWCHAIN, NFT_MSG_DELCHAIN]))
         };
-        let is_chain = |kind: u16| self.chains.is_empty() || self.chains.iter().any(|chain| is(kind, chain));
-        let rules = [NFT_MSG_NEWRULE, NFT_MSG_DELRULE].map(of_nftables);
-        let chains = [NFT_MSG_NEWCHAIN, NFT_MSG_DELCHAIN].map(of_nftables);
-        is(NFTA_TABLE, table)
-            && (!rules.contains(&message.kind) || is_chain(NFTA_RULE_CHAIN))
-            && (!chains.contains(&message.kind) || is_chain(NFTA_CHAIN_NAME))
+        // A message without a name may match.
+        match self {
+            Self::Chains { table, chains } => {
+                let is_watched =
+                    |name| chains.is_empty() || chains.iter().any(|chain| chain.as_bytes() == name);
+                name(NFTA_TABLE).is_none_or(|name| name == table.as_bytes()) && chain.is_none_or(is_watched)
+            }
+            Self::Prefix(prefix) => name(NFTA_TABLE).is_none_or(|name| name.starts_with(prefix.as_bytes())),
+            Self::All { except } => {
+                let is_excepted = except.as_ref().is_some_and(|(table, prefix)| {
+                    name(NFTA_TABLE) == Some(table.as_bytes())
+                        && chain.is_some_and(|name| name.starts_with(prefix.as_bytes()))
+                });
+                !is_excepted && !is_about([NFT_MSG_NEWSETELEM, NFT_MSG_DELSETELEM])
+            }
+        }
     }
 }
 
-const fn of_nftables(message: u16) -> u16 {
+pub(crate) const fn of_nftables(message: u16) -> u16 {
     NFNL_SUBSYS_NFTABLES << 8 | message
 }
 
 /// linux/netfilter/nfnetlink.h
 const NFNL_SUBSYS_NFTABLES: u16 = 10;
 /// `sizeof(struct nfgenmsg)`
-const NFGENMSG: usize = 4;
+pub(crate) const NFGENMSG: usize = 4;
 // `enum nf_tables_msg_types` of linux/netfilter/nf_tables.h
 const NFT_MSG_NEWCHAIN: u16 = 3;
 const NFT_MSG_DELCHAIN: u16 = 5;
@@ -182,12 +217,12 @@ const NFT_MSG_NEWSETELEM: u16 = 12;
 const NFT_MSG_DELSETELEM: u16 = 14;
 const NFT_MSG_NEWGEN: u16 = 15;
 /// Name of the table, in messages about tables and their content
-const NFTA_TABLE: u16 = 1;
+pub(crate) const NFTA_TABLE: u16 = 1;
 const NFTA_RULE_CHAIN: u16 = 2;
-const NFTA_CHAIN_NAME: u16 = 3;
+pub(crate) const NFTA_CHAIN_NAME: u16 = 3;
 /// `enum nfnetlink_groups` of linux/netfilter/nfnetlink.h
 const NFNLGRP_NFTABLES: u32 = 7;
-const DATAGRAM: usize = 64 << 10;
+pub(crate) const DATAGRAM: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests {
@@ -258,6 +293,15 @@ mod tests {
             }
             assert!(watch.forget());
             assert!(!watch.forget());
+            for line in [
+                "add chain ip watched a; add chain ip watched b",
+                "add table ip other",
+                "flush table ip other",
+                "add chain ip watched c",
+            ] {
+                nft(line);
+            }
+            assert_eq!(watch.transactions(), 2);
             nft("delete table ip watched");
             watch.changed().await.unwrap();
         });
@@ -265,10 +309,7 @@ mod tests {
 
     #[test]
     fn truncated_message_counts_as_a_change() {
-        let watched = WatchedRules {
-            table: Some("filter".to_owned()),
-            chains: Vec::new(),
-        };
+        let watched = WatchedRules::Prefix("filter".to_owned());
         assert!(watched.may_concern(&[0; 3]));
         assert!(!watched.may_concern(&[]));
     }
@@ -276,7 +317,7 @@ mod tests {
     proptest! {
         #[test]
         fn arbitrary_bytes_never_panic(datagram in prop::collection::vec(any::<u8>(), 0..200)) {
-            let watched = WatchedRules { table: Some("filter".to_owned()), chains: vec!["FORWARD".to_owned()] };
+            let watched = WatchedRules::Chains { table: "filter".to_owned(), chains: vec!["FORWARD".to_owned()] };
             let _either = watched.may_concern(&datagram);
         }
     }

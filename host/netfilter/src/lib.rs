@@ -1,7 +1,18 @@
 //! The packet filter of the host: the tables of weaved, and the rules of other programs.
+//!
+//! ```text
+//!  ContainerSide ─► filter ──────────┬─► Tables ─► nft
+//!  rules of others ─► ForeignRules ──┤      ▲
+//!  exposed addresses ─► masquerade ──┘      └─ changes and counters, over netlink
+//! ```
+//!
+//! The modules on the left decide what a table contains. Only [`tables::Tables`] writes, watches and repairs it.
+//! [`filter`] also has chains of `iptables`, for hosts without nftables and for policies that no table can override.
 
 pub mod container_side;
 pub mod filter;
-pub mod nft;
-pub mod rule_changes;
+pub mod masquerade;
+mod nft;
+mod rule_changes;
 pub mod subprocess;
+pub mod tables;

@@ -10,14 +10,14 @@ use tokio::time::Instant;
 const RETRY: Duration = Duration::from_secs(3);
 
 /// A watch, and the function that opens it
-pub struct RuleChanges<Open> {
+pub(crate) struct RuleChanges<Open> {
     open: Open,
     /// The error has the time of the next attempt
     watch: Result<RulesetWatch, Instant>,
 }
 
 impl<Open: FnMut() -> io::Result<RulesetWatch>> RuleChanges<Open> {
-    pub fn new(mut open: Open) -> Self {
+    pub(crate) fn new(mut open: Open) -> Self {
         Self {
             watch: open().map_err(|error| next_attempt(&error)),
             open,
@@ -25,7 +25,7 @@ impl<Open: FnMut() -> io::Result<RulesetWatch>> RuleChanges<Open> {
     }
 
     /// Returns after a change, or after a time in which changes were missed; cancel-safe
-    pub async fn changed(&mut self) {
+    pub(crate) async fn changed(&mut self) {
         loop {
             let result = match &mut self.watch {
                 Ok(watch) => watch.changed().await,
@@ -42,7 +42,7 @@ impl<Open: FnMut() -> io::Result<RulesetWatch>> RuleChanges<Open> {
     }
 
     /// Discards pending changes; returns true if there were any
-    pub fn forget(&mut self) -> bool {
+    pub(crate) fn forget(&mut self) -> bool {
         self.watch.as_mut().is_ok_and(RulesetWatch::forget)
     }
 }

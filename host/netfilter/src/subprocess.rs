@@ -78,6 +78,13 @@ pub enum SubprocessError {
     Refused(String),
 }
 
+impl SubprocessError {
+    /// Returns true if the program is not installed
+    pub(crate) fn is_missing(&self) -> bool {
+        matches!(self, Self::Run(error) if error.kind() == io::ErrorKind::NotFound)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -96,9 +103,7 @@ mod tests {
     #[tokio::test]
     async fn reports_missing_program() {
         let missing = run("no-such-program", &[], "", Duration::from_secs(5)).await;
-        assert!(
-            matches!(missing, Err(SubprocessError::Run(error)) if error.kind() == io::ErrorKind::NotFound)
-        );
+        assert!(missing.unwrap_err().is_missing());
     }
 
     #[tokio::test]

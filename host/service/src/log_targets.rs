@@ -15,6 +15,7 @@ const MOVED: &[(&str, &str)] = &[
     ("dataplane::ovs", "weaved::datapath"),
     ("dataplane::bridge", "weaved::datapath::bridge"),
     ("dataplane", "weaved"),
+    ("netfilter::tables", "weaved::filter"),
     ("netfilter", "weaved"),
     ("service::repairs", "weaved::repairs"),
     ("store", "weaved::store"),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use lab::judge::ping::Ping;
 use lab::namespace::Namespace;
 use lab::requirement::Kernel;
@@ -84,6 +84,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     })?;
     is_good(outside, &metrics)?;
     has_no_other_paths(outside, &url)?;
+    starts_no_process(&site1.host, outside, &url)?;
     check_rules(lab, outside)?;
 
     // Containers are refused, unless the address is one of theirs.
@@ -202,6 +203,30 @@ fn has_no_other_paths(from: &Namespace, url: &str) -> Result<()> {
     let script = format!("exec 3<>/dev/tcp/{address} && cat <&3");
     let silent = from.start(&["bash", "-c", &script])?;
     silent.wait(Duration::from_secs(15))?.ok().map(drop)
+}
+
+/// Checks that requests start no process, which could stall a probe
+fn starts_no_process(host: &Host, from: &Namespace, url: &str) -> Result<()> {
+    let stat = format!("/proc/{}/stat", host.status()?.pid.context("no process id")?);
+    // Each process that ends adds its page faults to this field of its parent (proc_pid_stat(5)).
+    let faults_of_children = || -> Result<u64> {
+        let stat = fs::read_to_string(&stat)?;
+        let fields = stat.rsplit(") ").next().unwrap_or_default();
+        Ok(fields.split(' ').nth(8).context("no field cminflt")?.parse()?)
+    };
+    ensure!(faults_of_children()? > 0, "the runs of nft do not show");
+    for _ in 0..3 {
+        let before = faults_of_children()?;
+        for path in ["healthz", "metrics"] {
+            (0..10).try_for_each(|_| get(from, &format!("{url}/{path}")).map(drop))?;
+        }
+        if faults_of_children()? == before {
+            return Ok(());
+        }
+        // It may have been an audit of the rules. The pause outlasts any limit on the rate of such processes.
+        std::thread::sleep(Duration::from_secs(4));
+    }
+    bail!("requests for /healthz or /metrics start processes")
 }
 
 /// Checks the alert rules, and that they report the right failures

@@ -231,7 +231,7 @@ impl Bridge {
         let mut drops = self.drops.by_reason();
         if let Some(KernelPaths { shared, .. }) = &self.kernel_paths {
             drops.extend(shared.heartbeat_drops.by_reason(PathKind::Fastdp));
-            let from_others = shared.guard.dropped(name).await;
+            let from_others = shared.guard.dropped(name);
             let too_big = shared.fragments.dropped();
             if too_big > 0 {
                 drops.insert(DropReason::FastdpTooBig, too_big);

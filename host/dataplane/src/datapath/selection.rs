@@ -5,7 +5,6 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use anyhow::Context as _;
 use link::{LinkKind, Links, SourcePolicy, Tunnel, TunnelUse};
 use model::{IfName, Vni};
-use netfilter::nft;
 use netfilter::subprocess::SubprocessError;
 use odp::{Dpif as _, Odp, OpenError};
 use options::Fastdp;
@@ -102,7 +101,7 @@ async fn probe_bridge(links: &Links) -> Result<(), (FastdpHere, anyhow::Error)> 
         return Err((reason, error));
     }
     // The packet filter tries the rules themselves from the start on, and again after a failure.
-    match nft::probe().await {
+    match netfilter::tables::probe().await {
         Ok(()) | Err(SubprocessError::Slow(_)) => Ok(()),
         Err(error) => Err((
             FastdpHere::NoNftables,

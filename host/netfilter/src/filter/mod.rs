@@ -8,10 +8,10 @@ mod dropping_rules;
 mod foreign;
 mod in_force;
 mod iptables;
-mod nft;
 mod placement;
 mod policy;
 mod ports;
+mod table;
 mod tunnel_guard;
 
 use std::sync::Arc;
@@ -25,17 +25,18 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub use self::dropping_rules::dropped_by_rules;
-use self::foreign::ForeignRules;
+pub use self::foreign::ForeignRules;
 pub use self::in_force::InForce;
 use self::in_force::{Outcome, Requests};
 use self::iptables::{Family, Filter, Wanted};
 use self::placement::{Chain, FORWARD, INPUT};
-use self::policy::{HostState, Rule};
+use self::policy::HostState;
 pub use self::ports::Ports;
 pub use self::tunnel_guard::{Accepted, TunnelGuard, TunnelSources};
 use crate::container_side::ContainerSide;
 use crate::rule_changes::RuleChanges;
 use crate::subprocess::SubprocessError;
+use crate::tables::{self, Purpose, Tables};
 
 /// Delay after a change: Docker makes dozens of changes when it starts
 const BURST_DELAY: Duration = Duration::from_millis(100);
@@ -47,6 +48,7 @@ const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
 /// Status of the packet filter
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FilterStatus {
+    /// Active filter
     pub filter: PacketFilter,
     /// Reason if no filter is active, or not the one that VXLAN devices need
     pub error: Option<String>,
@@ -55,7 +57,7 @@ pub struct FilterStatus {
 /// Writes the rules, and restores them after changes by other programs
 #[derive(Debug)]
 pub struct FilterReconciler {
-    device: IfName,
+    tables: Tables,
     is_bridge: bool,
     has_names: bool,
     ports: Ports,
@@ -64,15 +66,12 @@ pub struct FilterReconciler {
     tunnels: Option<Tunnels>,
     repairs: Repairs,
     status: watch::Sender<FilterStatus>,
-    table: Table,
     /// Chains of the usual program
     filters: [Chains; 2],
     /// Chains of the legacy program, on a host with both tables
     legacy_filters: [Chains; 2],
     has_warned: bool,
     requests: Requests,
-    /// Time of the failure of the table after which its earlier version was removed
-    cleared_at: Option<Instant>,
 }
 
 /// Chains of weaved for one IP version
@@ -90,31 +89,11 @@ struct Tunnels {
     required: watch::Receiver<TunnelSources>,
 }
 
-/// The nftables table as last written
-#[derive(Debug, Default)]
-struct Table {
-    rules: [Vec<Rule>; 2],
-    tunnels: Option<TunnelSources>,
-    /// Expected listing; none if it is unknown
-    listed: Option<String>,
-    /// Reason if the table could not be written
-    error: Option<String>,
-    /// Time of the last check or failure
-    checked_at: Option<Instant>,
-}
-
-/// Changes that the kernel has reported
-#[derive(Debug, Clone, Copy, Default)]
-struct Reported {
-    table: bool,
-    chains: bool,
-}
-
 impl FilterReconciler {
-    /// Returns a reconciler for this device, which may be a bridge, with or without tunnels; `has_names` is set if
-    /// containers use the DNS server of this host
+    /// Returns a reconciler for the device of the tables, which may be a bridge, with or without tunnels; `has_names`
+    /// is set if containers use the DNS server of this host
     pub fn new(
-        device: IfName,
+        tables: Tables,
         (is_bridge, tunnels): (bool, Option<TunnelGuard>),
         has_names: bool,
         ports: Ports,
@@ -127,7 +106,7 @@ impl FilterReconciler {
             error: None,
         };
         Self {
-            device,
+            tables,
             is_bridge,
             has_names,
             ports,
@@ -139,12 +118,10 @@ impl FilterReconciler {
             }),
             repairs,
             status: watch::Sender::new(status),
-            table: Table::default(),
             filters: Family::ALL.map(|family| Chains::new(Filter::new(family))),
             legacy_filters: Family::ALL.map(|family| Chains::new(Filter::legacy(family))),
             has_warned: false,
             requests: Requests::new(),
-            cleared_at: None,
         }
     }
 
@@ -162,7 +139,7 @@ impl FilterReconciler {
     pub fn foreign_rules(&self, links: link::Links) -> ForeignRules {
         ForeignRules::new(foreign::Host {
             links,
-            device: self.device.clone(),
+            tables: self.tables.clone(),
             is_bridge: self.is_bridge,
             vxlan: self.ports.vxlan,
             own_rules: self.in_force(),
@@ -172,23 +149,19 @@ impl FilterReconciler {
 
     /// Writes the rules before any client can connect; [`Self::run`] completes a cancelled call
     pub async fn apply(&mut self) {
-        self.reconcile(Reported::default()).await;
+        self.reconcile(false).await;
     }
 
     /// Restores the rules until `stop`
     pub async fn run(mut self, stop: CancellationToken) {
-        let device = self.device.clone();
-        let own = Chain::ALL.map(|chain| chain.name(&device));
+        let own = Chain::ALL.map(|chain| chain.name(self.tables.device()));
         let names = [&own[..], &[FORWARD, INPUT].map(str::to_owned)].concat();
-        let mut table = RuleChanges::new(|| RulesetWatch::of_table(device.as_str()));
+        let mut failures = self.tables.failures();
         let mut chains = RuleChanges::new(|| RulesetWatch::of_chains("filter", &names));
-        // Changes may precede the watches.
-        let mut reported = Reported {
-            table: true,
-            chains: true,
-        };
+        // Changes may precede the watch.
+        let mut is_reported = true;
         loop {
-            let outcome = self.reconcile(std::mem::take(&mut reported)).await;
+            let outcome = self.reconcile(std::mem::take(&mut is_reported)).await;
             self.requests.reply(&outcome);
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -198,27 +171,27 @@ impl FilterReconciler {
                 result = self.container_side.changed() => if result.is_err() { return },
                 result = self.exposed.changed() => if result.is_err() { return },
                 () = required(&mut self.tunnels) => {}
-                () = table.changed() => reported.table = true,
-                () = chains.changed() => reported.chains = true,
+                _always_ok = failures.changed() => {}
+                () = chains.changed() => is_reported = true,
             }
-            if reported.table || reported.chains {
+            if is_reported {
                 tokio::time::sleep(BURST_DELAY).await;
             }
-            reported.table |= table.forget();
-            reported.chains |= chains.forget();
+            is_reported |= chains.forget();
         }
     }
 
-    async fn reconcile(&mut self, reported: Reported) -> Outcome {
+    /// Writes the table and the chains; `is_reported` is set if the kernel has reported a change of the chains
+    async fn reconcile(&mut self, is_reported: bool) -> Outcome {
         let container_side = Arc::clone(&self.container_side.borrow_and_update());
         let exposed = self.exposed.borrow_and_update().clone();
-        let device = self.device.clone();
+        let device = self.tables.device().clone();
         let host = HostState {
             device: &device,
             container_side: &container_side,
             exposed: exposed.as_ref(),
         };
-        let table = self.reconcile_table(&host, reported.table).await;
+        let table = self.reconcile_table(&host).await;
         let by_table = table.is_ok();
         let mut filtered = Ok(());
         let mut outcome = Outcome::default();
@@ -230,10 +203,10 @@ impl FilterReconciler {
                 repairs: &self.repairs,
             };
             let wanted = |by_table| wanted(&host, family, (self.is_bridge, self.has_names), by_table);
-            let result = chains.reconcile(&write, wanted(by_table), reported.chains).await;
+            let result = chains.reconcile(&write, wanted(by_table), is_reported).await;
             if chains.filter.has_second_table() {
                 // The usual chains protect weaved, so these only accept what others would drop.
-                let result = legacy.reconcile(&write, wanted(true), reported.chains).await;
+                let result = legacy.reconcile(&write, wanted(true), is_reported).await;
                 outcome.add(&legacy.filter, &result);
             } else {
                 legacy.checked = None;
@@ -245,11 +218,11 @@ impl FilterReconciler {
             }
         }
         // Beside the chains, a table that cannot be replaced would drop packets by outdated rules.
-        if !by_table && filtered.is_ok() && self.cleared_at != self.table.checked_at {
-            self.cleared_at = self.table.checked_at;
-            if let Err(error) = nft::remove(&device).await {
-                log::debug!("cannot remove the outdated table {device}: {error}");
-            }
+        if !by_table
+            && filtered.is_ok()
+            && let Err(error) = self.tables.remove_outdated(Purpose::Filter).await
+        {
+            log::debug!("cannot remove the outdated table {device}: {error}");
         }
         let status = match (table, filtered) {
             (Ok(()), _) => FilterStatus {
@@ -289,7 +262,11 @@ impl FilterReconciler {
             if differs {
                 let error = status.error.as_ref();
                 let error = error.map(|error| format!(" ({error})")).unwrap_or_default();
-                log::info!("packet filter for {}: {:?}{error}", self.device, status.filter);
+                log::info!(
+                    "packet filter for {}: {:?}{error}",
+                    self.tables.device(),
+                    status.filter
+                );
                 *last = status;
             }
             differs
@@ -297,75 +274,30 @@ impl FilterReconciler {
     }
 
     /// Writes the table if it differs from the wanted one
-    async fn reconcile_table(&mut self, host: &HostState<'_>, is_reported: bool) -> Result<(), String> {
-        let rules = [policy::input(host), policy::forward(host, self.is_bridge)];
+    async fn reconcile_table(&mut self, host: &HostState<'_>) -> tables::Outcome {
         let tunnels = self
             .tunnels
             .as_mut()
-            .map(|tunnels| tunnels.required.borrow_and_update().clone());
-        let table = &mut self.table;
-        let interval = match &table.error {
-            // VXLAN devices wait for the rules.
-            Some(_) if tunnels.is_some() => CHECK_INTERVAL,
-            Some(_) | None => AUDIT_INTERVAL,
-        };
-        let is_due = is_reported || table.checked_at.is_none_or(|at| at.elapsed() >= interval);
-        let is_wanted = rules == table.rules && tunnels == table.tunnels;
-        if is_wanted && !is_due {
-            return match &table.error {
-                None => Ok(()),
-                Some(error) => Err(error.clone()),
-            };
-        }
-        table.checked_at = Some(Instant::now());
-        let is_intact = is_wanted
-            && table.listed.is_some()
-            && nft::table(&self.device)
-                .await
-                .is_ok_and(|listed| listed == table.listed);
-        if is_intact {
-            return Ok(());
-        }
-        if is_wanted && table.listed.is_some() {
-            let subject = format_args!("nftables table {}", self.device);
-            self.repairs
-                .done(RepairKind::PacketFilter, subject, "was changed");
-        }
-        if let Some(Tunnels { guard, .. }) = &self.tunnels {
-            guard.save_dropped(&self.device).await;
-        }
-        let [input, forward] = &rules;
-        let listed = nft::apply(&self.device, self.ports, [input, forward], tunnels.as_ref()).await;
-        if let Some(Tunnels { guard, .. }) = &self.tunnels {
-            let sources = tunnels.clone().filter(|_sources| listed.is_ok());
+            .map(|Tunnels { guard, required }| (&*guard, required.borrow_and_update().clone()));
+        let guarded = tunnels.as_ref().map(|(guard, sources)| (*guard, sources));
+        let table = table::of(host, self.ports, self.is_bridge, guarded);
+        let outcome = self.tables.set_table(Purpose::Filter, Some(table)).await;
+        if let Some((guard, sources)) = tunnels {
             guard.accept(Accepted {
-                sources: sources.unwrap_or_default(),
-                has_failed: listed.is_err(),
+                sources: if outcome.is_ok() {
+                    sources
+                } else {
+                    TunnelSources::new()
+                },
+                has_failed: outcome.is_err(),
             });
-            let problem = listed.as_ref().err().map(|error| {
+            let problem = outcome.as_ref().err().map(|error| {
                 format!("nft refuses the rules for VXLAN, so new tunnels wait; they need nft 0.9.8 or later: {error}")
             });
             self.repairs
                 .set_problem(ProblemKind::KernelPath, "no kernel path", problem);
         }
-        table.rules = rules;
-        table.tunnels = tunnels;
-        match listed {
-            Ok(listed) => {
-                if listed.is_none() {
-                    table.checked_at = None;
-                }
-                table.listed = listed;
-                table.error = None;
-                Ok(())
-            }
-            Err(error) => {
-                table.listed = None;
-                let error = error.to_string();
-                table.error = Some(error.clone());
-                Err(error)
-            }
-        }
+        outcome
     }
 }
 
@@ -452,15 +384,10 @@ impl Chains {
 pub async fn remove(device: &IfName) -> anyhow::Result<()> {
     use anyhow::Context as _;
 
-    nft::remove(device)
-        .await
-        .context("cannot remove the nftables rules")?;
-    foreign::remove(device)
-        .await
-        .context("cannot remove the exemptions from the rules of others")?;
-    iptables::remove(device)
-        .await
-        .context("cannot remove the iptables rules")
+    let tables = tables::remove(device).await;
+    let chains = iptables::remove(device).await;
+    tables.context("cannot remove the nftables rules")?;
+    chains.context("cannot remove the iptables rules")
 }
 
 /// Waits for other sources of VXLAN packets; forever on a host without them

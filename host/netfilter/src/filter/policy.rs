@@ -1,5 +1,6 @@
 //! Packet filter policy, independent of the syntax of filters.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use api::{ExposeScope, ExposeTo};
@@ -29,6 +30,22 @@ pub(super) struct Rule {
     pub(super) from: Option<IpNetwork>,
     pub(super) to: Option<IpAddr>,
     pub(super) verdict: Verdict,
+}
+
+/// A rule, for each member of a list that changes with the host
+#[derive(Debug)]
+pub(super) struct Clause(pub(super) Each, pub(super) Rule);
+
+/// Members of a clause, with their name: nftables has a set for them, and `iptables` a rule for each
+#[derive(Debug)]
+pub(super) enum Each {
+    Once,
+    /// Packets that arrive on a device
+    Ingress(&'static str, Vec<IfName>),
+    /// Packets that arrive on a device, and leave on another one
+    Leaving(&'static str, Vec<IfName>),
+    From(&'static str, BTreeSet<IpNetwork>),
+    To(&'static str, BTreeSet<IpAddr>),
 }
 
 /// Condition for a device
@@ -84,36 +101,51 @@ impl Rule {
     }
 }
 
-/// Returns the rules for packets to this host: containers reach no port of weaved
+impl Clause {
+    fn rules(self) -> Vec<Rule> {
+        let Self(each, rule) = self;
+        let with = |change: &dyn Fn(&mut Rule)| {
+            let mut rule = rule.clone();
+            change(&mut rule);
+            rule
+        };
+        let arriving = |device: &IfName| with(&|rule| rule.ingress = Device::Is(device.clone()));
+        let leaving = |device: &IfName| Rule {
+            egress: Device::Not(device.clone()),
+            ..arriving(device)
+        };
+        let from = |network| with(&|rule| rule.from = Some(network));
+        let to = |address| with(&|rule| rule.to = Some(address));
+        match each {
+            Each::Once => vec![rule],
+            Each::Ingress(_, devices) => devices.iter().map(arriving).collect(),
+            Each::Leaving(_, devices) => devices.iter().map(leaving).collect(),
+            Each::From(_, networks) => networks.into_iter().map(from).collect(),
+            Each::To(_, addresses) => addresses.into_iter().map(to).collect(),
+        }
+    }
+}
+
+/// Returns the clauses for packets to this host: containers reach no port of weaved
 ///
 /// They match containers by device, by destination address, and by source address.
+pub(super) fn input_clauses(host: &HostState<'_>) -> [Clause; 4] {
+    let side = host.container_side;
+    [
+        (
+            Each::Ingress("container-devices", side.devices().cloned().collect()),
+            Verdict::Drop,
+        ),
+        (Each::To("addresses", side.addresses.clone()), Verdict::Drop),
+        (Each::From("excluded", side.excluded.clone()), Verdict::Pass),
+        (Each::From("networks", side.networks.clone()), Verdict::Drop),
+    ]
+    .map(|(each, verdict)| Clause(each, Rule::new(Traffic::HostPorts, verdict)))
+}
+
+/// Returns the rules of [`input_clauses`]
 pub(super) fn input(host: &HostState<'_>) -> Vec<Rule> {
-    let container_side = host.container_side;
-    let by_devices = container_side.devices().map(|device| Rule {
-        ingress: Device::Is(device.clone()),
-        ..Rule::new(Traffic::HostPorts, Verdict::Drop)
-    });
-    let for_addresses = container_side.addresses.iter().map(|address| Rule {
-        to: Some(*address),
-        ..Rule::new(Traffic::HostPorts, Verdict::Drop)
-    });
-    let from = |network: &IpNetwork, verdict| Rule {
-        from: Some(*network),
-        ..Rule::new(Traffic::HostPorts, verdict)
-    };
-    let excluded = container_side
-        .excluded
-        .iter()
-        .map(|network| from(network, Verdict::Pass));
-    let networks = container_side
-        .networks
-        .iter()
-        .map(|network| from(network, Verdict::Drop));
-    by_devices
-        .chain(for_addresses)
-        .chain(excluded)
-        .chain(networks)
-        .collect()
+    input_clauses(host).into_iter().flat_map(Clause::rules).collect()
 }
 
 /// Returns rules that accept DNS queries of containers, even if others drop packets without a matching rule
@@ -140,67 +172,62 @@ pub(super) fn only_drops(mut rules: Vec<Rule>) -> Vec<Rule> {
     rules
 }
 
-/// Returns the rules for packets that this host forwards
+/// Returns the clauses for packets that this host forwards
 ///
 /// Containers cannot reach weaved on other hosts under the masqueraded address of this host. On an exposed host, they
 /// reach the outside, and allowed sources reach them. `bridged` accepts frames that a bridge forwards between
 /// containers.
-pub(super) fn forward(host: &HostState<'_>, bridged: bool) -> Vec<Rule> {
-    let container_side = host.container_side;
+pub(super) fn forward_clauses(host: &HostState<'_>, bridged: bool) -> Vec<Clause> {
+    let side = host.container_side;
     let (is, not) = (Device::Is(host.device.clone()), Device::Not(host.device.clone()));
-    let by_bridge = |device: &IfName, verdict| {
-        Rule::between(Device::Is(device.clone()), is.clone(), Traffic::All, verdict)
+    let inward = |traffic, verdict| Rule::between(not.clone(), is.clone(), traffic, verdict);
+    let verdict = |scope| match host.exposed.is_some_and(|exposed| exposed.has(scope)) {
+        true => Verdict::Accept,
+        false => Verdict::Drop,
     };
-    let mut rules = Vec::new();
+    let from_bridges = Clause(
+        Each::Ingress("bridges", side.bridges.iter().cloned().collect()),
+        Rule::between(
+            Device::Any,
+            is.clone(),
+            Traffic::All,
+            verdict(ExposeScope::Docker),
+        ),
+    );
+    let mut clauses = Vec::new();
     if bridged {
         // First, because these are most packets, and each evaluated rule delays them.
-        rules.push(between_containers(host));
+        clauses.push(Clause(Each::Once, between_containers(host)));
     }
-    rules.extend(container_side.devices().map(|device| {
-        let (is, not) = (Device::Is(device.clone()), Device::Not(device.clone()));
-        Rule::between(is, not, Traffic::Ports, Verdict::Drop)
-    }));
+    let leaving = Each::Leaving("container-devices", side.devices().cloned().collect());
+    clauses.push(Clause(leaving, Rule::new(Traffic::Ports, Verdict::Drop)));
     let Some(exposed) = host.exposed else {
-        rules.extend(
-            container_side
-                .bridges
-                .iter()
-                .map(|device| by_bridge(device, Verdict::Drop)),
-        );
-        return rules;
+        clauses.push(from_bridges);
+        return clauses;
     };
-    rules.push(Rule::between(
-        not.clone(),
-        is.clone(),
-        Traffic::Replies,
-        Verdict::Accept,
-    ));
-    for scope in exposed.scopes() {
-        match scope {
-            ExposeScope::Network(network) => rules.push(Rule {
-                from: Some(*network),
-                ..Rule::between(not.clone(), is.clone(), Traffic::All, Verdict::Accept)
-            }),
-            ExposeScope::Host | ExposeScope::Underlay | ExposeScope::Docker => {}
-        }
-    }
-    let docker = match exposed.has(ExposeScope::Docker) {
-        true => Verdict::Accept,
-        false => Verdict::Drop,
-    };
-    rules.extend(
-        container_side
-            .bridges
-            .iter()
-            .map(|device| by_bridge(device, docker)),
-    );
-    let others = match exposed.has(ExposeScope::Underlay) {
-        true => Verdict::Accept,
-        false => Verdict::Drop,
-    };
-    rules.push(Rule::between(not.clone(), is.clone(), Traffic::All, others));
-    rules.push(Rule::between(is, not, Traffic::All, Verdict::Accept));
-    rules
+    let allowed = exposed.scopes().iter().filter_map(|scope| match scope {
+        ExposeScope::Network(network) => Some(*network),
+        ExposeScope::Host | ExposeScope::Underlay | ExposeScope::Docker => None,
+    });
+    clauses.extend([
+        Clause(Each::Once, inward(Traffic::Replies, Verdict::Accept)),
+        Clause(
+            Each::From("allowed", allowed.collect()),
+            inward(Traffic::All, Verdict::Accept),
+        ),
+        from_bridges,
+        Clause(Each::Once, inward(Traffic::All, verdict(ExposeScope::Underlay))),
+        Clause(Each::Once, Rule::between(is, not, Traffic::All, Verdict::Accept)),
+    ]);
+    clauses
+}
+
+/// Returns the rules of [`forward_clauses`]
+pub(super) fn forward(host: &HostState<'_>, bridged: bool) -> Vec<Rule> {
+    forward_clauses(host, bridged)
+        .into_iter()
+        .flat_map(Clause::rules)
+        .collect()
 }
 
 #[cfg(test)]

@@ -5,13 +5,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use model::{IfName, Vni};
+use nftables::expr::{NamedExpression, Payload, PayloadBase, PayloadRaw};
+use nftables::stmt::{self, VerdictMap};
 use tokio::sync::watch;
 
-use crate::nft::{self, Family};
+use crate::tables::rule::{ACCEPT, DROP, Expression, Ip, Rule, Statement, dport, is, number, set};
+use crate::tables::{Chain, Counter, Purpose, Set, Table};
+
+/// Beginning of the name of the chain for an address
+pub(super) const SOURCE_CHAIN: &str = "source-";
+
+/// The fifth to seventh byte of the VXLAN header, which follows the eight bytes of UDP
+const VNI: Expression = Expression::Named(NamedExpression::Payload(Payload::PayloadRaw(PayloadRaw {
+    base: PayloadBase::TH,
+    offset: 96,
+    len: 24,
+})));
 
 /// Addresses of neighbors, each with the network identifier of its packets
 pub type TunnelSources = BTreeSet<(IpAddr, Vni)>;
@@ -26,16 +37,23 @@ pub struct Accepted {
 }
 
 /// Sources that the bridge requires, and those that the packet filter accepts
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct TunnelGuard {
     required: watch::Sender<TunnelSources>,
     accepted: watch::Sender<Accepted>,
-    /// Packets of other sources, up to the last change of the packet filter
-    dropped: Arc<AtomicU64>,
+    /// Packets of other sources
+    dropped: Counter,
 }
 
-/// Chain with the rules of the guard, the only ones that count packets
-const CHAIN: &str = "input";
+impl Default for TunnelGuard {
+    fn default() -> Self {
+        Self {
+            required: watch::Sender::default(),
+            accepted: watch::Sender::default(),
+            dropped: Counter::new("unproved"),
+        }
+    }
+}
 
 impl TunnelGuard {
     /// Sets the sources to accept; the packet filter follows
@@ -52,21 +70,44 @@ impl TunnelGuard {
         replace(&self.accepted, accepted);
     }
 
-    /// Saves the number of dropped packets, before the rules and their counter are replaced
-    pub(super) async fn save_dropped(&self, table: &IfName) {
-        let counted = nft::counted(Family::Inet, table, CHAIN).await.unwrap_or_default();
-        self.dropped.fetch_add(counted, Ordering::Relaxed);
-    }
-
-    /// Returns the number of packets that the packet filter dropped
-    pub async fn dropped(&self, table: &IfName) -> u64 {
-        let counted = nft::counted(Family::Inet, table, CHAIN).await.unwrap_or_default();
-        self.dropped.load(Ordering::Relaxed).saturating_add(counted)
+    /// Returns the number of packets that the packet filter for this bridge dropped
+    pub fn dropped(&self, bridge: &IfName) -> u64 {
+        self.dropped.packets(Purpose::Filter, bridge)
     }
 
     /// Returns the sources that the packet filter accepts
     pub fn accepted(&self) -> watch::Receiver<Accepted> {
         self.accepted.subscribe()
+    }
+
+    /// Returns the rules for packets to this host, and adds all that they refer to
+    ///
+    /// Each address has a chain: nft has sets of addresses with raw fields only from version 1.0.3, and not in JSON.
+    pub(super) fn add_to(&self, table: &mut Table, port: u16, sources: &TunnelSources) -> Vec<Rule> {
+        let identifiers = by_address(sources);
+        // In the syntax of nft, a name has no colon.
+        let chain = |address: &IpAddr| format!("{SOURCE_CHAIN}{address}").replace(':', "_");
+        for (address, identifiers) in &identifiers {
+            let accepts = identifiers.iter().map(|vni| vec![is(VNI, number(*vni)), ACCEPT]);
+            table
+                .chains
+                .insert(chain(address), Chain::regular(accepts.collect()));
+        }
+        let mut rules = Vec::new();
+        for ip in Ip::ALL {
+            let name = ip.set_name("sources");
+            let (key, data) = (ip.saddr(), set(&name));
+            rules.push(vec![
+                dport("udp", port),
+                Statement::VerdictMap(VerdictMap { key, data }),
+            ]);
+            let chains = identifiers.keys().map(|address| (*address, chain(address)));
+            table.sets.insert(name, Set::jumps(ip, chains));
+        }
+        let count = Statement::Counter(stmt::Counter::Named(self.dropped.name.into()));
+        rules.push(vec![dport("udp", port), count, DROP]);
+        table.counters.push(self.dropped.clone());
+        rules
     }
 }
 
@@ -76,40 +117,6 @@ fn replace<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
         *last = value;
         differs
     });
-}
-
-/// Returns the rules for nftables
-///
-/// They follow the rules for packets of containers, which could send from the address of a neighbor.
-pub(super) fn rules(port: u16, sources: &TunnelSources) -> Vec<String> {
-    let mut rules = Vec::new();
-    for (family, is_ipv4) in [("ip", true), ("ip6", false)] {
-        let addresses = by_address(sources).into_keys().enumerate();
-        let jumps: Vec<String> = addresses
-            .filter(|(_, address)| address.is_ipv4() == is_ipv4)
-            .map(|(number, address)| format!("{address} : jump source{number}"))
-            .collect();
-        rules.push(format!(
-            "udp dport {port} {family} saddr vmap {{ {} }}",
-            jumps.join(", ")
-        ));
-    }
-    rules.push(format!("udp dport {port} counter drop"));
-    rules
-}
-
-/// Returns a chain for each address of [`rules`]: nft has sets of addresses with raw fields only from version 1.0.3
-pub(super) fn chains(sources: &TunnelSources) -> String {
-    // The identifier is in the fifth to seventh byte of the VXLAN header, which follows the eight bytes of UDP.
-    let accept = |vni| format!("\t\t@th,96,24 {:#x} accept\n", u32::from(vni));
-    let chains = by_address(sources)
-        .into_values()
-        .enumerate()
-        .map(|(number, identifiers)| {
-            let rules: String = identifiers.into_iter().map(accept).collect();
-            format!("\tchain source{number} {{\n{rules}\t}}\n")
-        });
-    chains.collect()
 }
 
 /// Returns the identifiers to accept from each address
@@ -124,30 +131,4 @@ fn by_address(sources: &TunnelSources) -> BTreeMap<IpAddr, Vec<Vni>> {
         identifiers.entry(*address).or_default().extend(both);
     }
     identifiers
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn accepts_each_neighbor_with_its_own_identifier() {
-        let source = |address: &str, vni| (address.parse().unwrap(), Vni::truncated(vni));
-        let sources = [source("192.0.2.2", 0x1e35a1), source("2001:db8::3", 1)].into();
-        assert_eq!(
-            rules(6784, &sources),
-            [
-                "udp dport 6784 ip saddr vmap { 0.0.0.0 : jump source0, 192.0.2.2 : jump source1 }",
-                "udp dport 6784 ip6 saddr vmap { :: : jump source2, 2001:db8::3 : jump source3 }",
-                "udp dport 6784 counter drop",
-            ]
-        );
-        let chains = chains(&sources).split_whitespace().collect::<Vec<_>>().join(" ");
-        for chain in [
-            "chain source1 { @th,96,24 0x1e35a1 accept @th,96,24 0x5a11e3 accept }",
-            "chain source3 { @th,96,24 0x1 accept @th,96,24 0x1000 accept }",
-        ] {
-            assert!(chains.contains(chain), "{chains}");
-        }
-    }
 }

@@ -178,7 +178,7 @@ pub(super) fn fallback(lab: &mut Lab) -> Result<()> {
     })?;
 
     let refuse =
-        r#"[ "$1" != -f ] || { s=$(cat); case $s in *6783*) exit 1; esac; echo "$s" | nft -f -; exit; }"#;
+        r#"[ "$2" != -f ] || { s=$(cat); case $s in *6783*) exit 1; esac; echo "$s" | nft "$@"; exit; }"#;
     place.precede("nft", refuse)?;
     host.weavectl(&["hide"])?.ok()?;
     ensure!(

@@ -6,12 +6,13 @@ use std::net::IpAddr;
 use link::{RuleTrace, TracedDrop};
 use model::IfName;
 
+use super::exemptions;
 use super::probe::{Fate, Prober};
-use super::tables::{self, Purpose};
 use crate::filter::dropping_rules;
 use crate::filter::iptables::Family;
 use crate::nft;
 use crate::subprocess;
+use crate::tables::{Purpose, Tables};
 
 /// Number of probes that a counter has to show
 const PROBES: u64 = 3;
@@ -20,10 +21,11 @@ const NO_RPFILTER: &str =
     "set IPv6_rpfilter=no in /etc/firewalld/firewalld.conf, and run `firewall-cmd --reload`";
 
 /// Returns the cause and its remedy, for people
-pub(super) async fn explain(prober: &Prober, source: IpAddr, device: &IfName) -> String {
+pub(super) async fn explain(prober: &Prober, source: IpAddr, tables: &Tables) -> String {
+    let device = tables.device();
     let family = if source.is_ipv4() { Family::V4 } else { Family::V6 };
     let [usual, legacy] = family.programs();
-    let (traced, legacy_tables) = (trace(prober, source, device).await, family.legacy_tables());
+    let (traced, legacy_tables) = (trace(prober, source, tables).await, family.legacy_tables());
     let places: Vec<(&str, &str)> = match &traced {
         Some(place) if place.family.starts_with("ip") => vec![(usual, &place.table)],
         Some(_of_nft) => Vec::new(),
@@ -57,13 +59,13 @@ pub(super) async fn explain(prober: &Prober, source: IpAddr, device: &IfName) ->
     }
 }
 
-async fn trace(prober: &Prober, source: IpAddr, device: &IfName) -> Option<TracedDrop> {
-    let table = Purpose::Trace.table(device);
-    tables::write(&table, Some(&tables::trace())).await.ok()?;
+async fn trace(prober: &Prober, source: IpAddr, tables: &Tables) -> Option<TracedDrop> {
+    let written = tables.set_table(Purpose::Trace, Some(exemptions::trace())).await;
     let reports = RuleTrace::open();
     let _lost = prober.send(source).await;
-    let _removed_after_next_survey = tables::write(&table, None).await;
-    reports.ok()?.dropped(&table)
+    let _repeated = tables.set_table(Purpose::Trace, None).await;
+    written.ok()?;
+    reports.ok()?.dropped(&Purpose::Trace.table(tables.device()))
 }
 
 /// Returns dropped packets by program, table and rule

@@ -8,9 +8,9 @@
 //! ```
 
 mod culprit;
+mod exemptions;
 mod probe;
 mod survey;
-mod tables;
 
 use std::io;
 use std::net::Ipv6Addr;
@@ -19,17 +19,16 @@ use std::time::{Duration, Instant};
 use api::ProblemKind;
 use ipnetwork::IpNetwork;
 use link::{Links, RulesetWatch};
-use model::IfName;
 use service::repairs::Repairs;
 
 use self::probe::{Prober, Sources};
 use self::survey::Survey;
-use self::tables::Purpose;
 use super::in_force::InForce;
 use super::iptables::Family;
-use crate::nft;
+use super::tunnel_guard::SOURCE_CHAIN;
 use crate::rule_changes::RuleChanges;
 use crate::subprocess::SubprocessError;
+use crate::tables::{Purpose, Tables};
 
 /// Interval of checks for changes that the kernel does not report
 const INTERVAL: Duration = Duration::from_millis(2500);
@@ -46,7 +45,7 @@ const SURVEY_RATE: f64 = 20_000.0;
 #[derive(Debug)]
 pub(super) struct Host {
     pub(super) links: Links,
-    pub(super) device: IfName,
+    pub(super) tables: Tables,
     pub(super) is_bridge: bool,
     /// UDP port of VXLAN
     pub(super) vxlan: u16,
@@ -54,7 +53,7 @@ pub(super) struct Host {
     pub(super) repairs: Repairs,
 }
 
-/// The task
+/// The task that exempts containers from rules of others, or reports these
 #[derive(Debug)]
 pub struct ForeignRules {
     host: Host,
@@ -64,8 +63,6 @@ pub struct ForeignRules {
     earliest_survey: Instant,
     /// Names of the legacy tables, whose changes the kernel does not report
     legacy: String,
-    /// Times before which a table that the kernel refused is not written, in the order of [`Purpose::ALL`]
-    write_at: [Instant; 4],
     /// Recent sources of IPv6 traffic; none before the first reading
     ipv6: Option<Vec<Ipv6Addr>>,
     prober: Option<Prober>,
@@ -86,7 +83,6 @@ impl ForeignRules {
             next_survey: now,
             earliest_survey: now,
             legacy: String::new(),
-            write_at: [now; 4],
             ipv6: None,
             prober: None,
             open_at: now,
@@ -97,7 +93,9 @@ impl ForeignRules {
 
     /// Runs until it is dropped; `addresses` returns those of this host's containers
     pub async fn run(mut self, addresses: impl Fn() -> Vec<IpNetwork>) {
-        let mut changes = RuleChanges::new(RulesetWatch::of_all);
+        let own = Purpose::Filter.table(self.host.tables.device());
+        // A change of a neighbor is no reason for a survey.
+        let mut changes = RuleChanges::new(|| RulesetWatch::of_all_except(&own, SOURCE_CHAIN));
         loop {
             let legacy = Family::ALL.map(Family::legacy_tables).concat();
             if changes.forget() || legacy != self.legacy {
@@ -130,7 +128,7 @@ impl ForeignRules {
 
     async fn read_rules(&mut self) {
         self.passed = None;
-        let (usual, least) = match Survey::read(&self.host.device, self.host.vxlan).await {
+        let (usual, least) = match Survey::read(self.host.tables.device(), self.host.vxlan).await {
             Ok(survey) => {
                 self.survey = survey;
                 let pause = Duration::from_secs_f64(self.survey.bytes as f64 / SURVEY_RATE);
@@ -150,13 +148,12 @@ impl ForeignRules {
             }
         };
         (self.next_survey, self.earliest_survey) = (Instant::now() + usual, Instant::now() + least);
-        let table = Purpose::Ipv6.table(&self.host.device);
-        if let Some(listing) = self.survey.own.get_mut(&table)
-            && let Ok(sources) = tables::ipv6_sources(&table).await
+        if self.is_at_risk(Family::V6)
+            && let Ok(sources) = exemptions::ipv6_sources(self.host.tables.device()).await
         {
             if sources.is_empty() && self.ipv6.as_ref() != Some(&sources) {
                 // Only a new table reports the first packet.
-                listing.clear();
+                let _repeated = self.host.tables.set_table(Purpose::Ipv6, None).await;
             }
             self.ipv6 = Some(sources);
         }
@@ -169,45 +166,33 @@ impl ForeignRules {
             && family.filters_bridges()
     }
 
-    async fn write_tables(&mut self) {
-        let Host { device, vxlan, .. } = &self.host;
-        for (at, purpose) in Purpose::ALL.into_iter().enumerate() {
-            let (table, survey) = (purpose.table(device), &self.survey);
-            let content = match purpose {
-                Purpose::NoNat
-                    if survey.translates && Family::ALL.iter().any(|family| self.is_at_risk(*family)) =>
-                {
-                    let Ok(content) = self.no_nat().await else {
-                        continue;
-                    };
-                    content
-                }
-                Purpose::NoTrack if survey.tracks && !survey.needs_tracking => Some(tables::no_track(*vxlan)),
-                Purpose::Ipv6 if self.is_at_risk(Family::V6) => Some(tables::ipv6_use(device)),
-                Purpose::NoNat | Purpose::NoTrack | Purpose::Ipv6 | Purpose::Trace => None,
-            };
-            let is_intact = match (survey.own.get(&table), &content) {
-                (Some(listing), Some(content)) => tables::is_intact(listing, content),
-                (listing, content) => listing.is_none() && content.is_none(),
-            };
-            if is_intact || Instant::now() < self.write_at[at] {
-                continue;
-            }
-            let written = tables::write(&table, content.as_deref()).await;
-            match (written, content) {
-                (Ok(()), Some(content)) => drop(self.survey.own.insert(table, content)),
-                (Ok(()), None) => drop(self.survey.own.remove(&table)),
-                (Err(error), _) => {
-                    log::debug!("cannot write the table {table}: nft: {error}");
-                    self.write_at[at] = Instant::now() + RETRY;
-                }
-            }
+    async fn write_tables(&self) {
+        let (
+            Host {
+                links, tables, vxlan, ..
+            },
+            survey,
+        ) = (&self.host, &self.survey);
+        let device = tables.device();
+        let no_nat = if survey.translates && Family::ALL.iter().any(|family| self.is_at_risk(*family)) {
+            let bridge = links.link(device).await;
+            bridge.map(|bridge| Some(exemptions::no_nat(device, bridge?.mac?)))
+        } else {
+            Ok(None)
+        };
+        let no_track = (survey.tracks && !survey.needs_tracking).then(|| exemptions::no_track(*vxlan));
+        let ipv6 = self.is_at_risk(Family::V6).then(|| exemptions::ipv6_use(device));
+        // The table stays as it is while the bridge cannot be read.
+        let no_nat = no_nat.ok().map(|table| (Purpose::NoNat, table));
+        // A run that was killed may have left its trace.
+        let others = [
+            (Purpose::NoTrack, no_track),
+            (Purpose::Ipv6, ipv6),
+            (Purpose::Trace, None),
+        ];
+        for (purpose, table) in no_nat.into_iter().chain(others) {
+            let _repeated = tables.set_table(purpose, table).await;
         }
-    }
-
-    async fn no_nat(&self) -> Result<Option<String>, link::NetlinkError> {
-        let bridge = self.host.links.link(&self.host.device).await?;
-        Ok(bridge.and_then(|bridge| Some(tables::no_nat(&self.host.device, bridge.mac?))))
     }
 
     fn sources(&self, addresses: impl Fn() -> Vec<IpNetwork>) -> Sources {
@@ -228,11 +213,11 @@ impl ForeignRules {
             return Ok(());
         }
         self.passed = None;
-        let Host { links, device, .. } = &self.host;
+        let Host { links, tables, .. } = &self.host;
         if self.prober.is_none()
             && !sources.is_empty()
             && Instant::now() >= self.open_at
-            && let Some(bridge) = links.link(device).await.map_err(io::Error::other)?
+            && let Some(bridge) = links.link(tables.device()).await.map_err(io::Error::other)?
         {
             self.prober = Some(Prober::open(links, &bridge).await?);
         }
@@ -242,13 +227,8 @@ impl ForeignRules {
         };
         let mut cut = prober.first_cut(&sources).await?;
         if cut.is_some() && self.reported.is_none() {
-            // The cause may be a new policy, which weaved overrides, or a flush that no survey has seen yet.
-            let table = Purpose::NoNat.table(device);
-            if self.survey.own.contains_key(&table)
-                && let Ok(Some(content)) = self.no_nat().await
-            {
-                let _repeated_after_next_survey = tables::write(&table, Some(&content)).await;
-            }
+            // The cause may be a new policy, which weaved overrides, or a flush that is not repaired yet.
+            tables.repair().await;
             self.host.own_rules.reconcile().await;
             cut = prober.first_cut(&sources).await?;
         }
@@ -258,7 +238,7 @@ impl ForeignRules {
             return Ok(());
         };
         if self.reported != Some((subnet, self.survey.version())) {
-            let cause = culprit::explain(prober, source, device).await;
+            let cause = culprit::explain(prober, source, tables).await;
             // The rules may have changed meanwhile.
             if prober.first_cut(&sources).await? == cut {
                 self.report(Some((subnet, cause)));
@@ -276,18 +256,4 @@ impl ForeignRules {
             .repairs
             .set_problem(ProblemKind::Firewall, "firewall", problem);
     }
-}
-
-/// Removes all tables
-pub(super) async fn remove(device: &IfName) -> Result<(), SubprocessError> {
-    // A host without nftables has no table.
-    let listing = nft::run(&["list", "tables", "inet"], "")
-        .await
-        .unwrap_or_default();
-    for table in Purpose::ALL.map(|purpose| purpose.table(device)) {
-        if listing.split_whitespace().any(|word| word == table) {
-            tables::write(&table, None).await?;
-        }
-    }
-    Ok(())
 }

@@ -2,9 +2,7 @@
 //!
 //! The text of rules decides only which exemptions and probes are worth their cost, never the status.
 
-use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::io;
 
 use model::IfName;
 
@@ -23,8 +21,6 @@ pub(super) struct Survey {
     pub(super) tracks: bool,
     /// A rule may accept or translate VXLAN packets only if they are tracked
     pub(super) needs_tracking: bool,
-    /// Listings of weaved's tables, by name
-    pub(super) own: BTreeMap<String, String>,
     /// Size of all listings
     pub(super) bytes: usize,
     rules: DefaultHasher,
@@ -35,7 +31,7 @@ impl Survey {
     pub(super) async fn read(device: &IfName, vxlan: u16) -> Result<Self, SubprocessError> {
         let mut survey = Self::default();
         let ruleset = match nft::run(&["-s", "-t", "list", "ruleset"], "").await {
-            Err(SubprocessError::Run(error)) if error.kind() == io::ErrorKind::NotFound => {
+            Err(error) if error.is_missing() => {
                 survey.assume_the_worst();
                 String::new()
             }
@@ -79,9 +75,7 @@ impl Survey {
             match line.split_whitespace().collect::<Vec<_>>()[..] {
                 ["table", _family, name, ..] => table = name,
                 ["chain", name, ..] => chain = name,
-                _ if table.starts_with(&prefix) => {
-                    self.own.entry(table.to_owned()).or_default().push_str(line)
-                }
+                _ if table.starts_with(&prefix) => {}
                 _ if table == device.as_str() => self.tracks |= line.contains("ct state"),
                 _ => self.add_line(chain, line, vxlan),
             }
@@ -166,6 +160,5 @@ mod tests {
         let ruleset = "table inet weave {\ndrop\n}\ntable inet weave-nonat {\ntype nat hook prerouting\n}";
         survey.add_nftables(ruleset, &"weave".parse().unwrap(), 6784);
         assert!(!survey.drops && !survey.translates && !survey.tracks);
-        assert!(survey.own.keys().eq(["weave-nonat"]));
     }
 }

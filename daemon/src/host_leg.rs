@@ -1,30 +1,26 @@
 //! Addresses of this host on the network, and the masquerading rules for them.
 //!
-//! The wanted state is on disk. Each start, and each change by another program, restores the addresses and rules.
-
-mod nft;
-mod rules;
+//! The wanted state is on disk. Each start restores the addresses and rules. After a change by another program, this
+//! module restores the addresses, and [`Tables`] the rules.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use api::{ApiError, ErrorKind, ExposeTo, RepairKind};
 use arc_swap::ArcSwap;
 use ipnetwork::{IpNetwork, Ipv4Network};
-use link::{LinkEvent, Links, NetlinkError, RulesetWatch};
+use link::{LinkEvent, Links, NetlinkError};
 use model::{IfName, Mac};
-use netfilter::rule_changes::RuleChanges;
+use netfilter::masquerade::Masquerade;
+use netfilter::tables::Tables;
 use serde::{Deserialize, Serialize};
 use service::repairs::Repairs;
 use store::{Slot, Store, Written};
 use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 
-use self::nft::NftError;
-use self::rules::Wanted;
 use crate::dns_addresses::ListenAddresses;
 
 /// Container id that owns the addresses of this host
@@ -36,13 +32,10 @@ pub(crate) fn host_container() -> Result<model::ContainerId, ApiError> {
     HOST_CONTAINER.parse().map_err(internal)
 }
 
-/// Delay before a check: a program that flushes rules often replaces them right after
+/// Delay before a check: a program that flushes addresses often replaces them right after
 const QUIET: Duration = Duration::from_millis(100);
 /// Delay before another attempt after a failure
 const RETRY: Duration = Duration::from_secs(5);
-
-/// Maximum number of attempts to get the same listing of the rules twice
-const ATTEMPTS: usize = 4;
 
 /// An address of this host
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,14 +52,12 @@ pub(crate) struct HostLeg(Arc<Inner>);
 struct Inner {
     links: Links,
     store: Arc<Store>,
-    device: IfName,
+    tables: Tables,
     /// Range of container addresses, in addition to the subnets of the host's own addresses
     range: Option<Ipv4Network>,
     /// Addresses of the DNS server, which include the exposed ones
     listen_addresses: ListenAddresses,
     repairs: Repairs,
-    /// The table was written and not removed since, whatever a failing `nft` says
-    has_table: AtomicBool,
     /// Locked during a change
     state: Mutex<State>,
     /// Addresses after the last change, for readers that must not wait
@@ -80,10 +71,6 @@ struct State {
     exposures: BTreeMap<IpNetwork, Exposure>,
     /// Sources that reach containers through this host
     to: ExposeTo,
-    /// Listing of the rules after they were written; none without rules
-    rules: Option<String>,
-    /// The rules are those of earlier addresses, because a write failed
-    is_outdated: bool,
     name: Option<String>,
 }
 
@@ -92,7 +79,7 @@ impl HostLeg {
     pub(crate) async fn open(
         links: Links,
         store: Arc<Store>,
-        device: IfName,
+        tables: Tables,
         range: Option<Ipv4Network>,
         listen_addresses: ListenAddresses,
         repairs: Repairs,
@@ -107,28 +94,26 @@ impl HostLeg {
         let leg = Self(Arc::new(Inner {
             links,
             store,
-            device,
+            tables,
             range,
             listen_addresses,
             repairs,
-            has_table: AtomicBool::new(false),
             state: Mutex::new(State {
                 exposures: exposures.collect(),
                 to,
-                rules: None,
-                is_outdated: false,
                 name,
             }),
             published,
             exposed,
         }));
         leg.restore().await;
+        let _repeated = leg.0.write_rules(&leg.0.state.lock().await.exposures).await;
         Ok(leg)
     }
 
     /// Returns the device with the addresses
     pub(crate) fn device(&self) -> &IfName {
-        &self.0.device
+        self.0.device()
     }
 
     /// Returns the DNS name of the addresses
@@ -156,8 +141,8 @@ impl HostLeg {
     }
 
     /// Returns the sources that reach containers through this host
-    pub(crate) async fn to(&self) -> ExposeTo {
-        self.0.state.lock().await.to.clone()
+    pub(crate) fn to(&self) -> ExposeTo {
+        self.0.exposed.borrow().clone().unwrap_or_default()
     }
 
     /// Returns a receiver for these sources; none without addresses
@@ -167,7 +152,7 @@ impl HostLeg {
 
     /// Returns the MAC address of the device
     pub(crate) async fn mac(&self) -> Option<Mac> {
-        let link = self.0.links.link(&self.0.device).await.ok().flatten()?;
+        let link = self.0.links.link(self.device()).await.ok().flatten()?;
         link.mac
     }
 
@@ -189,9 +174,12 @@ impl HostLeg {
             wanted.insert(*address, exposure);
         }
         // The rules come first: without them, the host would send from addresses that nobody outside can reach.
-        let rules = inner.write_rules(&wanted).await.map_err(failed)?;
+        if let Err(error) = inner.write_rules(&wanted).await {
+            inner.revert(&[], &state.exposures).await;
+            return Err(error);
+        }
         for address in addresses {
-            let added = inner.links.add_address(&inner.device, *address).await;
+            let added = inner.links.add_address(inner.device(), *address).await;
             if let Err(error) = added {
                 inner.revert(addresses, &state.exposures).await;
                 let error = anyhow::Error::from(error).context(format!("cannot add {address}"));
@@ -212,7 +200,6 @@ impl HostLeg {
             return Err(not_on_disk(format!("nothing was exposed: {why}")));
         }
         state.exposures = wanted;
-        state.rules = rules;
         state.to = to;
         inner.publish(&state);
         drop(state);
@@ -241,7 +228,7 @@ impl HostLeg {
         let mut wanted = state.exposures.clone();
         wanted.retain(|address, _| !gone.contains(address));
         for address in &gone {
-            let removed = inner.links.remove_address(&inner.device, *address).await;
+            let removed = inner.links.remove_address(inner.device(), *address).await;
             removed.map_err(|error| {
                 let error = anyhow::Error::from(error).context(format!("cannot remove {address}"));
                 ApiError::new(ErrorKind::Internal, format!("{error:#}"))
@@ -249,9 +236,9 @@ impl HostLeg {
         }
         if !wanted.keys().any(IpNetwork::is_ipv6) {
             // The host would stay reachable by its link-local address.
-            let ipv6_off = vec![link::sysctl::ipv6_off(&inner.device)];
+            let ipv6_off = vec![link::sysctl::ipv6_off(inner.device())];
             if let Err(error) = inner.links.write_sysctls(ipv6_off).await {
-                log::warn!("cannot disable IPv6 on {}: {error}", inner.device);
+                log::warn!("cannot disable IPv6 on {}: {error}", inner.device());
             }
         }
         if wanted.is_empty() {
@@ -263,10 +250,6 @@ impl HostLeg {
         state.exposures = wanted;
         inner.publish(&state);
         let rules = inner.write_rules(&state.exposures).await;
-        state.is_outdated = rules.is_err();
-        if let Ok(rules) = &rules {
-            state.rules.clone_from(rules);
-        }
         drop(state);
         // The addresses are removed whatever fails later, so each error states that.
         written.wait().await.map_err(|error| {
@@ -277,7 +260,6 @@ impl HostLeg {
             ))
         })?;
         rules.map_err(|error| {
-            let error = failed(error);
             let text = format!(
                 "{} was removed from this host, but the rules were not: {}",
                 list(&gone),
@@ -288,50 +270,37 @@ impl HostLeg {
         Ok(gone)
     }
 
-    /// Restores addresses and rules that other programs changed; returns false if that failed
+    /// Restores addresses that other programs removed; returns false if that failed
     pub(crate) async fn repair(&self) -> bool {
         let (complete, restored) = self.restore().await;
-        for (kind, subject, found) in restored {
-            self.0.repairs.done(kind, subject, found);
+        for address in restored {
+            let subject = format_args!("address {address} of this host");
+            self.0
+                .repairs
+                .done(RepairKind::HostAddress, subject, "was removed");
         }
         complete
     }
 
-    /// Restores addresses and rules; returns false if that failed, and the restored objects with their faults
-    async fn restore(&self) -> (bool, Vec<(RepairKind, String, &'static str)>) {
+    /// Restores the addresses; returns false if that failed, and those that were missing
+    async fn restore(&self) -> (bool, Vec<IpNetwork>) {
         let inner = &*self.0;
-        let mut state = inner.state.lock().await;
+        let state = inner.state.lock().await;
         let (mut complete, mut restored) = (true, Vec::new());
         for address in state.exposures.keys() {
-            match inner.links.add_address(&inner.device, *address).await {
+            match inner.links.add_address(inner.device(), *address).await {
                 Ok(false) => {}
-                Ok(true) => restored.push((
-                    RepairKind::HostAddress,
-                    format!("address {address} of this host"),
-                    "was removed",
-                )),
+                Ok(true) => restored.push(*address),
                 // The device is restored first.
                 Err(NetlinkError::NoDevice(_)) => complete = false,
                 Err(error) => {
                     log::error!(
                         "cannot give {} the address {address}: {:#}",
-                        inner.device,
+                        inner.device(),
                         anyhow::Error::from(error)
                     );
                     complete = false;
                 }
-            }
-        }
-        match inner.restore_rules(&mut state).await {
-            Ok(false) => {}
-            Ok(true) => restored.push((
-                RepairKind::PacketFilter,
-                format!("nftables table {}", inner.device),
-                "was changed",
-            )),
-            Err(error) => {
-                log::error!("{:#}", anyhow::Error::from(error));
-                complete = false;
             }
         }
         (complete, restored)
@@ -356,27 +325,23 @@ impl HostLeg {
 
     /// Restores changes until the watch of addresses ends
     async fn follow(&self, mut links: link::Watch) {
-        let mut rules = RuleChanges::new(|| RulesetWatch::of_table(self.0.device.as_str()));
-        // Changes and failures may precede the watches.
+        // Changes and failures may precede the watch.
         let mut complete = self.repair().await;
         let retry = tokio::time::sleep(RETRY);
         tokio::pin!(retry);
         loop {
             tokio::select! {
                 () = &mut retry, if !complete => {}
-                () = rules.changed() => {}
                 event = links.next() => match event {
                     Some(LinkEvent::AddressRemoved { .. } | LinkEvent::Overrun) => {}
                     Some(_other) => continue,
                     None => return,
                 },
             }
-            let is_unused = |state: &State| state.exposures.is_empty() && !state.is_outdated;
-            if complete && is_unused(&*self.0.state.lock().await) {
+            if complete && self.0.state.lock().await.exposures.is_empty() {
                 continue;
             }
             tokio::time::sleep(QUIET).await;
-            rules.forget();
             complete = self.repair().await;
             retry.as_mut().reset(tokio::time::Instant::now() + RETRY);
         }
@@ -384,6 +349,10 @@ impl HostLeg {
 }
 
 impl Inner {
+    fn device(&self) -> &IfName {
+        self.tables.device()
+    }
+
     fn persist(&self, exposures: &BTreeMap<IpNetwork, Exposure>) -> Written {
         let all: Vec<Exposure> = exposures.values().copied().collect();
         self.store.put(Slot::EXPOSURES, &all)
@@ -395,13 +364,11 @@ impl Inner {
             .iter()
             .filter(|address| !previous.contains_key(*address))
         {
-            if let Err(error) = self.links.remove_address(&self.device, *address).await {
-                log::error!("cannot remove {address} from {}: {error}", self.device);
+            if let Err(error) = self.links.remove_address(self.device(), *address).await {
+                log::error!("cannot remove {address} from {}: {error}", self.device());
             }
         }
-        if let Err(error) = self.write_rules(previous).await {
-            log::error!("{:#}", anyhow::Error::from(error));
-        }
+        let _repeated = self.write_rules(previous).await;
     }
 
     /// Publishes the addresses to readers
@@ -417,85 +384,30 @@ impl Inner {
         });
     }
 
-    /// Returns the wanted rules
-    fn wanted_rules(&self, exposures: &BTreeMap<IpNetwork, Exposure>) -> Wanted {
-        let mut wanted = Wanted {
-            inside: self.range.into_iter().collect(),
-            ..Wanted::default()
+    /// Writes the rules; after a failure, [`Tables`] keeps trying
+    async fn write_rules(&self, exposures: &BTreeMap<IpNetwork, Exposure>) -> Result<(), ApiError> {
+        let masqueraded = exposures.values().filter(|exposure| exposure.masquerade);
+        let rules = Masquerade {
+            inside: exposures
+                .keys()
+                .copied()
+                .chain(self.range.map(IpNetwork::V4))
+                .collect(),
+            masqueraded: masqueraded.map(|exposure| exposure.address).collect(),
         };
-        for exposure in exposures.values() {
-            if let IpNetwork::V4(address) = exposure.address {
-                let network = rules::network(address);
-                wanted.inside.insert(network);
-                if exposure.masquerade {
-                    wanted.masqueraded.insert(network);
-                }
-            }
-        }
-        wanted
-    }
-
-    /// Writes the rules and returns their listing
-    async fn write_rules(
-        &self,
-        exposures: &BTreeMap<IpNetwork, Exposure>,
-    ) -> Result<Option<String>, NftError> {
-        let wanted = self.wanted_rules(exposures);
-        if wanted.masqueraded.is_empty()
-            && !self.has_table.load(Ordering::Relaxed)
-            && !nft::exists(&self.device).await
-        {
-            return Ok(None);
-        }
-        // Repeated until two listings are equal, because another program may have changed the rules in between.
-        let script = wanted.script(&self.device);
-        let mut listed = None;
-        for _ in 0..ATTEMPTS {
-            nft::apply(&script).await?;
-            self.has_table
-                .store(!wanted.masqueraded.is_empty(), Ordering::Relaxed);
-            let last = listed.replace(nft::table(&self.device).await?);
-            if last == listed {
-                break;
-            }
-        }
-        Ok(listed.flatten())
-    }
-
-    /// Writes the rules if they differ from their listing; returns true if they did
-    async fn restore_rules(&self, state: &mut State) -> Result<bool, NftError> {
-        if state.is_outdated {
-            state.rules = self.write_rules(&state.exposures).await?;
-            state.is_outdated = false;
-        }
-        if self.wanted_rules(&state.exposures).masqueraded.is_empty() {
-            return Ok(false);
-        }
-        if state.rules.is_some() && nft::table(&self.device).await? == state.rules {
-            return Ok(false);
-        }
-        state.rules = self.write_rules(&state.exposures).await?;
-        Ok(true)
+        rules.apply(&self.tables).await
     }
 
     /// Announces the addresses to neighbors, because another host may have had them before
     async fn announce(&self, addresses: &[IpNetwork]) -> anyhow::Result<()> {
         let link = self
             .links
-            .link(&self.device)
+            .link(self.device())
             .await?
             .context("the device is missing")?;
         let mac = link.mac.context("the device has no Ethernet address")?;
-        Ok(link::announce(self.links.netns(), &self.device, mac, addresses).await?)
+        Ok(link::announce(self.links.netns(), self.device(), mac, addresses).await?)
     }
-}
-
-/// Removes the rules, if there are any, from a host that leaves the network
-pub(crate) async fn remove_rules(device: &IfName) -> anyhow::Result<()> {
-    if nft::exists(device).await {
-        nft::apply(&rules::removal(device)).await?;
-    }
-    Ok(())
 }
 
 fn list(addresses: &[IpNetwork]) -> String {
@@ -505,12 +417,4 @@ fn list(addresses: &[IpNetwork]) -> String {
 
 fn not_on_disk(text: String) -> ApiError {
     ApiError::new(ErrorKind::Internal, text)
-}
-
-fn failed(error: NftError) -> ApiError {
-    let kind = match &error {
-        NftError::Absent | NftError::Refused(_) => ErrorKind::NotReady,
-        NftError::Run(_) | NftError::Slow => ErrorKind::Internal,
-    };
-    ApiError::new(kind, format!("{:#}", anyhow::Error::from(error)))
 }

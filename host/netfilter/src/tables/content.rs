@@ -1,0 +1,149 @@
+//! The content of a table.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use ipnetwork::IpNetwork;
+use model::IfName;
+use nftables::expr::Verdict;
+use nftables::schema::{SetType, SetTypeValue};
+use nftables::stmt::JumpTarget;
+use nftables::types::{NfChainType, NfHook};
+
+use super::Counter;
+use super::rule::{self, Expression, Ip, Rule};
+
+/// Sets, chains and objects, by name
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Table {
+    pub(crate) sets: BTreeMap<String, Set>,
+    pub(crate) chains: BTreeMap<String, Chain>,
+    pub(crate) counters: Vec<Counter>,
+    /// Quotas that match after this number of bytes
+    pub(crate) quotas: BTreeMap<&'static str, u32>,
+}
+
+/// A chain, which accepts packets that no rule decides about
+#[derive(Debug, PartialEq)]
+pub(crate) struct Chain {
+    /// Type, hook and priority; none for the target of a jump
+    pub(super) base: Option<(NfChainType, NfHook, i32)>,
+    pub(super) rules: Vec<Rule>,
+}
+
+/// A named set or map
+#[derive(Debug, PartialEq)]
+pub(crate) struct Set {
+    pub(super) key: SetTypeValue<'static>,
+    pub(super) kind: SetKind,
+    pub(super) elements: Vec<Expression>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SetKind {
+    Values,
+    Intervals,
+    Verdicts,
+    /// Rules add the elements, and the kernel removes them after some seconds
+    Recent {
+        size: u32,
+        seconds: u32,
+    },
+}
+
+impl Table {
+    pub(crate) fn with_set(mut self, name: &str, set: Set) -> Self {
+        self.sets.insert(name.to_owned(), set);
+        self
+    }
+
+    /// Adds a base chain, which has the name of its hook
+    pub(crate) fn with_chain(
+        mut self,
+        kind: NfChainType,
+        hook: NfHook,
+        priority: i32,
+        rules: impl Into<Vec<Rule>>,
+    ) -> Self {
+        let chain = Chain {
+            base: Some((kind, hook, priority)),
+            rules: rules.into(),
+        };
+        self.chains.insert(format!("{hook:?}").to_lowercase(), chain);
+        self
+    }
+}
+
+impl Chain {
+    /// Returns a chain that only jumps lead to
+    pub(crate) const fn regular(rules: Vec<Rule>) -> Self {
+        Self { base: None, rules }
+    }
+}
+
+impl Set {
+    fn new(key: SetType, kind: SetKind, elements: impl Iterator<Item = Expression>) -> Self {
+        Self {
+            key: SetTypeValue::Single(key),
+            kind,
+            elements: elements.collect(),
+        }
+    }
+
+    /// Returns a set with the addresses of one IP version
+    pub(crate) fn addresses(ip: Ip, addresses: &BTreeSet<IpAddr>) -> Self {
+        let addresses = addresses.iter().filter(|address| Ip::of(**address) == ip);
+        Self::new(ip.set_type(), SetKind::Values, addresses.map(rule::text))
+    }
+
+    /// Returns a set with the networks of one IP version, without those inside another one: it refuses overlaps
+    pub(crate) fn networks(ip: Ip, networks: &BTreeSet<IpNetwork>) -> Self {
+        let networks = networks.iter().filter(|network| Ip::of(network.ip()) == ip);
+        // In this order, a network precedes those inside it.
+        let sorted: BTreeMap<_, _> = networks
+            .map(|network| ((network.network(), network.prefix()), *network))
+            .collect();
+        let mut outer: Vec<IpNetwork> = sorted.into_values().collect();
+        outer.dedup_by(|next, kept| kept.contains(next.network()));
+        let prefixes = outer
+            .iter()
+            .map(|network| rule::prefix(network.network(), network.prefix()));
+        Self::new(ip.set_type(), SetKind::Intervals, prefixes)
+    }
+
+    /// Returns a set of names of devices
+    pub(crate) fn devices(devices: &[IfName]) -> Self {
+        Self::new(SetType::Ifname, SetKind::Values, names(devices))
+    }
+
+    /// Returns a set in which each name of a device is paired with itself
+    pub(crate) fn device_pairs(devices: &[IfName]) -> Self {
+        let pairs = names(devices).map(|name| rule::concat([name.clone(), name]));
+        Self {
+            key: SetTypeValue::Concatenated(vec![SetType::Ifname; 2].into()),
+            kind: SetKind::Values,
+            elements: pairs.collect(),
+        }
+    }
+
+    /// Returns a map from the addresses of one IP version to the chains to jump to
+    pub(crate) fn jumps(ip: Ip, chains: impl Iterator<Item = (IpAddr, String)>) -> Self {
+        let chains = chains.filter(|(address, _chain)| Ip::of(*address) == ip);
+        let jumps = chains.map(|(address, chain)| {
+            let jump = Verdict::Jump(JumpTarget { target: chain.into() });
+            Expression::List(vec![rule::text(address), Expression::Verdict(jump)])
+        });
+        Self::new(ip.set_type(), SetKind::Verdicts, jumps)
+    }
+
+    /// Returns a set in which rules record up to `size` addresses for some seconds
+    pub(crate) fn recent(ip: Ip, size: u32, seconds: u32) -> Self {
+        Self::new(ip.set_type(), SetKind::Recent { size, seconds }, [].into_iter())
+    }
+}
+
+/// Returns the names that JSON can express: one that begins with `@` would refer to a set, and fail the whole table
+fn names(devices: &[IfName]) -> impl Iterator<Item = Expression> {
+    let devices = devices.iter().filter(|device| !device.as_str().starts_with('@'));
+    devices.map(rule::device)
+}

@@ -1,0 +1,251 @@
+//! The owner of all nftables tables of weaved.
+//!
+//! Users state the whole content of a table. The owner writes the difference from the previous content in one
+//! transaction, and takes a fingerprint of the result. If a table has another fingerprint later, or is one of an
+//! earlier run, one transaction replaces it, so no packet meets a partial table.
+
+mod content;
+mod counter;
+mod place;
+pub(crate) mod rule;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::RepairKind;
+use link::RulesetWatch;
+use model::IfName;
+use service::repairs::Repairs;
+use tokio::sync::{Mutex, watch};
+
+pub(crate) use self::content::{Chain, Set, Table};
+pub(crate) use self::counter::Counter;
+use self::place::Place;
+pub(crate) use self::place::Purpose;
+use crate::nft;
+use crate::rule_changes::RuleChanges;
+use crate::subprocess::SubprocessError;
+
+/// Delay after a change: a program that flushes rules often replaces them right after
+const BURST_DELAY: Duration = Duration::from_millis(100);
+/// Delay before another attempt after a failure
+const RETRY: Duration = Duration::from_secs(5);
+/// Interval of checks without a reported change
+const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Result of the last attempt to write a table
+pub(crate) type Outcome = Result<(), Arc<SubprocessError>>;
+
+/// Writes the tables, and restores them after changes by other programs
+#[derive(Debug, Clone)]
+pub struct Tables {
+    device: IfName,
+    repairs: Repairs,
+    /// Locked during a transaction
+    states: Arc<Mutex<BTreeMap<Purpose, State>>>,
+    failures: watch::Sender<()>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// None if there should be no table
+    wanted: Option<Arc<Table>>,
+    /// None if the content of the kernel's table is unknown
+    written: Option<Written>,
+    /// None before the end of the first attempt for the wanted content
+    outcome: Option<Outcome>,
+}
+
+/// A table in the kernel; the default is its absence
+#[derive(Debug, Default)]
+struct Written {
+    table: Option<Arc<Table>>,
+    fingerprint: Option<u64>,
+}
+
+impl Tables {
+    /// Returns the owner of the tables that are named after this device; it leaves each alone until it is set
+    pub fn new(device: IfName, repairs: Repairs) -> Self {
+        Self {
+            device,
+            repairs,
+            states: Arc::default(),
+            failures: watch::Sender::new(()),
+        }
+    }
+
+    /// Restores the tables, and repeats failed writes, until it is dropped
+    pub async fn run(self) {
+        let mut changes = RuleChanges::new(|| RulesetWatch::of_prefix(self.device.as_str()));
+        let mut failures = self.failures();
+        loop {
+            let pause = if self.repair().await {
+                AUDIT_INTERVAL
+            } else {
+                RETRY
+            };
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                () = changes.changed() => tokio::time::sleep(BURST_DELAY).await,
+                _always_ok = failures.changed() => {}
+            }
+            changes.forget();
+        }
+    }
+
+    /// Returns the device of the network
+    pub fn device(&self) -> &IfName {
+        &self.device
+    }
+
+    /// Returns a receiver that is notified when a table begins or ceases to fail
+    pub(crate) fn failures(&self) -> watch::Receiver<()> {
+        self.failures.subscribe()
+    }
+
+    /// Sets the content of a table, or removes the table
+    ///
+    /// The content stays wanted after a failure. A repeated call only returns the latest outcome.
+    pub(crate) async fn set_table(&self, purpose: Purpose, table: Option<Table>) -> Outcome {
+        let mut states = self.states.lock().await;
+        let state = states.entry(purpose).or_default();
+        if state.wanted.as_deref() != table.as_ref() {
+            state.wanted = table.map(Arc::new);
+        } else if let Some(outcome) = &state.outcome {
+            return outcome.clone();
+        }
+        self.reconcile(purpose, state).await
+    }
+
+    /// Removes the earlier content of a table whose wanted content cannot be written
+    pub(crate) async fn remove_outdated(&self, purpose: Purpose) -> Result<(), SubprocessError> {
+        let mut states = self.states.lock().await;
+        let state = states.entry(purpose).or_default();
+        let may_exist = state.written.as_ref().is_none_or(|last| last.table.is_some());
+        if may_exist && !state.is_settled() {
+            state.written = write(&purpose.place(&self.device), state.written.as_ref(), None).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes the tables that differ from the wanted ones; returns false if that has to be repeated
+    pub(crate) async fn repair(&self) -> bool {
+        let mut is_complete = true;
+        for purpose in Purpose::ALL {
+            if let Some(state) = self.states.lock().await.get_mut(&purpose) {
+                is_complete &= self.reconcile(purpose, state).await.is_ok() && state.is_settled();
+            }
+        }
+        is_complete
+    }
+
+    async fn reconcile(&self, purpose: Purpose, state: &mut State) -> Outcome {
+        let place = purpose.place(&self.device);
+        let had_failed = matches!(state.outcome.take(), Some(Err(_)));
+        if let Some(Written { table, fingerprint }) = &state.written
+            && place
+                .fingerprint(table.as_deref())
+                .is_ok_and(|found| found != *fingerprint)
+        {
+            state.written = None;
+            let subject = format_args!("nftables table {}", place.name);
+            self.repairs
+                .done(RepairKind::PacketFilter, subject, "was changed");
+        }
+        let mut outcome = Ok(());
+        if !state.is_settled() {
+            let written = write(&place, state.written.as_ref(), state.wanted.clone()).await;
+            outcome = written.map(|written| state.written = written).map_err(Arc::new);
+        }
+        if let Err(error) = &outcome {
+            let is_news = !had_failed && purpose == Purpose::Masquerade;
+            // The status reports a failure of the filter, and probes report the effects of the other tables.
+            let level = if is_news {
+                log::Level::Error
+            } else {
+                log::Level::Debug
+            };
+            log::log!(
+                level,
+                "cannot write the nftables table {}: nft: {error}",
+                place.name
+            );
+        }
+        if outcome.is_err() != had_failed {
+            self.failures.send_replace(());
+        }
+        state.outcome.insert(outcome).clone()
+    }
+}
+
+impl State {
+    fn is_settled(&self) -> bool {
+        self.written
+            .as_ref()
+            .is_some_and(|last| last.table == self.wanted)
+    }
+}
+
+/// Writes or removes a table; returns none if another program may have changed it at the same time
+async fn write(
+    place: &Place,
+    last: Option<&Written>,
+    table: Option<Arc<Table>>,
+) -> Result<Option<Written>, SubprocessError> {
+    let previous = last.and_then(|last| last.table.as_deref());
+    // A kernel without nftables has no table.
+    if table.is_none() && previous.is_none() && !matches!(place.fingerprint(None), Ok(Some(_))) {
+        return Ok(Some(Written::default()));
+    }
+    let watch = RulesetWatch::of_table(&place.name);
+    let applied = match table.as_deref() {
+        Some(table) => update(place, previous, table).await,
+        None => nft::apply(&place.removal()).await,
+    };
+    match applied {
+        // A host without the program can do nothing about the table of an earlier run.
+        Err(error) if error.is_missing() && table.is_none() && last.is_none() => {}
+        applied => applied?,
+    }
+    let fingerprint = place.fingerprint(table.as_deref());
+    // The report of a flush may be lost among those of the many rules that follow it.
+    let is_gone = table.is_some() && matches!(fingerprint, Ok(None));
+    let has_raced = is_gone || watch.is_ok_and(|mut watch| watch.transactions() > 1);
+    // After an error, the next check that succeeds writes the table again.
+    let fingerprint = fingerprint.unwrap_or_default();
+    Ok((!has_raced).then_some(Written { table, fingerprint }))
+}
+
+/// Writes the difference from the previous content, or else the whole table
+async fn update(place: &Place, previous: Option<&Table>, table: &Table) -> Result<(), SubprocessError> {
+    if let Some(changes) = previous.and_then(|previous| place.changes(previous, table)) {
+        match nft::apply(&changes).await {
+            Err(SubprocessError::Refused(error)) => log::debug!("replacing {}: {error}", place.name),
+            applied => return applied,
+        }
+    }
+    // The new counters begin at zero.
+    let sample = || table.counters.iter().for_each(|counter| counter.sample(place));
+    sample();
+    nft::apply(&place.replacement(table)).await?;
+    sample();
+    Ok(())
+}
+
+/// Fails unless `nft` exists, and the kernel has tables for IPv4 and IPv6
+pub async fn probe() -> Result<(), SubprocessError> {
+    // One transaction, so the table never exists for others.
+    nft::apply(&Place::probe().removal()).await
+}
+
+/// Removes all tables from a host that leaves the network; a failure does not stop the removal of the rest
+pub(crate) async fn remove(device: &IfName) -> Result<(), SubprocessError> {
+    let mut removed = Ok(());
+    for purpose in Purpose::ALL {
+        removed = removed.and(write(&purpose.place(device), None, None).await.map(drop));
+    }
+    removed
+}
