@@ -16,13 +16,20 @@ pub fn tables(namespace: &Namespace) -> Result<BTreeSet<String>> {
 }
 
 /// Returns a table, such as `ip weave`, without counters; none if it does not exist
+///
+/// Its sets and chains are sorted, because `nft` lists them in the order of their creation, which has no effect.
 pub fn table(namespace: &Namespace, name: &str) -> Result<Option<String>> {
     if !tables(namespace)?.contains(name) {
         return Ok(None);
     }
     let (family, name) = name.split_once(' ').context("a table without its family")?;
     let line = ["nft", "-s", "list", "table", family, name];
-    namespace.run(&line)?.ok().map(Some)
+    let listing = namespace.run(&line)?.ok()?;
+    let (_head, body) = listing.split_once('\n').context("an empty listing")?;
+    let body = body.trim_end().trim_end_matches('}');
+    let mut blocks: Vec<&str> = body.split("\n\n").map(str::trim).collect();
+    blocks.sort_unstable();
+    Ok(Some(blocks.join("\n")))
 }
 
 /// Executes a script as one transaction
