@@ -227,7 +227,7 @@ impl Bridge {
     }
 
     /// Returns the number of dropped frames by reason; `name` is that of the bridge
-    pub(crate) async fn drops(&self, name: &IfName) -> BTreeMap<DropReason, u64> {
+    pub(crate) fn drops(&self, name: &IfName) -> BTreeMap<DropReason, u64> {
         let mut drops = self.drops.by_reason();
         if let Some(KernelPaths { shared, .. }) = &self.kernel_paths {
             drops.extend(shared.heartbeat_drops.by_reason(PathKind::Fastdp));

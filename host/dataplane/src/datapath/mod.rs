@@ -295,7 +295,7 @@ impl Datapath {
                         None => "VXLAN devices instead of Open vSwitch".to_owned(),
                     },
                 };
-                Ok((datapath, bridge.drops(&self.settings.name).await))
+                Ok((datapath, bridge.drops(&self.settings.name)))
             }
         }
     }
