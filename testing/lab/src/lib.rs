@@ -37,6 +37,7 @@ pub mod judge;
 pub mod member;
 pub mod namespace;
 pub mod ordinary;
+pub mod parallel;
 pub mod requirement;
 pub mod resolving;
 pub mod signals;

@@ -86,6 +86,11 @@ impl Namespace {
         run(command, DEADLINE)
     }
 
+    /// Like [`Self::run`], but fails unless the program succeeds; returns its output
+    pub fn output(&self, line: &[&str]) -> Result<String> {
+        self.run(line)?.ok()
+    }
+
     /// Starts a program in the namespace in the background
     pub fn start(&self, line: &[&str]) -> Result<Background> {
         let (program, arguments) = line.split_first().context("an empty command line")?;
@@ -115,6 +120,17 @@ impl Namespace {
         let links = self.ip_json(&["link", "show", "dev", device])?;
         let mac = links[0]["address"].as_str().map(str::to_owned);
         mac.with_context(|| format!("{device} has no address"))
+    }
+
+    /// Returns the IPv4 addresses of a device, such as `10.2.1.101/24`, sorted as text
+    pub fn addresses(&self, device: &str) -> Result<Vec<String>> {
+        let links = self.ip_json(&["-4", "address", "show", "dev", device])?;
+        let all = links[0]["addr_info"].as_array().into_iter().flatten();
+        let mut texts: Vec<String> = all
+            .filter_map(|info| Some(format!("{}/{}", info["local"].as_str()?, info["prefixlen"])))
+            .collect();
+        texts.sort();
+        Ok(texts)
     }
 
     /// Returns the names of the devices

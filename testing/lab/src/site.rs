@@ -8,7 +8,7 @@ use model::PathKind;
 
 use crate::judge::iperf::{self, Rate};
 use crate::judge::path::Witness;
-use crate::judge::ping::{Ping, Pings};
+use crate::judge::ping::{Ping, Pinging, Pings};
 use crate::topology::{Container, ETHERNET, Host, Lab};
 use crate::weave::{Launch, MEETING, launch_mesh};
 
@@ -49,6 +49,12 @@ impl Site {
         ping(Ping::to(other.address))
             .run(self.container.namespace())
             .with_context(|| format!("{} pings {}", self.container, other.container))
+    }
+
+    /// Starts an endless ping to another site's container
+    pub fn pinging(&self, other: &Self, interval: Duration) -> Result<Pinging> {
+        let ping = Ping::to(other.address).every(interval);
+        ping.start(self.container.namespace())
     }
 
     /// Starts traffic to another site's container for later judgments of its path, and waits until it flows
@@ -105,6 +111,18 @@ pub fn launch_and_attach(sites: &[Site], launch: &Launch, path: PathKind) -> Res
     let hosts: Vec<&Host> = sites.iter().map(|site| &site.host).collect();
     launch_mesh(&hosts, launch, path)?;
     sites.iter().try_for_each(Site::attach)
+}
+
+/// Creates sites on a common network with the MTU of Ethernet, and calls [`launch_and_attach`]
+pub fn full_mesh<const N: usize>(
+    lab: &mut Lab,
+    names: [&str; N],
+    launch: &Launch,
+    path: PathKind,
+) -> Result<[Site; N]> {
+    let sites = on_one_network(lab, names, ETHERNET)?;
+    launch_and_attach(&sites, launch, path)?;
+    Ok(sites)
 }
 
 /// Creates sites in a line: each host is linked only with the previous and the next one, and launched with the

@@ -85,6 +85,13 @@ impl Lab {
             .map_err(|_hosts| anyhow::anyhow!("as many hosts as names"))
     }
 
+    /// Creates several hosts on a common network with the MTU of Ethernet
+    pub fn hosts_on_segment<const N: usize>(&mut self, names: [&str; N]) -> Result<[Host; N]> {
+        let hosts = self.hosts(names)?;
+        self.segment(&hosts.each_ref(), ETHERNET)?;
+        Ok(hosts)
+    }
+
     /// Creates a host that forwards between its networks and runs no weaved
     pub fn router(&mut self, name: &str) -> Result<Host> {
         let host = self.host(name)?;

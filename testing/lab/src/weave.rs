@@ -221,9 +221,26 @@ impl Host {
         run(command, SCRIPT_DEADLINE)
     }
 
+    /// Like [`Self::shell`], but fails unless the command succeeds; returns its output
+    pub fn sh(&self, script: &str) -> Result<String> {
+        self.shell(script)?.ok()
+    }
+
     /// Runs `weavectl` on this host with these arguments
     pub fn weavectl(&self, arguments: &[&str]) -> Result<Finished> {
         self.weavectl_of(Version::This, arguments)
+    }
+
+    /// Like [`Self::weavectl`], but fails unless the command succeeds; returns its output
+    pub fn ctl(&self, arguments: &[&str]) -> Result<String> {
+        self.weavectl(arguments)?.ok()
+    }
+
+    /// Runs a command of `weavectl` that prints one address, and returns the address
+    pub fn ctl_address(&self, line: &[&str]) -> Result<Ipv4Addr> {
+        let printed = self.ctl(line)?;
+        let address = printed.trim().parse();
+        address.with_context(|| format!("{line:?} printed {printed:?}"))
     }
 
     /// Runs a version of `weavectl` on this host with these arguments
@@ -312,7 +329,7 @@ impl Host {
 
     /// Stops weaved with `weavectl stop`
     pub fn stop(&self) -> Result<()> {
-        self.weavectl(&["stop"])?.ok().map(drop)
+        self.ctl(&["stop"]).map(drop)
     }
 
     /// Returns the process id of weaved, from the kernel's credentials of the socket
@@ -369,13 +386,13 @@ impl Host {
     /// Attaches a container with these addresses
     pub fn attach(&self, container: &Container, addresses: &[&str]) -> Result<()> {
         let line = [&["attach"], addresses, &[container.namespace().name()]].concat();
-        self.weavectl(&line)?.ok().map(drop)
+        self.ctl(&line).map(drop)
     }
 
     /// Attaches a container with automatically allocated addresses of these kinds; returns the printed addresses
     pub fn attach_any(&self, container: &Container, kinds: &[&str]) -> Result<Vec<Ipv4Addr>> {
         let line = [&["attach"], kinds, &[container.namespace().name()]].concat();
-        let printed = self.weavectl(&line)?.ok()?;
+        let printed = self.ctl(&line)?;
         let addresses = printed.split_whitespace().map(str::parse);
         addresses
             .collect::<Result<_, _>>()
@@ -435,7 +452,7 @@ impl Host {
     }
 
     fn ask<Answer: DeserializeOwned>(&self, line: &[&str]) -> Result<Answer> {
-        let text = self.weavectl(line)?.ok()?;
+        let text = self.ctl(line)?;
         serde_json::from_str(&text).with_context(|| format!("{line:?} answered {text:?}"))
     }
 
@@ -515,11 +532,8 @@ impl Host {
         let what = format!("{self} sees {peers} peers and {ends} ends of connections");
         let seen = wait_for(&what, deadline, || {
             let counts = self.status()?.router.peers;
-            Ok(if counts.total == peers && counts.established == ends {
-                Look::Done(())
-            } else {
-                Look::NotYet(format!("{counts:?}"))
-            })
+            ensure!(counts.total == peers && counts.established == ends, "{counts:?}");
+            Ok(Look::Done(()))
         })?;
         Ok(seen.1)
     }

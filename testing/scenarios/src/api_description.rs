@@ -12,19 +12,17 @@ use anyhow::{Context as _, Result};
 use api::{Route, routes};
 use lab::command::run;
 use lab::download::downloaded;
-use lab::requirement::{Kernel, Skip};
+use lab::requirement::Skip;
 use lab::topology::Lab;
 use lab::weave::Launch;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "api-description",
-    about: "weaved responds to valid and invalid requests as its OpenAPI description says",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "api-description",
+    "weaved responds to valid and invalid requests as its OpenAPI description says",
     act,
-};
+);
 
 /// Directory of schemathesis, relative to the build directory
 const PACKAGES: &str = "schemathesis/root/packages";

@@ -16,47 +16,42 @@ use lab::weave::{Launch, MEETING, VXLAN_PORT, launch_mesh};
 use model::PathKind;
 
 use crate::faults::reports::status_names;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const ALL_HOSTS: Scenario = Scenario {
-    name: "bridge",
-    about: "hosts without Open vSwitch reach each other by VXLAN devices on a bridge",
-    kernel: Kernel::Plain,
-    limit: LIMIT,
-    act: all_hosts,
-};
+pub(crate) const ALL_HOSTS: Scenario = Scenario::new(
+    "bridge",
+    "hosts without Open vSwitch reach each other by VXLAN devices on a bridge",
+    all_hosts,
+)
+.on(Kernel::Plain);
 
-pub(crate) const ONE_HOST: Scenario = Scenario {
-    name: "bridge-among-datapaths",
-    about: "one host without Open vSwitch among hosts with it",
-    kernel: Kernel::OpenVswitch,
-    limit: LIMIT,
-    act: one_host,
-};
+pub(crate) const ONE_HOST: Scenario = Scenario::new(
+    "bridge-among-datapaths",
+    "one host without Open vSwitch among hosts with it",
+    one_host,
+)
+.on(Kernel::OpenVswitch);
 
-pub(crate) const MIXED: Scenario = Scenario {
-    name: "bridge-with-datapaths",
-    about: "a host with VXLAN devices on a bridge and hosts with Open vSwitch share the path through the kernel",
-    kernel: Kernel::OpenVswitch,
-    limit: LIMIT,
-    act: mixed,
-};
+pub(crate) const MIXED: Scenario = Scenario::new(
+    "bridge-with-datapaths",
+    "a host with VXLAN devices on a bridge and hosts with Open vSwitch share the path through the kernel",
+    mixed,
+)
+.on(Kernel::OpenVswitch);
 
-pub(crate) const PORT_IN_USE: Scenario = Scenario {
-    name: "vxlan-port-in-use",
-    about: "another program has the UDP port of VXLAN: the status says so, and the path returns with the port",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: port_in_use,
-};
+pub(crate) const PORT_IN_USE: Scenario = Scenario::new(
+    "vxlan-port-in-use",
+    "another program has the UDP port of VXLAN: the status says so, and the path returns with the port",
+    port_in_use,
+)
+.on(Kernel::Any);
 
-pub(crate) const RULES_REFUSED: Scenario = Scenario {
-    name: "vxlan-rules-refused",
-    about: "nftables refuses the rules for VXLAN devices: the status says so, and the path returns with the rules",
-    kernel: Kernel::Plain,
-    limit: LIMIT,
-    act: rules_refused,
-};
+pub(crate) const RULES_REFUSED: Scenario = Scenario::new(
+    "vxlan-rules-refused",
+    "nftables refuses the rules for VXLAN devices: the status says so, and the path returns with the rules",
+    rules_refused,
+)
+.on(Kernel::Plain);
 
 /// Search path of most systems
 const USUAL_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -132,9 +127,7 @@ pub(crate) fn weaved_reads_no_broadcast(site: &Site) -> Result<()> {
 fn hairpin_stays_off(site: &Site) -> Result<()> {
     let namespace = site.host.namespace();
     let port = "weave-sleeve";
-    namespace
-        .run(&["bridge", "link", "set", "dev", port, "hairpin", "on"])?
-        .ok()?;
+    namespace.output(&["bridge", "link", "set", "dev", port, "hairpin", "on"])?;
     wait_until("hairpin mode is off again", HAIRPIN, || {
         let told = namespace.ip_json(&["-d", "link", "show", "dev", port])?;
         Ok(told[0]["linkinfo"]["info_slave_data"]["hairpin"] == false)
@@ -215,7 +208,7 @@ fn mixed(lab: &mut Lab) -> Result<()> {
         println!("{} to {}: {:.2} Gbit/s", from.host, to.host, rate.gigabits());
     }
     site3.witness(site1)?.takes(PathKind::Fastdp)?;
-    let flows = site3.host.weavectl(&["flows", "dump"])?.ok()?;
+    let flows = site3.host.ctl(&["flows", "dump"])?;
     ensure!(
         flows.lines().filter(|line| line.contains("tunnel(")).count() == 4,
         "two lines for each neighbor are expected: {flows}"

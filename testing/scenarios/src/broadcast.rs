@@ -17,31 +17,28 @@ use lab::wait::wait_until;
 use lab::weave::{Launch, openvswitch_or_sleeve};
 use model::PathKind;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const IN_A_MESH: Scenario = Scenario {
-    name: "broadcast-in-a-mesh",
-    about: "broadcasts and multicasts reach every container once; ARP and IPv6 work",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: in_a_mesh,
-};
+pub(crate) const IN_A_MESH: Scenario = Scenario::new(
+    "broadcast-in-a-mesh",
+    "broadcasts and multicasts reach every container once; ARP and IPv6 work",
+    in_a_mesh,
+)
+.on(Kernel::Any);
 
-pub(crate) const IN_THE_LINE: Scenario = Scenario {
-    name: "broadcast-in-a-line",
-    about: "broadcasts and multicasts reach every container once through relays",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: in_the_line,
-};
+pub(crate) const IN_THE_LINE: Scenario = Scenario::new(
+    "broadcast-in-a-line",
+    "broadcasts and multicasts reach every container once through relays",
+    in_the_line,
+)
+.on(Kernel::Any);
 
-pub(crate) const BY_THE_SLEEVE: Scenario = Scenario {
-    name: "broadcast-by-the-sleeve",
-    about: "broadcasts and multicasts reach every container once through a relay whose only path is the sleeve",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: by_the_sleeve,
-};
+pub(crate) const BY_THE_SLEEVE: Scenario = Scenario::new(
+    "broadcast-by-the-sleeve",
+    "broadcasts and multicasts reach every container once through a relay whose only path is the sleeve",
+    by_the_sleeve,
+)
+.on(Kernel::Any);
 
 const PORT: u16 = 4242;
 const GROUP: Ipv4Addr = Ipv4Addr::new(239, 9, 8, 7);

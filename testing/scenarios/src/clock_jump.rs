@@ -15,15 +15,14 @@ use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, clock_settime};
 
 use crate::faults::reports::verdict;
-use crate::scenario::{LIMIT, Scenario, is_guest};
+use crate::scenario::{Scenario, is_guest};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "clock-jump",
-    about: "the clock of all hosts jumps by a month, forwards and backwards: nothing changes",
-    kernel: Kernel::OpenVswitch,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "clock-jump",
+    "the clock of all hosts jumps by a month, forwards and backwards: nothing changes",
     act,
-};
+)
+.on(Kernel::OpenVswitch);
 
 const MONTH: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 

@@ -6,21 +6,19 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::command::is_installed;
-use lab::requirement::{Kernel, Skip};
+use lab::requirement::Skip;
 use lab::terminal::Terminal;
-use lab::topology::{ETHERNET, Host, Lab};
+use lab::topology::{Host, Lab};
 use lab::wait::{Look, wait_for};
 use lab::weave::{Launch, program};
 
-use crate::scenario::{LIMIT, Scenario, is_guest};
+use crate::scenario::{Scenario, is_guest};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "completion",
-    about: "bash, zsh and fish complete commands, containers, peers and names of weavectl and weave",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "completion",
+    "bash, zsh and fish complete commands, containers, peers and names of weavectl and weave",
     act,
-};
+);
 
 /// Time limit for a shell to start or to complete a line
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -124,8 +122,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         !is_guest(),
         Skip("a guest has no terminals for shells".to_owned())
     );
-    let [host1, host2, host3] = lab.hosts(["host1", "host2", "host3"])?;
-    lab.segment(&[&host1, &host2, &host3], ETHERNET)?;
+    let [host1, host2, host3] = lab.hosts_on_segment(["host1", "host2", "host3"])?;
     host2.launch(&Launch::plain())?;
     host1.launch(&Launch::plain().peer(host2.address()?))?;
     host3.launch(&Launch::plain().nickname(NICKNAME).peer(host1.address()?))?;
@@ -135,9 +132,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     host1.attach_any(&web, &["--hostname=web"])?;
     let peer = host2.address()?.to_string();
     let generated = host1.files().join("generated");
-    host1
-        .weavectl(&["generate", &generated.to_string_lossy()])?
-        .ok()?;
+    host1.ctl(&["generate", &generated.to_string_lossy()])?;
     let mut missing = Vec::new();
     for shell in SHELLS {
         let name = shell.line.first().context("no shell")?;
@@ -203,10 +198,8 @@ fn complete(terminal: &Terminal, case: &Case, real: impl Fn(&str) -> String) -> 
         let screen = terminal.screen()?;
         let (line, rest) = screen.split_once('\n').unwrap_or((&screen, ""));
         let is_complete = line.trim_end() == wanted && listed.iter().all(|text| rest.contains(text.as_str()));
-        Ok(match is_complete {
-            true => Look::Done(()),
-            false => Look::NotYet(screen),
-        })
+        ensure!(is_complete, "{screen}");
+        Ok(Look::Done(()))
     })?;
     terminal.keys(&["C-u", "C-l"])
 }
@@ -235,10 +228,8 @@ fn wait_prompt(terminal: &Terminal) -> Result<()> {
 fn wait_screen(terminal: &Terminal, what: &str, is_done: impl Fn(&str) -> bool) -> Result<()> {
     wait_for(what, DEADLINE, || {
         let screen = terminal.screen()?;
-        Ok(match is_done(&screen) {
-            true => Look::Done(()),
-            false => Look::NotYet(screen),
-        })
+        ensure!(is_done(&screen), "{screen}");
+        Ok(Look::Done(()))
     })
     .map(drop)
 }

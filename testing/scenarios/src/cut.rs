@@ -5,33 +5,30 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use lab::fault::{self, Traffic};
 use lab::judge::path::Witness;
-use lab::judge::ping::Ping;
 use lab::judge::transfer;
 use lab::ordinary;
 use lab::requirement::Kernel;
-use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
-use lab::topology::{ETHERNET, Lab};
+use lab::site::{Site, full_mesh, ping_all_pairs};
+use lab::topology::Lab;
 use lab::wait::scaled;
 use lab::weave::{Launch, VXLAN_PORT, openvswitch_or_sleeve};
 use model::PathKind;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "cut",
-    about: "VXLAN blocked: traffic moves to the sleeve, and back; everything blocked: peers are lost, and return",
-    kernel: Kernel::Any,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "cut",
+    "VXLAN blocked: traffic moves to the sleeve, and back; everything blocked: peers are lost, and return",
     act,
-};
+)
+.on(Kernel::Any);
 
-pub(crate) const LARGE_PACKETS: Scenario = Scenario {
-    name: "large-packets-cut",
-    about: "only large VXLAN packets are blocked: a transfer moves to the sleeve, and completes",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: large_packets,
-};
+pub(crate) const LARGE_PACKETS: Scenario = Scenario::new(
+    "large-packets-cut",
+    "only large VXLAN packets are blocked: a transfer moves to the sleeve, and completes",
+    large_packets,
+)
+.on(Kernel::Any);
 
 const TO_THE_SLEEVE: Duration = Duration::from_secs(2);
 /// Time for the measurement that follows the loss of large heartbeats
@@ -51,39 +48,26 @@ fn act(lab: &mut Lab) -> Result<()> {
 }
 
 fn vxlan_alone([site1, site2, site3]: &[Site; 3], witness: &Witness) -> Result<()> {
-    let ping = Ping::to(site2.address)
-        .every(Duration::from_millis(50))
-        .start(site1.container.namespace())?;
-    let cut = fault::cut(&site1.host, &site2.host, Traffic::Udp(VXLAN_PORT))?;
-    let (connection, moved) = site1
-        .host
-        .wait_path(&site2.host, PathKind::Sleeve, TO_THE_SLEEVE)?;
+    let (host1, host2, host3) = (&site1.host, &site2.host, &site3.host);
+    let ping = site1.pinging(site2, Duration::from_millis(50))?;
+    let cut = fault::cut(host1, host2, Traffic::Udp(VXLAN_PORT))?;
+    let (connection, moved) = host1.wait_path(host2, PathKind::Sleeve, TO_THE_SLEEVE)?;
     let reason = connection.reason.context("no reason for the sleeve in status")?;
     ensure!(!reason.is_empty(), "an empty reason");
-    site2
-        .host
-        .wait_path(&site1.host, PathKind::Sleeve, TO_THE_SLEEVE)?;
-    for other in [site1, site2] {
-        let (connection, _took) = other
-            .host
-            .wait_path(&site3.host, PathKind::Fastdp, Duration::ZERO)?;
+    host2.wait_path(host1, PathKind::Sleeve, TO_THE_SLEEVE)?;
+    for other in [host1, host2] {
+        let (connection, _took) = other.wait_path(host3, PathKind::Fastdp, Duration::ZERO)?;
         ensure!(
             connection.reason.is_none(),
-            "{} to {}: {:?}",
-            other.host,
-            site3.host,
+            "{other} to {host3}: {:?}",
             connection.reason
         );
     }
     witness.takes(PathKind::Sleeve)?;
     site1.ping(site2, |ping| ping.count(10))?.all_answered()?;
     cut.heal()?;
-    let (_connection, back) = site1
-        .host
-        .wait_path(&site2.host, PathKind::Fastdp, BACK_TO_FASTDP)?;
-    site2
-        .host
-        .wait_path(&site1.host, PathKind::Fastdp, BACK_TO_FASTDP)?;
+    let (_connection, back) = host1.wait_path(host2, PathKind::Fastdp, BACK_TO_FASTDP)?;
+    host2.wait_path(host1, PathKind::Fastdp, BACK_TO_FASTDP)?;
     witness.takes(PathKind::Fastdp)?;
     site1.ping(site2, |ping| ping)?.all_answered()?;
     let pings = ping.stop()?;
@@ -100,13 +84,14 @@ fn vxlan_alone([site1, site2, site3]: &[Site; 3], witness: &Witness) -> Result<(
 }
 
 fn everything([site1, site2, site3]: &[Site; 3], witness: &Witness) -> Result<()> {
-    let cut = fault::cut(&site1.host, &site2.host, Traffic::All)?;
-    let (state, took) = site1.host.wait_lost(&site2.host, LOST)?;
+    let (host1, host2, host3) = (&site1.host, &site2.host, &site3.host);
+    let cut = fault::cut(host1, host2, Traffic::All)?;
+    let (state, took) = host1.wait_lost(host2, LOST)?;
     println!("everything cut: lost after {took:.1?} ({state})");
-    site2.host.wait_lost(&site1.host, LOST)?;
+    host2.wait_lost(host1, LOST)?;
     // The third host is connected to both, so the overlay uses it as a relay.
     let to_relay = openvswitch_or_sleeve();
-    site1.host.wait_path(&site3.host, to_relay, TO_THE_SLEEVE)?;
+    host1.wait_path(host3, to_relay, TO_THE_SLEEVE)?;
     site1.ping(site3, |ping| ping)?.all_answered()?;
     for site in [site1, site2, site3] {
         site.host.wait_peers(3, 4, LOST)?;
@@ -115,18 +100,15 @@ fn everything([site1, site2, site3]: &[Site; 3], witness: &Witness) -> Result<()
         .ping(site2, |ping| ping.count(10).patience(Duration::from_secs(2)))?
         .all_answered()?;
     cut.heal()?;
-    let (_connection, back) = site1
-        .host
-        .wait_path(&site2.host, PathKind::Fastdp, Duration::from_secs(30))?;
+    let (_connection, back) = host1.wait_path(host2, PathKind::Fastdp, Duration::from_secs(30))?;
     println!("connected again {back:.1?} after healing");
-    witness.follows(&site2.host, PathKind::Fastdp)?;
+    witness.follows(host2, PathKind::Fastdp)?;
     site1.ping(site2, |ping| ping)?.all_answered()?;
     Ok(())
 }
 
 fn large_packets(lab: &mut Lab) -> Result<()> {
-    let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
-    launch_and_attach(&sites, &Launch::plain(), PathKind::Fastdp)?;
+    let sites = full_mesh(lab, ["host1", "host2"], &Launch::plain(), PathKind::Fastdp)?;
     let [site1, site2] = &sites;
     site1.ping(site2, |ping| ping)?.all_answered()?;
 

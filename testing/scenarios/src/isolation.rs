@@ -8,19 +8,18 @@ use lab::command::Finished;
 use lab::judge::capture;
 use lab::judge::frames::{Injector, arp_request};
 use lab::requirement::Kernel;
-use lab::topology::{Container, ETHERNET, Lab};
+use lab::topology::{Container, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, launch_mesh, usual_path};
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "isolation",
-    about: "separation of subnets: programs without privileges, its limits, moves between subnets",
-    kernel: Kernel::Any,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "isolation",
+    "separation of subnets: programs without privileges, its limits, moves between subnets",
     act,
-};
+)
+.on(Kernel::Any);
 
 const INTERFACE: &str = Container::INTERFACE;
 
@@ -28,8 +27,7 @@ const INTERFACE: &str = Container::INTERFACE;
 const STOLEN: Ipv4Addr = Ipv4Addr::new(10, 2, 2, 99);
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let [near, far] = lab.hosts(["host1", "host2"])?;
-    lab.segment(&[&near, &far], ETHERNET)?;
+    let [near, far] = lab.hosts_on_segment(["host1", "host2"])?;
     let path = usual_path();
     launch_mesh(&[&near, &far], &Launch::plain(), path)?;
     let places = [
@@ -70,8 +68,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     }
     // With weaved's own commands: from one subnet to the other, and in both.
     let name = intruder.container.namespace().name();
-    near.weavectl(&["detach", "10.2.1.1/24", name])?.ok()?;
-    near.weavectl(&["attach", "10.2.2.3/24", name])?.ok()?;
+    near.ctl(&["detach", "10.2.1.1/24", name])?;
+    near.ctl(&["attach", "10.2.2.3/24", name])?;
     for other in &others {
         ensure!(
             intruder.asks(other)?.is_answered(),
@@ -79,7 +77,7 @@ fn act(lab: &mut Lab) -> Result<()> {
             other.container
         );
     }
-    near.weavectl(&["attach", "10.2.1.1/24", name])?.ok()?;
+    near.ctl(&["attach", "10.2.1.1/24", name])?;
     ensure!(
         intruder
             .container
@@ -97,7 +95,7 @@ fn act(lab: &mut Lab) -> Result<()> {
             other.container
         );
     }
-    near.weavectl(&["detach", "10.2.2.3/24", name])?.ok()?;
+    near.ctl(&["detach", "10.2.2.3/24", name])?;
     for other in &others {
         ensure!(
             intruder.asks(other)?.is_not_answered(),

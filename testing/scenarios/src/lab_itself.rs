@@ -11,15 +11,14 @@ use lab::judge::{capture, iperf, ping::Ping};
 use lab::requirement::Kernel;
 use lab::topology::{ETHERNET, Host, Lab};
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "lab-itself",
-    about: "topologies, partitions and measuring tools work as expected, without weaved",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "lab-itself",
+    "topologies, partitions and measuring tools work as expected, without weaved",
     act,
-};
+)
+.on(Kernel::AnyInAll);
 
 const VXLAN: u16 = 6784;
 const SHORT: Duration = Duration::from_millis(300);
@@ -27,8 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 fn act(lab: &mut Lab) -> Result<()> {
     println!("packets are dropped by {:?}", Firewall::of_this_kernel()?);
-    let [a, b, c] = lab.hosts(["a", "b", "c"])?;
-    lab.segment(&[&a, &b, &c], ETHERNET)?;
+    let [a, b, c] = lab.hosts_on_segment(["a", "b", "c"])?;
     let r = lab.router("r")?;
     let d = lab.host("d")?;
     lab.link(&c, &r, ETHERNET)?;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use lab::command::run_here;
 use lab::requirement::{Kernel, Skip};
-use lab::site::{Site, launch_and_attach, on_one_network};
-use lab::topology::{ETHERNET, Lab};
+use lab::site::{Site, full_mesh};
+use lab::topology::Lab;
 use lab::wait::wait_until;
 use lab::weave::{Launch, usual_path};
 
@@ -58,8 +58,7 @@ fn neighbors(lab: &mut Lab) -> Result<()> {
 }
 
 fn overflow(lab: &mut Lab) -> Result<()> {
-    let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
-    launch_and_attach(&sites, &Launch::plain(), usual_path())?;
+    let sites = full_mesh(lab, ["host1", "host2"], &Launch::plain(), usual_path())?;
     let [near, far] = &sites;
     sh(near.container.namespace(), "ip route add 10.40.0.0/16 dev ethwe")?;
     sh(

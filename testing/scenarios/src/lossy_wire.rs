@@ -20,37 +20,33 @@ use crate::scenario::Scenario;
 /// Time limit for a gigabyte over a lossy wire
 const GIGABYTE: Duration = Duration::from_secs(900);
 
-pub(crate) const SEALED: Scenario = Scenario {
-    name: "rough-sleeve-sealed",
-    about: "250 MB and 10,000 datagrams over the encrypted sleeve on a lossy wire: intact, once",
-    kernel: Kernel::Own,
-    limit: GIGABYTE,
-    act: |lab| sealed(lab, MUCH / 4),
-};
+pub(crate) const SEALED: Scenario = Scenario::new(
+    "rough-sleeve-sealed",
+    "250 MB and 10,000 datagrams over the encrypted sleeve on a lossy wire: intact, once",
+    |lab| sealed(lab, MUCH / 4),
+)
+.within(GIGABYTE);
 
-pub(crate) const SEALED_GIGABYTE: Scenario = Scenario {
-    name: "rough-sleeve-gigabyte",
-    about: "the same with 1 GB",
-    kernel: Kernel::Own,
-    limit: GIGABYTE,
-    act: |lab| sealed(lab, MUCH),
-};
+pub(crate) const SEALED_GIGABYTE: Scenario =
+    Scenario::new("rough-sleeve-gigabyte", "the same with 1 GB", |lab| {
+        sealed(lab, MUCH)
+    })
+    .within(GIGABYTE);
 
-pub(crate) const BY_THE_SLEEVE: Scenario = Scenario {
-    name: "rough-sleeve",
-    about: "1 GB and 10,000 datagrams over the sleeve without a password on a lossy wire: intact, once",
-    kernel: Kernel::Own,
-    limit: GIGABYTE,
-    act: by_the_sleeve,
-};
+pub(crate) const BY_THE_SLEEVE: Scenario = Scenario::new(
+    "rough-sleeve",
+    "1 GB and 10,000 datagrams over the sleeve without a password on a lossy wire: intact, once",
+    by_the_sleeve,
+)
+.within(GIGABYTE);
 
-pub(crate) const BY_FASTDP: Scenario = Scenario {
-    name: "rough-fastdp",
-    about: "1 GB and 10,000 datagrams over fastdp on a lossy wire: intact, once",
-    kernel: Kernel::Any,
-    limit: GIGABYTE,
-    act: by_fastdp,
-};
+pub(crate) const BY_FASTDP: Scenario = Scenario::new(
+    "rough-fastdp",
+    "1 GB and 10,000 datagrams over fastdp on a lossy wire: intact, once",
+    by_fastdp,
+)
+.on(Kernel::Any)
+.within(GIGABYTE);
 
 const ROUGH: Roughness = Roughness {
     loss_per_mille: 10,

@@ -14,31 +14,24 @@ use lab::topology::{Container, ETHERNET, Lab};
 use lab::weave::{Launch, MEETING};
 use model::PathKind;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const BY_FASTDP: Scenario = Scenario {
-    name: "mtu",
-    about: "the MTU of each path is found without ICMP; no oversize packet is silently lost",
-    kernel: Kernel::OpenVswitch,
-    limit: LIMIT,
-    act: by_fastdp,
-};
+pub(crate) const BY_FASTDP: Scenario = Scenario::new(
+    "mtu",
+    "the MTU of each path is found without ICMP; no oversize packet is silently lost",
+    by_fastdp,
+)
+.on(Kernel::OpenVswitch);
 
-pub(crate) const BY_THE_SLEEVE: Scenario = Scenario {
-    name: "mtu-of-the-sleeve",
-    about: "the same over the sleeve",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: by_the_sleeve,
-};
+pub(crate) const BY_THE_SLEEVE: Scenario =
+    Scenario::new("mtu-of-the-sleeve", "the same over the sleeve", by_the_sleeve);
 
-pub(crate) const ON_A_BRIDGE: Scenario = Scenario {
-    name: "mtu-on-a-bridge",
-    about: "a bridge uses narrow paths if the kernel knows their MTU; no oversize packet is silently lost",
-    kernel: Kernel::Plain,
-    limit: LIMIT,
-    act: on_a_bridge,
-};
+pub(crate) const ON_A_BRIDGE: Scenario = Scenario::new(
+    "mtu-on-a-bridge",
+    "a bridge uses narrow paths if the kernel knows their MTU; no oversize packet is silently lost",
+    on_a_bridge,
+)
+.on(Kernel::Plain);
 
 const JUMBO: u16 = 9000;
 const SMALL: u16 = 1450;

@@ -10,15 +10,14 @@ use lab::topology::{ETHERNET, Host, Lab};
 use lab::weave::{Launch, MEETING, PORT, usual_path};
 use model::PathKind;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "nat",
-    about: "hosts behind two routers with NAT connect directly where they can, and by a relay elsewhere",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "nat",
+    "hosts behind two routers with NAT connect directly where they can, and by a relay elsewhere",
     act,
-};
+)
+.on(Kernel::AnyInAll);
 
 /// Port that the first router forwards to one host
 const FORWARDED: u16 = 6790;
@@ -97,5 +96,5 @@ fn forward(router: &Host, public: &Host, host: Ipv4Addr) -> Result<()> {
 /// Appends a rule by the older interface of the kernel: nftables of the guest's kernel have no NAT
 fn nat(router: &Host, rule: &[&str]) -> Result<()> {
     let line = [&["iptables-legacy", "-w", "-t", "nat", "-A"], rule].concat();
-    router.namespace().run(&line)?.ok().map(drop)
+    router.namespace().output(&line).map(drop)
 }

@@ -11,23 +11,20 @@ use lab::wait::{Look, wait_for};
 use lab::weave::{Launch, describe};
 use model::PathKind;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SEALED: Scenario = Scenario {
-    name: "password-seals",
-    about: "with a password no traffic is readable on the underlay",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
-    act: sealed,
-};
+pub(crate) const SEALED: Scenario = Scenario::new(
+    "password-seals",
+    "with a password no traffic is readable on the underlay",
+    sealed,
+)
+.on(Kernel::AnyInAll);
 
-pub(crate) const REFUSED: Scenario = Scenario {
-    name: "password-refuses",
-    about: "hosts with a wrong or missing password are refused, and both ends report the reason",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: refused,
-};
+pub(crate) const REFUSED: Scenario = Scenario::new(
+    "password-refuses",
+    "hosts with a wrong or missing password are refused, and both ends report the reason",
+    refused,
+);
 
 const MARK: &[u8] = b"this-must-not-be-readable-on-the-wire";
 const PASSWORD: &str = "one and the same";
@@ -107,9 +104,8 @@ fn the_wire_shows_nothing(lab: &Lab, site1: &Site, site2: &Site) -> Result<()> {
 }
 
 fn refused(lab: &mut Lab) -> Result<()> {
-    let hosts = lab.hosts(["right", "wrong", "none"])?;
+    let hosts = lab.hosts_on_segment(["right", "wrong", "none"])?;
     let [right, wrong, none] = &hosts;
-    lab.segment(&[right, wrong, none], ETHERNET)?;
     // All hosts connect to each other, so that both ends see each refusal.
     for (host, password) in [
         (right, Some("the right one")),

@@ -4,22 +4,19 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::requirement::Kernel;
 use lab::site::on_one_network;
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::{Look, wait_for};
 use lab::weave::{Launch, MEETING};
 use serde_json::Value;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "prometheus",
-    about: "Prometheus scrapes three hosts, and answers queries about them",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "prometheus",
+    "Prometheus scrapes three hosts, and answers queries about them",
     act,
-};
+);
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -93,5 +90,5 @@ fn get(host: &Host, path: &str, data: &str) -> Result<Value> {
     if !data.is_empty() {
         line.extend(["--data-urlencode", data]);
     }
-    Ok(serde_json::from_str(&host.namespace().run(&line)?.ok()?)?)
+    Ok(serde_json::from_str(&host.namespace().output(&line)?)?)
 }

@@ -8,7 +8,6 @@ use api::PathReason;
 use lab::fault::{self, Traffic};
 use lab::judge::ovs;
 use lab::judge::path::carried;
-use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
 use lab::site::{Site, in_a_line, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
@@ -16,15 +15,14 @@ use lab::wait::scaled;
 use lab::weave::{Launch, describe, openvswitch_or_sleeve};
 use model::PathKind;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "line",
-    about: "two relays forward all traffic, a bridge by the sleeve; a new link replaces a broken one",
-    kernel: Kernel::Any,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "line",
+    "two relays forward all traffic, a bridge by the sleeve; a new link replaces a broken one",
     act,
-};
+)
+.on(Kernel::Any);
 
 /// Maximum pause of traffic while another link replaces the middle one
 const PAUSE: Duration = Duration::from_secs(2);
@@ -100,12 +98,10 @@ fn a_new_link_takes_over(lab: &mut Lab, a: &Site, d: &Site, middle: [&Site; 2]) 
     lab.link(&a.host, &d.host, ETHERNET)?;
     let witness = a.witness(d)?;
     let stream = a.stream(d)?;
-    let ping = Ping::to(d.address)
-        .every(Duration::from_millis(50))
-        .start(a.container.namespace())?;
+    let ping = a.pinging(d, Duration::from_millis(50))?;
     let cut = fault::cut(&middle[0].host, &middle[1].host, Traffic::All)?;
     let target = d.host.address_for(&a.host)?.to_string();
-    a.host.weavectl(&["connect", &target])?.ok()?;
+    a.host.ctl(&["connect", &target])?;
     let (_connection, took) = a
         .host
         .wait_path(&d.host, openvswitch_or_sleeve(), Duration::from_secs(5))?;

@@ -5,22 +5,20 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use api::RepairKind;
 use lab::backend;
-use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{Container, ETHERNET, Lab};
 use lab::wait::{scaled, wait_until};
 use lab::weave::{Launch, usual_path};
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "repairs",
-    about: "devices, ports and addresses that others delete, disable, move or flush are restored immediately",
-    kernel: Kernel::Any,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "repairs",
+    "devices, ports and addresses that others delete, disable, move or flush are restored immediately",
     act,
-};
+)
+.on(Kernel::Any);
 
 /// Longest time without a reply for each change; without events, weaved would check only after 30 s
 const SILENCE: Duration = Duration::from_secs(1);
@@ -35,8 +33,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let [site1, site2] = &sites;
     site1
         .host
-        .weavectl(&["expose", "--without-masquerade", "10.32.0.100/24"])?
-        .ok()?;
+        .ctl(&["expose", "--without-masquerade", "10.32.0.100/24"])?;
     ping_all_pairs(&sites)?;
 
     let witness = site2.witness(site1)?;
@@ -71,7 +68,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     }
     ping_all_pairs(&sites)?;
 
-    site1.host.weavectl(&["reset"])?.ok()?;
+    site1.host.ctl(&["reset"])?;
     let after = site1.host.namespace().devices()?;
     ensure!(
         after == before,
@@ -82,15 +79,12 @@ fn act(lab: &mut Lab) -> Result<()> {
 
 /// Returns the longest time without a reply from the first container during a change of its host
 fn measure_silence([site1, site2]: &[Site; 2], harm: &str) -> Result<Duration> {
-    let ping = Ping::to(site1.address)
-        .every(Duration::from_millis(10))
-        .start(site2.container.namespace())?;
+    let ping = site2.pinging(site1, Duration::from_millis(10))?;
     ping.wait_answers(20, DEADLINE)?;
     site1
         .host
         .namespace()
-        .run(&harm.split(' ').collect::<Vec<_>>())?
-        .ok()?;
+        .output(&harm.split(' ').collect::<Vec<_>>())?;
     // Far more requests than are in flight, so the last ones were sent after the change.
     ping.wait_answers(60, DEADLINE)?;
     Ok(ping.finish()?.longest_silence)

@@ -13,15 +13,9 @@ use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{Container, ETHERNET, Lab};
 use lab::weave::{Launch, usual_path};
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "reset",
-    about: "reset removes everything",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act,
-};
+pub(crate) const SCENARIO: Scenario = Scenario::new("reset", "reset removes everything", act).on(Kernel::Any);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let sites = on_one_network(lab, ["host1", "host2", "host3"], ETHERNET)?;
@@ -35,7 +29,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let ended = lab.container("ended")?;
     site1.host.attach_any(&ended, &[])?;
     ended.end()?;
-    site1.host.weavectl(&["reset"])?.ok()?;
+    site1.host.ctl(&["reset"])?;
     ensure_equal(site1, &before[0], "after a reset")?;
     // The others are informed immediately, without a timeout.
     site2.host.wait_peers(2, 2, Duration::from_secs(3))?;
@@ -56,14 +50,11 @@ fn act(lab: &mut Lab) -> Result<()> {
     ensure!(refused.trim().lines().count() == 1, "{refused}");
     let state = site1.host.state_dir();
     let state = state.to_string_lossy();
-    site1
-        .host
-        .weavectl(&["reset", "--force", "--state-dir", &state])?
-        .ok()?;
+    site1.host.ctl(&["reset", "--force", "--state-dir", &state])?;
     ensure_equal(site1, &before[0], "after a forced reset")?;
 
     for (site, before) in sites.iter().zip(&before).skip(1) {
-        site.host.weavectl(&["reset"])?.ok()?;
+        site.host.ctl(&["reset"])?;
         ensure_equal(site, before, "after a reset")?;
     }
     Ok(())

@@ -7,54 +7,45 @@ use lab::backend;
 use lab::judge::ping::Ping;
 use lab::ordinary;
 use lab::requirement::Kernel;
-use lab::site::{Site, in_a_line, launch_and_attach, on_one_network, ping_all_pairs};
-use lab::topology::{ETHERNET, Host, Lab};
+use lab::site::{Site, full_mesh, in_a_line, ping_all_pairs};
+use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING};
 use model::PathKind;
 use nix::sys::signal::Signal;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const IN_A_MESH: Scenario = Scenario {
-    name: "restart-in-a-mesh",
-    about: "weaved is killed and restarted: traffic to and around its host continues",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: in_a_mesh,
-};
+pub(crate) const IN_A_MESH: Scenario = Scenario::new(
+    "restart-in-a-mesh",
+    "weaved is killed and restarted: traffic to and around its host continues",
+    in_a_mesh,
+)
+.on(Kernel::Any);
 
-pub(crate) const FOR_AN_UPDATE: Scenario = Scenario {
-    name: "stop-and-start",
-    about: "weaved is stopped and started as for an update: traffic continues",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: for_an_update,
-};
+pub(crate) const FOR_AN_UPDATE: Scenario = Scenario::new(
+    "stop-and-start",
+    "weaved is stopped and started as for an update: traffic continues",
+    for_an_update,
+)
+.on(Kernel::Any);
 
-pub(crate) const FOR_LONG: Scenario = Scenario {
-    name: "stopped-for-long",
-    about: "weaved is stopped or hangs for longer than a restart takes: traffic continues",
-    kernel: Kernel::OpenVswitch,
-    limit: LIMIT,
-    act: for_long,
-};
+pub(crate) const FOR_LONG: Scenario = Scenario::new(
+    "stopped-for-long",
+    "weaved is stopped or hangs for longer than a restart takes: traffic continues",
+    for_long,
+)
+.on(Kernel::OpenVswitch);
 
-pub(crate) const FOR_LONG_ON_A_BRIDGE: Scenario = Scenario {
-    name: "stopped-for-long-on-a-bridge",
-    about: "the same on a bridge",
-    kernel: Kernel::Plain,
-    limit: LIMIT,
-    act: for_long,
-};
+pub(crate) const FOR_LONG_ON_A_BRIDGE: Scenario =
+    Scenario::new("stopped-for-long-on-a-bridge", "the same on a bridge", for_long).on(Kernel::Plain);
 
-pub(crate) const OF_A_RELAY: Scenario = Scenario {
-    name: "restart-of-a-relay",
-    about: "weaved is killed and restarted: traffic relayed by its host continues",
-    kernel: Kernel::OpenVswitch,
-    limit: LIMIT,
-    act: of_a_relay,
-};
+pub(crate) const OF_A_RELAY: Scenario = Scenario::new(
+    "restart-of-a-relay",
+    "weaved is killed and restarted: traffic relayed by its host continues",
+    of_a_relay,
+)
+.on(Kernel::OpenVswitch);
 
 /// Maximum number of packets lost by a restart, at 100 a second; the aim is none
 pub(crate) const LOST: u32 = 5;
@@ -131,11 +122,7 @@ fn round(
     neighbors: &[&Site],
 ) -> Result<u32> {
     let often = Duration::from_millis(10);
-    let start = |(from, to): (&Site, &Site)| {
-        Ping::to(to.address)
-            .every(often)
-            .start(from.container.namespace())
-    };
+    let start = |(from, to): (&Site, &Site)| from.pinging(to, often);
     let pings = [start(first)?, start(second)?];
     let stream = first.0.stream(first.1)?;
     wait_until("the pings run", Duration::from_secs(10), || {
@@ -180,8 +167,7 @@ fn round(
 
 /// weaved is absent for longer than a restart takes: stopped, then suspended, then without a datapath
 fn for_long(lab: &mut Lab) -> Result<()> {
-    let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
-    launch_and_attach(&sites, &Launch::plain(), PathKind::Fastdp)?;
+    let sites = full_mesh(lab, ["host1", "host2"], &Launch::plain(), PathKind::Fastdp)?;
     ping_all_pairs(&sites)?;
     let [site1, site2] = &sites;
     let witness = site1.witness(site2)?;
@@ -196,9 +182,7 @@ fn for_long(lab: &mut Lab) -> Result<()> {
         &|| site2.host.signal_weaved(Signal::SIGCONT),
     ];
     for (change, begin, end) in [("stopped", stop, launch), ("not scheduled", suspend, resume)] {
-        let ping = Ping::to(site2.address)
-            .every(Duration::from_millis(100))
-            .start(site1.container.namespace())?;
+        let ping = site1.pinging(site2, Duration::from_millis(100))?;
         ping.wait_answers(5, MEETING)?;
         begin()?;
         ping.wait_answers(150, Duration::from_secs(25))
@@ -224,13 +208,10 @@ fn for_long(lab: &mut Lab) -> Result<()> {
     ensure!(lost <= LOST, "{lost} packets lost on the host");
 
     site2.host.stop()?;
-    site2
-        .host
-        .shell(match backend::is_openvswitch() {
-            true => "ovs-dpctl del-dp weave",
-            false => "ip link del $(ip -o link | grep -o 'vxw[^:@]*')",
-        })?
-        .ok()?;
+    site2.host.sh(match backend::is_openvswitch() {
+        true => "ovs-dpctl del-dp weave",
+        false => "ip link del $(ip -o link | grep -o 'vxw[^:@]*')",
+    })?;
     let took = is_dropped(site1, site2)?;
     println!("a host without a datapath is dropped after {took:.1?}");
     Ok(())

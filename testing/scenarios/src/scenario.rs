@@ -29,6 +29,33 @@ pub(crate) struct Scenario {
     pub(crate) act: fn(&mut Lab) -> Result<()>,
 }
 
+impl Scenario {
+    /// Returns a scenario for the machine's own kernel, with the usual time limit
+    pub(crate) const fn new(
+        name: &'static str,
+        about: &'static str,
+        act: fn(&mut Lab) -> Result<()>,
+    ) -> Self {
+        Self {
+            name,
+            about,
+            kernel: Kernel::Own,
+            limit: LIMIT,
+            act,
+        }
+    }
+
+    /// Sets the required kernel
+    pub(crate) const fn on(self, kernel: Kernel) -> Self {
+        Self { kernel, ..self }
+    }
+
+    /// Sets the time limit
+    pub(crate) const fn within(self, limit: Duration) -> Self {
+        Self { limit, ..self }
+    }
+}
+
 /// A scenario with one of the machine's versions of Docker
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Run {

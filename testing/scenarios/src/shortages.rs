@@ -11,15 +11,14 @@ use lab::wait::wait_until;
 use lab::weave::Launch;
 use nix::sys::signal::Signal;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "shortages",
-    about: "a repair without descriptors is repeated, and datagrams beyond a socket's buffer are counted",
-    kernel: Kernel::Any,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "shortages",
+    "a repair without descriptors is repeated, and datagrams beyond a socket's buffer are counted",
     act,
-};
+)
+.on(Kernel::Any);
 
 /// Less than the interval of complete checks
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -68,8 +67,7 @@ fn overflow(host: &Host, port: u16, reason: DropReason) -> Result<()> {
     wait_until("the status has the drops that ss shows", DEADLINE, || {
         let shown = host
             .namespace()
-            .run(&["ss", "-uamn", &format!("sport = :{port}")])?
-            .ok()?;
+            .output(&["ss", "-uamn", &format!("sport = :{port}")])?;
         let counted = host.status()?.drops.get(&reason).copied();
         Ok(counted.is_some_and(|count| shown.contains(&format!(",d{count})"))))
     })?;

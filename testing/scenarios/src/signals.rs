@@ -5,27 +5,24 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use api::PasswordState;
-use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::Launch;
 use nix::sys::signal::Signal;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "signals",
-    about: "SIGHUP reopens the log file; SIGTERM, SIGINT and SIGQUIT stop weaved properly",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "signals",
+    "SIGHUP reopens the log file; SIGTERM, SIGINT and SIGQUIT stop weaved properly",
     act,
-};
+);
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
 /// A password replaced in its file is accepted together with the old one
 fn password_is_read_again(host: &Host) -> Result<()> {
-    host.weavectl(&["reset"])?.ok()?;
+    host.ctl(&["reset"])?;
     let file = host.files().join("password");
     fs::write(&file, "a first password that is long enough")?;
     host.launch(&Launch::plain().flag(&format!("--password-file={}", file.display())))?;
@@ -36,7 +33,7 @@ fn password_is_read_again(host: &Host) -> Result<()> {
     wait_until("the new password is accepted, too", DEADLINE, || {
         Ok(state()? == PasswordState::Rotating)
     })?;
-    host.weavectl(&["reset"])?.ok()?;
+    host.ctl(&["reset"])?;
     host.launch(&Launch::plain())
 }
 

@@ -10,15 +10,14 @@ use lab::topology::{ETHERNET, Lab};
 use lab::wait::{Look, wait_for};
 use lab::weave::{Launch, MEETING};
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "sparse-mesh",
-    about: "twelve hosts with four connections each reach all containers, and again after two of them are killed",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "sparse-mesh",
+    "twelve hosts with four connections each reach all containers, and again after two of them are killed",
     act,
-};
+)
+.on(Kernel::AnyInAll);
 
 const HOSTS: usize = 12;
 
@@ -87,11 +86,8 @@ fn reach(first: &Site, others: &[Site]) -> Result<()> {
     for other in others {
         let ping = || {
             let pings = first.ping(other, |ping| ping.count(1))?;
-            Ok(if pings.lost() == 0 {
-                Look::Done(())
-            } else {
-                Look::NotYet("no reply".to_owned())
-            })
+            ensure!(pings.lost() == 0, "no reply");
+            Ok(Look::Done(()))
         };
         wait_for(
             &format!("{} replies to {}", other.container, first.container),

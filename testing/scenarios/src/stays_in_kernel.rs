@@ -17,15 +17,14 @@ use lab::wait::wait_until;
 use lab::weave::{MEETING, VXLAN_PORT};
 use model::PathKind::{Fastdp, Sleeve};
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "kernel-path",
-    about: "ordinary hosts with default options: iperf3 stays in the kernel, also after VXLAN was blocked",
-    kernel: Kernel::Any,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "kernel-path",
+    "ordinary hosts with default options: iperf3 stays in the kernel, also after VXLAN was blocked",
     act,
-};
+)
+.on(Kernel::Any);
 
 /// Rate of the stream in Mbit/s; it leaves emulated CPUs time for heartbeats
 const RATE: u32 = 16;

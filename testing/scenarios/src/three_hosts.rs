@@ -13,15 +13,14 @@ use lab::topology::Lab;
 use lab::weave::VXLAN_PORT;
 use model::Vni;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "three-hosts",
-    about: "tunnel flows in the kernel, the documented VNI on the wire, no upcalls under traffic",
-    kernel: Kernel::OpenVswitch,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "three-hosts",
+    "tunnel flows in the kernel, the documented VNI on the wire, no upcalls under traffic",
     act,
-};
+)
+.on(Kernel::OpenVswitch);
 
 /// Time to count misses with and without traffic
 const WINDOW: Duration = Duration::from_secs(3);

@@ -3,23 +3,21 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
-use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
-use lab::topology::{ETHERNET, Lab};
+use lab::site::{Site, full_mesh, ping_all_pairs};
+use lab::topology::Lab;
 use lab::wait::{Look, wait_for};
 use lab::weave::Launch;
 use model::PathKind;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "traffic",
-    about: "bytes by peer are counted on the kernel's path and on the sleeve, also of a container that is gone",
-    kernel: Kernel::Any,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "traffic",
+    "bytes by peer are counted on the kernel's path and on the sleeve, also of a container that is gone",
     act,
-};
+)
+.on(Kernel::Any);
 
 /// Number of echo requests
 const PINGS: u64 = 2000;
@@ -33,8 +31,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         (["host1", "host2", "host3"], "--fastdp=auto", PathKind::Fastdp),
         (["host4", "host5", "host6"], "--fastdp=off", PathKind::Sleeve),
     ] {
-        let sites = on_one_network(lab, names, ETHERNET)?;
-        launch_and_attach(&sites, &Launch::plain().flag(flag), path)?;
+        let sites = full_mesh(lab, names, &Launch::plain().flag(flag), path)?;
         ping_all_pairs(&sites)?;
         bytes_are_counted(&sites).with_context(|| format!("on the path {path}"))?;
         tables_name_both_ends(&sites[1], &sites[2])?;
@@ -45,18 +42,18 @@ fn act(lab: &mut Lab) -> Result<()> {
 fn bytes_are_counted([sender, receiver, idle]: &[Site; 3]) -> Result<()> {
     let container = sender.container.namespace();
     let ping = format!("ping -q -f -s 1000 -c {PINGS} {}", receiver.address);
-    container.run(&["sh", "-c", &ping])?.ok()?;
+    container.output(&["sh", "-c", &ping])?;
     // Its flows are deleted before any client has asked for their counters.
-    sender.host.weavectl(&["detach", container.name()])?.ok()?;
+    sender.host.ctl(&["detach", container.name()])?;
     for (at, peer) in [(sender, receiver), (receiver, sender)] {
         let (counted, _took) = wait_for("the bytes of ping are counted", Duration::from_secs(10), || {
             let counted = bytes(at, peer)?;
-            Ok(
-                match counted.iter().all(|bytes| bytes.abs_diff(BYTES) < TOLERANCE) {
-                    true => Look::Done(counted),
-                    false => Look::NotYet(format!("{} counts {counted:?} of {BYTES}", at.host)),
-                },
-            )
+            ensure!(
+                counted.iter().all(|bytes| bytes.abs_diff(BYTES) < TOLERANCE),
+                "{} counts {counted:?} of {BYTES}",
+                at.host
+            );
+            Ok(Look::Done(counted))
         })?;
         println!("{} counts {counted:?} of {BYTES} bytes", at.host);
     }
@@ -73,9 +70,7 @@ fn bytes_are_counted([sender, receiver, idle]: &[Site; 3]) -> Result<()> {
             .map(|found| found.traffic)
     };
     let before = received()?;
-    idle.host
-        .weavectl(&["ping", sender.host.name(), "--count=6"])?
-        .ok()?;
+    idle.host.ctl(&["ping", sender.host.name(), "--count=6"])?;
     let after = received()?;
     ensure!(
         after.received_packets <= before.received_packets + 2,
@@ -87,10 +82,8 @@ fn bytes_are_counted([sender, receiver, idle]: &[Site; 3]) -> Result<()> {
 /// `top` and `ps` name the containers of both hosts
 fn tables_name_both_ends(from: &Site, to: &Site) -> Result<()> {
     let [near, far] = [from, to].map(|site| site.container.namespace().name());
-    let ping = Ping::to(to.address)
-        .every(Duration::from_millis(20))
-        .start(from.container.namespace())?;
-    let top = from.host.weavectl(&["top", "-n", "1", "--interval", "1"])?.ok()?;
+    let ping = from.pinging(to, Duration::from_millis(20))?;
+    let top = from.host.ctl(&["top", "-n", "1", "--interval", "1"])?;
     ping.stop()?;
     let has_flows = matches!(from.host.status()?.datapath, api::Datapath::Fastdp { .. });
     let pair = has_flows.then(|| format!("{near} <-> {far} ({})", to.host));
@@ -98,7 +91,7 @@ fn tables_name_both_ends(from: &Site, to: &Site) -> Result<()> {
         let is_sending = |row: &str| row.starts_with(&format!("{name}  ")) && !row.contains(" 0B ");
         ensure!(top.lines().any(is_sending), "top has no traffic of {name}: {top}");
     }
-    let all = from.host.weavectl(&["ps", "--all-hosts"])?.ok()?;
+    let all = from.host.ctl(&["ps", "--all-hosts"])?;
     ensure!(
         all.lines()
             .any(|row| row.contains(far) && row.ends_with(to.host.name())),

@@ -8,9 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use api::{ConnectionState, HandshakeFailure, PeerKey};
-use lab::judge::ping::Ping;
 use lab::namespace::Namespace;
-use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
@@ -18,47 +16,37 @@ use lab::weave::{Launch, MEETING, PORT, describe};
 use nix::errno::Errno;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, bind, connect, socket};
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const ROTATION: Scenario = Scenario {
-    name: "password-rotation",
-    about: "a password is replaced on three hosts in any order without a lost ping",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: rotation,
-};
+pub(crate) const ROTATION: Scenario = Scenario::new(
+    "password-rotation",
+    "a password is replaced on three hosts in any order without a lost ping",
+    rotation,
+);
 
-pub(crate) const REMEMBERED: Scenario = Scenario {
-    name: "password-remembered",
-    about: "a host with a password refuses to start without it",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: remembered,
-};
+pub(crate) const REMEMBERED: Scenario = Scenario::new(
+    "password-remembered",
+    "a host with a password refuses to start without it",
+    remembered,
+);
 
-pub(crate) const BANNED: Scenario = Scenario {
-    name: "banned",
-    about: "a banned host is refused by all hosts, even with the right password",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: banned,
-};
+pub(crate) const BANNED: Scenario = Scenario::new(
+    "banned",
+    "a banned host is refused by all hosts, even with the right password",
+    banned,
+);
 
-pub(crate) const CLAIMED: Scenario = Scenario {
-    name: "name-claimed",
-    about: "a name stays with its first host, and all hosts report a second claim",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: claimed,
-};
+pub(crate) const CLAIMED: Scenario = Scenario::new(
+    "name-claimed",
+    "a name stays with its first host, and all hosts report a second claim",
+    claimed,
+);
 
-pub(crate) const FLOODED: Scenario = Scenario {
-    name: "flood-at-the-door",
-    about: "idle connections and password guesses of an outside host do not keep other hosts out",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: flooded,
-};
+pub(crate) const FLOODED: Scenario = Scenario::new(
+    "flood-at-the-door",
+    "idle connections and password guesses of an outside host do not keep other hosts out",
+    flooded,
+);
 
 const OLD: &str = "the old one and the same on every host";
 const NEW: &str = "the new one and the same on every host";
@@ -70,9 +58,7 @@ fn rotation(lab: &mut Lab) -> Result<()> {
     launch_and_attach(&sites, &Launch::plain().password(OLD), model::PathKind::Sleeve)?;
     ping_all_pairs(&sites)?;
     let [site1, site2, site3] = &sites;
-    let ping = Ping::to(site2.address)
-        .every(Duration::from_millis(10))
-        .start(site1.container.namespace())?;
+    let ping = site1.pinging(site2, Duration::from_millis(10))?;
     let file = lab.files().join("new-password");
     std::fs::write(&file, format!("{NEW}\n"))?;
     let file = file.to_str().context("a path that is text")?;
@@ -82,7 +68,7 @@ fn rotation(lab: &mut Lab) -> Result<()> {
         (&["password", "drop"], [site1, site2, site3]),
     ] {
         for site in order {
-            site.host.weavectl(step)?.ok()?;
+            site.host.ctl(step)?;
             // A host that restarts in the middle of a step meets hosts with both passwords.
             restart(&site3.host, &sites)?;
         }
@@ -152,8 +138,8 @@ fn remembered(lab: &mut Lab) -> Result<()> {
     host.stop()?;
     host.launch(&Launch::plain().flag("--network=staging").password("secret"))?;
     ensure!(host.status()?.security.network == "staging", "its network");
-    let key = host.weavectl(&["genkey"])?.ok()?;
-    let again = host.weavectl(&["genkey"])?.ok()?;
+    let key = host.ctl(&["genkey"])?;
+    let again = host.ctl(&["genkey"])?;
     ensure!(key.trim().len() >= 30 && key != again, "{key:?} and {again:?}");
     Ok(())
 }
@@ -171,7 +157,7 @@ fn banned(lab: &mut Lab) -> Result<()> {
         .iter()
         .find(is_third)
         .context("host1 does not know the key of host3")?;
-    site1.host.weavectl(&["rmpeer", "--ban", &third.key])?.ok()?;
+    site1.host.ctl(&["rmpeer", "--ban", &third.key])?;
     for site in [site1, site2] {
         site.host.wait_peers(2, 2, PATIENCE)?;
         let banned = site.host.status()?.security.banned;
@@ -195,7 +181,7 @@ fn banned(lab: &mut Lab) -> Result<()> {
 
     let banned = site2.host.status()?.security.banned;
     let key = &banned.first().context("the ban is kept over a restart")?.key;
-    site2.host.weavectl(&["rmpeer", "--unban", key])?.ok()?;
+    site2.host.ctl(&["rmpeer", "--unban", key])?;
     for site in &sites {
         site.host.wait_peers(3, 6, Duration::from_secs(45))?;
     }
@@ -204,16 +190,15 @@ fn banned(lab: &mut Lab) -> Result<()> {
 
 /// Of two hosts with the same name, the first one keeps it, and every host reports the conflict
 fn claimed(lab: &mut Lab) -> Result<()> {
-    let hosts = lab.hosts(["host1", "host2", "late"])?;
+    let hosts = lab.hosts_on_segment(["host1", "host2", "late"])?;
     let [host1, host2, late] = &hosts;
-    lab.segment(&[host1, host2, late], ETHERNET)?;
     let name = "7a:00:00:00:00:07";
     let named = Launch::plain().flag(&format!("--name={name}"));
     host1.launch(&Launch::plain())?;
     host2.launch(&named.clone().peer(host1.address()?))?;
     host1.wait_peers(2, 2, MEETING)?;
     // The response arrives once this request and all before it are on disk.
-    host1.weavectl(&["expose", "10.9.9.1/24"])?.ok()?;
+    host1.ctl(&["expose", "10.9.9.1/24"])?;
     // The host keeps its name during its absence and during restarts of other hosts.
     host2.kill_weaved()?;
     host1.kill_weaved()?;
@@ -226,12 +211,11 @@ fn claimed(lab: &mut Lab) -> Result<()> {
         let what = format!("{host} tells of the claim");
         wait_for(&what, PATIENCE, || {
             let disputes = host.status()?.security.disputes;
-            Ok(
-                match disputes.iter().any(|dispute| dispute.name.to_string() == name) {
-                    true => Look::Done(()),
-                    false => Look::NotYet(format!("{disputes:?}")),
-                },
-            )
+            ensure!(
+                disputes.iter().any(|dispute| dispute.name.to_string() == name),
+                "{disputes:?}"
+            );
+            Ok(Look::Done(()))
         })?;
     }
     // An operator can assign it to the new host.
@@ -239,7 +223,7 @@ fn claimed(lab: &mut Lab) -> Result<()> {
     wait_until("the old one is gone", PATIENCE, || {
         Ok(host1.status()?.router.peers.total == 1)
     })?;
-    host1.weavectl(&["rmpeer", name])?.ok()?;
+    host1.ctl(&["rmpeer", name])?;
     host1.wait_peers(2, 2, Duration::from_secs(45))?;
     Ok(())
 }
@@ -247,9 +231,8 @@ fn claimed(lab: &mut Lab) -> Result<()> {
 /// An outside host that holds as many connections open as it can, and guesses passwords, does not keep other hosts
 /// out
 fn flooded(lab: &mut Lab) -> Result<()> {
-    let hosts = lab.hosts(["host1", "host2", "host3", "host4", "stranger"])?;
+    let hosts = lab.hosts_on_segment(["host1", "host2", "host3", "host4", "stranger"])?;
     let [host1, host2, host3, host4, stranger] = &hosts;
-    lab.segment(&[host1, host2, host3, host4, stranger], ETHERNET)?;
     let launch = Launch::plain().password(OLD);
     host1.launch(&launch)?;
     host2.launch(&launch.clone().peer(host1.address()?))?;
@@ -279,9 +262,7 @@ fn flooded(lab: &mut Lab) -> Result<()> {
     // Guesses are limited, counted, and logged once a minute, without an effect on other hosts.
     stranger.launch(&Launch::plain().password("a guess").peer(host1.address()?))?;
     for _guess in 0..40 {
-        stranger
-            .weavectl(&["connect", &host1.address()?.to_string()])?
-            .ok()?;
+        stranger.ctl(&["connect", &host1.address()?.to_string()])?;
         std::thread::sleep(Duration::from_millis(50));
     }
     let failures = host1.status()?.router.handshake_failures;

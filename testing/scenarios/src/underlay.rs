@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use lab::backend;
 use lab::fault::{self, Traffic};
-use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
@@ -15,32 +14,29 @@ use lab::weave::{Launch, MEETING, usual_path};
 use model::PathKind;
 
 use crate::mtu::every_size_arrives;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 use crate::three_hosts::the_kernel_has_tunnel_flows;
 
-pub(crate) const CHANGES: Scenario = Scenario {
-    name: "underlay-changes",
-    about: "addresses and devices of the underlay change: the path follows",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
-    act: changes,
-};
+pub(crate) const CHANGES: Scenario = Scenario::new(
+    "underlay-changes",
+    "addresses and devices of the underlay change: the path follows",
+    changes,
+)
+.on(Kernel::AnyInAll);
 
-pub(crate) const IPV6: Scenario = Scenario {
-    name: "underlay-ipv6",
-    about: "hosts without IPv4 addresses connect without options, by the usual path",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: ipv6,
-};
+pub(crate) const IPV6: Scenario = Scenario::new(
+    "underlay-ipv6",
+    "hosts without IPv4 addresses connect without options, by the usual path",
+    ipv6,
+)
+.on(Kernel::Any);
 
-pub(crate) const DUAL_STACK: Scenario = Scenario {
-    name: "underlay-dual-stack",
-    about: "IPv4 fails between hosts with both IP versions: traffic continues over IPv6",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: dual_stack,
-};
+pub(crate) const DUAL_STACK: Scenario = Scenario::new(
+    "underlay-dual-stack",
+    "IPv4 fails between hosts with both IP versions: traffic continues over IPv6",
+    dual_stack,
+)
+.on(Kernel::Any);
 
 /// IPv6 addresses of both hosts
 const IPV6_ADDRESSES: [Ipv6Addr; 2] = [
@@ -88,11 +84,9 @@ fn changes(lab: &mut Lab) -> Result<()> {
         ),
         ("another device", format!("{route}; ip link set {device} down")),
     ] {
-        let ping = Ping::to(site2.address)
-            .every(Duration::from_millis(100))
-            .start(site1.container.namespace())?;
+        let ping = site1.pinging(site2, Duration::from_millis(100))?;
         ping.wait_answers(5, MEETING)?;
-        site2.host.namespace().run(&["sh", "-ec", &line])?.ok()?;
+        site2.host.namespace().output(&["sh", "-ec", &line])?;
         ping.wait_answers(30, MEETING * 2)?;
         let silence = ping.finish()?.longest_silence;
         println!("{change}: {silence:.1?} without a reply");
@@ -150,9 +144,7 @@ fn dual_stack(lab: &mut Lab) -> Result<()> {
     launch_and_attach(&sites, &Launch::plain().flag("--host=::"), usual_path())?;
     connect_by_ipv6(&sites)?;
     let [site1, site2] = &sites;
-    let ping = Ping::to(site2.address)
-        .every(Duration::from_millis(100))
-        .start(site1.container.namespace())?;
+    let ping = site1.pinging(site2, Duration::from_millis(100))?;
     ping.wait_answers(5, MEETING)?;
     let witness = site1.witness(site2)?;
     // In place until the lab ends.
@@ -188,7 +180,7 @@ fn add_ipv6_addresses(sites: &[Site; 2]) -> Result<()> {
 
 fn connect_by_ipv6([_site1, site2]: &[Site; 2]) -> Result<()> {
     let [target, _own] = IPV6_ADDRESSES.map(|address| address.to_string());
-    site2.host.weavectl(&["connect", &target])?.ok().map(drop)
+    site2.host.ctl(&["connect", &target]).map(drop)
 }
 
 /// Waits until both hosts know the MTU of their path over IPv6, and returns it
@@ -229,7 +221,7 @@ fn sent_by_vxlan(site: &Site, remote: &str) -> Result<u64> {
     let links = namespace.ip_json(&["-s", "link", "show", "type", "vxlan"])?;
     for link in links.as_array().into_iter().flatten() {
         let name = link["ifname"].as_str().context("a device without a name")?;
-        let entries = namespace.run(&["bridge", "fdb", "show", "dev", name])?.ok()?;
+        let entries = namespace.output(&["bridge", "fdb", "show", "dev", name])?;
         if entries.contains(&format!("dst {remote} ")) {
             return link["stats64"]["tx"]["packets"].as_u64().context("no counters");
         }

@@ -10,22 +10,21 @@ use lab::backend;
 use lab::judge::frames::{Injector, frame_from};
 use lab::judge::{cpu, ovs, ping::Ping};
 use lab::requirement::Kernel;
-use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
-use lab::topology::{Container, ETHERNET, Lab};
+use lab::site::{Site, full_mesh, ping_all_pairs};
+use lab::topology::{Container, Lab};
 use lab::wait::is_emulated;
 use lab::weave::Launch;
 use model::PathKind;
 
 use crate::bridge::weaved_reads_no_broadcast;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "upcalls",
-    about: "a burst of frames from unknown addresses, and ovs-dpctl beside weaved, have no effect on others",
-    kernel: Kernel::Any,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "upcalls",
+    "a burst of frames from unknown addresses, and ovs-dpctl beside weaved, have no effect on others",
     act,
-};
+)
+.on(Kernel::Any);
 
 /// Frames of a burst, each from another MAC address
 const BURST: u32 = 10_000;
@@ -45,8 +44,7 @@ const LIMITS_STATIONS: [u32; 2] = [6, 7];
 const LATE: Ipv4Addr = Ipv4Addr::new(10, 32, 0, 102);
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
-    launch_and_attach(&sites, &Launch::plain(), PathKind::Fastdp)?;
+    let sites = full_mesh(lab, ["host1", "host2"], &Launch::plain(), PathKind::Fastdp)?;
     ping_all_pairs(&sites)?;
     let [site1, site2] = &sites;
     if backend::is_openvswitch() {
@@ -150,8 +148,7 @@ fn a_bridge_learns_a_limited_number(site: &Site, noisy: &Container) -> Result<()
     let entries = site
         .host
         .namespace()
-        .run(&["bridge", "fdb", "show", "br", "weave"])?
-        .ok()?;
+        .output(&["bridge", "fdb", "show", "br", "weave"])?;
     let learned = entries.lines().filter(|line| line.starts_with("02:bb:")).count();
     println!("the bridge has learned {learned} stations");
     let most = usize::try_from(STATIONS)?;

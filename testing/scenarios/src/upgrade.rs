@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::iperf;
-use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
@@ -12,15 +11,14 @@ use lab::weave::{Launch, MEETING, Version};
 use model::PathKind;
 
 use crate::restart::LOST;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "upgrade",
-    about: "three hosts are upgraded from the version before, and one is downgraded again: traffic continues",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: upgrade,
-};
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "upgrade",
+    "three hosts are upgraded from the version before, and one is downgraded again: traffic continues",
+    upgrade,
+)
+.on(Kernel::Any);
 
 /// An address that the last of three hosts owns, as each has a third of the range
 const OF_ANOTHER: &str = "10.47.255.250/24";
@@ -89,11 +87,7 @@ fn others<'a>(site: &'a Site, all: &'a [Site]) -> impl Iterator<Item = &'a Site>
 /// Changes the version of a host while the others ping its container
 fn change(site: &Site, all: &[Site], launch: &Launch, (from, to): (Version, Version)) -> Result<()> {
     let change = format!("{} from {from} to {to}", site.host);
-    let pings = others(site, all).map(|other| {
-        Ping::to(site.address)
-            .every(Duration::from_millis(10))
-            .start(other.container.namespace())
-    });
+    let pings = others(site, all).map(|other| other.pinging(site, Duration::from_millis(10)));
     let pings = pings.collect::<Result<Vec<_>>>()?;
     pings.iter().try_for_each(|ping| ping.wait_answers(20, MEETING))?;
     // A package replaces the programs before the old weaved ends.

@@ -4,27 +4,23 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use api::ProblemKind;
-use lab::requirement::Kernel;
-use lab::topology::{Container, ETHERNET, Host, Lab};
+use lab::topology::{Container, Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::Launch;
 use nix::sys::signal::Signal;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "waits",
-    about: "waiting commands report the cause; interrupted ones leave no container, address or name behind",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "waits",
+    "waiting commands report the cause; interrupted ones leave no container, address or name behind",
     act,
-};
+);
 
 const DEADLINE: Duration = Duration::from_secs(15);
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let [host1, host2, host3] = lab.hosts(["host1", "host2", "host3"])?;
-    lab.segment(&[&host1, &host2, &host3], ETHERNET)?;
+    let [host1, host2, host3] = lab.hosts_on_segment(["host1", "host2", "host3"])?;
     let [waiting, attached, probe] = [lab.container("c1")?, lab.container("c2")?, lab.container("c3")?];
     let of_two = Launch::plain().flag("--ipalloc-init=consensus=2");
 
@@ -47,7 +43,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     // Identified by a process in it, the container is the same.
     let process = attached.pid().to_string();
     for verb in ["attach", "detach"] {
-        host1.weavectl(&[verb, "10.1.0.1/24", &process])?.ok()?;
+        host1.ctl(&[verb, "10.1.0.1/24", &process])?;
         only(&host1, &attached, &probe)?;
     }
 
@@ -90,8 +86,8 @@ fn act(lab: &mut Lab) -> Result<()> {
 fn only(host: &Host, container: &Container, probe: &Container) -> Result<()> {
     // Requests are served in order, so all earlier ones are complete.
     let probe = probe.namespace().name();
-    host.weavectl(&["attach", probe])?.ok()?;
-    host.weavectl(&["detach", probe])?.ok()?;
+    host.ctl(&["attach", probe])?;
+    host.ctl(&["detach", probe])?;
     let all = host.attachments()?;
     let name = container.namespace().name();
     ensure!(

@@ -5,24 +5,22 @@ use api::{Trace, TraceAction, TraceHost};
 use lab::backend;
 use lab::fault::{self, Traffic};
 use lab::requirement::Kernel;
-use lab::site::{Site, in_a_line, launch_and_attach, on_one_network};
-use lab::topology::{ETHERNET, Lab};
+use lab::site::{Site, full_mesh, in_a_line};
+use lab::topology::Lab;
 use lab::weave::{Launch, VXLAN_PORT, openvswitch_or_sleeve};
 use model::PathKind::{self, Fastdp, Sleeve};
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "why",
-    about: "weavectl why on each path and through a relay: the decisions of all hosts agree with the way of the probe",
-    kernel: Kernel::Any,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "why",
+    "weavectl why on each path and through a relay: the decisions of all hosts agree with the way of the probe",
     act,
-};
+)
+.on(Kernel::Any);
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let pair = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
-    launch_and_attach(&pair, &Launch::plain(), Fastdp)?;
+    let pair = full_mesh(lab, ["host1", "host2"], &Launch::plain(), Fastdp)?;
     let [site1, site2] = &pair;
     delivered(site1, site1, site2, &[Fastdp])?;
 
@@ -35,7 +33,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     delivered(far, near, far, &[path, Sleeve])?;
     delivered(far, far, near, &[Sleeve, path])?;
     let line = ["why", &near.address.to_string(), &far.address.to_string()];
-    print!("{}", near.host.weavectl(&line)?.ok()?);
+    print!("{}", near.host.ctl(&line)?);
     cut.heal()?;
     witness.follows(&relay.host, path)
 }

@@ -89,6 +89,11 @@ impl Client {
         run(self.command(arguments), DEADLINE)
     }
 
+    /// Like [`Self::run`], but fails unless the program succeeds; returns its output
+    pub fn output(&self, arguments: &[&str]) -> Result<String> {
+        self.run(arguments)?.ok()
+    }
+
     /// Starts the program in the background
     pub fn start(&self, arguments: &[&str]) -> Result<Background> {
         Background::start(self.command(arguments))
@@ -101,28 +106,28 @@ impl Client {
             options,
             &[super::IMAGE, "sleep", "1000000"],
         ];
-        self.run(&line.concat())?.ok().map(drop)
+        self.output(&line.concat()).map(drop)
     }
 
     /// Creates a network of weave's driver
     pub fn network(&self, name: &str, subnet: &str) -> Result<()> {
         let line = ["network", "create", "-d", "weave", "--subnet", subnet, name];
-        self.run(&line)?.ok().map(drop)
+        self.output(&line).map(drop)
     }
 
     /// Removes containers
     pub fn remove(&self, names: &[&str]) -> Result<()> {
-        self.run(&[&["rm", "-f"], names].concat())?.ok().map(drop)
+        self.output(&[&["rm", "-f"], names].concat()).map(drop)
     }
 
     /// Runs a program in a container and returns its output
     pub fn exec(&self, container: &str, line: &[&str]) -> Result<String> {
-        self.run(&[&["exec", container], line].concat())?.ok()
+        self.output(&[&["exec", container], line].concat())
     }
 
     /// Returns the output of `docker inspect`
     pub fn inspect(&self, container: &str) -> Result<Value> {
-        let text = self.run(&["inspect", container])?.ok()?;
+        let text = self.output(&["inspect", container])?;
         let list: Value = serde_json::from_str(&text).context("docker inspect is not JSON")?;
         let found = list.get(0).cloned();
         found.with_context(|| format!("docker inspect {container} printed {text}"))

@@ -70,7 +70,7 @@ impl Docker {
     pub fn import(&self) -> Result<()> {
         let image = self.host.files().join("docker/image.tar");
         let image = image.to_str().context("a path that is not UTF-8")?;
-        self.direct().run(&["import", image, IMAGE])?.ok().map(drop)
+        self.direct().output(&["import", image, IMAGE]).map(drop)
     }
 
     fn begin(host: &Host) -> Result<Self> {
@@ -88,10 +88,8 @@ impl Docker {
         let mut namespaces = Background::start(command)?;
         wait_for("a host with mounts of its own", PATIENCE, || {
             ensure!(namespaces.is_running()?, "{}", namespaces.complained());
-            Ok(match directory.join("booted").exists() {
-                true => Look::Done(()),
-                false => Look::NotYet(namespaces.complained()),
-            })
+            ensure!(directory.join("booted").exists(), "{}", namespaces.complained());
+            Ok(Look::Done(()))
         })?;
         let (first, _took) = wait_for("its first process waits", PATIENCE, || {
             let processes = host.namespace().processes()?;
@@ -122,6 +120,11 @@ impl Docker {
     /// Runs a shell command of an operator on the host: see [`Host::shell`]
     pub fn shell(&self, script: &str) -> Result<Finished> {
         self.host.shell(script)
+    }
+
+    /// Like [`Self::shell`], but fails unless the command succeeds; returns its output
+    pub fn sh(&self, script: &str) -> Result<String> {
+        self.host.sh(script)
     }
 
     /// Returns a `docker` client that connects to weave-docker
@@ -185,10 +188,8 @@ impl Docker {
         wait_for("weave-docker responds", PATIENCE, || {
             service.expect_running()?;
             let answer = client.run(&["version"])?;
-            Ok(match answer.status.success() {
-                true => Look::Done(()),
-                false => Look::NotYet(answer.to_string()),
-            })
+            ensure!(answer.status.success(), "{answer}");
+            Ok(Look::Done(()))
         })?;
         self.agent = Some(service);
         Ok(())

@@ -239,7 +239,7 @@ fn has_netem(namespace: &Namespace) -> Result<bool> {
     let line = |action| ["tc", "qdisc", action, "dev", "lo", "root", "netem"];
     let is_supported = namespace.run(&line("add"))?.status.success();
     if is_supported {
-        namespace.run(&line("del"))?.ok()?;
+        namespace.output(&line("del"))?;
     }
     Ok(is_supported)
 }
@@ -260,7 +260,7 @@ fn queue(namespace: &Namespace, device: &str, what: &[&str]) -> Result<Fault> {
 }
 
 fn json(namespace: &Namespace, line: &[&str]) -> Result<serde_json::Value> {
-    let text = namespace.run(line)?.ok()?;
+    let text = namespace.output(line)?;
     serde_json::from_str(&text).with_context(|| format!("{line:?} printed {text:?}"))
 }
 

@@ -25,7 +25,7 @@ pub struct Answer {
 pub fn ask(from: &Namespace, server: SocketAddr, options: &[&str]) -> Result<Answer> {
     let (ip, port) = (format!("@{}", server.ip()), server.port().to_string());
     let line = [&["dig", &ip, "-p", &port, "+time=5", "+tries=1"], options].concat();
-    let text = from.run(&line)?.ok()?;
+    let text = from.output(&line)?;
     Answer::parse(&text).with_context(|| format!("{line:?} printed {text}"))
 }
 

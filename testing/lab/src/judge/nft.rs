@@ -8,7 +8,7 @@ use crate::namespace::Namespace;
 
 /// Returns the tables of a namespace, such as `ip weave`
 pub fn tables(namespace: &Namespace) -> Result<BTreeSet<String>> {
-    let text = namespace.run(&["nft", "list", "tables"])?.ok()?;
+    let text = namespace.output(&["nft", "list", "tables"])?;
     let name = |line: &str| line.trim().strip_prefix("table ").map(str::to_owned);
     text.lines()
         .map(|line| name(line).with_context(|| format!("nft says {line:?}")))
@@ -34,7 +34,7 @@ pub fn table(namespace: &Namespace, name: &str) -> Result<Option<String>> {
 
 /// Executes a script as one transaction
 pub fn apply(namespace: &Namespace, script: &str) -> Result<()> {
-    namespace.run(&["nft", script])?.ok().map(drop)
+    namespace.output(&["nft", script]).map(drop)
 }
 
 /// Returns the reason if this kernel cannot masquerade with nftables

@@ -37,7 +37,7 @@ pub struct Shown {
 pub fn show(host: &Namespace) -> Result<Option<Shown>> {
     let finished = host.run(&["ovs-dpctl", "show", DATAPATH])?;
     if !finished.status.success() {
-        let datapaths = host.run(&["ovs-dpctl", "dump-dps"])?.ok()?;
+        let datapaths = host.output(&["ovs-dpctl", "dump-dps"])?;
         return match datapaths.contains(DATAPATH) {
             true => Err(anyhow::anyhow!("{finished}")),
             false => Ok(None),
@@ -91,7 +91,7 @@ pub struct KernelFlow {
 
 /// Returns the flows of `ovs-dpctl dump-flows weave`
 pub fn flows(host: &Namespace) -> Result<Vec<KernelFlow>> {
-    let text = host.run(&["ovs-dpctl", "dump-flows", DATAPATH])?.ok()?;
+    let text = host.output(&["ovs-dpctl", "dump-flows", DATAPATH])?;
     text.lines()
         .filter(|line| line.contains("actions:"))
         .map(parse_flow)

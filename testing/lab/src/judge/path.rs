@@ -64,10 +64,10 @@ impl Witness {
         let (strays, _took) = wait_for(&what, PATIENCE, || {
             let all = exchanges(&capturing.frames_so_far()?, self.to);
             let on_path = all.iter().rev().take_while(|paths| **paths == [path; 2]).count();
-            Ok(match on_path >= PROOF {
-                true => Look::Done(all.iter().filter(|paths| **paths != [path; 2]).count()),
-                false => Look::NotYet(describe(&all)),
-            })
+            ensure!(on_path >= PROOF, "{}", describe(&all));
+            Ok(Look::Done(
+                all.iter().filter(|paths| **paths != [path; 2]).count(),
+            ))
         })?;
         // Counted, not timed: a busy machine delays the ping as it delays weaved.
         let late = INTERVAL * u32::try_from(strays)?;

@@ -18,7 +18,7 @@ pub struct Udp {
 /// Returns the UDP sockets of a namespace with this port
 pub fn udp(namespace: &Namespace, port: u16) -> Result<Udp> {
     let port = format!("sport = :{port}");
-    let text = namespace.run(&["ss", "-HOuanm", &port])?.ok()?;
+    let text = namespace.output(&["ss", "-HOuanm", &port])?;
     let mut found = Udp::default();
     for line in text.lines() {
         let (waiting, dropped) = parse(line).with_context(|| format!("unexpected output of ss: {line:?}"))?;
@@ -31,7 +31,7 @@ pub fn udp(namespace: &Namespace, port: u16) -> Result<Udp> {
 /// Returns true if a socket, or the kernel itself, receives UDP on this port
 pub fn is_bound(namespace: &Namespace, port: u16) -> Result<bool> {
     let port = format!("sport = :{port}");
-    let text = namespace.run(&["ss", "-HOuan", &port])?.ok()?;
+    let text = namespace.output(&["ss", "-HOuan", &port])?;
     Ok(!text.trim().is_empty())
 }
 
@@ -56,7 +56,7 @@ pub struct Tcp {
 pub fn tcp(namespace: &Namespace, port: u16) -> Result<Vec<Tcp>> {
     let filter = format!("sport = :{port} or dport = :{port}");
     let line = ["ss", "-4HOtn", "state", "established", &filter];
-    let text = namespace.run(&line)?.ok()?;
+    let text = namespace.output(&line)?;
     let connection = |line| parse_tcp(line).with_context(|| format!("unexpected output of ss: {line:?}"));
     text.lines().map(connection).collect()
 }

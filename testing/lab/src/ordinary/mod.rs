@@ -70,9 +70,7 @@ pub fn configure(host: &Host) -> Result<()> {
     let rules = write(host, "rules", include_str!("rules.txt"))?;
     // User Mode Linux has no tables of nftables for iptables.
     if !namespace.run(&["iptables-restore", &rules])?.status.success() {
-        namespace
-            .run(&["iptables-legacy-restore", "--wait=20", &rules])?
-            .ok()?;
+        namespace.output(&["iptables-legacy-restore", "--wait=20", &rules])?;
     }
     Ok(())
 }

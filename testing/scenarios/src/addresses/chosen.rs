@@ -11,15 +11,14 @@ use lab::wait::wait_until;
 use lab::weave::{Launch, launch_mesh, usual_path};
 
 use super::{AGREED, attach_all, only, ping, wait_agreed};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "addresses",
-    about: "addresses chosen by weaved, by subnet and by the operator, on three hosts; refused requests",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "addresses",
+    "addresses chosen by weaved, by subnet and by the operator, on three hosts; refused requests",
     act,
-};
+)
+.on(Kernel::AnyInAll);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let sites = on_one_network(lab, ["host1", "host2", "host3"], ETHERNET)?;
@@ -55,7 +54,7 @@ fn the_same_again(host: &Host, container: &Container) -> Result<()> {
     let again = only(&host.attach_any(container, &["net:default"])?)?;
     ensure!(first == again, "{container} had {first}, and got {again}");
     let active = host.ipam()?.active;
-    host.weavectl(&["detach", container.namespace().name()])?.ok()?;
+    host.ctl(&["detach", container.namespace().name()])?;
     let left = host.ipam()?.active;
     ensure!(
         left + 1 == active,
@@ -74,11 +73,11 @@ fn ended_and_again(lab: &mut Lab, host: &Host, witness: &Container) -> Result<()
     let container = lab.container("again")?;
     let address = only(&host.attach_any(&container, &[])?)?;
     ping(witness, address)?;
-    let attached = host.weavectl(&["ps"])?.ok()?;
+    let attached = host.ctl(&["ps"])?;
     ensure!(attached.contains(&address.to_string()), "{attached}");
     container.end()?;
     wait_until("its end is noticed", AGREED, || {
-        Ok(!host.weavectl(&["ps"])?.ok()?.contains(&address.to_string()))
+        Ok(!host.ctl(&["ps"])?.contains(&address.to_string()))
     })?;
     let newcomer = lab.container("newcomer")?;
     let other = only(&host.attach_any(&newcomer, &[])?)?;
@@ -86,8 +85,7 @@ fn ended_and_again(lab: &mut Lab, host: &Host, witness: &Container) -> Result<()
     // An explicit request gets it nevertheless, until it is detached.
     let literal = format!("{address}/16");
     host.attach(&newcomer, &[&literal])?;
-    host.weavectl(&["detach", &literal, newcomer.namespace().name()])?
-        .ok()?;
+    host.ctl(&["detach", &literal, newcomer.namespace().name()])?;
     let container = lab.container("again")?;
     let again = only(&host.attach_any(&container, &[])?)?;
     ensure!(
@@ -96,7 +94,7 @@ fn ended_and_again(lab: &mut Lab, host: &Host, witness: &Container) -> Result<()
     );
     container.end()?;
     wait_until("its end is noticed again", AGREED, || {
-        Ok(!host.weavectl(&["ps"])?.ok()?.contains(&address.to_string()))
+        Ok(!host.ctl(&["ps"])?.contains(&address.to_string()))
     })?;
     let container = lab.container("again")?;
     let again = only(&host.attach_any(&container, &[])?)?;
@@ -120,9 +118,7 @@ fn of_a_subnet(lab: &mut Lab, host1: &Host, host2: &Host) -> Result<()> {
     ensure!(second != other, "{second} was allocated twice");
     ping(&near, other)?;
     ping(&far, second)?;
-    let gone = host1
-        .weavectl(&["detach", "net:10.40.7.0/24", near.namespace().name()])?
-        .ok()?;
+    let gone = host1.ctl(&["detach", "net:10.40.7.0/24", near.namespace().name()])?;
     ensure!(
         gone.trim() == second.to_string(),
         "detached from {gone:?} instead of {second}"
@@ -148,11 +144,11 @@ fn this_one(lab: &mut Lab, host1: &Host, host2: &Host) -> Result<()> {
     ensure!(!again.contains("10.33.9.9"), "{again}");
 
     // The address moves from one container to another on the same host, then to the other host.
-    host1.weavectl(&["detach", container1.namespace().name()])?.ok()?;
+    host1.ctl(&["detach", container1.namespace().name()])?;
     let heir = lab.container("hand4")?;
     host1.attach(&heir, &[asked])?;
     ping(&container2, Ipv4Addr::new(10, 33, 9, 9))?;
-    host1.weavectl(&["detach", heir.namespace().name()])?.ok()?;
+    host1.ctl(&["detach", heir.namespace().name()])?;
     let moved = lab.container("hand5")?;
     host2.attach(&moved, &[asked])?;
     ping(&container2, Ipv4Addr::new(10, 33, 9, 9))?;

@@ -5,21 +5,18 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use api::IpamState;
 use lab::command::Background;
-use lab::requirement::Kernel;
 use lab::site::on_one_network;
 use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::weave::{Launch, MEETING, usual_path};
 
 use super::{only, ping, wait_state};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "addresses-at-first",
-    about: "initial allocation: hosts that wait, hosts that do not, and observers",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "addresses-at-first",
+    "initial allocation: hosts that wait, hosts that do not, and observers",
     act,
-};
+);
 
 /// Time limit for an address after the last missing vote
 const SOON: Duration = Duration::from_secs(10);
@@ -79,12 +76,11 @@ fn by_hand_nothing_waits(lab: &mut Lab, host: &Host, asking: &mut Background) ->
     let name = container.namespace().name();
     let begun = Instant::now();
     host.attach(&container, &["10.99.0.1/24"])?;
-    host.weavectl(&["expose", "--without-masquerade", "10.99.0.2/24"])?
-        .ok()?;
+    host.ctl(&["expose", "--without-masquerade", "10.99.0.2/24"])?;
     ping(&container, [10, 99, 0, 2].into())?;
-    host.weavectl(&["hide", "10.99.0.2/24"])?.ok()?;
-    host.weavectl(&["hide"])?.ok()?;
-    host.weavectl(&["detach", "10.99.0.1/24", name])?.ok()?;
+    host.ctl(&["hide", "10.99.0.2/24"])?;
+    host.ctl(&["hide"])?;
+    host.ctl(&["detach", "10.99.0.1/24", name])?;
     ensure!(asking.is_running()?, "an address was allocated without a quorum");
     let took = begun.elapsed();
     ensure!(took < AT_ONCE, "attaching and detaching by hand took {took:?}");

@@ -6,22 +6,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use api::IpamState;
-use lab::requirement::Kernel;
 use lab::site::on_one_network;
 use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, launch_mesh, usual_path};
 
-use super::{AGREED, attach_all, only, share, wait_agreed, wait_state};
-use crate::scenario::{LIMIT, Scenario};
+use super::{AGREED, attach_all, only, share, wait_agreed, wait_state, wait_unreachable};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "addresses-of-the-gone",
-    about: "hosts die, are removed, leave and return: others take over, and no address is lost",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "addresses-of-the-gone",
+    "hosts die, are removed, leave and return: others take over, and no address is lost",
     act,
-};
+);
 
 /// Time limit for the addresses after rmpeer
 const TAKEN: Duration = Duration::from_secs(5);
@@ -46,19 +43,14 @@ fn act(lab: &mut Lab) -> Result<()> {
     let had = share(host1, host3)?.context("host3 owns nothing")?.addresses;
     host3.kill_weaved()?;
     host3.end_forwarding()?;
-    wait_for("host3 is unreachable", Duration::from_secs(20), || {
-        Ok(match share(host1, host3)? {
-            Some(owner) if !owner.reachable => Look::Done(()),
-            other => Look::NotYet(format!("{other:?}")),
-        })
-    })?;
-    let text = host1.weavectl(&["status", "ipam"])?.ok()?;
+    wait_unreachable(host1, host3)?;
+    let text = host1.ctl(&["status", "ipam"])?;
     ensure!(
         text.lines()
             .any(|row| row.starts_with("host3 ") && row.contains(" unreachable ")),
         "{text}"
     );
-    let removed = host1.weavectl(&["rmpeer", "host3"])?.ok()?;
+    let removed = host1.ctl(&["rmpeer", "host3"])?;
     ensure!(
         removed == format!("{had} IPs taken over from host3\n"),
         "host3 had {had} addresses; rmpeer printed {removed:?}"
@@ -95,14 +87,12 @@ fn act(lab: &mut Lab) -> Result<()> {
 
 /// After a reset a host starts as a new peer, and soon gets an address
 fn leaves_and_returns(host: &Host, other: &Host, container: &Container) -> Result<Ipv4Addr> {
-    host.weavectl(&["reset"])?.ok()?;
+    host.ctl(&["reset"])?;
     wait_for(&format!("{other} owns everything"), TAKEN, || {
         let status = other.ipam()?;
         let own = status.owners.first().map(|owner| owner.addresses);
-        Ok(match own == Some(status.range.size()) {
-            true => Look::Done(()),
-            false => Look::NotYet(format!("{:?}", status.owners)),
-        })
+        ensure!(own == Some(status.range.size()), "{:?}", status.owners);
+        Ok(Look::Done(()))
     })?;
     host.launch(&Launch::plain().flag(RANGE).peer(other.address()?))?;
     let begun = Instant::now();

@@ -10,15 +10,14 @@ use lab::topology::{Container, ETHERNET, Lab};
 use lab::weave::{Launch, launch_mesh, usual_path};
 
 use super::ping;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "import-of-weave-net",
-    about: "a container gets the addresses that the database of Weave Net has for it",
-    kernel: Kernel::Any,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "import-of-weave-net",
+    "a container gets the addresses that the database of Weave Net has for it",
     act,
-};
+)
+.on(Kernel::Any);
 
 /// A database with the two containers [`IMPORTED`] and [`GONE`]
 pub(crate) const DATABASE: &[u8] = include_bytes!("../../../../core/weave-net/tests/files/typical.db");
@@ -36,7 +35,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     )?;
     let database = database.to_str().context("a path that is not UTF-8")?;
 
-    let shown = site1.host.weavectl(&["import", database])?.ok()?;
+    let shown = site1.host.ctl(&["import", database])?;
     let range = "--ipalloc-range=10.32.0.0/12";
     ensure!(
         shown.contains(&format!("weavectl launch {range} host2")),

@@ -4,29 +4,24 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use anyhow::{Result, ensure};
-use lab::requirement::Kernel;
 use lab::site::on_one_network;
 use lab::topology::{Container, ETHERNET, Lab};
 use lab::weave::{Launch, MEETING, launch_mesh, usual_path};
 
 use super::{attach_all, containers, only, ping, wait_agreed};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const AFTER_KILLS: Scenario = Scenario {
-    name: "addresses-after-kills",
-    about: "weaved is killed right after an allocation: no address is allocated twice or lost",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: after_kills,
-};
+pub(crate) const AFTER_KILLS: Scenario = Scenario::new(
+    "addresses-after-kills",
+    "weaved is killed right after an allocation: no address is allocated twice or lost",
+    after_kills,
+);
 
-pub(crate) const AFTER_LOSS: Scenario = Scenario {
-    name: "addresses-after-loss",
-    about: "a host loses its state while its containers run",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: after_loss,
-};
+pub(crate) const AFTER_LOSS: Scenario = Scenario::new(
+    "addresses-after-loss",
+    "a host loses its state while its containers run",
+    after_loss,
+);
 
 const ROUNDS: usize = 3;
 
@@ -40,7 +35,7 @@ fn after_kills(lab: &mut Lab) -> Result<()> {
     launch_mesh(&hosts, &Launch::plain(), usual_path())?;
     let [site1, site2] = &sites;
     let mut given = BTreeSet::new();
-    site1.host.weavectl(&["expose", "--without-masquerade"])?.ok()?;
+    site1.host.ctl(&["expose", "--without-masquerade"])?;
     let exposed = site1.host.exposed()?;
     for address in &exposed {
         if let IpAddr::V4(address) = address {
@@ -133,7 +128,7 @@ fn after_loss(lab: &mut Lab) -> Result<()> {
         // The key is lost, too: the others have to release the name first.
         for site in [site2, site3] {
             site.host.wait_peers(2, 2, MEETING)?;
-            site.host.weavectl(&["rmpeer", names[0]])?.ok()?;
+            site.host.ctl(&["rmpeer", names[0]])?;
         }
         site1.host.launch(&named(0).peer(site2.host.address()?))?;
         let mut granted = Vec::new();

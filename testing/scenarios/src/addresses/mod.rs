@@ -88,10 +88,8 @@ fn wait_agreed(hosts: &[&Host]) -> Result<()> {
             }
             said.push(owners);
         }
-        Ok(match said.windows(2).all(|pair| pair[0] == pair[1]) {
-            true => Look::Done(()),
-            false => Look::NotYet(format!("{said:?}")),
-        })
+        ensure!(said.windows(2).all(|pair| pair[0] == pair[1]), "{said:?}");
+        Ok(Look::Done(()))
     })?;
     Ok(())
 }
@@ -106,9 +104,18 @@ pub(super) fn ping(from: &Container, to: Ipv4Addr) -> Result<()> {
 fn wait_state(host: &Host, wanted: IpamState, deadline: Duration) -> Result<()> {
     wait_for(&format!("{host}: {wanted}"), deadline, || {
         let status = host.ipam()?;
-        Ok(match status.state == wanted {
-            true => Look::Done(()),
-            false => Look::NotYet(format!("{status:?}")),
+        ensure!(status.state == wanted, "{status:?}");
+        Ok(Look::Done(()))
+    })?;
+    Ok(())
+}
+
+/// Waits until a host sees another owner as unreachable
+fn wait_unreachable(host: &Host, gone: &Host) -> Result<()> {
+    wait_for(&format!("{gone} is unreachable"), Duration::from_secs(20), || {
+        Ok(match share(host, gone)? {
+            Some(owner) if !owner.reachable => Look::Done(()),
+            other => Look::NotYet(format!("{other:?}")),
         })
     })?;
     Ok(())

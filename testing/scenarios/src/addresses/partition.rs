@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use lab::fault::{self, Traffic};
 use lab::judge::path::Witness;
-use lab::requirement::Kernel;
 use lab::site::on_one_network;
 use lab::topology::{ETHERNET, Lab};
 use lab::wait::{Look, wait_for};
@@ -14,23 +13,19 @@ use lab::weave::{Launch, MEETING, launch_mesh, usual_path};
 use model::PathKind;
 
 use super::{AGREED, attach_all, containers, ping, wait_agreed};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const WHILE_APART: Scenario = Scenario {
-    name: "addresses-while-apart",
-    about: "both sides of a partition allocate addresses without conflicts after it heals",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: while_apart,
-};
+pub(crate) const WHILE_APART: Scenario = Scenario::new(
+    "addresses-while-apart",
+    "both sides of a partition allocate addresses without conflicts after it heals",
+    while_apart,
+);
 
-pub(crate) const TWO_NETWORKS: Scenario = Scenario {
-    name: "addresses-of-two-networks",
-    about: "two separately started networks are joined; addresses in use twice are reported",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: two_networks,
-};
+pub(crate) const TWO_NETWORKS: Scenario = Scenario::new(
+    "addresses-of-two-networks",
+    "two separately started networks are joined; addresses in use twice are reported",
+    two_networks,
+);
 
 const EACH: usize = 10;
 
@@ -107,7 +102,7 @@ fn two_networks(lab: &mut Lab) -> Result<()> {
     b1.attach(&twin[1], &["10.33.0.7/12"])?;
 
     let met = a2.address_for(b2)?.to_string();
-    b2.weavectl(&["connect", &met])?.ok()?;
+    b2.ctl(&["connect", &met])?;
     let all = [a1, a2, b1, b2];
     for host in all {
         host.wait_peers(4, 12, MEETING)?;

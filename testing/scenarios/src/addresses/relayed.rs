@@ -4,21 +4,18 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use api::ProblemKind;
-use lab::requirement::Kernel;
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::{Look, wait_for};
 use lab::weave::Launch;
 
 use super::{AGREED, attach_all, containers, wait_agreed};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "addresses-through-a-relay",
-    about: "the allocation passes a host without a range; both holders of an unallocated address are degraded",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "addresses-through-a-relay",
+    "the allocation passes a host without a range; both holders of an unallocated address are degraded",
     act,
-};
+);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [host1, relay, host3] = lab.hosts(["host1", "relay", "host3"])?;
@@ -59,12 +56,11 @@ fn wait_conflicts(host: &Host, addresses: &[&str]) -> Result<()> {
         || {
             let mut problems = host.status()?.problems;
             problems.retain(|problem| problem.kind == ProblemKind::AddressConflict);
-            Ok(
-                match problems.iter().map(|problem| &problem.subject).eq(addresses) {
-                    true => Look::Done(()),
-                    false => Look::NotYet(format!("{problems:?}")),
-                },
-            )
+            ensure!(
+                problems.iter().map(|problem| &problem.subject).eq(addresses),
+                "{problems:?}"
+            );
+            Ok(Look::Done(()))
         },
     )?;
     Ok(())

@@ -1,27 +1,23 @@
 //! Every host is replaced in turn, and many join and leave at once: no address is lost, none has two owners.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::requirement::Kernel;
+use lab::parallel::at_once;
 use lab::site::{Site, on_one_network};
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::{Look, wait_for};
 use lab::weave::{Launch, MEETING};
 
 use super::{attach_all, only, wait_agreed};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "addresses-of-the-replaced",
-    about: "every host is replaced, two temporary hosts join and leave: every address remains available",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "addresses-of-the-replaced",
+    "every host is replaced, two temporary hosts join and leave: every address remains available",
     act,
-};
+);
 
 /// A small range, so that the loss of a few addresses is noticed
 const RANGE: &str = "--ipalloc-range=10.60.0.0/27";
@@ -33,7 +29,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     for host in hosts {
         host.wait_peers(4, 12, MEETING)?;
     }
-    hosts[0].weavectl(&["ipam", "prime"])?.ok()?;
+    hosts[0].ctl(&["ipam", "prime"])?;
     wait_agreed(&hosts)?;
 
     for (turn, site) in sites.iter().enumerate() {
@@ -44,7 +40,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     // Down to two hosts, up to four, then the same with the other two, each time all at once.
     let ([a, b], [c, d]) = ([hosts[0], hosts[1]], [hosts[2], hosts[3]]);
     for (leaving, staying) in [([a, b], [c, d]), ([c, d], [a, b])] {
-        at_once(&leaving, |host| host.weavectl(&["reset"])?.ok().map(drop))?;
+        at_once(&leaving, |host| host.ctl(&["reset"]).map(drop))?;
         for host in staying {
             host.wait_peers(2, 2, Duration::from_secs(10))?;
         }
@@ -71,39 +67,22 @@ fn replace(site: &Site, all: &[&Host; 4], politely: bool) -> Result<()> {
     let witness = all.iter().find(|other| other.name() != host.name());
     let witness = witness.context("only one host exists")?;
     if politely {
-        host.weavectl(&["reset"])?.ok()?;
+        host.ctl(&["reset"])?;
         witness.wait_peers(3, 6, Duration::from_secs(10))?;
     } else {
         let name = host.status()?.router.name.to_string();
         host.kill_weaved()?;
         let state = host.state_dir();
-        host.weavectl(&["reset", "--force", "--state-dir", &state.to_string_lossy()])?
-            .ok()?;
+        host.ctl(&["reset", "--force", "--state-dir", &state.to_string_lossy()])?;
         witness.wait_peers(3, 6, Duration::from_secs(20))?;
-        witness.weavectl(&["rmpeer", &name])?.ok()?;
+        witness.ctl(&["rmpeer", &name])?;
     }
     join(host, all)?;
     for host in all {
         host.wait_peers(4, 12, MEETING)?;
     }
     only(&host.attach_any(&site.container, &[])?)?;
-    host.weavectl(&["detach", site.container.namespace().name()])?
-        .ok()
-        .map(drop)
-}
-
-/// Runs a function for all hosts in parallel
-fn at_once(hosts: &[&Host], act: impl Fn(&Host) -> Result<()> + Sync) -> Result<()> {
-    let act = &act;
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = hosts.iter().map(|host| scope.spawn(move || act(host))).collect();
-        for thread in threads {
-            thread
-                .join()
-                .map_err(|_panic| anyhow::anyhow!("a thread panicked"))??;
-        }
-        Ok(())
-    })
+    host.ctl(&["detach", site.container.namespace().name()]).map(drop)
 }
 
 /// Waits until all addresses have reachable owners, and all hosts agree
@@ -119,10 +98,8 @@ fn wait_owned(hosts: [&Host; 4]) -> Result<()> {
                 .iter()
                 .filter(|owner| !owner.reachable && owner.addresses > 0)
                 .collect();
-            Ok(match gone.is_empty() {
-                true => Look::Done(()),
-                false => Look::NotYet(format!("{gone:?}")),
-            })
+            ensure!(gone.is_empty(), "{gone:?}");
+            Ok(Look::Done(()))
         })?;
     }
     Ok(())
@@ -140,26 +117,18 @@ fn all_can_be_given(lab: &mut Lab, hosts: [&Host; 4]) -> Result<()> {
         }
         containers.push((host, some));
     }
-    let all: Mutex<BTreeSet<Ipv4Addr>> = Mutex::default();
-    at_once(&hosts, |host| {
-        let own = containers.iter().find(|(of, _)| of.name() == host.name());
-        let (_, own) = own.context("a host without containers")?;
-        let mut given = BTreeSet::new();
-        attach_all(host, own, &mut given)?;
-        let mut all = all
-            .lock()
-            .map_err(|_poisoned| anyhow::anyhow!("a thread panicked"))?;
-        for address in given {
+    let given = at_once(&containers, |(host, own)| {
+        attach_all(host, own, &mut BTreeSet::new())
+    })?;
+    let mut all = BTreeSet::new();
+    for (host, addresses) in hosts.iter().zip(given) {
+        for address in addresses {
             ensure!(
                 all.insert(address),
                 "{address} was allocated twice, the second time by {host}"
             );
         }
-        Ok(())
-    })?;
-    let all = all
-        .into_inner()
-        .map_err(|_poisoned| anyhow::anyhow!("a thread panicked"))?;
+    }
     ensure!(all.len() == 30, "30 addresses can be given, {} were", all.len());
     println!(
         "all {} addresses were given after six replacements and resets of two at once",

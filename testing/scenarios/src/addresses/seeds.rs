@@ -5,30 +5,24 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network};
-use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::{Look, wait_for};
+use lab::topology::{ETHERNET, Lab};
 use lab::weave::{Launch, MEETING, usual_path};
 
-use super::{attach_all, only, ping, wait_agreed};
-use crate::scenario::{LIMIT, Scenario};
+use super::{attach_all, only, ping, wait_agreed, wait_unreachable};
+use crate::scenario::Scenario;
 
-pub(crate) const OF_SEEDS: Scenario = Scenario {
-    name: "addresses-of-seeds",
-    about: "partitioned hosts with the same seeds, then joined; other seeds and another name join later",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const OF_SEEDS: Scenario = Scenario::new(
+    "addresses-of-seeds",
+    "partitioned hosts with the same seeds, then joined; other seeds and another name join later",
     act,
-};
+);
 
-pub(crate) const OF_ONE_OWNER: Scenario = Scenario {
-    name: "addresses-of-one-owner",
-    about: "the owner of all addresses dies; others allocate after rmpeer",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: of_one_owner,
-};
+pub(crate) const OF_ONE_OWNER: Scenario = Scenario::new(
+    "addresses-of-one-owner",
+    "the owner of all addresses dies; others allocate after rmpeer",
+    of_one_owner,
+);
 
 const NAMES: [&str; 4] = [
     "7a:00:00:00:00:01",
@@ -58,9 +52,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     // Another initial allocation, so the other two may have allocated the same addresses.
     attach(&sites[2], &mut BTreeSet::new())?;
 
-    host2
-        .weavectl(&["connect", &host1.address()?.to_string()])?
-        .ok()?;
+    host2.ctl(&["connect", &host1.address()?.to_string()])?;
     host2.wait_path(host1, usual_path(), MEETING)?;
     wait_agreed(&[host1, host2])?;
     ping(&sites[0].container, far)?;
@@ -68,9 +60,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 
     // Both allocations meet: all hosts continue with one of them.
     let running = [host1.weaved_pid()?, host2.weaved_pid()?, host3.weaved_pid()?];
-    host3
-        .weavectl(&["connect", &host1.address()?.to_string()])?
-        .ok()?;
+    host3.ctl(&["connect", &host1.address()?.to_string()])?;
     host3.wait_path(host1, usual_path(), MEETING)?;
     host3.wait_path(host2, usual_path(), MEETING)?;
     wait_agreed(&[host1, host2, host3])?;
@@ -126,7 +116,7 @@ fn of_one_owner(lab: &mut Lab) -> Result<()> {
     for host in [host1, host2] {
         wait_unreachable(host, owner)?;
     }
-    let removed = host1.weavectl(&["rmpeer", owner.name()])?.ok()?;
+    let removed = host1.ctl(&["rmpeer", owner.name()])?;
     println!("{}", removed.trim());
     let mut given = BTreeSet::new();
     let begun = Instant::now();
@@ -140,15 +130,5 @@ fn of_one_owner(lab: &mut Lab) -> Result<()> {
         "the first addresses were allocated {took:?} after rmpeer"
     );
     println!("two hosts allocated addresses {took:.1?} after rmpeer");
-    Ok(())
-}
-
-fn wait_unreachable(host: &Host, gone: &Host) -> Result<()> {
-    wait_for(&format!("{gone} is unreachable"), Duration::from_secs(20), || {
-        Ok(match super::share(host, gone)? {
-            Some(owner) if !owner.reachable => Look::Done(()),
-            other => Look::NotYet(format!("{other:?}")),
-        })
-    })?;
     Ok(())
 }

@@ -5,20 +5,17 @@ use std::net::Ipv4Addr;
 
 use anyhow::{Result, ensure};
 use lab::namespace::Namespace;
-use lab::requirement::Kernel;
 use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::weave::Launch;
 
 use super::{only, ping};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "addresses-several",
-    about: "several addresses in every form are added and removed; a range with an existing route",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "addresses-several",
+    "several addresses in every form are added and removed; a range with an existing route",
     act,
-};
+);
 
 /// Requested addresses, and the networks of the allocated ones
 const ASKED: [(&str, &str); 4] = [
@@ -57,7 +54,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     // One by one, and then the rest.
     for (asked, gone) in [("net:10.40.8.0/24", 2), ("10.99.1.1/24", 0)] {
         let name = container.namespace().name();
-        let printed = host.weavectl(&["detach", asked, name])?.ok()?;
+        let printed = host.ctl(&["detach", asked, name])?;
         ensure!(
             printed.trim() == attached[gone].to_string(),
             "{asked}: {printed}, not {}",
@@ -68,14 +65,14 @@ fn act(lab: &mut Lab) -> Result<()> {
         given(container.namespace(), Container::INTERFACE)?.len() == 2,
         "of four two were taken"
     );
-    let hidden = host.weavectl(&["hide", "net:default"])?.ok()?;
+    let hidden = host.ctl(&["hide", "net:default"])?;
     ensure!(hidden.trim() == exposed[3].to_string(), "{hidden}");
-    host.weavectl(&["hide"])?.ok()?;
+    host.ctl(&["hide"])?;
     ensure!(
         host.exposed()?.is_empty() && given(host.namespace(), "weave")?.is_empty(),
         "not hidden"
     );
-    host.weavectl(&["detach", container.namespace().name()])?.ok()?;
+    host.ctl(&["detach", container.namespace().name()])?;
     ensure!(
         !container.namespace().devices()?.contains(Container::INTERFACE),
         "the interface outlived its last address"
@@ -122,7 +119,7 @@ fn told_alike(
     );
     let mac = container.mac()?;
     let name = container.namespace().name();
-    let line = host.weavectl(&["ps", "--weave-net", name])?.ok()?;
+    let line = host.ctl(&["ps", "--weave-net", name])?;
     let words: Vec<&str> = line.split_whitespace().collect();
     let addresses = words.iter().filter(|word| word.contains('/'));
     let told: BTreeSet<String> = addresses.map(|word| (*word).to_owned()).collect();
@@ -140,14 +137,14 @@ fn exposed(host: &Host, forms: &[&str]) -> Result<Vec<Ipv4Addr>> {
         .collect::<Vec<_>>();
     let mut line = vec!["expose", "--without-masquerade"];
     line.extend(others.iter().map(String::as_str));
-    let printed = host.weavectl(&line)?.ok()?;
+    let printed = host.ctl(&line)?;
     let addresses = printed
         .split_whitespace()
         .map(str::parse)
         .collect::<Result<Vec<_>, _>>()?;
     // Idempotent.
     ensure!(
-        host.weavectl(&line)?.ok()? == printed,
+        host.ctl(&line)? == printed,
         "exposed again, they are others than {printed}"
     );
     Ok(addresses)
@@ -155,11 +152,7 @@ fn exposed(host: &Host, forms: &[&str]) -> Result<Vec<Ipv4Addr>> {
 
 /// Returns the IPv4 addresses of a device with their prefix lengths, from `ip`
 fn given(namespace: &Namespace, device: &str) -> Result<BTreeSet<String>> {
-    let links = namespace.ip_json(&["-4", "address", "show", "dev", device])?;
-    let addresses = links[0]["addr_info"].as_array().into_iter().flatten();
-    Ok(addresses
-        .filter_map(|info| Some(format!("{}/{}", info["local"].as_str()?, info["prefixlen"])))
-        .collect())
+    Ok(namespace.addresses(device)?.into_iter().collect())
 }
 
 /// If a route leads to the default range, a launch suggests a free one, and `auto` uses it
@@ -185,7 +178,7 @@ fn beside_routes(lab: &mut Lab) -> Result<()> {
     let address = only(&host.attach_any(&container, &[])?)?;
     ensure!(address.octets()[..2] == [172, 20], "{address} of 172.20.0.0/14");
     // The selected range stays, although this host has a route to it by then.
-    host.weavectl(&["expose", "--without-masquerade"])?.ok()?;
+    host.ctl(&["expose", "--without-masquerade"])?;
     let range = host.ipam()?.range;
     host.stop()?;
     host.launch(&Launch::plain().flag("--ipalloc-range=auto"))?;

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Result;
-use lab::requirement::Kernel;
-use lab::topology::{ETHERNET, Lab};
+use lab::topology::Lab;
 use lab::wait::{Look, wait_for};
 use lab::weave::{Launch, launch_mesh, usual_path};
 use nix::sys::signal::Signal;
@@ -13,21 +12,19 @@ use nix::sys::signal::Signal;
 use super::{attach_all, containers, wait_agreed};
 use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "addresses-of-a-shrinking-network",
-    about: "three of five hosts stop: the others allocate beyond the lease, and take over their addresses",
-    kernel: Kernel::Own,
-    limit: Duration::from_secs(400),
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "addresses-of-a-shrinking-network",
+    "three of five hosts stop: the others allocate beyond the lease, and take over their addresses",
     act,
-};
+)
+.within(Duration::from_secs(400));
 
 /// Time limit for the removal of the stopped hosts: three leases
 const REMOVED: Duration = Duration::from_secs(180);
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let hosts = lab.hosts(["host1", "host2", "host3", "host4", "host5"])?;
+    let hosts = lab.hosts_on_segment(["host1", "host2", "host3", "host4", "host5"])?;
     let hosts = hosts.each_ref();
-    lab.segment(&hosts, ETHERNET)?;
     launch_mesh(&hosts, &Launch::plain().flag("--ipalloc-lease=1m"), usual_path())?;
     let mut given = BTreeSet::new();
     for host in hosts {

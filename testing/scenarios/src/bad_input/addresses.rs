@@ -2,30 +2,25 @@
 
 use anyhow::{Result, ensure};
 use lab::command::Finished;
-use lab::requirement::Kernel;
 use lab::site::Site;
 use lab::topology::{Host, Lab};
 use lab::weave::Launch;
 
 use super::answers::{Answers, state_of};
 use crate::addresses::ping;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const OF_ADDRESSES: Scenario = Scenario {
-    name: "bad-input-of-addresses",
-    about: "malformed addresses, subnets, peers and names: one line each, no changes",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const OF_ADDRESSES: Scenario = Scenario::new(
+    "bad-input-of-addresses",
+    "malformed addresses, subnets, peers and names: one line each, no changes",
     act,
-};
+);
 
-pub(crate) const TURNED_OFF: Scenario = Scenario {
-    name: "bad-input-turned-off",
-    about: "a host with addresses and names disabled reports this, and everything else works",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: turned_off,
-};
+pub(crate) const TURNED_OFF: Scenario = Scenario::new(
+    "bad-input-turned-off",
+    "a host with addresses and names disabled reports this, and everything else works",
+    turned_off,
+);
 
 /// A label that is one character too long
 const LONG: &str = "a2345678901234567890123456789012345678901234567890123456789012345";
@@ -184,8 +179,7 @@ fn turned_off(lab: &mut Lab) -> Result<()> {
     let Site { host, container, .. } = Site::create(lab, "host1")?;
     host.launch(&Launch::plain().flag("--ipalloc-range=").flag("--no-dns"))?;
     host.attach(&container, &["10.40.7.1/24"])?;
-    host.weavectl(&["expose", "--without-masquerade", "10.40.7.2/24"])?
-        .ok()?;
+    host.ctl(&["expose", "--without-masquerade", "10.40.7.2/24"])?;
     let words = [("CONTAINER", container.namespace().name())];
     let mut answers = Answers::default();
     let before = state_of(&host)?;
@@ -195,16 +189,16 @@ fn turned_off(lab: &mut Lab) -> Result<()> {
     }
     answers.unchanged("what is not there", &before, &state_of(&host)?);
 
-    let text = host.weavectl(&["status"])?.ok()?;
+    let text = host.ctl(&["status"])?;
     for wrong in ["Service: ipam", "Service: dns"] {
         ensure!(!text.contains(wrong), "{text}");
     }
     for line in [&["status", "--format", "json"][..], &["report"], &["ps"]] {
-        host.weavectl(line)?.ok()?;
+        host.ctl(line)?;
     }
     ping(&container, [10, 40, 7, 2].into())?;
-    host.weavectl(&["hide"])?.ok()?;
-    host.weavectl(&["detach", container.namespace().name()])?.ok()?;
+    host.ctl(&["hide"])?;
+    host.ctl(&["detach", container.namespace().name()])?;
     answers.finish()
 }
 

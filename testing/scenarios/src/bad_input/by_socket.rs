@@ -7,21 +7,18 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::transfer::pattern;
-use lab::requirement::Kernel;
 use lab::site::Site;
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::{Look, wait_for};
 use lab::weave::Launch;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "bad-input-by-socket",
-    about: "noise, floods and idle clients at the control socket are refused, and others are served",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "bad-input-by-socket",
+    "noise, floods and idle clients at the control socket are refused, and others are served",
     act,
-};
+);
 
 const MEBIBYTE: usize = 1 << 20;
 /// Number of connections with an incomplete request
@@ -74,7 +71,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         with_all <= before + GROWTH,
         "weaved has grown from {before} kB to {with_all} kB"
     );
-    let listed = host.weavectl(&["ps"])?.ok()?;
+    let listed = host.ctl(&["ps"])?;
     ensure!(listed.contains(&site.cidr()), "the container is gone: {listed:?}");
     Ok(())
 }

@@ -7,19 +7,16 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use api::HandshakeFailure;
 use lab::judge::transfer::pattern;
-use lab::requirement::Kernel;
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::weave::{Launch, MEETING, PORT, usual_path};
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "bad-input-by-tcp",
-    about: "other protocols and other versions are refused at the control port",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "bad-input-by-tcp",
+    "other protocols and other versions are refused at the control port",
     act,
-};
+);
 
 /// A handshake has a time limit of five seconds
 const PATIENCE: Duration = Duration::from_secs(20);

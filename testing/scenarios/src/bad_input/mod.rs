@@ -6,26 +6,23 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::command::{DEADLINE, Finished, run};
-use lab::requirement::Kernel;
 use lab::site::Site;
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::weave::{Launch, PORT, program};
 
 use self::answers::{Answers, state_of};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
 pub(crate) mod addresses;
 mod answers;
 pub(crate) mod by_socket;
 pub(crate) mod by_tcp;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "bad-input",
-    about: "each invalid command fails with one line and changes nothing",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "bad-input",
+    "each invalid command fails with one line and changes nothing",
     act,
-};
+);
 
 /// Invalid options of `weavectl launch`, and a required word of the error
 const LAUNCHES: &[(&[&str], &str)] = &[

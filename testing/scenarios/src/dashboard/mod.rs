@@ -12,7 +12,7 @@ use lab::command::run;
 use lab::docker::Docker;
 use lab::download::downloaded;
 use lab::fault::{self, Traffic};
-use lab::requirement::{Kernel, Skip};
+use lab::requirement::Skip;
 use lab::site::{launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::wait_until;
@@ -25,13 +25,11 @@ use tokio::runtime::Builder;
 use self::simulated::Simulated;
 use crate::scenario::{LIMIT, Scenario};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "dashboard",
-    about: "the dashboard shows hosts and paths, and a cut path at once, with 3 hosts and with 1,000",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "dashboard",
+    "the dashboard shows hosts and paths, and a cut path at once, with 3 hosts and with 1,000",
     act,
-};
+);
 
 /// Directory of Playwright, relative to the build directory
 const PACKAGES: &str = "playwright/root/packages";
@@ -61,13 +59,11 @@ fn act(lab: &mut Lab) -> Result<()> {
     // The container of the second host has no name.
     for (site, name) in sites.iter().zip([Some("web"), None, Some("cache")]) {
         for attached in site.host.attachments()? {
-            site.host
-                .weavectl(&["dns-remove", attached.container.as_str()])?
-                .ok()?;
+            site.host.ctl(&["dns-remove", attached.container.as_str()])?;
         }
         if let Some(name) = name {
             let line = ["dns-add", &site.address.to_string(), "-h", name];
-            site.host.weavectl(&line)?.ok()?;
+            site.host.ctl(&line)?;
         }
     }
     let [site1, site2, site3] = &sites;
@@ -139,11 +135,8 @@ fn act(lab: &mut Lab) -> Result<()> {
 fn launch_and_end_agent(docker: &Docker) -> Result<()> {
     let host = docker.host();
     let log = host.log_file().display().to_string();
-    host.weavectl(&["launch", "--no-systemd", "--log-file", &log])?
-        .ok()?;
-    docker
-        .shell("docker -H unix:///var/run/weave/weave.sock version")?
-        .ok()?;
+    host.ctl(&["launch", "--no-systemd", "--log-file", &log])?;
+    docker.sh("docker -H unix:///var/run/weave/weave.sock version")?;
     let processes = host.namespace().processes()?;
     let agent = processes.iter().find(|process| process.name == "weave-docker");
     Ok(kill(
@@ -158,7 +151,7 @@ fn refuses_strangers(host: &Host) -> Result<()> {
         let (path, body) = request.split_once(' ').unwrap_or((request, ""));
         for (query, wanted) in [("", "401"), ("?token=0123456789abcdef", "403")] {
             let line = format!("curl -s -m 9 -o /dev/null -w '%{{http_code}}' '{PAGE}{path}{query}' {body}");
-            let status = host.shell(&line)?.ok()?;
+            let status = host.sh(&line)?;
             ensure!(status == wanted, "{line}: {status}");
         }
     }

@@ -5,8 +5,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use api::{StoreReason, StoreState};
 use lab::fault::disk::SmallDisk;
-use lab::judge::ping::Ping;
-use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network};
 use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::wait::{Look, wait_for};
@@ -14,15 +12,13 @@ use lab::weave::{Launch, MEETING, usual_path};
 use model::PathKind;
 
 use super::{OFTEN, check_interfaces, listed, wait_store};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "full-disk",
-    about: "full and read-only disks: weaved starts, traffic and names work, attach reports the reason; recovery",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "full-disk",
+    "full and read-only disks: weaved starts, traffic and names work, attach reports the reason; recovery",
     act,
-};
+);
 
 /// Time limit for recovery, without a restart
 const HEALED: Duration = Duration::from_secs(10);
@@ -48,9 +44,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         .map(|number| lab.container(&format!("spare{number}")))
         .collect::<Result<Vec<_>>>()?;
     let again = Launch::plain().peer(site2.host.address()?);
-    let ping = Ping::to(site1.address)
-        .every(OFTEN)
-        .start(site2.container.namespace())?;
+    let ping = site2.pinging(site1, OFTEN)?;
     let mut restarts = 0;
 
     for (reason, cause) in [
@@ -95,7 +89,7 @@ fn act(lab: &mut Lab) -> Result<()> {
             wait_store(&site1.host, StoreState::Failed, Some(reason), soon)?;
         }
         let name = site1.container.namespace().name();
-        let found = site1.host.weavectl(&["dns-lookup", name])?.ok()?;
+        let found = site1.host.ctl(&["dns-lookup", name])?;
         ensure!(found.trim() == site1.address.to_string(), "{name} is {found:?}");
         ensure!(
             listed(&site1.host, &site1.container)? == [site1.address],
@@ -132,10 +126,7 @@ fn act(lab: &mut Lab) -> Result<()> {
             .context("no container is left to attach")?;
         let (_address, took) = without_loss(&sites, || {
             wait_for("attach works again", HEALED, || {
-                Ok(match site1.host.attach_any(free, &[]) {
-                    Ok(addresses) => Look::Done(addresses),
-                    Err(error) => Look::NotYet(format!("{error:#}")),
-                })
+                Ok(Look::Done(site1.host.attach_any(free, &[])?))
             })
         })?;
         if reason == StoreReason::Full {
@@ -179,9 +170,7 @@ fn settle([site1, site2]: &[Site; 2]) -> Result<()> {
 
 /// Runs a function that must not cost any packet between the two containers
 fn without_loss<T>([site1, site2]: &[Site; 2], act: impl FnOnce() -> Result<T>) -> Result<T> {
-    let ping = Ping::to(site1.address)
-        .every(OFTEN)
-        .start(site2.container.namespace())?;
+    let ping = site2.pinging(site1, OFTEN)?;
     wait_for("the ping runs", Duration::from_secs(5), || {
         Ok(match ping.answers() {
             0 => Look::NotYet("no answer".to_owned()),

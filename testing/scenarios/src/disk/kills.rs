@@ -7,7 +7,6 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result, ensure};
 use api::PasswordState;
 use lab::command::DEADLINE;
-use lab::requirement::Kernel;
 use lab::site::on_one_network;
 use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::wait::wait_until;
@@ -17,15 +16,13 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::{check_interfaces, inside, listed};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "kill-loop",
-    about: "a hundred kills at random moments of changes: no acknowledged change is lost, no address allocated twice",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "kill-loop",
+    "a hundred kills at random moments of changes: no acknowledged change is lost, no address allocated twice",
     act,
-};
+);
 
 const KILLS: u32 = 100;
 const CONTAINERS: usize = 8;
@@ -209,9 +206,8 @@ impl Loop<'_> {
     fn target(&mut self) -> Result<()> {
         // The target does not exist; only its entry matters.
         let _unreached = self.host.weavectl(&["connect", NOBODY])?;
-        let is_target = |host: &Host| {
-            Ok::<_, anyhow::Error>(host.weavectl(&["status", "targets"])?.ok()?.contains(NOBODY))
-        };
+        let is_target =
+            |host: &Host| Ok::<_, anyhow::Error>(host.ctl(&["status", "targets"])?.contains(NOBODY));
         ensure!(is_target(self.host)?, "{NOBODY} is not a target");
         let is_done = self.cut_off(&["forget", NOBODY])?;
         ensure!(

@@ -6,22 +6,18 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use api::{StoreReason, StoreState};
 use lab::fault::disk::SlowDisk;
-use lab::judge::ping::Ping;
-use lab::requirement::Kernel;
 use lab::site::on_one_network;
 use lab::topology::{ETHERNET, Lab};
 use lab::weave::{Launch, MEETING, usual_path};
 
 use super::{OFTEN, check_interfaces, wait_store};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "slow-disk",
-    about: "a disk with delays of 3 s and 30 s costs no packet; attach waits and reports the reason",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "slow-disk",
+    "a disk with delays of 3 s and 30 s costs no packet; attach waits and reports the reason",
     act,
-};
+);
 
 /// Time limit of attach before weavectl gives up
 const PATIENCE: Duration = Duration::from_secs(45);
@@ -43,9 +39,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let others = [lab.container("other1")?, lab.container("other2")?];
     let names = others.each_ref().map(|other| other.namespace().name());
     let before = log_lines(&site2.host)?;
-    let ping = Ping::to(site1.address)
-        .every(OFTEN)
-        .start(site2.container.namespace())?;
+    let ping = site2.pinging(site1, OFTEN)?;
 
     disk.take(Duration::from_secs(3))?;
     for line in [["attach", names[0]], ["detach", names[0]]] {

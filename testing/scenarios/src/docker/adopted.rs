@@ -1,20 +1,17 @@
 //! Running containers get their names back after a lost state, and get names when DNS is switched on.
 
 use anyhow::Result;
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::weave::{Launch, program};
 
 use super::{PATIENCE, one_host, wait_name};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-adopted",
-    about: "containers have their names after a run without DNS, and after a lost state",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-adopted",
+    "containers have their names after a run without DNS, and after a lost state",
     act,
-};
+);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let docker = one_host(lab)?;

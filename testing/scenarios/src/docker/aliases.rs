@@ -4,21 +4,18 @@ use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker};
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::weave::{Launch, MEETING, usual_path};
 use nix::sys::signal::Signal;
 
 use super::{known, two_hosts};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-aliases",
-    about: "aliases on Docker networks are known on all hosts, also after restarts",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-aliases",
+    "aliases on Docker networks are known on all hosts, also after restarts",
     act,
-};
+);
 
 /// In the allocation range, and outside of it
 const NETWORKS: [(&str, &str); 2] = [("n1", "10.32.9.0/24"), ("n2", "10.3.0.0/24")];
@@ -31,7 +28,7 @@ fn act(lab: &mut Lab) -> Result<()> {
             docker.proxied().network(name, subnet)?;
         }
     }
-    let dns = docker2.host().weavectl(&["dns-args"])?.ok()?;
+    let dns = docker2.host().ctl(&["dns-args"])?;
     let dns: Vec<&str> = dns.split_whitespace().collect();
     let on = |network| [&["--net", network, "--network-alias=web"], &dns[..]].concat();
     client1.sleeper("c1", &on("n1"))?;
@@ -48,9 +45,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     client2.ping("c2", "c1.weave.local")?;
 
     // Connected to a second network while running, like compose does.
-    client1
-        .run(&["network", "connect", "--alias=db", "--alias=db.two", "n2", "c1"])?
-        .ok()?;
+    client1.output(&["network", "connect", "--alias=db", "--alias=db.two", "n2", "c1"])?;
     let other = on_network(&client1, "c1", "n2")?;
     let all_known = |docker1: &Docker, first, other| -> Result<()> {
         known(docker1, &docker2, "db", &[other])?;
@@ -73,20 +68,20 @@ fn act(lab: &mut Lab) -> Result<()> {
         docker1.start_agent(&[])?;
         all_known(&docker1, first, other).context("weave-docker was ended")?;
     }
-    client1.run(&["restart", "-t0", "c1"])?.ok()?;
+    client1.output(&["restart", "-t0", "c1"])?;
     let (first, other) = (
         on_network(&client1, "c1", "n1")?,
         on_network(&client1, "c1", "n2")?,
     );
     all_known(&docker1, first, other).context("the container has restarted")?;
 
-    client1.run(&["network", "disconnect", "n2", "c1"])?.ok()?;
+    client1.output(&["network", "disconnect", "n2", "c1"])?;
     known(&docker1, &docker2, "db", &[])?;
     known(&docker1, &docker2, "db.two", &[])?;
     known(&docker1, &docker2, "c1", &[first])?;
     client2.remove(&["c2"])?;
     known(&docker1, &docker2, "web", &[first])?;
-    client1.run(&["kill", "c1"])?.ok()?;
+    client1.output(&["kill", "c1"])?;
     known(&docker1, &docker2, "web", &[])?;
     known(&docker1, &docker2, "c1", &[])?;
 
@@ -94,9 +89,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let proxied = docker1.proxied();
     proxied.sleeper("c3", &[])?;
     let own = on_network(&proxied, "c3", "weave")?;
-    proxied
-        .run(&["network", "connect", "--alias=more", "n2", "c3"])?
-        .ok()?;
+    proxied.output(&["network", "connect", "--alias=more", "n2", "c3"])?;
     let other = on_network(&proxied, "c3", "n2")?;
     known(&docker1, &docker2, "more", &[other])?;
     known(&docker1, &docker2, "c3", &[own, other])?;

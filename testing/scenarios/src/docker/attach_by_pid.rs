@@ -7,20 +7,17 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use lab::command::run_here;
 use lab::docker::{Docker, clients};
-use lab::requirement::Kernel;
-use lab::topology::{ETHERNET, Lab};
+use lab::topology::Lab;
 use lab::wait::{Look, wait_for};
 use lab::weave::{Launch, launch_mesh, usual_path};
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-itself",
-    about: "real Docker on two hosts, containers attached by process id; everything is removed afterwards",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-itself",
+    "real Docker on two hosts, containers attached by process id; everything is removed afterwards",
     act,
-};
+);
 
 /// Time limit for killed processes to disappear, which happens after their parents were notified
 const ENDING: Duration = Duration::from_secs(2);
@@ -45,10 +42,8 @@ fn act(outer: &mut Lab) -> Result<()> {
     drop(lab);
     wait_for("no process is left", ENDING, || {
         let left = processes(&names)?;
-        Ok(match left.is_empty() {
-            true => Look::Done(()),
-            false => Look::NotYet(format!("{left:?}")),
-        })
+        ensure!(left.is_empty(), "{left:?}");
+        Ok(Look::Done(()))
     })?;
     let mounts = fs::read_to_string("/proc/self/mounts")?;
     for name in &names {
@@ -61,15 +56,14 @@ fn act(outer: &mut Lab) -> Result<()> {
 }
 
 fn in_a_lab(lab: &mut Lab) -> Result<[Docker; 2]> {
-    let [host1, host2] = lab.hosts(["host1", "host2"])?;
-    lab.segment(&[&host1, &host2], ETHERNET)?;
+    let [host1, host2] = lab.hosts_on_segment(["host1", "host2"])?;
     let dockers = Docker::boot([&host1, &host2])?;
     launch_mesh(&[&host1, &host2], &Launch::plain(), usual_path())?;
     for (docker, address) in dockers.iter().zip(["10.32.0.1/24", "10.32.0.2/24"]) {
         let client = docker.direct();
         client.sleeper("c1", &["--hostname", "itself", "--memory", "100m"])?;
         let pid = client.pid("c1")?.to_string();
-        docker.host().weavectl(&["attach", address, &pid])?.ok()?;
+        docker.host().ctl(&["attach", address, &pid])?;
         let attached = client.addresses("c1")?;
         let printed: Vec<String> = attached
             .iter()
@@ -81,7 +75,7 @@ fn in_a_lab(lab: &mut Lab) -> Result<[Docker; 2]> {
     }
     let [docker1, docker2] = &dockers;
     let version = ["version", "--format", "{{.Server.Version}}"];
-    println!("which is {}", docker1.direct().run(&version)?.ok()?.trim());
+    println!("which is {}", docker1.direct().output(&version)?.trim());
     docker1.direct().ping("c1", "10.32.0.2")?;
     docker2.direct().ping("c1", "10.32.0.1")?;
     Ok(dockers)

@@ -6,29 +6,24 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker};
-use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::Launch;
 
 use super::{AT_ONCE, PATIENCE, two_hosts, wait_name};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const DOCKER_BY_HAND: Scenario = Scenario {
-    name: "docker-by-hand",
-    about: "weavectl attach and detach of running containers: names, restarts, unchanged settings",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const DOCKER_BY_HAND: Scenario = Scenario::new(
+    "docker-by-hand",
+    "weavectl attach and detach of running containers: names, restarts, unchanged settings",
     act,
-};
+);
 
-pub(crate) const BY_EVERY_WAY: Scenario = Scenario {
-    name: "docker-each-way",
-    about: "weavectl ps, attach, detach and dns-add accept containers regardless of how they were connected",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: by_every_way,
-};
+pub(crate) const BY_EVERY_WAY: Scenario = Scenario::new(
+    "docker-each-way",
+    "weavectl ps, attach, detach and dns-add accept containers regardless of how they were connected",
+    by_every_way,
+);
 
 /// Hold time of addresses of ended containers
 const HOLD: Duration = Duration::from_secs(3);
@@ -104,13 +99,13 @@ fn names(docker1: &Docker, docker2: &Docker) -> Result<()> {
     )?;
     ensure!(files()? == after, "{:?}, and the first time {after:?}", files()?);
 
-    host.weavectl(&["detach", ADDED, "c1"])?.ok()?;
+    host.ctl(&["detach", ADDED, "c1"])?;
     let [resolv_conf, hosts] = files()?;
     ensure!(
         resolv_conf == after[0] && !hosts.contains("10.2.7.1") && hosts.contains(&address.to_string()),
         "after one address: {resolv_conf} {hosts}"
     );
-    host.weavectl(&["detach", "c1"])?.ok()?;
+    host.ctl(&["detach", "c1"])?;
     ensure!(files()? == before, "{:?}, and before all {before:?}", files()?);
     wait_name(docker2.host(), "c1", &[], AT_ONCE)?;
     client.remove(&["c1"])
@@ -119,7 +114,7 @@ fn names(docker1: &Docker, docker2: &Docker) -> Result<()> {
 /// Containers with their own DNS servers keep them
 fn left_alone(docker1: &Docker) -> Result<()> {
     let (client, host) = (docker1.direct(), docker1.host());
-    client.run(&["network", "create", "mine"])?.ok()?;
+    client.output(&["network", "create", "mine"])?;
     let own = host.files().join("own.conf");
     std::fs::write(&own, "nameserver 10.9.9.9\n")?;
     let mounted = format!("--volume={}:/etc/resolv.conf", own.display());
@@ -181,7 +176,7 @@ fn left_alone(docker1: &Docker) -> Result<()> {
         );
         client.remove(&["d1"])?;
     }
-    client.run(&["network", "rm", "mine"])?.ok().map(drop)
+    client.output(&["network", "rm", "mine"]).map(drop)
 }
 
 /// Containers connected by the proxy, by Docker networks, and by several
@@ -205,15 +200,15 @@ fn by_every_way(lab: &mut Lab) -> Result<()> {
     ] {
         by.sleeper("g1", options)?;
         for network in others {
-            by.run(&["network", "connect", network, "g1"])?.ok()?;
+            by.output(&["network", "connect", network, "g1"])?;
         }
         one_way(&client, host, &docker2).with_context(|| what.to_owned())?;
         client.remove(&["g1"])?;
         wait_until("nothing is left of it", AT_ONCE, || {
-            Ok(host.weavectl(&["ps"])?.ok()?.trim().is_empty())
+            Ok(host.ctl(&["ps"])?.trim().is_empty())
         })?;
     }
-    client.run(&["network", "rm", "e1", "e2", "e3"])?.ok().map(drop)
+    client.output(&["network", "rm", "e1", "e2", "e3"]).map(drop)
 }
 
 /// One container that is already on the network
@@ -240,22 +235,22 @@ fn one_way(client: &Client, host: &Host, docker2: &Docker) -> Result<()> {
     // A container with the same network namespace has the same addresses.
     client.sleeper("shared", &["--net=container:g1"])?;
     let listed = |name| -> Result<BTreeSet<String>> {
-        let lines = host.weavectl(&["ps", name])?.ok()?;
+        let lines = host.ctl(&["ps", name])?;
         Ok(lines.lines().map(str::to_owned).collect())
     };
     let (own, shared) = (listed("g1")?, listed("shared")?);
     ensure!(own == shared, "weavectl ps g1: {own:?}; of shared: {shared:?}");
-    host.weavectl(&["dns-add", "g1", "-h", "other"])?.ok()?;
+    host.ctl(&["dns-add", "g1", "-h", "other"])?;
     wait_name(docker2.host(), "other", &all, AT_ONCE)?;
-    host.weavectl(&["detach", ADDED, "shared"])?.ok()?;
+    host.ctl(&["detach", ADDED, "shared"])?;
     client.remove(&["shared"])?;
     let left = all_of(client, "g1")?;
     ensure!(left == before, "g1 has {left:?}, and had {before:?}");
     is_listed(host, &before)?;
     wait_name(docker2.host(), "other", &before, AT_ONCE)?;
-    host.weavectl(&["dns-remove", "g1", "-h", "other"])?.ok()?;
+    host.ctl(&["dns-remove", "g1", "-h", "other"])?;
     wait_name(docker2.host(), "other", &[], AT_ONCE)?;
-    host.weavectl(&["detach", "g1"])?.ok()?;
+    host.ctl(&["detach", "g1"])?;
     let left = ours(client.interfaces("g1")?);
     ensure!(left == 0, "{left} interfaces are left");
     attach(host, &["g1"]).map(drop)
@@ -294,7 +289,7 @@ fn again(docker1: &Docker, docker2: &Docker) -> Result<()> {
     client.sleeper("h1", &[])?;
     let address = attach(host, &["h1"])?;
     wait_name(docker2.host(), "h1", &[address], AT_ONCE)?;
-    client.run(&["restart", "-t0", "h1"])?.ok()?;
+    client.output(&["restart", "-t0", "h1"])?;
     wait_name(docker2.host(), "h1", &[], AT_ONCE)?;
     let begun = Instant::now();
     let after = attach(host, &["h1"])?;
@@ -325,7 +320,7 @@ fn refused(docker1: &Docker) -> Result<()> {
     let (client, host) = (docker1.direct(), docker1.host());
     client.sleeper("i1", &["--net=host"])?;
     client.sleeper("i2", &[])?;
-    client.run(&["kill", "i2"])?.ok()?;
+    client.output(&["kill", "i2"])?;
     for (name, told) in [
         ("i1", "the host's network namespace"),
         ("i2", "is not running"),
@@ -345,9 +340,5 @@ fn refused(docker1: &Docker) -> Result<()> {
 
 /// Attaches a container and returns its address
 fn attach(host: &Host, line: &[&str]) -> Result<Ipv4Addr> {
-    let printed = host.weavectl(&[&["attach"], line].concat())?.ok()?;
-    printed
-        .trim()
-        .parse()
-        .with_context(|| format!("attach printed {printed:?}"))
+    host.ctl_address(&[&["attach"], line].concat())
 }

@@ -1,20 +1,17 @@
 //! DNS queries of containers are accepted on a host whose packet filter drops by default.
 
 use anyhow::{Result, ensure};
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::wait::{Look, wait_for, wait_until};
 
 use super::{PATIENCE, iptables, one_host};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-closed",
-    about: "containers can query their host's DNS server even if its packet filter drops by default",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-closed",
+    "containers can query their host's DNS server even if its packet filter drops by default",
     act,
-};
+);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let docker = one_host(lab)?;
@@ -30,10 +27,8 @@ fn act(lab: &mut Lab) -> Result<()> {
         iptables(host, closes)?;
         wait_for("a container is answered", PATIENCE, || {
             let asked = client.run(&["exec", "asker", "nslookup", "asked.weave.local"])?;
-            Ok(match asked.status.success() {
-                true => Look::Done(()),
-                false => Look::NotYet(asked.to_string()),
-            })
+            ensure!(asked.status.success(), "{asked}");
+            Ok(Look::Done(()))
         })?;
         let rules = iptables(host, &["-S"])?;
         ensure!(rules.contains("--dport 53 -j ACCEPT"), "{rules}");

@@ -2,20 +2,17 @@
 
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, IMAGE};
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use nix::sys::signal::Signal;
 
 use super::one_host;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-combinations",
-    about: "users, entrypoints, commands and networks in all combinations run as requested",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-combinations",
+    "users, entrypoints, commands and networks in all combinations run as requested",
     act,
-};
+);
 
 /// Builds images with their own commands and users
 const IMAGES: &str = "$docker create --name made busybox true >/dev/null
@@ -71,7 +68,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 fn commands(client: &Client) -> Result<()> {
     for (options, wanted) in PRINTED {
         let line = [&["run", "--rm"], options].concat();
-        let printed = client.run(&line)?.ok()?;
+        let printed = client.output(&line)?;
         ensure!(printed.trim_end() == wanted, "{options:?} printed {printed}");
     }
     let command = [
@@ -81,7 +78,7 @@ fn commands(client: &Client) -> Result<()> {
         "both",
         "/sys/class/net/ethwe0/address",
     ];
-    client.run(&command)?.ok()?;
+    client.output(&command)?;
     for (options, told) in [
         (&[IMAGE][..], "command"),
         (&[IMAGE, "no-such-program"], "no-such-program"),
@@ -119,9 +116,7 @@ fn networks(client: &Client) -> Result<()> {
 /// Returns true if the host name resolves to the address on the network, for the user of the image
 fn is_own_address(client: &Client, image: &str) -> Result<bool> {
     let line = "hostname -i; ip -o -4 address show dev ethwe0";
-    let told = client
-        .run(&["run", "--rm", "--name=h1", image, "sh", "-c", line])?
-        .ok()?;
+    let told = client.output(&["run", "--rm", "--name=h1", image, "sh", "-c", line])?;
     let (first, interface) = told.split_once('\n').context("incomplete output")?;
     let first = first.split_whitespace().next().context("no address")?;
     ensure!(interface.contains("inet "), "there is no address: {told}");

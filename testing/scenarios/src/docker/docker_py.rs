@@ -17,27 +17,23 @@ use lab::weave::Launch;
 use serde::Deserialize;
 
 use super::two_hosts;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
 /// Time limit for hundreds of external tests, run twice
 const HOURS: Duration = Duration::from_secs(1800);
 
-pub(crate) const STREAMS: Scenario = Scenario {
-    name: "docker-py-streams",
-    about: "docker-py's own tests of exec and builds pass through weave-docker as with Docker itself",
-    // The kernel makes no difference, and a guest would take hours.
-    kernel: Kernel::Plain,
-    limit: LIMIT,
-    act: streams,
-};
+pub(crate) const STREAMS: Scenario = Scenario::new(
+    "docker-py-streams",
+    "docker-py's own tests of exec and builds pass through weave-docker as with Docker itself",
+    streams,
+)
+// The kernel makes no difference, and a guest would take hours.
+.on(Kernel::Plain);
 
-pub(crate) const ALL: Scenario = Scenario {
-    name: "docker-py",
-    about: "all of docker-py's own tests; runs on request",
-    kernel: Kernel::Plain,
-    limit: HOURS,
-    act: all,
-};
+pub(crate) const ALL: Scenario =
+    Scenario::new("docker-py", "all of docker-py's own tests; runs on request", all)
+        .on(Kernel::Plain)
+        .within(HOURS);
 
 /// Directory of the tests, installed by `cargo xtask setup`, relative to the build directory
 const SUITE: &str = "docker-py/root";
@@ -163,7 +159,7 @@ impl Suite {
         let image = image.to_str().context("a path that is not UTF-8")?;
         for (name, change) in IMAGES {
             let line = ["import", "--change", change, image, name];
-            docker.direct().run(&line)?.ok()?;
+            docker.direct().output(&line)?;
         }
         let plugin = files.join("plugin");
         fs::create_dir_all(&plugin)?;

@@ -9,23 +9,20 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::requirement::Kernel;
-use lab::topology::{ETHERNET, Lab};
+use lab::topology::Lab;
 use lab::wait::wait_until;
 use lab::weave::MEETING;
 use pages::{Block, Execution, Page, Place};
 
 use super::units::{import_image, install_docker};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 use crate::systemd::machine::Machine;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "documentation",
-    about: "every command of the documentation works as printed",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "documentation",
+    "every command of the documentation works as printed",
     act,
-};
+);
 
 /// Runs commands in the environment that the last ones of the page left
 const SHELL: &str =
@@ -38,18 +35,17 @@ const CLEAN: &str = "unset DOCKER_HOST; rm -f /run/session; docker ps -aq | xarg
 fn act(lab: &mut Lab) -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let pages = pages::read_all(&root)?;
-    let hosts = lab.hosts(["host1", "host2"])?;
-    lab.segment(&[&hosts[0], &hosts[1]], ETHERNET)?;
+    let hosts = lab.hosts_on_segment(["host1", "host2"])?;
     let names = format!("{} host1\n{} host2\n", hosts[0].address()?, hosts[1].address()?);
     let mut machines = Vec::new();
     for host in &hosts {
         let machine = Machine::boot(host)?;
         fs::write(Machine::disk(host, "etc/hosts"), &names)?;
         install_docker(host, &machine)?;
-        machine.run(&["hostname", host.name()])?.ok()?;
+        machine.output(&["hostname", host.name()])?;
         // The only other directory to which the commands write
-        machine.run(&["mount", "-t", "tmpfs", "memory", "/root"])?.ok()?;
-        machine.run(&["systemctl", "start", "docker"])?.ok()?;
+        machine.output(&["mount", "-t", "tmpfs", "memory", "/root"])?;
+        machine.output(&["systemctl", "start", "docker"])?;
         import_image(host, &machine)?;
         machines.push(machine);
     }
@@ -79,7 +75,7 @@ fn run_page(machines: &[Machine], page: &Page) -> Result<usize> {
         .any(|(block, _place)| block.text.contains("weavectl launch"))
     {
         for (machine, launch) in machines.iter().zip(["weavectl launch", "weavectl launch host1"]) {
-            machine.run(&["sh", "-c", launch])?.ok()?;
+            machine.sh(launch)?;
         }
     }
     for (block, place) in &blocks {
@@ -95,7 +91,7 @@ fn run_page(machines: &[Machine], page: &Page) -> Result<usize> {
     }
     connected(machines)?;
     for machine in machines {
-        machine.run(&["sh", "-c", CLEAN])?.ok()?;
+        machine.sh(CLEAN)?;
     }
     println!("{}: {:.1?}", page.path.display(), begun.elapsed());
     Ok(blocks.len())
@@ -110,7 +106,7 @@ fn connected(machines: &[Machine]) -> Result<()> {
     }
     for machine in machines {
         wait_until("the hosts are connected", MEETING, || {
-            let listed = machine.run(&["weavectl", "status", "connections"])?.ok()?;
+            let listed = machine.output(&["weavectl", "status", "connections"])?;
             Ok(listed.contains(" established "))
         })?;
     }

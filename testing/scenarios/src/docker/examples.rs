@@ -2,19 +2,16 @@
 
 use anyhow::{Context as _, Result, bail, ensure};
 use lab::docker::{Docker, IMAGE};
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 
 use crate::addresses::imported::DATABASE;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-examples",
-    about: "every example of every weavectl COMMAND --help works as printed",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-examples",
+    "every example of every weavectl COMMAND --help works as printed",
     act,
-};
+);
 
 /// Shell commands before and after each example of a command
 struct Setting {
@@ -141,9 +138,9 @@ fn act(lab: &mut Lab) -> Result<()> {
         host.state_dir().display(),
         host.log_file().display(),
     );
-    docker.shell(&format!("{prelude}weavectl launch"))?.ok()?;
+    docker.sh(&format!("{prelude}weavectl launch"))?;
 
-    let overview = docker.shell("weavectl --help")?.ok()?;
+    let overview = docker.sh("weavectl --help")?;
     let (mut count, mut failed) = (0, Vec::new());
     for command in commands(&overview) {
         if LEFT_OUT.iter().any(|(name, _)| *name == command) {
@@ -151,7 +148,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         }
         let setting = SETTINGS.iter().find(|setting| setting.command == command);
         let setting = setting.with_context(|| format!("no setup for the examples of {command}"))?;
-        let help = docker.shell(&format!("weavectl {command} --help"))?.ok()?;
+        let help = docker.sh(&format!("weavectl {command} --help"))?;
         let mut examples: Vec<String> = examples(&help).collect();
         if STEPS.contains(&command) {
             examples = vec![examples.join("\n")];

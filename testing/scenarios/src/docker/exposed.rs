@@ -6,22 +6,19 @@ use anyhow::{Context as _, Result, ensure};
 use lab::judge::nft;
 use lab::judge::ping::Ping;
 use lab::namespace::Namespace;
-use lab::requirement::Kernel;
 use lab::requirement::Skip;
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::Launch;
 
 use super::{PATIENCE, iptables, two_hosts};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-exposed",
-    about: "an exposed host forwards packets even if Docker's packet filter drops by default",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-exposed",
+    "an exposed host forwards packets even if Docker's packet filter drops by default",
     act,
-};
+);
 
 /// The rule that accepts packets of containers
 const OUT: &str = "-A weave-exposed -i weave ! -o weave -j ACCEPT";
@@ -38,7 +35,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         "Docker lets everything pass: {}",
         forward(docker1.host())?
     );
-    let exposed = docker1.host().weavectl(&["expose"])?.ok()?;
+    let exposed = docker1.host().ctl(&["expose"])?;
     let exposed: Ipv4Addr = exposed.trim().parse().context("no address was printed")?;
     let container = lab.container("inside")?;
     let own = docker2.host().attach_any(&container, &[])?;
@@ -55,10 +52,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         Ping::to(*own).count(1).run(outside.namespace())?.lost() == 1,
         "a host that is exposed to itself lets others in"
     );
-    docker1
-        .host()
-        .weavectl(&["expose", "--expose-to", "underlay"])?
-        .ok()?;
+    docker1.host().ctl(&["expose", "--expose-to", "underlay"])?;
     reaches(outside.namespace(), *own)?;
 
     ensure!(
@@ -73,7 +67,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         Ping::to(*own).count(1).run(outside.namespace())?.lost() == 1,
         "a rule in DOCKER-USER has no effect"
     );
-    docker1.host().weavectl(&["hide"])?.ok()?;
+    docker1.host().ctl(&["hide"])?;
     wait_until("the rules are gone", PATIENCE, || {
         Ok(!forward(docker1.host())?.contains(OUT))
     })?;

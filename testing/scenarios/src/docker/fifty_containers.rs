@@ -7,20 +7,17 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use lab::command::Background;
 use lab::docker::IMAGE;
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::wait::wait_until;
 
 use super::one_host;
-use crate::scenario::{LIMIT, Scenario, docker_pace};
+use crate::scenario::{Scenario, docker_pace};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-many",
-    about: "fifty containers at once: each has its own address, and reaches all others",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-many",
+    "fifty containers at once: each has its own address, and reaches all others",
     act,
-};
+);
 
 /// Number of containers
 const COUNT: usize = 50;

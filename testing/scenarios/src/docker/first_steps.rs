@@ -6,20 +6,19 @@ use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Docker, PROXY};
 use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
-use lab::topology::{ETHERNET, Lab};
+use lab::topology::Lab;
 use lab::wait::wait_until;
 use lab::weave::{Launch, usual_path};
 
 use super::{AT_ONCE, PATIENCE, wait_name};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-first-steps",
-    about: "launch, env, docker run, names across hosts, reset: as in the documentation",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-first-steps",
+    "launch, env, docker run, names across hosts, reset: as in the documentation",
     act,
-};
+)
+.on(Kernel::AnyInAll);
 
 /// A port for Docker's API
 const PORT: u16 = 12376;
@@ -38,12 +37,11 @@ setpriv --reuid=65534 --regid=$(stat -c %g /run/docker.sock) --clear-groups /run
 rm /run/tmp/weavectl";
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let [host1, host2] = lab.hosts(["host1", "host2"])?;
-    lab.segment(&[&host1, &host2], ETHERNET)?;
+    let [host1, host2] = lab.hosts_on_segment(["host1", "host2"])?;
     let by_hand = lab.container("by-hand")?;
     let [docker] = Docker::boot([&host1])?;
     host2.launch(&Launch::plain())?;
-    let before = docker.shell("docker network ls -q | sort")?.ok()?;
+    let before = docker.sh("docker network ls -q | sort")?;
 
     let launch = format!(
         "weavectl launch --no-systemd --state-dir {} --log-file {} --nickname host1 {}",
@@ -52,13 +50,13 @@ fn act(lab: &mut Lab) -> Result<()> {
         host2.address()?
     );
     no_port_of_an_earlier_launch(&docker, &launch)?;
-    let told = docker.shell(&launch)?.ok()?;
+    let told = docker.sh(&launch)?;
     ensure!(
         told.contains("weavectl env"),
         "launch does not tell of the proxy: {told}"
     );
     host2.wait_path(&host1, usual_path(), PATIENCE)?;
-    docker.shell(RUN)?.ok()?;
+    docker.sh(RUN)?;
 
     let [by_root, by_member] = ["weavectl dns-args", MEMBER].map(|line| docker.shell(line));
     let (by_root, by_member) = (by_root?.ok()?, by_member?.ok()?);
@@ -69,7 +67,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 
     let client = docker.direct();
     let address = client.address("a1")?;
-    let inspected = docker.shell("cat /run/tmp/a1")?.ok()?;
+    let inspected = docker.sh("cat /run/tmp/a1")?;
     ensure!(
         inspected.trim() == address.to_string(),
         "docker inspect says {inspected}, and a1 has {address}"
@@ -91,17 +89,13 @@ fn act(lab: &mut Lab) -> Result<()> {
     client.ping("a1", &other.to_string())?;
     Ping::to(address).run(by_hand.namespace())?.all_answered()?;
 
-    let listed = docker.shell("weavectl ps a1")?.ok()?;
+    let listed = docker.sh("weavectl ps a1")?;
     ensure!(listed.contains(&address.to_string()), "weavectl ps a1: {listed}");
-    docker
-        .shell("weavectl attach c1; weavectl detach c1; docker rm -f a1 b1")?
-        .ok()?;
+    docker.sh("weavectl attach c1; weavectl detach c1; docker rm -f a1 b1")?;
     wait_name(&host2, "a1", &[], AT_ONCE)?;
 
     missed(&docker, &launch)?;
-    docker
-        .shell("docker $(weavectl config) run -d --name d1 busybox sleep 1000000")?
-        .ok()?;
+    docker.sh("docker $(weavectl config) run -d --name d1 busybox sleep 1000000")?;
     let reset = docker.shell("weavectl reset")?;
     ensure!(
         reset.status.success()
@@ -111,9 +105,9 @@ fn act(lab: &mut Lab) -> Result<()> {
         "of a network in use: {reset}"
     );
     // Docker waits long for the driver of a container that it removes.
-    docker.shell(&launch)?.ok()?;
-    docker.shell("docker rm -f d1; weavectl reset")?.ok()?;
-    let after = docker.shell("docker network ls -q | sort")?.ok()?;
+    docker.sh(&launch)?;
+    docker.sh("docker rm -f d1; weavectl reset")?;
+    let after = docker.sh("docker network ls -q | sort")?;
     ensure!(
         after == before,
         "Docker's networks after a reset: {after}, before all: {before}"
@@ -122,9 +116,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         let left = host1.namespace().processes()?;
         Ok(!left.iter().any(|process| process.name.starts_with("weave")))
     })?;
-    let files = docker
-        .shell("find /run -xdev -name '*weave*.sock' -o -path '/run/weave/*'")?
-        .ok()?;
+    let files = docker.sh("find /run -xdev -name '*weave*.sock' -o -path '/run/weave/*'")?;
     ensure!(files.is_empty(), "files after a reset: {files}");
     Ok(())
 }
@@ -138,14 +130,12 @@ fn missed(docker: &Docker, launch: &str) -> Result<()> {
         "while weave-docker runs: {running}"
     );
     for signal in ["KILL", "TERM"] {
-        docker
-            .shell(&format!("kill -{signal} $(pidof weave-docker)"))?
-            .ok()?;
+        docker.sh(&format!("kill -{signal} $(pidof weave-docker)"))?;
         wait_until("status tells that weave-docker is missing", PATIENCE, || {
             let missing = check()?;
             Ok(missing.status.code() == Some(3) && missing.stdout.contains("degraded: weave-docker"))
         })?;
-        docker.shell(launch)?.ok()?;
+        docker.sh(launch)?;
         check()?.ok()?;
     }
     Ok(())
@@ -154,7 +144,7 @@ fn missed(docker: &Docker, launch: &str) -> Result<()> {
 /// The options of each launch determine the addresses of Docker's API, even if weave-docker is running
 fn no_port_of_an_earlier_launch(docker: &Docker, launch: &str) -> Result<()> {
     let is_open = || -> Result<bool> {
-        let listening = docker.shell(&format!("ss -Htln sport = :{PORT}"))?.ok()?;
+        let listening = docker.sh(&format!("ss -Htln sport = :{PORT}"))?;
         Ok(!listening.trim().is_empty())
     };
     let open = format!("{launch} -H tcp://0.0.0.0:{PORT} -H {PROXY}");
@@ -165,8 +155,8 @@ fn no_port_of_an_earlier_launch(docker: &Docker, launch: &str) -> Result<()> {
             "no warning of an open port: {opened}"
         );
         ensure!(is_open()?, "port {PORT} is closed after {open}");
-        docker.shell("weavectl stop")?.ok()?;
-        docker.shell(&format!("{launch} {next}"))?.ok()?;
+        docker.sh("weavectl stop")?;
+        docker.sh(&format!("{launch} {next}"))?;
         ensure!(
             !is_open()?,
             "port {PORT} of an earlier launch is open after a launch {next}"
@@ -176,7 +166,7 @@ fn no_port_of_an_earlier_launch(docker: &Docker, launch: &str) -> Result<()> {
             processes.iter().any(|process| process.name == "weave-docker") == runs,
             "after a launch {next}: {processes:?}"
         );
-        docker.shell("weavectl stop")?.ok()?;
+        docker.sh("weavectl stop")?;
     }
     Ok(())
 }

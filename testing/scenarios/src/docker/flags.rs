@@ -2,20 +2,17 @@
 
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker, IMAGE};
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use nix::sys::signal::Signal;
 
 use super::{AT_ONCE, one_host, wait_name};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-flags",
-    about: "options of weave-docker: addresses on demand, rules for host names, no names, inspections",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-flags",
+    "options of weave-docker: addresses on demand, rules for host names, no names, inspections",
     act,
-};
+);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let mut docker = one_host(lab)?;
@@ -52,9 +49,7 @@ fn plain(docker: &Docker, client: &Client) -> Result<()> {
     ensure!(own.trim() == "a1.weave.local", "the host name is {own}");
     // Read by the first process that runs in it.
     let line = "hostname -i; ip -o -4 address show dev ethwe0";
-    let told = client
-        .run(&["run", "--rm", "--name=a3", IMAGE, "sh", "-c", line])?
-        .ok()?;
+    let told = client.output(&["run", "--rm", "--name=a3", IMAGE, "sh", "-c", line])?;
     let (first, interface) = told.split_once('\n').context("incomplete output")?;
     let first = first.split_whitespace().next().unwrap_or_default();
     ensure!(
@@ -140,5 +135,5 @@ fn by_rules(docker: &Docker, client: &Client) -> Result<()> {
         wait_name(docker.host(), wanted, &[client.address(name)?], AT_ONCE)?;
     }
     let line = ["run", "--rm", IMAGE, "ping", "-c1", "-W3", "my-db"];
-    client.run(&line)?.ok().map(drop)
+    client.output(&line).map(drop)
 }

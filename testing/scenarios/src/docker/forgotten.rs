@@ -5,22 +5,19 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use lab::docker::IMAGE;
-use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 use model::ContainerId;
 use nix::sys::signal::Signal;
 
 use super::{PATIENCE, one_host};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-forgotten",
-    about: "Docker is killed and loses its state: containers that it no longer knows leave the network",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-forgotten",
+    "Docker is killed and loses its state: containers that it no longer knows leave the network",
     act,
-};
+);
 
 /// Ends the processes that outlive a killed Docker, and removes its state; the containers' namespaces stay
 const LOSE: &str = "
@@ -39,7 +36,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     proxied.sleeper("by-driver", &["--net=weave"])?;
     proxied.sleeper("of-a-subnet", &["--net=n1"])?;
     let line = ["run", "-d", "--name", "alive", IMAGE, "sleep", "2000000"];
-    proxied.run(&line)?.ok()?;
+    proxied.output(&line)?;
     let alive = proxied.address("alive")?;
     let by_hand = lab.container("by-hand")?;
     let mut stay = docker1.host().attach_any(&by_hand, &[])?;
@@ -47,7 +44,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     ensure!(before.len() == 5, "there are {before:?}");
 
     docker1.end_dockerd(Signal::SIGKILL)?;
-    docker1.shell(LOSE)?.ok()?;
+    docker1.sh(LOSE)?;
     let left = on_network(docker1.host())?;
     ensure!(left == before, "of {before:?} there are {left:?}");
 

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use anyhow::{Context as _, Result, bail, ensure};
 use lab::docker::{IMAGE, PROXY};
 use lab::requirement::Kernel;
-use lab::topology::{ETHERNET, Host, Lab};
+use lab::topology::{Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, Version};
 use pages::{Execution, Page};
@@ -14,17 +14,16 @@ use serde_json::Value;
 
 use super::PATIENCE;
 use super::units::{import_image, install_docker};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 use crate::systemd::machine::Machine;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: NAME,
-    about: "three hosts of 0.1.0 are upgraded together: containers keep running, with their addresses and names",
-    // Docker does not start as a unit in User Mode Linux.
-    kernel: Kernel::Plain,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    NAME,
+    "three hosts of 0.1.0 are upgraded together: containers keep running, with their addresses and names",
     act,
-};
+)
+// Docker does not start as a unit in User Mode Linux.
+.on(Kernel::Plain);
 
 const NAME: &str = "upgrade-joint";
 const PAGE: &str = include_str!("../../../../docs/upgrading.md");
@@ -35,8 +34,7 @@ const OPTIONS: &str = "--ipalloc-range=10.2.0.0/16 --heartbeat-interval=1s --tru
 
 fn act(lab: &mut Lab) -> Result<()> {
     let (before, after) = commands()?;
-    let [host1, host2, host3, forgotten] = lab.hosts(["host1", "host2", "host3", "forgotten"])?;
-    lab.segment(&[&host1, &host2, &host3, &forgotten], ETHERNET)?;
+    let [host1, host2, host3, forgotten] = lab.hosts_on_segment(["host1", "host2", "host3", "forgotten"])?;
     let hosts = [host1, host2, host3];
     let members = network(&hosts)?;
     let mut containers = Vec::new();
@@ -64,10 +62,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     for (member, known) in members.iter().zip(known) {
         wait_for(&format!("{} knows what it knew", member.host), PATIENCE, || {
             let now = member.knowledge()?;
-            Ok(match now == known {
-                true => Look::Done(()),
-                false => Look::NotYet(format!("{now:#?}, and before: {known:#?}")),
-            })
+            ensure!(now == known, "{now:#?}, and before: {known:#?}");
+            Ok(Look::Done(()))
         })?;
     }
     for container in &containers {
@@ -139,8 +135,8 @@ fn network(hosts: &[Host]) -> Result<Vec<Member>> {
         let machine = Machine::boot_release(host, releases::FIRST)?;
         install_docker(host, &machine)?;
         // The only other directory to which the commands write
-        machine.run(&["mount", "-t", "tmpfs", "memory", "/root"])?.ok()?;
-        machine.run(&["systemctl", "start", "docker"])?.ok()?;
+        machine.output(&["mount", "-t", "tmpfs", "memory", "/root"])?;
+        machine.output(&["systemctl", "start", "docker"])?;
         import_image(host, &machine)?;
         let member = Member {
             host: host.clone(),
@@ -176,10 +172,10 @@ fn is_told_to_upgrade(forgotten: &Host, member: &Member) -> Result<()> {
     wait_until("the upgraded host names the page", MEETING, || {
         Ok(member.sh("weavectl status connections")?.contains("upgrading.md"))
     })?;
-    let status = forgotten.weavectl(&["status"])?.ok()?;
+    let status = forgotten.ctl(&["status"])?;
     ensure!(status.contains("upgrading.md"), "{status}");
     ensure!(forgotten.peers()?.len() == 1, "a host of 0.1.0 has joined");
-    forgotten.weavectl(&["report"])?.ok()?;
+    forgotten.ctl(&["report"])?;
     forgotten.stop()
 }
 

@@ -39,10 +39,10 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use lab::docker::Docker;
 use lab::judge::dig;
-use lab::topology::{ETHERNET, Host, Lab};
+use lab::topology::{Host, Lab};
 use lab::wait::{Look, wait_for};
 use lab::weave::{Launch, launch_mesh, usual_path};
 
@@ -57,8 +57,7 @@ const NAMES: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6753)
 
 /// Creates two hosts with Docker, weaved and weave-docker
 fn two_hosts(lab: &mut Lab, launch: &Launch) -> Result<[Docker; 2]> {
-    let [host1, host2] = lab.hosts(["host1", "host2"])?;
-    lab.segment(&[&host1, &host2], ETHERNET)?;
+    let [host1, host2] = lab.hosts_on_segment(["host1", "host2"])?;
     let mut dockers = Docker::boot([&host1, &host2])?;
     launch_mesh(&[&host1, &host2], launch, usual_path())?;
     for docker in &mut dockers {
@@ -99,11 +98,8 @@ fn wait_name(host: &Host, name: &str, wanted: &[Ipv4Addr], deadline: Duration) -
     let ((), took) = wait_for(&what, deadline, || {
         let answer = dig::ask(host.namespace(), NAMES, &[&name])?;
         let found = answer.set()?;
-        Ok(if found == wanted {
-            Look::Done(())
-        } else {
-            Look::NotYet(format!("{} {found:?}", answer.status))
-        })
+        ensure!(found == wanted, "{} {found:?}", answer.status);
+        Ok(Look::Done(()))
     })?;
     Ok(took)
 }

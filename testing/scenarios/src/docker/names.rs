@@ -5,21 +5,18 @@ use std::net::Ipv4Addr;
 use anyhow::{Result, ensure};
 use lab::docker::{Docker, IMAGE};
 use lab::judge::dig;
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::wait::{Look, wait_for};
 use lab::weave::Launch;
 
 use super::{AT_ONCE, NAMES, two_hosts, wait_name};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-names",
-    about: "containers with the same name, reused addresses, host names set in every way",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-names",
+    "containers with the same name, reused addresses, host names set in every way",
     act,
-};
+);
 
 /// Number of restarts of containers with the same name
 const ROUNDS: usize = 5;
@@ -71,10 +68,8 @@ fn reverse(docker1: &Docker, docker2: &Docker) -> Result<()> {
             wait_for(&format!("10.2.8.1 is {name}"), AT_ONCE, || {
                 let answer = dig::ask(docker.host().namespace(), NAMES, &["-x", "10.2.8.1"])?;
                 let called: Vec<_> = answer.records.iter().filter_map(|record| record.last()).collect();
-                Ok(match called == [&whole] {
-                    true => Look::Done(()),
-                    false => Look::NotYet(format!("{called:?}")),
-                })
+                ensure!(called == [&whole], "{called:?}");
+                Ok(Look::Done(()))
             })?;
         }
         docker.proxied().remove(&[name])?;
@@ -129,7 +124,7 @@ fn as_told(docker1: &Docker) -> Result<()> {
     } in cases
     {
         let line = [&["run", "-d"], options, &[IMAGE, "sleep", "1000000"]].concat();
-        client.run(&line)?.ok()?;
+        client.output(&line)?;
         let own = client.exec("told", &["hostname", "-s"])?;
         ensure!(
             own.trim() == hostname,
@@ -150,7 +145,7 @@ fn as_told(docker1: &Docker) -> Result<()> {
             &options[..],
             &[IMAGE, "sh", "-c", find],
         ];
-        let told = client.run(&line.concat())?.ok()?;
+        let told = client.output(&line.concat())?;
         ensure!(
             told.contains("10.9.9.9\tfriend") && told.contains("found") == is_found,
             "with {options:?}: {told}"

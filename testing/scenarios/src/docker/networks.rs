@@ -4,21 +4,18 @@ use std::net::Ipv4Addr;
 
 use anyhow::{Result, ensure};
 use lab::docker::{Client, IMAGE};
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::Launch;
 
 use super::{PATIENCE, two_hosts};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-networks",
-    about: "containers on the default network of the driver weave, and on a manually created one",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-networks",
+    "containers on the default network of the driver weave, and on a manually created one",
     act,
-};
+);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [docker1, docker2] = two_hosts(lab, &Launch::plain())?;
@@ -51,22 +48,22 @@ fn act(lab: &mut Lab) -> Result<()> {
         "--ipam-driver=null",
         "mine",
     ];
-    client1.run(&line)?.ok()?;
+    client1.output(&line)?;
     client1.sleeper("b1", &[])?;
-    client1.run(&["network", "connect", "mine", "b1"])?.ok()?;
+    client1.output(&["network", "connect", "mine", "b1"])?;
     client1.address("b1")?;
     client1.ping("b1", &second.to_string())?;
-    client1.run(&["network", "disconnect", "mine", "b1"])?.ok()?;
+    client1.output(&["network", "disconnect", "mine", "b1"])?;
     let left = client1.interfaces("b1")?;
     ensure!(left == ["eth0"], "after disconnect: {left:?}");
 
     multicast_goes_on(&client1, "a1")?;
 
     client1.remove(&["a1", "b1"])?;
-    client1.run(&["network", "rm", "mine"])?.ok()?;
+    client1.output(&["network", "rm", "mine"])?;
     // Only an explicit request gets the address immediately.
     let line = ["run", "--rm", "--net=weave", IMAGE, "ip", "-o", "-4", "address"];
-    let printed = client1.run(&line)?.ok()?;
+    let printed = client1.output(&line)?;
     let other = printed.lines().find(|line| line.contains("ethwe0"));
     let other = other.and_then(|line| line.split_whitespace().nth(3)?.split('/').next()?.parse().ok());
     let other: Option<Ipv4Addr> = other;
@@ -87,7 +84,7 @@ fn multicast_goes_on(client: &Client, container: &str) -> Result<()> {
         "--subnet=10.3.0.0/24",
         "far",
     ];
-    client.run(&line)?.ok()?;
+    client.output(&line)?;
     // Older versions of Docker never reuse the number of an interface, newer ones do.
     let way = |others: &[&str]| {
         wait_for("multicast goes by one interface", PATIENCE, || {
@@ -104,14 +101,14 @@ fn multicast_goes_on(client: &Client, container: &str) -> Result<()> {
         .map(|(way, _took)| way)
     };
     let first = way(&[])?;
-    client.run(&["network", "connect", "far", container])?.ok()?;
+    client.output(&["network", "connect", "far", container])?;
     ensure!(way(&[])? == first, "multicast already uses another network");
-    client.run(&["network", "disconnect", "weave", container])?.ok()?;
+    client.output(&["network", "disconnect", "weave", container])?;
     let second = way(&[&first])?;
-    client.run(&["network", "connect", "weave", container])?.ok()?;
+    client.output(&["network", "connect", "weave", container])?;
     ensure!(way(&[])? == second, "multicast already uses another network");
-    client.run(&["network", "disconnect", "far", container])?.ok()?;
+    client.output(&["network", "disconnect", "far", container])?;
     way(&[&second])?;
-    client.run(&["network", "rm", "far"])?.ok()?;
+    client.output(&["network", "rm", "far"])?;
     Ok(())
 }

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{IMAGE, PROXY};
-use lab::requirement::Kernel;
-use lab::topology::{ETHERNET, Host, Lab};
+use lab::topology::{Host, Lab};
 use lab::wait::{Look, wait_for};
 
 use super::systemd::address;
@@ -16,13 +15,12 @@ use super::{PATIENCE, wait_name};
 use crate::scenario::Scenario;
 use crate::systemd::machine::{Machine, forget_network};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-power-cut",
-    about: "three hosts lose their power, two boot in any order: containers have their addresses and names",
-    kernel: Kernel::Own,
-    limit: Duration::from_secs(1200),
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-power-cut",
+    "three hosts lose their power, two boot in any order: containers have their addresses and names",
     act,
-};
+)
+.within(Duration::from_secs(1200));
 
 /// Time limit for the containers after a boot
 const BACK: Duration = Duration::from_secs(120);
@@ -44,8 +42,7 @@ struct Site {
 }
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let hosts = lab.hosts(["host1", "host2", "host3"])?;
-    lab.segment(&hosts.each_ref(), ETHERNET)?;
+    let hosts = lab.hosts_on_segment(["host1", "host2", "host3"])?;
     let mut machines = Vec::new();
     for host in &hosts {
         machines.push(install(host, &hosts)?);
@@ -76,9 +73,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 fn install(host: &Host, all: &[Host]) -> Result<Machine> {
     let machine = Machine::boot(host)?;
     install_docker(host, &machine)?;
-    machine
-        .run(&["systemctl", "enable", "--now", "docker.service"])?
-        .ok()?;
+    machine.output(&["systemctl", "enable", "--now", "docker.service"])?;
     import_image(host, &machine)?;
     let others = all.iter().filter(|other| other.name() != host.name());
     let peers: Vec<String> = others
@@ -86,16 +81,14 @@ fn install(host: &Host, all: &[Host]) -> Result<Machine> {
         .collect::<Result<_>>()?;
     let mut launch = vec!["weavectl", "launch", "--nickname", host.name()];
     launch.extend(peers.iter().map(String::as_str));
-    machine.run(&launch)?.ok()?;
+    machine.output(&launch)?;
     Ok(machine)
 }
 
 /// Starts a container through the proxy, and returns its address
 fn run(machine: &Machine, name: &str, flags: &[&str]) -> Result<Ipv4Addr> {
     let run = ["docker", "-H", PROXY, "run", "-d", "--name", name];
-    machine
-        .run(&[&run, flags, &[IMAGE, "sleep", "1000000"]].concat())?
-        .ok()?;
+    machine.output(&[&run, flags, &[IMAGE, "sleep", "1000000"]].concat())?;
     address(machine, name)
 }
 
@@ -112,7 +105,7 @@ impl Site {
             let address = run(machine, &name, &["--restart=always", "-e", &cidr])?;
             containers.push((name, address));
         }
-        machine.run(&["docker", "rm", "-f", "gap"])?.ok()?;
+        machine.output(&["docker", "rm", "-f", "gap"])?;
         let host = host.clone();
         Ok(Self { host, containers })
     }
@@ -123,8 +116,7 @@ impl Site {
         let machine = Machine::boot(&self.host)?;
         for (name, before) in &self.containers {
             let (now, took) = wait_for(&format!("{name} runs"), BACK, || {
-                Ok(address(&machine, name)
-                    .map_or_else(|error| Look::NotYet(format!("{error:#}")), Look::Done))
+                Ok(Look::Done(address(&machine, name)?))
             })?;
             ensure!(now == *before, "{name} has {now}, and had {before} before");
             wait_name(&self.host, name, &[now], PATIENCE)?;
@@ -140,7 +132,7 @@ impl Site {
             self.containers.iter().all(|(_, has)| *has != new),
             "{new} is in use"
         );
-        machine.run(&["docker", "rm", "-f", "new"])?.ok().map(drop)
+        machine.output(&["docker", "rm", "-f", "new"]).map(drop)
     }
 
     /// A container reaches those of another host by their names
@@ -149,10 +141,8 @@ impl Site {
         for (name, address) in &other.containers {
             wait_for(&format!("{from} reaches {name}"), BACK, || {
                 let ping = machine.run(&["docker", "exec", from, "ping", "-c1", "-W1", name])?;
-                Ok(match ping.stdout.contains(&format!("bytes from {address}:")) {
-                    true => Look::Done(()),
-                    false => Look::NotYet(ping.to_string()),
-                })
+                ensure!(ping.stdout.contains(&format!("bytes from {address}:")), "{ping}");
+                Ok(Look::Done(()))
             })?;
         }
         Ok(())

@@ -5,21 +5,18 @@ use std::net::Ipv4Addr;
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker};
 use lab::judge::dig;
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::wait::{Look, wait_for};
 use lab::weave::Launch;
 
 use super::{AT_ONCE, NAMES, two_hosts, wait_name};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-reached",
-    about: "names of containers in several subnets: reachable addresses come first in responses",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-reached",
+    "names of containers in several subnets: reachable addresses come first in responses",
     act,
-};
+);
 
 /// A subnet beside the default one
 const MORE: &str = "net:10.40.1.0/24";
@@ -77,7 +74,7 @@ fn pings(client: &Client, asker: &str, name: &str, address: Ipv4Addr) -> Result<
 /// A host with an address in one of the subnets gets that one first, with UDP and TCP
 fn of_the_host(docker: &Docker, addresses: &[(&str, Vec<Ipv4Addr>)]) -> Result<()> {
     let host = docker.host();
-    host.weavectl(&["expose", MORE])?.ok()?;
+    host.ctl(&["expose", MORE])?;
     for (name, its) in addresses {
         let whole = format!("{name}.weave.local");
         for transport in ["+notcp", "+tcp"] {

@@ -2,21 +2,18 @@
 
 use anyhow::{Context as _, Result};
 use lab::docker::{Client, Docker};
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::weave::Launch;
 use nix::sys::signal::Signal;
 
 use super::{AT_ONCE, PATIENCE, known, two_hosts, wait_name};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-renamed",
-    about: "containers renamed by Docker: their DNS names follow, and manually added names stay",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-renamed",
+    "containers renamed by Docker: their DNS names follow, and manually added names stay",
     act,
-};
+);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [mut docker1, docker2] = two_hosts(lab, &Launch::plain())?;
@@ -30,7 +27,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 }
 
 fn rename(client: &Client, from: &str, to: &str) -> Result<()> {
-    client.run(&["rename", from, to])?.ok().map(drop)
+    client.output(&["rename", from, to]).map(drop)
 }
 
 /// Another container gets the former name, and the names stay separate
@@ -42,7 +39,7 @@ fn while_it_runs(client: &Client, docker1: &Docker, docker2: &Docker) -> Result<
     rename(client, "a1", "b1")?;
     known(docker1, docker2, "b1", &[first])?;
     known(docker1, docker2, "a1", &[])?;
-    client.run(&["restart", "-t0", "b1"])?.ok()?;
+    client.output(&["restart", "-t0", "b1"])?;
     known(docker1, docker2, "b1", &[proxied.address("b1")?])?;
     proxied.sleeper("a1", &[])?;
     let both = [proxied.address("a1")?, proxied.address("b1")?];
@@ -62,9 +59,9 @@ fn while_it_runs(client: &Client, docker1: &Docker, docker2: &Docker) -> Result<
 fn while_it_is_stopped(docker1: &Docker, docker2: &Docker) -> Result<()> {
     let client = docker1.proxied();
     client.sleeper("a1", &[])?;
-    client.run(&["stop", "-t0", "a1"])?.ok()?;
+    client.output(&["stop", "-t0", "a1"])?;
     rename(&client, "a1", "b1")?;
-    client.run(&["start", "b1"])?.ok()?;
+    client.output(&["start", "b1"])?;
     known(docker1, docker2, "b1", &[client.address("b1")?])?;
     known(docker1, docker2, "a1", &[])?;
     client.remove(&["b1"])
@@ -81,7 +78,7 @@ fn while_nobody_listens(docker1: &mut Docker, docker2: &Docker) -> Result<()> {
         wait_name(docker.host(), "b1", &[address], PATIENCE)?;
         wait_name(docker.host(), "a1", &[], AT_ONCE)?;
     }
-    docker1.proxied().run(&["restart", "-t0", "b1"])?.ok()?;
+    docker1.proxied().output(&["restart", "-t0", "b1"])?;
     known(docker1, docker2, "b1", &[docker1.proxied().address("b1")?])?;
     known(docker1, docker2, "a1", &[])?;
     docker1.proxied().remove(&["b1"])
@@ -92,18 +89,12 @@ fn as_told(docker1: &Docker, docker2: &Docker) -> Result<()> {
     let client = docker1.proxied();
     client.sleeper("a1", &["--hostname=own.weave.local"])?;
     let address = client.address("a1")?;
-    docker1
-        .host()
-        .weavectl(&["dns-add", "a1", "-h", "by-hand"])?
-        .ok()?;
+    docker1.host().ctl(&["dns-add", "a1", "-h", "by-hand"])?;
     rename(&client, "a1", "b1")?;
     // The names of another container show that the first change was processed.
     client.sleeper("a2", &[])?;
     let other = client.address("a2")?;
-    docker1
-        .host()
-        .weavectl(&["dns-add", "a2", "-h", "by-hand"])?
-        .ok()?;
+    docker1.host().ctl(&["dns-add", "a2", "-h", "by-hand"])?;
     rename(&client, "a2", "b2")?;
     known(docker1, docker2, "b2", &[other])?;
     known(docker1, docker2, "own", &[address])?;
@@ -126,12 +117,9 @@ fn of_every_way(docker1: &Docker, docker2: &Docker) -> Result<()> {
     known(docker1, docker2, "d2", &[address])?;
     known(docker1, docker2, "web", &[address]).context("an alias")?;
     client.sleeper("h1", &[])?;
-    docker1.host().weavectl(&["attach", "h1"])?.ok()?;
+    docker1.host().ctl(&["attach", "h1"])?;
     client.sleeper("h2", &[])?;
-    docker1
-        .host()
-        .weavectl(&["attach", "--hostname=told", "h2"])?
-        .ok()?;
+    docker1.host().ctl(&["attach", "--hostname=told", "h2"])?;
     let [first, second] = [client.address("h1")?, client.address("h2")?];
     rename(&client, "h2", "h3")?;
     rename(&client, "h1", "h4")?;

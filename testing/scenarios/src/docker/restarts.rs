@@ -4,22 +4,19 @@ use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::Docker;
-use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING, usual_path};
 use nix::sys::signal::Signal;
 
 use super::{AT_ONCE, PATIENCE, two_hosts, wait_name};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-restarts",
-    about: "containers, weaved, weave-docker and Docker restart: same address, same name",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-restarts",
+    "containers, weaved, weave-docker and Docker restart: same address, same name",
     act,
-};
+);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [mut docker1, docker2] = two_hosts(lab, &Launch::plain())?;
@@ -30,9 +27,9 @@ fn act(lab: &mut Lab) -> Result<()> {
     let address = docker1.proxied().address("a1")?;
     is_there(&docker1, &docker2, address).context("before anything")?;
 
-    docker1.proxied().run(&["restart", "-t0", "a1"])?.ok()?;
+    docker1.proxied().output(&["restart", "-t0", "a1"])?;
     is_there(&docker1, &docker2, address).context("docker restart by the proxy")?;
-    docker1.direct().run(&["restart", "-t0", "a1"])?.ok()?;
+    docker1.direct().output(&["restart", "-t0", "a1"])?;
     is_there(&docker1, &docker2, address).context("docker restart")?;
 
     // Docker restarts it automatically.
@@ -54,7 +51,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         docker1.end_agent(signal)?;
         docker1.start_agent(&[])?;
         is_there(&docker1, &docker2, address).context("weave-docker was ended")?;
-        docker1.proxied().run(&["restart", "-t0", "a1"])?.ok()?;
+        docker1.proxied().output(&["restart", "-t0", "a1"])?;
         is_there(&docker1, &docker2, address).context("docker restart, by a new weave-docker")?;
     }
 
@@ -68,8 +65,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     }
 
     // `docker system prune` removes networks without running containers.
-    docker1.proxied().run(&["stop", "-t0", "a1"])?.ok()?;
-    docker1.direct().run(&["network", "prune", "--force"])?.ok()?;
+    docker1.proxied().output(&["stop", "-t0", "a1"])?;
+    docker1.direct().output(&["network", "prune", "--force"])?;
     wait_until("the network is created again, and a1 starts", PATIENCE, || {
         Ok(docker1.direct().run(&["start", "a1"])?.status.success())
     })?;

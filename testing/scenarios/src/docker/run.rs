@@ -4,21 +4,18 @@ use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker, IMAGE, Release, clients};
-use lab::requirement::Kernel;
 use lab::topology::{Container, Lab};
 use lab::wait::wait_until;
 use lab::weave::Launch;
 
 use super::{AT_ONCE, PATIENCE, two_hosts, wait_name};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-run",
-    about: "docker run through weave-docker: names, WEAVE_CIDR, excluded networks, errors",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-run",
+    "docker run through weave-docker: names, WEAVE_CIDR, excluded networks, errors",
     act,
-};
+);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [docker1, docker2] = two_hosts(lab, &Launch::plain())?;
@@ -37,22 +34,18 @@ fn act(lab: &mut Lab) -> Result<()> {
 fn by_name(docker1: &Docker, docker2: &Docker, [client1, client2]: &[Client; 2]) -> Result<()> {
     client1.sleeper("a1", &[])?;
     let address = client1.address("a1")?;
-    client2
-        .run(&["run", "--rm", IMAGE, "ping", "-c1", "-W3", "a1"])?
-        .ok()?;
-    client2
-        .run(&[
-            "run",
-            "--rm",
-            "--name",
-            "a2",
-            IMAGE,
-            "ping",
-            "-c1",
-            "-W3",
-            "a1.weave.local",
-        ])?
-        .ok()?;
+    client2.output(&["run", "--rm", IMAGE, "ping", "-c1", "-W3", "a1"])?;
+    client2.output(&[
+        "run",
+        "--rm",
+        "--name",
+        "a2",
+        IMAGE,
+        "ping",
+        "-c1",
+        "-W3",
+        "a1.weave.local",
+    ])?;
     for docker in [docker1, docker2] {
         wait_name(docker.host(), "a1", &[address], AT_ONCE)?;
         wait_name(docker.host(), "a2", &[], AT_ONCE)?;
@@ -95,7 +88,7 @@ fn one_address(docker1: &Docker, docker2: &Docker) -> Result<()> {
         "ip",
         "address",
     ];
-    let printed = docker1.proxied().run(&asked)?.ok()?;
+    let printed = docker1.proxied().output(&asked)?;
     let interface = printed.lines().find(|line| line.contains(": ethwe0"));
     ensure!(
         printed.contains("inet 10.2.1.9/24") && interface.is_some_and(|line| line.contains("UP,LOWER_UP")),
@@ -127,7 +120,7 @@ fn several_addresses(docker1: &Docker, docker2: &Docker) -> Result<()> {
     };
     for _ in 0..5 {
         let line = ["run", "--rm", "-e", asked, IMAGE, "sh", "-c", program];
-        let printed = docker1.proxied().run(&line)?.ok()?;
+        let printed = docker1.proxied().output(&line)?;
         ensure!(
             printed.matches(": ethwe0").count() == 3,
             "a container's first program sees {printed}"
@@ -146,7 +139,7 @@ fn several_addresses(docker1: &Docker, docker2: &Docker) -> Result<()> {
     for (near, far) in [("10.2.1.2/24", "10.2.1.1"), ("10.2.2.2/24", "10.2.2.1")] {
         let asked = format!("WEAVE_CIDR={near}");
         let line = ["run", "--rm", "-e", &asked, IMAGE, "ping", "-c1", "-W3", far];
-        docker2.proxied().run(&line)?.ok()?;
+        docker2.proxied().output(&line)?;
     }
     let names: Vec<Ipv4Addr> = all.iter().map(|(address, _)| *address).collect();
     wait_name(docker2.host(), "c1", &names, AT_ONCE)?;
@@ -159,15 +152,14 @@ fn none(docker1: &Docker, docker2: &Docker) -> Result<()> {
     client.sleeper("d1", &["-e", "WEAVE_CIDR=none"])?;
     let interfaces = client.interfaces("d1")?;
     ensure!(interfaces == ["eth0"], "d1 has {interfaces:?}");
-    docker1.host().weavectl(&["attach", "d1"])?.ok()?;
+    docker1.host().ctl(&["attach", "d1"])?;
     let address = client.address("d1")?;
-    let listed = docker1.host().weavectl(&["ps"])?.ok()?;
+    let listed = docker1.host().ctl(&["ps"])?;
     ensure!(listed.contains(&address.to_string()), "weavectl ps: {listed}");
     docker2
         .proxied()
-        .run(&["run", "--rm", IMAGE, "ping", "-c1", "-W3", &address.to_string()])?
-        .ok()?;
-    docker1.host().weavectl(&["detach", "d1"])?.ok()?;
+        .output(&["run", "--rm", IMAGE, "ping", "-c1", "-W3", &address.to_string()])?;
+    docker1.host().ctl(&["detach", "d1"])?;
     wait_until("d1 is off the network", AT_ONCE, || {
         Ok(client.interfaces("d1")? == ["eth0"])
     })?;
@@ -189,7 +181,7 @@ fn left_alone(docker1: &Docker) -> Result<()> {
         of_the_host.iter().any(|name| name == "docker0") && !of_the_host.iter().any(|name| name == "ethwe0"),
         "--net=host has {of_the_host:?}"
     );
-    client.run(&["network", "create", "other"])?.ok()?;
+    client.output(&["network", "create", "other"])?;
     client.sleeper("e4", &["--net=other"])?;
     let other = client.interfaces("e4")?;
     ensure!(other == ["eth0"], "--net=other has {other:?}");
@@ -205,7 +197,7 @@ fn refused(docker1: &Docker) -> Result<()> {
         let first = told.lines().next().unwrap_or_default();
         ensure!(first.contains(wrong), "of {asked}: {told}");
     }
-    let listed = client.run(&["ps", "-a", "-q", "--filter", "name=f1"])?.ok()?;
+    let listed = client.output(&["ps", "-a", "-q", "--filter", "name=f1"])?;
     ensure!(
         listed.is_empty(),
         "a container is left of what was refused: {listed}"

@@ -13,8 +13,7 @@ use api::StoreState;
 use lab::docker::{Client, Docker, IMAGE};
 use lab::fault::disk::SmallDisk;
 use lab::fault::{Traffic, cut};
-use lab::requirement::Kernel;
-use lab::topology::{ETHERNET, Host, Lab};
+use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING, launch_mesh, usual_path};
 use nix::sys::signal::Signal;
@@ -27,13 +26,12 @@ use crate::scenario::Scenario;
 /// Time limit for an hour, with its start and end
 const SOAK: Duration = Duration::from_secs(90 * 60);
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-soak",
-    about: "an hour of starts, kills, partitions and flushes on three hosts leaves nothing behind",
-    kernel: Kernel::Own,
-    limit: SOAK,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-soak",
+    "an hour of starts, kills, partitions and flushes on three hosts leaves nothing behind",
     act,
-};
+)
+.within(SOAK);
 
 /// Containers that run at a time on all hosts
 const MOST: usize = 24;
@@ -96,9 +94,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     };
     let (minutes, seed) = (number("SOAK_MINUTES", 60)?, number("SOAK_SEED", rand::random())?);
     println!("{minutes} min, SOAK_SEED={seed}");
-    let hosts = lab.hosts(["host1", "host2", "host3"])?;
+    let hosts = lab.hosts_on_segment(["host1", "host2", "host3"])?;
     let [host1, host2, host3] = &hosts;
-    lab.segment(&[host1, host2, host3], ETHERNET)?;
     let launch = Launch::plain().flag(&format!("--ipalloc-hold={}s", HOLD.as_secs()));
     let disk = SmallDisk::mount(host3)?;
     let mut dockers = Docker::boot([host1, host2, host3])?;
@@ -235,7 +232,7 @@ impl Soak {
     fn restart_container(&mut self) -> Result<&'static str> {
         if let Some(name) = self.any() {
             let client = self.dockers[self.live[&name]].direct();
-            client.run(&["restart", "-t0", &name])?.ok()?;
+            client.output(&["restart", "-t0", &name])?;
         }
         Ok("restart of a container")
     }
@@ -243,8 +240,8 @@ impl Soak {
     fn pause(&mut self) -> Result<&'static str> {
         if let Some(name) = self.any() {
             let client = self.dockers[self.live[&name]].direct();
-            client.run(&["pause", &name])?.ok()?;
-            client.run(&["unpause", &name])?.ok()?;
+            client.output(&["pause", &name])?;
+            client.output(&["unpause", &name])?;
         }
         Ok("pause of a container")
     }
@@ -254,7 +251,7 @@ impl Soak {
             let host = self.live.remove(&name).context("a live container has a host")?;
             let other = format!("{name}r");
             let client = self.dockers[host].direct();
-            client.run(&["rename", &name, &other])?.ok()?;
+            client.output(&["rename", &name, &other])?;
             self.live.insert(other, host);
         }
         Ok("rename of a container")
@@ -277,7 +274,7 @@ impl Soak {
     fn crash_loop(&mut self, host: usize) -> Result<&'static str> {
         let client = self.dockers[host].proxied();
         let line = ["run", "-d", "--restart=always", "--name=crashing", IMAGE, "false"];
-        client.run(&line)?.ok()?;
+        client.output(&line)?;
         sleep(Duration::from_secs(2));
         client.remove(&["crashing"])?;
         Ok("crash loop")
@@ -334,7 +331,7 @@ impl Soak {
 
     fn flush_rules(&mut self, host: usize) -> Result<&'static str> {
         let script = "nft flush ruleset; iptables -F FORWARD; true";
-        self.dockers[host].shell(script)?.ok()?;
+        self.dockers[host].sh(script)?;
         Ok("flush of all rules")
     }
 

@@ -5,22 +5,19 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker, IMAGE};
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::wait::wait_until;
 use lab::weave::Launch;
 use serde_json::Value;
 
 use super::{AT_ONCE, PATIENCE, wait_name};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-starts",
-    about: "starts by old clients with a HostConfig preserve name servers and networks",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-starts",
+    "starts by old clients with a HostConfig preserve name servers and networks",
     act,
-};
+);
 
 /// Port of weave-docker for Docker's API without TLS
 const PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 12375);
@@ -69,7 +66,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         socket.display()
     );
     wait_until("weaved has the response times of Docker", PATIENCE, || {
-        let metrics = host.shell(&metrics)?.ok()?;
+        let metrics = host.sh(&metrics)?;
         let has = |call| metrics.contains(&format!("weave_docker_call_seconds_count{{call=\"{call}\"}}"));
         Ok(has("api") && has("driver"))
     })?;
@@ -161,7 +158,7 @@ fn create(docker: &Docker, name: &str, options: &[&str]) -> Result<()> {
         options,
         &[IMAGE, "sleep", "1000000"],
     ];
-    docker.proxied().run(&line.concat())?.ok().map(drop)
+    docker.proxied().output(&line.concat()).map(drop)
 }
 
 fn started(docker: &Docker, options: &[&str], asked: &str, after: After) -> Result<()> {
@@ -181,7 +178,7 @@ fn check_container(docker: &Docker, after: After) -> Result<()> {
     };
     for &restarted in looks {
         if restarted {
-            client.run(&["restart", "-t0", "c1"])?.ok()?;
+            client.output(&["restart", "-t0", "c1"])?;
         }
         let told = client.inspect("c1")?;
         let host = &told["HostConfig"];

@@ -5,20 +5,17 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, IMAGE, clients};
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::wait::{Look, wait_for};
 
 use super::{PATIENCE, one_host};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-streams",
-    about: "streams through weave-docker: exec, attach, cp, logs, large bodies in both directions",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-streams",
+    "streams through weave-docker: exec, attach, cp, logs, large bodies in both directions",
     act,
-};
+);
 
 /// Ten megabytes of noise in both directions
 const NOISE: &str = "head -c 10000000 /dev/urandom >/run/tmp/noise
@@ -117,21 +114,21 @@ fn all(client: &Client, direct: &Client) -> Result<()> {
         "--format",
         "{{.Repository}}:{{.Tag}} {{.ID}}",
     ];
-    let images = client.run(&list)?.ok()?;
+    let images = client.output(&list)?;
     ensure!(
         images.len() > 64 << 10,
         "docker images prints only {} bytes",
         images.len()
     );
-    let without = direct.run(&list)?.ok()?;
+    let without = direct.output(&list)?;
     let lines = |text: &str| text.lines().map(str::to_owned).collect::<BTreeSet<String>>();
     ensure!(
         lines(&images) == lines(&without),
         "docker images differs from Docker's own: {images}"
     );
-    client.run(&["info"])?.ok()?;
+    client.output(&["info"])?;
     for line in [&["inspect", "s1"][..], &["network", "inspect", "bridge"]] {
-        let (through, without) = (client.run(line)?.ok()?, direct.run(line)?.ok()?);
+        let (through, without) = (client.output(line)?, direct.output(line)?);
         ensure!(
             through == without,
             "docker {line:?} differs from Docker's own: {through} {without}"
@@ -143,17 +140,13 @@ fn all(client: &Client, direct: &Client) -> Result<()> {
 /// Lines arrive as they are written, and the command ends with the container
 fn logs_follow(client: &Client) -> Result<()> {
     let script = "echo begun; while [ ! -e /go ]; do sleep 0.05; done; echo done";
-    client
-        .run(&["run", "-d", "--name", "s3", IMAGE, "sh", "-c", script])?
-        .ok()?;
+    client.output(&["run", "-d", "--name", "s3", IMAGE, "sh", "-c", script])?;
     let logs = client.start(&["logs", "-f", "s3"])?;
     let printed = |wanted: &str| {
         wait_for("docker logs -f prints", PATIENCE, || {
             let printed = logs.printed();
-            Ok(match printed == wanted {
-                true => Look::Done(()),
-                false => Look::NotYet(printed),
-            })
+            ensure!(printed == wanted, "{printed}");
+            Ok(Look::Done(()))
         })
     };
     printed("begun\n")?;

@@ -5,20 +5,17 @@ use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::Client;
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::weave::Launch;
 
 use super::two_hosts;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-subnets",
-    about: "Docker networks with their own subnets: no address is allocated twice on two hosts",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-subnets",
+    "Docker networks with their own subnets: no address is allocated twice on two hosts",
     act,
-};
+);
 
 /// The network, its subnet, and the prefix of its addresses
 const NETWORKS: [(&str, &str, [u8; 3]); 2] = [
@@ -62,11 +59,11 @@ fn act(lab: &mut Lab) -> Result<()> {
         told(&clients, network, free.context("no address is free")?)?;
     }
     for client in &clients {
-        let listed = client.run(&["ps", "--quiet", "--all"])?.ok()?;
+        let listed = client.output(&["ps", "--quiet", "--all"])?;
         let containers: Vec<&str> = listed.split_whitespace().collect();
         client.remove(&containers)?;
         let names = NETWORKS.map(|(network, ..)| network);
-        client.run(&[&["network", "rm"], &names[..]].concat())?.ok()?;
+        client.output(&[&["network", "rm"], &names[..]].concat())?;
     }
     for docker in [&docker1, &docker2] {
         let active = docker.host().ipam()?.active;

@@ -7,24 +7,21 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use lab::docker::{IMAGE, PROXY};
-use lab::requirement::Kernel;
-use lab::topology::{ETHERNET, Host, Lab};
+use lab::topology::{Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, usual_path};
 
 use super::unit_reports::{logs_are_selected, peer_sees_stopped_agent};
 use super::units::{import_image, install_docker};
 use super::{AT_ONCE, PATIENCE, wait_name};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 use crate::systemd::machine::{Machine, forget_network};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-systemd",
-    about: "Docker, weaved and weave-docker as units: kills, reboots, any order of startup",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-systemd",
+    "Docker, weaved and weave-docker as units: kills, reboots, any order of startup",
     act,
-};
+);
 
 const WEAVED: &str = "weaved.service";
 const AGENT: &str = "weave-docker.service";
@@ -48,17 +45,16 @@ const CONFINED: [&str; 4] = [
 ];
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let [host1, host2] = lab.hosts(["host1", "host2"])?;
-    lab.segment(&[&host1, &host2], ETHERNET)?;
+    let [host1, host2] = lab.hosts_on_segment(["host1", "host2"])?;
     host2.launch(&Launch::plain())?;
     let machine = Machine::boot(&host1)?;
     install_docker(&host1, &machine)?;
-    machine.run(&["systemctl", "enable", "--now", DOCKER])?.ok()?;
+    machine.output(&["systemctl", "enable", "--now", DOCKER])?;
     let alone = time_to_ready(&machine)?;
 
     let peer = host2.address()?.to_string();
     let launch = ["weavectl", "launch", "--nickname", "host1", &peer];
-    machine.run(&launch)?.ok()?;
+    machine.output(&launch)?;
     confined(&machine)?;
     let container = Kept::create(&host1, &host2, &machine)?;
     logs_are_selected(&machine)?;
@@ -67,7 +63,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let line = [
         "docker", "-H", PROXY, "run", "--rm", IMAGE, "ip", "link", "show", "ethwe0",
     ];
-    machine.run(&line)?.ok()?;
+    machine.output(&line)?;
     container.is_back(&machine)?;
 
     // Once by a shutdown, and once by a power cut.
@@ -84,7 +80,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     // Docker has started without them, and waits for neither.
     let mut last = machine;
     for (missing, delay) in [(&[WEAVED][..], DELAY), (&[WEAVED, AGENT], LOOKING)] {
-        last.run(&[&["systemctl", "disable"], missing].concat())?.ok()?;
+        last.output(&[&["systemctl", "disable"], missing].concat())?;
         drop(last);
         let (machine, ready) = container.boot("after Docker", missing)?;
         println!("Docker is ready {ready:.1?} after its start, where {missing:?} are not there");
@@ -97,7 +93,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     stopped(&last, &launch)?;
     container.is_back(&last)?;
     docker_is_stopped(&last)?;
-    last.run(&["weavectl", "reset"])?.ok()?;
+    last.output(&["weavectl", "reset"])?;
     for unit in [WEAVED, AGENT] {
         let state = property(&last, unit, "ActiveState")?;
         ensure!(state == "inactive", "{unit} is {state} after a reset");
@@ -116,11 +112,9 @@ fn docker_is_stopped(machine: &Machine) -> Result<()> {
             .any(|row| row.split_whitespace().take(2).eq(["failed", "docker"])))
     };
     ensure!(!reports()?, "Docker runs, but weavectl check says otherwise");
-    machine
-        .run(&["systemctl", "stop", "docker.socket", DOCKER])?
-        .ok()?;
+    machine.output(&["systemctl", "stop", "docker.socket", DOCKER])?;
     wait_until("weavectl check reports that Docker is stopped", PATIENCE, reports)?;
-    machine.run(&["systemctl", "start", DOCKER])?.ok()?;
+    machine.output(&["systemctl", "start", DOCKER])?;
     Ok(())
 }
 
@@ -143,23 +137,21 @@ fn time_to_ready(machine: &Machine) -> Result<Duration> {
 }
 
 fn property(machine: &Machine, unit: &str, name: &str) -> Result<String> {
-    let told = machine.run(&["systemctl", "show", "-P", name, unit])?.ok()?;
+    let told = machine.output(&["systemctl", "show", "-P", name, unit])?;
     Ok(told.trim().to_owned())
 }
 
 /// The limits of the unit are in effect and cause no errors
 fn confined(machine: &Machine) -> Result<()> {
     let pid = property(machine, AGENT, "MainPID")?;
-    let status = machine.run(&["cat", &format!("/proc/{pid}/status")])?.ok()?;
+    let status = machine.output(&["cat", &format!("/proc/{pid}/status")])?;
     for line in CONFINED {
         ensure!(
             status.lines().any(|own| own == line),
             "no {line:?} of weave-docker: {status}"
         );
     }
-    let log = machine
-        .run(&["journalctl", "--no-pager", "-o", "cat", "-u", AGENT])?
-        .ok()?;
+    let log = machine.output(&["journalctl", "--no-pager", "-o", "cat", "-u", AGENT])?;
     ensure!(
         !log.contains("WARN") && !log.contains("ERROR"),
         "weave-docker complains: {log}"
@@ -170,7 +162,7 @@ fn confined(machine: &Machine) -> Result<()> {
 /// systemd restarts weave-docker
 fn killed(machine: &Machine) -> Result<()> {
     let old = property(machine, AGENT, "MainPID")?;
-    machine.run(&["sh", "-c", &format!("kill -9 {old}")])?.ok()?;
+    machine.sh(&format!("kill -9 {old}"))?;
     let back = || {
         let now = property(machine, AGENT, "MainPID")?;
         let state = property(machine, AGENT, "SubState")?;
@@ -181,11 +173,11 @@ fn killed(machine: &Machine) -> Result<()> {
 
 /// weavectl stops and launches again; weave-docker is killed meanwhile, which must not start weaved
 fn stopped(machine: &Machine, launch: &[&str]) -> Result<()> {
-    machine.run(&["weavectl", "stop"])?.ok()?;
+    machine.output(&["weavectl", "stop"])?;
     killed(machine)?;
     let state = property(machine, WEAVED, "ActiveState")?;
     ensure!(state == "inactive", "{WEAVED} is {state} after weavectl stop");
-    machine.run(launch)?.ok().map(drop)
+    machine.output(launch).map(drop)
 }
 
 /// A container that always restarts
@@ -209,9 +201,7 @@ impl Kept {
             "--name",
             "a1",
         ];
-        machine
-            .run(&[&run[..], &[IMAGE, "sleep", "1000000"]].concat())?
-            .ok()?;
+        machine.output(&[&run[..], &[IMAGE, "sleep", "1000000"]].concat())?;
         let kept = Self {
             host: host.clone(),
             other: other.clone(),
@@ -227,14 +217,12 @@ impl Kept {
         let machine = Machine::boot(&self.host)?;
         wait_for("Docker has come up", BACK, || {
             let state = property(&machine, DOCKER, "ActiveState")?;
-            Ok(match state == "active" {
-                true => Look::Done(()),
-                false => Look::NotYet(state),
-            })
+            ensure!(state == "active", "{state}");
+            Ok(Look::Done(()))
         })?;
         let ready = time_to_ready(&machine)?;
         if !missing.is_empty() {
-            machine.run(&[&["systemctl", "start"], missing].concat())?.ok()?;
+            machine.output(&[&["systemctl", "start"], missing].concat())?;
         }
         self.is_back(&machine)
             .with_context(|| format!("booted anew: {what}"))?;

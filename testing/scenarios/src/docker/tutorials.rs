@@ -9,21 +9,19 @@ use anyhow::{Context as _, Result, ensure};
 use lab::command::Finished;
 use lab::docker::Docker;
 use lab::judge::nft;
-use lab::requirement::{Kernel, Skip};
+use lab::requirement::Skip;
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::{Look, wait_for};
 use lab::weave::program;
 
 use super::PATIENCE;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "weave-tutorials",
-    about: "every line of Weave Net's tutorials works as printed, on three hosts",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "weave-tutorials",
+    "every line of Weave Net's tutorials works as printed, on three hosts",
     act,
-};
+);
 
 /// Lines with the prompt of a host (`host1$`) or of a container on it (`host1 a1#`); each must succeed, with the
 /// indented text in its output, or fail if this text is `fails`
@@ -61,7 +59,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     for docker in &dockers {
         let files = docker.host().files().display();
         let image = format!("docker import -c 'CMD sh' {files}/docker/image.tar weaveworks/ubuntu");
-        docker.shell(&image)?.ok()?;
+        docker.sh(&image)?;
     }
     let hosts = [&host1, &host2, &host3, &outside];
     for host in hosts {
@@ -88,7 +86,7 @@ fn prepare(host: &Host, others: &[&Host]) -> Result<()> {
     }
     fs::write(host.files().join("settings"), settings)?;
     let link = format!("ln -s $(command -v busybox) {}/nc", programs.display());
-    host.shell(&link)?.ok().map(drop)
+    host.sh(&link).map(drop)
 }
 
 /// Types a line in the shell of its host, and checks the result

@@ -11,7 +11,7 @@ use crate::systemd::machine::Machine;
 /// Selects lines of the journal by number and by time
 pub(super) fn logs_are_selected(machine: &Machine) -> Result<()> {
     let logs = |flags: &[&str]| -> Result<Vec<String>> {
-        let text = machine.run(&[&["weavectl", "logs"], flags].concat())?.ok()?;
+        let text = machine.output(&[&["weavectl", "logs"], flags].concat())?;
         let lines = text.lines().filter(|line| !line.starts_with("--"));
         Ok(lines.map(str::to_owned).collect())
     };
@@ -38,9 +38,9 @@ pub(super) fn peer_sees_stopped_agent(machine: &Machine, other: &Host, unit: &st
         peer.context("no peer")?.name
     );
     for (verb, wanted) in [("stop", &[ProblemKind::WeaveDocker][..]), ("start", &[])] {
-        machine.run(&["systemctl", verb, unit])?.ok()?;
+        machine.output(&["systemctl", verb, unit])?;
         wait_until(&format!("{other} sees the problems {wanted:?}"), PATIENCE, || {
-            let status: PeerStatus = serde_json::from_str(&other.shell(&request)?.ok()?)?;
+            let status: PeerStatus = serde_json::from_str(&other.sh(&request)?)?;
             Ok(status.problems.iter().map(|problem| &problem.kind).eq(wanted))
         })?;
     }

@@ -31,7 +31,7 @@ pub(super) fn install_docker(host: &Host, machine: &Machine) -> Result<()> {
              ExecStart={dockerd} -H fd:// --containerd=/run/containerd/containerd.sock $DOCKER_OPTS\n"
         ),
     )?;
-    machine.run(&["systemctl", "daemon-reload"])?.ok().map(drop)
+    machine.output(&["systemctl", "daemon-reload"]).map(drop)
 }
 
 /// Imports the image of busybox into the running Docker
@@ -44,5 +44,5 @@ pub(super) fn import_image(host: &Host, machine: &Machine) -> Result<()> {
         Machine::disk(host, "var/lib/image.tar"),
     )?;
     let import = ["docker", "import", "/var/lib/image.tar", IMAGE];
-    machine.run(&import)?.ok().map(drop)
+    machine.output(&import).map(drop)
 }

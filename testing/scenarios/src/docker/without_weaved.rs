@@ -4,20 +4,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use lab::docker::{Docker, IMAGE};
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::weave::Launch;
 
 use super::one_host;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-down",
-    about: "without weaved, containers on the network fail to start immediately; all others work",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-down",
+    "without weaved, containers on the network fail to start immediately; all others work",
     act,
-};
+);
 
 /// Time limit of an error
 const SOON: Duration = Duration::from_secs(5);
@@ -40,24 +37,18 @@ fn act(lab: &mut Lab) -> Result<()> {
     docker.direct().remove(&["c1", "c2"])?;
 
     // Containers outside the network, and containers on it.
-    by_proxy
-        .run(&["run", "--rm", "-e", "WEAVE_CIDR=none", IMAGE, "true"])?
-        .ok()?;
-    by_proxy
-        .run(&["run", "--rm", "--net=host", IMAGE, "true"])?
-        .ok()?;
-    docker.direct().run(&["run", "--rm", IMAGE, "true"])?.ok()?;
+    by_proxy.output(&["run", "--rm", "-e", "WEAVE_CIDR=none", IMAGE, "true"])?;
+    by_proxy.output(&["run", "--rm", "--net=host", IMAGE, "true"])?;
+    docker.direct().output(&["run", "--rm", IMAGE, "true"])?;
     ensure!(by_proxy.address("a1")? == address, "a1 has lost {address}");
     by_proxy.exec("a1", &["true"])?;
     // Containers can also end without weaved.
     let begun = Instant::now();
-    docker.direct().run(&["rm", "-f", "b1"])?.ok()?;
+    docker.direct().output(&["rm", "-f", "b1"])?;
     println!("a container ended without weaved: {:.1?}", begun.elapsed());
 
     docker.host().launch(&Launch::plain())?;
-    by_proxy
-        .run(&["run", "--rm", IMAGE, "ping", "-c1", "-W3", "a1"])?
-        .ok()?;
+    by_proxy.output(&["run", "--rm", IMAGE, "ping", "-c1", "-W3", "a1"])?;
     ensure!(by_proxy.address("a1")? == address, "a1 has lost {address}");
     Ok(())
 }
@@ -75,10 +66,7 @@ fn refused(docker: &Docker, who: &str, run: impl FnOnce() -> Result<lab::command
         told.contains("weavectl launch"),
         "it does not say what to do: {told}"
     );
-    let left = docker
-        .direct()
-        .run(&["ps", "-q", "--filter", "name=c[12]"])?
-        .ok()?;
+    let left = docker.direct().output(&["ps", "-q", "--filter", "name=c[12]"])?;
     ensure!(left.is_empty(), "it runs: {left}");
     Ok(())
 }

@@ -3,23 +3,22 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use lab::namespace::Namespace;
 use lab::requirement::Kernel;
-use lab::topology::{Container, ETHERNET, Host, Lab};
+use lab::topology::{Container, Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING, launch_mesh, usual_path};
 
-use super::{addresses_of, reaches, reaches_not};
-use crate::scenario::{LIMIT, Scenario};
+use super::{reaches, reaches_not};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "expose",
-    about: "subnets are separated; a host reaches those where it is exposed; hide removes everything",
-    kernel: Kernel::Any,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "expose",
+    "subnets are separated; a host reaches those where it is exposed; hide removes everything",
     act,
-};
+)
+.on(Kernel::Any);
 
 const ONE: Ipv4Addr = Ipv4Addr::new(10, 2, 1, 1);
 const ONE_FAR: Ipv4Addr = Ipv4Addr::new(10, 2, 1, 2);
@@ -27,8 +26,7 @@ const TWO: Ipv4Addr = Ipv4Addr::new(10, 2, 2, 1);
 const TWO_FAR: Ipv4Addr = Ipv4Addr::new(10, 2, 2, 2);
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let [near, far] = lab.hosts(["host1", "host2"])?;
-    lab.segment(&[&near, &far], ETHERNET)?;
+    let [near, far] = lab.hosts_on_segment(["host1", "host2"])?;
     launch_mesh(&[&near, &far], &Launch::plain(), usual_path())?;
     let container1 = attached(lab, "one", &near, ONE)?;
     let one_far = attached(lab, "one-far", &far, ONE_FAR)?;
@@ -70,10 +68,10 @@ struct State {
 impl State {
     fn of(host: &Host) -> Result<Self> {
         Ok(Self {
-            addresses: addresses_of(host.namespace(), "weave")?,
+            addresses: host.namespace().addresses("weave")?,
             routes: host.namespace().ip(&["route"])?,
             tables: super::tables(host.namespace())?,
-            listed: host.weavectl(&["ps", "--format", "json"])?.ok()?,
+            listed: host.ctl(&["ps", "--format", "json"])?,
         })
     }
 }
@@ -93,7 +91,7 @@ fn apart(container1: &Container, container2: &Container) -> Result<()> {
 
 fn expose(host: &Host, address: &str) -> Result<()> {
     let line = ["expose", "--without-masquerade", address];
-    let printed = host.weavectl(&line)?.ok()?;
+    let printed = host.ctl(&line)?;
     let wanted = address.split('/').next().unwrap_or_default();
     ensure!(printed.trim() == wanted, "{line:?} printed {printed:?}");
     Ok(())
@@ -117,7 +115,7 @@ fn by_subnet(host: &Host, one_far: &Container) -> Result<()> {
     for _ in 0..2 {
         expose(host, "10.2.1.101/24")?;
         ensure!(
-            addresses_of(namespace, "weave")? == ["10.2.1.101/24"],
+            namespace.addresses("weave")? == ["10.2.1.101/24"],
             "one address is not there once"
         );
     }
@@ -129,27 +127,21 @@ fn by_subnet(host: &Host, one_far: &Container) -> Result<()> {
         let hidden = host.weavectl(&["hide", "10.2.1.101/24"])?;
         ensure!(hidden.status.success() == is_there, "{hidden}");
         ensure!(
-            addresses_of(namespace, "weave")? == ["10.2.2.101/24"],
+            namespace.addresses("weave")? == ["10.2.2.101/24"],
             "the wrong address is hidden"
         );
     }
     can(&[TWO, TWO_FAR])?;
-    host.weavectl(&["hide", "10.2.2.101/24"])?.ok()?;
+    host.ctl(&["hide", "10.2.2.101/24"])?;
     can(&[])
 }
 
 /// An automatically allocated address stays with the host, through restarts and changes by others
 fn chosen(lab: &mut Lab, host: &Host, other: &Host) -> Result<()> {
     let namespace = host.namespace();
-    let exposed = |printed: String| -> Result<Ipv4Addr> {
-        printed
-            .trim()
-            .parse()
-            .with_context(|| format!("expose printed {printed:?}"))
-    };
     let options = ["expose", "--without-masquerade", "-h", "gate"];
-    let address = exposed(host.weavectl(&options)?.ok()?)?;
-    let again = exposed(host.weavectl(&options)?.ok()?)?;
+    let address = host.ctl_address(&options)?;
+    let again = host.ctl_address(&options)?;
     ensure!(again == address, "the host had {address}, and gets {again}");
     let cidr = format!("{address}/12");
 
@@ -166,14 +158,14 @@ fn chosen(lab: &mut Lab, host: &Host, other: &Host) -> Result<()> {
     // Another program removes the address.
     namespace.ip(&["address", "del", &cidr, "dev", "weave"])?;
     let back = wait_until("the address is back", MEETING, || {
-        Ok(addresses_of(namespace, "weave")? == [cidr.as_str()])
+        Ok(namespace.addresses("weave")? == [cidr.as_str()])
     })?;
     println!("an address that somebody took from the host is back after {back:.0?}");
 
     host.kill_weaved()?;
     host.launch(&Launch::plain().peer(other.address_for(host)?))?;
     ensure!(
-        addresses_of(namespace, "weave")? == [cidr.as_str()],
+        namespace.addresses("weave")? == [cidr.as_str()],
         "the address is lost in a restart"
     );
     ensure!(
@@ -181,7 +173,7 @@ fn chosen(lab: &mut Lab, host: &Host, other: &Host) -> Result<()> {
         "the restarted weaved does not know the address"
     );
     host.wait_path(other, usual_path(), MEETING)?;
-    let found = other.weavectl(&["dns-lookup", "gate"])?.ok()?;
+    let found = other.ctl(&["dns-lookup", "gate"])?;
     ensure!(
         found.trim() == address.to_string(),
         "gate is {found:?} after a restart"
@@ -197,7 +189,7 @@ fn chosen(lab: &mut Lab, host: &Host, other: &Host) -> Result<()> {
 
 /// After `hide`, the address is free for others
 fn given_back(host: &Host, other: &Host, containers: [&Container; 2], address: Ipv4Addr) -> Result<()> {
-    host.weavectl(&["hide"])?.ok()?;
+    host.ctl(&["hide"])?;
     ensure!(host.exposed()?.is_empty(), "it is exposed after hide");
     let lookup = || -> Result<bool> {
         let finished = other.weavectl(&["dns-lookup", "gate"])?;
@@ -214,5 +206,5 @@ fn given_back(host: &Host, other: &Host, containers: [&Container; 2], address: I
 }
 
 fn detach(host: &Host, container: &Namespace) -> Result<()> {
-    host.weavectl(&["detach", container.name()])?.ok().map(drop)
+    host.ctl(&["detach", container.name()]).map(drop)
 }

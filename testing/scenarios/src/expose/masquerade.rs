@@ -14,15 +14,14 @@ use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::weave::{Launch, launch_mesh, usual_path};
 
 use super::{reaches, reaches_not, rules};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "expose-masquerade",
-    about: "containers and outside hosts reach each other through a host; flushed rules are restored",
-    kernel: Kernel::Any,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "expose-masquerade",
+    "containers and outside hosts reach each other through a host; flushed rules are restored",
     act,
-};
+)
+.on(Kernel::Any);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [near, far, outside] = lab.hosts(["host1", "host2", "outside"])?;
@@ -67,15 +66,11 @@ impl Place {
         }
         let addresses = addresses.try_into();
         let addresses: [Ipv4Addr; 2] = addresses.map_err(|got| anyhow::anyhow!("attach gave {got:?}"))?;
-        let printed = near.weavectl(&["expose", "--expose-to", "underlay"])?.ok()?;
-        let exposed = printed
-            .trim()
-            .parse()
-            .with_context(|| format!("expose printed {printed:?}"))?;
-        far.weavectl(&["expose"])?.ok()?;
+        let exposed = near.ctl_address(&["expose", "--expose-to", "underlay"])?;
+        far.ctl(&["expose"])?;
         for container in &containers {
             let network = format!("{}/32", outside.address()?);
-            let route = ["route", "add", &network, "via", printed.trim()];
+            let route = ["route", "add", &network, "via", &exposed.to_string()];
             container.namespace().ip(&route)?;
         }
         let gateway = near.address_for(&outside)?.to_string();
@@ -202,7 +197,7 @@ impl Place {
         let (near, namespace) = (&self.near, self.near.namespace());
         nft::apply(namespace, "add table ip others; add chain ip others theirs")?;
         let cidr = format!("{}/12", self.exposed);
-        near.weavectl(&["expose", "--without-masquerade", &cidr])?.ok()?;
+        near.ctl(&["expose", "--without-masquerade", &cidr])?;
         let tables = super::tables(namespace)?;
         ensure!(
             tables.iter().eq(["inet weave", "ip others"]),
@@ -221,9 +216,9 @@ impl Place {
         let [own, _others] = self.addresses;
         ensure!(seen == [own], "{container} comes from {seen:?}, not from {own}");
 
-        near.weavectl(&["expose", &cidr])?.ok()?;
+        near.ctl(&["expose", &cidr])?;
         self.leaves_as_its_host("masqueraded again")?;
-        near.weavectl(&["hide"])?.ok()?;
+        near.ctl(&["hide"])?;
         let tables = super::tables(namespace)?;
         ensure!(
             tables.iter().eq(["inet weave", "ip others"]),

@@ -35,22 +35,6 @@ fn reaches_not(from: &Namespace, to: Ipv4Addr) -> Result<()> {
     Ok(())
 }
 
-/// Returns the IPv4 addresses of a device, such as `10.2.1.101/24`
-fn addresses_of(namespace: &Namespace, device: &str) -> Result<Vec<String>> {
-    let links = namespace.ip_json(&["-4", "address", "show", "dev", device])?;
-    let all = links[0]["addr_info"].as_array().into_iter().flatten();
-    let text = |info: &serde_json::Value| {
-        Some(format!(
-            "{}/{}",
-            info["local"].as_str()?,
-            info["prefixlen"].as_u64()?
-        ))
-    };
-    let mut texts: Vec<String> = all.filter_map(text).collect();
-    texts.sort();
-    Ok(texts)
-}
-
 /// Returns the tables of nftables, without the one that follows connection tracking in its own time
 fn tables(namespace: &Namespace) -> Result<BTreeSet<String>> {
     let mut tables = lab::judge::nft::tables(namespace)?;

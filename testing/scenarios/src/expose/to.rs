@@ -3,23 +3,21 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use lab::namespace::Namespace;
-use lab::requirement::Kernel;
+use lab::parallel::at_once;
 use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING, launch_mesh, usual_path};
 
 use super::{is_answered, reaches};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "expose-to",
-    about: "outside hosts and Docker's containers reach containers through an exposed host only as permitted",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "expose-to",
+    "outside hosts and Docker's containers reach containers through an exposed host only as permitted",
     act,
-};
+);
 
 /// Time limit for rules, in a guest with slow programs
 const SOON: Duration = Duration::from_secs(15);
@@ -91,7 +89,7 @@ impl Place {
         }
         let docked = lab.container("docked")?;
         crate::ports::dock(&near, "docker0", &docked)?;
-        let printed = near.weavectl(&["expose", "--without-masquerade"])?.ok()?;
+        let printed = near.ctl(&["expose", "--without-masquerade"])?;
         let exposed: Ipv4Addr = printed.trim().parse()?;
         for container in &containers {
             for network in [&format!("{}/32", outside.address()?), "172.17.0.0/16"] {
@@ -116,13 +114,13 @@ impl Place {
     /// Runs the variant of `iptables` that works in this kernel
     fn set_policy(&self, policy: &str) -> Result<()> {
         let line = format!("iptables -w -P FORWARD {policy} || iptables-legacy -w -P FORWARD {policy}");
-        self.near.namespace().run(&["sh", "-c", &line])?.ok().map(drop)
+        self.near.namespace().output(&["sh", "-c", &line]).map(drop)
     }
 
     fn expose(&self, options: &[&str]) -> Result<()> {
         let cidr = format!("{}/12", self.exposed);
         let line = [&["expose", "--without-masquerade"], options, &[&cidr]].concat();
-        self.near.weavectl(&line)?.ok().map(drop)
+        self.near.ctl(&line).map(drop)
     }
 
     /// Outside hosts reach containers only as permitted; containers reach them, and the host its containers, in any
@@ -140,6 +138,7 @@ impl Place {
             names.join(", ")
         );
         wait_until(&what, SOON, || {
+            // Most of a probe is the wait for a missing reply.
             let answers = at_once(&probes, |(stranger, address, _)| is_answered(stranger, *address))?;
             Ok(answers
                 .iter()
@@ -174,24 +173,8 @@ impl Place {
             "the status has {}",
             told.exposed_to
         );
-        self.near.weavectl(&["hide"])?.ok()?;
+        self.near.ctl(&["hide"])?;
         self.expose(&[])?;
         self.is_open("nothing, hidden before", policy, &[])
     }
-}
-
-/// Runs all probes in parallel: most of a probe is the wait for a missing reply
-fn at_once<P: Sync, T: Send>(probes: &[P], probe: impl Fn(&P) -> Result<T> + Sync) -> Result<Vec<T>> {
-    std::thread::scope(|scope| {
-        let probe = &probe;
-        let running: Vec<_> = probes
-            .iter()
-            .map(|item| scope.spawn(move || probe(item)))
-            .collect();
-        let ended = running.into_iter().map(|thread| {
-            let panicked = |_| anyhow!("the thread of a probe panicked");
-            thread.join().map_err(panicked)?
-        });
-        ended.collect()
-    })
 }

@@ -98,7 +98,7 @@ pub(super) fn duplicate_address(lab: &mut Lab) -> Result<()> {
     why_names(from, to, Cause::DuplicateAddress, "a second interface")?;
     to.host.attach(&to.container, &["10.7.0.1/24"])?;
     check_names(&from.host, &[], "duplicate_address", "10.7.0.1")?;
-    from.host.weavectl(&["detach", third.namespace().name()])?.ok()?;
+    from.host.ctl(&["detach", third.namespace().name()])?;
     sh(from.container.namespace(), "ip neighbor flush all")?;
     well(from, to)
 }

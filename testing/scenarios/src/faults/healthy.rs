@@ -44,7 +44,7 @@ pub(super) fn none(lab: &mut Lab) -> Result<()> {
     println!("{} of {} checks apply, and pass", passed.len(), all.len());
     ensure!(passed.len() >= 20, "{all:?}");
 
-    let running = host.weavectl(&["report"])?.ok()?;
+    let running = host.ctl(&["report"])?;
     host.stop()?;
     for report in [running, host.weavectl(&["report"])?.stdout] {
         for part in ["kernel", "options of weaved", "log of weaved", "nftables"] {

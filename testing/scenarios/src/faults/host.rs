@@ -31,14 +31,14 @@ pub(super) fn flows_changed(lab: &mut Lab) -> Result<()> {
     let mac = to.host.attachments()?.first().context("no container")?.mac;
     // weaved may restore the flow before the probe.
     wait_until("why names a flow to the wrong port", PATIENCE, || {
-        let flows = host.run(&["ovs-dpctl", "-m", "--no-names", "dump-flows"])?.ok()?;
+        let flows = host.output(&["ovs-dpctl", "-m", "--no-names", "dump-flows"])?;
         let flow = flows.lines().find(|flow| flow.contains(&format!("dst={mac})")));
         let (key, _counters) = flow
             .and_then(|flow| flow.split_once(", packets:"))
             .with_context(|| flows.clone())?;
         // ovs-dpctl cannot parse the fields that it prints with an empty mask.
         let key: Vec<&str> = key.split(',').filter(|field| !field.contains('/')).collect();
-        host.run(&["ovs-dpctl", "mod-flow", &key.join(","), "0"])?.ok()?;
+        host.output(&["ovs-dpctl", "mod-flow", &key.join(","), "0"])?;
         let causes = why(from, from, to, None)?.causes;
         Ok(causes.first().is_some_and(|cause| cause.kind == Cause::WrongFlow))
     })
@@ -151,7 +151,7 @@ pub(super) fn dns_port_taken(lab: &mut Lab) -> Result<()> {
     let socket = host
         .namespace()
         .enter(|| Ok(std::net::UdpSocket::bind("0.0.0.0:53")?))?;
-    host.weavectl(&["expose", "10.32.0.9/24"])?.ok()?;
+    host.ctl(&["expose", "10.32.0.9/24"])?;
     status_names(host, "10.32.0.9:53 is in use")?;
     drop(socket);
     recovers(host)

@@ -81,7 +81,7 @@ pub(super) fn wrong_password(lab: &mut Lab) -> Result<()> {
     status_names(new, "passwords differ")?;
     check_names(member, &[], "handshake", "passwords differ")?;
     // With one list of peers for all hosts, each is also refused by the other.
-    member.weavectl(&["connect", &new.address()?.to_string()])?.ok()?;
+    member.ctl(&["connect", &new.address()?.to_string()])?;
     status_names(member, "0 of 1 peers connected")?;
     status_names(new, "0 of 1 peers connected")
 }

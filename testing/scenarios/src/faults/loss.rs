@@ -38,9 +38,7 @@ pub(super) fn on_one_path(lab: &mut Lab) -> Result<()> {
     ensure!(calm.loss_in_use().is_some_and(|loss| loss.lost <= 1), "{calm:?}");
 
     let lossy = fault::deafen(&to.host, host, Traffic::Udp(VXLAN_PORT), 250)?;
-    let ping = host
-        .weavectl(&["ping", "host2", "--count=100", "-o", "json"])?
-        .ok()?;
+    let ping = host.ctl(&["ping", "host2", "--count=100", "-o", "json"])?;
     let lost: Vec<_> = serde_json::from_str::<Ping>(&ping)?
         .paths
         .iter()
@@ -56,7 +54,7 @@ pub(super) fn on_one_path(lab: &mut Lab) -> Result<()> {
     status_names(host, "the path (fastdp) loses")?;
     check_names(host, &[], "loss", "weavectl ping")?;
     why_names(from, to, Cause::Loss, "loses")?;
-    print!("{}", host.weavectl(&["status", "connections"])?.ok()?);
+    print!("{}", host.ctl(&["status", "connections"])?);
     lossy.heal()?;
     recovers(host)
 }

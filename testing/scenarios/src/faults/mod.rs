@@ -15,7 +15,7 @@ use anyhow::Result;
 use lab::requirement::Kernel::{self, AnyInAll, OpenVswitch, Own};
 use lab::topology::Lab;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     fault(
@@ -218,11 +218,5 @@ pub(crate) const fn fault(
     kernel: Kernel,
     act: fn(&mut Lab) -> Result<()>,
 ) -> Scenario {
-    Scenario {
-        name,
-        about,
-        kernel,
-        limit: LIMIT,
-        act,
-    }
+    Scenario::new(name, about, act).on(kernel)
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use api::TraceCauseKind;
 use lab::namespace::Namespace;
-use lab::site::{Site, launch_and_attach, on_one_network};
-use lab::topology::{ETHERNET, Host, Lab};
+use lab::site::{Site, full_mesh};
+use lab::topology::{Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Launch, usual_path};
 use serde::Deserialize;
@@ -32,15 +32,14 @@ impl Check {
 
 /// Returns two connected hosts that report no failure
 pub(crate) fn pair(lab: &mut Lab) -> Result<[Site; 2]> {
-    let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
-    launch_and_attach(&sites, &Launch::plain(), usual_path())?;
+    let sites = full_mesh(lab, ["host1", "host2"], &Launch::plain(), usual_path())?;
     well(&sites[0], &sites[1])?;
     Ok(sites)
 }
 
 /// Runs a script that has to succeed
 pub(crate) fn sh(namespace: &Namespace, script: &str) -> Result<()> {
-    namespace.run(&["sh", "-e", "-c", script])?.ok().map(drop)
+    namespace.output(&["sh", "-e", "-c", script]).map(drop)
 }
 
 /// Waits until a container reaches another one, and neither host reports a failure
@@ -57,10 +56,8 @@ pub(crate) fn well(from: &Site, to: &Site) -> Result<()> {
                 .filter(|check| check.outcome == "failed");
             failures.extend(failed.map(|check| check.message));
         }
-        Ok(match failures.is_empty() {
-            true => Look::Done(()),
-            false => Look::NotYet(failures.join("; ")),
-        })
+        ensure!(failures.is_empty(), "{}", failures.join("; "));
+        Ok(Look::Done(()))
     })
     .map(drop)
 }
@@ -121,7 +118,7 @@ fn named(command: &str, id: &str, text: &str, lines: impl Fn() -> Result<Vec<Str
 
 /// Returns the first line of `weavectl status`
 pub(crate) fn verdict(host: &Host) -> Result<String> {
-    let text = host.weavectl(&["status"])?.ok()?;
+    let text = host.ctl(&["status"])?;
     text.lines().next().map(str::to_owned).context("an empty status")
 }
 

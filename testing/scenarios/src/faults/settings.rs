@@ -62,7 +62,7 @@ pub(super) fn of_containers(lab: &mut Lab) -> Result<()> {
 pub(super) fn other_domain(lab: &mut Lab) -> Result<()> {
     let [member, new] = &on_one_network(lab, ["host1", "host2"], ETHERNET)?;
     member.host.launch(&Launch::plain())?;
-    member.host.weavectl(&["dns-add", "10.0.5.7", "-h", "db"])?.ok()?;
+    member.host.ctl(&["dns-add", "10.0.5.7", "-h", "db"])?;
     let launch = |domain| Launch::plain().flag(&format!("--dns-domain={domain}"));
     new.host
         .launch(&launch("other.local").peer(member.host.address()?))?;

@@ -34,10 +34,7 @@ pub(super) fn closed_one_way(lab: &mut Lab) -> Result<()> {
     let _vxlan = fault::deafen(&site1.host, &site2.host, Traffic::Udp(VXLAN_PORT), 1000)?;
     check_names(&site1.host, &[], "path", "UDP 6784 blocked?")?;
     check_names(&site2.host, &[], "path", "UDP 6784 blocked on the way there?")?;
-    let ping = site2
-        .host
-        .weavectl(&["ping", "host1", "-c", "3", "-o", "json"])?
-        .ok()?;
+    let ping = site2.host.ctl(&["ping", "host1", "-c", "3", "-o", "json"])?;
     let paths = serde_json::from_str::<api::Ping>(&ping)?.paths;
     let lost = paths.iter().map(|path| (path.path, path.in_use, path.lost()));
     ensure!(

@@ -12,7 +12,6 @@ use ipam::hostile::{At, Body, Heir, Ledger, Part, Piece, Record, Register, Roll,
 use ipam::{Incarnation, Owner};
 use ipnetwork::Ipv4Network;
 use lab::member::{Member, invented};
-use lab::requirement::Kernel;
 use lab::site::ping_all_pairs;
 use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
@@ -24,15 +23,13 @@ use replica::{Identity, Replica as _};
 
 use super::beside_a_stranger;
 use super::members::{ADDRESSES, NAMES, under};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "hostile-claims",
-    about: "claims of members to addresses, names and records of others have no effect",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "hostile-claims",
+    "claims of members to addresses, names and records of others have no effect",
     act,
-};
+);
 
 const RANGE: &str = "10.32.0.0/12";
 
@@ -62,10 +59,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let (sites, stranger) = beside_a_stranger(lab)?;
     let [site1, site2] = &sites;
     let container = site2.container.namespace().name();
-    site2
-        .host
-        .weavectl(&["dns-add", container, "-h", "victim"])?
-        .ok()?;
+    site2.host.ctl(&["dns-add", container, "-h", "victim"])?;
     for (n, site) in sites.iter().enumerate() {
         site.host.attach_any(&lab.container(&format!("first{n}"))?, &[])?;
     }

@@ -7,22 +7,16 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use lab::judge::sockets;
 use lab::judge::transfer::{pattern, speak};
-use lab::requirement::Kernel;
 use lab::site::{launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::{Look, wait_for};
 use lab::weave::{Launch, PORT, VXLAN_PORT, usual_path};
 
 use super::unharmed;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "hostile-garbage",
-    about: "random data on every port has no effect",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario::new("hostile-garbage", "random data on every port has no effect", act);
 
 /// Datagrams to each of the two ports
 const DATAGRAMS: usize = 5000;

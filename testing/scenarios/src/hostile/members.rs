@@ -11,7 +11,6 @@ use dns::{MAX_ENTRIES, Names};
 use gossip::Channel;
 use gossip::hostile::Forged;
 use lab::member::{Member, invented, unix_ms};
-use lab::requirement::Kernel;
 use lab::site::{Site, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::wait_until;
@@ -23,15 +22,13 @@ use replica::hostile::summary_request;
 use replica::{Exchange, Identity};
 
 use super::{beside_a_stranger, undisturbed};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "hostile-members",
-    about: "members that flood a host with data do not affect its memory, responses, neighbors or others' data",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "hostile-members",
+    "members that flood a host with data do not affect its memory, responses, neighbors or others' data",
     act,
-};
+);
 
 pub(super) const ADDRESSES: Channel = Channel(2);
 pub(super) const NAMES: Channel = Channel(3);
@@ -64,7 +61,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     for site in &sites {
         let container = site.container.namespace().name();
         let name = format!("name-of-{}", site.host.name());
-        site.host.weavectl(&["dns-add", container, "-h", &name])?.ok()?;
+        site.host.ctl(&["dns-add", container, "-h", &name])?;
     }
     ping_all_pairs(&sites)?;
     let known = || -> Result<bool> {

@@ -10,10 +10,9 @@ use api::{ConnectionState, DropReason};
 use lab::fault::{self, Traffic};
 use lab::judge::capture;
 use lab::judge::frames::{Injector, with_udp_payload};
-use lab::judge::ping::{Ping, Pings};
+use lab::judge::ping::Pings;
 use lab::judge::transfer::{Ear, speak};
-use lab::requirement::Kernel;
-use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
+use lab::site::{Site, full_mesh, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::weave::{Launch, PORT, usual_path};
 use model::PathKind;
@@ -23,20 +22,17 @@ pub(crate) mod garbage;
 pub(crate) mod members;
 pub(crate) mod segments;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "hostile-datagrams",
-    about: "replayed, truncated, corrupted and extended datagrams are dropped and counted; reordered ones arrive",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: datagrams,
-};
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "hostile-datagrams",
+    "replayed, truncated, corrupted and extended datagrams are dropped and counted; reordered ones arrive",
+    datagrams,
+);
 
 /// Starts two hosts of an open network, and links a host without weaved to the first
 fn beside_a_stranger(lab: &mut Lab) -> Result<([Site; 2], Host)> {
-    let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
-    launch_and_attach(&sites, &Launch::plain(), usual_path())?;
+    let sites = full_mesh(lab, ["host1", "host2"], &Launch::plain(), usual_path())?;
     let stranger = lab.host("stranger")?;
     lab.link(&sites[0].host, &stranger, ETHERNET)?;
     Ok((sites, stranger))
@@ -141,9 +137,7 @@ fn unharmed(
 
 /// Runs a function while the containers ping: no ping is lost, and the hosts stay connected
 fn undisturbed<T>(site1: &Site, site2: &Site, act: impl FnOnce() -> Result<T>) -> Result<(T, Pings)> {
-    let ping = Ping::to(site2.address)
-        .every(Duration::from_millis(20))
-        .start(site1.container.namespace())?;
+    let ping = site1.pinging(site2, Duration::from_millis(20))?;
     let done = act()?;
     ping.wait_answers(10, Duration::from_secs(5))?;
     let pings = ping.stop()?;

@@ -7,26 +7,22 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use api::DropReason;
 use lab::judge::frames::{Injector, next_tcp_segment};
-use lab::judge::ping::Ping;
 use lab::judge::sockets::Tcp;
 use lab::judge::transfer::pattern;
 use lab::judge::{capture, sockets};
-use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Launch, PORT, usual_path};
 use model::PathKind;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "hostile-segments",
-    about: "bytes forged into a control connection can only close it; traffic continues",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "hostile-segments",
+    "bytes forged into a control connection can only close it; traffic continues",
     act,
-};
+);
 
 /// Time from the injected segment to a new connection
 const RECONNECTION: Duration = Duration::from_secs(10);
@@ -105,9 +101,7 @@ impl Forged {
                 _ => Look::NotYet(format!("{found:?}")),
             })
         })?;
-        let ping = Ping::to(ears.address)
-            .every(OFTEN)
-            .start(mouth.container.namespace())?;
+        let ping = mouth.pinging(ears, OFTEN)?;
         wait_until("the ping runs", PATIENCE, || Ok(ping.answers() > 20))?;
 
         self.inject(lab, &mouth.host, &ears.host, connection)?;
@@ -122,11 +116,8 @@ impl Forged {
         })?;
         wait_for("another connection exists", RECONNECTION, || {
             let found = sockets::tcp(ears.host.namespace(), PORT)?;
-            Ok(if found.iter().any(|item| *item != connection) {
-                Look::Done(())
-            } else {
-                Look::NotYet(format!("{found:?}"))
-            })
+            ensure!(found.iter().any(|item| *item != connection), "{found:?}");
+            Ok(Look::Done(()))
         })?;
         for (near, far) in [(mouth, ears), (ears, mouth)] {
             near.host.wait_path(&far.host, path, RECONNECTION)?;
@@ -172,7 +163,7 @@ impl Forged {
         let injector = Injector::open(mouth.namespace(), &mouth.leg_towards(ears)?.device)?;
         // An idle connection may be silent for longer than the patience: a new name is gossiped at once.
         let name = format!("port-{}", connection.remote.port().max(connection.local.port()));
-        mouth.weavectl(&["dns-add", "192.0.2.7", "-h", &name])?.ok()?;
+        mouth.ctl(&["dns-add", "192.0.2.7", "-h", &name])?;
         let mut seen = 0;
         let mut since = Instant::now();
         let (forged, _took) = wait_for("a segment with bytes in it, then none", PATIENCE, || {

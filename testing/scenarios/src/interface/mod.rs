@@ -17,23 +17,20 @@ use lab::topology::{Host, Lab};
 use lab::weave::Version;
 use releases::{Part, Release};
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "interface",
-    about: "command lines, variables, exit codes and output of each release work as they did",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: compare,
-};
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "interface",
+    "command lines, variables, exit codes and output of each release work as they did",
+    compare,
+);
 
-pub(crate) const SNAPSHOT: Scenario = Scenario {
-    name: "snapshot",
-    about: "records the interface of a release, for cargo xtask snapshot",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: snapshot,
-};
+pub(crate) const SNAPSHOT: Scenario = Scenario::new(
+    "snapshot",
+    "records the interface of a release, for cargo xtask snapshot",
+    snapshot,
+)
+.on(Kernel::Any);
 
 fn compare(lab: &mut Lab) -> Result<()> {
     let programs = Programs::create(lab, Version::This)?;

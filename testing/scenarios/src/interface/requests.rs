@@ -171,5 +171,5 @@ fn curl(host: &Host, path: &str, options: &[&str]) -> Result<String> {
         &socket,
         &url,
     ];
-    host.namespace().run(&[&line, options].concat())?.ok()
+    host.namespace().output(&[&line, options].concat())
 }

@@ -8,44 +8,39 @@ mod underlay;
 
 use lab::requirement::Kernel;
 
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const JOIN: Scenario = Scenario {
-    name: "join-under-traffic",
-    about: "containers send before their hosts connect, and a neighbor keeps using the sleeve: frames take fastdp",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
-    act: steering::join,
-};
+pub(crate) const JOIN: Scenario = Scenario::new(
+    "join-under-traffic",
+    "containers send before their hosts connect, and a neighbor keeps using the sleeve: frames take fastdp",
+    steering::join,
+)
+.on(Kernel::AnyInAll);
 
-pub(crate) const STALLS: Scenario = Scenario {
-    name: "stalls",
-    about: "weaved stalls and restarts beside both back ends and both IP versions: no packet is lost or leaves the kernel",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
-    act: stalls::act,
-};
+pub(crate) const STALLS: Scenario = Scenario::new(
+    "stalls",
+    "weaved stalls and restarts beside both back ends and both IP versions: no packet is lost or leaves the kernel",
+    stalls::act,
+)
+.on(Kernel::AnyInAll);
 
-pub(crate) const SOURCES: Scenario = Scenario {
-    name: "vxlan-sources",
-    about: "VXLAN of a stranger reaches no container while the rules are flushed and weaved is stopped",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
-    act: sources::act,
-};
+pub(crate) const SOURCES: Scenario = Scenario::new(
+    "vxlan-sources",
+    "VXLAN of a stranger reaches no container while the rules are flushed and weaved is stopped",
+    sources::act,
+)
+.on(Kernel::AnyInAll);
 
-pub(crate) const OFFLOADS: Scenario = Scenario {
-    name: "lost-offloads",
-    about: "the underlay loses only offloaded packets in VXLAN: check names the direction and the remedy",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: reports::offloads,
-};
+pub(crate) const OFFLOADS: Scenario = Scenario::new(
+    "lost-offloads",
+    "the underlay loses only offloaded packets in VXLAN: check names the direction and the remedy",
+    reports::offloads,
+)
+.on(Kernel::Any);
 
-pub(crate) const BACK_ENDS: Scenario = Scenario {
-    name: "change-of-back-end",
-    about: "a host changes its back end under traffic, and says in its first line if it has no kernel path",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
-    act: reports::back_ends,
-};
+pub(crate) const BACK_ENDS: Scenario = Scenario::new(
+    "change-of-back-end",
+    "a host changes its back end under traffic, and says in its first line if it has no kernel path",
+    reports::back_ends,
+)
+.on(Kernel::AnyInAll);

@@ -67,7 +67,7 @@ fn guarded(lab: &mut Lab, version: u8) -> Result<()> {
         wait_until("the stranger's frames arrive without any guard", MEETING, || {
             Ok(arrived()? > 0)
         })?;
-        near.host.weavectl(&["reset", "--force"])?.ok()?;
+        near.host.ctl(&["reset", "--force"])?;
         ensure!(policies()?.is_empty(), "a reset left {}", policies()?);
     }
     Ok(())

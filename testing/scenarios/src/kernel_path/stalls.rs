@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::path::carried;
-use lab::judge::ping::Ping;
 use lab::site::Site;
 use lab::topology::Lab;
 use lab::weave::{Launch, MEETING};
@@ -34,9 +33,7 @@ pub(super) fn act(lab: &mut Lab) -> Result<()> {
 fn costs_nothing(near: &Site, far: &Site, launch: &Launch) -> Result<()> {
     let witness = near.witness(far)?;
     witness.follows(&far.host, Fastdp)?;
-    let ping = Ping::to(far.address)
-        .every(INTERVAL)
-        .start(near.container.namespace())?;
+    let ping = near.pinging(far, INTERVAL)?;
     let goes_on = |replies| ping.wait_answers(replies, 2 * MEETING);
     let by_tap = || carried(near.host.namespace(), "weave-sleeve", "packets");
     let before = by_tap()?;

@@ -32,9 +32,7 @@ pub(super) fn join(lab: &mut Lab) -> Result<()> {
         sh(from.container.namespace(), &entry)?;
     }
     let witness = near.early_witness(far)?;
-    near.host
-        .weavectl(&["connect", &far.host.address()?.to_string()])?
-        .ok()?;
+    near.host.ctl(&["connect", &far.host.address()?.to_string()])?;
     witness.follows(&far.host, Fastdp)?;
     if !is_openvswitch() {
         one_side_stays_on_the_sleeve(near, far)?;
@@ -76,8 +74,7 @@ fn one_side_stays_on_the_sleeve(near: &Site, far: &Site) -> Result<()> {
         Ok(!far
             .host
             .namespace()
-            .run(&["bridge", "fdb"])?
-            .ok()?
+            .output(&["bridge", "fdb"])?
             .contains("sticky"))
     })?;
     well(near, far)

@@ -8,21 +8,18 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use lab::command::Background;
 use lab::judge::dig::{self, Answer};
-use lab::requirement::Kernel;
-use lab::topology::{ETHERNET, Host, Lab};
+use lab::topology::{Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::Launch;
 
 use super::{ask, attach_one, expose, getent};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "names-of-elsewhere",
-    about: "external names are forwarded to the servers of resolv.conf, which may change",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "names-of-elsewhere",
+    "external names are forwarded to the servers of resolv.conf, which may change",
     act,
-};
+);
 
 /// Time limit to detect a change of resolv.conf, with a margin
 const NOTICED: Duration = Duration::from_secs(3);
@@ -33,8 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const DNSMASQ: &str = "/usr/sbin/dnsmasq";
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let [host, first, second] = lab.hosts(["host1", "first", "second"])?;
-    lab.segment(&[&host, &first, &second], ETHERNET)?;
+    let [host, first, second] = lab.hosts_on_segment(["host1", "first", "second"])?;
     let (address1, address2) = (Ipv4Addr::new(203, 0, 113, 1), Ipv4Addr::new(203, 0, 113, 2));
     let servers = [
         Server::start(&first, address1)?,
@@ -196,10 +192,8 @@ fn goes_to_the_next(host: &Host, file: &Path, alive: &Server, www: Ipv4Addr) -> 
     write(file, &[])?;
     wait_for("nobody is asked", NOTICED, || {
         let answer = ask(host, &["www.example.test"])?;
-        Ok(match answer.status == "SERVFAIL" {
-            true => Look::Done(()),
-            false => Look::NotYet(answer.status),
-        })
+        ensure!(answer.status == "SERVFAIL", "{}", answer.status);
+        Ok(Look::Done(()))
     })?;
     let begun = Instant::now();
     ask(host, &["www.example.test"])?.expect("SERVFAIL")?;
@@ -214,10 +208,8 @@ fn goes_to_the_next(host: &Host, file: &Path, alive: &Server, www: Ipv4Addr) -> 
 fn wait_www(host: &Host, wanted: Ipv4Addr) -> Result<Duration> {
     let ((), took) = wait_for(&format!("www.example.test is {wanted}"), NOTICED, || {
         let found = ask(host, &["www.example.test"])?.addresses()?;
-        Ok(match found == [wanted] {
-            true => Look::Done(()),
-            false => Look::NotYet(format!("{found:?}")),
-        })
+        ensure!(found == [wanted], "{found:?}");
+        Ok(Look::Done(()))
     })?;
     Ok(took)
 }

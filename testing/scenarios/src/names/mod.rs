@@ -78,12 +78,7 @@ fn attach_one(host: &Host, container: &Container, name: &str, addresses: &[&str]
 ///
 /// Masquerading would need more kernel features than DNS.
 fn expose(host: &Host, options: &[&str]) -> Result<Ipv4Addr> {
-    let line = [&["expose", "--without-masquerade"], options].concat();
-    let printed = host.weavectl(&line)?.ok()?;
-    let printed = printed.trim();
-    printed
-        .parse()
-        .with_context(|| format!("{line:?} printed {printed:?}"))
+    host.ctl_address(&[&["expose", "--without-masquerade"], options].concat())
 }
 
 /// Fails unless a program in the container gets exactly this result for a name from the C library, with these search

@@ -5,21 +5,18 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::requirement::Kernel;
 use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::Launch;
 
 use super::{AT_ONCE, ask, attach, attach_one, expose, getent, set, wait_set};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "names-of-one-host",
-    about: "domains, subdomains, case, unknown names, long responses, restarts, --no-dns",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "names-of-one-host",
+    "domains, subdomains, case, unknown names, long responses, restarts, --no-dns",
     act,
-};
+);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [host, other] = lab.hosts(["host1", "other"])?;
@@ -89,14 +86,14 @@ fn in_any_case(host: &Host, address: Ipv4Addr) -> Result<()> {
     ensure!(data == ["web.corp.example."], "{answer:?}");
 
     let other = Ipv4Addr::new(192, 0, 2, 77);
-    host.weavectl(&["dns-add", "192.0.2.77", "-h", "WEB"])?.ok()?;
+    host.ctl(&["dns-add", "192.0.2.77", "-h", "WEB"])?;
     wait_set(
         &[host],
         "web.corp.example",
         &BTreeSet::from([address, other]),
         AT_ONCE,
     )?;
-    host.weavectl(&["dns-remove", "192.0.2.77", "-h", "Web"])?.ok()?;
+    host.ctl(&["dns-remove", "192.0.2.77", "-h", "Web"])?;
     wait_set(&[host], "web.corp.example", &BTreeSet::from([address]), AT_ONCE)?;
     Ok(())
 }
@@ -144,7 +141,7 @@ fn long(host: &Host) -> Result<()> {
         .chain(texts)
         .chain(["-h", "many"])
         .collect();
-    host.weavectl(&line)?.ok()?;
+    host.ctl(&line)?;
     let all: BTreeSet<Ipv4Addr> = addresses.into_iter().collect();
     for options in [
         &["+noedns"][..],
@@ -169,7 +166,7 @@ fn long(host: &Host) -> Result<()> {
             answer.flags
         );
     }
-    host.weavectl(&["dns-remove", "-h", "many"])?.ok()?;
+    host.ctl(&["dns-remove", "-h", "many"])?;
     wait_set(&[host], "many.corp.example", &BTreeSet::new(), AT_ONCE)?;
     Ok(())
 }
@@ -195,11 +192,7 @@ fn told_names(lab: &mut Lab, host: &Host) -> Result<()> {
         (vec!["attach", "--without-dns", own.as_str()], None),
         (vec!["attach", own.as_str(), "--without-dns"], None),
     ] {
-        let printed = host.weavectl(&line)?.ok()?;
-        let address: Ipv4Addr = printed
-            .trim()
-            .parse()
-            .with_context(|| format!("{line:?}: {printed}"))?;
+        let address = host.ctl_address(&line)?;
         for known in [own.as_str(), "told"] {
             let wanted = (name == Some(known)).then_some(address).into_iter().collect();
             let found = set(host, &format!("{known}.corp.example"))?;
@@ -213,8 +206,7 @@ fn told_names(lab: &mut Lab, host: &Host) -> Result<()> {
         let container = line
             .into_iter()
             .find(|word| [&own, &path, &pid].contains(&&(*word).to_owned()));
-        host.weavectl(&["detach", container.context("a container")?])?
-            .ok()?;
+        host.ctl(&["detach", container.context("a container")?])?;
     }
     Ok(())
 }
@@ -258,7 +250,7 @@ fn after_a_restart(lab: &mut Lab, host: &Host, address: Ipv4Addr) -> Result<()> 
 fn switched_off(lab: &mut Lab, host: &Host) -> Result<()> {
     let listeners = || {
         let line = ["ss", "-Hlntu", "sport = :53 or sport = :6753"];
-        Ok::<_, anyhow::Error>(host.namespace().run(&line)?.ok()?.lines().count())
+        Ok::<_, anyhow::Error>(host.namespace().output(&line)?.lines().count())
     };
     let count = listeners()?;
     ensure!(count == 4, "UDP and TCP at two addresses, but {count} listeners");

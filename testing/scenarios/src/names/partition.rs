@@ -7,21 +7,18 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use lab::fault::{Traffic, cut};
 use lab::judge::path::Witness;
-use lab::requirement::Kernel;
-use lab::topology::{ETHERNET, Host, Lab};
+use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING, launch_mesh, usual_path};
 
 use super::{AT_ONCE, attach_one, set, wait_set};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "names-while-apart",
-    about: "containers end and hosts leave during a partition: no old name returns",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "names-while-apart",
+    "containers end and hosts leave during a partition: no old name returns",
     act,
-};
+);
 
 /// Time limit to detect a silent host, with a margin
 const SILENCE: Duration = Duration::from_secs(6);
@@ -33,9 +30,8 @@ const GRACE: Duration = Duration::from_secs(10);
 const SHORT: Duration = Duration::from_secs(1);
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let hosts = lab.hosts(["host1", "host2", "host3"])?;
+    let hosts = lab.hosts_on_segment(["host1", "host2", "host3"])?;
     let hosts = hosts.each_ref();
-    lab.segment(&hosts, ETHERNET)?;
     launch_mesh(&hosts, &Launch::plain(), usual_path())?;
     // Names that stay on the third host show when it is reachable again.
     let stays = lab.container("stays")?;
@@ -155,7 +151,7 @@ fn with_its_peer(lab: &mut Lab, hosts: [&Host; 3]) -> Result<()> {
     host2.end_forwarding()?;
     let took = wait_set(&[host1, host3], "killed.weave.local", &BTreeSet::new(), GRACE)?;
     println!("a host is gone: its names are removed within {took:.0?}");
-    host3.weavectl(&["reset"])?.ok()?;
+    host3.ctl(&["reset"])?;
     let took = wait_set(&[host1], STAYS, &BTreeSet::new(), AT_ONCE)?;
     println!("a host is reset: its names are gone within {took:.0?}");
     Ok(())

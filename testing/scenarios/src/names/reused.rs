@@ -39,9 +39,7 @@ pub(super) fn act(lab: &mut Lab, hosts: [&Host; 3]) -> Result<()> {
     is_nobody(hosts, "first-owner")?;
 
     // It releases the address, and a container on the client's own host gets it.
-    host2
-        .weavectl(&["detach", CIDR, second.namespace().name()])?
-        .ok()?;
+    host2.ctl(&["detach", CIDR, second.namespace().name()])?;
     let third = lab.container("third")?;
     attach_one(host3, &third, "third-owner", &[CIDR])?;
     is_at(hosts, &asker, "third-owner")?;

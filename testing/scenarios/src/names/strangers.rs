@@ -5,25 +5,21 @@ use std::net::{Ipv4Addr, SocketAddr};
 use anyhow::{Context as _, Result, ensure};
 use api::DropReason;
 use lab::judge::dig::{self, Answer};
-use lab::requirement::Kernel;
-use lab::topology::{ETHERNET, Lab};
+use lab::topology::Lab;
 use lab::weave::Launch;
 
 use super::external::Server;
 use super::{ask, attach_one, expose};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "names-to-strangers",
-    about: "an outside host with a route to the network gets no DNS response, internal or external",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "names-to-strangers",
+    "an outside host with a route to the network gets no DNS response, internal or external",
     act,
-};
+);
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let [host, stranger, elsewhere] = lab.hosts(["host1", "stranger", "elsewhere"])?;
-    lab.segment(&[&host, &stranger, &elsewhere], ETHERNET)?;
+    let [host, stranger, elsewhere] = lab.hosts_on_segment(["host1", "stranger", "elsewhere"])?;
     let www = Ipv4Addr::new(203, 0, 113, 1);
     let upstream = Server::start(&elsewhere, www)?;
     let launch = Launch::plain()
@@ -35,7 +31,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let exposed = expose(&host, &[])?;
     let via = host.address()?.to_string();
     let route = ["ip", "route", "add", "10.32.0.0/12", "via", &via];
-    stranger.namespace().run(&route)?.ok()?;
+    stranger.namespace().output(&route)?;
 
     let server = SocketAddr::new(exposed.into(), 53);
     let asked = |options: &[&str]| dig::ask(stranger.namespace(), server, options);

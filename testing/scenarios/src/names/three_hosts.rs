@@ -5,21 +5,18 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::requirement::Kernel;
 use lab::resolving;
-use lab::topology::{Container, ETHERNET, Host, Lab};
+use lab::topology::{Container, Host, Lab};
 use lab::weave::{Launch, launch_mesh, usual_path};
 
 use super::{AT_ONCE, ask, attach_one, expose, getent, reused, set, wait_set};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "names-everywhere",
-    about: "three hosts learn and forget every name immediately; an address moves to another container",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "names-everywhere",
+    "three hosts learn and forget every name immediately; an address moves to another container",
     act,
-};
+);
 
 /// Number of times that a container ends and another one gets its name
 const ROUNDS: usize = 3;
@@ -28,9 +25,8 @@ const ROUNDS: usize = 3;
 const ANSWERS: usize = 16;
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let hosts = lab.hosts(["host1", "host2", "host3"])?;
+    let hosts = lab.hosts_on_segment(["host1", "host2", "host3"])?;
     let hosts = hosts.each_ref();
-    lab.segment(&hosts, ETHERNET)?;
     launch_mesh(&hosts, &Launch::plain(), usual_path())?;
 
     let mut same = Same::start(lab, hosts)?;
@@ -104,13 +100,9 @@ impl<'a> Same<'a> {
         let add = ["dns-add", "10.99.0.7", container, "-h", "web"];
         let refused = host1.weavectl(&add)?.refused()?;
         ensure!(refused.contains("does not have 10.99.0.7"), "{refused}");
-        host1
-            .weavectl(&["attach", "--without-dns", "10.99.0.7/24", container])?
-            .ok()?;
-        host1.weavectl(&add)?.ok()?;
-        host3
-            .weavectl(&["dns-add", "192.0.2.99", "-h", "web.weave.local"])?
-            .ok()?;
+        host1.ctl(&["attach", "--without-dns", "10.99.0.7/24", container])?;
+        host1.ctl(&add)?;
+        host3.ctl(&["dns-add", "192.0.2.99", "-h", "web.weave.local"])?;
         let mut wanted = self.addresses();
         wanted.extend([more, outside]);
         wait_set(&self.hosts, Self::NAME, &wanted, AT_ONCE)?;
@@ -120,11 +112,11 @@ impl<'a> Same<'a> {
             set(host3, Self::NAME)?.contains(&outside),
             "one host took another's name"
         );
-        host3.weavectl(&["dns-remove", "192.0.2.99", "-h", "web"])?.ok()?;
+        host3.ctl(&["dns-remove", "192.0.2.99", "-h", "web"])?;
         wanted.remove(&outside);
         wait_set(&self.hosts, Self::NAME, &wanted, AT_ONCE)?;
-        host1.weavectl(&["dns-remove", "10.99.0.7", container])?.ok()?;
-        host1.weavectl(&["detach", "10.99.0.7/24", container])?.ok()?;
+        host1.ctl(&["dns-remove", "10.99.0.7", container])?;
+        host1.ctl(&["detach", "10.99.0.7/24", container])?;
         self.is_known("what was added was removed")?;
         Ok(())
     }
@@ -153,7 +145,7 @@ fn answers_inside(lab: &mut Lab, same: &Same<'_>) -> Result<Vec<Ipv4Addr>> {
     }
     let [host1, host2, _host3] = same.hosts;
     let container = same.containers[0].0.namespace().name();
-    host1.weavectl(&["dns-add", container, "-h", "first"])?.ok()?;
+    host1.ctl(&["dns-add", container, "-h", "first"])?;
     let address = same.containers[0].1;
     wait_set(
         &same.hosts,
@@ -181,17 +173,15 @@ fn answers_inside(lab: &mut Lab, same: &Same<'_>) -> Result<Vec<Ipv4Addr>> {
         );
     }
     // The names of a host are removed with its address.
-    host2.weavectl(&["hide"])?.ok()?;
+    host2.ctl(&["hide"])?;
     wait_set(&same.hosts, "gate2.weave.local", &BTreeSet::new(), AT_ONCE)?;
-    host2
-        .weavectl(&[
-            "expose",
-            "--without-masquerade",
-            &format!("{gate}/12"),
-            "-h",
-            "gate2",
-        ])?
-        .ok()?;
+    host2.ctl(&[
+        "expose",
+        "--without-masquerade",
+        &format!("{gate}/12"),
+        "-h",
+        "gate2",
+    ])?;
     wait_set(&same.hosts, "gate2.weave.local", &BTreeSet::from([gate]), AT_ONCE)?;
     Ok(servers)
 }
@@ -218,18 +208,18 @@ fn is_listed(same: &Same<'_>, servers: &[Ipv4Addr]) -> Result<()> {
         let mut pairs = lines.iter().zip(expected);
         lines.len() == expected.len() && pairs.all(|(line, expected)| line.starts_with(expected.as_str()))
     };
-    let all = words(host1.weavectl(&["ps", "--weave-net"])?.ok()?);
+    let all = words(host1.ctl(&["ps", "--weave-net"])?);
     ensure!(
         begin_with(&all, &[&of_the_host, &of_the_container]),
         "ps says {all:?}, expected {of_the_host:?} and {of_the_container:?}"
     );
-    let some = words(host1.weavectl(&["ps", "--weave-net", name])?.ok()?);
+    let some = words(host1.ctl(&["ps", "--weave-net", name])?);
     ensure!(begin_with(&some, &[&of_the_container]), "ps {name} says {some:?}");
     let missing = host1.weavectl(&["ps", "nobody"])?;
     ensure!(missing.status.code() == Some(4), "{missing}");
 
     let peer = host1.status()?.router.nickname;
-    let listed = words(host1.weavectl(&["status", "dns"])?.ok()?);
+    let listed = words(host1.ctl(&["status", "dns"])?);
     for line in [
         format!("web {address} {name} {peer}"),
         format!("gate1 {} weave:expose {peer}", servers[0]),
@@ -237,7 +227,7 @@ fn is_listed(same: &Same<'_>, servers: &[Ipv4Addr]) -> Result<()> {
         ensure!(listed.contains(&line), "status dns has no {line:?}: {listed:?}");
     }
     for host in same.hosts {
-        let mut found = words(host.weavectl(&["status", "dns"])?.ok()?);
+        let mut found = words(host.ctl(&["status", "dns"])?);
         let mut expected = listed.clone();
         found.sort();
         expected.sort();

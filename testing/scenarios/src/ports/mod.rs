@@ -12,20 +12,19 @@ use anyhow::{Context as _, Result, ensure};
 use api::{DropReason, PacketFilter};
 use lab::judge::nft;
 use lab::requirement::Kernel;
-use lab::topology::{Container, ETHERNET, Host, Lab};
+use lab::topology::{Container, Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING, PORT, VXLAN_PORT, launch_mesh, openvswitch_or_sleeve, usual_path};
 
 use self::probe::{Reached, Who, is_told_that_udp_is_closed, send_udp, tcp};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "ports",
-    about: "containers reach no port of weaved: with only the packet filter, and with only weaved's own check",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "ports",
+    "containers reach no port of weaved: with only the packet filter, and with only weaved's own check",
     act,
-};
+)
+.on(Kernel::AnyInAll);
 
 /// Time limit to restore removed rules
 const REPAIRED: Duration = Duration::from_secs(1);
@@ -42,8 +41,7 @@ const BRIDGE: &str = "web0";
 const BRIDGE_ADDRESS: Ipv4Addr = Ipv4Addr::new(172, 17, 0, 1);
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let [near, far] = lab.hosts(["host1", "host2"])?;
-    lab.segment(&[&near, &far], ETHERNET)?;
+    let [near, far] = lab.hosts_on_segment(["host1", "host2"])?;
     for host in [&near, &far] {
         host.namespace().sysctl("ipv4/ip_forward", "1")?;
     }
@@ -88,8 +86,8 @@ impl Place {
             true => &["expose"],
             false => &["expose", "--without-masquerade"],
         };
-        let exposed: Ipv4Addr = near.weavectl(line)?.ok()?.trim().parse()?;
-        far.weavectl(line)?.ok()?;
+        let exposed: Ipv4Addr = near.ctl(line)?.trim().parse()?;
+        far.ctl(line)?;
         dock(&near, BRIDGE, docked)?;
         let underlay = near.address()?;
         for container in [own, others] {

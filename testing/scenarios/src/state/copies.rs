@@ -10,7 +10,6 @@ use anyhow::{Context as _, Result, ensure};
 use lab::command::run_here;
 use lab::fault::{Traffic, cut};
 use lab::judge::ping::Ping;
-use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network};
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::wait_until;
@@ -18,23 +17,19 @@ use lab::weave::{Launch, usual_path};
 use nix::sys::signal::Signal;
 
 use super::{SOON, launch_on};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const CLONED: Scenario = Scenario {
-    name: "state-of-a-clone",
-    about: "a copied disk, with the same or another machine-id, takes nothing from the original",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: cloned,
-};
+pub(crate) const CLONED: Scenario = Scenario::new(
+    "state-of-a-clone",
+    "a copied disk, with the same or another machine-id, takes nothing from the original",
+    cloned,
+);
 
-pub(crate) const RESTORED: Scenario = Scenario {
-    name: "state-of-a-backup",
-    about: "a restored backup uses no address that another host has got since",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: restored,
-};
+pub(crate) const RESTORED: Scenario = Scenario::new(
+    "state-of-a-backup",
+    "a restored backup uses no address that another host has got since",
+    restored,
+);
 
 /// Age of a backup that weaved recognizes even if the file system does not tell when a file was created
 const AGE: Duration = Duration::from_millis(2500);
@@ -47,11 +42,8 @@ fn cloned(lab: &mut Lab) -> Result<()> {
     launch_on(&original.host, "a", "", &target)?;
     original.host.wait_path(&other.host, usual_path(), SOON)?;
     let address = original.host.attach_any(&original.container, &[])?[0];
-    original.host.weavectl(&["expose"])?.ok()?;
-    original
-        .host
-        .weavectl(&["dns-add", "192.0.2.7", "-h", "db"])?
-        .ok()?;
+    original.host.ctl(&["expose"])?;
+    original.host.ctl(&["dns-add", "192.0.2.7", "-h", "db"])?;
     snapshot(&original.host, &clone.host.state_dir())?;
     let name = original.host.status()?.router.name;
     let owners = |host: &Host| -> Result<BTreeSet<_>> {
@@ -82,7 +74,7 @@ fn cloned(lab: &mut Lab) -> Result<()> {
         Ok(connections.contains("duplicate peer name"))
     })?;
     unharmed().context("a clone with the same machine-id")?;
-    clone.host.weavectl(&["reset"])?.ok()?;
+    clone.host.ctl(&["reset"])?;
 
     snapshot(&original.host, &clone.host.state_dir())?;
     launch_on(&clone.host, "b", "", &target)?;
@@ -113,7 +105,7 @@ fn restored(lab: &mut Lab) -> Result<()> {
     let at = |last| format!("10.40.0.{last}/24");
     host1.launch(&launch)?;
     host1.attach(&site1.container, &[&at(1)])?;
-    host1.weavectl(&["expose", &at(2), &at(20)])?.ok()?;
+    host1.ctl(&["expose", &at(2), &at(20)])?;
     host2.launch(&launch.clone().peer(host1.address()?))?;
     host2.wait_path(host1, usual_path(), SOON)?;
     host2.attach(&site2.container, &[&at(200)])?;
@@ -124,8 +116,8 @@ fn restored(lab: &mut Lab) -> Result<()> {
     // The second host gets addresses that the backup has for a container, for the host, and as free ones.
     let container = site1.container.namespace().name();
     host1.attach(&site1.container, &[&at(30)])?;
-    host1.weavectl(&["detach", &at(1), container])?.ok()?;
-    host1.weavectl(&["hide"])?.ok()?;
+    host1.ctl(&["detach", &at(1), container])?;
+    host1.ctl(&["hide"])?;
     host2.attach(&site2.container, &[&at(1), &at(2), &at(3)])?;
     let apart = cut(host1, host2, Traffic::All)?;
     host1.kill_weaved()?;

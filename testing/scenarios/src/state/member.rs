@@ -3,22 +3,19 @@
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 
 use anyhow::{Result, ensure};
-use lab::requirement::Kernel;
 use lab::site::on_one_network;
 use lab::topology::{ETHERNET, Lab};
 use lab::wait::wait_until;
 use lab::weave::Launch;
 
 use super::SOON;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "state-of-a-member",
-    about: "a new route and taken ports stop a first launch, but not a member, and check reports them",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "state-of-a-member",
+    "a new route and taken ports stop a first launch, but not a member, and check reports them",
     act,
-};
+);
 
 const DNS: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 5300);
 const METRICS: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 6782);

@@ -31,7 +31,7 @@ fn launch_on(host: &Host, machine_id: &str, mounts: &str, flags: &str) -> Result
         log.display(),
         host.name()
     );
-    host.shell(&script)?.ok().map(drop)
+    host.sh(&script).map(drop)
 }
 
 /// Sends a request to the API; without a body, it is a GET

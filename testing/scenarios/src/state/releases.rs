@@ -7,22 +7,19 @@ use anyhow::{Context as _, Result, ensure};
 use api::routes;
 use lab::command::run_here;
 use lab::judge::ping::Ping;
-use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network};
 use lab::topology::{ETHERNET, Lab};
 use lab::wait::{Look, wait_for};
 use serde_json::Value;
 
 use super::{SOON, call, lasting, launch_on};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "state-of-releases",
-    about: "two hosts of each release keep their names, ranges, containers, targets and exposed addresses",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "state-of-releases",
+    "two hosts of each release keep their names, ranges, containers, targets and exposed addresses",
     act,
-};
+);
 
 struct Release {
     version: &'static str,
@@ -85,10 +82,8 @@ fn upgrade(lab: &Lab, sites: &[Site; 2], release: &Release) -> Result<()> {
         for (site, expected) in sites.iter().zip(&expected) {
             wait_for(&format!("{} has {expected}", site.host), SOON, || {
                 let found = lasting(&call(&site.host, routes::REPORT.path, None)?);
-                Ok(match found == *expected {
-                    true => Look::Done(()),
-                    false => Look::NotYet(found.to_string()),
-                })
+                ensure!(found == *expected, "{found}");
+                Ok(Look::Done(()))
             })?;
         }
         if is_first {
@@ -113,17 +108,13 @@ fn upgrade(lab: &Lab, sites: &[Site; 2], release: &Release) -> Result<()> {
         "from outside: {from_outside:?}"
     );
     // The first host donates an address from a piece that it wrote before the upgrade.
-    site2
-        .host
-        .weavectl(&["expose", "--force", "10.40.0.99/16"])?
-        .ok()?;
+    site2.host.ctl(&["expose", "--force", "10.40.0.99/16"])?;
 
     for site in sites {
         site.host.kill_weaved()?;
         let state = site.host.state_dir();
         site.host
-            .weavectl(&["reset", "--force", "--state-dir", &state.to_string_lossy()])?
-            .ok()?;
+            .ctl(&["reset", "--force", "--state-dir", &state.to_string_lossy()])?;
         ensure!(!state.exists(), "a reset leaves {}", state.display());
     }
     Ok(())

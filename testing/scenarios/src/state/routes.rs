@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use api::routes;
-use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network};
 use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
@@ -12,15 +11,13 @@ use lab::weave::Launch;
 use serde_json::{Value, json};
 
 use super::{SOON, call, lasting, project};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "state-after-each-route",
-    about: "the effect of every changing route of the API survives a kill of weaved",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "state-after-each-route",
+    "the effect of every changing route of the API survives a kill of weaved",
     act,
-};
+);
 
 /// A request, whose effect must be visible and must last
 struct Row {
@@ -173,7 +170,7 @@ impl Stage {
         wait_until("the peer knows the owner", SOON, || {
             Ok(!peer.ipam()?.owners.is_empty())
         })?;
-        peer.weavectl(&["expose"])?.ok()?;
+        peer.ctl(&["expose"])?;
         Ok(json!({"peer": "host2", "refused": true}))
     }
 }

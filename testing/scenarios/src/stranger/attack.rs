@@ -254,9 +254,7 @@ fn is_heartbeat(frame: &[u8]) -> bool {
 
 /// Returns the MAC address of a device
 fn station(namespace: &Namespace, device: &str) -> Result<[u8; 6]> {
-    let found = namespace.ip_json(&["link", "show", "dev", device])?;
-    let text = found.pointer("/0/address").and_then(serde_json::Value::as_str);
-    let text = text.with_context(|| format!("{device} has no Ethernet address"))?;
+    let text = namespace.mac(device)?;
     let mac: Mac = text.parse().with_context(|| format!("{device} is at {text}"))?;
     Ok(mac.octets())
 }

@@ -15,62 +15,56 @@ use lab::judge::cpu;
 use lab::judge::ping::Ping;
 use lab::judge::sockets;
 use lab::requirement::Kernel;
-use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
-use lab::topology::{ETHERNET, Lab};
+use lab::site::{Site, full_mesh, ping_all_pairs};
+use lab::topology::Lab;
 use lab::wait::wait_until;
 use lab::weave::{Launch, VXLAN_PORT, usual_path};
 
 use self::attack::{Stranger, capture_heartbeats};
 use self::network::Network;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const CLEAR: Scenario = Scenario {
-    name: "stranger-clear",
-    about: "an attacker without keys cannot inject frames or change paths in a network without a password",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
-    act: clear,
-};
+pub(crate) const CLEAR: Scenario = Scenario::new(
+    "stranger-clear",
+    "an attacker without keys cannot inject frames or change paths in a network without a password",
+    clear,
+)
+.on(Kernel::AnyInAll);
 
-pub(crate) const PASSWORD: Scenario = Scenario {
-    name: "stranger-password",
-    about: "with a password there is no VXLAN port, and unencrypted frames are never delivered",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: password,
-};
+pub(crate) const PASSWORD: Scenario = Scenario::new(
+    "stranger-password",
+    "with a password there is no VXLAN port, and unencrypted frames are never delivered",
+    password,
+)
+.on(Kernel::Any);
 
-pub(crate) const TRUSTED: Scenario = Scenario {
-    name: "stranger-trusted",
-    about: "trusted subnets disable encryption only for their own hosts, also under attack",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: trusted,
-};
+pub(crate) const TRUSTED: Scenario = Scenario::new(
+    "stranger-trusted",
+    "trusted subnets disable encryption only for their own hosts, also under attack",
+    trusted,
+)
+.on(Kernel::Any);
 
-pub(crate) const MIXED: Scenario = Scenario {
-    name: "stranger-mixed",
-    about: "the same with fastdp disabled on one host",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: mixed,
-};
+pub(crate) const MIXED: Scenario = Scenario::new(
+    "stranger-mixed",
+    "the same with fastdp disabled on one host",
+    mixed,
+)
+.on(Kernel::Any);
 
-pub(crate) const FLOOD: Scenario = Scenario {
-    name: "stranger-flood",
-    about: "11,000 forged heartbeats a second do not affect the control plane or the paths of neighbors",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: flood,
-};
+pub(crate) const FLOOD: Scenario = Scenario::new(
+    "stranger-flood",
+    "11,000 forged heartbeats a second do not affect the control plane or the paths of neighbors",
+    flood,
+)
+.on(Kernel::Any);
 
-pub(crate) const MOVED: Scenario = Scenario {
-    name: "stranger-moved-address",
-    about: "a change of a host's underlay address is detected",
-    kernel: Kernel::Any,
-    limit: LIMIT,
-    act: moved,
-};
+pub(crate) const MOVED: Scenario = Scenario::new(
+    "stranger-moved-address",
+    "a change of a host's underlay address is detected",
+    moved,
+)
+.on(Kernel::Any);
 
 /// Duration of the flood of forged heartbeats
 const FLOOD_TIME: Duration = Duration::from_secs(5);
@@ -183,8 +177,7 @@ fn flood(lab: &mut Lab) -> Result<()> {
 }
 
 fn moved(lab: &mut Lab) -> Result<()> {
-    let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
-    launch_and_attach(&sites, &Launch::plain(), usual_path())?;
+    let sites = full_mesh(lab, ["host1", "host2"], &Launch::plain(), usual_path())?;
     ping_all_pairs(&sites)?;
     let [site1, site2] = &sites;
     let leg = site2.host.leg_towards(&site1.host)?;

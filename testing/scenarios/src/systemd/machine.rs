@@ -76,20 +76,19 @@ impl Machine {
     pub(crate) fn upgrade(&self, host: &Host) -> Result<()> {
         for name in PROGRAMS {
             fs::copy(program(name)?, Self::disk(host, "var/lib/program"))?;
-            self.run(&["mv", "/var/lib/program", &format!("/usr/bin/{name}")])?
-                .ok()?;
+            self.output(&["mv", "/var/lib/program", &format!("/usr/bin/{name}")])?;
         }
         for (name, text) in UNITS {
             fs::write(Self::disk(host, "etc/systemd/system").join(name), text)?;
         }
-        self.run(&["systemctl", "daemon-reload"])?.ok()?;
+        self.output(&["systemctl", "daemon-reload"])?;
         let restart = [
             "systemctl",
             "try-restart",
             "weaved.service",
             "weave-docker.service",
         ];
-        self.run(&restart)?.ok().map(drop)
+        self.output(&restart).map(drop)
     }
 
     /// Boots an installed system of any release, as [`Machine::boot`] does; the system stays unchanged
@@ -157,7 +156,7 @@ impl Machine {
 
     /// Shuts the host down
     pub(crate) fn power_off(self) -> Result<()> {
-        self.run(&["systemctl", "--no-block", "poweroff"])?.ok()?;
+        self.output(&["systemctl", "--no-block", "poweroff"])?;
         self.namespaces.wait(PATIENCE)?;
         Ok(())
     }
@@ -178,6 +177,16 @@ impl Machine {
             .env_remove("WEAVE_SOCKET");
         run(command, DEADLINE)
     }
+
+    /// Like [`Self::run`], but fails unless the program succeeds; returns its output
+    pub(crate) fn output(&self, line: &[&str]) -> Result<String> {
+        self.run(line)?.ok()
+    }
+
+    /// Runs a shell command on the host, which must succeed; returns its output
+    pub(crate) fn sh(&self, script: &str) -> Result<String> {
+        self.output(&["sh", "-c", script])
+    }
 }
 
 /// Removes the devices and packet filter rules of a host that is powered off, which a booted kernel does not have
@@ -189,5 +198,5 @@ pub(crate) fn forget_network(host: &Host) -> Result<()> {
             namespace.run(&["ip", "link", "delete", &device])?;
         }
     }
-    namespace.run(&["nft", "flush", "ruleset"])?.ok().map(drop)
+    namespace.output(&["nft", "flush", "ruleset"]).map(drop)
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use api::{PasswordState, StatusReport};
 use lab::backend;
-use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network};
 use lab::topology::{Container, ETHERNET, Lab};
@@ -15,20 +14,19 @@ use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, PORT, usual_path};
 
 use self::machine::Machine;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
 pub(super) mod machine;
 pub(crate) mod package;
 pub(crate) mod package_formats;
 pub(crate) mod settings;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "systemd",
-    about: "the packaged unit under systemd: launch, kill and restart, stop, reset",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "systemd",
+    "the packaged unit under systemd: launch, kill and restart, stop, reset",
     act,
-};
+)
+.on(Kernel::AnyInAll);
 
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Maximum number of pings lost by a restart with the kernel's datapath, at 100 a second
@@ -49,20 +47,16 @@ fn act(lab: &mut Lab) -> Result<()> {
     site2.attach()?;
     let peer = site2.host.address()?.to_string();
     let metrics = "--metrics-address=127.0.0.1:6782";
-    machine
-        .run(&[
-            "weavectl",
-            "launch",
-            "--no-docker",
-            metrics,
-            "--nickname",
-            "host1",
-            &peer,
-        ])?
-        .ok()?;
-    let mode = machine
-        .run(&["stat", "-c", "%a", "/etc/weave/weaved.env"])?
-        .ok()?;
+    machine.output(&[
+        "weavectl",
+        "launch",
+        "--no-docker",
+        metrics,
+        "--nickname",
+        "host1",
+        &peer,
+    ])?;
+    let mode = machine.output(&["stat", "-c", "%a", "/etc/weave/weaved.env"])?;
     ensure!(mode.trim() == "600", "the file for the password has mode {mode}");
     let unit = Unit::of(&machine)?;
     ensure!(
@@ -71,34 +65,26 @@ fn act(lab: &mut Lab) -> Result<()> {
     );
     confined(&machine, &unit)?;
     // The restrictions of the unit permit a complete status.
-    let metrics = machine
-        .run(&["curl", "-fsS", "http://127.0.0.1:6782/metrics"])?
-        .ok()?;
+    let metrics = machine.output(&["curl", "-fsS", "http://127.0.0.1:6782/metrics"])?;
     ensure!(metrics.contains("\nprocess_open_fds "), "{metrics}");
     let container = site1.container.namespace().name();
-    machine
-        .run(&["weavectl", "attach", &site1.cidr(), container])?
-        .ok()?;
+    machine.output(&["weavectl", "attach", &site1.cidr(), container])?;
     connected(site1, site2)?;
     site1.ping(site2, |ping| ping)?.all_answered()?;
 
     killed(&machine, site1, site2)?;
 
-    machine.run(&["weavectl", "stop"])?.ok()?;
+    machine.output(&["weavectl", "stop"])?;
     let unit = Unit::of(&machine)?;
     ensure!(unit.is_at_rest(), "after weavectl stop: {unit:?}");
-    machine
-        .run(&["weavectl", "launch", "--no-docker", "--nickname", "host1", &peer])?
-        .ok()?;
+    machine.output(&["weavectl", "launch", "--no-docker", "--nickname", "host1", &peer])?;
     is_attached(&machine, site1)?;
     connected(site1, site2)?;
     site1.ping(site2, |ping| ping)?.all_answered()?;
 
-    machine.run(&["weavectl", "stop"])?.ok()?;
+    machine.output(&["weavectl", "stop"])?;
     stays_dead(&machine)?;
-    machine
-        .run(&["weavectl", "launch", "--no-docker", "--nickname", "host1", &peer])?
-        .ok()?;
+    machine.output(&["weavectl", "launch", "--no-docker", "--nickname", "host1", &peer])?;
     let unit = Unit::of(&machine)?;
     ensure!(
         unit.enabled == "enabled" && unit.restart == "on-failure",
@@ -107,7 +93,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 
     password_by_credential(&machine)?;
 
-    machine.run(&["weavectl", "reset"])?.ok()?;
+    machine.output(&["weavectl", "reset"])?;
     // Without Docker, weave-docker waits for the next boot.
     let launch = ["weavectl", "launch", "--rewrite-inspect"];
     for (line, reset) in [
@@ -118,18 +104,18 @@ fn act(lab: &mut Lab) -> Result<()> {
         (&launch, &["weavectl", "reset"]),
         (&launch, &["weavectl", "reset", "--force"]),
     ] {
-        machine.run(line)?.ok()?;
+        machine.output(line)?;
         // Waiting for Docker is not a failure.
-        machine.run(&["weavectl", "status", "--check"])?.ok()?;
+        machine.output(&["weavectl", "status", "--check"])?;
         if reset.contains(&"--force") {
-            machine.run(&["weavectl", "stop"])?.ok()?;
+            machine.output(&["weavectl", "stop"])?;
             machine.run(&["weavectl", "reset"])?.refused()?;
             ensure!(
                 Unit::of(&machine)?.enabled == "enabled",
                 "changed by a reset that failed"
             );
         }
-        machine.run(reset)?.ok()?;
+        machine.output(reset)?;
         let unit = Unit::of(&machine)?;
         ensure!(
             unit.is_at_rest() && unit.enabled == "disabled" && unit.restart == "on-failure",
@@ -173,9 +159,7 @@ fn exposures(machine: &Machine) -> Result<()> {
 
 /// Checks the privileges of weaved in the kernel, and its view of other programs' mounts
 fn confined(machine: &Machine, unit: &Unit) -> Result<()> {
-    let status = machine
-        .run(&["cat", &format!("/proc/{}/status", unit.pid)])?
-        .ok()?;
+    let status = machine.output(&["cat", &format!("/proc/{}/status", unit.pid)])?;
     for wanted in ["NoNewPrivs:\t1", "Seccomp:\t2", "Umask:\t0077"] {
         ensure!(
             status.lines().any(|line| line == wanted),
@@ -203,11 +187,11 @@ fn password_by_credential(machine: &Machine) -> Result<()> {
         > /etc/systemd/system/weaved.service.d/password.conf \
         && umask 077 && weavectl genkey > /etc/weave/password";
     const REMOVE: &str = "rm -r /etc/systemd/system/weaved.service.d /etc/weave/password";
-    machine.run(&["weavectl", "stop"])?.ok()?;
-    machine.run(&["sh", "-c", ADD])?.ok()?;
-    machine.run(&["systemctl", "daemon-reload"])?.ok()?;
-    machine.run(&["weavectl", "launch", "--no-docker"])?.ok()?;
-    let status = machine.run(&["weavectl", "status", "--format", "json"])?.ok()?;
+    machine.output(&["weavectl", "stop"])?;
+    machine.sh(ADD)?;
+    machine.output(&["systemctl", "daemon-reload"])?;
+    machine.output(&["weavectl", "launch", "--no-docker"])?;
+    let status = machine.output(&["weavectl", "status", "--format", "json"])?;
     let status: StatusReport = serde_json::from_str(&status)?;
     ensure!(
         status.security.password == PasswordState::Set,
@@ -215,8 +199,8 @@ fn password_by_credential(machine: &Machine) -> Result<()> {
         status.security
     );
     confined(machine, &Unit::of(machine)?)?;
-    machine.run(&["sh", "-c", REMOVE])?.ok()?;
-    machine.run(&["systemctl", "daemon-reload"])?.ok()?;
+    machine.sh(REMOVE)?;
+    machine.output(&["systemctl", "daemon-reload"])?;
     Ok(())
 }
 
@@ -241,24 +225,18 @@ fn a_failure_is_told(site: &Site, machine: &Machine) -> Result<()> {
 }
 
 fn killed(machine: &Machine, site1: &Site, site2: &Site) -> Result<()> {
-    let ping = Ping::to(site2.address)
-        .every(Duration::from_millis(10))
-        .start(site1.container.namespace())?;
+    let ping = site1.pinging(site2, Duration::from_millis(10))?;
     wait_until("the ping runs", PATIENCE, || Ok(ping.answers() > 20))?;
     let witness = site2.witness(site1)?;
     let old = Unit::of(machine)?;
-    machine
-        .run(&["sh", "-c", &format!("kill -9 {}", old.pid)])?
-        .ok()?;
+    machine.sh(&format!("kill -9 {}", old.pid))?;
     let (_unit, took) = wait_for("systemd has started weaved again", PATIENCE, || {
         let unit = Unit::of(machine)?;
-        Ok(
-            if unit.is_running() && unit.pid != old.pid && unit.restarts == "1" {
-                Look::Done(unit)
-            } else {
-                Look::NotYet(format!("{unit:?}"))
-            },
-        )
+        ensure!(
+            unit.is_running() && unit.pid != old.pid && unit.restarts == "1",
+            "{unit:?}"
+        );
+        Ok(Look::Done(unit))
     })?;
     is_attached(machine, site1)?;
     connected(site1, site2)?;
@@ -281,17 +259,13 @@ fn killed(machine: &Machine, site1: &Site, site2: &Site) -> Result<()> {
 
 /// Launches with --no-restart and kills weaved
 fn stays_dead(machine: &Machine) -> Result<()> {
-    machine
-        .run(&["weavectl", "launch", "--no-docker", "--no-restart"])?
-        .ok()?;
+    machine.output(&["weavectl", "launch", "--no-docker", "--no-restart"])?;
     let unit = Unit::of(machine)?;
     ensure!(
         unit.is_running() && unit.enabled == "disabled" && unit.restart == "no",
         "after a launch with --no-restart: {unit:?}"
     );
-    machine
-        .run(&["sh", "-c", &format!("kill -9 {}", unit.pid)])?
-        .ok()?;
+    machine.sh(&format!("kill -9 {}", unit.pid))?;
     wait_until("systemd has seen the end", PATIENCE, || {
         let unit = Unit::of(machine)?;
         ensure!(unit.sub != "auto-restart", "{unit:?}");
@@ -312,7 +286,7 @@ fn connected(site1: &Site, site2: &Site) -> Result<()> {
 }
 
 fn is_attached(machine: &Machine, site: &Site) -> Result<()> {
-    let listed = machine.run(&["weavectl", "ps"])?.ok()?;
+    let listed = machine.output(&["weavectl", "ps"])?;
     let name = site.container.namespace().name();
     ensure!(
         listed
@@ -395,7 +369,7 @@ impl Traces {
             "-path",
             "/var/cache/man/*",
         ];
-        let files = machine.run(&line)?.ok()?;
+        let files = machine.output(&line)?;
         let processes = site.host.namespace().processes()?;
         let processes = processes.into_iter().map(|process| process.name);
         let container = site.container.namespace().devices()?;

@@ -7,8 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{IMAGE, PROXY, make_image};
 use lab::download::downloaded;
-use lab::judge::ping::Ping;
-use lab::requirement::{Kernel, Skip};
+use lab::requirement::Skip;
 use lab::site::{Site, on_one_network};
 use lab::topology::{ETHERNET, Lab};
 use lab::wait::wait_until;
@@ -16,15 +15,13 @@ use lab::weave::MEETING;
 
 use super::machine::{Machine, forget_network};
 use super::{Traces, Unit, is_attached};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "package",
-    about: "the package on Debian 12, 13 and Ubuntu: install, Docker, upgrade, reboot, remove, purge",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "package",
+    "the package on Debian 12, 13 and Ubuntu: install, Docker, upgrade, reboot, remove, purge",
     act,
-};
+);
 
 /// Names of the hosts, and of the releases that they run
 const RELEASES: [&str; 3] = ["bookworm", "trixie", "noble"];
@@ -167,9 +164,7 @@ impl Computer {
 
     /// Installs the package again under a ping from another host
     fn upgrade(&self, other: &Self) -> Result<()> {
-        let ping = Ping::to(self.site.address)
-            .every(Duration::from_millis(10))
-            .start(other.site.container.namespace())?;
+        let ping = other.site.pinging(&self.site, Duration::from_millis(10))?;
         ping.wait_answers(20, MEETING)?;
         let old = Unit::of(&self.machine)?;
         self.apt(&["install", "--reinstall", "/mnt/weave.deb"])?;

@@ -3,22 +3,19 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
 
 use super::machine::Machine;
 use super::package::{built, installed};
 use super::{Unit, is_attached};
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "package-formats",
-    about: "the .rpm and the tarball: install, launch, upgrade, remove",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "package-formats",
+    "the .rpm and the tarball: install, launch, upgrade, remove",
     act,
-};
+);
 
 /// System of both hosts; its `rpm` runs the scripts of the package, as on a distribution with RPM
 const SYSTEM: &str = "trixie";
@@ -66,12 +63,12 @@ fn act(lab: &mut Lab) -> Result<()> {
     let first = sites[0].host.address()?.to_string();
     for (_site, format, machine) in &hosts {
         for line in [format.install, &format!("weavectl launch {first}")] {
-            shell(machine, line).with_context(|| format.host)?;
+            machine.sh(line).with_context(|| format.host)?;
         }
     }
     for (site, _format, machine) in &hosts {
         let container = site.container.namespace().name();
-        shell(machine, &format!("weavectl attach {} {container}", site.cidr()))?;
+        machine.sh(&format!("weavectl attach {} {container}", site.cidr()))?;
     }
     ping_all_pairs(&sites)?;
     for (site, format, machine) in &hosts {
@@ -82,22 +79,18 @@ fn act(lab: &mut Lab) -> Result<()> {
 
 fn upgrade_and_remove(site: &Site, format: &Format, machine: &Machine) -> Result<()> {
     let old = Unit::of(machine)?;
-    shell(machine, format.upgrade)?;
+    machine.sh(format.upgrade)?;
     let new = Unit::of(machine)?;
     ensure!(
         new.is_running() && new.pid != old.pid,
         "after an upgrade: {new:?}"
     );
     is_attached(machine, site)?;
-    shell(machine, format.remove)?;
+    machine.sh(format.remove)?;
     let left = "find /usr /etc/systemd -name '*weave*' ! -path '*/weave-lab*'";
-    let left = shell(machine, left)?;
+    let left = machine.sh(left)?;
     ensure!(left.is_empty(), "a removal left {left}");
     // The state stays for the next installation.
-    shell(machine, "test -e /var/lib/weave/weaved.redb")?;
+    machine.sh("test -e /var/lib/weave/weaved.redb")?;
     Ok(())
-}
-
-fn shell(machine: &Machine, line: &str) -> Result<String> {
-    machine.run(&["sh", "-c", line])?.ok()
 }

@@ -4,22 +4,19 @@ use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::command::Finished;
-use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network};
 use lab::topology::{Container, ETHERNET, Lab};
 use lab::weave::{Launch, MEETING};
 use model::PathKind;
 
 use super::machine::Machine;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "settings",
-    about: "weave.conf, settings that stay across stop and launch, restart, and a failed launch",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "settings",
+    "weave.conf, settings that stay across stop and launch, restart, and a failed launch",
     act,
-};
+);
 
 const PASSWORD: &str = "Zq7 $ecret 'of' the network #1";
 const NETWORK: &str = "--ipalloc-range=10.2.0.0/16 --network=staging --port=7000 --dns-domain=corp.example";
@@ -52,8 +49,8 @@ fn act(lab: &mut Lab) -> Result<()> {
             operator.network_stays()?;
             operator.failure_changes_nothing()?;
             operator.restart_keeps_all()?;
-            operator.shell("weavectl reset; rm /etc/weave/weave.conf")?.ok()?;
-            other.host.weavectl(&["reset"])?.ok()?;
+            operator.sh("weavectl reset; rm /etc/weave/weave.conf")?;
+            other.host.ctl(&["reset"])?;
             operator.file_is_read()
         };
         steps().with_context(|| format!("with weavectl launch {flags}"))?;
@@ -66,6 +63,10 @@ impl Operator<'_> {
         self.machine.run(&["sh", "-e", "-c", script])
     }
 
+    fn sh(&self, script: &str) -> Result<String> {
+        self.shell(script)?.ok()
+    }
+
     fn launch(&self, flags: &str) -> Result<Finished> {
         self.shell(&format!(
             "weavectl launch --no-docker --nickname=host1 {} {flags}",
@@ -76,8 +77,7 @@ impl Operator<'_> {
     fn write_conf(&self, bytes: &[u8]) -> Result<()> {
         let file = Machine::disk(&self.site.host, "etc/conf");
         fs::write(file, bytes)?;
-        self.shell("install -D -m 600 /etc/conf /etc/weave/weave.conf")?
-            .ok()
+        self.sh("install -D -m 600 /etc/conf /etc/weave/weave.conf")
             .map(drop)
     }
 
@@ -87,16 +87,14 @@ impl Operator<'_> {
             .host
             .wait_path(&self.site.host, PathKind::Sleeve, MEETING)?;
         let container = self.site.container.namespace();
-        self.shell(&format!("weavectl attach {}", container.name()))?
-            .ok()?;
+        self.sh(&format!("weavectl attach {}", container.name()))?;
         let shown = container.ip(&["address", "show", Container::INTERFACE])?;
         ensure!(
             shown.contains("inet 10.2.") && shown.contains(&format!("mtu {mtu} ")),
             "{shown}"
         );
-        self.shell(&format!("weavectl detach {}", container.name()))?
-            .ok()?;
-        let targets = self.shell("weavectl status targets")?.ok()?;
+        self.sh(&format!("weavectl detach {}", container.name()))?;
+        let targets = self.sh("weavectl status targets")?;
         let has_peer = targets.contains(&self.other.host.address()?.to_string());
         ensure!(has_peer && !targets.contains(FORGOTTEN), "{targets}");
         Ok(())
@@ -106,13 +104,12 @@ impl Operator<'_> {
         let (peer, password) = (self.other.host.address()?, PASSWORD.replace('$', "\\$"));
         let first = format!("{NETWORK} --ipalloc-init=consensus=1 --mtu=1300 --password \"{password}\"");
         self.launch(&format!("{first} {peer},{FORGOTTEN}"))?.ok()?;
-        self.shell(&format!("weavectl forget {FORGOTTEN}; weavectl stop"))?
-            .ok()?;
+        self.sh(&format!("weavectl forget {FORGOTTEN}; weavectl stop"))?;
         if self.flags.is_empty() {
             // As at a boot
-            self.shell("systemctl start weaved")?.ok()?;
+            self.sh("systemctl start weaved")?;
             self.is_member(1300)?;
-            self.shell("weavectl stop")?.ok()?;
+            self.sh("weavectl stop")?;
         }
         let told = self.launch("--conn-limit=9")?.ok()?;
         ensure!(
@@ -127,8 +124,8 @@ impl Operator<'_> {
     fn failure_changes_nothing(&self) -> Result<()> {
         const FILES: &str = "find /etc/weave /var/lib/weave /run/systemd/system -type f ! -name '*.redb' 2>/dev/null \
             | sort | xargs md5sum";
-        self.shell("weavectl stop")?.ok()?;
-        let before = self.shell(FILES)?.ok()?;
+        self.sh("weavectl stop")?;
+        let before = self.sh(FILES)?;
         let told = self
             .launch("--no-restart --mtu=1200 --password-file=/missing")?
             .refused()?;
@@ -136,7 +133,7 @@ impl Operator<'_> {
             told.contains("did not start: cannot read the password file /missing"),
             "{told}"
         );
-        let after = self.shell(FILES)?.ok()?;
+        let after = self.sh(FILES)?;
         ensure!(
             after == before && before.contains(".env"),
             "{after}, and before: {before}"
@@ -146,14 +143,14 @@ impl Operator<'_> {
 
     fn restart_keeps_all(&self) -> Result<()> {
         self.write_conf(b"WEAVE_MTU=1280\nWEAVE_CONN_LIMIT=7\n")?;
-        let told = self.shell("weavectl restart")?.ok()?;
+        let told = self.sh("weavectl restart")?;
         ensure!(told.contains("changed mtu: 1300 -> 1280"), "{told}");
         self.is_member(1280)?;
-        self.shell("weavectl restart --mtu=1290")?.ok()?;
+        self.sh("weavectl restart --mtu=1290")?;
         self.is_member(1290)?;
         let by_unit = self.shell("systemctl is-active weaved")?.status.success();
         ensure!(by_unit == self.flags.is_empty(), "the unit is active: {by_unit}");
-        let shown = self.shell("weavectl config --settings | tr -s ' '")?.ok()?;
+        let shown = self.sh("weavectl config --settings | tr -s ' '")?;
         for row in [
             "mtu flag 1290",
             "conn-limit flag 9",
@@ -179,10 +176,9 @@ impl Operator<'_> {
         );
         self.write_conf(&text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())?;
         self.launch("--port=6783")?.ok()?;
-        self.shell("weavectl forget 127.0.0.1:10; weavectl restart")?
-            .ok()?;
+        self.sh("weavectl forget 127.0.0.1:10; weavectl restart")?;
         let seen = "ss -Hltx; weavectl status; weavectl status targets; cat /proc/$(pidof weaved)/environ";
-        let seen = self.shell(seen)?.ok()?;
+        let seen = self.sh(seen)?;
         for part in [
             ":6783 ",
             "/run/other.sock",
@@ -198,14 +194,10 @@ impl Operator<'_> {
         );
 
         // Weave Net's launch forgets the targets.
-        self.shell("weavectl stop; ln -sf \"$(command -v weavectl)\" /etc/weave/weave")?
-            .ok()?;
+        self.sh("weavectl stop; ln -sf \"$(command -v weavectl)\" /etc/weave/weave")?;
         self.write_conf(b"WEAVE_SOCKET=/run/other.sock")?;
-        self.shell(&format!("/etc/weave/weave launch --no-docker {}", self.flags))?
-            .ok()?;
-        let targets = self
-            .shell("weavectl status targets; weavectl reset; rm -r /etc/weave")?
-            .ok()?;
+        self.sh(&format!("/etc/weave/weave launch --no-docker {}", self.flags))?;
+        let targets = self.sh("weavectl status targets; weavectl reset; rm -r /etc/weave")?;
         ensure!(!targets.contains(FORGOTTEN), "{targets}");
         Ok(())
     }

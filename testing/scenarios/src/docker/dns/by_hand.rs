@@ -92,12 +92,12 @@ pub(super) fn act(hosts: &Hosts, web: Ipv4Addr) -> Result<()> {
 fn of_the_nameless(hosts: &Hosts) -> Result<()> {
     let docker = &hosts.host1;
     docker.direct().sleeper("late", &["--hostname=other"])?;
-    docker.shell("weavectl attach --without-dns late")?.ok()?;
+    docker.sh("weavectl attach --without-dns late")?;
     hosts.known("late", &[])?;
-    docker.shell("weavectl dns-add late")?.ok()?;
+    docker.sh("weavectl dns-add late")?;
     let address = docker.direct().address("late")?;
     hosts.known("late", &[address])?;
-    docker.shell("weavectl dns-remove late")?.ok()?;
+    docker.sh("weavectl dns-remove late")?;
     hosts.known("late", &[])?;
     docker.direct().remove(&["late"])
 }
@@ -107,7 +107,7 @@ fn with_its_container(hosts: &Hosts) -> Result<()> {
     let client = hosts.host1.proxied();
     client.sleeper("short", &[])?;
     let address = client.address("short")?;
-    hosts.host1.shell("weavectl dns-add short -h by-hand")?.ok()?;
+    hosts.host1.sh("weavectl dns-add short -h by-hand")?;
     hosts.known("by-hand", &[address])?;
     client.remove(&["short"])?;
     for name in ["short", "by-hand"] {

@@ -19,7 +19,7 @@ pub(super) fn act(hosts: &Hosts, web: Ipv4Addr) -> Result<()> {
 fn short(hosts: &Hosts, web: Ipv4Addr) -> Result<()> {
     let client = hosts.host2.proxied();
     let whole = format!("web.{DOMAIN}");
-    let dns_args = hosts.host2.shell("weavectl dns-args")?.ok()?;
+    let dns_args = hosts.host2.sh("weavectl dns-args")?;
     let server = dns_args
         .split_whitespace()
         .next()
@@ -144,7 +144,7 @@ fn negative(hosts: &Hosts) -> Result<()> {
 
 /// Returns the address of the DNS server for containers of a host
 fn server_of(docker: &Docker) -> Result<SocketAddr> {
-    let told = docker.shell("weavectl dns-args")?.ok()?;
+    let told = docker.sh("weavectl dns-args")?;
     let word = told.split_whitespace().next().unwrap_or_default();
     let server = word.strip_prefix("--dns=").context("no server in dns-args")?;
     Ok(SocketAddr::new(server.parse()?, 53))

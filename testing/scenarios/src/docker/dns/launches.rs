@@ -19,21 +19,21 @@ pub(super) fn act(hosts: &Hosts, web: Ipv4Addr) -> Result<()> {
 /// Existing containers keep their names and addresses, and no other container gets these
 fn again(hosts: &Hosts, web: Ipv4Addr) -> Result<()> {
     let docker = &hosts.host1;
-    let dns_args = docker.shell("weavectl dns-args")?.ok()?;
+    let dns_args = docker.sh("weavectl dns-args")?;
     let on_weave: Vec<&str> = ["--net=weave"]
         .into_iter()
         .chain(dns_args.split_whitespace())
         .collect();
     docker.direct().sleeper("driven", &on_weave)?;
     let driven = docker.direct().address("driven")?;
-    docker.shell("weavectl dns-add web -h www")?.ok()?;
+    docker.sh("weavectl dns-add web -h www")?;
     let all_known = || -> Result<()> {
         hosts.wait_known("web", &[web], PATIENCE)?;
         hosts.known("driven", &[driven])?;
         hosts.known("www", &[web])
     };
     all_known()?;
-    docker.shell("weavectl stop")?.ok()?;
+    docker.sh("weavectl stop")?;
     docker.host().end_forwarding()?;
     known_by(&hosts.host2, "web", &[], PATIENCE)?;
     hosts.launch(docker, &[&format!("--dns-domain={DOMAIN}")])?;
@@ -67,7 +67,7 @@ fn again(hosts: &Hosts, web: Ipv4Addr) -> Result<()> {
 fn without_dns(hosts: &Hosts, web: Ipv4Addr) -> Result<()> {
     let docker = &hosts.host2;
     let (client, direct) = (docker.proxied(), docker.direct());
-    docker.shell("weavectl reset")?.ok()?;
+    docker.sh("weavectl reset")?;
     hosts.launch(docker, &[&format!("--dns-domain={DOMAIN}"), "--without-dns"])?;
     known_by(docker, "web", &[web], PATIENCE)?;
     client.sleeper("nameless", &[])?;
@@ -79,12 +79,12 @@ fn without_dns(hosts: &Hosts, web: Ipv4Addr) -> Result<()> {
     client.ping("nameless", &web.to_string())?;
     let line = "docker run --rm $(weavectl dns-args) --add-host=friend:10.9.9.9 busybox \
                 sh -c 'nslookup web && grep friend /etc/hosts'";
-    let told = docker.shell(line)?.ok()?;
+    let told = docker.sh(line)?;
     ensure!(
         told.contains(&web.to_string()) && told.contains("10.9.9.9\tfriend"),
         "{line}: {told}"
     );
-    let listed = docker.shell("weavectl status dns")?.ok()?;
+    let listed = docker.sh("weavectl status dns")?;
     ensure!(!listed.contains(&address.to_string()), "it has a name: {listed}");
     hosts.known("nameless", &[])?;
     direct.remove(&["nameless"])
@@ -93,7 +93,7 @@ fn without_dns(hosts: &Hosts, web: Ipv4Addr) -> Result<()> {
 /// Only Docker's own names resolve
 fn no_dns(hosts: &Hosts) -> Result<()> {
     let docker = &hosts.host1;
-    docker.shell("weavectl stop")?.ok()?;
+    docker.sh("weavectl stop")?;
     hosts.launch(docker, &["--no-dns"])?;
     let printed = docker.shell("weavectl dns-args")?;
     let (told, printed) = (printed.to_string(), printed.ok()?);
@@ -104,7 +104,7 @@ fn no_dns(hosts: &Hosts) -> Result<()> {
         format!("docker run --rm --net=weave $(weavectl dns-args) {IMAGE} nslookup {OUTSIDE}"),
         format!("eval $(weavectl env); docker run --rm {ping}"),
     ] {
-        docker.shell(&line)?.ok()?;
+        docker.sh(&line)?;
     }
     docker.proxied().sleeper("unnamed", &[])?;
     docker.proxied().address("unnamed")?;
@@ -115,7 +115,7 @@ fn no_dns(hosts: &Hosts) -> Result<()> {
     known_by(&hosts.host2, "web", &[], PATIENCE)?;
     let listeners = docker.host().namespace();
     let line = ["ss", "-Hlntu", "sport = :53 or sport = :6753"];
-    let listening = listeners.run(&line)?.ok()?;
+    let listening = listeners.output(&line)?;
     ensure!(listening.is_empty(), "somebody answers names: {listening}");
     Ok(())
 }

@@ -12,29 +12,24 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker};
 use lab::judge::dig;
-use lab::requirement::Kernel;
-use lab::topology::{ETHERNET, Lab};
+use lab::topology::Lab;
 use lab::wait::{Look, wait_for};
 
 use super::{AT_ONCE, NAMES, PATIENCE};
 use crate::names::Server;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const DOCKER_DNS: Scenario = Scenario {
-    name: "docker-dns",
-    about: "names in containers: another domain, short names, subdomains, upper and lower case, disabled, manual",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const DOCKER_DNS: Scenario = Scenario::new(
+    "docker-dns",
+    "names in containers: another domain, short names, subdomains, upper and lower case, disabled, manual",
     act,
-};
+);
 
-pub(crate) const LAUNCHED_ANEW: Scenario = Scenario {
-    name: "docker-dns-launches",
-    about: "weaved is launched again: names and addresses are preserved, or names are disabled",
-    kernel: Kernel::Own,
-    limit: LIMIT,
-    act: launched_anew,
-};
+pub(crate) const LAUNCHED_ANEW: Scenario = Scenario::new(
+    "docker-dns-launches",
+    "weaved is launched again: names and addresses are preserved, or names are disabled",
+    launched_anew,
+);
 
 /// Domain of containers' names; one host gets it in this form, the other one with a dot
 const DOMAIN: &str = "corp.example";
@@ -55,8 +50,7 @@ fn launched_anew(lab: &mut Lab) -> Result<()> {
 
 /// Two hosts with a container each, the address of the first container, and an external DNS server
 fn begin(lab: &mut Lab) -> Result<(Hosts, Ipv4Addr, Server)> {
-    let [host1, host2] = lab.hosts(["host1", "host2"])?;
-    lab.segment(&[&host1, &host2], ETHERNET)?;
+    let [host1, host2] = lab.hosts_on_segment(["host1", "host2"])?;
     let outside = host2.address()?;
     let server = Server::start(&host2, outside)?;
     let [host1, host2] = Docker::boot([&host1, &host2])?;
@@ -91,9 +85,7 @@ impl Hosts {
             let file = docker.host().files().join("resolv.conf");
             std::fs::write(&file, format!("nameserver {server}\n"))?;
             let file = file.display();
-            docker
-                .shell(&format!("mount --bind {file} /etc/resolv.conf"))?
-                .ok()?;
+            docker.sh(&format!("mount --bind {file} /etc/resolv.conf"))?;
         }
         Ok(())
     }
@@ -114,7 +106,7 @@ impl Hosts {
                 line = format!("{line} {}", other.host().address()?);
             }
         }
-        docker.shell(&line)?.ok().map(drop)
+        docker.sh(&line).map(drop)
     }
 
     /// Checks that a container of the proxy and one of a Docker network have names; returns the address of the first

@@ -7,7 +7,6 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Docker, IMAGE, clients};
-use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::Launch;
@@ -15,15 +14,13 @@ use nix::sys::signal::Signal;
 
 use self::strangers::{crowd, serves, strangers, version};
 use super::PATIENCE;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "docker-endpoints",
-    about: "weave-docker on ports, with and without TLS: certificates, outside clients, many clients, errors",
-    kernel: Kernel::Own,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-endpoints",
+    "weave-docker on ports, with and without TLS: certificates, outside clients, many clients, errors",
     act,
-};
+);
 
 const CERTIFICATES: &str = include_str!("certificates.sh");
 
@@ -45,7 +42,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let host = lab.host("host1")?;
     let [mut docker] = Docker::boot([&host])?;
     by_launch(&docker)?;
-    let directory = docker.shell(&format!("mkdir -p {FILES}; echo {FILES}"))?.ok()?;
+    let directory = docker.sh(&format!("mkdir -p {FILES}; echo {FILES}"))?;
     ensure!(directory.trim() == FILES, "{directory}");
     docker
         .shell(&format!("set -- {FILES}\n{CERTIFICATES}"))?
@@ -81,9 +78,9 @@ fn by_launch(docker: &Docker) -> Result<()> {
         host.state_dir().display(),
         log.display()
     );
-    let told = docker.shell(&launch)?.ok()?;
+    let told = docker.sh(&launch)?;
     ensure!(told.contains("eval $(weavectl env)\n"), "launch told {told}");
-    let told = docker.shell("weavectl env; weavectl config")?.ok()?;
+    let told = docker.sh("weavectl env; weavectl config")?;
     ensure!(
         told == "export DOCKER_HOST=tcp://127.0.0.1:12375 ORIG_DOCKER_HOST=\n-H=tcp://127.0.0.1:12375\n",
         "env and config told {told}"
@@ -99,7 +96,7 @@ fn by_launch(docker: &Docker) -> Result<()> {
         until docker -H unix:///run/tmp/second.sock version >/dev/null 2>&1; do sleep 0.05; done
         test \"$(printf 12345 | docker -H unix:///run/tmp/second.sock exec -i a1 wc -c)\" = 5
         kill $second; wait $second";
-    let interfaces = docker.shell(run)?.ok()?;
+    let interfaces = docker.sh(run)?;
     ensure!(interfaces.contains("ethwe0"), "a1 has {interfaces}");
     let of_b1 = docker.direct().addresses("b1")?;
     ensure!(of_b1 == [("10.2.1.1".parse()?, 24)], "b1 has {of_b1:?}");
@@ -109,7 +106,7 @@ fn by_launch(docker: &Docker) -> Result<()> {
         "weave-docker's log has no warning: {log}"
     );
     docker.direct().remove(&["a1", "b1"])?;
-    docker.shell("weavectl reset")?.ok()?;
+    docker.sh("weavectl reset")?;
     wait_until("no program of weave remains", PATIENCE, || {
         let left = host.namespace().processes()?;
         Ok(!left.iter().any(|process| process.name.starts_with("weave")))
@@ -126,14 +123,14 @@ fn nobody(docker: &Docker) -> Result<()> {
             "weavectl {command}: {told}"
         );
     }
-    let left = docker.shell("find /run -xdev -path '/run/weave/docker*'")?.ok()?;
+    let left = docker.sh("find /run -xdev -path '/run/weave/docker*'")?;
     ensure!(left.is_empty(), "files of one that ended: {left}");
     Ok(())
 }
 
 /// Clients with a certificate, of both versions
 fn known(docker: &Docker) -> Result<()> {
-    let told = docker.shell("weavectl env; weavectl config")?.ok()?;
+    let told = docker.sh("weavectl env; weavectl config")?;
     ensure!(
         told.contains("=unix:///run/weave/docker.sock"),
         "of several the socket is chosen: {told}"
@@ -154,7 +151,7 @@ fn known(docker: &Docker) -> Result<()> {
         "export DOCKER_CERT_PATH={FILES}/client
         weavectl run --proxy tcp://0.0.0.0:12376 -d --name s1 busybox sh -c 'echo logged; sleep 1000000'"
     );
-    docker.shell(&run)?.ok()?;
+    docker.sh(&run)?;
     docker.direct().address("s1")?;
     for program in clients() {
         for port in ["localhost:12376", "[::1]:12377"] {
@@ -173,22 +170,16 @@ fn known(docker: &Docker) -> Result<()> {
 /// A signal reloads certificates; invalid ones do not replace the old ones
 fn read_again(docker: &Docker) -> Result<()> {
     let hangup = "kill -HUP $(cat /run/weave-docker.pid)";
-    docker
-        .shell(&format!(
-            "cp -p {FILES}/ca.pem {FILES}/kept; echo bad >{FILES}/ca.pem; {hangup}"
-        ))?
-        .ok()?;
+    docker.sh(&format!(
+        "cp -p {FILES}/ca.pem {FILES}/kept; echo bad >{FILES}/ca.pem; {hangup}"
+    ))?;
     logged(docker, "cannot reload the TLS certificates")?;
     serves(docker, PATIENCE)?;
-    docker
-        .shell(&format!("cp {FILES}/others.pem {FILES}/ca.pem; {hangup}"))?
-        .ok()?;
+    docker.sh(&format!("cp {FILES}/others.pem {FILES}/ca.pem; {hangup}"))?;
     logged(docker, "TLS certificates reloaded")?;
-    docker.shell(&version("stranger"))?.ok()?;
+    docker.sh(&version("stranger"))?;
     docker.shell(&version("client"))?.refused()?;
-    docker
-        .shell(&format!("cp {FILES}/kept {FILES}/ca.pem; {hangup}"))?
-        .ok()?;
+    docker.sh(&format!("cp {FILES}/kept {FILES}/ca.pem; {hangup}"))?;
     wait_until("the client is permitted again", PATIENCE, || {
         Ok(docker.shell(&version("client"))?.status.success())
     })?;
@@ -199,10 +190,8 @@ fn logged(docker: &Docker, what: &str) -> Result<()> {
     let file = docker.host().files().join("weave-docker.log");
     wait_for(&format!("weave-docker logs {what:?}"), PATIENCE, || {
         let log = fs::read_to_string(&file)?;
-        Ok(match log.contains(what) {
-            true => Look::Done(()),
-            false => Look::NotYet(log),
-        })
+        ensure!(log.contains(what), "{log}");
+        Ok(Look::Done(()))
     })?;
     Ok(())
 }
@@ -243,9 +232,5 @@ fn mistakes(docker: &Docker) -> Result<()> {
         let lines = run.stderr.lines().filter(|line| line.contains("ERROR")).count();
         ensure!(lines <= 1, "{flags}: {run}");
     }
-    docker
-        .proxied()
-        .run(&["run", "--rm", IMAGE, "true"])?
-        .ok()
-        .map(drop)
+    docker.proxied().output(&["run", "--rm", IMAGE, "true"]).map(drop)
 }

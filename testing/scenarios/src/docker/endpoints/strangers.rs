@@ -72,7 +72,7 @@ pub(super) fn crowd(docker: &Docker) -> Result<()> {
         (0..SILENT).map(connect).collect()
     })?;
     let begun = Instant::now();
-    docker.proxied().run(&["version"])?.ok()?;
+    docker.proxied().output(&["version"])?;
     ensure!(
         begun.elapsed() < Duration::from_secs(3),
         "at the socket it took {:?}",
@@ -86,7 +86,7 @@ pub(super) fn crowd(docker: &Docker) -> Result<()> {
 /// A client with a certificate is served in time
 pub(super) fn serves(docker: &Docker, deadline: Duration) -> Result<()> {
     let begun = Instant::now();
-    docker.shell(&version("client"))?.ok()?;
+    docker.sh(&version("client"))?;
     let took = begun.elapsed();
     ensure!(took < deadline, "a client was served after {took:?}");
     Ok(())
