@@ -9,8 +9,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use api::ProblemKind;
-use dataplane::datapath::{Datapath, Devices};
-use dataplane::sleeve::Sleeve;
+use dataplane::{Datapath, Devices, Sleeve};
 use ipnetwork::Ipv4Network;
 use link::{LinkEvent, Links, NamespaceChange, NamespacesWatch, Watch};
 use model::IfName;

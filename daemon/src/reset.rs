@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Context as _;
-use dataplane::datapath;
 use link::Links;
 use model::IfName;
 use store::Directory;
@@ -19,7 +18,7 @@ pub(crate) async fn reset(datapath: &IfName, state_dir: &Path, socket: &Path) ->
     // Locked first, because a running daemon that uses this state must keep its devices.
     let mut directory = Directory::new(state_dir);
     directory.take_over()?;
-    let mut failed = datapath::remove(datapath, &TAP.parse()?, &links).await;
+    let mut failed = dataplane::remove(datapath, &TAP.parse()?, &links).await;
     if let Err(error) = netfilter::filter::remove(datapath).await {
         failed.push(error);
     }

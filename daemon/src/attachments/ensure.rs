@@ -145,7 +145,7 @@ impl Attachments {
         // A datapath needs separate requests for its ports. The other repairs stay if one fails.
         let joined = match host.filter(|_host| !attached.created) {
             Some(host) => inner.datapath.restore_port(&host, repairs).await,
-            None => inner.datapath.join(&record.host_if).await,
+            None => inner.datapath.add_port(&record.host_if).await.map_err(Into::into),
         };
         if let Err(error) = joined {
             log::error!("container {} is cut off: {error:#}", record.id);

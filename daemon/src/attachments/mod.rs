@@ -31,7 +31,7 @@ use api::{
     ipv4_addresses,
 };
 use control::{AwaitedAddress, RestoredContainer};
-use dataplane::datapath::Datapath;
+use dataplane::Datapath;
 use ipnetwork::IpNetwork;
 use link::{Detach, DetachStep, Links, NetnsRef};
 use model::ContainerId;

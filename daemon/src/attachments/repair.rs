@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::{ProblemKind, RepairKind};
-use dataplane::datapath::Devices;
+use dataplane::Devices;
 use ipnetwork::IpNetwork;
 use link::{AttachError, LinkKind, LinkState, Links, NamespaceChange, NetnsRef};
 use model::{IfName, Mac};

@@ -7,11 +7,10 @@ use std::time::Instant;
 
 use api::{AddressSpecs, ContainerSpec, Endpoint, EndpointRequest, JoinRequest};
 use control::TopologyRoutes;
-use dataplane::datapath::Kernel;
-use dataplane::datapath::{self, Datapath, DatapathConfig};
+use dataplane::{Datapath, DatapathConfig, Kernel};
 use gossip::Topology;
 use model::IfName;
-use overlay::{FastdpHere, MacTable};
+use overlay::FastdpHere;
 use serde_json::Value;
 use service::repairs::Repairs;
 use testkit::{on_a_host, run, sh};
@@ -401,19 +400,16 @@ impl Host {
             clear_neighbors: true,
             csum: true,
             overlay_mtu: 1400,
-            macs: Arc::new(MacTable::new(16, 1)),
-            strays: Arc::default(),
-            drops: Arc::default(),
         };
         let routes = TopologyRoutes::new(topology(), Arc::default());
-        let opened = datapath::open(
+        let opened = Datapath::open(
             plan,
             Kernel::Bridge(FastdpHere::NoOpenVSwitch, None),
             &links,
             routes,
             sender,
         );
-        let datapath = opened.await.unwrap().datapath;
+        let datapath = opened.await.unwrap().0;
         let store = Arc::new(Store::open(Path::new(STATE)).unwrap());
         let attachments = Attachments::open(
             links.clone(),

@@ -15,10 +15,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use api::{ApiError, ErrorKind, PasswordChanged};
 use control::{Command, ControlPlane, Persist, QueryId, RequestId, Response};
-use dataplane::Event;
-use dataplane::datapath::Datapath;
-use dataplane::kernel_traffic::{self, TrafficTimer};
-use dataplane::sleeve::Sleeve;
+use dataplane::{Change, Datapath, Event, Sleeve, TrafficTimer};
 use dns::Zone;
 use gossip::{Departure, DialId, Disconnect};
 use path::mtu;
@@ -85,7 +82,7 @@ impl Control {
             let mut deadline = self.deadline(now);
             if deadline <= now {
                 if self.traffic_timer.take_due(now) {
-                    self.plane.measure_traffic(kernel_traffic::sent_frames(), now);
+                    self.plane.measure_traffic(dataplane::sent_frames(), now);
                 }
                 // Here and not below, where endless inputs would keep timers from being handled.
                 let start = Instant::now();
@@ -251,15 +248,16 @@ impl Control {
             }
             Command::OpenSession(opener, session) => self.sleeve.open_session(opener, session),
             Command::CloseSession(session) => self.sleeve.close_session(session),
-            Command::SetFastdp(peer, fastdp) => self.datapath.set_fastdp(peer, fastdp),
-            Command::SetPath(peer, path) => self.datapath.set_path(peer, path),
-            Command::SetRoutes(routes) => self.datapath.set_routes(routes),
+            Command::SetFastdp(peer, fastdp) => self.datapath.apply(Change::Fastdp(peer, fastdp)),
+            Command::SetPath(peer, path) => self.datapath.apply(Change::Path(peer, path)),
+            Command::SetRoutes(routes) => self.datapath.apply(Change::Routes(routes)),
             Command::Forward(forwarding) => {
-                self.datapath.set_sleeve_floods(forwarding.needs_floods());
+                self.datapath
+                    .apply(Change::SleeveFloods(forwarding.needs_floods()));
                 self.sleeve.publish(forwarding);
             }
             Command::ReadFrames => self.sleeve.read_frames(),
-            Command::ReconcileFlows => self.datapath.reconcile_flows(),
+            Command::ReconcileFlows => self.datapath.apply(Change::Reconcile),
             Command::ForgetStations(peer) => self.sleeve.forget_stations(peer),
             Command::ExpireStations => self.sleeve.expire_stations(),
             Command::Persist(change) => self.persist(change),

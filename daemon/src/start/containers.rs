@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use control::ControlPlane;
-use dataplane::datapath::Datapath;
+use dataplane::Datapath;
 use ipnetwork::Ipv4Network;
 use model::ContainerId;
 use netfilter::container_side::ContainerSide;
@@ -127,7 +127,7 @@ impl Containers {
         };
         let mut packet_filter = FilterReconciler::new(
             self.tables.clone(),
-            (datapath.master().is_some(), datapath.tunnel_guard()),
+            (datapath.capabilities().passes_netfilter, datapath.tunnel_guard()),
             !options.dns.no_dns,
             ports,
             self.side.subscribe(),

@@ -4,7 +4,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::thread;
 
-use dataplane::sleeve::UdpSocket;
+use dataplane::UdpSocket;
 use link::Links;
 use model::IfName;
 use options::WeavedOptions;

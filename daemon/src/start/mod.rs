@@ -24,13 +24,11 @@ use ::dns::Zone;
 use anyhow::Context as _;
 use api::ProblemKind;
 use control::{ControlConfig, ControlPlane, Randomness};
-use dataplane::datapath::{self, Datapath, DatapathConfig, Kernel};
-use dataplane::kernel_traffic::TrafficTimer;
-use dataplane::sleeve::Sleeve;
+use dataplane::{Datapath, DatapathConfig, Kernel, Sleeve, TrafficTimer};
 use gossip::Entropy;
 use model::Uid;
 use options::{OnOff, WeavedArgs, WeavedOptions};
-use overlay::{FastdpHere, MacTable};
+use overlay::FastdpHere;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::{StdRng, SysRng};
 use rand::{Rng as _, SeedableRng as _};
@@ -52,9 +50,6 @@ use crate::shutdown::Shutdown;
 use crate::status::{DockerProblems, Reporter};
 use crate::trace::Tracer;
 
-/// Maximum number of MAC addresses that the sleeve remembers
-const MAX_MACS: usize = 16 << 10;
-
 /// Binds, opens and restores everything that weaved needs
 pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Result<Daemon> {
     let options = &args.options;
@@ -69,16 +64,20 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     }
 
     let (inputs, input_queue) = mpsc::channel(INPUT_QUEUE);
-    let config = datapath_config(options, &resources, plane.config(), rng.next_u64());
+    let config = datapath_config(options, &resources, plane.config());
     let no_kernel_path = kernel.failure().filter(|_cause| config.clear_neighbors);
     let (heartbeats, heartbeat_queue) = mpsc::channel(INPUT_QUEUE);
-    let (datapath, sleeve) = data_plane(config, kernel, &mut resources, &plane, &heartbeats).await?;
+    let (datapath, port) =
+        Datapath::open(config, kernel, &resources.links, plane.routes(), heartbeats).await?;
+    let sockets = std::mem::take(&mut resources.listeners.sleeve);
+    let sleeve = Sleeve::start(sockets, port, plane.forwarding());
+    let sleeve = sleeve.context("cannot start the threads of the sleeve")?;
     let overlay_mtu = plane.config().overlay_mtu;
     log::info!(
         "peer {} on port {}, container MTU {overlay_mtu}, {}, {} sleeve threads each way",
         plane.config().name,
         options.port,
-        datapath.describe(),
+        &*datapath,
         resources.listeners.sleeve_threads,
     );
 
@@ -205,13 +204,8 @@ async fn control_plane(
     Ok(plane)
 }
 
-/// Returns the configuration of the switch; `seed` is for the hash of MAC addresses
-fn datapath_config(
-    options: &WeavedOptions,
-    resources: &Resources,
-    config: &ControlConfig,
-    seed: u64,
-) -> DatapathConfig {
+/// Returns the configuration of the switch
+fn datapath_config(options: &WeavedOptions, resources: &Resources, config: &ControlConfig) -> DatapathConfig {
     DatapathConfig {
         name: options.datapath.clone(),
         tap: resources.tap.clone(),
@@ -221,40 +215,5 @@ fn datapath_config(
         clear_neighbors: !resources.has_password || !options.trusted_subnets.0.is_empty(),
         csum: options.vxlan_csum == OnOff::On,
         overlay_mtu: config.overlay_mtu,
-        macs: Arc::new(MacTable::new(MAX_MACS, seed)),
-        strays: Arc::default(),
-        drops: Arc::default(),
     }
-}
-
-/// Creates or adopts the switch, and starts the threads of the sleeve
-async fn data_plane(
-    config: DatapathConfig,
-    kernel: Kernel,
-    resources: &mut Resources,
-    plane: &ControlPlane,
-    heartbeats: &mpsc::Sender<dataplane::Event>,
-) -> anyhow::Result<(Datapath, Sleeve)> {
-    let (macs, drops) = (Arc::clone(&config.macs), Arc::clone(&config.drops));
-    let strays = Arc::clone(&config.strays);
-    let opened = datapath::open(
-        config,
-        kernel,
-        &resources.links,
-        plane.routes(),
-        heartbeats.clone(),
-    )
-    .await?;
-    let sockets = std::mem::take(&mut resources.listeners.sleeve);
-    let sleeve = Sleeve::start(
-        sockets,
-        opened.tap,
-        plane.forwarding(),
-        macs,
-        strays,
-        drops,
-        heartbeats.clone(),
-    )
-    .context("cannot start the threads of the sleeve")?;
-    Ok((opened.datapath, sleeve))
 }

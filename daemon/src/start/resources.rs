@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use dataplane::cipher;
 use fallback_sleeve::Suite;
 use link::Links;
 use model::{IfName, Uid};
@@ -97,7 +96,7 @@ impl Resources {
             uid,
             epoch,
             suite: if self.has_password {
-                cipher::fastest()
+                dataplane::fastest_cipher()
             } else {
                 Suite::Clear
             },

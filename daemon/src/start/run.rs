@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::QueryId;
-use dataplane::datapath::Datapath;
-use dataplane::sleeve::Sleeve;
+use dataplane::{Datapath, Sleeve};
 use link::Links;
 use model::IfName;
 use netfilter::filter::FilterReconciler;

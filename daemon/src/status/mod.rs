@@ -14,8 +14,7 @@ use api::{
     ApiError, Attachment, Connection, DnsStatus, DropReason, Flow, HostStatus, MacEntry, PeerStatus, Problem,
     ProblemKind, StatusReport, StoreStatus,
 };
-use dataplane::datapath::Datapath;
-use dataplane::sleeve::Sleeve;
+use dataplane::{Datapath, Sleeve};
 use link::Links;
 use model::Domain;
 use netfilter::filter::FilterStatus;

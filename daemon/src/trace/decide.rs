@@ -8,9 +8,7 @@
 
 use api::{ApiError, StationTable, TraceAction, TraceDecision, TraceHop, TraceStation};
 use control::{Directory, MacLocation};
-use dataplane::datapath::{Frame, SwitchDecision};
-use dataplane::sleeve::SleeveDryRun;
-use dataplane::switch_drops::reason_of;
+use dataplane::{Frame, SleeveDryRun, SwitchDecision, reason_of};
 use model::{ContainerId, IfName, Mac, PathKind, PeerName, Vni};
 use overlay::{DropReason, DryRunInput, Inject};
 use serde::{Deserialize, Serialize};

@@ -27,8 +27,7 @@ use api::{
     TraceDrop, TraceEnd, TraceHost, TraceRequest,
 };
 use control::QueryId;
-use dataplane::datapath::Datapath;
-use dataplane::sleeve::Sleeve;
+use dataplane::{Datapath, Sleeve};
 use link::{Links, NetnsRef};
 use model::{ContainerId, Domain, IfName, Mac, PeerName};
 use serde::de::DeserializeOwned;

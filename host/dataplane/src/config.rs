@@ -1,21 +1,30 @@
-//! Configuration of the switch.
+//! Configuration of the switch, and the state that its parts share.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
+use link::Links;
 use model::{IfName, PeerName};
 use overlay::MacTable;
+use tokio::sync::mpsc;
 
+use crate::event::Event;
 use crate::strays::Strays;
 use crate::switch_drops::SwitchDrops;
+
+/// Maximum number of MAC addresses that the sleeve remembers
+const MAX_MACS: usize = 16 << 10;
 
 /// Configuration of the switch
 #[derive(Debug)]
 pub struct DatapathConfig {
-    /// Name of the datapath or bridge
+    /// Name of the switch, and of this host's device on it
     pub name: IfName,
-    /// Name of the TAP between the datapath and the sleeve
+    /// Name of the TAP between the switch and the sleeve
     pub tap: IfName,
+    /// Number of queues of the TAP
     pub tap_queues: u16,
+    /// Name of this peer
     pub peer: PeerName,
     /// UDP port on which this host receives VXLAN
     pub vxlan_port: u16,
@@ -23,8 +32,44 @@ pub struct DatapathConfig {
     pub clear_neighbors: bool,
     /// True for a checksum in outer UDP headers
     pub csum: bool,
+    /// MTU of containers
     pub overlay_mtu: u16,
-    pub macs: Arc<MacTable>,
-    pub strays: Arc<Strays>,
-    pub drops: Arc<SwitchDrops>,
+}
+
+/// Tables that the back end shares with the sleeve
+#[derive(Debug, Clone)]
+pub(crate) struct Tables {
+    pub(crate) macs: Arc<MacTable>,
+    pub(crate) strays: Arc<Strays>,
+    pub(crate) drops: Arc<SwitchDrops>,
+}
+
+impl Tables {
+    pub(crate) fn new() -> Self {
+        Self {
+            macs: Arc::new(MacTable::new(MAX_MACS, rand::random())),
+            strays: Arc::default(),
+            drops: Arc::default(),
+        }
+    }
+}
+
+/// State that the back end shares with its handle
+#[derive(Debug)]
+pub(crate) struct Context {
+    pub(crate) config: DatapathConfig,
+    pub(crate) links: Links,
+    pub(crate) tables: Tables,
+    pub(crate) events: mpsc::Sender<Event>,
+    /// Last known index of the switch, which identifies it after a rename; 0 for none
+    pub(crate) switch_index: AtomicU32,
+    /// Last known index of the TAP; 0 for none
+    pub(crate) tap_index: AtomicU32,
+}
+
+impl Context {
+    /// Returns the last known index of the switch
+    pub(crate) fn switch(&self) -> u32 {
+        self.switch_index.load(Ordering::Relaxed)
+    }
 }

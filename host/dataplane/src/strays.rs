@@ -11,14 +11,14 @@ const CAPACITY: usize = 1024;
 
 /// Reports of the sleeve's threads to the task that corrects the bridge
 #[derive(Debug, Default)]
-pub struct Strays {
+pub(crate) struct Strays {
     stations: Mutex<BTreeSet<Mac>>,
     reported: Notify,
 }
 
 impl Strays {
     /// Reports a station; frames on their chosen path never get here
-    pub fn report(&self, station: Mac) {
+    pub(crate) fn report(&self, station: Mac) {
         let mut stations = self.stations();
         if stations.len() < CAPACITY && stations.insert(station) {
             self.reported.notify_one();
@@ -26,12 +26,12 @@ impl Strays {
     }
 
     /// Waits for a report; cancel-safe
-    pub async fn wait(&self) {
+    pub(crate) async fn wait(&self) {
         self.reported.notified().await;
     }
 
     /// Returns the stations reported since the last call
-    pub fn take(&self) -> BTreeSet<Mac> {
+    pub(crate) fn take(&self) -> BTreeSet<Mac> {
         std::mem::take(&mut self.stations())
     }
 

@@ -7,11 +7,11 @@ use overlay::DropReason;
 
 /// Counters by reason
 #[derive(Debug, Default)]
-pub struct SwitchDrops([AtomicU64; DropReason::ALL.len()]);
+pub(crate) struct SwitchDrops([AtomicU64; DropReason::ALL.len()]);
 
 impl SwitchDrops {
     /// Counts a dropped frame
-    pub fn count(&self, reason: DropReason) {
+    pub(crate) fn count(&self, reason: DropReason) {
         let at = DropReason::ALL.iter().position(|known| *known == reason);
         if let Some(counter) = at.and_then(|at| self.0.get(at)) {
             counter.fetch_add(1, Ordering::Relaxed);
@@ -19,7 +19,7 @@ impl SwitchDrops {
     }
 
     /// Returns the counters that are not zero
-    pub fn by_reason(&self) -> BTreeMap<api::DropReason, u64> {
+    pub(crate) fn by_reason(&self) -> BTreeMap<api::DropReason, u64> {
         let counts = self.0.iter().map(|counter| counter.load(Ordering::Relaxed));
         let all = DropReason::ALL.into_iter().zip(counts);
         all.filter(|(_, count)| *count > 0)

@@ -3,10 +3,12 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use control::{Fastdp, HeartbeatFilter, TopologyRoutes};
+use control::{Fastdp, HeartbeatFilter, Path, TopologyRoutes};
 use gossip::{Link, PeerRecord, Topology};
 use model::{Mac, PathKind, PeerName, ShortId, Uid};
 use replica::{IdentityKey, Signature};
+
+use crate::config::DatapathConfig;
 
 pub(crate) const OWN: Peer = Peer(1);
 pub(crate) const NEIGHBOR: Peer = Peer(2);
@@ -51,6 +53,30 @@ impl Peer {
             disputes: vec![],
             signature: Signature::default(),
         })
+    }
+}
+
+/// Returns the configuration of this host
+pub(crate) fn config() -> DatapathConfig {
+    DatapathConfig {
+        name: "weave".parse().unwrap(),
+        tap: "weave-sleeve".parse().unwrap(),
+        tap_queues: 1,
+        peer: OWN.name(),
+        vxlan_port: OWN_PORT,
+        clear_neighbors: true,
+        csum: true,
+        overlay_mtu: 1400,
+    }
+}
+
+/// Returns the path to the neighbor through the kernel
+pub(crate) const fn kernel_path(mtu: u16) -> Path {
+    Path::Fastdp {
+        udp_port: NEIGHBOR_PORT,
+        local: OWN.address(),
+        remote: NEIGHBOR.address(),
+        mtu,
     }
 }
 

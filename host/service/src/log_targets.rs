@@ -12,6 +12,7 @@ const MOVED: &[(&str, &str)] = &[
     ("weaved::port_guard", "weaved::container_side::port_guard"),
     ("weaved::routes", "weaved"),
     ("weaved::status", "weaved::app"),
+    ("dataplane::datapath::lifecycle", "weaved::datapath"),
     ("dataplane::ovs", "weaved::datapath"),
     ("dataplane::bridge", "weaved::datapath::bridge"),
     ("dataplane", "weaved"),

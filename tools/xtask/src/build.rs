@@ -96,8 +96,7 @@ pub(crate) fn test_program(test: &str) -> Result<PathBuf> {
         "--no-run",
         "--message-format=json",
         "--workspace",
-        "--test",
-        test,
+        "--tests",
     ];
     let text = output(cargo().args(line))?;
     let messages = text

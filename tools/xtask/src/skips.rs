@@ -1,6 +1,6 @@
 //! Tests that may be skipped; any other skip fails the run.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
@@ -39,11 +39,13 @@ pub(crate) fn are_expected(skipped: impl Iterator<Item = String>) -> Result<()> 
     Ok(())
 }
 
-/// Prints and checks the ignored unit tests, except those of this program, which runs in a guest
-pub(crate) fn unit_tests(in_guest: &Path) -> Result<()> {
-    let elsewhere = ignored(&mut Command::new(in_guest))?;
+/// Prints and checks the ignored unit tests, except those of these programs and filters, which run in a guest
+pub(crate) fn unit_tests(in_guest: &[(PathBuf, &str)]) -> Result<()> {
     let mut skipped = ignored(cargo().args(["test", "--quiet", "--workspace", "--tests", "--"]))?;
-    skipped.retain(|name| !elsewhere.contains(name));
+    for (program, filter) in in_guest {
+        let elsewhere = ignored(Command::new(program).arg(filter))?;
+        skipped.retain(|name| !elsewhere.contains(name));
+    }
     println!("{} skipped {}", skipped.len(), skipped.join(" "));
     are_expected(skipped.into_iter())
 }

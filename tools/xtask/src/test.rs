@@ -56,12 +56,16 @@ pub(crate) fn test(filters: &[String], all: bool, backends: &[Backend]) -> Resul
         stages.run("documentation tests", || {
             run(cargo().args(["test", "--workspace", "--doc", "--quiet"]))
         })?;
-        let kernel_tests = stages.run("build of the datapath's kernel tests", || {
-            build::test_program("kernel")
-        })?;
+        let kernel_tests = stages.run("build of the datapath's kernel tests", kernel_tests)?;
         stages.run("skipped unit tests", || skips::unit_tests(&kernel_tests))?;
         stages.run("the datapath against a kernel with Open vSwitch", || {
-            Guest::new(WHOLE_RUN).run(&quoted(&kernel_tests.to_string_lossy()))
+            let lines = kernel_tests.each_ref().map(|(program, filter)| {
+                format!(
+                    "{} --include-ignored {filter}",
+                    quoted(&program.to_string_lossy())
+                )
+            });
+            Guest::new(WHOLE_RUN).run(&lines.join(" && "))
         })?;
     }
     scenarios(&mut stages, &workspace, filters, all, backends)?;
@@ -72,6 +76,14 @@ pub(crate) fn test(filters: &[String], all: bool, backends: &[Backend]) -> Resul
     }
     stages.summary();
     Ok(())
+}
+
+/// Returns the test programs that need Open vSwitch, each with the filter for these tests
+fn kernel_tests() -> Result<[(PathBuf, &'static str); 2]> {
+    Ok([
+        (build::test_program("kernel")?, "::"),
+        (build::test_program("dataplane")?, "contract::open_vswitch::"),
+    ])
 }
 
 /// Scenario that every run has on the newest kernel

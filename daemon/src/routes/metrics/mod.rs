@@ -12,7 +12,7 @@ use api::{
     AddressSpec, Connection, ConnectionState, DropReason, HandshakeFailure, IpamStatus, PeerRef, ProblemKind,
     RepairKind, StatusReport, StoreState,
 };
-use dataplane::datapath::VXLAN_PREFIXES;
+use dataplane::VXLAN_PREFIXES;
 use link::HOST_END_PREFIX;
 use model::PathKind;
 use prometheus_client::registry::Registry;

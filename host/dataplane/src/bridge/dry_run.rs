@@ -7,27 +7,24 @@ use std::collections::BTreeMap;
 use anyhow::Context as _;
 use api::StationTable;
 use control::MacLocation;
-use link::{LinkState, TunnelState, TunnelUse};
+use link::{LinkState, Links, TunnelState, TunnelUse};
 use model::{IfName, PeerName, Vni};
 use overlay::{DropReason, DryRunInput, Routes as _};
 
 use super::Bridge;
 use super::neighbors::PREFIX;
-use crate::datapath::devices::DeviceSettings;
+use crate::config::{Context, DatapathConfig};
 use crate::dry_run::{Frame, SwitchDecision};
 
 impl Bridge {
-    pub(crate) async fn dry_run(
-        &self,
-        devices: &DeviceSettings,
-        frame: &Frame,
-    ) -> anyhow::Result<SwitchDecision> {
-        let ports = Ports::read(devices).await?;
+    pub(super) async fn decide(&self, frame: &Frame) -> anyhow::Result<SwitchDecision> {
+        let Context { config, links, .. } = &*self.context;
+        let ports = Ports::read(links, config).await?;
         let input = match ports.input(&frame.input) {
             Ok(input) => input,
             Err(reason) => return Ok(SwitchDecision::dropped(reason)),
         };
-        let stations = devices.links.bridge_stations(ports.bridge).await?;
+        let stations = links.bridge_stations(ports.bridge).await?;
         let learned = ports
             .all
             .iter()
@@ -35,14 +32,14 @@ impl Bridge {
         let mut decision = SwitchDecision {
             in_port: Some(input.name.to_string()),
             is_flooded: learned.is_none(),
-            flow: self.flows(&devices.name).await?,
+            flow: self.tunnel_counters().await?,
             ..SwitchDecision::default()
         };
         let is_passed =
             |device: &IfName| *device == input.name || learned.is_some_and(|port| port.name == *device);
         decision.flow.tunnels.retain(|tunnel| is_passed(&tunnel.device));
         // Only the sleeve knows the hosts of the stations behind the TAP.
-        if let Some(port) = learned.filter(|port| port.name != devices.tap) {
+        if let Some(port) = learned.filter(|port| port.name != config.tap) {
             let vni = ports.tunnels.get(&port.name).and_then(|tunnel| tunnel.receive);
             let location = MacLocation {
                 mac: frame.dst,
@@ -56,7 +53,7 @@ impl Bridge {
                 _ if port.index == input.index => decision.dropped = Some(DropReason::SamePort),
                 _ if port.isolated && input.isolated => decision.dropped = Some(DropReason::Hairpin),
                 Some(tunnel) => decision.tunnels.extend(self.recipient(tunnel)),
-                None if port.name == devices.tap => decision.tap.push(None),
+                None if port.name == config.tap => decision.tap.push(None),
                 None => decision.port = Some(port.name.to_string()),
             }
         }
@@ -66,7 +63,7 @@ impl Bridge {
     /// Returns the neighbor to which a tunnel sends, and the VNI
     fn recipient(&self, tunnel: &TunnelState) -> Option<(PeerName, Vni)> {
         let (vni, _address) = tunnel.send.filter(|_| tunnel.purpose == Some(TunnelUse::Send))?;
-        let neighbors = self.kernel_paths.as_ref()?.shared.neighbors();
+        let neighbors = self.shared()?.neighbors();
         Some((neighbors.routes().peer(vni.destination())?, vni))
     }
 }
@@ -81,16 +78,16 @@ struct Ports<'a> {
 }
 
 impl<'a> Ports<'a> {
-    async fn read(devices: &'a DeviceSettings) -> anyhow::Result<Self> {
-        let bridge = devices.links.index(&devices.name).await?;
-        let bridge = bridge.with_context(|| format!("device {} is gone", devices.name))?;
-        let mut all = devices.links.list().await?;
+    async fn read(links: &Links, config: &'a DatapathConfig) -> anyhow::Result<Self> {
+        let bridge = links.index(&config.name).await?;
+        let bridge = bridge.with_context(|| format!("device {} is gone", config.name))?;
+        let mut all = links.list().await?;
         all.retain(|link| link.up && link.master == Some(bridge));
         Ok(Self {
             bridge,
             all,
-            tunnels: devices.links.tunnels(PREFIX).await?,
-            tap: &devices.tap,
+            tunnels: links.tunnels(PREFIX).await?,
+            tap: &config.tap,
         })
     }
 

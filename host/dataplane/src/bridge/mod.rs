@@ -23,34 +23,33 @@ mod tunnels;
 mod vxlan;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use api::DropReason;
-use control::{Fastdp, FlowDump, HeartbeatDrops, MacLocation, OutgoingHeartbeat, Path, TopologyRoutes};
-use link::{Links, NetlinkError};
+use api::{DropReason, RepairKind, Traffic};
+use control::{FlowDump, HeartbeatDrops, MacLocation, OutgoingHeartbeat, TopologyRoutes};
+use futures_util::future::BoxFuture;
+use link::{LinkState, NetlinkError};
 use model::{IfName, Mac, PathKind, PeerName};
-use overlay::{FastdpHere, MacTable};
-use tokio::sync::{Notify, mpsc};
+use netfilter::filter::{TunnelGuard, TunnelSources};
+use overlay::{Capabilities, FastdpHere};
+use service::repairs::Repairs;
+use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use self::faults::{FaultReporter, Faults};
 use self::heartbeats::HeartbeatSender;
 pub(crate) use self::neighbors::PREFIX;
-use netfilter::filter::{TunnelGuard, TunnelSources};
-use service::repairs::Repairs;
-
 use self::neighbors::{Neighbors, OwnEnd, Wanted};
 use self::oversize::Fragments;
 use self::steering::{HOLD, Steering};
 use self::traffic::TunnelMeter;
 use self::tunnels::Tunnels;
 pub(crate) use self::tunnels::remove_tunnels;
-use crate::Event;
-use crate::config::DatapathConfig;
-use crate::ovs::tunnels::RETRY;
-use crate::strays::Strays;
-use crate::switch_drops::SwitchDrops;
+use crate::backend::{Backend, Change, RETRY, Reply, internal, port_refused};
+use crate::config::Context;
+use crate::dry_run::{Frame, SwitchDecision};
 
 /// Delay after the report of a stray station, in which the bridge learns it and other reports add up
 const STEER_DELAY: Duration = Duration::from_millis(20);
@@ -59,8 +58,7 @@ const STEER_DELAY: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub(crate) struct Bridge {
     fastdp: FastdpHere,
-    macs: Arc<MacTable>,
-    drops: Arc<SwitchDrops>,
+    context: Arc<Context>,
     /// None if fastdp is disabled, or not possible on this host
     kernel_paths: Option<KernelPaths>,
 }
@@ -70,7 +68,6 @@ pub(crate) struct Bridge {
 struct KernelPaths {
     shared: Arc<Shared>,
     sender: HeartbeatSender,
-    control: mpsc::Sender<Event>,
     tasks: [AbortHandle; 2],
 }
 
@@ -86,8 +83,7 @@ struct Shared {
     guard: TunnelGuard,
     heartbeat_drops: Arc<HeartbeatDrops>,
     fragments: Arc<Fragments>,
-    macs: Arc<MacTable>,
-    strays: Arc<Strays>,
+    context: Arc<Context>,
 }
 
 impl Bridge {
@@ -95,16 +91,19 @@ impl Bridge {
     ///
     /// Adopts the devices of an earlier run, which forward until flows are reconciled.
     pub(crate) async fn open(
-        config: &DatapathConfig,
         fastdp: FastdpHere,
-        links: &Links,
+        context: &Arc<Context>,
         routes: TopologyRoutes,
-        control: mpsc::Sender<Event>,
     ) -> anyhow::Result<Self> {
+        let Context {
+            config,
+            links,
+            events,
+            ..
+        } = &**context;
         let mut bridge = Self {
             fastdp,
-            macs: Arc::clone(&config.macs),
-            drops: Arc::clone(&config.drops),
+            context: Arc::clone(context),
             kernel_paths: None,
         };
         if fastdp != FastdpHere::Bridge || !config.clear_neighbors {
@@ -117,7 +116,7 @@ impl Bridge {
             [&config.name, &config.tap],
             config.vxlan_port,
             links.clone(),
-            control.clone(),
+            events.clone(),
         )
         .await?;
         let guard = TunnelGuard::default();
@@ -135,50 +134,30 @@ impl Bridge {
             heartbeat_drops: tunnels.heartbeat_drops(),
             fragments: tunnels.fragments(),
             tunnels: tokio::sync::Mutex::new(tunnels),
-            reporter: tokio::sync::Mutex::new(FaultReporter::new(control.clone())),
-            macs: Arc::clone(&config.macs),
-            strays: Arc::clone(&config.strays),
+            reporter: tokio::sync::Mutex::new(FaultReporter::new(events.clone())),
+            context: Arc::clone(context),
         });
         let tasks = [
             tokio::spawn(Arc::clone(&shared).run()),
-            tokio::spawn(Arc::clone(&shared).steer(links.clone())),
+            tokio::spawn(Arc::clone(&shared).steer()),
         ];
         bridge.kernel_paths = Some(KernelPaths {
             shared,
             sender: HeartbeatSender::default(),
-            control,
             tasks: tasks.map(|task| task.abort_handle()),
         });
         Ok(bridge)
     }
 
-    /// Returns the support of paths through the kernel
-    pub(crate) const fn fastdp(&self) -> FastdpHere {
-        self.fastdp
+    /// Returns the state of the VXLAN devices; none without paths through the kernel
+    fn shared(&self) -> Option<&Shared> {
+        self.kernel_paths.as_ref().map(|paths| &*paths.shared)
     }
 
-    /// Returns the sources of VXLAN packets; none without paths through the kernel
-    pub(crate) fn tunnel_guard(&self) -> Option<TunnelGuard> {
-        let paths = self.kernel_paths.as_ref()?;
-        Some(paths.shared.guard.clone())
-    }
-
-    pub(crate) fn set_fastdp(&self, peer: PeerName, fastdp: Option<Fastdp>) {
-        self.change(|neighbors| neighbors.set_fastdp(peer, fastdp));
-    }
-
-    pub(crate) fn set_path(&self, peer: PeerName, path: Option<Path>) {
-        self.change(|neighbors| neighbors.set_path(peer, path));
-    }
-
-    pub(crate) fn set_sleeve_floods(&self, floods: bool) {
-        self.change(|neighbors| neighbors.set_sleeve_floods(floods));
-    }
-
-    /// Isolates a new port of the sleeve from the tunnels
-    pub(crate) async fn isolate_sleeve(&self, links: &Links, port: u32) -> Result<(), NetlinkError> {
-        let Some(KernelPaths { shared, .. }) = &self.kernel_paths else {
-            return links.isolate_port(port, true).await;
+    /// Isolates the port of the sleeve from the tunnels: the sleeve itself passes its frames on to neighbors
+    async fn isolate_sleeve(&self, port: u32) -> Result<(), NetlinkError> {
+        let Some(shared) = self.shared() else {
+            return self.context.links.isolate_port(port, true).await;
         };
         let mut tunnels = shared.tunnels.lock().await;
         // Read after the lock, so that the last of several calls has the last decision.
@@ -186,52 +165,12 @@ impl Bridge {
         tunnels.isolate_sleeve(port, floods).await
     }
 
-    pub(crate) fn set_routes(&self, routes: TopologyRoutes) {
-        self.change(|neighbors| neighbors.set_routes(routes));
-    }
-
-    /// Removes the devices of an earlier run whose neighbors have not come back
-    pub(crate) fn reconcile(&self) {
-        self.change(Neighbors::reconcile);
-    }
-
-    fn change(&self, change: impl FnOnce(&mut Neighbors)) {
-        if let Some(KernelPaths { shared, .. }) = &self.kernel_paths {
-            change(&mut shared.neighbors());
-            shared.changed.notify_one();
-        }
-    }
-
-    /// Sends a heartbeat; returns the size of the longest packet that the kernel sends to the neighbor, if it is read
-    pub(crate) fn send_heartbeat(&self, heartbeat: &OutgoingHeartbeat) -> Option<u16> {
-        let paths = self.kernel_paths.as_ref()?;
-        if heartbeat.frame.starts_with(&overlay::ECHO.octets())
-            && let Some(filter) = paths.shared.neighbors().echo_filter(heartbeat.peer)
-            && let Err(error) = echoes::expect(heartbeat, filter, paths.control.clone())
-        {
-            log::debug!("cannot receive the echo of {}: {error}", heartbeat.peer);
-        }
-        paths.sender.send(heartbeat)
-    }
-
-    /// Restores devices after changes by other programs; a failure is logged, as the sleeve replaces the path
-    pub(crate) async fn repair(&self, repairs: &Repairs) {
-        if let Some(paths) = &self.kernel_paths {
-            paths.shared.sync(Some(repairs)).await;
-        }
-    }
-
-    /// Removes all stations that the sleeve has learned
-    pub(crate) fn clear_stations(&self) {
-        self.macs.clear();
-    }
-
-    /// Returns the number of dropped frames by reason; `name` is that of the bridge
-    pub(crate) fn drops(&self, name: &IfName) -> BTreeMap<DropReason, u64> {
-        let mut drops = self.drops.by_reason();
-        if let Some(KernelPaths { shared, .. }) = &self.kernel_paths {
+    /// Returns the number of dropped frames by reason
+    fn drops(&self) -> BTreeMap<DropReason, u64> {
+        let mut drops = self.context.tables.drops.by_reason();
+        if let Some(shared) = self.shared() {
             drops.extend(shared.heartbeat_drops.by_reason(PathKind::Fastdp));
-            let from_others = shared.guard.dropped(name);
+            let from_others = shared.guard.dropped(&self.context.config.name);
             let too_big = shared.fragments.dropped();
             if too_big > 0 {
                 drops.insert(DropReason::FastdpTooBig, too_big);
@@ -244,49 +183,165 @@ impl Bridge {
     }
 
     /// Returns the tunnels with their counters
-    pub(crate) async fn flows(&self, bridge: &IfName) -> anyhow::Result<FlowDump> {
-        match &self.kernel_paths {
-            Some(paths) => paths.shared.tunnels.lock().await.flows(bridge).await,
+    async fn tunnel_counters(&self) -> anyhow::Result<FlowDump> {
+        match self.shared() {
+            Some(shared) => shared.tunnels.lock().await.flows().await,
             None => Ok(FlowDump::default()),
         }
     }
+}
 
-    /// Returns the traffic of the tunnels, by neighbor
-    pub(crate) async fn traffic(&self) -> BTreeMap<PeerName, api::Traffic> {
-        let Some(KernelPaths { shared, .. }) = &self.kernel_paths else {
-            return BTreeMap::new();
-        };
-        let routes = shared.neighbors().routes().clone();
-        let mut meter = shared.meter.lock().await;
-        meter.read(&routes).await.clone()
+impl fmt::Display for Bridge {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = &self.context.config.name;
+        match self.fastdp.reason() {
+            None => write!(f, "bridge {name} with VXLAN devices"),
+            Some(reason) => write!(f, "bridge {name} ({reason})"),
+        }
+    }
+}
+
+impl Backend for Bridge {
+    fn capabilities(&self) -> Capabilities {
+        self.fastdp.capabilities()
     }
 
-    /// Returns the location of each station
-    pub(crate) async fn macs(&self) -> anyhow::Result<Vec<MacLocation>> {
-        let mut places = match &self.kernel_paths {
-            Some(paths) => paths.shared.tunnels.lock().await.stations().await?,
-            None => Vec::new(),
-        };
-        let known: BTreeSet<Mac> = places.iter().map(|place| place.mac).collect();
-        self.macs.for_each(|mac, station, _tick| {
-            // The bridge knows such a station better than the sleeve, which it may have used before.
-            if !known.contains(&mac) {
-                places.push(MacLocation {
-                    mac,
-                    peer: station.peer(),
-                    seen_ago: None,
-                });
+    fn apply(&self, change: Change) {
+        if let Some(shared) = self.shared() {
+            shared.neighbors().apply(change);
+            shared.changed.notify_one();
+        }
+    }
+
+    fn send_heartbeat(&self, heartbeat: OutgoingHeartbeat) -> Option<u16> {
+        let paths = self.kernel_paths.as_ref()?;
+        if heartbeat.frame.starts_with(&overlay::ECHO.octets())
+            && let Some(filter) = paths.shared.neighbors().echo_filter(heartbeat.peer)
+            && let Err(error) = echoes::expect(&heartbeat, filter, self.context.events.clone())
+        {
+            log::debug!("cannot receive the echo of {}: {error}", heartbeat.peer);
+        }
+        paths.sender.send(&heartbeat)
+    }
+
+    fn tunnel_guard(&self) -> Option<TunnelGuard> {
+        Some(self.shared()?.guard.clone())
+    }
+
+    fn master(&self) -> Option<u32> {
+        Some(self.context.switch())
+    }
+
+    fn add_port<'a>(&'a self, device: &'a IfName) -> Reply<'a, ()> {
+        Box::pin(async move {
+            let added = self.context.links.set_master(device, self.master()).await;
+            added.map_err(|error| port_refused(device, error))
+        })
+    }
+
+    fn restore_switch(&self) -> BoxFuture<'_, anyhow::Result<bool>> {
+        Box::pin(async { create(&self.context).await.map(|()| true) })
+    }
+
+    fn set_up_tap<'a>(
+        &'a self,
+        found: &'a LinkState,
+        repairs: Option<&'a Repairs>,
+    ) -> BoxFuture<'a, anyhow::Result<()>> {
+        Box::pin(async move {
+            if found.hairpin {
+                // Kubernetes and others enable hairpin mode on all ports of a bridge: each broadcast returns to its
+                // host, and stations of other hosts seem to be local.
+                self.context.links.set_hairpin(&found.name, false).await?;
+                self.context.tables.macs.clear();
+                if let Some(repairs) = repairs {
+                    repairs.done(RepairKind::Port, &found.name, "had hairpin mode switched on");
+                }
             }
-        });
-        Ok(places)
+            if !(found.isolated && found.master == self.master()) {
+                self.isolate_sleeve(found.index).await?;
+            }
+            Ok(())
+        })
     }
 
-    /// Stops changes of devices; the kernel keeps forwarding
-    pub(crate) fn stop(&self) {
+    fn repair_tunnels<'a>(
+        &'a self,
+        _devices: &'a [LinkState],
+        repairs: Option<&'a Repairs>,
+    ) -> BoxFuture<'a, anyhow::Result<()>> {
+        Box::pin(async move {
+            if let Some(shared) = self.shared().filter(|_| repairs.is_some()) {
+                // A failure is only logged, as the sleeve replaces the path.
+                shared.sync(repairs).await;
+            }
+            Ok(())
+        })
+    }
+
+    fn status(&self) -> Reply<'_, (api::Datapath, BTreeMap<DropReason, u64>)> {
+        let reason = self.fastdp.reason();
+        let datapath = api::Datapath::Bridge {
+            name: self.context.config.name.clone(),
+            fastdp: self.kernel_paths.is_some(),
+            reason: reason
+                .unwrap_or("VXLAN devices instead of Open vSwitch")
+                .to_owned(),
+        };
+        Box::pin(async { Ok((datapath, self.drops())) })
+    }
+
+    fn flows(&self) -> Reply<'_, FlowDump> {
+        Box::pin(async { self.tunnel_counters().await.map_err(internal) })
+    }
+
+    fn macs(&self) -> Reply<'_, Vec<MacLocation>> {
+        Box::pin(async {
+            let mut places = match self.shared() {
+                Some(shared) => shared.tunnels.lock().await.stations().await.map_err(internal)?,
+                None => Vec::new(),
+            };
+            let known: BTreeSet<Mac> = places.iter().map(|place| place.mac).collect();
+            self.context.tables.macs.for_each(|mac, station, _tick| {
+                // The bridge knows such a station better than the sleeve, which it may have used before.
+                if !known.contains(&mac) {
+                    places.push(MacLocation {
+                        mac,
+                        peer: station.peer(),
+                        seen_ago: None,
+                    });
+                }
+            });
+            Ok(places)
+        })
+    }
+
+    fn traffic(&self) -> Reply<'_, BTreeMap<PeerName, Traffic>> {
+        Box::pin(async {
+            let Some(shared) = self.shared() else {
+                return Ok(BTreeMap::new());
+            };
+            let routes = shared.neighbors().routes().clone();
+            Ok(shared.meter.lock().await.read(&routes).await.clone())
+        })
+    }
+
+    fn dry_run(&self, frame: Frame) -> Reply<'_, SwitchDecision> {
+        Box::pin(async move { self.decide(&frame).await.map_err(internal) })
+    }
+
+    fn stop(&self) {
         if let Some(paths) = &self.kernel_paths {
             paths.tasks.iter().for_each(AbortHandle::abort);
         }
     }
+}
+
+/// Creates the bridge unless it exists
+pub(crate) async fn create(Context { config, links, .. }: &Context) -> anyhow::Result<()> {
+    let mac = Some(config.peer.mac());
+    links.ensure_bridge(&config.name, config.overlay_mtu, mac).await?;
+    Ok(())
 }
 
 impl Shared {
@@ -309,16 +364,17 @@ impl Shared {
     }
 
     /// Moves stations from the sleeve's port to the devices of their hosts
-    async fn steer(self: Arc<Self>, links: Links) {
-        let mut steering = Steering::new(links, Arc::clone(&self.macs));
+    async fn steer(self: Arc<Self>) {
+        let Context { links, tables, .. } = &*self.context;
+        let mut steering = Steering::new(links.clone(), Arc::clone(&tables.macs));
         loop {
             tokio::select! {
-                () = self.strays.wait() => tokio::time::sleep(STEER_DELAY).await,
+                () = tables.strays.wait() => tokio::time::sleep(STEER_DELAY).await,
                 () = tokio::time::sleep(HOLD), if steering.is_pending() => {}
             }
             // Locked throughout, so that no entry is moved to a device that has stopped sending.
             let tunnels = self.tunnels.lock().await;
-            let strays = self.strays.take();
+            let strays = tables.strays.take();
             let steered = match tunnels.ports().await {
                 Ok(Some(ports)) => steering.steer(strays, &ports, Instant::now()).await,
                 other => other.map(drop),
@@ -352,9 +408,10 @@ impl Shared {
         started.retain(|id, _device| !sending.contains_key(id));
         if !started.is_empty() {
             // Silent stations as well, whose next frame should not depend on weaved
-            self.macs.for_each(|mac, station, _tick| {
+            let tables = &self.context.tables;
+            tables.macs.for_each(|mac, station, _tick| {
                 if station.peer().is_some_and(|id| started.contains_key(&id)) {
-                    self.strays.report(mac);
+                    tables.strays.report(mac);
                 }
             });
         }

@@ -9,6 +9,8 @@ use link::{Tunnel, TunnelUse};
 use model::{IfName, PeerName, Vni};
 use overlay::Routes as _;
 
+use crate::backend::Change;
+
 /// Start of the names of VXLAN devices; the peer's name follows
 pub(crate) const PREFIX: &str = "vxw";
 
@@ -87,6 +89,17 @@ impl Neighbors {
         }
     }
 
+    pub(super) fn apply(&mut self, change: Change) {
+        match change {
+            Change::Fastdp(peer, fastdp) => self.set_fastdp(peer, fastdp),
+            Change::Path(peer, Some(path)) => drop(self.paths.insert(peer, path)),
+            Change::Path(peer, None) => drop(self.paths.remove(&peer)),
+            Change::Routes(routes) => self.routes = routes,
+            Change::SleeveFloods(floods) => self.sleeve_floods = floods,
+            Change::Reconcile => self.is_reconciled = true,
+        }
+    }
+
     pub(super) fn set_fastdp(&mut self, peer: PeerName, fastdp: Option<Fastdp>) {
         match fastdp {
             Some(fastdp) => drop(self.fastdp.insert(peer, fastdp)),
@@ -110,17 +123,6 @@ impl Neighbors {
         Some(Arc::clone(&self.fastdp.get(&peer)?.echo_filter))
     }
 
-    pub(super) fn set_path(&mut self, peer: PeerName, path: Option<Path>) {
-        match path {
-            Some(path) => self.paths.insert(peer, path),
-            None => self.paths.remove(&peer),
-        };
-    }
-
-    pub(super) const fn set_sleeve_floods(&mut self, floods: bool) {
-        self.sleeve_floods = floods;
-    }
-
     /// Returns true if the bridge has to flood frames to the sleeve, also for neighbors of an earlier run
     pub(super) const fn sleeve_floods(&self) -> bool {
         self.sleeve_floods || !self.is_reconciled
@@ -128,14 +130,6 @@ impl Neighbors {
 
     pub(super) const fn routes(&self) -> &TopologyRoutes {
         &self.routes
-    }
-
-    pub(super) fn set_routes(&mut self, routes: TopologyRoutes) {
-        self.routes = routes;
-    }
-
-    pub(super) const fn reconcile(&mut self) {
-        self.is_reconciled = true;
     }
 
     pub(super) fn plan(&self) -> Plan {
@@ -207,7 +201,7 @@ mod tests {
     use model::Mac;
 
     use super::*;
-    use crate::testing::{NEIGHBOR, NEIGHBOR_PORT, OWN, OWN_PORT, fastdp, routes};
+    use crate::testing::{NEIGHBOR, NEIGHBOR_PORT, OWN, OWN_PORT, fastdp, kernel_path, routes};
 
     #[test]
     fn a_neighbor_has_a_port_once_it_has_proved_its_address() {
@@ -218,18 +212,13 @@ mod tests {
         assert_eq!(port(&neighbors), Some(None));
         neighbors.set_fastdp(NEIGHBOR.name(), Some(fastdp(Some(NEIGHBOR.address()))));
         assert_eq!(port(&neighbors), Some(Some(TunnelUse::Receive)));
-        let path = Path::Fastdp {
-            udp_port: NEIGHBOR_PORT,
-            local: OWN.address(),
-            remote: NEIGHBOR.address(),
-            mtu: 1450,
-        };
+        let path = kernel_path(1450);
         for (path, expected) in [
             (Some(path), TunnelUse::Send),
             (Some(Path::Sleeve), TunnelUse::Receive),
             (None, TunnelUse::Receive),
         ] {
-            neighbors.set_path(NEIGHBOR.name(), path);
+            neighbors.apply(Change::Path(NEIGHBOR.name(), path));
             assert_eq!(port(&neighbors), Some(Some(expected)), "{path:?}");
         }
         neighbors.set_fastdp(NEIGHBOR.name(), None);
@@ -241,13 +230,8 @@ mod tests {
         let mut neighbors = Neighbors::new(OWN_END, routes());
         neighbors.set_fastdp(NEIGHBOR.name(), Some(fastdp(Some(NEIGHBOR.address()))));
         for (mtu, expected) in [(1450, None), (1438, None), (1430, Some(1430))] {
-            let path = Path::Fastdp {
-                udp_port: NEIGHBOR_PORT,
-                local: OWN.address(),
-                remote: NEIGHBOR.address(),
-                mtu,
-            };
-            neighbors.set_path(NEIGHBOR.name(), Some(path));
+            let path = kernel_path(mtu);
+            neighbors.apply(Change::Path(NEIGHBOR.name(), Some(path)));
             let narrow: Vec<_> = neighbors.wanted().values().map(|wanted| wanted.narrow).collect();
             assert_eq!(narrow, [expected], "{mtu}");
         }

@@ -348,13 +348,13 @@ impl Tunnels {
     }
 
     /// Returns the tunnels with their counters
-    pub(super) async fn flows(&self, bridge: &IfName) -> anyhow::Result<FlowDump> {
+    pub(super) async fn flows(&self) -> anyhow::Result<FlowDump> {
         let tunnels = self.links.tunnels(PREFIX).await?.into_iter();
         let counters = tunnels.filter_map(|(device, state)| {
             let (send, remote) = state.send?;
             Some(TunnelCounters {
                 device,
-                bridge: bridge.clone(),
+                bridge: self.bridge.clone(),
                 receive: state.receive?,
                 send,
                 remote,

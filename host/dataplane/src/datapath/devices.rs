@@ -1,41 +1,28 @@
-//! The network devices of the switch: their settings, and repairs after other programs changed them.
+//! The network devices that all back ends have: their settings, and repairs after other programs changed them.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::Ordering;
 
 use anyhow::Context as _;
-use api::RepairKind;
+use api::{ApiError, RepairKind};
 use ipnetwork::IpNetwork;
 use link::tap::{Tap, TapError};
 use link::{LinkKind, LinkState, Links, sysctl};
 use model::{IfName, Mac};
 use service::repairs::Repairs;
 
-use super::{Datapath, Kind, TAP_MTU};
+use super::Datapath;
+use crate::backend::internal;
 
-/// Names and settings that the devices should have
-#[derive(Debug)]
-pub(crate) struct DeviceSettings {
-    /// Name of the bridge, or of the datapath's internal port
-    pub(crate) name: IfName,
-    /// Name of the sleeve's TAP
-    pub(crate) tap: IfName,
-    /// MTU of the overlay network on this host
-    pub(crate) mtu: u16,
-    /// Ethernet address of a bridge
-    pub(crate) mac: Mac,
-    pub(crate) links: Links,
-    /// Last known index of the switch, which identifies it after a rename; 0 for none
-    pub(crate) switch_index: AtomicU32,
-    /// Last known index of the TAP; 0 for none
-    pub(crate) tap_index: AtomicU32,
-}
+/// MTU of the TAP: larger than any frame of a container, as the path to each neighbor has its own limit
+const TAP_MTU: u16 = 65_000;
 
 /// Network devices of this host
 #[derive(Debug)]
 pub struct Devices {
-    /// Index of the bridge, or of the datapath's internal port
+    /// Index of the switch's own device
     pub switch: u32,
+    /// All devices, in the order of their indexes
     pub all: Arc<Vec<LinkState>>,
 }
 
@@ -52,11 +39,11 @@ impl Devices {
 }
 
 impl Datapath {
-    /// Restores the bridge or datapath if it was deleted or renamed; returns whether it was created again
+    /// Restores the switch if it was deleted or renamed; returns whether it was created again
     pub async fn restore(&self, repairs: &Repairs) -> anyhow::Result<bool> {
-        let settings = &*self.settings;
-        let (links, name) = (&settings.links, &settings.name);
-        let last = settings.switch_index.load(Ordering::Relaxed);
+        let context = &*self.context;
+        let (links, name) = (&context.links, &context.config.name);
+        let last = context.switch();
         let found = links.index(name).await?;
         if found == Some(last) {
             return Ok(false);
@@ -66,15 +53,7 @@ impl Datapath {
             repairs.done(RepairKind::Switch, name, "was renamed");
             return Ok(false);
         }
-        let is_new = match &*self.kind {
-            Kind::Kernel(thread) => thread.restore().await.map_err(anyhow::Error::msg)?,
-            Kind::Bridge(_) => {
-                links
-                    .ensure_bridge(name, settings.mtu, Some(settings.mac))
-                    .await?;
-                true
-            }
-        };
+        let is_new = self.backend.restore_switch().await?;
         if is_new {
             repairs.done(RepairKind::Switch, name, "was deleted");
         }
@@ -83,12 +62,12 @@ impl Datapath {
 
     /// Restores the TAP if it was deleted, renamed or moved to another network namespace; open files of it stay valid
     pub async fn restore_tap(&self, tap: &Tap, repairs: &Repairs) -> anyhow::Result<()> {
-        let settings = &*self.settings;
-        let (links, name) = (&settings.links, &settings.tap);
+        let context = &*self.context;
+        let (links, name) = (&context.links, &context.config.tap);
         if links.index(name).await?.is_some() {
             return Ok(());
         }
-        let last = settings.tap_index.load(Ordering::Relaxed);
+        let last = context.tap_index.load(Ordering::Relaxed);
         if rename_back(links, last, name, &[LinkKind::Tun]).await? {
             repairs.done(RepairKind::Tap, name, "was renamed");
             return Ok(());
@@ -110,8 +89,8 @@ impl Datapath {
     ///
     /// Checks the sysctls of known devices only if `thorough`, as that takes threads.
     pub async fn set_up(&self, thorough: bool, repairs: Option<&Repairs>) -> anyhow::Result<Devices> {
-        let settings = &*self.settings;
-        let (links, name, tap) = (&settings.links, &settings.name, &settings.tap);
+        let context = &*self.context;
+        let (links, name, tap) = (&context.links, &context.config.name, &context.config.tap);
         let repaired = |kind, subject: &IfName, found: &str| {
             if let Some(repairs) = repairs {
                 repairs.done(kind, subject, found);
@@ -120,20 +99,11 @@ impl Datapath {
         let all = links.devices().await?;
         let find = |name: &IfName| all.iter().find(|device| device.name == *name);
         let switch = find(name).with_context(|| format!("device {name} is gone"))?;
-        let is_new = settings.switch_index.swap(switch.index, Ordering::Relaxed) != switch.index;
+        let is_new = context.switch_index.swap(switch.index, Ordering::Relaxed) != switch.index;
         let tap_state = find(tap);
         let tap_index = tap_state.map_or(0, |state| state.index);
-        let is_new_tap = settings.tap_index.swap(tap_index, Ordering::Relaxed) != tap_index;
+        let is_new_tap = context.tap_index.swap(tap_index, Ordering::Relaxed) != tap_index;
 
-        if tap_state.is_some_and(|state| state.hairpin) {
-            // Kubernetes and others enable hairpin mode on all ports of a bridge: each broadcast returns to its
-            // host, and stations of other hosts seem to be local.
-            links.set_hairpin(tap, false).await?;
-            if let Kind::Bridge(bridge) = &*self.kind {
-                bridge.clear_stations();
-            }
-            repaired(RepairKind::Port, tap, "had hairpin mode switched on");
-        }
         // Before the devices are up, so that the host sends no router solicitations to the network.
         if thorough || is_new || is_new_tap {
             let mut sysctls = host_sysctls(switch);
@@ -164,12 +134,7 @@ impl Datapath {
                     repaired(RepairKind::Port, tap, &format!("was no port of {name}"));
                 }
             }
-            if let Kind::Bridge(bridge) = &*self.kind
-                && !(state.isolated && state.master == Some(switch.index))
-            {
-                // A bridge must not pass frames from the sleeve to a neighbor's device: the sleeve has done so.
-                bridge.isolate_sleeve(links, state.index).await?;
-            }
+            self.backend.set_up_tap(state, repairs).await?;
             if !state.up {
                 links.ensure_up(tap).await?;
                 if !is_new_tap {
@@ -178,8 +143,8 @@ impl Datapath {
             }
         }
         // After its ports: a bridge without an explicit MTU takes the smallest MTU of its ports.
-        if switch.mtu != u32::from(settings.mtu) {
-            links.set_mtu(name, settings.mtu).await?;
+        if switch.mtu != u32::from(context.config.overlay_mtu) {
+            links.set_mtu(name, context.config.overlay_mtu).await?;
             if !is_new {
                 repaired(RepairKind::Switch, name, "had another MTU");
             }
@@ -190,34 +155,28 @@ impl Datapath {
                 repaired(RepairKind::Switch, name, "was down");
             }
         }
-        match &*self.kind {
-            Kind::Kernel(_) => {
-                let is_tunnel = |device: &&LinkState| {
-                    device.kind == LinkKind::Vxlan && device.master == Some(switch.index)
-                };
-                for tunnel in all.iter().filter(is_tunnel).filter(|device| !device.up) {
-                    links.ensure_up(&tunnel.name).await?;
-                    repaired(RepairKind::Port, &tunnel.name, "was down");
-                }
-            }
-            Kind::Bridge(bridge) => {
-                if let Some(repairs) = repairs {
-                    bridge.repair(repairs).await;
-                }
-            }
-        }
+        self.backend.repair_tunnels(&all, repairs).await?;
         let switch = switch.index;
         Ok(Devices { switch, all })
     }
 
-    /// Returns the names of the bridge or datapath, and of the TAP
+    /// Returns the names of the switch, and of the TAP
     pub fn devices(&self) -> [IfName; 2] {
-        [self.settings.name.clone(), self.settings.tap.clone()]
+        [self.context.config.name.clone(), self.context.config.tap.clone()]
     }
 
-    /// Returns whether a device is a port of the bridge or datapath
+    /// Returns the MAC address of this host on the network
+    pub async fn mac(&self) -> Result<Mac, ApiError> {
+        let name = &self.context.config.name;
+        let device = self.context.links.link(name).await;
+        let device = device.map_err(anyhow::Error::from).map_err(internal)?;
+        let mac = device.and_then(|device| device.mac);
+        mac.ok_or_else(|| internal(format_args!("device {name} is gone")))
+    }
+
+    /// Returns whether a device is a port of the switch
     pub fn has_port(&self, device: &LinkState) -> bool {
-        device.master == Some(self.settings.switch_index.load(Ordering::Relaxed))
+        device.master == Some(self.context.switch())
     }
 
     /// Makes a device a port again if it is none
@@ -233,15 +192,9 @@ impl Datapath {
     /// Makes a device a port, and removes it from another bridge if necessary
     async fn move_port(&self, device: &LinkState) -> anyhow::Result<()> {
         if device.master.is_some() {
-            self.settings.links.set_master(&device.name, None).await?;
+            self.context.links.set_master(&device.name, None).await?;
         }
-        self.join(&device.name).await
-    }
-
-    /// Makes a device a port
-    pub async fn join(&self, device: &IfName) -> anyhow::Result<()> {
-        let added = self.add_port(device).await;
-        added.map_err(|error| anyhow::Error::msg(error.message))
+        Ok(self.backend.add_port(&device.name).await?)
     }
 }
 

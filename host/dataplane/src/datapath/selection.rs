@@ -12,6 +12,9 @@ use overlay::FastdpHere;
 
 use crate::{bridge, ovs};
 
+/// Starts of the names of VXLAN devices, for all back ends
+pub const VXLAN_PREFIXES: [&str; 2] = [ovs::VXLAN_PREFIX, bridge::PREFIX];
+
 /// Devices that exist only during a probe
 const PROBE_SWITCH: &str = "weave-probe";
 const PROBE_TUNNEL: &str = "vxw-probe";
@@ -61,12 +64,12 @@ impl Kernel {
 
     /// Returns the cause and the remedy if the operator wants fastdp, and no back end has it
     pub fn failure(&self) -> Option<String> {
-        match self {
-            Self::Datapath(_) => None,
-            Self::Bridge(_, errors) => errors.as_ref().map(|errors| {
- format!("{errors}. All traffic takes the slower sleeve: correct this and restart weaved, or set --fastdp=off")
-}),
-        }
+        let Self::Bridge(_, Some(errors)) = self else {
+            return None;
+        };
+        Some(format!(
+            "{errors}. All traffic takes the slower sleeve: correct this and restart weaved, or set --fastdp=off"
+        ))
     }
 }
 

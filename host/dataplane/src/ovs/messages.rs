@@ -1,42 +1,22 @@
 //! Messages of other tasks to the switch thread.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Instant;
 
-use api::{DatapathStats, DropReason, Traffic};
-use control::TopologyRoutes;
-use control::{Fastdp, Path};
-use control::{FlowDump, MacLocation, OutgoingHeartbeat};
-use model::{IfName, PeerName};
+use control::OutgoingHeartbeat;
 use nix::sys::eventfd::EventFd;
-use tokio::sync::oneshot;
 
-use crate::dry_run::{Frame, SwitchDecision};
+use crate::backend::Change;
 
-/// Sender of the reply to a request; the error is for people
-pub(super) type ReplySender<T> = oneshot::Sender<Result<T, String>>;
-
-pub(super) enum Message {
-    SetFastdp(PeerName, Option<Fastdp>),
-    SetPath(PeerName, Option<Path>),
-    SetRoutes(TopologyRoutes),
-    SendHeartbeat(OutgoingHeartbeat),
-    ReconcileFlows,
-    AddPort(IfName, ReplySender<()>),
-    RestoreDatapath(ReplySender<bool>),
-    ReadStatus(ReplySender<Status>),
-    DumpFlows(ReplySender<FlowDump>),
-    DryRun(Frame, ReplySender<SwitchDecision>),
-    ReadTraffic(oneshot::Sender<BTreeMap<PeerName, Traffic>>),
-    ListMacs(oneshot::Sender<Vec<MacLocation>>),
+/// A message to the worker `W`
+pub(super) enum Message<W> {
+    Change(Change),
+    Heartbeat(OutgoingHeartbeat),
+    Request(Request<W>),
 }
 
-/// Statistics of the datapath
-#[derive(Debug, Default)]
-pub(super) struct Status {
-    pub(super) stats: DatapathStats,
-    pub(super) drops: BTreeMap<DropReason, u64>,
-}
+/// A function that runs on the thread with the time of its turn, and sends its own reply
+type Request<W> = Box<dyn FnOnce(&mut W, Instant) + Send>;
 
 /// State shared by the switch thread and its handles
 #[derive(Debug)]

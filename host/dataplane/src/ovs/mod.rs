@@ -1,14 +1,17 @@
-//! The thread that owns the switch and the kernel's datapath, and its handle for other tasks.
+//! A datapath of Open vSwitch as the switch.
+//!
+//! One thread owns the datapath. It answers each upcall with a flow, and takes changes and requests from a queue.
 
 mod batch;
 mod counters;
 mod messages;
 mod moderation;
-pub(crate) mod tunnels;
+mod tunnels;
 mod upcall_handler;
 mod worker;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex};
@@ -16,21 +19,25 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use anyhow::Context as _;
-use api::{ApiError, Dispatch, DropReason, ErrorKind};
-use control::TopologyRoutes;
-use control::{Fastdp, Path};
-use control::{FlowDump, MacLocation, OutgoingHeartbeat};
+use api::{Dispatch, DropReason, RepairKind, Traffic};
+use control::{FlowDump, MacLocation, OutgoingHeartbeat, TopologyRoutes};
+use futures_util::future::BoxFuture;
+use link::{LinkKind, LinkState};
 use model::{IfName, PeerName};
+use netfilter::filter::TunnelGuard;
 use nix::sys::eventfd::{EfdFlags, EventFd};
-use odp::{Dpif as _, Odp, UpcallSocket, Upcalls as _, VportEvents};
-use tokio::sync::{mpsc, oneshot};
+use odp::{Dpif as _, Odp, OpenError, UpcallSocket, Upcalls as _, VportEvents};
+use overlay::{Capabilities, FastdpHere};
+use service::repairs::Repairs;
+use tokio::sync::oneshot;
 
-use self::messages::{Message, Signals, Status};
-use self::worker::Worker;
+use self::messages::{Message, Signals};
 pub(crate) use self::worker::{VXLAN_PREFIX, vxlan};
-use crate::Event;
-use crate::config::DatapathConfig;
+use crate::backend::{Backend, Change, Reply, internal, port_refused};
+use crate::config::Context;
 use crate::dry_run::{Frame, SwitchDecision};
+
+type Worker = worker::Worker<Odp, UpcallSocket>;
 
 /// Capacity of the message queue; heartbeats are two a second for each neighbor
 const MESSAGES: usize = 8192;
@@ -44,21 +51,26 @@ const UPCALL_SOCKETS: usize = 1 + 8;
 
 /// Handle of the running thread
 #[derive(Debug)]
-pub(crate) struct SwitchThread {
-    messages: SyncSender<Message>,
+pub(crate) struct OpenVSwitch {
+    messages: SyncSender<Message<Worker>>,
     signals: Arc<Signals>,
-    name: IfName,
+    context: Arc<Context>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-impl SwitchThread {
+impl OpenVSwitch {
     /// Creates or adopts the datapath and its ports, and starts the thread
     pub(crate) fn start(
         mut odp: Odp,
-        config: &DatapathConfig,
+        context: &Arc<Context>,
         routes: TopologyRoutes,
-        control: mpsc::Sender<Event>,
     ) -> anyhow::Result<Self> {
+        let Context {
+            config,
+            tables,
+            events,
+            ..
+        } = &**context;
         let upcalls: Result<Vec<_>, _> = (0..UPCALL_SOCKETS)
             .map(|_| UpcallSocket::open(RECEIVE_BUFFER))
             .collect();
@@ -75,8 +87,15 @@ impl SwitchThread {
             unsent_heartbeats: AtomicU64::new(0),
         });
         let (messages, receiver) = sync_channel(MESSAGES);
-        let now = Instant::now();
-        let mut worker = Worker::new(odp, datapath, upcalls, config, routes, control, now)?;
+        let mut worker = Worker::new(
+            odp,
+            datapath,
+            upcalls,
+            (config, tables),
+            routes,
+            events.clone(),
+            Instant::now(),
+        )?;
         let of_thread = Arc::clone(&signals);
         let thread = std::thread::Builder::new()
             .name("switch".into())
@@ -85,90 +104,149 @@ impl SwitchThread {
         Ok(Self {
             messages,
             signals,
-            name: config.name.clone(),
+            context: Arc::clone(context),
             thread: Mutex::new(Some(thread)),
         })
     }
 
-    pub(crate) fn describe(&self) -> String {
-        format!(
-            "Open vSwitch datapath {} ({UPCALL_SOCKETS} upcall sockets for all ports)",
-            self.name
+    /// Runs a function on the thread
+    fn request<T: Send + 'static>(
+        &self,
+        function: impl FnOnce(&mut Worker, Instant) -> anyhow::Result<T> + Send + 'static,
+    ) -> Reply<'_, T> {
+        let (sender, reply) = oneshot::channel();
+        let message = Message::Request(Box::new(move |worker, now| {
+            let _requester_gone = sender.send(function(worker, now));
+        }));
+        Box::pin(async move {
+            match self.messages.try_send(message) {
+                Ok(()) => self.wake(),
+                Err(TrySendError::Full(_)) => return Err(internal("the switch is too busy; try again")),
+                // Dropping the message closes the channel of the reply.
+                Err(TrySendError::Disconnected(message)) => drop(message),
+            }
+            let result = reply
+                .await
+                .map_err(|_closed| internal("the switch has stopped"))?;
+            result.map_err(internal)
+        })
+    }
+
+    fn wake(&self) {
+        // Fails only after 2^64 wakes without a read.
+        let _readable_already = self.signals.wake.write(1);
+    }
+}
+
+impl fmt::Display for OpenVSwitch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = &self.context.config.name;
+        write!(
+            f,
+            "Open vSwitch datapath {name} ({UPCALL_SOCKETS} upcall sockets for all ports)"
         )
     }
+}
 
-    pub(crate) fn set_fastdp(&self, peer: PeerName, fastdp: Option<Fastdp>) {
-        self.send(Message::SetFastdp(peer, fastdp));
+impl Backend for OpenVSwitch {
+    fn capabilities(&self) -> Capabilities {
+        FastdpHere::Datapath.capabilities()
     }
 
-    pub(crate) fn set_path(&self, peer: PeerName, path: Option<Path>) {
-        self.send(Message::SetPath(peer, path));
-    }
-
-    pub(crate) fn set_routes(&self, routes: TopologyRoutes) {
-        self.send(Message::SetRoutes(routes));
-    }
-
-    pub(crate) fn reconcile_flows(&self) {
-        self.send(Message::ReconcileFlows);
-    }
-
-    /// Sends a heartbeat, or drops it if the queue is full
-    pub(crate) fn send_heartbeat(&self, heartbeat: OutgoingHeartbeat) {
-        if self.messages.try_send(Message::SendHeartbeat(heartbeat)).is_err() {
-            self.signals.unsent_heartbeats.fetch_add(1, Ordering::Relaxed);
-        }
+    fn apply(&self, change: Change) {
+        // Waits if the queue is full. There is no deadlock: the thread never waits for the control task.
+        let _stopping = self.messages.send(Message::Change(change));
         self.wake();
     }
 
-    pub(crate) async fn add_port(&self, device: IfName) -> Result<(), String> {
-        self.request(|reply| Message::AddPort(device, reply)).await?
-    }
-
-    /// Creates the datapath again if it was deleted; returns whether it was
-    pub(crate) async fn restore(&self) -> Result<bool, String> {
-        self.request(Message::RestoreDatapath).await?
-    }
-
-    pub(crate) async fn status(&self) -> Result<(api::Datapath, BTreeMap<DropReason, u64>), ApiError> {
-        let status = self.request(Message::ReadStatus).await.map_err(internal)?;
-        // Without statistics while the datapath is missing, which the status reports as a problem of its own.
-        let Status { stats, mut drops } = status.unwrap_or_default();
-        let unsent = self.signals.unsent_heartbeats.load(Ordering::Relaxed);
-        if unsent > 0 {
-            drops.insert(DropReason::FastdpHeartbeatNotSent, unsent);
+    fn send_heartbeat(&self, heartbeat: OutgoingHeartbeat) -> Option<u16> {
+        if self.messages.try_send(Message::Heartbeat(heartbeat)).is_err() {
+            self.signals.unsent_heartbeats.fetch_add(1, Ordering::Relaxed);
         }
-        let datapath = api::Datapath::Fastdp {
-            name: self.name.clone(),
-            dispatch: Dispatch::PerPort {
-                sockets: UPCALL_SOCKETS,
-            },
-            stats,
-        };
-        Ok((datapath, drops))
+        self.wake();
+        None
     }
 
-    pub(crate) async fn flows(&self) -> Result<FlowDump, ApiError> {
-        self.request(Message::DumpFlows)
-            .await
-            .and_then(|dump| dump)
-            .map_err(internal)
+    fn tunnel_guard(&self) -> Option<TunnelGuard> {
+        None
     }
 
-    pub(crate) async fn dry_run(&self, frame: Frame) -> Result<SwitchDecision, ApiError> {
-        let decision = self.request(|reply| Message::DryRun(frame, reply)).await;
-        decision.flatten().map_err(internal)
+    fn master(&self) -> Option<u32> {
+        None
     }
 
-    pub(crate) async fn traffic(&self) -> Result<BTreeMap<PeerName, api::Traffic>, ApiError> {
-        self.request(Message::ReadTraffic).await.map_err(internal)
+    fn add_port<'a>(&'a self, device: &'a IfName) -> Reply<'a, ()> {
+        let name = device.clone();
+        let added = self.request(move |worker, now| worker.add_port(&name, now));
+        Box::pin(async move { added.await.map_err(|error| port_refused(device, error)) })
     }
 
-    pub(crate) async fn macs(&self) -> Result<Vec<MacLocation>, ApiError> {
-        self.request(Message::ListMacs).await.map_err(internal)
+    fn restore_switch(&self) -> BoxFuture<'_, anyhow::Result<bool>> {
+        Box::pin(async { Ok(self.request(Worker::restore_datapath).await?) })
     }
 
-    pub(crate) fn stop(&self) {
+    fn set_up_tap(&self, _: &LinkState, _: Option<&Repairs>) -> BoxFuture<'_, anyhow::Result<()>> {
+        // Ports have no options: flows decide everything.
+        Box::pin(async { Ok(()) })
+    }
+
+    fn repair_tunnels<'a>(
+        &'a self,
+        devices: &'a [LinkState],
+        repairs: Option<&'a Repairs>,
+    ) -> BoxFuture<'a, anyhow::Result<()>> {
+        // The thread itself replaces VXLAN ports that were removed.
+        Box::pin(async move {
+            let switch = Some(self.context.switch());
+            for device in devices {
+                if device.kind == LinkKind::Vxlan && device.master == switch && !device.up {
+                    self.context.links.ensure_up(&device.name).await?;
+                    if let Some(repairs) = repairs {
+                        repairs.done(RepairKind::Port, &device.name, "was down");
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn status(&self) -> Reply<'_, (api::Datapath, BTreeMap<DropReason, u64>)> {
+        Box::pin(async {
+            // Without statistics while the datapath is missing, which the status reports as a problem of its own.
+            let status = self.request(|worker, _now| Ok(worker.status().unwrap_or_default()));
+            let (stats, mut drops) = status.await?;
+            let unsent = self.signals.unsent_heartbeats.load(Ordering::Relaxed);
+            if unsent > 0 {
+                drops.insert(DropReason::FastdpHeartbeatNotSent, unsent);
+            }
+            let datapath = api::Datapath::Fastdp {
+                name: self.context.config.name.clone(),
+                dispatch: Dispatch::PerPort {
+                    sockets: UPCALL_SOCKETS,
+                },
+                stats,
+            };
+            Ok((datapath, drops))
+        })
+    }
+
+    fn flows(&self) -> Reply<'_, FlowDump> {
+        self.request(|worker, _now| worker.dump())
+    }
+
+    fn macs(&self) -> Reply<'_, Vec<MacLocation>> {
+        self.request(|worker, now| Ok(worker.macs(now)))
+    }
+
+    fn traffic(&self) -> Reply<'_, BTreeMap<PeerName, Traffic>> {
+        self.request(|worker, now| Ok(worker.traffic(now)))
+    }
+
+    fn dry_run(&self, frame: Frame) -> Reply<'_, SwitchDecision> {
+        self.request(move |worker, now| worker.dry_run(&frame, now))
+    }
+
+    fn stop(&self) {
         self.signals.stopping.store(true, Ordering::SeqCst);
         self.wake();
         let thread = self
@@ -181,33 +259,15 @@ impl SwitchThread {
             thread.join().expect("a thread that ends returns");
         }
     }
-
-    /// Sends a message that must not be lost; waits if the queue is full
-    ///
-    /// There is no deadlock: the switch thread never waits for the control task.
-    fn send(&self, message: Message) {
-        let _stopping = self.messages.send(message);
-        self.wake();
-    }
-
-    async fn request<T>(&self, message: impl FnOnce(oneshot::Sender<T>) -> Message) -> Result<T, String> {
-        let (sender, reply) = oneshot::channel();
-        match self.messages.try_send(message(sender)) {
-            Ok(()) => self.wake(),
-            Err(TrySendError::Full(_)) => return Err("the switch is too busy; try again".to_owned()),
-            Err(TrySendError::Disconnected(_)) => return Err("the switch has stopped".to_owned()),
-        }
-        reply
-            .await
-            .map_err(|_dropped| "the switch has stopped".to_owned())
-    }
-
-    fn wake(&self) {
-        // Fails only after 2^64 wakes without a read.
-        let _readable_already = self.signals.wake.write(1);
-    }
 }
 
-fn internal(error: String) -> ApiError {
-    ApiError::new(ErrorKind::Internal, error)
+/// Removes a datapath with its flows and VXLAN ports; succeeds if there is none
+pub(crate) fn remove(name: &IfName) -> anyhow::Result<()> {
+    let mut odp = match Odp::open() {
+        Ok(odp) => odp,
+        Err(OpenError::NoOpenVSwitch) => return Ok(()),
+        Err(error) => return Err(error.into()),
+    };
+    odp.delete_datapath(name)
+        .with_context(|| format!("cannot remove the datapath {name}"))
 }

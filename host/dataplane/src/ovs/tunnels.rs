@@ -1,13 +1,12 @@
 //! VXLAN ports, which exist only while a neighbor may use them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use nix::errno::Errno;
 use openvswitch_sys::PortNo;
 
-/// Time between attempts to create a port whose UDP port another device has
-pub(crate) const RETRY: Duration = Duration::from_secs(5);
+use crate::backend::RETRY;
 
 /// Existing and failing VXLAN ports, by the UDP port that they receive on and send to
 #[derive(Debug)]

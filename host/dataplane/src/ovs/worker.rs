@@ -15,14 +15,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use control::TopologyRoutes;
-use control::{Fastdp, Path};
-use control::{MacLocation, OutgoingHeartbeat, TrafficMeter};
+use control::{Fastdp, MacLocation, OutgoingHeartbeat, Path, TopologyRoutes, TrafficMeter};
 use model::{IfName, Mac, PeerName};
 use odp::{Datapath, Dpif, UpcallBuffer, Upcalls};
 use openvswitch_sys::{Action, PortNo, SetTunnel, Ufid};
 use overlay::{Admission, Config, Path as SwitchPath, Place, PortRole, Switch, Tunnel, TunnelFault};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 pub(crate) use self::ports::{VXLAN_PREFIX, vxlan};
 use super::batch::{Batch, Packet};
@@ -31,7 +29,8 @@ use super::messages::Message;
 use super::moderation::Moderation;
 use super::tunnels::Tunnels;
 use crate::Event;
-use crate::config::DatapathConfig;
+use crate::backend::Change;
+use crate::config::{DatapathConfig, Tables};
 use crate::switch_drops::SwitchDrops;
 
 /// Interval of checks of the upcall dispatch, which `ovs-dpctl show` and other programs change
@@ -81,7 +80,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         mut dpif: D,
         datapath: Datapath,
         upcalls: Vec<U>,
-        config: &DatapathConfig,
+        (config, tables): (&DatapathConfig, &Tables),
         routes: TopologyRoutes,
         control: mpsc::Sender<Event>,
         now: Instant,
@@ -93,7 +92,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             oversize_pid: Some(datapath.action_pid()),
             ..Config::default()
         };
-        let macs = Arc::clone(&config.macs);
+        let macs = Arc::clone(&tables.macs);
         let mut worker = Self {
             dpif,
             datapath,
@@ -112,7 +111,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             reported_faults: BTreeMap::new(),
             csum: config.csum,
             batch: Batch::default(),
-            drops: Arc::clone(&config.drops),
+            drops: Arc::clone(&tables.drops),
             counters: Counters::default(),
             moderation: Moderation::new(now),
             next_dispatch_check: now + DISPATCH_INTERVAL,
@@ -131,34 +130,31 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         Ok(worker)
     }
 
-    fn handle(&mut self, message: Message, now: Instant) {
+    fn handle(&mut self, message: Message<Self>, now: Instant) {
         match message {
-            Message::SetFastdp(peer, fastdp) => self.set_fastdp(peer, fastdp, now),
-            Message::SetPath(peer, path) => self.set_path(peer, path, now),
-            Message::SetRoutes(routes) => {
+            Message::Change(change) => self.apply(change, now),
+            Message::Heartbeat(heartbeat) => self.send_heartbeat(heartbeat),
+            Message::Request(request) => request(self, now),
+        }
+        self.take_outputs();
+    }
+
+    fn apply(&mut self, change: Change, now: Instant) {
+        match change {
+            Change::Fastdp(peer, fastdp) => self.set_fastdp(peer, fastdp, now),
+            Change::Path(peer, path) => self.set_path(peer, path, now),
+            Change::Routes(routes) => {
                 self.routes = routes.clone();
                 self.switch.set_routes(Arc::new(routes), now);
             }
-            Message::SendHeartbeat(heartbeat) => self.send_heartbeat(heartbeat),
-            Message::ReconcileFlows => {
+            // Flows send the sleeve only the frames that it needs.
+            Change::SleeveFloods(_) => {}
+            Change::Reconcile => {
                 log::debug!("reconciling flows from before the restart");
                 self.switch.settle(now);
                 self.reconcile_tunnels(now);
             }
-            Message::AddPort(device, reply) => respond(reply, self.add_port(&device, now)),
-            Message::RestoreDatapath(reply) => respond(reply, self.restore_datapath(now)),
-            Message::ReadStatus(reply) => respond(reply, self.status()),
-            Message::DumpFlows(reply) => respond(reply, self.dump()),
-            Message::DryRun(frame, reply) => respond(reply, self.dry_run(&frame, now)),
-            Message::ReadTraffic(reply) => {
-                self.read_traffic(now);
-                let _requester_gone = reply.send(self.traffic.totals().clone());
-            }
-            Message::ListMacs(reply) => {
-                let _requester_gone = reply.send(self.macs(now));
-            }
         }
-        self.take_outputs();
     }
 
     fn set_fastdp(&mut self, peer: PeerName, fastdp: Option<Fastdp>, now: Instant) {
@@ -223,7 +219,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             .push(Packet::new(frame, PortNo::LOCAL, actions));
     }
 
-    fn macs(&self, now: Instant) -> Vec<MacLocation> {
+    pub(super) fn macs(&self, now: Instant) -> Vec<MacLocation> {
         let stations = self.switch.stations();
         stations
             .map(|(mac, place, seen)| location(mac, place, seen, now))
@@ -267,10 +263,6 @@ fn location(mac: Mac, place: Place, seen: Instant, now: Instant) -> MacLocation 
         },
         seen_ago: Some(now.saturating_duration_since(seen)),
     }
-}
-
-fn respond<T>(reply: oneshot::Sender<Result<T, String>>, result: anyhow::Result<T>) {
-    let _requester_gone = reply.send(result.map_err(|error| format!("{error:#}")));
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use api::DropReason;
 /// Reason for a drop
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(usize)]
-pub enum Drop {
+pub(super) enum Drop {
     /// No session with this id
     UnknownSession,
     /// Refused by the session: forged, replayed, too old, truncated or malformed
@@ -56,23 +56,23 @@ const REASONS: [(Drop, DropReason); 13] = [
 
 /// Counters by reason
 #[derive(Debug, Default)]
-pub struct Drops([AtomicU64; REASONS.len()]);
+pub(super) struct Drops([AtomicU64; REASONS.len()]);
 
 impl Drops {
     /// Counts a drop
-    pub fn count(&self, reason: Drop) {
+    pub(super) fn count(&self, reason: Drop) {
         self.add(reason, 1);
     }
 
     /// Counts several drops
-    pub fn add(&self, reason: Drop, count: u64) {
+    pub(super) fn add(&self, reason: Drop, count: u64) {
         if let Some(counter) = self.0.get(reason as usize) {
             counter.fetch_add(count, Ordering::Relaxed);
         }
     }
 
     /// Returns the counters that are not zero
-    pub fn by_reason(&self) -> BTreeMap<DropReason, u64> {
+    pub(super) fn by_reason(&self) -> BTreeMap<DropReason, u64> {
         REASONS
             .iter()
             .zip(&self.0)

@@ -10,7 +10,7 @@
 //! the control task replaces, and never wait for that task. The usual path of a packet has no allocation, lock or
 //! channel.
 
-pub mod counters;
+mod counters;
 mod dry_run;
 mod held;
 mod outgoing;
@@ -36,7 +36,7 @@ use fallback_sleeve::{Opener, Reassembler};
 use link::tap::Tap;
 use model::{PathKind, ShortId, Vni};
 use nix::sys::eventfd::{EfdFlags, EventFd};
-use overlay::{Forwarding, MacTable};
+use overlay::Forwarding;
 use tokio::sync::mpsc;
 
 use self::counters::{Drop, Drops};
@@ -47,8 +47,7 @@ use self::shared::Shared;
 pub use self::socket::UdpSocket;
 use self::steering::socket_of;
 use crate::Event;
-use crate::strays::Strays;
-use crate::switch_drops::SwitchDrops;
+use crate::config::Tables;
 
 /// Capacity for session changes, for all threads together; a burst is two for each neighbor
 const CHANGES: usize = 16 << 10;
@@ -58,6 +57,14 @@ const FRAGMENTS: usize = 32 << 20;
 
 /// Seconds after which a silent station expires, as in Weave Net; the kernel's bridges use 300
 const STATION_AGE: u32 = 600;
+
+/// The sleeve's port on the switch, with the state that both share
+#[derive(Debug)]
+pub struct SleevePort {
+    pub(crate) tap: Tap,
+    pub(crate) tables: Tables,
+    pub(crate) events: mpsc::Sender<Event>,
+}
 
 /// The running sleeve
 #[derive(Debug, Clone)]
@@ -73,24 +80,21 @@ impl Sleeve {
     /// Starts a send thread and a receive thread for each socket, with a queue of the TAP
     pub fn start(
         udp: Vec<UdpSocket>,
-        tap: Tap,
+        port: SleevePort,
         forwarding: Forwarding<Arc<Session>>,
-        macs: Arc<MacTable>,
-        strays: Arc<Strays>,
-        switch_drops: Arc<SwitchDrops>,
-        control: mpsc::Sender<Event>,
     ) -> io::Result<Self> {
+        let SleevePort { tap, tables, events } = port;
         let udp: Vec<_> = udp.into_iter().map(Arc::new).collect();
         let shared = Arc::new(Shared {
             udp: udp.first().ok_or(io::ErrorKind::NotConnected)?.clone(),
             tap,
             forwarding: ArcSwap::from_pointee(forwarding),
-            macs,
-            strays,
+            macs: tables.macs,
+            strays: tables.strays,
             drops: Drops::default(),
             heartbeat_drops: HeartbeatDrops::default(),
-            switch_drops,
-            control,
+            switch_drops: tables.drops,
+            control: events,
             fragment_id: AtomicU32::new(0),
             started: Instant::now(),
             reads: AtomicBool::new(false),

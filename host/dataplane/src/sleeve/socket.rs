@@ -76,7 +76,7 @@ impl UdpSocket {
     }
 
     /// Sends `datagrams`, each `stride` bytes long except the last, in one system call if their route allows that
-    pub fn send(&self, ends: Ends, datagrams: &[u8], stride: usize) -> io::Result<()> {
+    pub(crate) fn send(&self, ends: Ends, datagrams: &[u8], stride: usize) -> io::Result<()> {
         match self.send_at_once(ends, datagrams, stride) {
             // Kernels refuse a batch for IPsec, and older ones for devices without checksum offload.
             Err(error)
@@ -104,12 +104,16 @@ impl UdpSocket {
     }
 
     /// Returns the maximum number of datagrams per system call
-    pub const fn max_segments(&self) -> usize {
+    pub(crate) const fn max_segments(&self) -> usize {
         self.max_segments
     }
 
     /// Receives a batch; fails with `WouldBlock` if there is none
-    pub fn receive(&self, buffers: &mut [IoSliceMut<'_>], metas: &mut [RecvMeta]) -> io::Result<usize> {
+    pub(crate) fn receive(
+        &self,
+        buffers: &mut [IoSliceMut<'_>],
+        metas: &mut [RecvMeta],
+    ) -> io::Result<usize> {
         self.state.recv(UdpSockRef::from(&self.socket), buffers, metas)
     }
 }

@@ -4,7 +4,8 @@ use testkit::on_a_host;
 use super::super::faults::Faults;
 use super::super::neighbors::{Neighbors, OWN_END};
 use super::*;
-use crate::testing::{NEIGHBOR, NEIGHBOR_PORT, OWN, OWN_PORT, fastdp, routes};
+use crate::backend::Change;
+use crate::testing::{NEIGHBOR, OWN_PORT, fastdp, kernel_path, routes};
 
 const DEVICE: &str = "vxw000000000002";
 
@@ -41,13 +42,9 @@ impl Host {
     async fn connect(&mut self, has_path: bool) {
         let proved = fastdp(Some(NEIGHBOR.address()));
         self.neighbors.set_fastdp(NEIGHBOR.name(), Some(proved));
-        let path = Path::Fastdp {
-            udp_port: NEIGHBOR_PORT,
-            local: OWN.address(),
-            remote: NEIGHBOR.address(),
-            mtu: 1450,
-        };
-        self.neighbors.set_path(NEIGHBOR.name(), has_path.then_some(path));
+        let path = kernel_path(1450);
+        self.neighbors
+            .apply(Change::Path(NEIGHBOR.name(), has_path.then_some(path)));
         self.sync(None).await;
     }
 
@@ -86,20 +83,21 @@ fn a_restart_keeps_the_path_until_another_is_chosen() {
         // The neighbor is back, and its path is not chosen yet.
         host.connect(false).await;
         assert_eq!(host.port().await, Some(Some(TunnelUse::Send)));
-        host.neighbors.set_path(NEIGHBOR.name(), Some(Path::Sleeve));
+        host.neighbors
+            .apply(Change::Path(NEIGHBOR.name(), Some(Path::Sleeve)));
         host.sync(None).await;
         assert_eq!(
             host.port().await,
             Some(Some(TunnelUse::Send)),
             "fastdp may follow"
         );
-        host.neighbors.reconcile();
+        host.neighbors.apply(Change::Reconcile);
         host.sync(None).await;
         assert_eq!(host.port().await, Some(Some(TunnelUse::Receive)));
         drop(host);
 
         let mut host = Host::start(&links).await;
-        host.neighbors.reconcile();
+        host.neighbors.apply(Change::Reconcile);
         host.sync(None).await;
         assert_eq!(host.port().await, None, "the neighbor has not come back");
     });

@@ -11,7 +11,7 @@ use super::{Worker, location};
 use crate::dry_run::{Frame, SwitchDecision};
 
 impl<D: Dpif, U: Upcalls> Worker<D, U> {
-    pub(super) fn dry_run(&mut self, frame: &Frame, now: Instant) -> anyhow::Result<SwitchDecision> {
+    pub(in crate::ovs) fn dry_run(&mut self, frame: &Frame, now: Instant) -> anyhow::Result<SwitchDecision> {
         let run = match self.ask_switch(frame) {
             Ok(run) => run,
             Err(reason) => return Ok(SwitchDecision::dropped(reason)),

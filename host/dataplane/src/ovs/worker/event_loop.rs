@@ -31,7 +31,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         &mut self,
         signals: &Signals,
         port_events: &mut VportEvents,
-        messages: &Receiver<Message>,
+        messages: &Receiver<Message<Self>>,
     ) {
         // The clock is read once a turn: on some kernels that is a system call.
         let mut now = Instant::now();
@@ -51,7 +51,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
     /// Handles messages, changed ports, upcalls and timers
     ///
     /// Heartbeats and paths come before misses: a flood of misses must not look like a dead neighbor.
-    pub(super) fn turn(&mut self, ready: Ready, messages: &Receiver<Message>, now: Instant) {
+    pub(super) fn turn(&mut self, ready: Ready, messages: &Receiver<Message<Self>>, now: Instant) {
         while let Ok(message) = messages.try_recv() {
             self.handle(message, now);
         }

@@ -84,7 +84,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
     }
 
     /// Returns all flows with the names of their ports
-    pub(super) fn dump(&mut self) -> anyhow::Result<FlowDump> {
+    pub(in crate::ovs) fn dump(&mut self) -> anyhow::Result<FlowDump> {
         let flows = self.dpif.dump_flows(&self.datapath)?;
         let ports = self
             .ports

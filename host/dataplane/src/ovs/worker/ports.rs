@@ -14,7 +14,7 @@ use crate::Event;
 
 impl<D: Dpif, U: Upcalls> Worker<D, U> {
     /// Makes a device a port
-    pub(super) fn add_port(&mut self, device: &IfName, now: Instant) -> anyhow::Result<()> {
+    pub(in crate::ovs) fn add_port(&mut self, device: &IfName, now: Instant) -> anyhow::Result<()> {
         let port = self.dpif.add_vport(&self.datapath, &netdev(device))?;
         match self.ports.get(&port) {
             Some((name, _)) if name == device.as_str() => {}
@@ -29,7 +29,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
     /// Creates the datapath again if it was deleted; returns whether it was
     ///
     /// Also creates its VXLAN ports again. The caller has to add the other ports.
-    pub(super) fn restore_datapath(&mut self, now: Instant) -> anyhow::Result<bool> {
+    pub(in crate::ovs) fn restore_datapath(&mut self, now: Instant) -> anyhow::Result<bool> {
         let name = self.datapath.name.clone();
         let found = self.dpif.datapath(&name)?;
         if found.is_some_and(|found| found.ifindex == self.datapath.ifindex) {

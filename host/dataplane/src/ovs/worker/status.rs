@@ -1,16 +1,17 @@
 //! Statistics of the datapath.
 
+use std::collections::BTreeMap;
+
 use anyhow::Context as _;
 use api::{DatapathStats, DropReason};
 use odp::{Dpif, Upcalls};
 
 use super::Worker;
-use crate::ovs::messages::Status;
 use crate::switch_drops::reason_of;
 
 impl<D: Dpif, U: Upcalls> Worker<D, U> {
     /// Returns the kernel's statistics of the datapath, and the number of drops by reason
-    pub(super) fn status(&mut self) -> anyhow::Result<Status> {
+    pub(in crate::ovs) fn status(&mut self) -> anyhow::Result<(DatapathStats, BTreeMap<DropReason, u64>)> {
         let found = self
             .dpif
             .datapath(&self.datapath.name)?
@@ -32,6 +33,6 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             *drops.entry(reason_of(reason)).or_default() += count;
         }
         drops.retain(|_, count| *count > 0);
-        Ok(Status { stats, drops })
+        Ok((stats, drops))
     }
 }

@@ -6,13 +6,14 @@ use api::DropReason;
 use model::{Mac, Vni};
 use odp::UpcallPid;
 use openvswitch_sys::{FlowKey, UpcallKey, UserFeatures, Vlans};
-use overlay::MacTable;
 
 use self::event_loop::Ready;
 use self::fake::{FakeKernel, FakeUpcalls, Flows, Sent};
 use super::*;
 use crate::ovs::batch::FlowChange;
-use crate::testing::{NEIGHBOR, NEIGHBOR_PORT, OWN, OWN_PORT, fastdp, routes};
+use crate::testing::{NEIGHBOR, NEIGHBOR_PORT, OWN, OWN_PORT, config, fastdp, kernel_path, routes};
+
+type FakeWorker = Worker<FakeKernel, FakeUpcalls>;
 
 const STATION: Mac = Mac::new([2, 0, 0, 0, 0, 1]);
 
@@ -20,9 +21,9 @@ const STATION: Mac = Mac::new([2, 0, 0, 0, 0, 1]);
 struct Host {
     kernel: FakeKernel,
     socket: FakeUpcalls,
-    worker: Worker<FakeKernel, FakeUpcalls>,
-    messages: SyncSender<Message>,
-    queue: Receiver<Message>,
+    worker: FakeWorker,
+    messages: SyncSender<Message<FakeWorker>>,
+    queue: Receiver<Message<FakeWorker>>,
     inputs: mpsc::Receiver<Event>,
     now: Instant,
 }
@@ -31,7 +32,7 @@ impl Host {
     /// Starts on a kernel without a datapath, and leaves no adopted flows
     fn new() -> Self {
         let mut host = Self::start(FakeKernel::default(), 1);
-        host.send(Message::ReconcileFlows);
+        host.apply(Change::Reconcile);
         host
     }
 
@@ -40,23 +41,19 @@ impl Host {
         let (control, inputs) = mpsc::channel(16);
         let (messages, queue) = sync_channel(16);
         let socket = FakeUpcalls::new(UpcallPid(pid));
-        let config = DatapathConfig {
-            name: "weave".parse().unwrap(),
-            tap: "weave-sleeve".parse().unwrap(),
-            tap_queues: 1,
-            peer: OWN.name(),
-            vxlan_port: OWN_PORT,
-            clear_neighbors: true,
-            csum: true,
-            overlay_mtu: 1400,
-            macs: Arc::new(MacTable::new(16, 1)),
-            strays: Arc::default(),
-            drops: Arc::default(),
-        };
+        let (config, tables) = (config(), Tables::new());
         let datapath = kernel.create_or_adopt(&config.name, &[socket.pid()]).unwrap();
         let upcalls = vec![socket.clone()];
         let now = Instant::now();
-        let worker = Worker::new(kernel.clone(), datapath, upcalls, &config, routes(), control, now);
+        let worker = Worker::new(
+            kernel.clone(),
+            datapath,
+            upcalls,
+            (&config, &tables),
+            routes(),
+            control,
+            now,
+        );
         Self {
             kernel,
             socket,
@@ -82,38 +79,27 @@ impl Host {
         self.turn(false);
     }
 
-    fn send(&mut self, message: Message) {
+    fn send(&mut self, message: Message<FakeWorker>) {
         self.messages.try_send(message).unwrap();
         self.turn(false);
     }
 
-    #[expect(clippy::unwrap_in_result, reason = "the worker always replies at once")]
-    fn request<T>(
-        &mut self,
-        message: impl FnOnce(oneshot::Sender<Result<T, String>>) -> Message,
-    ) -> Result<T, String> {
-        let (reply, mut receiver) = oneshot::channel();
-        self.send(message(reply));
-        receiver.try_recv().unwrap()
+    fn apply(&mut self, change: Change) {
+        self.send(Message::Change(change));
     }
 
     /// Adds the port of a container
     fn add_container(&mut self, device: &str) -> PortNo {
-        self.request(|reply| Message::AddPort(device.parse().unwrap(), reply))
-            .unwrap();
+        self.worker.add_port(&device.parse().unwrap(), self.now).unwrap();
+        self.turn(false);
         self.kernel.port(device).unwrap()
     }
 
     /// Allows fastdp for the neighbor, and chooses it as the path
     fn add_neighbor(&mut self) {
-        let path = Path::Fastdp {
-            udp_port: NEIGHBOR_PORT,
-            local: OWN.address(),
-            remote: NEIGHBOR.address(),
-            mtu: 1400,
-        };
-        self.send(Message::SetPath(NEIGHBOR.name(), Some(path)));
-        self.send(Message::SetFastdp(
+        let path = kernel_path(1400);
+        self.apply(Change::Path(NEIGHBOR.name(), Some(path)));
+        self.apply(Change::Fastdp(
             NEIGHBOR.name(),
             Some(fastdp(Some(NEIGHBOR.address()))),
         ));
@@ -217,7 +203,7 @@ fn replaces_a_renamed_port_and_deletes_its_flows() {
     host.turn(true);
 
     assert_eq!(host.kernel.flows(), Flows::new());
-    let dump = host.request(Message::DumpFlows).unwrap();
+    let dump = host.worker.dump().unwrap();
     assert_eq!(dump.ports.get(&port).map(String::as_str), Some("vethwepl2"));
 }
 
@@ -231,26 +217,8 @@ fn adds_a_port_without_a_dump_and_repeats_a_failed_dump() {
     host.turn(true);
     host.turn_after(DISPATCH_INTERVAL);
 
-    let dump = host.request(Message::DumpFlows).unwrap();
+    let dump = host.worker.dump().unwrap();
     assert_eq!(dump.ports.get(&port).map(String::as_str), Some("vethwepl2"));
-}
-
-#[test]
-fn creates_vxlan_ports_when_a_neighbor_needs_them() {
-    let mut host = Host::new();
-    let port = host.add_container("vethwepl1");
-    host.broadcast(port);
-    assert_eq!(host.vxlan_port(OWN_PORT), None);
-
-    host.add_neighbor();
-    assert!(host.vxlan_port(OWN_PORT).is_some());
-    let flood = host.flood(true);
-    assert_eq!(host.kernel.flows(), Flows::from([(broadcast_key(port), flood)]));
-
-    host.send(Message::SetFastdp(NEIGHBOR.name(), None));
-    assert_eq!(host.vxlan_port(OWN_PORT), None);
-    assert_eq!(host.vxlan_port(NEIGHBOR_PORT), None);
-    assert_eq!(host.kernel.flows()[&broadcast_key(port)], host.flood(false));
 }
 
 #[test]
@@ -267,25 +235,6 @@ fn reports_vxlan_ports_that_cannot_be_created_and_tries_again() {
     host.turn_after(Duration::from_secs(10));
     assert!(host.vxlan_port(NEIGHBOR_PORT).is_some());
     assert!(matches!(host.inputs.try_recv(), Ok(Event::VxlanPortsFailing(ports)) if ports.is_empty()));
-}
-
-#[test]
-fn sends_heartbeats_through_the_vxlan_port() {
-    let mut host = Host::new();
-    host.add_neighbor();
-    let vni = Vni::truncated(7);
-    host.send(Message::SendHeartbeat(OutgoingHeartbeat {
-        peer: NEIGHBOR.name(),
-        vni,
-        udp_port: NEIGHBOR_PORT,
-        local: OWN.address(),
-        remote: NEIGHBOR.address(),
-        frame: b"heartbeat".to_vec(),
-    }));
-    let sent = host.kernel.take_sent();
-    assert_eq!(sent.len(), 1);
-    assert_eq!(sent[0].packet, b"heartbeat");
-    assert_eq!(sent[0].actions, host.tunnel(vni));
 }
 
 #[test]
@@ -335,7 +284,7 @@ fn adopts_the_datapath_of_an_earlier_process() {
     host.turn_after(DUMP_INTERVAL);
     assert_eq!(host.kernel.flows(), flows);
     assert!(host.vxlan_port(NEIGHBOR_PORT).is_some());
-    let dump = host.request(Message::DumpFlows).unwrap();
+    let dump = host.worker.dump().unwrap();
     assert_eq!(dump.ports.get(&port).map(String::as_str), Some("vethwepl1"));
 }
 
@@ -343,7 +292,7 @@ fn adopts_the_datapath_of_an_earlier_process() {
 fn reconciles_adopted_flows_after_a_restart() {
     let (mut host, _flows) = restart();
     let port = host.kernel.port("vethwepl1").unwrap();
-    host.send(Message::ReconcileFlows);
+    host.apply(Change::Reconcile);
     // The neighbor has not connected again.
     let flows = Flows::from([(broadcast_key(port), host.flood(false))]);
     assert_eq!(host.kernel.flows(), flows);
@@ -357,29 +306,6 @@ fn counts_overruns_and_handles_the_remaining_upcalls() {
     host.socket.overflow();
     host.broadcast(port);
     assert_eq!(host.kernel.flows().len(), 1);
-    let status = host.request(Message::ReadStatus).unwrap();
-    assert_eq!(status.drops, BTreeMap::from([(DropReason::UpcallOverrun, 1)]));
-}
-
-#[test]
-fn creates_a_deleted_datapath_again_with_its_vxlan_ports() {
-    let mut host = Host::new();
-    host.add_container("vethwepl1");
-    host.add_neighbor();
-    host.broadcast(PortNo::LOCAL);
-    assert_eq!(host.request(Message::RestoreDatapath), Ok(false));
-
-    host.kernel.delete_datapath();
-    host.turn(true);
-    host.turn_after(DISPATCH_INTERVAL);
-    assert!(host.request(Message::ReadStatus).is_err());
-    assert_eq!(host.request(Message::RestoreDatapath), Ok(true));
-
-    assert_eq!(host.kernel.upcall_pids(), [UpcallPid(1)]);
-    assert_eq!(host.kernel.flows(), Flows::new());
-    assert!(host.vxlan_port(NEIGHBOR_PORT).is_some());
-    let port = host.add_container("vethwepl1");
-    host.broadcast(port);
-    let flows = Flows::from([(broadcast_key(port), host.flood(true))]);
-    assert_eq!(host.kernel.flows(), flows);
+    let (_stats, drops) = host.worker.status().unwrap();
+    assert_eq!(drops, BTreeMap::from([(DropReason::UpcallOverrun, 1)]));
 }

@@ -1,8 +1,11 @@
 //! Traffic by neighbor, from the counters of the kernel's flows.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use api::Traffic;
 use control::CounterSample;
+use model::PeerName;
 use odp::{Dpif, Upcalls};
 use openvswitch_sys::Flow;
 use overlay::Routes as _;
@@ -15,6 +18,12 @@ const REST: Duration = Duration::from_micros(100);
 const QUICK_DUMP: usize = 4096;
 
 impl<D: Dpif, U: Upcalls> Worker<D, U> {
+    /// Returns the totals by neighbor
+    pub(in crate::ovs) fn traffic(&mut self, now: Instant) -> BTreeMap<PeerName, Traffic> {
+        self.read_traffic(now);
+        self.traffic.totals().clone()
+    }
+
     /// Reads the counters of flows that the batch is about to delete or redirect
     pub(super) fn read_traffic_before_changes(&mut self, now: Instant) {
         if !self.batch.flows.is_empty() && self.switch.flow_count() <= QUICK_DUMP {
@@ -23,7 +32,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
     }
 
     /// Reads the counters of all flows, unless they were read a moment ago
-    pub(super) fn read_traffic(&mut self, now: Instant) {
+    fn read_traffic(&mut self, now: Instant) {
         if now < self.next_traffic_read {
             return;
         }

@@ -62,10 +62,6 @@ impl FakeKernel {
         self.0.borrow_mut().fails_next_port_dump = true;
     }
 
-    pub(super) fn delete_datapath(&self) {
-        self.0.borrow_mut().datapath = None;
-    }
-
     pub(super) fn rename_device(&self, port: PortNo, name: &str) {
         self.table(|table| table.ports.get_mut(&port).unwrap().0 = name.to_owned());
     }

@@ -1,0 +1,108 @@
+//! The interface of all back ends of the switch.
+
+use std::collections::BTreeMap;
+use std::fmt::{Debug, Display};
+use std::time::Duration;
+
+use api::{ApiError, DropReason, ErrorKind, Traffic};
+use control::{Fastdp, FlowDump, MacLocation, OutgoingHeartbeat, Path, TopologyRoutes};
+use futures_util::future::BoxFuture;
+use link::LinkState;
+use model::{IfName, PeerName};
+use netfilter::filter::TunnelGuard;
+use overlay::Capabilities;
+use service::repairs::Repairs;
+
+use crate::dry_run::{Frame, SwitchDecision};
+
+/// Time between attempts to create a tunnel that the kernel has refused
+pub(crate) const RETRY: Duration = Duration::from_secs(5);
+
+/// A decision of the control plane
+#[derive(Debug)]
+pub enum Change {
+    /// Allows fastdp for a neighbor, with the address that it has proved; none forbids it
+    Fastdp(PeerName, Option<Fastdp>),
+    /// Sets the path to a neighbor
+    Path(PeerName, Option<Path>),
+    /// Replaces the topology
+    Routes(TopologyRoutes),
+    /// Sets whether the sleeve needs broadcasts, multicasts and frames to unknown stations
+    SleeveFloods(bool),
+    /// Updates or deletes the flows and tunnels of an earlier run, once all its neighbors are connected again
+    Reconcile,
+}
+
+/// Future reply to a request, whose error is for clients of the API
+pub type Reply<'a, T> = BoxFuture<'a, Result<T, ApiError>>;
+
+/// A switch in the kernel, with tunnels to neighbors; displays as a description for the log
+///
+/// A back end adopts the devices of an earlier run, which keep forwarding until [`Change::Reconcile`]. No method is
+/// called for a single packet of a container.
+pub trait Backend: Debug + Display + Send + Sync {
+    /// Returns the abilities of this back end
+    fn capabilities(&self) -> Capabilities;
+
+    /// Applies a change without waiting for the kernel; changes take effect in order
+    fn apply(&self, change: Change);
+
+    /// Sends a heartbeat; returns the size of the longest packet that the kernel sends to the neighbor, if it is read
+    fn send_heartbeat(&self, heartbeat: OutgoingHeartbeat) -> Option<u16>;
+
+    /// Returns the sources of VXLAN packets, if the packet filter has to check them
+    fn tunnel_guard(&self) -> Option<TunnelGuard>;
+
+    /// Returns the master with which a new device is a port from its creation on, if the kernel allows that
+    fn master(&self) -> Option<u32>;
+
+    /// Makes a device a port; succeeds if it is one already
+    ///
+    /// A port ends with its device.
+    fn add_port<'a>(&'a self, device: &'a IfName) -> Reply<'a, ()>;
+
+    /// Creates the switch again if it was deleted, without ports of containers; returns whether it was
+    fn restore_switch(&self) -> BoxFuture<'_, anyhow::Result<bool>>;
+
+    /// Sets the options of the sleeve's port before it comes up; `found` is its state before it became a port
+    fn set_up_tap<'a>(
+        &'a self,
+        found: &'a LinkState,
+        repairs: Option<&'a Repairs>,
+    ) -> BoxFuture<'a, anyhow::Result<()>>;
+
+    /// Restores the tunnels after changes by other programs; `devices` are all of this host
+    fn repair_tunnels<'a>(
+        &'a self,
+        devices: &'a [LinkState],
+        repairs: Option<&'a Repairs>,
+    ) -> BoxFuture<'a, anyhow::Result<()>>;
+
+    /// Returns the type and statistics of the switch, and the number of drops by reason
+    fn status(&self) -> Reply<'_, (api::Datapath, BTreeMap<DropReason, u64>)>;
+
+    /// Returns the flows or tunnels with which the kernel forwards
+    fn flows(&self) -> Reply<'_, FlowDump>;
+
+    /// Returns the location of each station
+    fn macs(&self) -> Reply<'_, Vec<MacLocation>>;
+
+    /// Returns the traffic that the kernel has forwarded, by neighbor
+    fn traffic(&self) -> Reply<'_, BTreeMap<PeerName, Traffic>>;
+
+    /// Returns the decision for a frame without sending one
+    fn dry_run(&self, frame: Frame) -> Reply<'_, SwitchDecision>;
+
+    /// Stops all changes, and may wait for a thread; the kernel keeps forwarding
+    fn stop(&self);
+}
+
+/// Returns a failure of the switch as an error of the API, with its causes
+pub(crate) fn internal(error: impl Display) -> ApiError {
+    ApiError::new(ErrorKind::Internal, format!("{error:#}"))
+}
+
+/// Returns the error of [`Backend::add_port`]
+pub(crate) fn port_refused(device: &IfName, cause: impl Display) -> ApiError {
+    internal(format_args!("cannot put {device} on the network: {cause}"))
+}
