@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use control::QueryId;
 use dataplane::{Datapath, Sleeve};
+use futures_util::FutureExt as _;
 use link::Links;
 use model::IfName;
 use netfilter::filter::FilterReconciler;
@@ -65,10 +66,10 @@ impl Daemon {
 
     /// Starts all tasks
     pub(crate) fn spawn(self, shutdown: &Shutdown) -> Running {
-        let tasks = TaskTracker::new();
+        let tasks = Tasks::default();
         let stop = shutdown.token();
         let running = Running {
-            tasks: tasks.clone(),
+            tasks: tasks.0.clone(),
             sleeve: self.control.sleeve.clone(),
             datapath: self.control.datapath.clone(),
             store: Arc::clone(&self.app.store),
@@ -136,7 +137,7 @@ impl Daemon {
         tasks.spawn(host_leg.watch(stop.clone()));
         tasks.spawn(reconciler.run(stop.clone()));
         if let Some(dns) = self.dns {
-            dns.spawn(&tasks, &self.links, stop);
+            dns.spawn(&tasks.0, &self.links, stop);
         }
         tasks.spawn(attachments::watch_links(
             self.links,
@@ -146,7 +147,7 @@ impl Daemon {
             repairs,
             stop.clone(),
         ));
-        tasks.close();
+        tasks.0.close();
         running
     }
 
@@ -183,5 +184,15 @@ impl Running {
         if let Ok(Some(error)) = stopped.await {
             log::error!("the latest changes are lost: {:#}", anyhow::Error::from(error));
         }
+    }
+}
+
+/// Tasks of one type: the runtime's code would otherwise be compiled for each
+#[derive(Default)]
+struct Tasks(TaskTracker);
+
+impl Tasks {
+    fn spawn(&self, task: impl Future + Send + 'static) {
+        self.0.spawn(task.map(drop).boxed());
     }
 }
