@@ -13,6 +13,7 @@ use control::OutgoingHeartbeat;
 use link::Links;
 use model::{Mac, Vni};
 use netfilter::filter::{FilterReconciler, Ports, TunnelGuard};
+use netfilter::tables::Tables;
 use options::Fastdp;
 use service::repairs::Repairs;
 use testkit::sh;
@@ -152,8 +153,9 @@ async fn packet_filter(guard: TunnelGuard, stop: CancellationToken) {
         metrics: None,
     };
     let (side, exposed) = (watch::Sender::default(), watch::Sender::default());
+    let tables = Tables::new(config().name, Repairs::default());
     let filter = FilterReconciler::new(
-        config().name,
+        tables,
         (true, Some(guard)),
         false,
         ports,
