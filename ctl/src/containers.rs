@@ -333,41 +333,20 @@ mod tests {
 
     #[test]
     fn last_argument_is_the_container() {
-        struct Case {
-            given: &'static [&'static str],
-            addresses: &'static [&'static str],
-            container: &'static str,
-        }
-        for Case {
-            given,
-            addresses,
-            container,
-        } in [
-            Case {
-                given: &["10.0.1.1/24", "c1"],
-                addresses: &["10.0.1.1/24"],
-                container: "c1",
-            },
-            Case {
-                given: &["ip:10.2.1.2/24", "4711"],
-                addresses: &["10.2.1.2/24"],
-                container: "4711",
-            },
-            Case {
-                given: &["10.0.1.1/24", "10.0.2.1/24", "/run/netns/c1"],
-                addresses: &["10.0.1.1/24", "10.0.2.1/24"],
-                container: "/run/netns/c1",
-            },
-            Case {
-                given: &["c1"],
-                addresses: &[],
-                container: "c1",
-            },
-            Case {
-                given: &["net:default", "net:10.2.1.0/24", "c1"],
-                addresses: &["net:default", "net:10.2.1.0/24"],
-                container: "c1",
-            },
+        for (given, addresses, container) in [
+            (&["10.0.1.1/24", "c1"][..], &["10.0.1.1/24"][..], "c1"),
+            (&["ip:10.2.1.2/24", "4711"], &["10.2.1.2/24"], "4711"),
+            (
+                &["10.0.1.1/24", "10.0.2.1/24", "/run/netns/c1"],
+                &["10.0.1.1/24", "10.0.2.1/24"],
+                "/run/netns/c1",
+            ),
+            (&["c1"], &[], "c1"),
+            (
+                &["net:default", "net:10.2.1.0/24", "c1"],
+                &["net:default", "net:10.2.1.0/24"],
+                "c1",
+            ),
         ] {
             let (parsed, spec) = split(&args(given)).unwrap();
             let parsed: Vec<String> = parsed.iter().map(ToString::to_string).collect();
@@ -422,51 +401,14 @@ mod tests {
             { "container": "c1", "mac": "02:00:00:00:00:02", "addresses": [], "netns": "/run/netns/c1" },
         ]))
         .unwrap();
-        struct Case<'a> {
-            names: &'a [&'a str],
-            shown: &'a [&'a str],
-            missing: &'a [&'a str],
-        }
-        for Case {
-            names,
-            shown,
-            missing,
-        } in [
-            Case {
-                names: &[],
-                shown: &[id, "c1"],
-                missing: &[],
-            },
-            Case {
-                names: &["c1"],
-                shown: &["c1"],
-                missing: &[],
-            },
-            Case {
-                names: &["/run/netns/c1", "c1"],
-                shown: &["c1"],
-                missing: &[],
-            },
-            Case {
-                names: &["4711"],
-                shown: &[id],
-                missing: &[],
-            },
-            Case {
-                names: &["0123456789ab", id],
-                shown: &[id],
-                missing: &[],
-            },
-            Case {
-                names: &["0123"],
-                shown: &[],
-                missing: &["0123"],
-            },
-            Case {
-                names: &["c2", "c1"],
-                shown: &["c1"],
-                missing: &["c2"],
-            },
+        for (names, shown, missing) in [
+            (&[][..], &[id, "c1"][..], &[][..]),
+            (&["c1"], &["c1"], &[]),
+            (&["/run/netns/c1", "c1"], &["c1"], &[]),
+            (&["4711"], &[id], &[]),
+            (&["0123456789ab", id], &[id], &[]),
+            (&["0123"], &[], &["0123"]),
+            (&["c2", "c1"], &["c1"], &["c2"]),
         ] {
             let (selected, absent) = select(all.clone(), &args(names));
             let selected: Vec<&str> = selected.iter().map(|c| c.container.as_str()).collect();

@@ -226,38 +226,13 @@ mod tests {
 
     #[test]
     fn errors_name_the_invalid_argument() {
-        struct Case {
-            texts: &'static [&'static str],
-            name: Option<&'static str>,
-            expected: &'static str,
-        }
-        for Case {
-            texts,
-            name,
-            expected,
-        } in [
-            Case {
-                texts: &["10.2.1.1"],
-                name: None,
-                expected: "no container given",
-            },
-            Case {
-                texts: &["c1", "10.2.1.1"],
-                name: None,
-                expected: "\"c1\" is not an IPv4 address",
-            },
-            Case {
-                texts: &["10.2.1.1/24", "c1"],
-                name: None,
-                expected: "\"10.2.1.1/24\" is not an IPv4 address",
-            },
-            Case {
-                texts: &["a/b"],
-                name: None,
-                expected: "invalid container \"a/b\"",
-            },
+        for (texts, expected) in [
+            (&["10.2.1.1"][..], "no container given"),
+            (&["c1", "10.2.1.1"], "\"c1\" is not an IPv4 address"),
+            (&["10.2.1.1/24", "c1"], "\"10.2.1.1/24\" is not an IPv4 address"),
+            (&["a/b"], "invalid container \"a/b\""),
         ] {
-            let error = request(&args(texts, name)).unwrap_err().to_string();
+            let error = request(&args(texts, None)).unwrap_err().to_string();
             assert!(error.contains(expected), "{texts:?}: {error}");
         }
     }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::{TempDir, tempdir};
 
-use crate::support::{MockWeaved, program, weavectl};
+use crate::support::{MockWeaved, program, without_weaved};
 
 mod support;
 
@@ -158,10 +158,7 @@ fn errors_do_not_contain_the_password() {
         &["launch", "--password", "Zq7", "--no-password"],
         &["password", "add", "Zq7"],
     ] {
-        let output = weavectl(Path::new("/nonexistent.sock"))
-            .args(args)
-            .output()
-            .unwrap();
+        let output = without_weaved(args);
         assert_eq!(output.status.code(), Some(2), "{output:?}");
         assert!(
             stderr(&output).contains("password") && !stderr(&output).contains("Zq7"),
@@ -278,10 +275,7 @@ fn forced_reset_without_daemon_runs_weaved() {
 #[test]
 fn reset_of_running_daemon_is_a_request() {
     let mock = MockWeaved::with_replies(&[("POST /v1/reset", 200, r#"{"pid":4294967294}"#)]);
-    let output = weavectl(&mock.socket())
-        .args(["reset", "--force"])
-        .output()
-        .unwrap();
+    let output = mock.run(&["reset", "--force"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     assert!(mock.requests().contains(&"POST /v1/reset".to_owned()));
 }

@@ -2,10 +2,9 @@
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 use std::io::Write as _;
-use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use crate::support::{MockWeaved, weavectl};
+use crate::support::{MockWeaved, without_weaved};
 
 mod support;
 
@@ -215,37 +214,12 @@ fn missing_container_has_exit_status_4() {
 
 #[test]
 fn refusal_is_one_line_with_exit_status() {
-    struct Case {
-        status: u16,
-        kind: &'static str,
-        code: i32,
-    }
-    for Case { status, kind, code } in [
-        Case {
-            status: 400,
-            kind: "bad_input",
-            code: 2,
-        },
-        Case {
-            status: 404,
-            kind: "not_found",
-            code: 4,
-        },
-        Case {
-            status: 409,
-            kind: "conflict",
-            code: 1,
-        },
-        Case {
-            status: 503,
-            kind: "not_ready",
-            code: 1,
-        },
-        Case {
-            status: 500,
-            kind: "internal",
-            code: 1,
-        },
+    for (status, kind, code) in [
+        (400, "bad_input", 2),
+        (404, "not_found", 4),
+        (409, "conflict", 1),
+        (503, "not_ready", 1),
+        (500, "internal", 1),
     ] {
         let body = format!(r#"{{"message":"no \u001b[31mway\n","kind":"{kind}"}}"#);
         let mock = MockWeaved::with_replies(&[("POST /v1/containers/detach", status, &body)]);
@@ -350,13 +324,6 @@ fn completion_script_is_valid_bash() {
         .unwrap();
     bash.stdin.take().unwrap().write_all(&output.stdout).unwrap();
     assert!(bash.wait().unwrap().success());
-}
-
-fn without_weaved(args: &[&str]) -> Output {
-    weavectl(Path::new("/nonexistent.sock"))
-        .args(args)
-        .output()
-        .unwrap()
 }
 
 /// Returns exit status, standard output and standard error

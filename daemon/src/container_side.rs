@@ -78,7 +78,7 @@ pub(crate) async fn watch(
 
 #[cfg(test)]
 mod tests {
-    use testkit::{on_a_host, run};
+    use testkit::{on_a_host, sh};
 
     use super::*;
 
@@ -86,22 +86,17 @@ mod tests {
     #[cfg_attr(not(has_root), ignore = "needs root")]
     fn detects_bridges_with_containers_in_the_kernel() {
         on_a_host(|links| async move {
-            run("ip", &["netns", "add", "container"]);
+            sh("ip netns add container");
             for (bridge, address, port) in [
                 ("web0", "172.20.0.1/16", "container"),
                 ("br0", "192.168.77.1/24", "here"),
             ] {
-                run("ip", &["link", "add", bridge, "type", "bridge"]);
-                run("ip", &["address", "add", address, "dev", bridge]);
-                run(
-                    "ip",
-                    &[
-                        "link", "add", port, "master", bridge, "type", "veth", "peer", "far",
-                    ],
-                );
+                sh(&format!("ip link add {bridge} type bridge"));
+                sh(&format!("ip address add {address} dev {bridge}"));
+                sh(&format!("ip link add {port} master {bridge} type veth peer far"));
                 match port {
-                    "container" => run("ip", &["link", "set", "far", "netns", "container"]),
-                    _ => run("ip", &["link", "set", "far", "up"]),
+                    "container" => sh("ip link set far netns container"),
+                    _ => sh("ip link set far up"),
                 };
             }
             let own = "weave".parse().unwrap();

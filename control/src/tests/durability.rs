@@ -5,13 +5,11 @@ use std::time::Duration;
 
 use ipam::Init;
 
-use super::ms;
+use super::{FASTDP, USUAL, ms};
 use crate::config::IpamConfig;
 use crate::persisted::Persist;
 use crate::request::{IpamRequest, RequestId};
-use crate::sim::{Setup, World};
-
-const USUAL: Setup = Setup::USUAL;
+use crate::sim::World;
 
 #[test]
 fn only_addresses_wait_for_the_disk() {
@@ -45,11 +43,7 @@ fn only_addresses_wait_for_the_disk() {
     let zone = world.hosts[1].zone.as_ref().unwrap();
     assert_eq!(zone.addresses("web.weave.local").collect::<Vec<_>>(), [address]);
     assert!(world.heartbeats(0) > heartbeats + 20, "heartbeats continue");
-    assert!(
-        world.path(0, 1, Some(model::PathKind::Fastdp)),
-        "{}",
-        world.line(0)
-    );
+    assert!(world.path(0, 1, FASTDP), "{}", world.line(0));
 
     let numbers = world.hosts[0].persisted.iter().filter_map(|change| {
         let Persist::Ipam(number, _) = change else {

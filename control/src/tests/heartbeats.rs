@@ -2,19 +2,13 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use model::PathKind;
 use testkit::logged;
 
-use super::ms;
+use super::{FASTDP, PASSWORD, USUAL, ms};
 use crate::neighbors::HeartbeatDrop;
 use crate::neighbors::Path;
 use crate::sim::{PORT, Setup, Wire, World};
 
-const USUAL: Setup = Setup::USUAL;
-const PASSWORD: Setup = Setup {
-    password: true,
-    ..USUAL
-};
 const ATTACKER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 66));
 const MOVED: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 77));
 
@@ -48,6 +42,11 @@ fn proved(world: &World, host: usize) -> Option<IpAddr> {
     fastdp.proved
 }
 
+/// Returns all that a heartbeat can change on a host
+fn state(world: &World, host: usize) -> ((Option<IpAddr>, SocketAddr), Option<IpAddr>, String) {
+    (remotes(world, host), proved(world, host), world.line(host))
+}
+
 #[test]
 fn replayed_heartbeats_change_nothing_and_get_no_reply() {
     for (setup, from) in [
@@ -59,17 +58,13 @@ fn replayed_heartbeats_change_nothing_and_get_no_reply() {
         let mut world = settled(setup);
         world.capture();
         world.run(ms(4000));
-        let before: Vec<_> = [0, 1]
-            .map(|host| (remotes(&world, host), proved(&world, host), world.line(host)))
-            .into();
+        let before = [0, 1].map(|host| state(&world, host));
         let sent = [0, 1].map(|host| world.heartbeats(host));
         world.hosts.iter_mut().for_each(|host| host.dropped.clear());
         let count = world.replay(from);
         assert!(count > 8, "{count}");
         world.run(ms(2));
-        let after: Vec<_> = [0, 1]
-            .map(|host| (remotes(&world, host), proved(&world, host), world.line(host)))
-            .into();
+        let after = [0, 1].map(|host| state(&world, host));
         assert_eq!(before, after);
         assert_eq!(
             sent,
@@ -78,19 +73,15 @@ fn replayed_heartbeats_change_nothing_and_get_no_reply() {
         );
         let replayed: usize = world.hosts.iter().map(|host| host.dropped.len()).sum();
         assert_eq!(replayed, count);
-        let reasons = world.hosts.iter().flat_map(|host| &host.dropped);
-        assert!(
-            reasons
-                .into_iter()
-                .all(|reason| *reason == HeartbeatDrop::Replayed)
-        );
+        let mut reasons = world.hosts.iter().flat_map(|host| &host.dropped);
+        assert!(reasons.all(|reason| *reason == HeartbeatDrop::Replayed));
     }
 }
 
 #[test]
 fn forged_heartbeats_change_nothing_and_use_no_rate_limit() {
     let mut world = settled(USUAL);
-    let before = (remotes(&world, 0), proved(&world, 0), world.line(0));
+    let before = state(&world, 0);
     let heartbeats = world.heartbeats(0);
     let mut body = [0x5a; 40];
     body[..2].copy_from_slice(&[0x02, 0x01]);
@@ -98,11 +89,11 @@ fn forged_heartbeats_change_nothing_and_use_no_rate_limit() {
         world.forge(0, 1, ATTACKER, &body);
     }
     world.run(ms(2));
-    assert_eq!((remotes(&world, 0), proved(&world, 0), world.line(0)), before);
+    assert_eq!(state(&world, 0), before);
     assert_eq!(world.heartbeats(0), heartbeats);
     assert_eq!(world.hosts[0].dropped.len(), 10_000);
     world.run(ms(10_000));
-    assert!(world.path(0, 1, Some(PathKind::Fastdp)), "{}", world.line(0));
+    assert!(world.path(0, 1, FASTDP), "{}", world.line(0));
 }
 
 #[test]
@@ -215,15 +206,8 @@ fn heartbeats_replace_keepalives_while_a_data_path_works() {
     world.run(ms(10_000));
     assert!(world.writes(0) - before >= 15, "keepalives return");
     assert!(world.path(0, 1, None));
-    assert_eq!(
-        world.hosts[0]
-            .plane()
-            .status(world.now())
-            .router
-            .connections
-            .pending,
-        1
-    );
+    let connections = world.hosts[0].plane().status(world.now()).router.connections;
+    assert_eq!(connections.pending, 1);
 }
 
 #[test]

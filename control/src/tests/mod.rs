@@ -12,6 +12,18 @@ mod returns;
 
 use std::time::Duration;
 
+use model::PathKind;
+
+use crate::sim::Setup;
+
+const USUAL: Setup = Setup::USUAL;
+const PASSWORD: Setup = Setup {
+    password: true,
+    ..USUAL
+};
+const FASTDP: Option<PathKind> = Some(PathKind::Fastdp);
+const SLEEVE: Option<PathKind> = Some(PathKind::Sleeve);
+
 const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }

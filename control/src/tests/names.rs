@@ -3,14 +3,13 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use model::{ContainerId, PathKind};
+use model::ContainerId;
 
+use super::{FASTDP, USUAL};
 use crate::outputs::SLEEVE_KEYS;
 use crate::persisted::Persist;
 use crate::replicated::NAMES;
-use crate::sim::{Setup, Wire, World};
-
-const USUAL: Setup = Setup::USUAL;
+use crate::sim::{Wire, World};
 
 /// Returns the addresses with which the DNS server of a host replies
 fn resolved(world: &World, host: usize, name: &str) -> Vec<Ipv4Addr> {
@@ -129,7 +128,7 @@ fn host_that_restarts_without_names_has_none_on_any_host() {
         resolved(world, 1, "web.weave.local").is_empty()
     });
     world.run(Duration::from_secs(8));
-    assert!(world.path(1, 0, Some(PathKind::Fastdp)), "{}", world.line(1));
+    assert!(world.path(1, 0, FASTDP), "{}", world.line(1));
     assert!(
         resolved(&world, 1, "web.weave.local").is_empty(),
         "a removed name returned"

@@ -2,28 +2,19 @@
 
 use std::net::Ipv6Addr;
 
-use model::PathKind;
 use overlay::FastdpHere;
 use testkit::logged;
 
-use super::ms;
+use super::{FASTDP, PASSWORD, SLEEVE, USUAL, ms};
 use crate::neighbors::Path;
 use crate::sim::{Setup, Wire, World};
 
-const FASTDP: Option<PathKind> = Some(PathKind::Fastdp);
-const SLEEVE: Option<PathKind> = Some(PathKind::Sleeve);
-
-const USUAL: Setup = Setup::USUAL;
 const NO_OPENVSWITCH: Setup = Setup {
     fastdp: FastdpHere::NoOpenVSwitch,
     ..USUAL
 };
 const DISABLED: Setup = Setup {
     fastdp: FastdpHere::Disabled,
-    ..USUAL
-};
-const PASSWORD: Setup = Setup {
-    password: true,
     ..USUAL
 };
 const JUMBO: Setup = Setup {
@@ -41,91 +32,31 @@ const fn ipv6(last: u16) -> Setup {
 
 #[test]
 fn chooses_the_best_working_path() {
-    struct Case {
-        setups: [Setup; 2],
-        cuts: &'static [Wire],
-        /// Status of each host
-        lines: [&'static str; 2],
-    }
-    let cases = [
-        Case {
-            setups: [USUAL, USUAL],
-            cuts: &[],
-            lines: ["established fastdp 1450", "established fastdp 1450"],
-        },
-        Case {
-            setups: [USUAL, USUAL],
-            cuts: &[Wire::Sleeve],
-            lines: ["established fastdp 1450", "established fastdp 1450"],
-        },
-        Case {
-            setups: [USUAL, USUAL],
-            cuts: &[Wire::Vxlan],
-            lines: [
-                "established sleeve 1438 (fastdp: no heartbeat yet (UDP 6784 blocked?))",
-                "established sleeve 1438 (fastdp: no heartbeat yet (UDP 6784 blocked?))",
-            ],
-        },
-        Case {
-            setups: [USUAL, USUAL],
-            cuts: &[Wire::Vxlan, Wire::Sleeve],
-            lines: [
-                "pending (sleeve: no heartbeat (UDP 6783 blocked?); fastdp: no heartbeat yet (UDP 6784 blocked?))",
-                "pending (sleeve: no heartbeat (UDP 6783 blocked?); fastdp: no heartbeat yet (UDP 6784 blocked?))",
-            ],
-        },
-        Case {
-            setups: [NO_OPENVSWITCH, USUAL],
-            cuts: &[],
-            lines: [
-                "established sleeve 1438 (no openvswitch in this kernel)",
-                "established sleeve 1438 (the peer offers no fastdp: not supported by its kernel, or --fastdp=off)",
-            ],
-        },
-        Case {
-            setups: [USUAL, DISABLED],
-            cuts: &[],
-            lines: [
-                "established sleeve 1438 (the peer offers no fastdp: not supported by its kernel, or --fastdp=off)",
-                "established sleeve 1438 (fastdp disabled (--fastdp=off))",
-            ],
-        },
-        Case {
-            setups: [PASSWORD, PASSWORD],
-            cuts: &[],
-            lines: [
-                "established sleeve 1422 (encrypted)",
-                "established sleeve 1422 (encrypted)",
-            ],
-        },
-        Case {
-            setups: [ipv6(1), ipv6(2)],
-            cuts: &[],
-            lines: ["established fastdp 1430", "established fastdp 1430"],
-        },
-        Case {
-            setups: [ipv6(1), ipv6(2)],
-            cuts: &[Wire::Vxlan],
-            lines: [
-                "established sleeve 1418 (fastdp: no heartbeat yet (UDP 6784 blocked?))",
-                "established sleeve 1418 (fastdp: no heartbeat yet (UDP 6784 blocked?))",
-            ],
-        },
-        Case {
-            setups: [JUMBO, JUMBO],
-            cuts: &[],
-            lines: ["established fastdp 8950", "established fastdp 8950"],
-        },
-        Case {
-            setups: [PASSWORD, NO_OPENVSWITCH],
-            cuts: &[],
-            lines: [
-                "retrying (password specified, but peer requested an unencrypted connection; give all hosts the same password)",
-                "failed (no password specified, but peer requested an encrypted connection; give all hosts the same password)",
-            ],
-        },
-    ];
-    for Case { setups, cuts, lines } in cases {
+    let fastdp = "established fastdp 1450";
+    let blocked = "established sleeve 1438 (fastdp: no heartbeat yet (UDP 6784 blocked?))";
+    let blocked_v6 = "established sleeve 1418 (fastdp: no heartbeat yet (UDP 6784 blocked?))";
+    let pending =
+        "pending (sleeve: no heartbeat (UDP 6783 blocked?); fastdp: no heartbeat yet (UDP 6784 blocked?))";
+    let unsupported = "established sleeve 1438 (no openvswitch in this kernel)";
+    let disabled = "established sleeve 1438 (fastdp disabled (--fastdp=off))";
+    let not_offered =
+        "established sleeve 1438 (the peer offers no fastdp: not supported by its kernel, or --fastdp=off)";
+    let encrypted = "established sleeve 1422 (encrypted)";
+    let retrying = "retrying (password specified, but peer requested an unencrypted connection; give all hosts the same password)";
+    let failed = "failed (no password specified, but peer requested an encrypted connection; give all hosts the same password)";
+    for (setups, cuts, lines) in [
+        ([USUAL, USUAL], &[][..], [fastdp; 2]),
+        ([USUAL, USUAL], &[Wire::Sleeve], [fastdp; 2]),
+        ([USUAL, USUAL], &[Wire::Vxlan], [blocked; 2]),
+        ([USUAL, USUAL], &[Wire::Vxlan, Wire::Sleeve], [pending; 2]),
+        ([NO_OPENVSWITCH, USUAL], &[], [unsupported, not_offered]),
+        ([USUAL, DISABLED], &[], [not_offered, disabled]),
+        ([PASSWORD, PASSWORD], &[], [encrypted; 2]),
+        ([ipv6(1), ipv6(2)], &[], ["established fastdp 1430"; 2]),
+        ([ipv6(1), ipv6(2)], &[Wire::Vxlan], [blocked_v6; 2]),
+        ([JUMBO, JUMBO], &[], ["established fastdp 8950"; 2]),
+        ([PASSWORD, NO_OPENVSWITCH], &[], [retrying, failed]),
+    ] {
         let mut world = World::new(setups.clone());
         for wire in cuts {
             world.cut(0, 1, *wire);
@@ -138,27 +69,10 @@ fn chooses_the_best_working_path() {
 
 #[test]
 fn first_path_works_within_a_second() {
-    struct Case {
-        one: Setup,
-        two: Setup,
-        path: Option<PathKind>,
-    }
-    for Case { one, two, path } in [
-        Case {
-            one: USUAL,
-            two: USUAL,
-            path: FASTDP,
-        },
-        Case {
-            one: USUAL,
-            two: NO_OPENVSWITCH,
-            path: SLEEVE,
-        },
-        Case {
-            one: PASSWORD,
-            two: PASSWORD,
-            path: SLEEVE,
-        },
+    for (one, two, path) in [
+        (USUAL, USUAL, FASTDP),
+        (USUAL, NO_OPENVSWITCH, SLEEVE),
+        (PASSWORD, PASSWORD, SLEEVE),
     ] {
         let mut world = World::pair(one, two);
         let took = world.wait("a path", ms(1000), |world| world.path(0, 1, path));

@@ -1,10 +1,8 @@
 //! Queries between hosts without a connection.
 
-use super::ms;
+use super::{USUAL, ms};
 use crate::request::RequestId;
-use crate::sim::{Setup, Wire, World};
-
-const USUAL: Setup = Setup::USUAL;
+use crate::sim::{Wire, World};
 
 /// Returns three hosts, where the first and the last are connected through the second
 fn chain() -> World {

@@ -5,17 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gossip::Departure;
-use model::PathKind;
 use overlay::FastdpHere;
 
-use super::ms;
+use super::{FASTDP, PASSWORD, SLEEVE, USUAL, ms};
 use crate::neighbors::Path;
 use crate::persisted::Persist;
 use crate::sim::{STOP_GRACE, Setup, Wire, World};
 
-const USUAL: Setup = Setup::USUAL;
-const FASTDP: Option<PathKind> = Some(PathKind::Fastdp);
-const SLEEVE: Option<PathKind> = Some(PathKind::Sleeve);
 const GRACE: Duration = Duration::from_secs(5);
 const SILENCE: Duration = Duration::from_millis(2500);
 /// Maximum time without data on a control connection, if heartbeats arrive
@@ -171,11 +167,7 @@ fn neighbor_that_returns_within_the_grace_time_keeps_its_path() {
 
 #[test]
 fn replacing_the_password_keeps_the_path() {
-    let setup = Setup {
-        password: true,
-        ..USUAL
-    };
-    let mut world = World::pair(setup.clone(), setup);
+    let mut world = World::pair(PASSWORD, PASSWORD);
     world.wait("sleeve", ms(5000), |world| world.path(0, 1, SLEEVE));
     world.run(ms(5000));
     let paths = |world: &World| [0, 1].map(|host| world.hosts[host].paths_to(&world.hosts[1 - host]));

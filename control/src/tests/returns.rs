@@ -3,13 +3,10 @@
 use std::time::Duration;
 
 use gossip::Departure;
-use model::PathKind;
 
-use super::ms;
-use crate::sim::{Setup, World};
+use super::{FASTDP, USUAL, ms};
+use crate::sim::World;
 
-const USUAL: Setup = Setup::USUAL;
-const FASTDP: Option<PathKind> = Some(PathKind::Fastdp);
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Returns two connected hosts, of which the first one has forgotten the second

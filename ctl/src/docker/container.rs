@@ -331,36 +331,11 @@ mod tests {
 
     #[test]
     fn prefers_hostname_inside_the_domain() {
-        struct Case {
-            hostname: &'static str,
-            domainname: &'static str,
-            name: &'static str,
-        }
-        for Case {
-            hostname,
-            domainname,
-            name,
-        } in [
-            Case {
-                hostname: "web",
-                domainname: "weave.local",
-                name: "web.weave.local",
-            },
-            Case {
-                hostname: "web.weave.local",
-                domainname: "",
-                name: "web.weave.local",
-            },
-            Case {
-                hostname: "web",
-                domainname: "example.org",
-                name: "a1.weave.local",
-            },
-            Case {
-                hostname: "web",
-                domainname: "",
-                name: "a1.weave.local",
-            },
+        for (hostname, domainname, name) in [
+            ("web", "weave.local", "web.weave.local"),
+            ("web.weave.local", "", "web.weave.local"),
+            ("web", "example.org", "a1.weave.local"),
+            ("web", "", "a1.weave.local"),
         ] {
             let found = inspected(|value| {
                 value["Config"] = json!({ "Hostname": hostname, "Domainname": domainname });

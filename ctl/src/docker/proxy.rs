@@ -139,54 +139,23 @@ mod tests {
     #[test]
     fn prefers_socket_then_first_address() {
         let host = |text: &str| DockerHost::parse(text, 1).unwrap();
-        struct Case {
-            given: Option<&'static str>,
-            addresses: &'static [&'static str],
-            chosen: &'static str,
-            tls: bool,
-        }
-        for Case {
-            given,
-            addresses,
-            chosen,
-            tls,
-        } in [
-            Case {
-                given: None,
-                addresses: &[],
-                chosen: "unix:///run/weave/docker.sock",
-                tls: false,
-            },
-            Case {
-                given: None,
-                addresses: &["tcp://0.0.0.0:1", "unix:///p"],
-                chosen: "unix:///p",
-                tls: false,
-            },
-            Case {
-                given: None,
-                addresses: &["tcp://0.0.0.0:1 tls", "tcp://h:2"],
-                chosen: "tcp://127.0.0.1:1",
-                tls: true,
-            },
-            Case {
-                given: Some("tcp://h:2"),
-                addresses: &["unix:///p", "tcp://h:2 tls"],
-                chosen: "tcp://h:2",
-                tls: true,
-            },
-            Case {
-                given: Some("tcp://[::]:2"),
-                addresses: &["unix:///p"],
-                chosen: "tcp://[::1]:2",
-                tls: false,
-            },
-            Case {
-                given: Some("/q"),
-                addresses: &["unix:///p"],
-                chosen: "unix:///q",
-                tls: false,
-            },
+        for (given, addresses, chosen, tls) in [
+            (None, &[][..], "unix:///run/weave/docker.sock", false),
+            (None, &["tcp://0.0.0.0:1", "unix:///p"], "unix:///p", false),
+            (
+                None,
+                &["tcp://0.0.0.0:1 tls", "tcp://h:2"],
+                "tcp://127.0.0.1:1",
+                true,
+            ),
+            (
+                Some("tcp://h:2"),
+                &["unix:///p", "tcp://h:2 tls"],
+                "tcp://h:2",
+                true,
+            ),
+            (Some("tcp://[::]:2"), &["unix:///p"], "tcp://[::1]:2", false),
+            (Some("/q"), &["unix:///p"], "unix:///q", false),
         ] {
             let addresses: Vec<DockerListener> = addresses.iter().map(|line| line.parse().unwrap()).collect();
             let proxy = Proxy::choose(given.map(host).as_ref(), &addresses);
@@ -196,41 +165,12 @@ mod tests {
 
     #[test]
     fn hints_at_wrong_tls_setting() {
-        struct Case {
-            address: &'static str,
-            verify: Option<&'static str>,
-            expected: Option<&'static str>,
-        }
-        for Case {
-            address,
-            verify,
-            expected,
-        } in [
-            Case {
-                address: "tcp://h:1 tls",
-                verify: None,
-                expected: Some("export"),
-            },
-            Case {
-                address: "tcp://h:1 tls",
-                verify: Some(""),
-                expected: Some("export"),
-            },
-            Case {
-                address: "tcp://h:1 tls",
-                verify: Some("1"),
-                expected: None,
-            },
-            Case {
-                address: "unix:///p",
-                verify: Some("1"),
-                expected: Some("unset"),
-            },
-            Case {
-                address: "unix:///p",
-                verify: None,
-                expected: None,
-            },
+        for (address, verify, expected) in [
+            ("tcp://h:1 tls", None, Some("export")),
+            ("tcp://h:1 tls", Some(""), Some("export")),
+            ("tcp://h:1 tls", Some("1"), None),
+            ("unix:///p", Some("1"), Some("unset")),
+            ("unix:///p", None, None),
         ] {
             let hint = Proxy(address.parse().unwrap()).hint(verify);
             assert_eq!(hint.is_some(), expected.is_some());

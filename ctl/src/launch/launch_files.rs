@@ -145,48 +145,12 @@ mod tests {
 
         let elsewhere = format!("{HEADER}WEAVED_FLAGS=\"--port=7000 --socket=/run/other\"\n");
         let here = format!("{HEADER}WEAVE_DOCKER_FLAGS=\"--tls\"\nWEAVE_PASSWORD=\"secret\"\n");
-        struct Case<'a> {
-            text: &'a str,
-            socket: &'a Path,
-            matches_socket: bool,
-            remains: bool,
-        }
-        for Case {
-            text,
-            socket,
-            matches_socket,
-            remains,
-        } in [
-            Case {
-                text: "WEAVED_FLAGS=\"by hand\"\n",
-                socket: default,
-                matches_socket: true,
-                remains: true,
-            },
-            Case {
-                text: &elsewhere,
-                socket: default,
-                matches_socket: false,
-                remains: true,
-            },
-            Case {
-                text: &elsewhere,
-                socket: other,
-                matches_socket: true,
-                remains: false,
-            },
-            Case {
-                text: &here,
-                socket: other,
-                matches_socket: false,
-                remains: true,
-            },
-            Case {
-                text: &here,
-                socket: default,
-                matches_socket: true,
-                remains: false,
-            },
+        for (text, socket, matches_socket, remains) in [
+            ("WEAVED_FLAGS=\"by hand\"\n", default, true, true),
+            (&elsewhere, default, false, true),
+            (&elsewhere, other, true, false),
+            (&here, other, false, true),
+            (&here, default, true, false),
         ] {
             fs::create_dir_all(dir.path().join("weave")).unwrap();
             fs::write(&path, text).unwrap();

@@ -31,6 +31,12 @@ pub fn program(weavectl: &Path, socket: &Path) -> Command {
     command
 }
 
+/// Runs weavectl with a socket that does not exist
+pub fn without_weaved(args: &[&str]) -> Output {
+    let mut command = weavectl(Path::new("/nonexistent.sock"));
+    command.args(args).output().unwrap()
+}
+
 /// Method and path of a request, with status and body of the reply
 pub type Answer<'a> = (&'a str, u16, &'a str);
 

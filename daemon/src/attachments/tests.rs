@@ -13,7 +13,7 @@ use model::IfName;
 use overlay::FastdpHere;
 use serde_json::Value;
 use service::repairs::Repairs;
-use testkit::{on_a_host, run, sh};
+use testkit::{on_a_host, sh};
 use tokio::sync::mpsc;
 
 use super::*;
@@ -30,8 +30,7 @@ const STATE: &str = "/run/state";
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn adds_and_removes_addresses_individually_and_the_interface_with_the_last_one() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
+        let host = Host::with_containers(links, &["one"]).await;
         let attached = host.attach("one", &["10.1.0.1/24", "10.2.0.1/16"]).await.unwrap();
         assert_eq!(host.addresses("one"), ["10.1.0.1/24", "10.2.0.1/16"]);
         assert_eq!(texts(&attached.addresses), ["10.1.0.1/24", "10.2.0.1/16"]);
@@ -62,13 +61,12 @@ fn adds_and_removes_addresses_individually_and_the_interface_with_the_last_one()
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn attaching_again_changes_nothing() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
+        let host = Host::with_containers(links, &["one"]).await;
         let first = host.attach("one", &["10.1.0.1/24"]).await.unwrap();
-        let before = run("ip", &["-netns", "one", "-json", "address"]);
+        let before = sh("ip -netns one -json address");
         let second = host.attach("one", &["10.1.0.1/24"]).await.unwrap();
         assert_eq!(first, second);
-        assert_eq!(run("ip", &["-netns", "one", "-json", "address"]), before);
+        assert_eq!(sh("ip -netns one -json address"), before);
         assert_eq!(host.listed(), ["one 10.1.0.1/24"]);
     });
 }
@@ -77,9 +75,7 @@ fn attaching_again_changes_nothing() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn refuses_an_address_of_another_container() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
-        host.container("two");
+        let host = Host::with_containers(links, &["one", "two"]).await;
         host.attach("one", &["10.1.0.1/24", "10.1.0.2/24"]).await.unwrap();
         // With any prefix length, also among other addresses.
         for addresses in [
@@ -104,9 +100,7 @@ fn refuses_an_address_of_another_container() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn failed_attach_leaves_nothing_behind() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
-        host.container("two");
+        let host = Host::with_containers(links, &["one", "two"]).await;
         host.attach("two", &["10.1.0.1/24"]).await.unwrap();
         let error = host
             .attach("two", &["10.5.0.1/24", "10.1.0.2/16"])
@@ -117,7 +111,7 @@ fn failed_attach_leaves_nothing_behind() {
         assert!(error.message.starts_with(expected), "{}", error.message);
         assert_eq!(host.addresses("two"), ["10.1.0.1/24"]);
 
-        run("ip", &["link", "delete", "weave"]);
+        sh("ip link delete weave");
         let error = host.attach("one", &["10.1.0.7/24"]).await.unwrap_err();
         assert_eq!(error.kind, ErrorKind::Internal);
         assert!(!error.message.contains('\n'), "{error:?}");
@@ -130,8 +124,7 @@ fn failed_attach_leaves_nothing_behind() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn reverts_an_attach_that_is_not_on_disk() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
+        let host = Host::with_containers(links, &["one"]).await;
         host.attach("one", &["10.1.0.1/24"]).await.unwrap();
         host.container("two");
         let full = Path::new("/run/full");
@@ -162,10 +155,7 @@ fn reverts_an_attach_that_is_not_on_disk() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn detach_that_is_not_on_disk_reports_the_change() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        for container in ["one", "two"] {
-            host.container(container);
-        }
+        let host = Host::with_containers(links, &["one", "two"]).await;
         host.attach("one", &["10.1.0.1/24", "10.2.0.1/24"]).await.unwrap();
         host.attach("two", &["10.1.0.2/24"]).await.unwrap();
         let full = Path::new("/run/full");
@@ -190,8 +180,7 @@ fn detach_that_is_not_on_disk_reports_the_change() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn refuses_to_detach_missing_containers_and_addresses() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
+        let host = Host::with_containers(links, &["one"]).await;
         let error = host.detach("one", &[]).await.unwrap_err();
         assert_eq!(error.kind, ErrorKind::NotFound);
         assert_eq!(error.message, "container one is not attached");
@@ -207,13 +196,11 @@ fn refuses_to_detach_missing_containers_and_addresses() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn restores_containers_that_still_exist() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
-        host.container("two");
+        let host = Host::with_containers(links, &["one", "two"]).await;
         host.attach("one", &["10.1.0.1/24"]).await.unwrap();
         host.attach("two", &["10.1.0.2/24"]).await.unwrap();
         let links = host.close();
-        run("ip", &["-netns", "two", "link", "delete", "ethwe"]);
+        sh("ip -netns two link delete ethwe");
         let host = Host::open(links).await;
         assert_eq!(host.listed(), ["one 10.1.0.1/24"]);
         host.attach("two", &["10.1.0.2/24"]).await.unwrap();
@@ -224,9 +211,7 @@ fn restores_containers_that_still_exist() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn finds_running_containers_after_a_loss_of_the_state() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
-        host.container("two");
+        let host = Host::with_containers(links, &["one", "two"]).await;
         host.attach("one", &["10.1.0.1/24", "fd00::1/64"]).await.unwrap();
         host.attach("two", &["10.1.0.2/24"]).await.unwrap();
         let links = host.close();
@@ -245,8 +230,7 @@ fn finds_running_containers_after_a_loss_of_the_state() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn finds_containers_of_a_runtime_after_a_loss_of_the_state() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
+        let host = Host::with_containers(links, &["one"]).await;
         let made = host.create("web", &["10.1.0.1/24"]).await.unwrap();
         host.move_in(&made, "one", "ethwe0");
         host.join("web", "one").await.unwrap();
@@ -258,7 +242,7 @@ fn finds_containers_of_a_runtime_after_a_loss_of_the_state() {
         fs::remove_dir_all(STATE).unwrap();
 
         let deadline = Instant::now() + Duration::from_secs(10);
-        while run("ip", &["netns", "pids", "one"]).trim().is_empty() {
+        while sh("ip netns pids one").trim().is_empty() {
             assert!(Instant::now() < deadline, "no process in the namespace");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -282,8 +266,7 @@ fn finds_containers_of_a_runtime_after_a_loss_of_the_state() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn late_event_does_not_affect_a_new_device_with_the_same_name() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
+        let host = Host::with_containers(links, &["one"]).await;
         host.attach("one", &["10.1.0.1/24"]).await.unwrap();
         let device = host_end("one");
         host.detach("one", &[]).await.unwrap();
@@ -297,13 +280,12 @@ fn late_event_does_not_affect_a_new_device_with_the_same_name() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn removes_a_container_that_ended() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
+        let host = Host::with_containers(links, &["one"]).await;
         host.attach("one", &["10.1.0.1/24"]).await.unwrap();
         let device = host_end("one");
         host.device_removed(&"vwnobody".parse().unwrap()).await;
         assert_eq!(host.listed().len(), 1);
-        run("ip", &["netns", "delete", "one"]);
+        sh("ip netns delete one");
         wait_until_gone(&host.links, &device).await;
         host.device_removed(&device).await;
         assert_eq!(host.listed(), [""; 0]);
@@ -316,16 +298,9 @@ fn removes_a_container_that_ended() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn restores_an_interface_that_was_removed_from_a_running_container() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        for name in ["one", "other"] {
-            run("ip", &["netns", "add", name]);
-        }
-        let mac = host
-            .attach("one", &["10.1.0.1/24"])
-            .await
-            .unwrap()
-            .mac
-            .to_string();
+        let host = Host::with_containers(links, &["one", "other"]).await;
+        let attached = host.attach("one", &["10.1.0.1/24"]).await.unwrap();
+        let mac = attached.mac.to_string();
         let device = host_end("one");
         let device = device.as_str();
         for line in [
@@ -338,26 +313,26 @@ fn restores_an_interface_that_was_removed_from_a_running_container() {
             "-n one address flush dev ethwe",
             "-n one link set ethwe down",
         ] {
-            run("ip", &line.split(' ').collect::<Vec<_>>());
+            sh(&format!("ip {line}"));
             host.reconcile().await;
-            let inside = run("ip", &["-n", "one", "-o", "address", "show", "dev", "ethwe"]);
+            let inside = sh("ip -n one -o address show dev ethwe");
             assert!(inside.contains("10.1.0.1/24"), "{line}: {inside}");
-            let inside = run("ip", &["-n", "one", "-o", "link", "show", "ethwe"]);
+            let inside = sh("ip -n one -o link show ethwe");
             assert!(
                 inside.contains(&mac) && inside.contains("LOWER_UP"),
                 "{line}: {inside}"
             );
-            let outside = run("ip", &["-o", "link", "show", device]);
+            let outside = sh(&format!("ip -o link show {device}"));
             assert!(
                 outside.contains("master weave") && outside.contains("LOWER_UP"),
                 "{line}: {outside}"
             );
             assert_eq!(host.listed(), ["one 10.1.0.1/24"]);
         }
-        run("ip", &["link", "set", device, "down"]);
-        run("ip", &["link", "set", device, "name", "renamed"]);
+        sh(&format!("ip link set {device} down"));
+        sh(&format!("ip link set {device} name renamed"));
         host.reconcile().await;
-        run("ip", &["link", "show", device]);
+        sh(&format!("ip link show {device}"));
         assert_eq!(host.repairs.problems(), []);
     });
 }
@@ -387,6 +362,14 @@ impl Host {
     async fn open(links: Links) -> Self {
         // No task allocates addresses or adds names.
         Self::with_control(links, ControlClient::new(mpsc::channel(1).0, None)).await
+    }
+
+    async fn with_containers(links: Links, names: &[&str]) -> Self {
+        let host = Self::open(links).await;
+        for name in names {
+            host.container(name);
+        }
+        host
     }
 
     async fn with_control(links: Links, network: ControlClient) -> Self {
@@ -448,7 +431,7 @@ impl Host {
     }
 
     fn container(&self, name: &str) {
-        run("ip", &["netns", "add", name]);
+        sh(&format!("ip netns add {name}"));
     }
 
     async fn attach(&self, container: &str, addresses: &[&str]) -> Result<Attached, ApiError> {
@@ -477,13 +460,10 @@ impl Host {
     /// Moves the interface into a container, as a runtime does
     fn move_in(&self, made: &Endpoint, container: &str, name: &str) {
         let device = made.interface.as_str();
-        run("ip", &["link", "set", device, "netns", container, "name", name]);
+        sh(&format!("ip link set {device} netns {container} name {name}"));
         let address = made.addresses[0].to_string();
-        run(
-            "ip",
-            &["-netns", container, "address", "add", &address, "dev", name],
-        );
-        run("ip", &["-netns", container, "link", "set", name, "up"]);
+        sh(&format!("ip -netns {container} address add {address} dev {name}"));
+        sh(&format!("ip -netns {container} link set {name} up"));
     }
 
     async fn join(&self, container: &str, netns: &str) -> Result<Attached, ApiError> {
@@ -502,10 +482,7 @@ impl Host {
 
     /// Returns the addresses of the interface in a container, according to `ip`
     fn addresses(&self, container: &str) -> Vec<String> {
-        let found = run(
-            "ip",
-            &["-netns", container, "-json", "address", "show", "dev", "ethwe"],
-        );
+        let found = sh(&format!("ip -netns {container} -json address show dev ethwe"));
         let found: Value = serde_json::from_str(&found).unwrap();
         let addresses = found[0]["addr_info"].as_array().unwrap();
         addresses
@@ -520,9 +497,9 @@ impl Host {
 
     /// Returns true if either end of a container's pair exists
     fn is_attached(&self, container: &str) -> bool {
-        let inside = run("ip", &["-netns", container, "-json", "link"]);
+        let inside = sh(&format!("ip -netns {container} -json link"));
         let device = host_end(container);
-        let outside = run("ip", &["-json", "link"]);
+        let outside = sh("ip -json link");
         inside.contains("ethwe") || outside.contains(device.as_str())
     }
 
@@ -530,13 +507,7 @@ impl Host {
     fn listed(&self) -> Vec<String> {
         let listed = self.attachments.list().into_iter();
         listed
-            .map(|attachment| {
-                format!(
-                    "{} {}",
-                    attachment.container,
-                    texts(&attachment.addresses).join(" ")
-                )
-            })
+            .map(|each| format!("{} {}", each.container, texts(&each.addresses).join(" ")))
             .collect()
     }
 }

@@ -208,22 +208,15 @@ fn prints_number_of_connections_by_state() {
 
 #[test]
 fn counts_neighbor_that_is_expected_back_once() {
-    let status = serde_json::json!({
-        "version": "0.1.0", "overlay_mtu": 1438,
-        "router": {
-            "protocol": { "min": 1, "max": 1 }, "name": "7a:00:00:00:00:01", "nickname": "h1", "port": 6783,
-            "uid": "0000000000000001", "encryption": false, "peer_discovery": true, "targets": 1, "trusted_subnets": [],
-            "connections": { "reconnecting": 1 }, "peers": { "total": 1, "established": 0, "pending": 0 },
-        },
-        "security": { "network": "weave", "password": "open", "weak_password": false, "banned": [], "disputes": [] },
-        "datapath": { "kind": "bridge", "name": "weave", "reason": "" },
-        "ipam": {
-            "state": "ready", "range": "10.32.0.0/12", "default_subnet": "10.32.0.0/12", "active": 0,
-            "owners": [{
-                "peer": { "name": "7a:00:00:00:00:02", "nickname": "h2" },
-                "addresses": 8, "reachable": false, "own": false,
-            }],
-        },
+    let mut status = alone("open");
+    status["router"]["targets"] = 1.into();
+    status["router"]["connections"]["reconnecting"] = 1.into();
+    status["ipam"] = serde_json::json!({
+        "state": "ready", "range": "10.32.0.0/12", "default_subnet": "10.32.0.0/12", "active": 0,
+        "owners": [{
+            "peer": { "name": "7a:00:00:00:00:02", "nickname": "h2" },
+            "addresses": 8, "reachable": false, "own": false,
+        }],
     });
     assert_eq!(
         summary(&serde_json::from_value(status).unwrap()),

@@ -6,8 +6,7 @@ use super::*;
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn completes_an_interface_that_the_runtime_moved() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
+        let host = Host::with_containers(links, &["one"]).await;
         let made = host.create("web", &["10.1.0.1/24", "10.2.0.1/16"]).await.unwrap();
         let again = host.create("web", &["10.1.0.1/24", "10.2.0.1/16"]).await.unwrap();
         assert_eq!(made, again, "the interface still waits");
@@ -25,17 +24,13 @@ fn completes_an_interface_that_the_runtime_moved() {
             ["10.1.0.1/24", "10.2.0.1/16"],
             "by the alternative name"
         );
-        let routes = run("ip", &["-netns", "one", "route", "show", "224.0.0.0/4"]);
+        let routes = sh("ip -netns one route show 224.0.0.0/4");
         assert_eq!(routes, "", "the runtime sets it");
 
         let request = AttachRequest {
             container: ContainerSpec::Path("/run/netns/one".to_owned()),
-            addresses: asked(&["10.3.0.1/24"]),
-            multicast_route: false,
-            dns: false,
-            name: None,
             id: Some("web".parse().unwrap()),
-            force: false,
+            ..attach_request("one", &["10.3.0.1/24"])
         };
         let attached = host.attachments.attach(request).await.unwrap();
         assert_eq!(attached.interface.as_str(), "ethwe0", "no second one");
@@ -53,9 +48,7 @@ fn completes_an_interface_that_the_runtime_moved() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn restarted_container_gets_a_new_interface() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
-        host.container("two");
+        let host = Host::with_containers(links, &["one", "two"]).await;
         let first = host.create("web", &["10.1.0.1/24"]).await.unwrap();
         host.move_in(&first, "one", "ethwe0");
         host.join("web", "one").await.unwrap();
@@ -65,7 +58,7 @@ fn restarted_container_gets_a_new_interface() {
         host.move_in(&second, "two", "ethwe0");
         host.join("web", "two").await.unwrap();
         assert_eq!(host.addresses("two"), ["10.1.0.1/24"]);
-        let before = run("ip", &["-netns", "one", "-json", "link"]);
+        let before = sh("ip -netns one -json link");
         assert!(!before.contains("ethwe0"), "{before}");
     });
 }
@@ -74,8 +67,7 @@ fn restarted_container_gets_a_new_interface() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn does_not_join_an_interface_that_was_not_moved() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
+        let host = Host::with_containers(links, &["one"]).await;
         let error = host.join("web", "one").await.unwrap_err();
         assert_eq!(
             error.kind,

@@ -52,8 +52,7 @@ fn finds_unrecorded_containers_whose_interfaces_have_the_same_index() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn finds_a_container_by_its_namespace_after_an_earlier_id_was_detached() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
+        let host = Host::with_containers(links, &["one"]).await;
         for id in ["a", "b"] {
             let request = AttachRequest {
                 id: Some(id.parse().unwrap()),

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use testkit::run;
+
 use super::*;
 
 const ADDRESSES: [&str; 2] = ["10.1.0.1/24", "10.2.0.1/24"];
 
 async fn attached(links: Links) -> Host {
-    let host = Host::open(links).await;
-    host.container("one");
+    let host = Host::with_containers(links, &["one"]).await;
     let request = AttachRequest {
         multicast_route: true,
         ..attach_request("one", &ADDRESSES)

@@ -14,9 +14,7 @@ const TWO: &[&str] = &["10.1.0.2/24"];
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn attach_that_waits_for_the_disk_delays_no_other() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
-        host.container("two");
+        let host = Host::with_containers(links, &["one", "two"]).await;
         host.store.close(Duration::from_secs(10));
         let attaches = join_all([host.attach("one", ONE), host.attach("two", TWO)]);
         tokio::select! {
@@ -75,8 +73,7 @@ fn attach_that_waits_for_an_address_delays_only_changes_of_its_interface() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn attach_detach_and_repair_of_one_container_end_consistent() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
+        let host = Host::with_containers(links, &["one"]).await;
         for round in 0..27 {
             // Each change begins after 0, 1 or 2 ms.
             let delay = |digit| tokio::time::sleep(Duration::from_millis(round / 3u64.pow(digit) % 3));
@@ -108,9 +105,8 @@ fn attach_detach_and_repair_of_one_container_end_consistent() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn one_of_several_containers_gets_the_addresses_that_all_request() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
         let containers = ["one", "two", "three"];
-        containers.iter().for_each(|container| host.container(container));
+        let host = Host::with_containers(links, &containers).await;
         let results = join_all([
             host.attach("one", &["10.1.0.1/24", "10.2.0.1/24"]),
             host.attach("two", &["10.2.0.1/24", "10.1.0.1/24"]),
@@ -127,8 +123,7 @@ fn one_of_several_containers_gets_the_addresses_that_all_request() {
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn two_ids_for_one_namespace_get_one_interface() {
     on_a_host(|links| async move {
-        let host = Host::open(links).await;
-        host.container("one");
+        let host = Host::with_containers(links, &["one"]).await;
         let other_id = AttachRequest {
             id: Some("other".parse().unwrap()),
             ..attach_request("one", TWO)
@@ -164,7 +159,7 @@ async fn until(holds: impl Fn() -> bool) {
 
 impl Host {
     fn is_up(&self, container: &str) -> bool {
-        run("ip", &["-netns", container, "-json", "link", "show", "up"]).contains("ethwe")
+        sh(&format!("ip -netns {container} -json link show up")).contains("ethwe")
     }
 
     /// Checks that the kernel, the list and the store agree, and that no lock is left

@@ -68,66 +68,37 @@ mod tests {
 
     #[test]
     fn detects_bridges_for_containers_by_their_ports() {
-        struct Case {
-            ports: Vec<LinkState>,
-            expected: bool,
-            why: &'static str,
-        }
         let container = || port(LinkKind::Veth, Some(0));
         let machine = || port(LinkKind::Tun, None);
         let physical = || port(LinkKind::Physical, None);
         let other = |kind: &str| port(LinkKind::Other(kind.to_owned()), None);
-        for Case { ports, expected, why } in [
-            Case {
-                ports: vec![],
-                expected: true,
-                why: "its first container is about to come",
-            },
-            Case {
-                ports: vec![container()],
-                expected: true,
-                why: "a container",
-            },
-            Case {
-                ports: vec![container(), machine()],
-                expected: true,
-                why: "a container beside a virtual machine",
-            },
-            Case {
-                ports: vec![container(), other("dummy")],
-                expected: true,
-                why: "as LXD makes it",
-            },
-            Case {
-                ports: vec![machine()],
-                expected: false,
-                why: "virtual machines",
-            },
-            Case {
-                ports: vec![port(LinkKind::Veth, None)],
-                expected: false,
-                why: "a cable to another bridge here",
-            },
-            Case {
-                ports: vec![physical()],
-                expected: false,
-                why: "a physical interface",
-            },
-            Case {
-                ports: vec![physical(), container()],
-                expected: false,
-                why: "the way to other hosts, with containers on it",
-            },
-            Case {
-                ports: vec![other("bond"), container()],
-                expected: false,
-                why: "a bond",
-            },
-            Case {
-                ports: vec![port(LinkKind::Vxlan, None), container()],
-                expected: false,
-                why: "a tunnel to other hosts",
-            },
+        for (ports, expected, why) in [
+            (vec![], true, "its first container is about to come"),
+            (vec![container()], true, "a container"),
+            (
+                vec![container(), machine()],
+                true,
+                "a container beside a virtual machine",
+            ),
+            (vec![container(), other("dummy")], true, "as LXD makes it"),
+            (vec![machine()], false, "virtual machines"),
+            (
+                vec![port(LinkKind::Veth, None)],
+                false,
+                "a cable to another bridge here",
+            ),
+            (vec![physical()], false, "a physical interface"),
+            (
+                vec![physical(), container()],
+                false,
+                "the way to other hosts, with containers on it",
+            ),
+            (vec![other("bond"), container()], false, "a bond"),
+            (
+                vec![port(LinkKind::Vxlan, None), container()],
+                false,
+                "a tunnel to other hosts",
+            ),
         ] {
             let bridge = link("web0", 9, LinkKind::Bridge, &["172.20.0.1/16"]);
             let foreign = LinkState {

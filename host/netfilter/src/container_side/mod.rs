@@ -230,130 +230,41 @@ pub(super) mod tests {
 
     #[test]
     fn refuses_connections_by_either_end() {
-        struct Case {
-            local: &'static str,
-            remote: &'static str,
-            refused: bool,
-            why: &'static str,
-        }
         let container_side = host();
-        for Case {
-            local,
-            remote,
-            refused,
-            why,
-        } in [
-            Case {
-                local: "192.168.77.1:6783",
-                remote: "192.168.77.2:40000",
-                refused: false,
-                why: "a peer",
-            },
-            Case {
-                local: "192.168.77.1:6783",
-                remote: "8.8.8.8:40000",
-                refused: false,
-                why: "a peer behind the router",
-            },
-            Case {
-                local: "10.32.0.1:6783",
-                remote: "192.168.77.2:40000",
-                refused: true,
-                why: "for the exposed address",
-            },
-            Case {
-                local: "172.17.0.1:6783",
-                remote: "192.168.77.2:40000",
-                refused: true,
-                why: "for docker0's",
-            },
-            Case {
-                local: "[fd00::1]:6783",
-                remote: "[2001:db8::2]:40000",
-                refused: true,
-                why: "for a bridge's by IPv6",
-            },
-            Case {
-                local: "192.168.77.1:6783",
-                remote: "10.47.255.3:40000",
-                refused: true,
-                why: "from a container",
-            },
-            Case {
-                local: "192.168.77.1:6783",
-                remote: "10.2.1.9:40000",
-                refused: true,
-                why: "from an exposed subnet",
-            },
-            Case {
-                local: "192.168.77.1:6783",
-                remote: "172.17.0.2:40000",
-                refused: true,
-                why: "from one of Docker",
-            },
-            Case {
-                local: "192.168.77.1:6783",
-                remote: "172.20.0.2:40000",
-                refused: true,
-                why: "from a bridge that somebody named",
-            },
-            Case {
-                local: "[::ffff:192.168.77.1]:6783",
-                remote: "[::ffff:172.18.0.2]:1",
-                refused: true,
-                why: "the same on one socket for both",
-            },
-            Case {
-                local: "192.168.77.1:6783",
-                remote: "10.40.5.7:40000",
-                refused: false,
-                why: "from a network that eth0 leads to",
-            },
-            Case {
-                local: "192.168.77.1:6783",
-                remote: "192.168.1.9:40000",
-                refused: false,
-                why: "from a bridge with a physical interface",
-            },
-            Case {
-                local: "192.168.77.1:6783",
-                remote: "192.168.3.9:40000",
-                refused: false,
-                why: "from no bridge",
-            },
-            Case {
-                local: "127.0.0.1:6783",
-                remote: "127.0.0.1:40000",
-                refused: false,
-                why: "from this host",
-            },
-            Case {
-                local: "[2001:db8::1]:6783",
-                remote: "[2001:db8::2]:40000",
-                refused: false,
-                why: "a peer by IPv6",
-            },
-            Case {
-                local: "[2001:db8::1]:6783",
-                remote: "[fe80::9%3]:40000",
-                refused: true,
-                why: "by the network's device",
-            },
-            Case {
-                local: "[2001:db8::1]:6783",
-                remote: "[fe80::9%2]:40000",
-                refused: false,
-                why: "a peer by its link",
-            },
-            Case {
-                local: "[fe80::3]:6783",
-                remote: "[2001:db8::2]:40000",
-                refused: true,
-                why: "for the device's own address",
-            },
+        let refuses = |local: &str, remote: &str| {
+            container_side.refuses(local.parse().unwrap(), remote.parse().unwrap())
+        };
+        let (v4, peer_v4) = ("192.168.77.1:6783", "192.168.77.2:40000");
+        let (v6, peer_v6) = ("[2001:db8::1]:6783", "[2001:db8::2]:40000");
+        for (local, remote, why) in [
+            ("10.32.0.1:6783", peer_v4, "for the exposed address"),
+            ("172.17.0.1:6783", peer_v4, "for docker0's"),
+            ("[fd00::1]:6783", peer_v6, "for a bridge's by IPv6"),
+            (v4, "10.47.255.3:40000", "from a container"),
+            (v4, "10.2.1.9:40000", "from an exposed subnet"),
+            (v4, "172.17.0.2:40000", "from one of Docker"),
+            (v4, "172.20.0.2:40000", "from a bridge that somebody named"),
+            (
+                "[::ffff:192.168.77.1]:6783",
+                "[::ffff:172.18.0.2]:1",
+                "the same on one socket for both",
+            ),
+            (v6, "[fe80::9%3]:40000", "by the network's device"),
+            ("[fe80::3]:6783", peer_v6, "for the device's own address"),
         ] {
-            let refuses = container_side.refuses(local.parse().unwrap(), remote.parse().unwrap());
-            assert_eq!(refuses, refused, "{why}: {remote} to {local}");
+            assert!(refuses(local, remote), "{why}: {remote} to {local}");
+        }
+        for (local, remote, why) in [
+            (v4, peer_v4, "a peer"),
+            (v4, "8.8.8.8:40000", "a peer behind the router"),
+            (v4, "10.40.5.7:40000", "from a network that eth0 leads to"),
+            (v4, "192.168.1.9:40000", "from a bridge with a physical interface"),
+            (v4, "192.168.3.9:40000", "from no bridge"),
+            ("127.0.0.1:6783", "127.0.0.1:40000", "from this host"),
+            (v6, peer_v6, "a peer by IPv6"),
+            (v6, "[fe80::9%2]:40000", "a peer by its link"),
+        ] {
+            assert!(!refuses(local, remote), "{why}: {remote} to {local}");
         }
         assert!(
             !ContainerSide::default()

@@ -369,11 +369,6 @@ mod tests {
 
     #[test]
     fn writes_each_rule_for_its_ip_versions() {
-        struct Case {
-            line: &'static str,
-            in_v4: bool,
-            in_v6: bool,
-        }
         let (device, container_side) = ("weave".parse().unwrap(), container_side());
         let to = ["192.168.7.0/24".parse().unwrap()].into_iter().collect();
         let host = HostState {
@@ -390,80 +385,30 @@ mod tests {
         let of =
             |family| -> Vec<String> { rules.iter().flat_map(|rule| lines(rule, PORTS, family)).collect() };
         let (v4, v6) = (of(Family::V4), of(Family::V6));
-        for Case { line, in_v4, in_v6 } in [
-            Case {
-                line: "-i weave -p tcp -m tcp --dport 6783 -j DROP",
-                in_v4: true,
-                in_v6: true,
-            },
-            Case {
-                line: "-i docker0 -p udp -m udp --dport 6784 -j DROP",
-                in_v4: true,
-                in_v6: true,
-            },
-            Case {
-                line: "-i docker0 -p tcp -m tcp --dport 6782 -j DROP",
-                in_v4: true,
-                in_v6: true,
-            },
-            Case {
-                line: "-i docker0 ! -o docker0 -p tcp -m tcp --dport 6782 -j DROP",
-                in_v4: false,
-                in_v6: false,
-            },
-            Case {
-                line: "-d 10.32.0.1 -p udp -m udp --dport 6783 -j DROP",
-                in_v4: true,
-                in_v6: false,
-            },
-            Case {
-                line: "-s 10.40.5.0/24 -p tcp -m tcp --dport 6783 -j RETURN",
-                in_v4: true,
-                in_v6: false,
-            },
-            Case {
-                line: "-s fd00::/64 -p tcp -m tcp --dport 6783 -j DROP",
-                in_v4: false,
-                in_v6: true,
-            },
-            Case {
-                line: "-i docker0 ! -o docker0 -p tcp -m tcp --dport 6783 -j DROP",
-                in_v4: true,
-                in_v6: true,
-            },
-            Case {
-                line: "-i docker0 -p udp -m udp --dport 53 -j ACCEPT",
-                in_v4: true,
-                in_v6: true,
-            },
-            Case {
-                line: "-i weave -p tcp -m tcp --dport 53 -j ACCEPT",
-                in_v4: true,
-                in_v6: true,
-            },
-            Case {
-                line: "-i weave -o weave -j ACCEPT",
-                in_v4: true,
-                in_v6: true,
-            },
-            Case {
-                line: "! -i weave -o weave -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT",
-                in_v4: true,
-                in_v6: true,
-            },
-            Case {
-                line: "-s 192.168.7.0/24 ! -i weave -o weave -j ACCEPT",
-                in_v4: true,
-                in_v6: false,
-            },
-            Case {
-                line: "! -i weave -o weave -j DROP",
-                in_v4: true,
-                in_v6: true,
-            },
+        let versions = |line: &str| [&v4, &v6].map(|written| written.iter().any(|found| found == line));
+        for line in [
+            "-i weave -p tcp -m tcp --dport 6783 -j DROP",
+            "-i docker0 -p udp -m udp --dport 6784 -j DROP",
+            "-i docker0 -p tcp -m tcp --dport 6782 -j DROP",
+            "-i docker0 ! -o docker0 -p tcp -m tcp --dport 6783 -j DROP",
+            "-i docker0 -p udp -m udp --dport 53 -j ACCEPT",
+            "-i weave -p tcp -m tcp --dport 53 -j ACCEPT",
+            "-i weave -o weave -j ACCEPT",
+            "! -i weave -o weave -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT",
+            "! -i weave -o weave -j DROP",
         ] {
-            assert_eq!(v4.iter().any(|found| found == line), in_v4, "{line}: {v4:#?}");
-            assert_eq!(v6.iter().any(|found| found == line), in_v6, "{line}: {v6:#?}");
+            assert_eq!(versions(line), [true, true], "{line}: {v4:#?} {v6:#?}");
         }
+        for line in [
+            "-d 10.32.0.1 -p udp -m udp --dport 6783 -j DROP",
+            "-s 10.40.5.0/24 -p tcp -m tcp --dport 6783 -j RETURN",
+            "-s 192.168.7.0/24 ! -i weave -o weave -j ACCEPT",
+        ] {
+            assert_eq!(versions(line), [true, false], "{line}: {v4:#?} {v6:#?}");
+        }
+        let only_v6 = "-s fd00::/64 -p tcp -m tcp --dport 6783 -j DROP";
+        assert_eq!(versions(only_v6), [false, true], "{v4:#?} {v6:#?}");
+        let absent = "-i docker0 ! -o docker0 -p tcp -m tcp --dport 6782 -j DROP";
+        assert_eq!(versions(absent), [false, false], "{v4:#?} {v6:#?}");
     }
 }

@@ -264,12 +264,6 @@ pub(super) mod tests {
 
     #[test]
     fn exposed_host_forwards_only_from_allowed_sources() {
-        struct Case {
-            exposed: Option<&'static str>,
-            allowed: Option<Verdict>,
-            other: Option<Verdict>,
-            docker: Option<Verdict>,
-        }
         use Verdict::{Accept, Drop};
 
         let (device, container_side) = ("weave".parse().unwrap(), container_side());
@@ -286,54 +280,14 @@ pub(super) mod tests {
             forward(&host, false)
         };
         // Packets on eth0 from the allowed and another network, and packets on docker0.
-        for Case {
-            exposed,
-            allowed,
-            other,
-            docker,
-        } in [
-            Case {
-                exposed: None,
-                allowed: None,
-                other: None,
-                docker: Some(Drop),
-            },
-            Case {
-                exposed: Some("host"),
-                allowed: Some(Drop),
-                other: Some(Drop),
-                docker: Some(Drop),
-            },
-            Case {
-                exposed: Some("underlay"),
-                allowed: Some(Accept),
-                other: Some(Accept),
-                docker: Some(Drop),
-            },
-            Case {
-                exposed: Some("docker"),
-                allowed: Some(Drop),
-                other: Some(Drop),
-                docker: Some(Accept),
-            },
-            Case {
-                exposed: Some("192.168.7.0/24"),
-                allowed: Some(Accept),
-                other: Some(Drop),
-                docker: Some(Drop),
-            },
-            Case {
-                exposed: Some("172.17.0.0/16"),
-                allowed: Some(Drop),
-                other: Some(Drop),
-                docker: Some(Accept),
-            },
-            Case {
-                exposed: Some("underlay,docker"),
-                allowed: Some(Accept),
-                other: Some(Accept),
-                docker: Some(Accept),
-            },
+        for (exposed, allowed, other, docker) in [
+            (None, None, None, Some(Drop)),
+            (Some("host"), Some(Drop), Some(Drop), Some(Drop)),
+            (Some("underlay"), Some(Accept), Some(Accept), Some(Drop)),
+            (Some("docker"), Some(Drop), Some(Drop), Some(Accept)),
+            (Some("192.168.7.0/24"), Some(Accept), Some(Drop), Some(Drop)),
+            (Some("172.17.0.0/16"), Some(Drop), Some(Drop), Some(Accept)),
+            (Some("underlay,docker"), Some(Accept), Some(Accept), Some(Accept)),
         ] {
             let rules = of(exposed);
             let into = |by, traffic, from| decide(&rules, by, "weave", traffic, from);
@@ -371,11 +325,6 @@ pub(super) mod tests {
 
     #[test]
     fn closes_ports_by_device_address_and_source() {
-        struct Case {
-            device_name: &'static str,
-            from: &'static str,
-            verdict: Option<Verdict>,
-        }
         let (device, container_side) = ("weave".parse().unwrap(), container_side());
         let host = HostState {
             device: &device,
@@ -384,31 +333,11 @@ pub(super) mod tests {
         };
         let rules = input(&host);
         assert!(rules.iter().all(|rule| rule.traffic == Traffic::HostPorts));
-        for Case {
-            device_name,
-            from,
-            verdict,
-        } in [
-            Case {
-                device_name: "weave",
-                from: "192.168.7.9",
-                verdict: Some(Verdict::Drop),
-            },
-            Case {
-                device_name: "docker0",
-                from: "192.168.7.9",
-                verdict: Some(Verdict::Drop),
-            },
-            Case {
-                device_name: "eth0",
-                from: "10.33.0.9",
-                verdict: Some(Verdict::Drop),
-            },
-            Case {
-                device_name: "eth0",
-                from: "10.40.5.9",
-                verdict: Some(Verdict::Pass),
-            },
+        for (device_name, from, verdict) in [
+            ("weave", "192.168.7.9", Some(Verdict::Drop)),
+            ("docker0", "192.168.7.9", Some(Verdict::Drop)),
+            ("eth0", "10.33.0.9", Some(Verdict::Drop)),
+            ("eth0", "10.40.5.9", Some(Verdict::Pass)),
         ] {
             // Rules for destination addresses are checked below.
             let rules: Vec<Rule> = rules.iter().filter(|rule| rule.to.is_none()).cloned().collect();

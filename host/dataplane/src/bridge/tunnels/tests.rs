@@ -1,5 +1,5 @@
 use control::{Path, TopologyRoutes};
-use testkit::on_a_host;
+use testkit::{on_a_host, sh};
 
 use super::super::faults::Faults;
 use super::super::neighbors::{Neighbors, OWN_END};
@@ -173,8 +173,7 @@ fn changes_by_others_are_reverted_and_counted() {
         .into_iter()
         .enumerate()
         {
-            let done = std::process::Command::new("sh").args(["-ec", harm]).status();
-            assert!(done.unwrap().success(), "{harm}");
+            sh(harm);
             host.sync(Some(&repairs)).await;
             assert_eq!(host.port().await, Some(Some(TunnelUse::Send)), "{harm}");
             assert_eq!(repairs.counts()[&RepairKind::Port], count as u64 + 1, "{harm}");

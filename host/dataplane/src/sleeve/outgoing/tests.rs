@@ -103,12 +103,6 @@ fn ipv4(len: u16, may_fragment: bool) -> Vec<u8> {
 
 #[test]
 fn sends_a_batch_once_no_frame_can_join() {
-    struct Case {
-        name: &'static str,
-        lengths: Vec<usize>,
-        /// Number of datagrams sent before the flush
-        sent: u64,
-    }
     let loopback = Loopback::new();
     let most = loopback
         .wire
@@ -117,39 +111,24 @@ fn sends_a_batch_once_no_frame_can_join() {
         .clamp(1, Segmenter::MAX_SEGMENTS);
     assert!(most > 3, "this kernel has no UDP_SEGMENT");
     let cases = [
-        Case {
-            name: "frames of one length join",
-            lengths: vec![100, 100, 100],
-            sent: 0,
-        },
-        Case {
-            name: "a shorter frame is the last",
-            lengths: vec![100, 100, 60, 60],
-            sent: 3,
-        },
-        Case {
-            name: "a longer frame starts another batch",
-            lengths: vec![60, 100],
-            sent: 1,
-        },
-        Case {
-            name: "a full batch is sent",
-            lengths: vec![100; most + 1],
-            sent: most as u64,
-        },
+        ("frames of one length join", vec![100, 100, 100], 0),
+        ("a shorter frame is the last", vec![100, 100, 60, 60], 3),
+        ("a longer frame starts another batch", vec![60, 100], 1),
+        ("a full batch is sent", vec![100; most + 1], most as u64),
     ];
-    for case in cases {
+    // `sent` is the number of datagrams that are sent before the flush.
+    for (name, lengths, sent) in cases {
         let mut outgoing = Outgoing::new(loopback.wire.clone());
         let mut neighbor = Neighbor::with_key(2);
-        let frames = case.lengths.iter().enumerate();
+        let frames = lengths.iter().enumerate();
         let frames: Vec<_> = frames.map(|(number, len)| frame(*len, number)).collect();
         for frame in &frames {
             send(&mut outgoing, &neighbor, frame);
         }
-        assert_eq!(neighbor.sent(), case.sent, "{}", case.name);
+        assert_eq!(neighbor.sent(), sent, "{name}");
         outgoing.flush();
-        assert_eq!(neighbor.sent(), frames.len() as u64, "{}", case.name);
-        assert_eq!(neighbor.receive(frames.len()), frames, "{}", case.name);
+        assert_eq!(neighbor.sent(), frames.len() as u64, "{name}");
+        assert_eq!(neighbor.receive(frames.len()), frames, "{name}");
     }
 }
 
@@ -245,15 +224,8 @@ fn frames_wait_in_order_for_the_key_of_a_neighbor_that_restarts() {
     outgoing.release();
     outgoing.flush();
     assert_eq!(restarts.receive(1), [frame(100, 4)]);
-    assert_eq!(
-        loopback
-            .wire
-            .shared
-            .drops
-            .by_reason()
-            .get(&DropReason::SleeveNoKey),
-        None
-    );
+    let drops = loopback.wire.shared.drops.by_reason();
+    assert_eq!(drops.get(&DropReason::SleeveNoKey), None);
 }
 
 #[test]
