@@ -51,8 +51,8 @@ pub(super) struct Neighbor {
     proved: Option<IpAddr>,
     /// Fastdp state that the switch has; outer none before the first report
     reported_fastdp: Option<Option<ReportedFastdp>>,
-    /// Another peer whose frames pass this connection, and the time from which this counts; only set if the kernel at one
-    /// end cannot forward them
+    /// Another peer whose frames pass this connection, and the time from which this counts; only set if the kernel at
+    /// one end cannot forward them
     relayed: Option<(PeerName, Instant)>,
     /// The choice of the path takes `relayed` into account
     is_relayed: bool,
