@@ -75,6 +75,7 @@ fn parse(text: &str) -> Option<Range<u64>> {
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_types, reason = "a run gets a shared reference")]
 mod tests {
     use std::collections::BTreeSet;
     use std::sync::Mutex;
