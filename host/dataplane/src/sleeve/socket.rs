@@ -28,7 +28,7 @@ pub struct UdpSocket {
 
 impl UdpSocket {
     /// Binds `count` sockets, at least one, without fragmentation and with offloads; each receives the datagrams
-    /// of [its slots](super::steering)
+    /// of its slots (see the module `steering`)
     pub fn bind(address: SocketAddr, count: u16) -> io::Result<Vec<Self>> {
         let open = || {
             let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
