@@ -192,7 +192,7 @@ impl Runs {
             if !in_guest {
                 return run_labeled(Command::new(&self.lab).args(arguments), &label);
             }
-            // Each system call in the guest wakes another process of this machine, which is faster on the same CPU.
+            // A guest stays on the CPU that starts it, so each needs its own.
             threads::pin(number)?;
             Guest::new(WHOLE_RUN).labeled(&label).run(&self.line(&arguments))
         });

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 
 use super::{Files, registers};
 
@@ -21,7 +21,7 @@ pub(super) fn command(files: &Files) -> Result<Command> {
         "{MODULES} is missing; is user-mode-linux installed?"
     );
     let library = registers::library(files.directory.path())?;
-    let mut command = Command::new("env");
+    let mut command = on_this_cpu("env")?;
     command
         .arg(format!("LD_PRELOAD={}", library.display()))
         .arg(KERNEL);
@@ -45,9 +45,33 @@ pub(super) fn command(files: &Files) -> Result<Command> {
     Ok(command)
 }
 
+/// Returns a command that stays on the CPU of the calling thread, with its children
+///
+/// Each system call in the guest wakes another process of this machine, which is much faster on the same CPU.
+fn on_this_cpu(program: &str) -> Result<Command> {
+    let cpu = nix::sched::sched_getcpu().context("cannot read the current CPU")?;
+    let mut command = Command::new("taskset");
+    command.args(["--cpu-list", &cpu.to_string(), program]);
+    Ok(command)
+}
+
 fn shared_memory_is_small() -> bool {
     let Ok(shared) = nix::sys::statvfs::statvfs("/dev/shm") else {
         return true;
     };
     shared.blocks_available() * shared.fragment_size() < MEMORY_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn guest_gets_one_cpu() {
+        let output = on_this_cpu("nproc")
+            .unwrap()
+            .env_remove("OMP_NUM_THREADS")
+            .output();
+        assert_eq!(output.unwrap().stdout, b"1\n");
+    }
 }
