@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use lab::judge::cpu;
-use lab::topology::{ETHERNET, Lab};
+use lab::topology::Lab;
 use lab::weave::{Launch, MEETING};
 use model::PathKind;
 use serde::{Deserialize, Serialize};
@@ -98,8 +98,7 @@ fn start(
     durations: &Durations,
 ) -> Result<(i32, Idle)> {
     let names = [1, 2, 3, 4].map(|number| format!("{tag}{number}"));
-    let hosts = lab.hosts(names.each_ref().map(String::as_str))?;
-    lab.segment(&hosts.each_ref(), ETHERNET)?;
+    let hosts = lab.hosts_on_segment(names.each_ref().map(String::as_str))?;
     let [own, peers @ ..] = &hosts;
     let mut idle = Idle::default();
     for start in 0..durations.starts {

@@ -8,14 +8,14 @@ use model::ContainerId;
 
 use crate::attachments::Attachments;
 use crate::driver::control_client::ControlClient;
-use crate::host_leg::{HOST_CONTAINER, HostLeg};
+use crate::host_leg::{HostLeg, host_container};
 
 /// Interval of the comparison, which also joins the changes of containers that start together into one message
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Reports each change, until the control task ends
 pub(crate) async fn report(attachments: Attachments, host_leg: HostLeg, control: ControlClient) {
-    let host: Option<ContainerId> = HOST_CONTAINER.parse().ok();
+    let host = host_container().ok();
     let mut reported = (Vec::new(), Vec::new());
     loop {
         let present = (attachments.addresses(), host_leg.addresses());

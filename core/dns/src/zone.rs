@@ -167,6 +167,7 @@ impl Node {
     fn insert_all(&mut self, sorted: impl ExactSizeIterator<Item = Ipv4Addr>) {
         let known = self.addresses.len();
         self.addresses.extend(sorted.map(|address| (address, 1)));
+        // Addresses that all follow the known ones need no pass over those.
         if self.addresses[known.saturating_sub(1)..].is_sorted_by(|a, b| a.0 < b.0) {
             return;
         }

@@ -18,7 +18,7 @@ use store::{Mark, Slot, Store, StoreError};
 use super::previous_run::{Launch, PreviousRun};
 use crate::address_pool::AddressPool;
 use crate::attachments::Attachments;
-use crate::host_leg::{HOST_CONTAINER, HostLeg};
+use crate::host_leg::{HostLeg, host_container};
 
 /// Inputs of [`config`] that are not options
 pub(super) struct Host {
@@ -176,7 +176,7 @@ pub(super) async fn containers(
     let mut containers = attachments.containers();
     containers.push(attachments.outside_names()?);
     containers.push(RestoredContainer {
-        id: HOST_CONTAINER.parse()?,
+        id: host_container()?,
         addresses,
         names,
     });

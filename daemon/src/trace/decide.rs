@@ -36,14 +36,14 @@ pub(super) enum Origin {
 impl Tracer {
     pub(super) async fn decide(&self, query: DecisionQuery) -> Result<TraceDecision, ApiError> {
         let DecisionQuery { origin, src, dst, to } = query;
-        let mut sleeve = self.sleeve.dry_run(src, dst);
+        let mut sleeve = self.reporter.sleeve.dry_run(src, dst);
         let mut switch = match self.switch_input(&origin, &mut sleeve) {
-            Ok(Some(input)) => self.datapath.dry_run(Frame { input, src, dst }).await?,
+            Ok(Some(input)) => self.reporter.datapath.dry_run(Frame { input, src, dst }).await?,
             Ok(None) => SwitchDecision::default(),
             Err(reason) => SwitchDecision::dropped(reason),
         };
         pass_to_sleeve(&mut switch, &mut sleeve, dst);
-        let directory = self.control.directory().await?;
+        let directory = self.reporter.control.directory().await?;
         let action = self.action(&switch, &sleeve, to, &directory);
         let is_from_neighbor = matches!(origin, Origin::Neighbor(_));
         let is_relayed = is_from_neighbor && to != directory.own().name;
@@ -129,7 +129,7 @@ impl Tracer {
     }
 
     fn container_on(&self, port: &str) -> Option<ContainerId> {
-        let mut containers = self.attachments.list().into_iter();
+        let mut containers = self.reporter.attachments.list().into_iter();
         containers.find_map(|found| (found.host_interface?.as_str() == port).then_some(found.container))
     }
 }

@@ -30,7 +30,7 @@ impl Tracer {
         self.watches.start(mark).await?;
         let ends = [source, station];
         self.watches.put_rules(mark, ends, self.rule_counters(ends).await);
-        let directory = self.control.directory().await?;
+        let directory = self.reporter.control.directory().await?;
         let own = directory.own();
         let next = match directory.next_hop(to).filter(|_| to != own.name) {
             None => None,
@@ -44,7 +44,7 @@ impl Tracer {
     }
 
     async fn next(&self, peer: PeerRef) -> Result<TraceNext, ApiError> {
-        let connections = self.control.connections().await?;
+        let connections = self.reporter.control.connections().await?;
         let is_wanted = |found: &&api::Connection| found.peer.as_ref().is_some_and(|it| it.name == peer.name);
         let connection = connections.iter().find(is_wanted);
         Ok(TraceNext {

@@ -57,14 +57,14 @@ impl Tracer {
             return Ok(found);
         }
         // The names of all hosts are known here; only containers without one need a question to all.
-        let own = self.control.directory().await?.own().name;
-        let names = self.control.names().await?.unwrap_or_default();
+        let own = self.reporter.control.directory().await?.own().name;
+        let names = self.reporter.control.names().await?.unwrap_or_default();
         let named = names.iter().filter(|entry| self.is_same_name(&entry.name, text));
         let named: BTreeSet<PeerName> = named
             .map(|entry| entry.peer.name)
             .filter(|name| *name != own)
             .collect();
-        let peers = self.control.peers(PeersPage::default()).await?;
+        let peers = self.reporter.control.peers(PeersPage::default()).await?;
         let others = peers.iter().map(|peer| peer.name);
         let others: BTreeSet<PeerName> = others
             .filter(|name| *name != own && !named.contains(name))
@@ -87,14 +87,14 @@ impl Tracer {
                 }
             }
         }
-        let owners = self.control.ipam_status().await.map(|ipam| ipam.owners);
+        let owners = self.reporter.control.ipam_status().await.map(|ipam| ipam.owners);
         let owners = owners.into_iter().flatten().filter(|owner| !owner.reachable);
         silent.extend(owners.map(|owner| owner.peer.name));
         let about = format!("no container of the network has the id, DNS name or address {text:?}");
         if silent.is_empty() {
             return Err(ApiError::new(ErrorKind::NotFound, about));
         }
-        let directory = self.control.directory().await?;
+        let directory = self.reporter.control.directory().await?;
         let silent = silent
             .into_iter()
             .map(|peer| directory.peer(peer).nickname.to_string());
@@ -107,8 +107,8 @@ impl Tracer {
 
     /// Returns the containers of this host with this id, name or address
     pub(super) async fn locate(&self, text: &str) -> Result<Vec<Found>, ApiError> {
-        let own = self.control.directory().await?.own();
-        let mut containers = self.attachments.list();
+        let own = self.reporter.control.directory().await?.own();
+        let mut containers = self.reporter.attachments.list();
         self.reporter.add_own_names(&mut containers).await?;
         let address = text.parse::<Ipv4Addr>().ok();
         let found = containers.into_iter().filter_map(|container| {
@@ -136,7 +136,7 @@ impl Tracer {
     /// Returns true if `text` is this name, with or without the domain
     fn is_same_name(&self, name: &str, text: &str) -> bool {
         let text = text.trim_end_matches('.');
-        let host = self.dns_domain.host(text).unwrap_or(text);
+        let host = self.reporter.dns_domain.host(text).unwrap_or(text);
         name.eq_ignore_ascii_case(host)
     }
 }

@@ -27,9 +27,8 @@ use api::{
     TraceDrop, TraceEnd, TraceHost, TraceRequest,
 };
 use control::QueryId;
-use dataplane::{Datapath, Sleeve};
-use link::{Links, NetnsRef};
-use model::{ContainerId, Domain, IfName, Mac, PeerName};
+use link::NetnsRef;
+use model::{ContainerId, Mac, PeerName};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -40,8 +39,6 @@ use self::decide::{DecisionQuery, Origin};
 use self::locate::Found;
 use self::settings::SettingsQuery;
 use self::watch::Watches;
-use crate::attachments::Attachments;
-use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::Input;
 use crate::status::Reporter;
 
@@ -97,15 +94,7 @@ struct ProbeQuery {
 /// Asks other hosts, and answers their queries
 #[derive(Debug)]
 pub(crate) struct Tracer {
-    control: ControlClient,
-    attachments: Attachments,
     reporter: Arc<Reporter>,
-    datapath: Datapath,
-    sleeve: Sleeve,
-    links: Links,
-    /// Device of this host on the network
-    device: IfName,
-    dns_domain: Domain,
     /// Frames of probes
     watches: Watches,
 }
@@ -137,14 +126,7 @@ impl Tracer {
     /// Returns a tracer for the host of this reporter
     pub(crate) fn new(reporter: &Arc<Reporter>) -> Self {
         Self {
-            control: reporter.control.clone(),
-            attachments: reporter.attachments.clone(),
             reporter: Arc::clone(reporter),
-            datapath: reporter.datapath.clone(),
-            sleeve: reporter.sleeve.clone(),
-            links: reporter.links.clone(),
-            device: reporter.host_leg.device().clone(),
-            dns_domain: reporter.dns_domain.clone(),
             watches: Watches::default(),
         }
     }
@@ -191,14 +173,14 @@ impl Tracer {
 
     /// Exchanges offloaded TCP segments with another host
     pub(crate) async fn test_offloads(&self, query: PeerQuery) -> Result<OffloadTest, ApiError> {
-        let own = self.control.directory().await?.own().name;
+        let own = self.reporter.control.directory().await?.own().name;
         let Some(peer) = query.peer.filter(|peer| *peer != own) else {
             return Err(ApiError::new(
                 ErrorKind::NotFound,
                 "no other host is named: set peer to the name of one",
             ));
         };
-        let (mark, station) = (rand::random(), self.datapath.mac().await?);
+        let (mark, station) = (rand::random(), self.reporter.datapath.mac().await?);
         let query = Query::Offloads { mark, station };
         let (received, sent): (_, Option<bool>) =
             tokio::try_join!(self.probe_offloads(mark, None), self.ask(peer, &query))?;
@@ -298,10 +280,15 @@ impl Tracer {
     /// Returns the packets that this host and its containers dropped since a watch began: by rules of this host, and by
     /// the kernel's own reasons
     async fn drops(&self, mark: u32) -> Vec<TraceDrop> {
-        let containers = self.attachments.list().into_iter().filter_map(|container| {
-            let netns = NetnsRef::Path(container.netns?.into()).open().ok()?;
-            Some((netns.id().inode(), container.container.to_string()))
-        });
+        let containers = self
+            .reporter
+            .attachments
+            .list()
+            .into_iter()
+            .filter_map(|container| {
+                let netns = NetnsRef::Path(container.netns?.into()).open().ok()?;
+                Some((netns.id().inode(), container.container.to_string()))
+            });
         let containers = containers.collect();
         let mut drops = Vec::new();
         if let Some((ends, before)) = self.watches.take_rules(mark) {
@@ -335,15 +322,19 @@ impl Tracer {
 
     /// Returns a container of this host
     fn container(&self, id: &ContainerId) -> Option<Attachment> {
-        self.attachments.list().into_iter().find(|it| it.container == *id)
+        self.reporter
+            .attachments
+            .list()
+            .into_iter()
+            .find(|it| it.container == *id)
     }
 
     /// Asks a host, which may be this one
     async fn ask<T: DeserializeOwned>(&self, peer: PeerName, query: &Query) -> Result<T, ApiError> {
         let query = serde_json::to_vec(query).map_err(|error| internal(&error))?;
-        let answer = match peer == self.control.directory().await?.own().name {
+        let answer = match peer == self.reporter.control.directory().await?.own().name {
             true => self.answer_query(&query).await,
-            false => self.control.ask(peer, query).await?,
+            false => self.reporter.control.ask(peer, query).await?,
         };
         serde_json::from_slice::<Result<T, ApiError>>(&answer).map_err(|error| internal(&error))?
     }

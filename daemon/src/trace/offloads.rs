@@ -24,8 +24,13 @@ impl Tracer {
         let failed = |error: io::Error| {
             ApiError::new(ErrorKind::Internal, format!("cannot send test frames: {error}"))
         };
-        let socket = OffloadSocket::open(&self.device, OffloadProbe::MARK_AT as u32, mark).map_err(failed)?;
-        let mut probe = OffloadProbe::new(mark, self.datapath.mac().await?, other);
+        let socket = OffloadSocket::open(
+            self.reporter.host_leg.device(),
+            OffloadProbe::MARK_AT as u32,
+            mark,
+        )
+        .map_err(failed)?;
+        let mut probe = OffloadProbe::new(mark, self.reporter.datapath.mac().await?, other);
         let (start, mut buffer) = (Instant::now(), vec![0; 1 << 16]);
         while !probe.is_over() && start.elapsed() < LIMIT {
             tokio::time::sleep(ROUND).await;

@@ -63,7 +63,7 @@ impl Tracer {
         let netns = NetnsRef::Path(PathBuf::from(netns))
             .open()
             .map_err(|error| ApiError::new(ErrorKind::NotFound, error.to_string()))?;
-        let mtu = self.control.status().await?.overlay_mtu;
+        let mtu = self.reporter.control.status().await?.overlay_mtu;
         let sender = Sender {
             query,
             own: (own.ip(), container.mac),

@@ -14,7 +14,7 @@ impl Tracer {
         let mut all: Counters = counters
             .map(|((program, rule), packets)| ((program.to_owned(), rule), packets))
             .collect();
-        let containers = self.attachments.list().into_iter();
+        let containers = self.reporter.attachments.list().into_iter();
         for container in containers.filter(|container| ends.contains(&container.mac)) {
             let netns = container.netns.map(|path| NetnsRef::Path(path.into()).open());
             let Some(Ok(netns)) = netns else { continue };

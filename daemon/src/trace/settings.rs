@@ -34,7 +34,7 @@ impl Tracer {
             return Ok(settings);
         };
         if let Some(name) = &container.host_interface
-            && let Some(port) = self.links.link(name).await?
+            && let Some(port) = self.reporter.links.link(name).await?
         {
             let device = name.to_string();
             settings.port = port_fault(&port).map(|fault| BlockedPort { device, fault });

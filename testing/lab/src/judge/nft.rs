@@ -24,7 +24,7 @@ pub fn table(namespace: &Namespace, name: &str) -> Result<Option<String>> {
     }
     let (family, name) = name.split_once(' ').context("a table without its family")?;
     let line = ["nft", "-s", "list", "table", family, name];
-    let listing = namespace.run(&line)?.ok()?;
+    let listing = namespace.output(&line)?;
     let (_head, body) = listing.split_once('\n').context("an empty listing")?;
     let body = body.trim_end().trim_end_matches('}');
     let mut blocks: Vec<&str> = body.split("\n\n").map(str::trim).collect();
