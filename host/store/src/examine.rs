@@ -4,9 +4,10 @@
 //! verified first, in a copy in memory: redb may repair or write the copy, the file stays unchanged, and a panic
 //! becomes an error. The values are read from the copy as well, so a file that cannot be written can still be used.
 
-use std::cell::Cell;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Once;
+use std::cell::OnceCell;
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Mutex, Once, PoisonError};
+use std::{io, thread};
 
 use redb::{Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _, TableHandle as _};
 use zeroize::Zeroizing;
@@ -42,16 +43,60 @@ pub(super) fn is_unused(file: &[u8]) -> bool {
     start.chain(pages).all(|byte| *byte == 0)
 }
 
-/// Returns the values in the bytes of a file, in the format of the file
-pub(super) fn examine(file: Zeroizing<Vec<u8>>) -> Result<Image, Unfit> {
-    if !file.starts_with(b"redb") {
-        return Err(Unfit::Foreign);
-    }
-    let damaged = || Err(Unfit::Damaged(Cause::of(&"its pages are invalid")));
-    catch_panic(|| read_copy(file)).unwrap_or_else(damaged)
+type Examined = Result<Image, Unfit>;
+
+thread_local! {
+    /// Receiver of the result of this thread's check; it gets none after a panic
+    static CALLER: OnceCell<Sender<Option<Examined>>> = const { OnceCell::new() };
 }
 
-fn read_copy(file: Zeroizing<Vec<u8>>) -> Result<Image, Unfit> {
+/// Returns the values in the bytes of a file, in the format of the file; fails if no thread can be started
+///
+/// Released programs do not unwind. So the check has a thread of its own, which stays where it panics.
+pub(super) fn examine(file: Zeroizing<Vec<u8>>) -> io::Result<Examined> {
+    /// Hash of the last file that cost a thread; the store repeats its attempts
+    static FATAL: Mutex<Option<blake3::Hash>> = Mutex::new(None);
+    if !file.starts_with(b"redb") {
+        return Ok(Err(Unfit::Foreign));
+    }
+    let fatal = || FATAL.lock().unwrap_or_else(PoisonError::into_inner);
+    let hash = Some(blake3::hash(&file));
+    if *fatal() != hash {
+        report_panics();
+        let (caller, result) = channel();
+        thread::Builder::new()
+            .name("store-check".to_owned())
+            .spawn(move || {
+                CALLER.with(|own| own.get_or_init(|| caller).send(Some(read_copy(file))).ok());
+            })?;
+        if let Ok(Some(examined)) = result.recv() {
+            return Ok(examined);
+        }
+        *fatal() = hash;
+    }
+    Ok(Err(Unfit::Damaged(Cause::of(&"its pages are invalid"))))
+}
+
+/// Makes a panic of a check end only that check, without a message on the terminal
+fn report_panics() {
+    static INSTALL: Once = Once::new();
+    INSTALL.call_once(|| {
+        let usual = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            let Ok(Some(caller)) = CALLER.try_with(|own| own.get().cloned()) else {
+                return usual(panic);
+            };
+            let _already_told = caller.send(None);
+            // A return would abort the process.
+            #[cfg(panic = "abort")]
+            loop {
+                thread::park();
+            }
+        }));
+    });
+}
+
+fn read_copy(file: Zeroizing<Vec<u8>>) -> Examined {
     let mut database = Database::builder().create_with_backend(Copy::new(file))?;
     if !database.check_integrity()? {
         return Err(Unfit::Damaged(Cause::of(&"a checksum is wrong")));
@@ -109,25 +154,4 @@ fn existing<T>(table: Result<T, redb::TableError>) -> Result<Option<T>, redb::Er
         Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
         Err(error) => Err(error.into()),
     }
-}
-
-thread_local! {
-    static QUIET: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Returns the result of `act`; none if it panics, without a message on the terminal
-fn catch_panic<T>(act: impl FnOnce() -> T) -> Option<T> {
-    static INSTALL: Once = Once::new();
-    INSTALL.call_once(|| {
-        let usual = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |panic| {
-            if !QUIET.get() {
-                usual(panic);
-            }
-        }));
-    });
-    QUIET.set(true);
-    let result = catch_unwind(AssertUnwindSafe(act));
-    QUIET.set(false);
-    result.ok()
 }

@@ -97,7 +97,8 @@ impl StateFile {
         if is_unused(&bytes) {
             return self.begin();
         }
-        let stored = examine(bytes.clone()).map_err(|unfit| self.unfit(unfit))?;
+        let examined = examine(bytes.clone()).map_err(|error| self.unopened(&error))?;
+        let stored = examined.map_err(|unfit| self.unfit(unfit))?;
         if let Some(format) = migration::earlier_format(&stored) {
             writable = writable.and_then(|()| self.keep_copy(format, &bytes));
         }

@@ -92,6 +92,7 @@ const ALL: &[Scenario] = &[
     waits::SCENARIO,
     why::SCENARIO,
     reset::SCENARIO,
+    crate::state::damaged::SCENARIO,
     crate::state::releases::SCENARIO,
     crate::state::routes::SCENARIO,
     systemd::SCENARIO,

@@ -8,8 +8,8 @@ use crate::build::{self, Workspace};
 use crate::command::{cargo, run};
 use crate::setup::setup;
 
-/// The main job: containers of several hosts on the kernel's path, and with Docker
-const SCENARIOS: [&str; 2] = ["--filter=kernel-path", "--filter=docker-first-steps"];
+/// The main job without and with Docker, and what depends on the release profile
+const SCENARIOS: [&str; 3] = ["kernel-path", "docker-first-steps", "state-damaged"];
 
 /// Installs the last commit outside the checkout, and runs hosts with these programs
 pub(crate) fn test() -> Result<()> {
@@ -27,5 +27,5 @@ pub(crate) fn test() -> Result<()> {
         .current_dir(root.path())
         .env("WEAVE_BIN_DIR", root.path().join("bin"))
         .arg("run")
-        .args(SCENARIOS))
+        .args(SCENARIOS.map(|name| format!("--filter={name}"))))
 }

@@ -1,6 +1,7 @@
 //! The state on disk: that of earlier releases, of a killed weaved, and of another time or machine.
 
 pub(crate) mod copies;
+pub(crate) mod damaged;
 pub(crate) mod member;
 pub(crate) mod releases;
 pub(crate) mod routes;

@@ -98,7 +98,7 @@ pub(crate) fn static_programs(workspace: &Workspace) -> Result<PathBuf> {
         anyhow::Ok(format!("{home}/.cargo"))
     })?;
     let flags = format!(
-        "--remap-path-prefix={}=weave --remap-path-prefix={home}=cargo",
+        "-Cforce-unwind-tables=no --remap-path-prefix={}=weave --remap-path-prefix={home}=cargo",
         workspace.root.display()
     );
     let mut command = cargo();
