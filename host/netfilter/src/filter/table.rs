@@ -1,15 +1,17 @@
 //! The policy as a table of nftables, whose sets hold all that changes with devices, addresses and neighbors.
 
+use model::IfName;
 use nftables::expr::{NamedExpression, SetItem};
 use nftables::stmt::Operator;
 use nftables::types::{NfChainType, NfHook};
+use nix::net::if_::if_nametoindex;
 
 use super::policy::{self, Clause, Device, Each, HostState, Traffic, Verdict};
 use super::ports::{DOMAIN_PORT, Ports};
 use super::{TunnelGuard, TunnelSources};
 use crate::tables::rule::{
-    self, ACCEPT, DROP, Expression, IIFNAME, Ip, OIFNAME, Rule, compare, concat, ct, dport, field, is,
-    is_not, number, set, text,
+    self, ACCEPT, DROP, Expression, IIF, IIFNAME, Ip, OIF, OIFNAME, Rule, compare, concat, ct, dport, field,
+    is, is_not, number, set, text,
 };
 use crate::tables::{Set, Table};
 
@@ -72,14 +74,22 @@ fn members(table: &mut Table, each: Each) -> Vec<Rule> {
     };
     match each {
         Each::Once => vec![vec![]],
-        Each::Ingress(name, devices) => vec![vec![is(IIFNAME, add(name, Set::devices(&devices)))]],
-        Each::Leaving(name, devices) => vec![vec![
-            is(IIFNAME, add(name, Set::devices(&devices))),
-            is_not(
-                concat([IIFNAME, OIFNAME]),
-                add(SAME_DEVICE, Set::device_pairs(&devices)),
-            ),
-        ]],
+        Each::Ingress(name, devices) => {
+            let named = vec![is(IIFNAME, add(name, Set::devices(&devices)))];
+            let others = unnamed(&devices).map(|index| vec![is(IIF, index)]);
+            others.chain([named]).collect()
+        }
+        Each::Leaving(name, devices) => {
+            let named = vec![
+                is(IIFNAME, add(name, Set::devices(&devices))),
+                is_not(
+                    concat([IIFNAME, OIFNAME]),
+                    add(SAME_DEVICE, Set::device_pairs(&devices)),
+                ),
+            ];
+            let others = unnamed(&devices).map(|index| vec![is(IIF, index.clone()), is_not(OIF, index)]);
+            others.chain([named]).collect()
+        }
         Each::From(name, networks) => Ip::ALL
             .map(|ip| {
                 vec![is(
@@ -97,6 +107,12 @@ fn members(table: &mut Table, each: Each) -> Vec<Rule> {
             })
             .into(),
     }
+}
+
+/// Returns the indexes of the devices that no set of names can hold; a new index is a new container side
+fn unnamed(devices: &[IfName]) -> impl Iterator<Item = Expression> {
+    let devices = devices.iter().filter(|device| !rule::has_name(device));
+    devices.filter_map(|device| if_nametoindex(device.as_str()).ok().map(number))
 }
 
 /// Returns the alternative conditions for a kind of traffic

@@ -142,8 +142,8 @@ impl Set {
     }
 }
 
-/// Returns the names that JSON can express: one that begins with `@` would refer to a set, and fail the whole table
+/// Returns the names that JSON can express; another would fail the whole table
 fn names(devices: &[IfName]) -> impl Iterator<Item = Expression> {
-    let devices = devices.iter().filter(|device| !device.as_str().starts_with('@'));
+    let devices = devices.iter().filter(|device| rule::has_name(device));
     devices.map(rule::device)
 }

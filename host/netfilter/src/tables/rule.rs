@@ -16,6 +16,8 @@ pub(crate) type Rule = Vec<Statement>;
 
 pub(crate) const ACCEPT: Statement = Statement::Accept(None);
 pub(crate) const DROP: Statement = Statement::Drop(None);
+pub(crate) const IIF: Expression = meta(MetaKey::Iif);
+pub(crate) const OIF: Expression = meta(MetaKey::Oif);
 pub(crate) const IIFNAME: Expression = meta(MetaKey::Iifname);
 pub(crate) const OIFNAME: Expression = meta(MetaKey::Oifname);
 
@@ -115,6 +117,11 @@ pub(crate) fn text(value: impl Display) -> Expression {
 
 pub(crate) fn number(value: impl Into<u32>) -> Expression {
     Expression::Number(value.into())
+}
+
+/// Returns true if JSON can express this name: one that begins with `@` refers to a set
+pub(crate) fn has_name(device: &IfName) -> bool {
+    !device.as_str().starts_with('@')
 }
 
 /// Returns the name of a device, in which an asterisk at the end is no wildcard

@@ -169,3 +169,22 @@ fn changes_of_the_host_give_the_same_table_as_a_new_start() {
         assert_eq!(listing(), changed);
     });
 }
+
+#[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
+fn bridge_with_the_name_of_a_set_has_its_rules() {
+    on_a_host(|_links| async {
+        sh("ip link add @web type bridge");
+        let mut host = Host::new();
+        host.side.bridges.insert("@web".parse().unwrap());
+        host.write(&[]).await;
+        let listing = listing();
+        for rule in [
+            r#"tcp dport 6783 iif "@web" drop"#,
+            r#"tcp dport 6783 iif "@web" oif != "@web" drop"#,
+            r#"oifname "weave" iif "@web" drop"#,
+        ] {
+            assert!(listing.contains(rule), "{rule}\n{listing}");
+        }
+    });
+}
