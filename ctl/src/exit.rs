@@ -7,6 +7,15 @@ use api::ErrorKind;
 use api_client::ClientError;
 use clap::error::{ContextKind, ContextValue};
 
+/// Makes a panic end the program with status 101; released programs do not unwind, and would end by a signal
+pub(crate) fn on_panic() {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        print(panic);
+        std::process::exit(101);
+    }));
+}
+
 /// Returns 2 for invalid usage or a probe that was not sent, 3 for a degraded host, 4 if an object in the command does
 /// not exist, else 1
 pub(crate) fn code(error: &anyhow::Error) -> ExitCode {

@@ -58,6 +58,7 @@ mod weave;
 mod why;
 
 fn main() -> ExitCode {
+    exit::on_panic();
     completion::answer_shell(Cli::command);
     let line = match weave::translate(std::env::args_os().collect()) {
         Translated::Line(line, notices) => {

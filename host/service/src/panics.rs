@@ -11,7 +11,7 @@ pub const PANICKED: u8 = 101;
 
 /// Makes a panic in any thread or task end the process, with its message as the last line of the log
 ///
-/// A program that handles its own panics replaces this hook for that time.
+/// A thread that handles its own panics puts another hook before this one.
 pub(crate) fn end_the_process() {
     std::panic::set_hook(Box::new(|panic| {
         log::error!("{}", line(std::thread::current().name(), panic));
