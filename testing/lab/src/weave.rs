@@ -1,4 +1,4 @@
-//! The weaved of a host, controlled only through `weavectl`, as by an operator.
+//! The weaved of a host, controlled through `weavectl`, as by an operator.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -11,14 +11,16 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use api::{
     Attachment, Connection, ConnectionState, Datapath, Flow, IpamStatus, NameEntry, Peer, PeerKey,
-    StatusReport,
+    StatusReport, routes,
 };
+use api_client::{Client, ClientError};
 use model::{PathKind, ShortId};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::Pid;
 use releases::Release;
 use serde::de::DeserializeOwned;
+use tokio::runtime::Builder;
 
 use crate::backend;
 use crate::command::{Background, DEADLINE, Finished, run};
@@ -416,34 +418,43 @@ impl Host {
             .collect())
     }
 
-    /// Returns the output of `weavectl status ipam`
+    /// Returns the owners of addresses
     pub fn ipam(&self) -> Result<IpamStatus> {
-        self.ask(&["status", "ipam", "--format", "json"])
+        self.read(async |client| client.call(&routes::IPAM).await)
     }
 
-    /// Returns the output of `weavectl status dns`
+    /// Returns the DNS names
     pub fn names(&self) -> Result<Vec<NameEntry>> {
-        self.ask(&["status", "dns", "--format", "json"])
+        self.read(async |client| client.call(&routes::NAMES).await)
     }
 
-    /// Returns the output of `weavectl status`
+    /// Returns the status
     pub fn status(&self) -> Result<StatusReport> {
-        self.ask(&["status", "--format", "json"])
+        self.read(async |client| client.call(&routes::STATUS).await)
     }
 
-    /// Returns the output of `weavectl status connections`
+    /// Returns the connections, in the order of `weavectl status connections`
     pub fn connections(&self) -> Result<Vec<Connection>> {
-        self.ask(&["status", "connections", "--format", "json"])
+        let mut connections = self.read(async |client| client.call(&routes::CONNECTIONS).await)?;
+        connections.sort_by(|a, b| (a.state, &a.address).cmp(&(b.state, &b.address)));
+        Ok(connections)
     }
 
-    /// Returns the output of `weavectl status peers`
+    /// Returns the peers
     pub fn peers(&self) -> Result<Vec<Peer>> {
-        self.ask(&["status", "peers", "--format", "json"])
+        self.read(async |client| client.peers().await)
     }
 
-    /// Returns the output of `weavectl status keys`
+    /// Returns the keys of peers
     pub fn keys(&self) -> Result<Vec<PeerKey>> {
-        self.ask(&["status", "keys", "--format", "json"])
+        self.read(async |client| client.call(&routes::KEYS).await)
+    }
+
+    /// Asks without `weavectl`: waits repeat these questions, and a guest takes long to start a program
+    fn read<Answer>(&self, ask: impl AsyncFnOnce(Client) -> Result<Answer, ClientError>) -> Result<Answer> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let answer = runtime.block_on(ask(Client::new(self.socket())));
+        answer.with_context(|| format!("weaved of {self}"))
     }
 
     /// Returns the output of `weavectl flows dump`

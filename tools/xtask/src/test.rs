@@ -44,7 +44,8 @@ pub(crate) fn test(filters: &[String], all: bool, backends: &[Backend]) -> Resul
     stages.run("setup", setup)?;
     // One waits for the network, the other for the CPUs.
     let prepare = |number| match (number, filters) {
-        (1, _) => setup_for_tests(filters, all),
+        (1, []) => setup_for_tests(filters, all).and_then(|()| KernelOf::Newest.fetch()),
+        (1, [_, ..]) => setup_for_tests(filters, all),
         (_, []) => build::all(),
         (_, [_, ..]) => build::all_programs(),
     };
