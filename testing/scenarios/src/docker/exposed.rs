@@ -35,8 +35,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         "Docker lets everything pass: {}",
         forward(docker1.host())?
     );
-    let exposed = docker1.host().ctl(&["expose"])?;
-    let exposed: Ipv4Addr = exposed.trim().parse().context("no address was printed")?;
+    let exposed = docker1.host().ctl_address(&["expose"])?;
     let container = lab.container("inside")?;
     let own = docker2.host().attach_any(&container, &[])?;
     let own = own.first().context("no address")?;

@@ -89,8 +89,7 @@ impl Place {
         }
         let docked = lab.container("docked")?;
         crate::ports::dock(&near, "docker0", &docked)?;
-        let printed = near.ctl(&["expose", "--without-masquerade"])?;
-        let exposed: Ipv4Addr = printed.trim().parse()?;
+        let exposed = near.ctl_address(&["expose", "--without-masquerade"])?;
         for container in &containers {
             for network in [&format!("{}/32", outside.address()?), "172.17.0.0/16"] {
                 let route = ["route", "add", network, "via", &exposed.to_string()];

@@ -183,6 +183,10 @@ fn wants(member: &mut Member, rng: &mut StdRng) -> Result<()> {
     let begun = Instant::now();
     while begun.elapsed() < LASTS && member.ended().is_none() {
         member.forge(Forged::Want(all.clone()));
+        // A busy machine handles too few of the large requests to reach the limit of their rate.
+        for name in all.iter().take(100) {
+            member.forge(Forged::Want(vec![*name]));
+        }
         member.run_for(Duration::from_millis(5));
     }
     Ok(())

@@ -86,7 +86,7 @@ impl Place {
             true => &["expose"],
             false => &["expose", "--without-masquerade"],
         };
-        let exposed: Ipv4Addr = near.ctl(line)?.trim().parse()?;
+        let exposed = near.ctl_address(line)?;
         far.ctl(line)?;
         dock(&near, BRIDGE, docked)?;
         let underlay = near.address()?;
