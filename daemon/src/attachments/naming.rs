@@ -62,8 +62,8 @@ impl Attachments {
         })
     }
 
-    /// Returns filters for the names that a request removes
-    pub(crate) fn filters(&self, request: &NameRequest) -> Result<Vec<dns::Filter>, ApiError> {
+    /// Returns the container whose names a request removes, and filters for these
+    pub(crate) fn filters(&self, request: &NameRequest) -> Result<(ContainerId, Vec<dns::Filter>), ApiError> {
         let container = match &request.container {
             Some(spec) => container(spec)?.1,
             None if request.name.is_none() && request.addresses.is_empty() => {
@@ -77,10 +77,11 @@ impl Attachments {
             container: Some(container.clone()),
             address,
         };
-        Ok(match request.addresses.as_slice() {
+        let filters = match request.addresses.as_slice() {
             [] => vec![filter(None)],
             addresses => addresses.iter().map(|address| filter(Some(*address))).collect(),
-        })
+        };
+        Ok((container, filters))
     }
 
     /// Replaces the own name of a container; names that were added individually stay

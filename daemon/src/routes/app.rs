@@ -240,21 +240,20 @@ impl App {
     }
 
     pub(crate) async fn remove_names(&self, request: NameRequest) -> Result<usize, ApiError> {
+        let (container, filters) = self.attachments.filters(&request)?;
         let mut removed = 0;
-        for filter in self.attachments.filters(&request)? {
-            let container = filter.container.clone();
+        for filter in filters {
             removed += self.control.remove_names(filter).await?;
-            if let Some(container) = container {
-                let remembered = self.attachments.store_names(&container).await;
-                remembered.map_err(|error| {
-                    let text = format!(
-                        "the name was removed, but a restart may restore it: {}",
-                        error.message
-                    );
-                    ApiError::new(error.kind, text)
-                })?;
-            }
         }
+        // Once for all addresses: this writes all names of the container.
+        let remembered = self.attachments.store_names(&container).await;
+        remembered.map_err(|error| {
+            let text = format!(
+                "the name was removed, but a restart may restore it: {}",
+                error.message
+            );
+            ApiError::new(error.kind, text)
+        })?;
         Ok(removed)
     }
 
