@@ -220,6 +220,7 @@ fn claimed(lab: &mut Lab) -> Result<()> {
     }
     // An operator can assign it to the new host.
     host2.stop()?;
+    host2.end_forwarding()?;
     wait_until("the old one is gone", PATIENCE, || {
         Ok(host1.status()?.router.peers.total == 1)
     })?;
