@@ -34,11 +34,20 @@ pub(crate) struct Donations {
 }
 
 impl Donations {
-    /// Continues with the refusals of the stored record
-    pub(crate) fn restored(record: &Record) -> Self {
+    /// Continues with the refusals of the stored record, and takes all other stored requests as granted
+    ///
+    /// Records of others are stored rarely, so their requests may be long over. An owner that still waits asks again.
+    pub(crate) fn restored(record: &Record, cluster: &Cluster) -> Self {
+        let others = cluster.records().notable();
+        let requests = others.flat_map(|other| other.requests.iter().map(|want| (other.owner, want.number)));
+        let mut granted: BTreeSet<(Owner, u64)> = requests.collect();
+        for refusal in &record.refusals {
+            granted.remove(&(refusal.requester, refusal.number));
+        }
         Self {
+            granted,
             refused: record.refusals.clone(),
-            ..Self::default()
+            next_use: 0,
         }
     }
 
@@ -279,7 +288,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::cluster::testing::{TestCluster, owner};
+    use crate::cluster::testing::{TestCluster, identity, owner};
 
     const ALL: Span = Span {
         first: u32::from_be_bytes([10, 0, 0, 0]),
@@ -307,6 +316,26 @@ mod tests {
         let (test, donations) = answer(ALL, false, &Allocation::default());
         assert_eq!(test.cluster.space().addresses_of(owner(1)), 8);
         assert_eq!(donations.refused, []);
+    }
+
+    #[test]
+    fn stored_request_is_not_granted_again_after_a_restart() {
+        let allocation = Allocation::default();
+        let (mut test, _) = answer(ALL, false, &allocation);
+        let own = Record::new(owner(0), owner(0).incarnation, true, identity(0).key());
+        let mut donations = Donations::restored(&own, &test.cluster);
+        donations.step(&mut test.cluster, &allocation, &[], test.now);
+        assert_eq!(test.cluster.space().addresses_of(owner(1)), 8);
+
+        let again = TransferRequest {
+            number: 2,
+            donor: owner(0),
+            span: ALL,
+            exact: false,
+        };
+        test.receive(1, |record| record.requests = vec![again]);
+        donations.step(&mut test.cluster, &allocation, &[], test.now);
+        assert_eq!(test.cluster.space().addresses_of(owner(1)), 16);
     }
 
     #[test]

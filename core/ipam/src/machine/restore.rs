@@ -184,11 +184,12 @@ impl Ipam {
             // Each version of a record has fewer new requests than this.
             allocation.skip_numbers(record.version.saturating_mul(256));
         }
+        let donations = record.as_ref().map(|own| Donations::restored(own, &cluster));
         Self {
             cluster,
             lease: record.as_ref().map(Lease::restored).unwrap_or_default(),
             inheritance: record.as_ref().map(Inheritance::restored).unwrap_or_default(),
-            donations: record.as_ref().map(Donations::restored).unwrap_or_default(),
+            donations: donations.unwrap_or_default(),
             election: Election::restored(record.and_then(|record| record.vote)),
             allocation,
             other_ranges: BTreeMap::new(),
