@@ -178,7 +178,8 @@ fn questions(host: &Host, words: &[(&str, &str)], answers: &mut Answers) -> Resu
 /// Not an error: a container that already has all requested addresses does not change
 fn the_same_again(site: &Site, answers: &mut Answers) -> Result<()> {
     let before = state_of(&site.host)?;
-    let inside = || site.container.namespace().ip(&["address", "show"]);
+    // Without IPv6: the kernel changes the flags of a new link-local address by itself.
+    let inside = || site.container.namespace().ip(&["-4", "address", "show"]);
     let addresses = inside()?;
     site.attach()?;
     answers.unchanged("attaching again", &before, &state_of(&site.host)?);

@@ -33,6 +33,9 @@ const BACK: Duration = Duration::from_secs(30);
 /// Maximum delay of Docker after our units, on a busy machine
 const DELAY: Duration = Duration::from_secs(2);
 
+/// Number of boots of which one has to be in time: a wait delays each, and other scenarios only some
+const ATTEMPTS: usize = 5;
+
 /// Time that Docker waits for the driver of a container's network before it starts without the container
 const LOOKING: Duration = Duration::from_secs(18);
 
@@ -81,14 +84,19 @@ fn act(lab: &mut Lab) -> Result<()> {
     let mut last = machine;
     for (missing, delay) in [(&[WEAVED][..], DELAY), (&[WEAVED, AGENT], LOOKING)] {
         last.output(&[&["systemctl", "disable"], missing].concat())?;
-        drop(last);
-        let (machine, ready) = container.boot("after Docker", missing)?;
-        println!("Docker is ready {ready:.1?} after its start, where {missing:?} are not there");
-        ensure!(
-            ready < alone + delay,
-            "Docker is ready {ready:?} after its start without {missing:?}, and {alone:?} without the network"
-        );
-        last = machine;
+        for attempt in 1..=ATTEMPTS {
+            drop(last);
+            let ready;
+            (last, ready) = container.boot("after Docker", missing)?;
+            println!("Docker is ready {ready:.1?} after its start, where {missing:?} are not there");
+            if ready < alone + delay {
+                break;
+            }
+            ensure!(
+                attempt < ATTEMPTS,
+                "Docker is ready {ready:?} after its start without {missing:?}, and {alone:?} without the network"
+            );
+        }
     }
     stopped(&last, &launch)?;
     container.is_back(&last)?;
