@@ -1,14 +1,19 @@
 //! Flow changes and packets, collected for one request to the kernel.
 
+use std::ops::Range;
+
 use odp::{Execute, PacketKey};
 use openvswitch_sys::{Action, FlowKey, PortNo, Ufid, Upcall};
 use overlay::{Command, Switch, SwitchOutput};
+
+/// Memory that stays after a batch: enough for one of full frames at the MTU of Ethernet
+const KEPT_BYTES: usize = 128 << 10;
 
 /// Flow changes, and packets to send after them; both in order
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) flows: Vec<FlowChange>,
-    pub(super) packets: Vec<Packet>,
+    pub(super) packets: Packets,
 }
 
 pub(super) enum FlowChange {
@@ -16,18 +21,25 @@ pub(super) enum FlowChange {
     Delete(Ufid),
 }
 
-/// A packet to execute actions on
-pub(super) struct Packet {
+/// Packets to execute actions on, in buffers that all of them and the next batches share
+#[derive(Default)]
+pub(super) struct Packets {
     bytes: Vec<u8>,
-    key: Key,
     actions: Vec<Action>,
+    packets: Vec<Packet>,
+}
+
+/// Positions in the buffers of [`Packets`]
+struct Packet {
+    bytes: Range<usize>,
+    key: Key,
+    actions: Range<usize>,
     hash: Option<u64>,
 }
 
-/// Owned [`PacketKey`]
 enum Key {
     InPort(PortNo),
-    Raw(Vec<u8>),
+    Raw(Range<usize>),
 }
 
 impl Batch {
@@ -45,37 +57,53 @@ impl Batch {
     }
 }
 
-impl Packet {
-    /// Creates a packet of this host
-    pub(super) const fn new(bytes: Vec<u8>, in_port: PortNo, actions: Vec<Action>) -> Self {
-        Self {
-            bytes,
-            key: Key::InPort(in_port),
-            actions,
-            hash: None,
-        }
+impl Packets {
+    /// Appends a packet of this host
+    pub(super) fn push(&mut self, bytes: &[u8], in_port: PortNo, actions: &[Action]) {
+        self.push_with(bytes, Key::InPort(in_port), actions, None);
     }
 
-    /// Copies the packet of an upcall
-    pub(super) fn from_upcall(upcall: &Upcall<'_>, actions: Vec<Action>) -> Self {
-        Self {
-            bytes: upcall.packet.to_vec(),
-            key: Key::Raw(upcall.raw_key.to_vec()),
-            actions,
-            hash: upcall.hash,
-        }
+    /// Appends the packet of an upcall
+    pub(super) fn push_upcall(&mut self, upcall: &Upcall<'_>, actions: &[Action]) {
+        let key = Key::Raw(append(&mut self.bytes, upcall.raw_key));
+        self.push_with(upcall.packet, key, actions, upcall.hash);
     }
 
-    pub(super) fn execute(&self) -> Execute<'_> {
-        let key = match &self.key {
-            Key::InPort(port) => PacketKey::InPort(*port),
-            Key::Raw(bytes) => PacketKey::Raw(bytes),
-        };
-        Execute {
-            packet: &self.bytes,
+    fn push_with(&mut self, bytes: &[u8], key: Key, actions: &[Action], hash: Option<u64>) {
+        self.packets.push(Packet {
+            bytes: append(&mut self.bytes, bytes),
             key,
-            actions: &self.actions,
-            hash: self.hash,
-        }
+            actions: append(&mut self.actions, actions),
+            hash,
+        });
     }
+
+    /// Returns the requests for the kernel
+    pub(super) fn executes(&self) -> Vec<Execute<'_>> {
+        let bytes = |range: &Range<usize>| self.bytes.get(range.clone()).unwrap_or_default();
+        let executes = self.packets.iter().map(|packet| Execute {
+            packet: bytes(&packet.bytes),
+            key: match &packet.key {
+                Key::InPort(port) => PacketKey::InPort(*port),
+                Key::Raw(range) => PacketKey::Raw(bytes(range)),
+            },
+            actions: self.actions.get(packet.actions.clone()).unwrap_or_default(),
+            hash: packet.hash,
+        });
+        executes.collect()
+    }
+
+    /// Removes all packets
+    pub(super) fn clear(&mut self) {
+        self.bytes.clear();
+        self.bytes.shrink_to(KEPT_BYTES);
+        self.actions.clear();
+        self.packets.clear();
+    }
+}
+
+fn append<T: Clone>(buffer: &mut Vec<T>, items: &[T]) -> Range<usize> {
+    let start = buffer.len();
+    buffer.extend_from_slice(items);
+    start..buffer.len()
 }

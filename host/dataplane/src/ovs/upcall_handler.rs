@@ -14,7 +14,7 @@ use path::heartbeat::Heartbeat;
 use path::too_big::{TooBig, too_big};
 use tokio::sync::mpsc;
 
-use super::batch::{Batch, FlowChange, Packet};
+use super::batch::{Batch, FlowChange};
 use super::counters::Counters;
 use crate::Event;
 
@@ -102,9 +102,7 @@ impl UpcallHandler<'_> {
             .chain(&verdict.further)
             .filter(|list| !list.is_empty())
         {
-            self.batch
-                .packets
-                .push(Packet::from_upcall(upcall, actions.clone()));
+            self.batch.packets.push_upcall(upcall, actions);
         }
         if let Some(key) = verdict.install {
             self.batch.flows.push(FlowChange::Put(key, verdict.actions));
@@ -124,11 +122,11 @@ impl UpcallHandler<'_> {
         match (answer, outcome.reply, outcome.fragment) {
             (TooBig::Reply(reply), Some(actions), _) => {
                 self.counters.oversize_answered += 1;
-                self.batch.packets.push(Packet::new(reply, key.in_port, actions));
+                self.batch.packets.push(&reply, key.in_port, &actions);
             }
             (TooBig::MayFragment, _, Some(actions)) => {
                 self.counters.oversize_fragmented += 1;
-                self.batch.packets.push(Packet::from_upcall(upcall, actions));
+                self.batch.packets.push_upcall(upcall, &actions);
             }
             (TooBig::Reply(_) | TooBig::MayFragment | TooBig::Nothing, _, _) => {
                 self.counters.oversize_dropped += 1;

@@ -23,7 +23,7 @@ use overlay::{Admission, Config, Path as SwitchPath, Place, PortRole, Switch, Tu
 use tokio::sync::mpsc;
 
 pub(crate) use self::ports::{VXLAN_PREFIX, vxlan};
-use super::batch::{Batch, Packet};
+use super::batch::Batch;
 use super::counters::Counters;
 use super::messages::Message;
 use super::moderation::Moderation;
@@ -213,10 +213,8 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             return log::debug!("heartbeat to {peer} not sent: no VXLAN port for UDP port {udp_port}");
         };
         let tunnel = SetTunnel::unfragmented(u32::from(vni).into(), local, remote, self.csum);
-        let actions = vec![Action::SetTunnel(tunnel), Action::Output(port)];
-        self.batch
-            .packets
-            .push(Packet::new(frame, PortNo::LOCAL, actions));
+        let actions = [Action::SetTunnel(tunnel), Action::Output(port)];
+        self.batch.packets.push(&frame, PortNo::LOCAL, &actions);
     }
 
     pub(super) fn macs(&self, now: Instant) -> Vec<MacLocation> {

@@ -8,7 +8,7 @@ use openvswitch_sys::{Action, FlowKey, Ufid};
 use overlay::SeenFlow;
 
 use super::Worker;
-use crate::ovs::batch::{Batch, FlowChange, Packet};
+use crate::ovs::batch::FlowChange;
 
 impl<D: Dpif, U: Upcalls> Worker<D, U> {
     /// Has the switch compare the kernel's flows with its own: for their age, and for changes by other programs
@@ -32,9 +32,9 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
 
     /// Sends the batch to the kernel: flow changes in order, then the packets that match these flows
     pub(super) fn flush(&mut self) {
-        let Batch { flows, packets } = std::mem::take(&mut self.batch);
-        let (mut put, mut deleted) = (Vec::new(), Vec::new());
-        for change in flows {
+        let mut batch = std::mem::take(&mut self.batch);
+        let (mut put, mut deleted) = (Vec::with_capacity(batch.flows.len()), Vec::new());
+        for change in std::mem::take(&mut batch.flows) {
             // The switch may delete a flow and put it again, so only adjacent changes of one kind are joined.
             match change {
                 FlowChange::Put(key, actions) => {
@@ -48,7 +48,9 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             }
         }
         self.delete(&mut deleted);
-        self.install(&mut put, &packets);
+        self.install(&mut put, &batch.packets.executes());
+        batch.packets.clear();
+        self.batch = batch;
     }
 
     fn delete(&mut self, flows: &mut Vec<Ufid>) {
@@ -60,12 +62,11 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         flows.clear();
     }
 
-    fn install(&mut self, flows: &mut Vec<(FlowKey, Vec<Action>)>, packets: &[Packet]) {
+    fn install(&mut self, flows: &mut Vec<(FlowKey, Vec<Action>)>, packets: &[Execute<'_>]) {
         if flows.is_empty() && packets.is_empty() {
             return;
         }
-        let executes: Vec<Execute<'_>> = packets.iter().map(Packet::execute).collect();
-        match self.dpif.install_and_execute(&self.datapath, flows, &executes) {
+        match self.dpif.install_and_execute(&self.datapath, flows, packets) {
             Ok(results) => {
                 for ((key, _), result) in flows.iter().zip(results.flows) {
                     if let Err(error) = result {

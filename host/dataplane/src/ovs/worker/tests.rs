@@ -158,16 +158,16 @@ fn sends_flow_changes_in_order_and_packets_last() {
     let mut host = Host::new();
     let [replaced, deleted] = [1, 2].map(|port| broadcast_key(PortNo(port)));
     let [old, new] = [3, 4].map(|port| vec![Action::Output(PortNo(port))]);
-    host.worker.batch = Batch {
-        flows: vec![
-            FlowChange::Put(replaced, old.clone()),
-            FlowChange::Delete(replaced.ufid()),
-            FlowChange::Put(replaced, new.clone()),
-            FlowChange::Put(deleted, old.clone()),
-            FlowChange::Delete(deleted.ufid()),
-        ],
-        packets: vec![Packet::new(b"packet".to_vec(), PortNo::LOCAL, old.clone())],
-    };
+    host.worker.batch.flows = vec![
+        FlowChange::Put(replaced, old.clone()),
+        FlowChange::Delete(replaced.ufid()),
+        FlowChange::Put(replaced, new.clone()),
+        FlowChange::Put(deleted, old.clone()),
+        FlowChange::Delete(deleted.ufid()),
+    ];
+    host.worker.batch.packets.push(b"packet", PortNo::LOCAL, &old);
+    host.worker.flush();
+    // Finds nothing left to send.
     host.worker.flush();
     let flows = Flows::from([(replaced, new)]);
     assert_eq!(host.kernel.flows(), flows);
