@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, ensure};
 use crate::command::{output, run_quietly};
 use crate::release::ubuntu_keys;
 
-const DEBIAN_KEYS: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
+pub(crate) const DEBIAN_KEYS: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
 /// Gives the kernels of Debian's experimental suite the usual priority, so that the highest version of any suite wins
 const PREFERENCES: &str = "Package: linux-*\nPin: release a=experimental\nPin-Priority: 500\n";

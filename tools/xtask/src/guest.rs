@@ -25,7 +25,11 @@ use tempfile::{Builder, TempDir};
 
 use self::release_kernel::ReleaseKernel;
 pub(crate) use self::release_kernel::{KernelOf, is_accelerated};
+pub(crate) use self::user_mode::fetch as fetch_user_mode;
 use crate::build::Workspace;
+
+/// Directory of the kernels, beside cargo's output
+const KERNELS: &str = "kernels";
 
 /// Time limit for all scenarios together
 pub(crate) const WHOLE_RUN: Duration = Duration::from_secs(40 * 60);
@@ -93,7 +97,7 @@ impl Guest {
         };
         let modules = match &kernel {
             Some(kernel) => kernel.modules(),
-            None => user_mode::MODULES.into(),
+            None => user_mode::modules()?,
         };
         let by_own_clock = match &kernel {
             Some(_) if release_kernel::counts_instructions() => COUNTED,

@@ -7,8 +7,9 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
+use crate::apt::DEBIAN_KEYS;
 use crate::command::{is_installed, run, run_quietly};
-use crate::{newest, package, previous, python, systems};
+use crate::{guest, newest, package, previous, python, systems};
 
 /// A requirement: the program or file that proves its presence, the package, and its purpose
 pub(crate) type Needed = (&'static str, &'static str, &'static str);
@@ -16,10 +17,11 @@ pub(crate) type Needed = (&'static str, &'static str, &'static str);
 /// Requirements of all commands
 const NEEDED: &[Needed] = &[
     (
-        "linux.uml",
-        "user-mode-linux",
-        "a Linux kernel with Open vSwitch that runs as a program",
+        DEBIAN_KEYS,
+        "debian-archive-keyring",
+        "verifies the guest's kernel, which has Open vSwitch",
     ),
+    ("patchelf", "patchelf", "gives that kernel its own C library"),
     (
         "ovs-dpctl",
         "openvswitch-switch",
@@ -86,7 +88,7 @@ pub(crate) fn setup() -> Result<()> {
 
 /// Installs only what the demo runs
 pub(crate) fn setup_for_demo() -> Result<()> {
-    ensure_root("this command creates network namespaces")?;
+    ensure_root_for_hosts()?;
     get(NEEDED.iter())
 }
 
@@ -125,8 +127,9 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
 
 /// Also installs additional requirements
 pub(crate) fn setup_with(more: &[Needed]) -> Result<()> {
-    ensure_root("this command creates network namespaces")?;
-    get(NEEDED.iter().chain(NEEDED_FOR_TESTS).chain(more))
+    ensure_root_for_hosts()?;
+    get(NEEDED.iter().chain(NEEDED_FOR_TESTS).chain(more))?;
+    guest::fetch_user_mode().map(drop)
 }
 
 /// Installs only these requirements
@@ -165,6 +168,11 @@ fn get<'a>(needed: impl Iterator<Item = &'a Needed>) -> Result<()> {
         still.join(" ")
     );
     Ok(())
+}
+
+/// Fails unless this process may create the hosts of the lab
+pub(crate) fn ensure_root_for_hosts() -> Result<()> {
+    ensure_root("this command creates network namespaces")
 }
 
 fn ensure_root(why: &str) -> Result<()> {

@@ -11,7 +11,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result};
 use clap::ValueEnum;
 
-use super::Files;
+use super::{Files, KERNELS};
 use crate::apt::{Apt, Archive};
 use crate::build::Workspace;
 use crate::command::{quoted, run_quietly};
@@ -25,9 +25,6 @@ const NEEDED: &[Needed] = &[
     ("zstd", "zstd", "unpacks kernel modules"),
     ("depmod", "kmod", "lists the dependencies of kernel modules"),
 ];
-
-/// Directory beside cargo's output
-const DIRECTORY: &str = "kernels";
 
 /// Directory of a kernel with the nft and iptables of its release
 const TOOLS: &str = "tools";
@@ -132,7 +129,7 @@ impl ReleaseKernel {
     /// Returns the kernel of this release; downloads it unless it exists
     pub(super) fn of(release: KernelOf) -> Result<Self> {
         setup_only(NEEDED)?;
-        let directory = Workspace::find()?.directory(DIRECTORY)?;
+        let directory = Workspace::find()?.directory(KERNELS)?;
         let kernel = Self {
             directory: directory.join(release.name()),
         };

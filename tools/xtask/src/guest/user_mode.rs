@@ -1,30 +1,67 @@
 //! User Mode Linux: a kernel that runs as a program, with one CPU.
 
-use std::path::Path;
+use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 
-use super::{Files, registers};
+use super::{Files, KERNELS, registers};
+use crate::apt::{Apt, Archive};
+use crate::build::Workspace;
+use crate::command::run_quietly;
 
-/// The kernel program
-const KERNEL: &str = "linux.uml";
+/// Release of the kernel. That of Debian 12 starts programs at half the speed, and later ones have no iptables.
+const SUITE: &str = "trixie";
 
-pub(super) const MODULES: &str = "/usr/lib/uml/modules";
 const MEMORY: &str = "1G";
 const MEMORY_BYTES: u64 = 1 << 30;
 
+/// Returns the directory with the files of the kernel's package and its C library; downloads them unless it exists
+///
+/// Parallel guests must not download at once.
+pub(crate) fn fetch() -> Result<PathBuf> {
+    let kernels = Workspace::find()?.directory(KERNELS)?;
+    let directory = kernels.join(format!("user-mode-{SUITE}"));
+    if !directory.exists() {
+        println!("downloading User Mode Linux");
+        let apt = Apt::open(&kernels, Archive::Debian, &[SUITE])?;
+        let tree = apt.path("tree");
+        apt.unpack(&["user-mode-linux", "libc6"].map(str::to_owned), &tree)?;
+        // This name exists only after a complete download.
+        fs::rename(tree, &directory).context("cannot rename the unpacked kernel")?;
+    }
+    Ok(directory)
+}
+
+/// Returns the directory with the modules
+pub(super) fn modules() -> Result<PathBuf> {
+    Ok(fetch()?.join("usr/lib/uml/modules"))
+}
+
+/// Returns a copy of the kernel program that runs with the C library of its release
+///
+/// The kernel executes itself again, so a call through the library's loader would not do.
+fn program(files: &Files) -> Result<PathBuf> {
+    let tree = fetch()?;
+    let libraries = tree.join("usr/lib/x86_64-linux-gnu");
+    let program = files.directory.path().join("linux.uml");
+    fs::copy(tree.join("usr/bin/linux.uml"), &program).context("cannot copy the guest's kernel")?;
+    let mut patch = Command::new("patchelf");
+    patch
+        .arg("--set-interpreter")
+        .arg(libraries.join("ld-linux-x86-64.so.2"));
+    run_quietly(patch.arg("--set-rpath").args([&libraries, &program]))?;
+    Ok(program)
+}
+
 /// Returns the command that runs the guest, with its console on standard output
 pub(super) fn command(files: &Files) -> Result<Command> {
-    ensure!(
-        Path::new(MODULES).is_dir(),
-        "{MODULES} is missing; is user-mode-linux installed?"
-    );
     let library = registers::library(files.directory.path())?;
     let mut command = on_this_cpu("env")?;
     command
         .arg(format!("LD_PRELOAD={}", library.display()))
-        .arg(KERNEL);
+        .arg(program(files)?);
     command.args([
         format!("mem={MEMORY}"),
         format!("uml_dir={}", files.directory.path().display()),
