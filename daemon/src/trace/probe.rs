@@ -160,7 +160,7 @@ impl Sender {
         let sum = checksum::complement(checksum::sum(&header).into());
         header[10..12].copy_from_slice(&sum.to_be_bytes());
         let ethernet = [&self.query.station.octets()[..], &mac.octets()[..], &[0x08, 0x00]].concat();
-        debug_assert_eq!(ethernet.len(), ETHERNET);
+        assert_eq!(ethernet.len(), ETHERNET);
         [&ethernet[..], &header, message].concat()
     }
 

@@ -79,8 +79,8 @@ impl Selection<'_> {
 /// Returns true if no other run claimed the scenario
 ///
 /// The claim is a directory, as guests create files of the machine without `O_EXCL`.
-fn claim(queue: &Path, run: &Run) -> Result<bool> {
-    match std::fs::create_dir(queue.join(run.to_string())) {
+fn claim(queue: &Path, run: &str) -> Result<bool> {
+    match std::fs::create_dir(queue.join(run)) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
         Err(error) => Err(error).with_context(|| format!("cannot write to {}", queue.display())),
@@ -98,7 +98,7 @@ pub(crate) fn run_all(selection: Selection<'_>, report: Option<&Path>) -> Result
     let (mut passed, mut failed, mut skipped) = (0, 0, 0);
     for run in runs().filter(|run| selection.contains(run)) {
         if let Some(queue) = selection.queue
-            && !claim(queue, &run)?
+            && !claim(queue, &run.to_string())?
         {
             continue;
         }
@@ -293,10 +293,9 @@ mod tests {
     fn scenario_is_claimed_once() {
         let directory = tempfile::tempdir().unwrap();
         let queue = directory.path().to_owned();
-        let runs: Vec<Run> = runs().take(2).collect();
-        let claims = [0, 1, 0].map(|n: usize| claim(&queue, &runs[n]).unwrap());
+        let claims = ["one", "one@newest", "one"].map(|run| claim(&queue, run).unwrap());
         directory.close().unwrap();
         assert_eq!(claims, [true, true, false]);
-        assert!(claim(&queue, &runs[0]).is_err(), "the directory is gone");
+        assert!(claim(&queue, "one").is_err(), "the directory is gone");
     }
 }

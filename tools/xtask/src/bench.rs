@@ -182,7 +182,7 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
 /// Builds weave-bench from the dependencies of the tests; its own code generates load and takes times, so it is
 /// optimized
 fn build_driver(workspace: &Workspace) -> Result<PathBuf> {
-    let settings = ["opt-level=2", "debug-assertions=false", "overflow-checks=false"];
+    let settings = ["opt-level=2", "overflow-checks=false"];
     let settings = settings.map(|setting| format!("--config=profile.dev.package.benches.{setting}"));
     run(build::programs(&["--bin", BENCH]).args(settings))?;
     Ok(workspace.program(BENCH))

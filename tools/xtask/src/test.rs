@@ -12,7 +12,7 @@ use crate::fuzz;
 use crate::guest::{Guest, KernelOf, WHOLE_RUN};
 use crate::installed;
 use crate::report::Reports;
-use crate::setup::{setup, setup_for_tests};
+use crate::setup::{ensure_root_for_hosts, setup_for_tests};
 use crate::skips;
 use crate::stage::Stages;
 use crate::threads;
@@ -41,7 +41,7 @@ impl Backend {
 pub(crate) fn test(filters: &[String], all: bool, backends: &[Backend]) -> Result<()> {
     let workspace = Workspace::find()?;
     let mut stages = Stages::default();
-    stages.run("setup", setup)?;
+    ensure_root_for_hosts()?;
     // One waits for the network, the other for the CPUs.
     let prepare = |number| match (number, filters) {
         (1, []) => setup_for_tests(filters, all).and_then(|()| KernelOf::Newest.fetch()),
@@ -49,25 +49,21 @@ pub(crate) fn test(filters: &[String], all: bool, backends: &[Backend]) -> Resul
         (_, []) => build::all(),
         (_, [_, ..]) => build::all_programs(),
     };
-    stages.run("downloads and build", || {
+    stages.run("setup and build", || {
         threads::run(2, prepare).into_iter().collect::<Result<()>>()
     })?;
     if filters.is_empty() {
-        stages.run("unit tests", unit_tests)?;
-        stages.run("documentation tests", || {
-            run(cargo().args(["test", "--workspace", "--doc", "--quiet"]))
-        })?;
-        let kernel_tests = stages.run("build of the datapath's kernel tests", kernel_tests)?;
+        let kernel_tests = kernel_tests()?;
         stages.run("skipped unit tests", || skips::unit_tests(&kernel_tests))?;
-        stages.run("the datapath against a kernel with Open vSwitch", || {
-            let lines = kernel_tests.each_ref().map(|(program, filter)| {
-                format!(
-                    "{} --include-ignored {filter}",
-                    quoted(&program.to_string_lossy())
-                )
-            });
-            Guest::new(WHOLE_RUN).run(&lines.join(" && "))
-        })?;
+        // The first unit tests mostly wait.
+        let part = |number| match number {
+            1 => unit_tests(),
+            _ => in_guest(&kernel_tests).and_then(|()| documentation_tests()),
+        };
+        stages.run(
+            "unit tests, tests of the datapath in a guest, and documentation tests",
+            || threads::run(2, part).into_iter().collect::<Result<()>>(),
+        )?;
     }
     scenarios(&mut stages, &workspace, filters, all, backends)?;
     if all {
@@ -85,6 +81,20 @@ fn kernel_tests() -> Result<[(PathBuf, &'static str); 2]> {
         (build::test_program("kernel")?, "::"),
         (build::test_program("dataplane")?, "contract::open_vswitch::"),
     ])
+}
+
+/// Runs test programs on a kernel with Open vSwitch
+fn in_guest(tests: &[(PathBuf, &str)]) -> Result<()> {
+    let lines = tests.iter().map(|(program, filter)| {
+        let program = quoted(&program.to_string_lossy());
+        format!("{program} --include-ignored {filter}")
+    });
+    let lines: Vec<String> = lines.collect();
+    Guest::new(WHOLE_RUN).labeled("guest| ").run(&lines.join(" && "))
+}
+
+fn documentation_tests() -> Result<()> {
+    run_labeled(cargo().args(["test", "--workspace", "--doc", "--quiet"]), "doc| ")
 }
 
 /// Scenario that every run has on the newest kernel
@@ -260,7 +270,10 @@ fn thousand_hosts() -> Result<()> {
 
 fn unit_tests() -> Result<()> {
     if is_installed("cargo-nextest") {
-        return run(cargo().args(["nextest", "run", "--workspace", "--no-fail-fast"]));
+        // One more than there are CPUs, for the tests that wait.
+        let threads = std::thread::available_parallelism()?.get() + 1;
+        let threads = format!("--test-threads={threads}");
+        return run(cargo().args(["nextest", "run", "--workspace", "--no-fail-fast", &threads]));
     }
     println!("cargo-nextest is not installed: cargo test does it");
     run(cargo().args([

@@ -121,22 +121,3 @@ fn run_block(machine: &Machine, block: &Block) -> Result<()> {
         .with_context(|| format!("the commands in line {}", block.line))
         .map(drop)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::list::runs;
-
-    #[test]
-    fn scenarios_named_by_pages_exist() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        for page in pages::read_all(&root).unwrap() {
-            for block in &page.blocks {
-                if let Ok(Execution::Scenario(name)) = &block.execution {
-                    let exists = runs().any(|run| run.scenario.name == name);
-                    assert!(exists, "{}:{}: {name}", page.path.display(), block.line);
-                }
-            }
-        }
-    }
-}

@@ -156,10 +156,10 @@ fn logs_follow(client: &Client) -> Result<()> {
     client.remove(&["s3"])
 }
 
-/// Enough containers for a list of more than 64 KB
+/// Adds enough images for a list of more than 64 KB
 fn many_images(client: &Client) -> Result<()> {
-    let tags = "for n in $(seq 500); do $docker tag busybox \
-        registry.example/some-project/an-image-with-a-long-name-for-a-long-list:$n & \
-        [ $((n % 20)) != 0 ] || wait; done; wait";
+    // curl sends a request for each number of the range.
+    let tags = "curl -sS --fail --fail-early --unix-socket /run/docker.sock -X POST 'http://docker/images/busybox/tag\
+        ?repo=registry.example/some-project/an-image-with-a-long-name-for-a-long-list&tag=[1-500]'";
     client.script(tags)?.ok().map(drop)
 }
