@@ -4,12 +4,13 @@ use std::net::Ipv6Addr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use api::ConnectionState;
 use lab::backend;
 use lab::fault::{self, Traffic};
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
-use lab::wait::scaled;
+use lab::wait::{scaled, wait_until};
 use lab::weave::{Launch, MEETING, usual_path};
 use model::PathKind;
 
@@ -94,6 +95,15 @@ fn changes(lab: &mut Lab) -> Result<()> {
             silence < scaled(SILENCE),
             "{change}: {silence:.1?} without a reply"
         );
+        // The path follows at once, but the connection from the removed address ends by a timeout, which would
+        // otherwise coincide with a later change.
+        wait_until("a connection to a current address", 4 * MEETING, || {
+            let removed = format!("{}:", used.address);
+            Ok(site1.host.connections()?.iter().any(|connection| {
+                let address = connection.address.to_string();
+                connection.state == ConnectionState::Established && !address.starts_with(&removed)
+            }))
+        })?;
         // A bridge follows a new address only with the control connection, and each failure doubles the hold-off.
         site1.host.wait_path(&site2.host, usual_path(), 4 * MEETING)?;
         witness.follows(&site2.host, usual_path()).context(change)?;

@@ -93,6 +93,8 @@ fn act(lab: &mut Lab) -> Result<()> {
 
     password_by_credential(&machine)?;
 
+    // It would dial each new weaved, and tell it that the earlier one is missing.
+    site2.host.stop()?;
     machine.output(&["weavectl", "reset"])?;
     // Without Docker, weave-docker waits for the next boot.
     let launch = ["weavectl", "launch", "--rewrite-inspect"];
