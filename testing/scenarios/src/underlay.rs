@@ -4,13 +4,13 @@ use std::net::Ipv6Addr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use api::ConnectionState;
+use api::{Connection, ConnectionState};
 use lab::backend;
 use lab::fault::{self, Traffic};
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
-use lab::wait::{scaled, wait_until};
+use lab::wait::scaled;
 use lab::weave::{Launch, MEETING, usual_path};
 use model::PathKind;
 
@@ -73,6 +73,7 @@ fn changes(lab: &mut Lab) -> Result<()> {
         "ip route add {near}.0/24 dev {} src {} metric 500",
         spare.device, spare.address
     );
+    let removed = format!("{}:", used.address);
     let witness = site1.witness(site2)?;
     for (change, line) in [
         (
@@ -97,13 +98,13 @@ fn changes(lab: &mut Lab) -> Result<()> {
         );
         // The path follows at once, but the connection from the removed address ends by a timeout, which would
         // otherwise coincide with a later change.
-        wait_until("a connection to a current address", 4 * MEETING, || {
-            let removed = format!("{}:", used.address);
-            Ok(site1.host.connections()?.iter().any(|connection| {
-                let address = connection.address.to_string();
-                connection.state == ConnectionState::Established && !address.starts_with(&removed)
-            }))
-        })?;
+        let is_current = |connection: &Connection| {
+            let address = connection.address.to_string();
+            connection.state == ConnectionState::Established && !address.starts_with(&removed)
+        };
+        site1
+            .host
+            .wait_connection(&site2.host, "to a current address", 4 * MEETING, is_current)?;
         // A bridge follows a new address only with the control connection, and each failure doubles the hold-off.
         site1.host.wait_path(&site2.host, usual_path(), 4 * MEETING)?;
         witness.follows(&site2.host, usual_path()).context(change)?;
