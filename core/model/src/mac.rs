@@ -6,8 +6,24 @@ use std::str::FromStr;
 use crate::text::serde_by_text;
 
 /// 48-bit Ethernet address (IEEE 802)
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Mac([u8; 6]);
+
+/// The order of the octets. As arrays they are compared by a call of `memcmp`, and every table of peers compares names.
+impl Ord for Mac {
+    #[inline]
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        let number = |Self([a, b, c, d, e, f]): Self| u64::from_be_bytes([0, 0, a, b, c, d, e, f]);
+        number(*self).cmp(&number(*other))
+    }
+}
+
+impl PartialOrd for Mac {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl Mac {
     /// Broadcast address `ff:ff:ff:ff:ff:ff`
