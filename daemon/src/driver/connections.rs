@@ -27,6 +27,8 @@ use crate::driver::dial::ShortLived;
 const WRITE_QUEUE: usize = 1024;
 /// Maximum size of the queue to one peer: twice the largest table that peers exchange
 const WRITE_QUEUE_BYTES: usize = 32 << 20;
+/// Size up to which queued messages share one write, and so one wake-up of the peer
+const WRITE_BATCH: usize = 64 << 10;
 /// Maximum size of all queues; above it, the connection with the longest queue is closed
 const ALL_QUEUES_BYTES: usize = 48 << 20;
 /// Rate limit for bytes from one peer: the largest table at any speed, then as much as a tenth of a CPU can check; TCP
@@ -217,7 +219,11 @@ async fn read(conn: ConnId, mut reader: OwnedReadHalf, inputs: mpsc::Sender<Inpu
     let mut buffer = vec![0; 16 * 1024];
     let mut allowance = Bucket::full(READ, Instant::now());
     let why = loop {
-        tokio::time::sleep_until(allowance.ready_at(0.0, READ).into()).await;
+        // Even a timer that is due costs a wake-up.
+        let turn = allowance.ready_at(0.0, READ);
+        if turn > Instant::now() {
+            tokio::time::sleep_until(turn.into()).await;
+        }
         match reader.read(&mut buffer).await {
             Ok(0) => break Disconnect::Eof,
             Ok(len) => {
@@ -252,7 +258,12 @@ async fn write(
     closed: oneshot::Receiver<()>,
 ) -> Written {
     let all = async {
-        while let Some(bytes) = queue.recv().await {
+        while let Some(mut bytes) = queue.recv().await {
+            while bytes.len() < WRITE_BATCH
+                && let Ok(more) = queue.try_recv()
+            {
+                bytes.extend(more);
+            }
             let result = writer.write_all(&bytes).await;
             backlog.subtract(bytes.len());
             if result.is_err() {
