@@ -331,7 +331,8 @@ impl Liveness {
     }
 
     fn retry_at(&self) -> Option<Instant> {
-        if self.is_unreachable()
+        // The very first ping usually arrives before the other side has its device or its key.
+        if (self.is_unreachable() && self.round.number > 1)
             || self.is_done()
             || self.checked >= self.round.number
             || self.round.tries >= MAX_TRIES
