@@ -1,6 +1,6 @@
 //! Commands of the control plane.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use api::ApiError;
@@ -58,6 +58,8 @@ pub enum Command {
         /// Size of the outer IP packet
         size: u16,
     },
+    /// Sleeve: open the NAT of this host for datagrams from an address, which must not be reached yet
+    OpenNat(SocketAddrV4),
     /// Accept datagrams of a session
     OpenSession(Opener, Arc<Session>),
     /// Stop accepting datagrams of a session

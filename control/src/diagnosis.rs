@@ -4,6 +4,7 @@ use api::{
     BlockedPort, Echo, EndSettings, PeerRef, PortFault, PortState, Probe, Problem, ProblemKind, RouteFault,
     Sighting, Trace, TraceAction, TraceCause, TraceCauseKind as Kind, TraceEnd, TraceHost,
 };
+use model::PathKind;
 
 /// Returns true if the packets that were asked about arrive: those to a TCP port need no reply to echoes
 pub fn is_delivered(probe: &Probe) -> bool {
@@ -161,7 +162,8 @@ fn wrong_path(trace: &Trace, host: &TraceHost) -> Option<TraceCause> {
             let (next, hop) = (host.next.as_ref()?, host.decision.as_ref()?.action.hop()?);
             let chosen = next
                 .path
-                .filter(|path| hop.peer == next.peer && hop.path != *path)?;
+                .filter(|path| hop.peer == next.peer && hop.path != *path)
+                .filter(|path| *path == PathKind::Sleeve || is_own_unicast(trace, host))?;
             format!(
                 "the path to {} is {chosen}, but these frames leave by {}: run weavectl check on this host",
                 next.peer.nickname, hop.path
@@ -169,6 +171,13 @@ fn wrong_path(trace: &Trace, host: &TraceHost) -> Option<TraceCause> {
         }
     };
     Some(cause(Kind::WrongPath, &host.peer, text))
+}
+
+/// Returns true unless a host relays or floods the frames, which a bridge does by the sleeve on any connection
+fn is_own_unicast(trace: &Trace, host: &TraceHost) -> bool {
+    let action = host.decision.as_ref().map(|decision| &decision.action);
+    host.peer == trace.from.peer
+        && matches!(action, Some(TraceAction::Forward { hop }) if hop.peer == trace.to.peer)
 }
 
 fn is_direct_answered(probe: &Probe) -> bool {

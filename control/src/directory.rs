@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::{ApiError, BroadcastRoute, ErrorKind, PeerRef, UnicastRoute};
+use api::{ApiError, BroadcastRoute, ErrorKind, PeerRef, RelayCause, UnicastRoute};
 use gossip::Topology;
 use model::{NickName, PeerName, ShortId};
+
+use crate::hops::HopTable;
 
 /// Names, nicknames and short ids of peers
 #[derive(Debug, Clone)]
@@ -13,11 +15,31 @@ pub struct Directory {
     topology: Arc<Topology>,
     /// Nicknames of all peers, also of unreachable ones
     nicknames: Arc<BTreeMap<PeerName, NickName>>,
+    hops: Arc<HopTable>,
+    causes: BTreeMap<PeerName, RelayCause>,
 }
 
 impl Directory {
-    pub(crate) const fn new(topology: Arc<Topology>, nicknames: Arc<BTreeMap<PeerName, NickName>>) -> Self {
-        Self { topology, nicknames }
+    pub(crate) fn new(topology: Arc<Topology>, nicknames: Arc<BTreeMap<PeerName, NickName>>) -> Self {
+        Self {
+            topology,
+            nicknames,
+            hops: Arc::default(),
+            causes: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn with_hops(self, hops: Arc<HopTable>) -> Self {
+        Self { hops, ..self }
+    }
+
+    pub(crate) fn with_causes(self, causes: BTreeMap<PeerName, RelayCause>) -> Self {
+        Self { causes, ..self }
+    }
+
+    /// Returns the relayed peers, with the causes
+    pub const fn relayed(&self) -> &BTreeMap<PeerName, RelayCause> {
+        &self.causes
     }
 
     /// Returns this host
@@ -59,7 +81,7 @@ impl Directory {
 
     /// Returns the neighbor to which frames for a peer go; none without a route
     pub fn next_hop(&self, peer: PeerName) -> Option<PeerRef> {
-        self.topology.unicast(peer).map(|next| self.peer(next))
+        self.hops.next(&self.topology, peer).map(|next| self.peer(next))
     }
 
     /// Returns the peer with this name or nickname, also an unreachable one
@@ -92,10 +114,12 @@ impl Directory {
         let topology = &self.topology;
         let names = || topology.peers.keys().copied();
         let unicast = names().filter_map(|name| {
-            let via = topology.unicast(name)?;
+            let via = self.hops.next(topology, name)?;
             Some(UnicastRoute {
                 destination: self.peer(name),
                 via: self.peer(via),
+                on_demand: topology.unicast(name) != Some(via),
+                cause: self.causes.get(&name).copied(),
             })
         });
         let broadcast = names().map(|name| BroadcastRoute {

@@ -22,8 +22,10 @@ mod command;
 mod config;
 mod containers;
 mod diagnosis;
+mod direct;
 mod directory;
 mod durability;
+mod hops;
 mod mesh_events;
 mod neighbors;
 mod offer;
@@ -61,5 +63,6 @@ pub use request::{ControlStatus, IpamRequest, MeshRequest, NamesRequest, Request
 pub use routes::TopologyRoutes;
 pub use session::{Ends, Session, Traffic};
 pub use status::{
-    CounterSample, FlowDump, MacLocation, PathAudit, TrafficMeter, TunnelCounters, flow_entries, mac_entries,
+    CounterSample, FlowDump, KernelShare, MacLocation, PathAudit, TrafficMeter, TunnelCounters, flow_entries,
+    mac_entries,
 };

@@ -1,5 +1,6 @@
 //! Reactions of the control plane to events of the mesh.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -28,13 +29,23 @@ impl ControlPlane {
                 encrypted,
                 resumed,
             } => {
-                let params = offer::path_params(&hello, &beat_key, local, remote, encrypted);
+                let mut params = offer::path_params(&hello, &beat_key, local, remote, encrypted);
+                params.is_on_demand = self.mesh.is_on_demand(peer);
+                if self.mesh.is_carried(peer) {
+                    params.ends.remote = remote;
+                    // Before the keys, without which the peer sends nothing here.
+                    if let SocketAddr::V4(remote) = remote
+                        && hello.you.ip() != local.ip()
+                    {
+                        self.commands.push_back(Command::OpenNat(remote));
+                    }
+                }
                 let peer = PeerRef {
                     name: peer,
                     nickname: hello.nickname.clone(),
                 };
                 let verb = if resumed { "reconnected to" } else { "connected to" };
-                log::info!("{verb} {peer} at {remote}");
+                log::log!(level(params.is_on_demand), "{verb} {peer} at {remote}");
                 self.neighbor_up(peer, params, resumed, now);
             }
             Event::NeighborHeld { peer, restarts } => {
@@ -47,7 +58,12 @@ impl ControlPlane {
                 self.stop_replication(peer);
             }
             Event::NeighborDown { peer, reason } => {
-                log::info!("disconnected from {}: {reason}", self.describe(peer));
+                let is_attempt = self.neighbors.is_on_demand(peer) && self.neighbors.path(peer).is_none();
+                log::log!(
+                    level(is_attempt),
+                    "disconnected from {}: {reason}",
+                    self.describe(peer)
+                );
                 self.neighbors.down(peer);
                 self.key_messages.retain(|(to, _bytes)| *to != peer);
                 self.stop_replication(peer);
@@ -55,6 +71,7 @@ impl ControlPlane {
                 self.restart_timers.stop_awaiting(peer, now);
                 self.persist_neighbors();
             }
+            Event::DirectPathChanged(peer) => self.direct_path_changed(peer, now),
             Event::Message { peer, channel, bytes } => self.handle_message(peer, channel, &bytes, now),
             Event::TopologyChanged(topology) => self.topology_changed(topology, now),
             Event::PeerGone(peer) => log::info!("{} left the network", self.describe(peer)),
@@ -74,7 +91,12 @@ impl ControlPlane {
 
     fn neighbor_up(&mut self, neighbor: PeerRef, params: PathParams, resumed: bool, now: Instant) {
         let peer = neighbor.name;
+        let is_on_demand = params.is_on_demand;
         self.neighbors.up(neighbor, params, resumed, now);
+        self.publish_hops(now);
+        if is_on_demand {
+            return;
+        }
         if let Some(ipam) = &mut self.ipam {
             ipam.up(peer, now);
         }
@@ -83,7 +105,7 @@ impl ControlPlane {
         self.persist_neighbors();
     }
 
-    fn stop_replication(&mut self, peer: PeerName) {
+    pub(crate) fn stop_replication(&mut self, peer: PeerName) {
         if let Some(ipam) = &mut self.ipam {
             ipam.down(peer);
         }
@@ -95,6 +117,8 @@ impl ControlPlane {
         if channel == SLEEVE_KEYS {
             let result = self.neighbors.key_message(peer, bytes, now);
             self.close_if_malformed(peer, "keys", result, now);
+        } else if channel != QUERIES && self.mesh.is_on_demand(peer) {
+            log::debug!("ignoring a message from {peer} on {channel:?}: a direct path carries no gossip");
         } else if let Some(ipam) = self.ipam.as_mut().filter(|ipam| ipam.is_on(channel)) {
             let result = ipam.handle_message(peer, bytes, &self.mesh.keys(), &self.topology, now);
             self.close_if_malformed(peer, "addresses", result, now);
@@ -146,8 +170,7 @@ impl ControlPlane {
         }
         self.topology = topology;
         self.direct_peers.topology_changed(&self.topology, now);
-        self.neighbors
-            .routes_changed(|peer| self.topology.relayed_over(peer), now);
+        self.update_hops(now);
         self.publish();
         self.send_key_messages(now);
         self.update_reachability(now);
@@ -173,6 +196,15 @@ impl ControlPlane {
             Some(nickname) => PeerRef { name: peer, nickname }.to_string(),
             None => peer.to_string(),
         }
+    }
+}
+
+/// Returns the level for lines about a connection; attempts at a direct path are repeated for as long as they fail
+const fn level(is_attempt: bool) -> log::Level {
+    if is_attempt {
+        log::Level::Debug
+    } else {
+        log::Level::Info
     }
 }
 

@@ -59,5 +59,6 @@ pub(crate) fn path_params(
         } else {
             Protection::Clear
         },
+        is_on_demand: false,
     }
 }

@@ -1,9 +1,10 @@
 //! Outputs of the protocol machines: most become commands, some are inputs of another machine.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use gossip::{Channel, Output as MeshOutput};
+use gossip::{Channel, Held, Output as MeshOutput};
 use ipam::Output as IpamOutput;
 use model::{PeerName, Vni};
 use overlay::Routes as _;
@@ -92,7 +93,7 @@ impl ControlPlane {
         let Some((peer, channel, bytes)) = message.or_else(|| self.auxiliary.poll_send(now)) else {
             return false;
         };
-        if let Err(error) = self.mesh.send(peer, channel, bytes, now) {
+        if let Err(error) = self.mesh.spread(peer, channel, bytes, now) {
             log::debug!("cannot send a message to {peer} on {channel:?}: {error}");
         }
         true
@@ -168,6 +169,7 @@ impl ControlPlane {
             NeighborOutput::CloseSession(session) => Command::CloseSession(session),
             NeighborOutput::SetFastdp(peer, fastdp) => Command::SetFastdp(peer, fastdp),
             NeighborOutput::PathChanged(peer) => return self.path_changed(peer, now),
+            NeighborOutput::SleeveMoved(peer, address) => return self.mesh.sleeve_moved(peer, address),
             NeighborOutput::KernelForwards(peer) => return self.mesh.still_forwards(peer, now),
         };
         self.commands.push_back(command);
@@ -196,8 +198,16 @@ impl ControlPlane {
         }
         // Only neighbors with a path are held through a restart, so each change counts.
         self.persist_neighbors();
+        // Routes leave a direct path before it ends, and take it after it begins.
+        if path.is_none() {
+            self.publish_hops(now);
+        }
         self.commands.push_back(Command::SetPath(peer, path));
-        self.publish_forwarding();
+        if self.update_hops(now) {
+            self.publish();
+        } else {
+            self.publish_forwarding();
+        }
     }
 
     pub(crate) fn publish(&mut self) {
@@ -215,12 +225,14 @@ impl ControlPlane {
     }
 
     pub(crate) fn persist_neighbors(&mut self) {
-        let neighbors = self.mesh.neighbors_to_hold();
-        let neighbors = neighbors.iter().map(|held| (held.peer, held.address));
-        let neighbors: Vec<_> = neighbors.collect();
-        if self.persisted_neighbors.as_ref() != Some(&neighbors) {
-            self.persisted_neighbors = Some(neighbors.clone());
+        if let Some(neighbors) = changed(&mut self.persisted_neighbors, &self.mesh.neighbors_to_hold()) {
             self.persist(Persist::Neighbors(neighbors));
+        }
+        if let Some(paths) = changed(
+            &mut self.persisted_direct_paths,
+            &self.mesh.direct_paths_to_hold(),
+        ) {
+            self.persist(Persist::DirectPaths(paths));
         }
     }
 
@@ -254,4 +266,13 @@ impl ControlPlane {
             self.nicknames_due.get_or_insert(now + PERSIST_NICKNAMES);
         }
     }
+}
+
+/// Returns the peers with their addresses, if they differ from the persisted ones, which they replace
+fn changed(
+    persisted: &mut Option<Vec<(PeerName, SocketAddr)>>,
+    held: &[Held],
+) -> Option<Vec<(PeerName, SocketAddr)>> {
+    let peers: Vec<_> = held.iter().map(|held| (held.peer, held.address)).collect();
+    (persisted.as_ref() != Some(&peers)).then(|| persisted.insert(peers).clone())
 }

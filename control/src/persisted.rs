@@ -15,6 +15,8 @@ pub struct Persisted {
     pub targets: Vec<Target>,
     /// Neighbors whose routes are kept until they are connected again, with their control addresses
     pub neighbors: Vec<(PeerName, SocketAddr)>,
+    /// The same for peers with a direct path on demand
+    pub direct_paths: Vec<(PeerName, SocketAddr)>,
     /// Nicknames of all peers, also of unreachable ones
     pub nicknames: Vec<(PeerName, NickName)>,
     /// Peer names with their keys
@@ -38,6 +40,8 @@ pub enum Persist {
     Targets(Vec<Target>),
     /// Neighbors with a path, with their control addresses
     Neighbors(Vec<(PeerName, SocketAddr)>),
+    /// Peers with a direct path on demand, with their control addresses
+    DirectPaths(Vec<(PeerName, SocketAddr)>),
     /// Nicknames of all peers
     Nicknames(Vec<(PeerName, NickName)>),
     /// Peer names with their keys

@@ -22,6 +22,7 @@ use crate::auxiliary::Auxiliary;
 use crate::command::{Command, IncomingHeartbeat, SleeveHeartbeat};
 use crate::config::ControlConfig;
 use crate::durability::DurabilityQueue;
+use crate::hops::Hops;
 use crate::neighbors::Neighbors;
 use crate::offer;
 use crate::pending::{OwnershipHistory, PendingRequests};
@@ -79,6 +80,7 @@ pub struct ControlPlane {
     pub(crate) queries: Queries,
     pub(crate) restart_timers: RestartTimers,
     pub(crate) direct_peers: DirectPeers,
+    pub(crate) hops: Hops,
     /// Next check for silent MAC addresses, if the sleeve keeps their table
     pub(crate) expire_at: Option<Instant>,
     pub(crate) commands: VecDeque<Command>,
@@ -86,6 +88,8 @@ pub struct ControlPlane {
     pub(crate) unconfirmed: BTreeSet<ContainerId>,
     /// Neighbors as last persisted
     pub(crate) persisted_neighbors: Option<Vec<(PeerName, SocketAddr)>>,
+    /// Direct paths as last persisted
+    pub(crate) persisted_direct_paths: Option<Vec<(PeerName, SocketAddr)>>,
     /// Time of day in milliseconds of Unix time
     pub(crate) unix_ms: u64,
 }
@@ -137,6 +141,7 @@ impl ControlPlane {
             StdRng::from_rng(&mut rng),
             now,
         );
+        mesh.hold_direct_paths(&persisted.direct_paths.iter().map(held).collect::<Vec<_>>(), now);
         let target_count = persisted.targets.len();
         let addresses = persisted.ipam.iter().flat_map(|state| state.addresses.values());
         let unconfirmed = addresses.map(|held| held.container.clone()).collect();
@@ -167,6 +172,7 @@ impl ControlPlane {
             config.dns_domain.clone(),
         );
         let neighbors = persisted.neighbors.into_iter().map(|(peer, _address)| peer);
+        let neighbors: Vec<PeerName> = neighbors.chain(mesh.shortcuts()).collect();
         let mut plane = Self {
             topology: Arc::clone(mesh.topology()),
             ipam: ipam.map(|ipam| Replicated::new(ipam, config.name, ADDRESSES)),
@@ -175,11 +181,13 @@ impl ControlPlane {
             nicknames: Arc::new(persisted.nicknames.into_iter().collect()),
             key_messages: Vec::new(),
             nicknames_due: None,
-            restart_timers: RestartTimers::new(neighbors.collect(), config.restart_grace, now),
+            restart_timers: RestartTimers::new(neighbors.into_iter().collect(), config.restart_grace, now),
             direct_peers: DirectPeers::default(),
+            hops: Hops::default(),
             expire_at: (!config.fastdp.capabilities().tags_sleeve).then(|| now + STATION_CHECK),
             commands: VecDeque::new(),
             persisted_neighbors: None,
+            persisted_direct_paths: None,
             unconfirmed,
             durability: DurabilityQueue::default(),
             pending: PendingRequests::default(),
@@ -288,6 +296,8 @@ impl ControlPlane {
     /// `kernel_frames` is the number of frames that all VXLAN devices of this host have sent so far.
     pub fn measure_traffic(&mut self, kernel_frames: Option<u64>, now: Instant) {
         self.neighbors.measure_traffic(kernel_frames, now);
+        self.neighbors
+            .check_relaying(|peer| self.topology.relayed_over(peer), now);
     }
 
     /// Sets the neighbors for which no VXLAN device can be created
@@ -352,6 +362,9 @@ impl ControlPlane {
         if self.direct_peers.handle_timeout(now) {
             self.publish();
         }
+        if self.hops.poll_timeout().is_some_and(|at| at <= now) {
+            self.publish_hops(now);
+        }
         self.commands.extend(self.restart_timers.handle_timeout(now));
         if self.nicknames_due.is_some_and(|at| at <= now) {
             self.persist_nicknames();
@@ -374,6 +387,7 @@ impl ControlPlane {
             self.neighbors.poll_timeout(),
             self.restart_timers.poll_timeout(),
             self.direct_peers.poll_timeout(),
+            self.hops.poll_timeout(),
             self.expire_at,
             self.nicknames_due,
             self.queries.poll_timeout(),
@@ -394,6 +408,7 @@ impl ControlPlane {
     /// Returns the routes to all peers
     pub fn routes(&self) -> TopologyRoutes {
         TopologyRoutes::new(Arc::clone(&self.topology), self.direct_peers.confirmed())
+            .with_hops(self.hops.table())
     }
 
     /// Returns the forwarding table of the sleeve

@@ -79,6 +79,8 @@ pub enum MeshRequest {
     Ping(PeerName, u32),
     /// Results of a series of pings so far: [`Response::Pings`]
     Pings(PeerName, u32),
+    /// Traffic that the kernel has forwarded so far, by which direct paths stay or end: [`Response::Done`]
+    KernelTraffic(BTreeMap<PeerName, api::Traffic>),
 }
 
 /// A request about addresses

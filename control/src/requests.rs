@@ -37,10 +37,13 @@ impl ControlPlane {
             MeshRequest::Connections => Response::Connections(status::connections(self, now)),
             MeshRequest::Peers(page) => Response::Peers(status::peers(self, page)),
             MeshRequest::Keys => Response::Keys(self.keys()),
-            MeshRequest::Directory => Response::Directory(self.directory()),
+            MeshRequest::Directory => {
+                Response::Directory(self.directory().with_causes(status::relay_causes(self, now)))
+            }
             MeshRequest::Targets => Response::Targets(self.mesh.targets()),
             MeshRequest::Connect(request) => {
-                self.mesh.set_targets(request.peers, request.replace, now);
+                self.mesh.set_targets(request.peers.clone(), request.replace, now);
+                self.mesh.insist(&request.peers, now);
                 self.persist_neighbors();
                 let targets = Response::Targets(self.mesh.targets());
                 return self.reply_when_persisted(id, Ok(targets), now);
@@ -61,6 +64,10 @@ impl ControlPlane {
                 Response::Done
             }
             MeshRequest::Pings(peer, series) => Response::Pings(self.neighbors.pings(peer, series)),
+            MeshRequest::KernelTraffic(totals) => {
+                self.measure_direct_paths(&totals, now);
+                Response::Done
+            }
             MeshRequest::ForgetPeer(peer) => {
                 let was_known = bans::forget_peer(self, &peer, now).map(Response::PeerForgotten);
                 if was_known.is_ok() {

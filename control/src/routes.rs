@@ -6,6 +6,9 @@ use std::time::{Duration, Instant};
 
 use gossip::Topology;
 use model::{PeerName, ShortId};
+use overlay::Carries;
+
+use crate::hops::HopTable;
 
 /// Time for which a new neighbor may still send through a relay, because it learns of the connection later
 const RELAY_GRACE: Duration = Duration::from_secs(2);
@@ -16,12 +19,22 @@ pub struct TopologyRoutes {
     topology: Arc<Topology>,
     /// Peers whose frames arrive without a relay
     direct: Arc<BTreeSet<PeerName>>,
+    hops: Option<Arc<HopTable>>,
 }
 
 impl TopologyRoutes {
     /// Returns the routes of a topology; frames of the peers in `direct` arrive from these peers themselves
     pub const fn new(topology: Arc<Topology>, direct: Arc<BTreeSet<PeerName>>) -> Self {
-        Self { topology, direct }
+        Self {
+            topology,
+            direct,
+            hops: None,
+        }
+    }
+
+    pub(crate) fn with_hops(self, hops: Arc<HopTable>) -> Self {
+        let hops = Some(hops);
+        Self { hops, ..self }
     }
 }
 
@@ -47,7 +60,15 @@ impl overlay::Routes for TopologyRoutes {
     }
 
     fn unicast(&self, destination: PeerName) -> Option<PeerName> {
-        self.topology.unicast(destination)
+        match &self.hops {
+            Some(hops) => hops.next(&self.topology, destination),
+            None => self.topology.unicast(destination),
+        }
+    }
+
+    fn tunnel_carries(&self, neighbor: PeerName) -> Carries {
+        let limited = self.hops.as_ref().and_then(|hops| hops.carries.get(&neighbor));
+        limited.copied().unwrap_or(Carries::All)
     }
 
     fn comes_directly(&self, source: PeerName) -> bool {

@@ -3,6 +3,8 @@
 use model::{PeerName, Uid};
 use replica::IdentityKey;
 
+use crate::connection::Kind;
+use crate::direct::Decline;
 use crate::reject::Reject;
 
 /// Order of connections between the same two peers: both keep the lowest
@@ -11,6 +13,7 @@ use crate::reject::Reject;
 /// lower name comes first: each end knows that before any Hello (as in RFC 4271, section 6.8).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Precedence {
+    pub(crate) kind: Kind,
     dialed_by_the_higher_name: bool,
     /// XOR of both random ids of the connection
     ids: u64,
@@ -20,6 +23,7 @@ impl Precedence {
     /// Returns the precedence of a connection with this peer; `outbound` if it was dialed here
     pub(crate) fn new(us: PeerName, peer: PeerName, outbound: bool, ids: u64) -> Self {
         Self {
+            kind: Kind::Listed,
             dialed_by_the_higher_name: outbound == (us > peer),
             ids,
         }
@@ -75,6 +79,8 @@ pub(crate) enum Verdict {
     /// Close it, and keep the existing one
     Duplicate,
     Refuse(Reject),
+    /// Refuse a direct path
+    Decline(Decline),
 }
 
 /// Decides about a peer; `us` has this host's key and uid if the name is this host's, and `limit` is set if
@@ -109,7 +115,8 @@ pub(crate) fn judge(
             ..
         } => {
             let replaces = if uid == candidate.uid {
-                !is_confirmed && candidate.connection < connection
+                candidate.connection.kind < connection.kind
+                    || (!is_confirmed && candidate.connection < connection)
             } else {
                 candidate.epoch > epoch
             };
@@ -240,7 +247,7 @@ mod tests {
                 match judge(candidate, None, known, None) {
                     Verdict::Replace => comes,
                     Verdict::Duplicate => there,
-                    Verdict::Welcome | Verdict::Refuse(_) => unreachable!(),
+                    Verdict::Welcome | Verdict::Refuse(_) | Verdict::Decline(_) => unreachable!(),
                 }
             };
             let kept = keeps(us, peer, false, [0, 1]);

@@ -111,6 +111,9 @@ impl Counters {
             | CloseReason::Renewed
             | CloseReason::Surplus
             | CloseReason::Ourselves
+            | CloseReason::Declined { .. }
+            | CloseReason::NoDirectPaths
+            | CloseReason::OtherPeer
             | CloseReason::Removed => {}
         }
     }

@@ -89,7 +89,7 @@ impl Flood {
         let is_waiting = self.changed.insert(name, sender.into_iter().collect()).is_some();
         let end = later(now, delay).max(self.batch_from.unwrap_or(now));
         let mut due = match sender {
-            Some(_) if is_waiting => return,
+            Some(_) if is_waiting && self.due.get(&name).is_some_and(|due| due <= end) => return,
             Some(sender) => {
                 let batch = self.batch.filter(|batch| (now..end).contains(batch));
                 let batch = batch.unwrap_or(end);
@@ -104,7 +104,7 @@ impl Flood {
         };
         due = due.max(self.names.ready_at(name, 1, now));
         match self.due.get(&name).filter(|_| is_waiting) {
-            // An urgent change of this host's record takes the place of one that has time.
+            // An urgent change takes the place of one that has time.
             Some(before) => due = due.min(before),
             None => self.names.charge(name, bytes.max(MIN_CHANGE_COST), now),
         }

@@ -160,6 +160,45 @@ pub fn mesh(bytes: &[u8]) {
     mesh.fuzz_check();
 }
 
+/// Runs a script of steps of direct paths, carried pieces and local events on a mesh with three neighbors
+pub fn direct(bytes: &[u8]) {
+    let mut input = Input::new(bytes);
+    let mut now = Instant::now();
+    let mut mesh = new_mesh(false, now);
+    let mut conns = [1, 2, 3].map(|n| mesh.fuzz_connect(&hello(n), now));
+    let name = |n: u8| identity(n).peer_name();
+    while !input.is_empty() {
+        let (op, n) = (input.byte(), input.byte() % 3 + 1);
+        let conn = &mut conns[usize::from(n - 1)];
+        match op % 8 {
+            0 => {
+                let wait = Duration::from_millis(input.u16().into());
+                now = now.checked_add(wait).expect("some minutes");
+                mesh.handle_timeout(now);
+            }
+            1 => mesh.path_established(name(n), op & 8 != 0, now),
+            2 => mesh.want_direct_path(name(n), now),
+            3 => mesh.set_capacity(usize::from(op >> 5), now),
+            4 => {
+                mesh.disconnected(*conn, crate::Disconnect::Reset, now);
+                *conn = mesh.fuzz_connect(&hello(n), now);
+            }
+            _ => {
+                let Ok(Some(mut message)) = wire::parse(input.piece()) else {
+                    continue;
+                };
+                sign(&mut message);
+                if let Message::Carried(piece) = &mut message {
+                    (piece.source, piece.destination) = (name(op >> 3), name(op >> 5));
+                }
+                mesh.fuzz_receive(*conn, message, now);
+            }
+        }
+        drain(&mut mesh);
+    }
+    mesh.fuzz_check();
+}
+
 /// Returns one of four identities
 pub fn identity(n: u8) -> &'static Identity {
     static IDENTITIES: LazyLock<[Identity; 4]> =
@@ -209,6 +248,9 @@ fn sign(message: &mut Message) {
         | Message::BansDigest(_)
         | Message::Summary(_)
         | Message::Want(_)
+        | Message::Direct(_)
+        | Message::Carried(_)
+        | Message::Seen(_)
         | Message::Channel(..) => {}
     }
 }

@@ -3,7 +3,8 @@
 //! [`Mesh`] is one peer's state machine. It performs the handshake on TCP connections that the caller makes
 //! (Noise `XX`, `XXpsk3` with a password), keeps one versioned record per peer, computes the [`Topology`]
 //! from them, dials the peers that it discovers, and carries the messages of other protocols between
-//! neighbors ([`Channel`]).
+//! neighbors ([`Channel`]). On request it connects to peers whose frames are relayed, apart from the topology
+//! ([`Mesh::want_direct_path`]).
 //!
 //! It forwards no frames and probes no paths (the daemon reports them with [`Mesh::path_established`]), and
 //! it stores nothing on disk (events carry the state to store).
@@ -55,6 +56,7 @@ mod config;
 mod connection;
 mod counters;
 mod digest;
+mod direct;
 mod flood;
 mod frame;
 #[cfg(fuzzing)]
@@ -91,6 +93,7 @@ pub use config::{Config, Departure, Entropy, Held, KernelPath, Offer, Timers};
 pub use connection::{CloseReason, Disconnect};
 pub use counters::Counters;
 pub use digest::Stamp;
+pub use direct::{Decline, MAX_DIRECT_PATHS, Obstacle};
 pub use keys::{BeatKey, Psk, PublicKey, StaticKeypair};
 pub use links::{Link, Links};
 pub use mesh::Mesh;

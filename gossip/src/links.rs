@@ -18,8 +18,7 @@ pub struct Link {
     pub outbound: bool,
     /// A data path is up (or the neighbor is held, and its path was up)
     pub established: bool,
-    /// The neighbor has been disconnected for longer than a restart takes; its kernel still forwards existing
-    /// flows
+    /// The weaved of the neighbor has ended, or is just back: it is a relay only if there is no other
     pub stopped: bool,
 }
 

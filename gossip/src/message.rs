@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::bans::Ban;
 use crate::config::Offer;
 use crate::digest::{Digest, Stamp};
+use crate::direct::Decline;
 use crate::keys::BeatKey;
 use crate::records::PeerRecord;
 use crate::reject::Reject;
@@ -48,6 +49,42 @@ pub(crate) enum Message {
     BansDigest(Digest),
     /// Message of another protocol
     Channel(Channel, Vec<u8>),
+    /// Step in the life of a direct path between sender and receiver
+    Direct(Step),
+    /// Bytes of a connection between two peers that cannot dial each other
+    Carried(Piece),
+    /// Address from which the datagrams of the receiver's sleeve arrive at the sender
+    Seen(SocketAddr),
+}
+
+/// Step in the life of a direct path on demand
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Step {
+    /// The sender has dialed for a direct path; precedes its Hello
+    Open,
+    /// Address of the sender's sleeve; precedes the Hello of each side of a carried connection
+    OpenAt(SocketAddr),
+    /// The sender has a data path, and accepts frames
+    Ready,
+    /// The sender's record no longer lists the connection, which stays as a direct path
+    Unlist,
+    /// The sender's frames take relays again, and it closes the connection soon
+    Retire(Decline),
+}
+
+/// Bytes of a carried connection
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Piece {
+    pub(crate) source: PeerName,
+    pub(crate) destination: PeerName,
+    /// Id of the connection, chosen by the side that begins it
+    pub(crate) stream: u64,
+    /// Number of earlier pieces in this direction
+    pub(crate) number: u32,
+    /// Number of peers that may still pass it on
+    pub(crate) hops: u8,
+    /// Empty at the end of the connection
+    pub(crate) bytes: Vec<u8>,
 }
 
 /// Introduction of a peer
@@ -96,4 +133,6 @@ pub(crate) enum Goodbye {
     Refused(Reject),
     /// The receiver sent a malformed message
     Malformed,
+    /// The sender refuses or ends a direct path
+    Declined(Decline),
 }

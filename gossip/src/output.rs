@@ -16,6 +16,19 @@ use crate::routes::Topology;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnId(pub(crate) u64);
 
+impl ConnId {
+    /// Marks the id of a connection that other peers carry, which the driver never sees
+    const CARRIED: u64 = 1 << 63;
+
+    pub(crate) const fn carried(self) -> Self {
+        Self(self.0 | Self::CARRIED)
+    }
+
+    pub(crate) const fn is_carried(self) -> bool {
+        self.0 & Self::CARRIED != 0
+    }
+}
+
 /// Id of an [`Output::Dial`]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DialId(pub(crate) u64);
@@ -110,6 +123,9 @@ pub enum Event {
     PinsChanged(Vec<Pin>),
     /// Latest ban or lift of each key, to store for the next start
     BansChanged(Vec<Ban>),
+    /// A connection became one on demand, or one of these changed: see [`crate::Mesh::is_on_demand`] and
+    /// [`crate::Mesh::shortcuts`]
+    DirectPathChanged(PeerName),
 }
 
 /// Reason for the loss of a neighbor

@@ -6,11 +6,21 @@ use crate::output::{ConnId, Event, Output};
 
 /// Output queue; the driver empties it after every call, so it holds the outputs of one call
 #[derive(Debug, Default)]
-pub(crate) struct OutputQueue(VecDeque<Output>);
+pub(crate) struct OutputQueue {
+    for_driver: VecDeque<Output>,
+    /// Bytes of carried connections, or none for their end
+    carried: VecDeque<(ConnId, Option<Vec<u8>>)>,
+}
 
 impl OutputQueue {
     pub(crate) fn push(&mut self, output: Output) {
-        self.0.push_back(output);
+        match output {
+            Output::Send { conn, bytes } if conn.is_carried() => self.carried.push_back((conn, Some(bytes))),
+            Output::Close { conn } if conn.is_carried() => self.carried.push_back((conn, None)),
+            Output::Send { .. } | Output::Close { .. } | Output::Dial { .. } | Output::Event(_) => {
+                self.for_driver.push_back(output);
+            }
+        }
     }
 
     pub(crate) fn event(&mut self, event: Event) {
@@ -22,7 +32,7 @@ impl OutputQueue {
         if bytes.is_empty() {
             return;
         }
-        match self.0.back_mut() {
+        match self.for_driver.back_mut() {
             Some(Output::Send {
                 conn: last,
                 bytes: before,
@@ -35,6 +45,10 @@ impl OutputQueue {
     }
 
     pub(crate) fn pop(&mut self) -> Option<Output> {
-        self.0.pop_front()
+        self.for_driver.pop_front()
+    }
+
+    pub(crate) fn pop_carried(&mut self) -> Option<(ConnId, Option<Vec<u8>>)> {
+        self.carried.pop_front()
     }
 }

@@ -29,10 +29,13 @@ pub(crate) const WITH_BRIDGES: u8 = 6;
 /// First protocol version whose peers accept heartbeats of a data path in place of keepalives
 pub(crate) const WITH_HEARTBEATS: u8 = 7;
 
+/// First protocol version with direct paths on demand
+pub(crate) const WITH_DIRECT_PATHS: u8 = 8;
+
 /// Supported protocol versions
 pub(crate) const VERSIONS: Versions = Versions {
     min: VERSION,
-    max: WITH_HEARTBEATS,
+    max: WITH_DIRECT_PATHS,
 };
 
 /// Range of protocol versions
@@ -202,7 +205,7 @@ mod tests {
         let head = [
             b'w', b'e', b'a', b'v', b'e', // magic
             0x05, // oldest version
-            0x07, // newest version
+            0x08, // newest version
         ];
         let plain = [&head[..], &[
             0x01, // flags: has a password
@@ -238,7 +241,7 @@ mod tests {
             assert_eq!(
                 reject.text(true),
                 format!(
-                    "remote version range {range} is incompatible with ours [5,7]; update the older host (docs/upgrading.md)"
+                    "remote version range {range} is incompatible with ours [5,8]; update the older host (docs/upgrading.md)"
                 )
             );
         }

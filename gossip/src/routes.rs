@@ -107,6 +107,19 @@ impl Topology {
         }
     }
 
+    /// Returns true if any two peers need a relay
+    pub fn has_relays(&self) -> bool {
+        let others = self.peers.len().saturating_sub(1);
+        let mut peers = self.peers.keys().filter_map(|name| self.graph.find(*name));
+        peers.any(|peer| self.graph.linked(peer).count() < others)
+    }
+
+    /// Returns true if the records name no peer without one
+    pub(crate) fn is_whole(&self) -> bool {
+        let mut named = self.peers.values().flat_map(|record| record.connections.names());
+        named.all(|name| self.peers.contains_key(&name))
+    }
+
     /// Returns a peer whose frames pass between this peer and `neighbor`, if there is any
     ///
     /// Both ends of a connection have the same answer from the same records.

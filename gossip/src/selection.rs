@@ -25,8 +25,8 @@ const MAX_FULL: usize = 32;
 /// Number of peers from which a sparse mesh is full again: fewer, so that one host that comes and goes changes nothing
 const FULL_AGAIN: usize = 24;
 
-/// Time after the first connection in which a new host connects like one of a sparse mesh, as it does not know yet
-/// how many others there are
+/// Maximum time after the first connection in which a new host connects like one of a sparse mesh, while it does not
+/// know how many others there are
 const SETTLE: Duration = Duration::from_secs(1);
 
 /// Interval between selections of random peers while there are too few neighbors: those that were selected need time to
@@ -46,6 +46,8 @@ pub enum MeshMode {
     Full,
     /// Each peer connects to at least eight others
     Sparse,
+    /// Each peer connects to its two neighbors on the ring: a few hosts then have relays, for tests
+    Ring,
 }
 
 /// Neighbors that this peer seeks
@@ -91,7 +93,28 @@ impl Selection {
 
     /// Returns true if the operator or the number of peers has chosen a sparse mesh
     pub(crate) const fn is_settled_sparse(&self) -> bool {
-        matches!(self.mode, MeshMode::Sparse) || (self.is_sparse && self.is_settled)
+        matches!(self.mode, MeshMode::Sparse | MeshMode::Ring) || (self.is_sparse && self.is_settled)
+    }
+
+    /// Returns the number of neighbors that this peer seeks; it seeks those on the ring in any case
+    pub(crate) const fn degree(&self) -> usize {
+        if matches!(self.mode, MeshMode::Ring) {
+            0
+        } else {
+            DEGREE
+        }
+    }
+
+    /// Returns true if a peer with this number of neighbors sends others elsewhere
+    ///
+    /// Before the kind of the mesh is settled, that takes as many as prove it to be sparse.
+    pub(crate) const fn is_full(&self, neighbors: usize) -> bool {
+        let most = if self.is_settled_sparse() {
+            MAX_DEGREE
+        } else {
+            MAX_FULL
+        };
+        !matches!(self.mode, MeshMode::Full) && neighbors >= most
     }
 
     /// Returns true in a sparse mesh with more peers than a full one would have
@@ -119,9 +142,6 @@ impl Selection {
         rng: &mut StdRng,
         now: Instant,
     ) {
-        if self.mode == MeshMode::Auto {
-            self.count_peers(peers.len(), now);
-        }
         if !self.is_sparse {
             self.picks.clear();
             return;
@@ -153,14 +173,18 @@ impl Selection {
         }
     }
 
-    /// Chooses a full or a sparse mesh by the number of reachable peers, including this one
-    fn count_peers(&mut self, count: usize, now: Instant) {
+    /// Chooses a full or a sparse mesh by the number of reachable peers, including this one; `is_whole` returns true if
+    /// their records name no others
+    pub(crate) fn count_peers(&mut self, count: usize, is_whole: impl FnOnce() -> bool, now: Instant) {
+        if self.mode != MeshMode::Auto {
+            return;
+        }
         if count <= 1 {
             (self.settled_at, self.is_settled, self.is_sparse) = (None, false, true);
             return;
         }
         let settled_at = *self.settled_at.get_or_insert_with(|| later(now, SETTLE));
-        if settled_at <= now {
+        if self.is_settled || settled_at <= now || count > MAX_FULL || is_whole() {
             let was_sparse = self.is_sparse && self.is_settled;
             let limit = if was_sparse { FULL_AGAIN } else { MAX_FULL };
             self.is_sparse = count > limit;
@@ -230,6 +254,7 @@ mod tests {
     fn update_at(selection: &mut Selection, count: u16, neighbors: &[u16], failed: &[u16], now: Instant) {
         let mut rng = StdRng::seed_from_u64(1);
         let is = |list: &[u16], peer| list.iter().any(|n| name(*n) == peer);
+        selection.count_peers(count.into(), || false, now);
         selection.update(
             &peers(count),
             DEGREE.saturating_sub(neighbors.len()),

@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 
 use crate::bans::{Ban, MAX_BANS};
 use crate::digest::Stamp;
-use crate::message::{Channel, Hello, Message};
+use crate::message::{Channel, Hello, Message, Piece};
 use crate::records::{COUNTER_LIMIT, MAX_PEERS, PeerRecord, is_station};
 use crate::reject::Reject;
 
@@ -32,6 +32,12 @@ const _: () = assert!(replica::MAX_MESSAGE_BYTES <= MAX_CHANNEL_BYTES);
 
 /// Maximum number of addresses in a [`Message::Elsewhere`]
 pub(crate) const MAX_ELSEWHERE: usize = 8;
+
+/// Maximum number of bytes in a [`Message::Carried`]
+pub(crate) const MAX_PIECE: usize = 1024;
+
+/// Maximum number of peers that pass a [`Message::Carried`] on: more than any route has
+pub(crate) const MAX_HOPS: u8 = 32;
 
 /// Maximum length of the version text in a Hello
 pub(crate) const MAX_VERSION_TEXT: usize = 64;
@@ -53,6 +59,9 @@ pub(crate) fn encode(message: &Message) -> Vec<u8> {
         Message::AnnounceOnly => body(&mut out, ANNOUNCE_ONLY, &()),
         Message::Bans(bans) => body(&mut out, BANS, bans),
         Message::BansDigest(digest) => body(&mut out, BANS_DIGEST, digest),
+        Message::Direct(step) => body(&mut out, DIRECT, step),
+        Message::Carried(piece) => body(&mut out, CARRIED, piece),
+        Message::Seen(address) => body(&mut out, SEEN, address),
         Message::Channel(Channel(channel), bytes) => {
             out.extend_from_slice(&[CHANNEL, VERSION, *channel]);
             out.extend_from_slice(bytes);
@@ -110,6 +119,11 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Option<Message>, WireError> {
             bans.len() <= MAX_BANS && bans.iter().all(Ban::is_valid)
         })?),
         BANS_DIGEST => Message::BansDigest(value(body)?),
+        DIRECT => Message::Direct(value(body)?),
+        CARRIED => Message::Carried(checked(value::<Piece>(body)?, |piece| {
+            piece.bytes.len() <= MAX_PIECE && piece.hops <= MAX_HOPS && piece.source != piece.destination
+        })?),
+        SEEN => Message::Seen(value(body)?),
         CHANNEL => {
             let (channel, bytes) = body.split_first().ok_or(WireError::Short)?;
             Message::Channel(Channel(*channel), bytes.to_vec())
@@ -163,6 +177,9 @@ const BANS_DIGEST: u8 = 11;
 const ELSEWHERE: u8 = 12;
 const ANNOUNCE: u8 = 13;
 const ANNOUNCE_ONLY: u8 = 14;
+const DIRECT: u8 = 15;
+const CARRIED: u8 = 16;
+const SEEN: u8 = 17;
 
 fn body<T: Serialize>(out: &mut Vec<u8>, tag: u8, value: &T) {
     out.extend_from_slice(&[tag, VERSION]);

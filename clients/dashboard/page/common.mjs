@@ -8,6 +8,7 @@
  * @property {"fastdp" | "sleeve" | "unknown" | "absent"} kind
  * @property {string | null} reason
  * @property {boolean} fallback
+ * @property {boolean} on_demand
  * @property {number | null} mtu
  * @property {number | null} rtt_us
  * @property {number} bytes_per_s
@@ -28,6 +29,7 @@
  * @property {string[]} problems
  * @property {string | null} error
  * @property {Path[]} paths
+ * @property {Record<string, string>} relayed
  */
 
 /** @typedef {{name: string, encrypted: boolean, trusted_subnets: string[], range: string | null}} Settings */

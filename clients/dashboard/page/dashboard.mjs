@@ -390,12 +390,20 @@ function showDetails(isNew) {
   if (charts) details.append(charts.place, probeForm(containersOf(one), containersOf(other)));
 }
 
+/**
+ * @param {keyof KINDS} kind
+ * @param {{on_demand: boolean}} path
+ */
+function nameOf(kind, path) {
+  return path.on_demand ? `${KINDS[kind]}, direct on demand` : KINDS[kind];
+}
+
 function factsOfHost(host) {
   const paths = host.paths.filter(({ to }) => hosts.has(to)).map((path) => {
     const text = [time(path.rtt_us), path.bytes_per_s ? rate(path.bytes_per_s) : "", path.reason ?? ""].filter(Boolean);
     const kind = kindOf(host.id, path.to);
     const button = element("button", { click: () => select(host.id, path.to) }, hosts.get(path.to).name);
-    return element("li", { class: `kind ${kind}` }, button, ` ${[KINDS[kind], ...text].join(", ")}`);
+    return element("li", { class: `kind ${kind}` }, button, ` ${[nameOf(kind, path), ...text].join(", ")}`);
   });
   const names = new Set([...containersOf(host), ...host.names].map(([name, address]) => `${name} (${address})`));
   const former = `This host was ${host.replaces} before it lost its state or was reset.`;
@@ -414,8 +422,9 @@ function factsOfPath(one, other) {
   const direction = (from, to) => {
     const path = pathTo(from, to.id);
     const mtu = path?.mtu ? `MTU ${path.mtu}` : "";
-    const kind = path && path.kind !== "absent" ? KINDS[path.kind] : KINDS[kindOf(from.id, to.id)];
-    const facts = [kind, path?.reason, time(path?.rtt_us), mtu, path?.bytes_per_s ? rate(path.bytes_per_s) : ""];
+    const kind = path && path.kind !== "absent" ? nameOf(path.kind, path) : KINDS[kindOf(from.id, to.id)];
+    const cause = kind === KINDS.relayed ? (from.relayed[to.id] ?? "no traffic has asked for a direct path") : "";
+    const facts = [kind, cause, path?.reason, time(path?.rtt_us), mtu, path?.bytes_per_s ? rate(path.bytes_per_s) : ""];
     return element("li", {}, `${from.name} to ${to.name}: ${facts.filter(Boolean).join(", ")}`);
   };
   const kind = kindOf(one.id, other.id);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
 
-use api::{Attachment, Connection, NameEntry, PathReason, Peer, PeerStatus, Traffic};
+use api::{Attachment, Connection, NameEntry, PathReason, Peer, PeerStatus};
 use model::{PathKind, PeerName};
 use serde::Serialize;
 
@@ -81,6 +81,8 @@ pub(crate) struct Host {
     /// Reason for a missing or old status
     error: Option<String>,
     paths: Vec<Path>,
+    /// Causes for the peers to which it has traffic, but no direct path
+    relayed: BTreeMap<PeerName, String>,
 }
 
 /// Path to a neighbor
@@ -92,6 +94,8 @@ pub(crate) struct Path {
     reason: Option<String>,
     /// The path is the sleeve although both hosts allow fastdp
     fallback: bool,
+    /// The path was made on demand
+    on_demand: bool,
     mtu: Option<u16>,
     rtt_us: Option<u64>,
     bytes_per_s: u64,
@@ -329,11 +333,13 @@ impl Known {
             problems: Vec::new(),
             error: None,
             paths: Vec::new(),
+            relayed: BTreeMap::new(),
         };
         if self.lost_at.is_some() {
             return lost;
         }
         let problems = status.iter().flat_map(|status| &status.problems);
+        let relayed = status.iter().flat_map(|status| &status.relayed);
         Host {
             lost: false,
             containers: status.and_then(|status| status.containers),
@@ -344,6 +350,7 @@ impl Known {
                 .collect(),
             error: self.error.clone(),
             paths: self.paths(),
+            relayed: relayed.map(|(peer, cause)| (*peer, cause.to_string())).collect(),
             ..lost
         }
     }
@@ -374,6 +381,8 @@ impl Known {
             match by_record.get_mut(&path.to) {
                 Some(known) if path.kind != Kind::Absent => *known = path,
                 Some(_connected_since) => {}
+                // No record lists it.
+                None if path.on_demand && self.error.is_none() => drop(by_record.insert(path.to, path)),
                 None => drop(by_record.insert(path.to, Path::new(path.to, Kind::Absent))),
             }
         }
@@ -388,6 +397,7 @@ impl Path {
             kind,
             reason: None,
             fallback: false,
+            on_demand: false,
             mtu: None,
             rtt_us: None,
             bytes_per_s: 0,
@@ -405,6 +415,7 @@ impl Path {
         Some(Self {
             reason: connection.reason.clone().or_else(|| connection.error.clone()),
             fallback: kind == Kind::Sleeve && connection.reason_id.is_some_and(PathReason::is_fallback),
+            on_demand: connection.on_demand,
             mtu: connection.mtu,
             rtt_us: connection.rtt_us,
             ..Self::new(to, kind)
@@ -415,17 +426,9 @@ impl Path {
 /// Returns the bytes per second in both directions, by neighbor
 fn rates(before: &[Connection], after: &[Connection], seconds: f64) -> BTreeMap<PeerName, u64> {
     let totals = |connections: &[Connection]| -> BTreeMap<PeerName, u64> {
-        let totals = connections.iter().filter_map(|connection| {
-            let Traffic {
-                sent_bytes,
-                received_bytes,
-                ..
-            } = connection.traffic;
-            Some((
-                connection.peer.as_ref()?.name,
-                sent_bytes.saturating_add(received_bytes),
-            ))
-        });
+        let totals = connections
+            .iter()
+            .filter_map(|connection| Some((connection.peer.as_ref()?.name, connection.traffic.bytes())));
         totals.collect()
     };
     let (before, after) = (totals(before), totals(after));

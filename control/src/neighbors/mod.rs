@@ -74,6 +74,8 @@ pub(crate) enum Output {
     SetFastdp(PeerName, Option<Fastdp>),
     /// The path to the neighbor changed
     PathChanged(PeerName),
+    /// The neighbor has proved another address for its sleeve
+    SleeveMoved(PeerName, SocketAddr),
     /// The neighbor is silent, but its kernel forwards frames
     KernelForwards(PeerName),
 }
@@ -263,15 +265,31 @@ impl Neighbors {
         self.with_all(now, |neighbor| neighbor.network_changed(underlay, now));
     }
 
-    /// Handles a change of routes; `relayed_over` returns another peer whose frames pass the path to a neighbor
-    pub(crate) fn routes_changed(
+    /// Returns the neighbors whose tunnels have a bridge at one end
+    pub(crate) fn bridged(&self) -> impl Iterator<Item = PeerName> {
+        let bridged = self
+            .all
+            .iter()
+            .filter(|(_, neighbor)| neighbor.has_tunnel_without_relay(&self.settings));
+        bridged.map(|(peer, _)| *peer)
+    }
+
+    /// Returns true if the paths to a neighbor were made on demand
+    pub(crate) fn is_on_demand(&self, peer: PeerName) -> bool {
+        self.all.get(&peer).is_some_and(Neighbor::is_on_demand)
+    }
+
+    /// Finds connections that should relay and cannot; `relayed_over` returns another peer whose frames pass the path
+    /// to a neighbor
+    pub(crate) fn check_relaying(
         &mut self,
         relayed_over: impl Fn(PeerName) -> Option<PeerName>,
         now: Instant,
     ) {
         let changed = self.all.iter().filter_map(|(peer, neighbor)| {
             // Not computed for others, as this takes long in a large network.
-            let matters = neighbor.has_tunnel_without_relay(&self.settings);
+            let matters =
+                neighbor.has_tunnel_without_relay(&self.settings) && neighbor.probes.has_only_fastdp();
             let relayed = matters.then(|| relayed_over(*peer)).flatten();
             (relayed != neighbor.relayed()).then_some((*peer, relayed))
         });

@@ -52,7 +52,7 @@ pub(super) struct Neighbor {
     /// Fastdp state that the switch has; outer none before the first report
     reported_fastdp: Option<Option<ReportedFastdp>>,
     /// Another peer whose frames pass this connection, and the time from which this counts; only set if the kernel at
-    /// one end cannot forward them
+    /// one end cannot forward them, and the sleeve is down
     relayed: Option<(PeerName, Instant)>,
     /// The choice of the path takes `relayed` into account
     is_relayed: bool,
@@ -239,6 +239,7 @@ impl Neighbor {
                     log::info!("{} is at {from} on the sleeve", self.peer);
                     let ends = self.session.ends();
                     self.session.set_ends(Ends { remote: from, ..ends });
+                    self.replies.push(Output::SleeveMoved(self.peer, from));
                 }
                 for body in received.replies.into_iter().flatten() {
                     self.replies.push(self.sleeve_heartbeat(from, body, 0));
@@ -321,6 +322,10 @@ impl Neighbor {
         self.slot
     }
 
+    pub(super) const fn is_on_demand(&self) -> bool {
+        self.params.is_on_demand
+    }
+
     pub(super) const fn protection(&self) -> Protection {
         self.params.protection
     }
@@ -366,7 +371,9 @@ impl Neighbor {
         self.poll_echoes(settings, outputs, now);
         self.choose(settings, now);
         let path = self.path(settings.overlay_mtu);
-        if let Some(choice) = self.announcer.update(self.chooser.choice(), now) {
+        if let Some(choice) = self.announcer.update(self.chooser.choice(), now)
+            && (choice.path.is_some() || !self.params.is_on_demand)
+        {
             let peer = PeerRef {
                 name: self.peer,
                 nickname: self.nickname.clone(),
@@ -494,6 +501,7 @@ impl Neighbor {
             }
             health @ (Health::Unproven | Health::Up { .. } | Health::OneWay | Health::Down { .. }) => health,
         };
+        self.relayed.take_if(|_| !self.probes.has_only_fastdp());
         let before = self.chooser.choice().path;
         let sleeve_overhead = self.overhead(PathKind::Sleeve, settings);
         let inputs = Inputs {

@@ -22,6 +22,8 @@ pub(crate) struct PathParams {
     pub(crate) overlay_mtu: u16,
     pub(crate) keys: HeartbeatKeys,
     pub(crate) protection: Protection,
+    /// Relays serve the neighbor without these paths, so their failure needs no warning
+    pub(crate) is_on_demand: bool,
 }
 
 impl PathParams {

@@ -148,6 +148,11 @@ impl Probes {
         })
     }
 
+    /// Returns true if the kernel's path is up, and the sleeve is not
+    pub(super) fn has_only_fastdp(&self) -> bool {
+        self.status(PathKind::Fastdp).is_some_and(|status| status.up) && !self.sleeve.status().up
+    }
+
     /// Returns the time of the neighbor's last reply on the kernel's path
     pub(super) fn last_fastdp_reply(&self) -> Option<Instant> {
         self.status(PathKind::Fastdp)?.last_heard

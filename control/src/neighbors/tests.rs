@@ -53,6 +53,7 @@ impl End {
                 incoming: Zeroizing::new([host; 32]),
             },
             protection,
+            is_on_demand: false,
         };
         let peer = PeerRef {
             name: name(other),
@@ -89,7 +90,10 @@ impl End {
                         to.neighbors.handle_sleeve_heartbeat(peer, from, beat, len, now);
                     }
                 }
-                Output::CloseSession(_) | Output::PathChanged(_) | Output::KernelForwards(_) => {}
+                Output::CloseSession(_)
+                | Output::PathChanged(_)
+                | Output::SleeveMoved(..)
+                | Output::KernelForwards(_) => {}
             }
         }
     }

@@ -78,6 +78,7 @@ impl World {
             | Command::SetPath(..)
             | Command::SetRoutes(_)
             | Command::Forward(_)
+            | Command::OpenNat(_)
             | Command::ReadFrames
             | Command::ReconcileFlows
             | Command::ForgetStations(_)

@@ -290,6 +290,7 @@ impl Host {
                 Persist::ShortId(short_id) => persisted.short_id = Some(short_id),
                 Persist::Targets(targets) => persisted.targets = targets,
                 Persist::Neighbors(neighbors) => persisted.neighbors = neighbors,
+                Persist::DirectPaths(paths) => persisted.direct_paths = paths,
                 Persist::Pins(pins) => persisted.pins = pins,
                 Persist::Bans(bans) => persisted.bans = bans,
                 Persist::Nicknames(_) | Persist::Ipam(..) => {}
@@ -349,7 +350,7 @@ impl Host {
             Command::Reply(id, Ok(_response)) => self.completed.push(id),
             Command::Reply(_id, Err(error)) => self.refused.push(error.message),
             Command::ReplyWhenPersisted(id, _response) => self.completed.push(id),
-            Command::SetRoutes(_) | Command::Forward(_) => {}
+            Command::SetRoutes(_) | Command::Forward(_) | Command::OpenNat(_) => {}
             Command::Dial { .. }
             | Command::Send { .. }
             | Command::Close { .. }

@@ -5,9 +5,11 @@ mod connectivity;
 mod drops;
 mod duplicates;
 mod flows;
+mod kernel_share;
 mod meter;
 mod names;
 mod path_audit;
+mod relays;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -15,15 +17,18 @@ use std::time::{Duration, Instant};
 
 use api::{
     Banned, Connection, ConnectionCounts, ConnectionState, MeshKind, NameDispute, NamesFill, Peer,
-    PeerConnection, PeerCounts, PeerRef, PeersPage, Protocol, RouterStatus, Security,
+    PeerConnection, PeerCounts, PeerRef, PeersPage, Protocol, RelayCause, RouterStatus, Security,
 };
 use gossip::{ConnectionStatus, Topology, Versions};
+use model::PathKind;
 
 use self::allocation::address_problems;
 pub(crate) use self::allocation::{ipam, name_entry, other_range, wait_reason};
 pub use self::flows::{FlowDump, MacLocation, TunnelCounters, flow_entries, mac_entries};
+pub use self::kernel_share::KernelShare;
 pub use self::meter::{CounterSample, TrafficMeter};
 pub use self::path_audit::PathAudit;
+pub(crate) use self::relays::relay_causes;
 use crate::directory::Directory;
 use crate::plane::ControlPlane;
 use crate::request::ControlStatus;
@@ -31,13 +36,13 @@ use crate::request::ControlStatus;
 impl ControlPlane {
     /// Returns names, nicknames and short ids of peers
     pub fn directory(&self) -> Directory {
-        Directory::new(Arc::clone(&self.topology), Arc::clone(&self.nicknames))
+        Directory::new(Arc::clone(&self.topology), Arc::clone(&self.nicknames)).with_hops(self.hops.table())
     }
 
     pub(crate) fn status(&self, now: Instant) -> ControlStatus {
         let ipam = ipam(self, now);
+        let router = router(self, now);
         ControlStatus {
-            router: router(self, now),
             security: security(self),
             overlay_mtu: self.config.overlay_mtu,
             drops: drops::drops(self),
@@ -48,8 +53,10 @@ impl ControlPlane {
                 address_problems(self),
                 duplicates::problems(self),
                 names::problems(self),
+                Vec::from_iter(relays::problem(self, &router.direct_paths)),
             ]
             .concat(),
+            router,
             ipam,
         }
     }
@@ -84,6 +91,7 @@ fn router(plane: &ControlPlane, now: Instant) -> RouterStatus {
         targets: plane.mesh.targets().len(),
         connections,
         fallbacks: plane.neighbors.fallbacks(),
+        direct_paths: relays::direct_paths(plane, now),
         terminations: plane.mesh.counters().terminations,
         handshake_failures: drops::handshake_failures(plane),
         peers: peer_counts(&plane.topology),
@@ -143,12 +151,16 @@ fn names_fill(plane: &ControlPlane) -> NamesFill {
 
 pub(crate) fn connections(plane: &ControlPlane, now: Instant) -> Vec<Connection> {
     let directory = plane.directory();
-    plane
-        .mesh
-        .connections(now)
-        .into_iter()
-        .map(|status| connection(status, plane, &directory, now))
-        .collect()
+    let (hops, has_relays) = (plane.hops.table(), plane.topology.has_relays());
+    let connections = plane.mesh.connections(now).into_iter().map(|status| {
+        let is_bridged = status.peer.is_some_and(|peer| hops.carries.contains_key(&peer));
+        let connection = connection(status, plane, &directory, now);
+        Connection {
+            relays_by_sleeve: has_relays && is_bridged && connection.path == Some(PathKind::Fastdp),
+            ..connection
+        }
+    });
+    connections.collect()
 }
 
 fn connection(
@@ -157,8 +169,20 @@ fn connection(
     directory: &Directory,
     now: Instant,
 ) -> Connection {
-    let (state, error, retry_in) = state(&status.state);
-    let view = status.peer.and_then(|peer| plane.neighbors.view(peer));
+    let (mut state, mut error, retry_in) = state(&status.state);
+    // A target without room for a neighbor gets a direct path, which may fail in turn.
+    let cause = status.peer.map(|peer| relays::cause(plane, peer, now));
+    let failure = cause.filter(|cause| {
+        !matches!(
+            cause,
+            RelayCause::NoTraffic | RelayCause::Connecting | RelayCause::NoDiscovery
+        )
+    });
+    if let (ConnectionState::Connecting, Some(failure)) = (state, failure) {
+        (state, error) = (ConnectionState::Retrying, Some(failure.to_string()));
+    }
+    let neighbor = status.peer.filter(|_| state.is_neighbor());
+    let view = neighbor.and_then(|peer| plane.neighbors.view(peer));
     Connection {
         outbound: status.outbound,
         address: status.address,
@@ -181,6 +205,8 @@ fn connection(
         error,
         retry_in_ms: retry_in.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),
         reconnects: view.as_ref().map_or(0, |view| view.reconnects),
+        on_demand: neighbor.is_some_and(|peer| plane.mesh.is_on_demand(peer)),
+        relays_by_sleeve: false,
         traffic: view.map(|view| view.traffic).unwrap_or_default(),
     }
 }

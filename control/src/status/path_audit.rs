@@ -35,6 +35,7 @@ impl PathAudit {
         let problems = connections.iter().filter_map(|connection| {
             let (peer, chosen) = (connection.peer.as_ref()?, connection.path?);
             let frames = match chosen {
+                PathKind::Fastdp if connection.relays_by_sleeve => return None,
                 PathKind::Fastdp => connection.traffic.sent_packets,
                 PathKind::Sleeve => by_kernel.get(&peer.name)?.sent_packets,
             };

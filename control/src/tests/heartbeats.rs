@@ -198,7 +198,7 @@ fn heartbeats_replace_keepalives_while_a_data_path_works() {
         [0, 1].map(|host| world.writes(host) - before[host])
     };
     let idle = writes_in(60);
-    assert!(idle.iter().all(|writes| (6..=20).contains(writes)), "{idle:?}");
+    assert!(idle.iter().all(|writes| (2..=6).contains(writes)), "{idle:?}");
 
     world.cut(0, 1, Wire::Vxlan);
     world.cut(0, 1, Wire::Sleeve);
@@ -214,7 +214,8 @@ fn heartbeats_replace_keepalives_while_a_data_path_works() {
 fn a_connection_that_carries_no_data_ends_although_heartbeats_arrive() {
     let mut world = settled(USUAL);
     world.cut(0, 1, Wire::Tcp);
-    world.run(ms(40_000));
+    // The simulation has no kernel that gives up on unacknowledged data earlier.
+    world.run(ms(165_000));
     let connections = world.hosts[0].plane().status(world.now()).router.connections;
     assert_eq!(connections.established, 0);
 }

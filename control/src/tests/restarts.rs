@@ -85,7 +85,7 @@ fn keeps_path_to_a_lost_neighbor_for_the_time_of_each_failure() {
         Case {
             failure: "TCP cut",
             fail: |world| world.cut(0, 1, Wire::Tcp),
-            kept_for: [STOP_GRACE, STOP_GRACE + IDLE_SILENCE + SILENCE * 2],
+            kept_for: [STOP_GRACE, STOP_GRACE + IDLE_SILENCE * 6 + SILENCE * 2],
             status: "established fastdp 1450",
         },
     ];
@@ -96,7 +96,7 @@ fn keeps_path_to_a_lost_neighbor_for_the_time_of_each_failure() {
         let failed_at = world.elapsed();
         world.run(ms(50));
         assert_eq!(world.line(0), case.status, "{failure}");
-        world.run(STOP_GRACE + ms(60_000));
+        world.run(STOP_GRACE + ms(180_000));
         let paths = world.hosts[0].paths_to(&world.hosts[1]);
         let removed = paths.iter().find(|(at, path)| *at >= failed_at && path.is_none());
         let (at, _) = removed.unwrap_or_else(|| panic!("{failure}: the path was never removed"));

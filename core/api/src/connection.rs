@@ -55,6 +55,12 @@ pub struct Connection {
     /// Number of control connections after the first one, as long as this host kept the state of the neighbor
     #[serde(default)]
     pub reconnects: u64,
+    /// The connection is a direct path on demand: it carries no gossip, and ends when it is idle
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub on_demand: bool,
+    /// Relayed frames and broadcasts may take the sleeve although the path is fastdp, for a bridge at one end
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub relays_by_sleeve: bool,
     /// Traffic on the paths to this neighbor
     #[serde(default)]
     pub traffic: Traffic,
@@ -160,6 +166,11 @@ pub struct Traffic {
 }
 
 impl Traffic {
+    /// Returns the bytes in both directions
+    pub const fn bytes(&self) -> u64 {
+        self.sent_bytes.saturating_add(self.received_bytes)
+    }
+
     /// Adds other counts to these
     pub const fn add(&mut self, other: Self) {
         self.sent_packets = self.sent_packets.saturating_add(other.sent_packets);

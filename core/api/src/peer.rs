@@ -1,5 +1,6 @@
 //! Peers of the network.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
@@ -7,7 +8,7 @@ use model::{NickName, PeerName, ShortId, Uid};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Connection, Problem};
+use crate::{Connection, Problem, RelayCause};
 
 /// Name and nickname of a peer; prints as `7a:c0:00:00:00:01(host1)`
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -104,6 +105,9 @@ pub struct PeerStatus {
     pub containers: Option<usize>,
     /// Problems that its weaved cannot repair
     pub problems: Vec<Problem>,
-    /// Its connections to neighbors, and attempted ones
+    /// Its connections to neighbors, and attempted ones; of those on demand the 64 with the most traffic
     pub connections: Vec<Connection>,
+    /// Causes for up to 64 peers to which it has traffic, but no direct path
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub relayed: BTreeMap<PeerName, RelayCause>,
 }

@@ -1,4 +1,4 @@
-//! Reasons of dropped traffic, failed handshakes, and paths by the sleeve.
+//! Reasons of dropped traffic, failed handshakes, paths by the sleeve, and relays.
 
 use std::fmt;
 
@@ -164,7 +164,7 @@ reasons! {
         Disabled "disabled" "fastdp disabled"
         NotOffered "not_offered" "the peer offers no fastdp"
         Encrypted "encrypted" "encrypted"
-        Relays "relays" "relays for another peer, which a bridge cannot do"
+        Relays "relays" "relays for another peer, which a bridge does only by the sleeve"
         PortInUse "port_in_use" "UDP port of VXLAN in use"
         NeighborLimit "neighbor_limit" "more neighbors than a bridge has devices for"
         NoFilter "no_filter" "nftables refuses the rules for VXLAN devices"
@@ -175,6 +175,23 @@ reasons! {
         OtherMtu "other_mtu" "MTU of containers differs, which a bridge cannot handle"
         SmallMtu "small_mtu" "path MTU too small"
         HoldOff "hold_off" "waiting after a failure"
+    }
+}
+
+reasons! {
+    /// Reason why frames to a peer pass a relay
+    RelayCause {
+        NoTraffic "no_traffic" "no traffic has asked for a direct path"
+        Connecting "connecting" "a direct path is being made"
+        NoDiscovery "no_discovery" "this host has --no-discovery"
+        PeerNoDiscovery "peer_no_discovery" "the peer has --no-discovery"
+        Limit "limit" "this host is at its limit of connections"
+        PeerLimit "peer_limit" "the peer is at its limit of connections"
+        OldVersion "old_version" "the weaved of the peer has no direct paths: upgrade it"
+        Refused "refused" "the peer refuses a direct path for now"
+        Unreachable "unreachable" "cannot connect to the peer (TCP port blocked?)"
+        NoPath "no_path" "no heartbeat passes between both hosts (UDP ports blocked?)"
+        SymmetricNat "symmetric_nat" "a symmetric NAT is between both hosts: forward a port"
     }
 }
 

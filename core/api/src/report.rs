@@ -4,7 +4,9 @@ use model::{Mac, Target};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Attachment, Connection, Flow, NameEntry, OwnershipChange, Peer, PeerRef, StatusReport};
+use crate::{
+    Attachment, Connection, Flow, NameEntry, OwnershipChange, Peer, PeerRef, RelayCause, StatusReport,
+};
 
 /// The complete state of weaved, for bug reports and monitoring
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -47,6 +49,12 @@ pub struct UnicastRoute {
     pub destination: PeerRef,
     /// The neighbor
     pub via: PeerRef,
+    /// The route is a direct path on demand
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub on_demand: bool,
+    /// Reason for a relay; absent if the route is direct
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<RelayCause>,
 }
 
 /// Next hops of the flooded frames of a peer

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::schema::Network;
 use crate::{
     ConnectionState, DnsStatus, DropReason, HandshakeFailure, HostStatus, IpamStatus, NamesFill, Problem,
-    Repair, RepairKind, Security, StoreStatus,
+    RelayCause, Repair, RepairKind, Security, StoreStatus,
 };
 
 /// The state of this host, as in `weavectl status`
@@ -97,6 +97,9 @@ pub struct RouterStatus {
     /// Number of neighbors that use the sleeve although the settings of both hosts allow fastdp
     #[serde(default)]
     pub fallbacks: usize,
+    /// Direct paths on demand, and peers without one
+    #[serde(default)]
+    pub direct_paths: DirectPaths,
     /// Number of ended connections to neighbors since the start of weaved
     #[serde(default)]
     pub terminations: u64,
@@ -110,6 +113,17 @@ pub struct RouterStatus {
     pub trusted_subnets: Vec<IpNetwork>,
 }
 
+/// Direct paths on demand of this host
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DirectPaths {
+    /// Number of paths in use
+    pub on_demand: usize,
+    /// Maximum of that number
+    pub limit: usize,
+    /// Number of relayed peers by cause; causes with a count of 0 are absent
+    pub relayed: BTreeMap<RelayCause, usize>,
+}
+
 /// Connections between the hosts of a network
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -117,7 +131,7 @@ pub enum MeshKind {
     /// Each host connects to all others
     #[default]
     Full,
-    /// Each host connects to a few others; frames to the rest are relayed
+    /// Each host connects to a few others, and to the rest on demand
     Sparse,
 }
 

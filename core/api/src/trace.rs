@@ -7,7 +7,7 @@ use model::{ContainerId, Mac, PathKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{DropReason, Flow, PeerRef, Problem};
+use crate::{DropReason, Flow, PeerRef, Problem, RelayCause};
 
 /// Follows frames from one container to another, on any hosts, and sends a probe
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -286,6 +286,12 @@ pub struct TraceNext {
     /// Round-trip time of the path, in microseconds
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rtt_us: Option<u64>,
+    /// The connection is a direct path on demand
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub on_demand: bool,
+    /// Reason why the next host is a relay; absent if it is the host of the receiver
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<RelayCause>,
 }
 
 /// A device that sent or received the probe or its reply

@@ -215,8 +215,11 @@ pub enum Mesh {
     Auto,
     /// Each host connects to all others
     Full,
-    /// Each host connects to 8 to 16 others; frames to the rest are relayed
+    /// Each host connects to 8 to 16 others, and to the rest on demand
     Sparse,
+    /// Each host connects to two others, so that tests have relays among a few hosts
+    #[value(hide = true)]
+    Ring,
 }
 
 /// Path through the kernel for unencrypted traffic to other hosts; the sleeve is the fallback of all

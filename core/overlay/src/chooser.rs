@@ -149,7 +149,7 @@ pub struct Inputs {
     pub failing_port: Option<u16>,
     /// Failure of this host to create the device for the neighbor
     pub fault: Option<TunnelFault>,
-    /// Peer whose frames pass this connection, if a bridge at one end cannot forward them
+    /// Peer whose frames pass this connection, if they need the sleeve for a bridge at one end and it is down
     pub relayed: Option<PeerName>,
     /// Longest packet that a bridge sends on the path: the kernel handles longer ones itself, so the path has to be as
     /// wide
@@ -244,7 +244,7 @@ impl fmt::Display for Reason {
             Self::NoOpenVSwitchThere => {
                 f.write_str("the peer offers no fastdp: not supported by its kernel, or --fastdp=off")
             }
-            Self::Relays(peer) => write!(f, "relays for {peer}, which a bridge cannot do"),
+            Self::Relays(peer) => write!(f, "relays for {peer}, which a bridge does only by the sleeve"),
             Self::Encrypted => f.write_str("encrypted"),
             Self::NoPort { port } => {
                 write!(

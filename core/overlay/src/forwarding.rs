@@ -21,7 +21,7 @@ use std::sync::Arc;
 use model::{Mac, PathKind, PeerName, ShortId, Vni};
 use path::vlan::PeerTags;
 
-use crate::{DropReason, MacTable, Routes, Station};
+use crate::{Carries, DropReason, MacTable, Routes, Station};
 
 /// Device that the TAP is attached to
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,6 +73,14 @@ struct Entry<S> {
     id: Option<ShortId>,
     session: S,
     path: Option<PathKind>,
+    carries: Carries,
+}
+
+impl<S> Entry<S> {
+    /// Returns true if the kernel sends such a frame to the neighbor; see [`Carries::includes`]
+    fn has_tunnel_for(&self, is_own: bool, is_flooded: bool) -> bool {
+        self.path == Some(PathKind::Fastdp) && self.carries.includes(is_own, is_flooded)
+    }
 }
 
 impl<S> Forwarding<S> {
@@ -89,6 +97,7 @@ impl<S> Forwarding<S> {
                 id: routes.short_id(name),
                 session,
                 path,
+                carries: routes.tunnel_carries(name),
             })
             .collect();
         neighbors.sort_by_key(|entry| entry.name);
@@ -125,10 +134,16 @@ impl<S> Forwarding<S> {
         self.mode
     }
 
-    /// Returns true if a bridge has to flood frames to the TAP: its neighbors with fastdp have other ports
+    /// Returns true if a bridge has to flood frames to the TAP: a neighbor does not get them by its tunnel
     pub fn needs_floods(&self) -> bool {
         let mut neighbors = self.neighbors.iter();
-        neighbors.any(|neighbor| neighbor.path != Some(PathKind::Fastdp))
+        neighbors.any(|neighbor| !neighbor.has_tunnel_for(true, true))
+    }
+
+    /// Returns the peer with this short id, if frames to it pass a relay
+    pub fn relayed(&self, id: ShortId) -> Option<PeerName> {
+        self.next_hop(id).ok().filter(|hop| hop.id != Some(id))?;
+        self.routes.peer(id)
     }
 
     /// Returns true if a bridge should not have a station on the TAP: it is unknown, or on a neighbor with fastdp
@@ -183,9 +198,9 @@ impl<S> Forwarding<S> {
             },
             None => {}
         }
-        // The bridge has sent it to the neighbors with fastdp.
-        let by_bridge = |path| path == Some(PathKind::Fastdp);
-        if self.flood(self.own, self.own_name, None, |path| !by_bridge(path), &mut send) || self.has_fastdp {
+        // The bridge has sent it to the others.
+        let by_sleeve = |hop: &Entry<S>| !hop.has_tunnel_for(true, true);
+        if self.flood(self.own, self.own_name, None, by_sleeve, &mut send) || self.has_fastdp {
             Ok(())
         } else {
             Err(DropReason::Nobody)
@@ -223,7 +238,7 @@ impl<S> Forwarding<S> {
             if hop.name == from || destination == source {
                 return Err(DropReason::Hairpin);
             }
-            if self.mode == Mode::Tagged && hop.path == Some(PathKind::Fastdp) {
+            if self.mode == Mode::Tagged && hop.has_tunnel_for(false, false) {
                 return Ok(Inject::Tagged(PeerTags::Two { destination, source }));
             }
             forward(vni, &hop.session);
@@ -237,8 +252,8 @@ impl<S> Forwarding<S> {
             }
         };
         if dst.is_group() || macs.lookup(dst) != Some(Station::Local) {
-            let by_sleeve = |path| match self.mode {
-                Mode::Tagged => path == Some(PathKind::Sleeve),
+            let by_sleeve = |hop: &Entry<S>| match self.mode {
+                Mode::Tagged => hop.path.is_some() && !hop.has_tunnel_for(false, true),
                 // It does not forward frames of the sleeve to other neighbors.
                 Mode::Bridge => true,
             };
@@ -261,7 +276,7 @@ impl<S> Forwarding<S> {
         source: ShortId,
         source_name: PeerName,
         from: Option<PeerName>,
-        by_sleeve: impl Fn(Option<PathKind>) -> bool,
+        by_sleeve: impl Fn(&Entry<S>) -> bool,
         send: &mut impl FnMut(Vni, &S),
     ) -> bool {
         let mut any = false;
@@ -271,7 +286,7 @@ impl<S> Forwarding<S> {
             };
             let hop = &self.neighbors[place];
             if let Some(id) = hop.id
-                && by_sleeve(hop.path)
+                && by_sleeve(hop)
                 && Some(name) != from
             {
                 send(Vni::new(source, id), &hop.session);

@@ -46,7 +46,7 @@ pub use chooser::{Choice, ChooserConfig, FastdpHere, Health, Inputs, PathChooser
 pub use drops::{DropReason, Drops};
 pub use forwarding::{Forwarding, Inject, Mode, Neighbor};
 pub use mac_table::{LearnResult, MacTable, Station};
-pub use routes::{Path, Routes, Tunnel};
+pub use routes::{Carries, Path, Routes, Tunnel};
 pub use switch::{
     Admission, Command, Config, Counters, Decision, DryRun, DryRunInput, ECHO, Event, Oversize, Place,
     PortRole, SeenFlow, Switch, SwitchOutput, Verdict,

@@ -33,6 +33,40 @@ pub trait Routes: fmt::Debug + Send + Sync {
     }
     /// Returns the neighbors that this host forwards a flooded frame of `source` to
     fn broadcast(&self, source: PeerName) -> &[PeerName];
+
+    /// Returns the frames that fastdp can carry to a neighbor; the sleeve carries the others
+    fn tunnel_carries(&self, _neighbor: PeerName) -> Carries {
+        Carries::All
+    }
+
+    /// Returns the peer with this short id, if frames to it pass a relay
+    fn relayed(&self, id: ShortId) -> Option<PeerName> {
+        let peer = self.peer(id)?;
+        (self.unicast(peer)? != peer).then_some(peer)
+    }
+}
+
+/// Frames that a tunnel can carry; a bridge passes on nothing that arrives through one, and accepts only frames from
+/// the neighbor's own containers there
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Carries {
+    /// Frames from this host to a station of the neighbor
+    Unicast,
+    /// Also flooded frames of this host, which the neighbor need not pass on
+    Own,
+    /// Also frames from and to other peers
+    All,
+}
+
+impl Carries {
+    /// Returns true if the tunnel carries a frame; `is_own` if it is from this host and for the neighbor itself
+    pub const fn includes(self, is_own: bool, is_flooded: bool) -> bool {
+        match self {
+            Self::Unicast => is_own && !is_flooded,
+            Self::Own => is_own,
+            Self::All => true,
+        }
+    }
 }
 
 /// Path to a neighbor

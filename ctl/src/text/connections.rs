@@ -58,6 +58,7 @@ impl Display for Connections<'_> {
             cells[0] = route.destination.nickname.to_string();
             cells[2] = "relayed".to_owned();
             cells[10] = format!("no direct connection; relayed by {}", route.via.nickname);
+            cells[10].extend(route.cause.map(|cause| format!(": {cause}")));
             table.row(cells);
         }
         if *format == Format::Wide {
@@ -139,12 +140,11 @@ fn reason(connection: &Connection) -> String {
         (ConnectionState::Reconnecting, None) => {
             "weaved is not running there; its kernel keeps forwarding".to_owned()
         }
-        (ConnectionState::Pending | ConnectionState::Established, _) => connection
-            .reason
-            .as_deref()
-            .map(clean)
-            .or(error)
-            .unwrap_or_default(),
+        (ConnectionState::Pending | ConnectionState::Established, _) => {
+            let reason = connection.reason.as_deref().map(clean).or(error);
+            let on_demand = connection.on_demand.then(|| "on demand".to_owned());
+            reason.into_iter().chain(on_demand).collect::<Vec<_>>().join("; ")
+        }
     }
 }
 

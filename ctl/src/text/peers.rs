@@ -29,7 +29,7 @@ impl Display for Peers<'_> {
         let next_hops: BTreeMap<_, _> = self
             .routes
             .iter()
-            .map(|route| (route.destination.name, &route.via))
+            .map(|route| (route.destination.name, route))
             .collect();
         let lost = self.ipam.into_iter().flat_map(IpamStatus::unreachable);
         let lost = lost.map(|peer| ((&peer.nickname, peer.name), String::new()));
@@ -38,14 +38,25 @@ impl Display for Peers<'_> {
             .iter()
             .map(|peer| ((&peer.nickname, peer.name), self.neighbors(peer)));
         let mut table = Table::new(["PEER", "NAME", "ROUTE", "NEIGHBORS"]);
+        let mut causes = vec!["CAUSE".to_owned()];
         for ((nickname, name), neighbors) in lost.chain(known).collect::<BTreeMap<_, _>>() {
-            let route = match next_hops.get(&name) {
+            let route = next_hops.get(&name);
+            let text = match route {
                 _ if name == self.own => "this host".to_owned(),
-                Some(via) if via.name == name => "direct".to_owned(),
-                Some(via) => format!("relayed by {}", via.nickname),
+                Some(route) if route.on_demand => "direct on demand".to_owned(),
+                Some(route) if route.via.name == name => "direct".to_owned(),
+                Some(route) => format!("relayed by {}", route.via.nickname),
                 None => "unreachable".to_owned(),
             };
-            table.row([nickname.to_string(), name.to_string(), route, neighbors]);
+            table.row([nickname.to_string(), name.to_string(), text, neighbors]);
+            causes.push(
+                route
+                    .and_then(|route| Some(route.cause?.to_string()))
+                    .unwrap_or_default(),
+            );
+        }
+        if self.routes.iter().any(|route| route.cause.is_some()) {
+            table.column(causes);
         }
         write!(f, "{table}")
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
 use api::{
-    ConnectionCounts, ConnectionState, Datapath, Dispatch, DropReason, IpamStatus, MeshKind, PacketFilter,
-    PasswordState, PeerCounts, Protocol, Security, StatusReport,
+    ConnectionCounts, ConnectionState, Datapath, DirectPaths, Dispatch, DropReason, IpamStatus, MeshKind,
+    PacketFilter, PasswordState, PeerCounts, Protocol, Security, StatusReport,
 };
 
 use super::some_of;
@@ -115,6 +115,21 @@ impl Display for Status<'_> {
             field(f, "HandshakeErrors", counts(&router.handshake_failures))?;
         }
         field(f, "Peers", peers(&router.peers))?;
+        if router.direct_paths.on_demand > 0 || !router.direct_paths.relayed.is_empty() {
+            let DirectPaths { on_demand, limit, .. } = router.direct_paths;
+            field(
+                f,
+                "DirectPaths",
+                format_args!("{on_demand} on demand, of at most {limit}"),
+            )?;
+        }
+        for (cause, count) in &router.direct_paths.relayed {
+            field(
+                f,
+                "Relayed",
+                format_args!("{} ({cause})", counted(*count, "host")),
+            )?;
+        }
         if !status.problems.is_empty() {
             field(f, "Reachability", summary(status))?;
         }

@@ -46,6 +46,14 @@ impl Display for Trace<'_> {
             table.row(cells(host));
         }
         write!(f, "\n{table}")?;
+        if let Some(next) = trace.hosts.first().and_then(|host| host.next.as_ref()) {
+            match next.cause {
+                Some(cause) => writeln!(f, "\nRoute: relayed by {}: {cause}", next.peer.nickname)?,
+                None if next.on_demand => writeln!(f, "\nRoute: direct on demand")?,
+                None if next.peer == trace.to.peer => writeln!(f, "\nRoute: direct")?,
+                None => {}
+            }
+        }
         decisions(f, &trace.hosts)?;
         let echo = |name, echo: &Option<Echo>| echo.as_ref().map(|echo| format!("{name} {}", outcome(echo)));
         let port = trace.probe.tcp.map(|state| {
@@ -237,6 +245,8 @@ c1 (10.32.0.1, h1) -> c2 (10.32.0.2, h2): not delivered
 HOST  NEXT  PATH    MTU   RTT      REPLY AFTER  PROBE PASSED
 h1    h2    fastdp  1450  0.30 ms  0.25 ms      vethwe1 > vxlan-6784
 h2    -     -       -     -        -            did not answer
+
+Route: direct
 
 HOST  INPUT    RECEIVER LEARNED         KERNEL FLOW      DECISION
 h1    vethwe1  on h2 by weaved, 3s ago  3 packets, 138B  forward to h2 by fastdp

@@ -77,6 +77,7 @@ fn disown(store: &Store) -> Result<(), StoreError> {
     for slot in [
         Slot::SHORT_ID,
         Slot::NEIGHBORS,
+        Slot::DIRECT_PATHS,
         Slot::EXPOSURES,
         Slot::EXPOSED_NAME,
         Slot::EXPOSED_NAMES,

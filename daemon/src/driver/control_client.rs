@@ -351,6 +351,14 @@ impl ControlClient {
         expect!(self.call(MeshRequest::Connections).await?, Response::Connections)
     }
 
+    /// Reports the traffic that the kernel has forwarded so far
+    pub(crate) async fn report_traffic(
+        &self,
+        totals: BTreeMap<PeerName, api::Traffic>,
+    ) -> Result<(), ApiError> {
+        self.call(MeshRequest::KernelTraffic(totals)).await.map(drop)
+    }
+
     /// Returns a page of all known peers
     pub(crate) async fn peers(&self, page: PeersPage) -> Result<Vec<Peer>, ApiError> {
         expect!(self.call(MeshRequest::Peers(page)).await?, Response::Peers)

@@ -157,6 +157,8 @@ impl Control {
                 self.plane.set_failing_vxlan_ports(ports, now)
             }
             Input::Dataplane(Event::TunnelFaults(faults)) => self.plane.set_tunnel_faults(faults, now),
+            Input::Dataplane(Event::Relayed(peer)) => self.plane.frames_relayed(peer, now),
+            Input::Dataplane(Event::Capacity(tunnels)) => self.plane.set_capacity(tunnels, now),
             Input::NetworkChanged(underlay) => self.plane.network_changed(&underlay, now),
             Input::InternalNetworks(networks) => self.plane.set_internal_networks(networks, now),
             Input::Request(id, request, reply) => {
@@ -246,6 +248,7 @@ impl Control {
                     Ok(()) | Err(_) => {}
                 }
             }
+            Command::OpenNat(to) => self.sleeve.open_nat(to),
             Command::OpenSession(opener, session) => self.sleeve.open_session(opener, session),
             Command::CloseSession(session) => self.sleeve.close_session(session),
             Command::SetFastdp(peer, fastdp) => self.datapath.apply(Change::Fastdp(peer, fastdp)),
@@ -286,6 +289,7 @@ impl Control {
             Persist::ShortId(short_id) => self.store.put(Slot::SHORT_ID, &short_id),
             Persist::Targets(targets) => self.store.put(Slot::TARGETS, &targets),
             Persist::Neighbors(neighbors) => self.store.put(Slot::NEIGHBORS, &neighbors),
+            Persist::DirectPaths(paths) => self.store.put(Slot::DIRECT_PATHS, &paths),
             Persist::Nicknames(nicknames) => self.store.put(Slot::NICKNAMES, &nicknames),
             Persist::Pins(pins) => self.store.put(Slot::PINS, &pins),
             Persist::Bans(bans) => self.store.put(Slot::BANS, &bans),

@@ -295,12 +295,13 @@ impl App {
 
     /// Returns the metrics
     pub(crate) async fn metrics(&self) -> anyhow::Result<Registry> {
-        let (status, connections) = (self.reporter.status().await?, self.reporter.connections().await?);
+        let status = self.reporter.status().await?;
+        let (connections, kernel_share) = self.reporter.connections_and_share().await?;
         let dns = self.reporter.dns.as_ref().map(View::counters);
         let drops = self.kernel_drops.get().map(kernel_drops::read);
         Ok(metrics::registry(
             &status,
-            &connections,
+            (&connections, kernel_share),
             dns,
             &drops.unwrap_or_default(),
             &self.latencies,

@@ -116,6 +116,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         repairs: containers.repairs.clone(),
         store: Arc::clone(&resources.store),
         docker_problems: DockerProblems::new(&args.socket.socket),
+        kernel_share: std::sync::Mutex::default(),
         started: now,
     });
     let app = App {

@@ -68,6 +68,7 @@ pub(super) fn config(options: &WeavedOptions, host: Host) -> anyhow::Result<Cont
             options::Mesh::Auto => MeshMode::Auto,
             options::Mesh::Full => MeshMode::Full,
             options::Mesh::Sparse => MeshMode::Sparse,
+            options::Mesh::Ring => MeshMode::Ring,
         },
         conn_limit: (options.conn_limit > 0).then_some(options.conn_limit),
         trusted_subnets: options.trusted_subnets.0.clone(),
@@ -132,9 +133,15 @@ pub(super) fn persisted(
     };
     let ipam_unix_ms = mark.as_ref().and_then(Mark::unix_ms);
     let ipam_age: Option<Duration> = mark.and_then(|mark| mark.elapsed());
+    // They are held like the neighbors, without which no record of their peers arrives.
+    let direct_paths = store.value(Slot::DIRECT_PATHS)?;
+    let direct_paths = direct_paths
+        .filter(|_| !previous_run.held.is_empty())
+        .unwrap_or_default();
     Ok(Persisted {
         short_id: store.value(Slot::SHORT_ID)?,
         targets: previous_run.targets,
+        direct_paths,
         neighbors: previous_run.held,
         nicknames: store.value(Slot::NICKNAMES)?.unwrap_or_default(),
         pins: store.value(Slot::PINS)?.unwrap_or_default(),

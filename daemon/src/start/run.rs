@@ -88,6 +88,7 @@ impl Daemon {
         } = self.containers;
         let overlay_mtu = self.control.plane.config().overlay_mtu;
         tasks.spawn(Arc::clone(&self.app.reporter).audit_paths(overlay_mtu, stop.clone()));
+        tasks.spawn(Arc::clone(&self.app.reporter).measure_direct_paths(stop.clone()));
         tasks.spawn(
             stop.clone()
                 .run_until_cancelled_owned(Arc::clone(&self.app.reporter).audit_switch()),

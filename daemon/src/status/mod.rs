@@ -3,17 +3,20 @@
 mod docker_problems;
 mod path_audit;
 mod switch_audit;
+mod traffic;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use api::{
-    ApiError, Attachment, Connection, DnsStatus, DropReason, Flow, HostStatus, MacEntry, PeerStatus, Problem,
-    ProblemKind, StatusReport, StoreStatus,
+    ApiError, Attachment, DnsStatus, DropReason, Flow, HostStatus, MacEntry, PeerStatus, Problem,
+    ProblemKind, RelayCause, StatusReport, StoreStatus,
 };
+use control::KernelShare;
 use dataplane::{Datapath, Sleeve};
 use link::Links;
 use model::Domain;
@@ -31,6 +34,9 @@ use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::unix_ms;
 use crate::host_leg::{HostLeg, host_container};
 use crate::port_guard::PortGuard;
+
+/// Maximum number of direct paths on demand, and of relayed peers, in the answer to another host, which has 63 KiB
+const MAX_REPORTED: usize = 64;
 
 /// Reads the state of the parts of weaved, for the API and for other hosts
 #[derive(Debug)]
@@ -52,6 +58,7 @@ pub(crate) struct Reporter {
     pub(crate) repairs: Repairs,
     pub(crate) store: Arc<Store>,
     pub(crate) docker_problems: DockerProblems,
+    pub(crate) kernel_share: Mutex<KernelShare>,
     pub(crate) started: Instant,
 }
 
@@ -100,28 +107,22 @@ impl Reporter {
         })
     }
 
-    /// Returns the connections, with the traffic of the sleeve and of the kernel
-    pub(crate) async fn connections(&self) -> Result<Vec<Connection>, ApiError> {
-        let by_kernel = self.datapath.traffic().await?;
-        let mut connections = self.control.connections().await?;
-        for connection in &mut connections {
-            let traffic = connection
-                .peer
-                .as_ref()
-                .and_then(|peer| by_kernel.get(&peer.name));
-            connection.traffic.add(traffic.copied().unwrap_or_default());
-        }
-        Ok(connections)
-    }
-
     /// Returns the status that other hosts ask for
     pub(crate) async fn peer_status(&self) -> Result<PeerStatus, ApiError> {
         let status = self.status().await?;
+        let directory = self.control.directory().await?;
+        let (mut on_demand, mut connections): (Vec<_>, Vec<_>) =
+            self.connections().await?.into_iter().partition(|it| it.on_demand);
+        on_demand.sort_by_key(|connection| Reverse(connection.traffic.bytes()));
+        connections.extend(on_demand.into_iter().take(MAX_REPORTED));
+        let relayed = directory.relayed().iter().map(|(peer, cause)| (*peer, *cause));
+        let relayed = relayed.filter(|(_, cause)| *cause != RelayCause::NoTraffic);
         Ok(PeerStatus {
-            peer: self.control.directory().await?.own(),
+            peer: directory.own(),
+            relayed: relayed.take(MAX_REPORTED).collect(),
             containers: status.containers,
             problems: [status.problems, self.docker_problems.latest()].concat(),
-            connections: self.connections().await?,
+            connections,
             version: Some(status.version),
             unix_ms: Some(unix_ms()),
         })

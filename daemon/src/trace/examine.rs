@@ -1,6 +1,6 @@
 //! Description of this host as a part of the way.
 
-use api::{ApiError, PeerRef, TraceHost, TraceNext};
+use api::{ApiError, PeerRef, RelayCause, TraceHost, TraceNext};
 use model::{Mac, PeerName};
 
 use super::Tracer;
@@ -34,7 +34,7 @@ impl Tracer {
         let own = directory.own();
         let next = match directory.next_hop(to).filter(|_| to != own.name) {
             None => None,
-            Some(peer) => Some(self.next(peer).await?),
+            Some(peer) => Some(self.next(peer, directory.relayed().get(&to).copied()).await?),
         };
         Ok(TraceHost {
             problems: self.reporter.status().await?.problems,
@@ -43,7 +43,7 @@ impl Tracer {
         })
     }
 
-    async fn next(&self, peer: PeerRef) -> Result<TraceNext, ApiError> {
+    async fn next(&self, peer: PeerRef, cause: Option<RelayCause>) -> Result<TraceNext, ApiError> {
         let connections = self.reporter.control.connections().await?;
         let is_wanted = |found: &&api::Connection| found.peer.as_ref().is_some_and(|it| it.name == peer.name);
         let connection = connections.iter().find(is_wanted);
@@ -52,6 +52,8 @@ impl Tracer {
             reason: connection.and_then(|connection| connection.reason.clone()),
             mtu: connection.and_then(|connection| connection.mtu),
             rtt_us: connection.and_then(|connection| connection.rtt_us),
+            on_demand: connection.is_some_and(|connection| connection.on_demand),
+            cause,
             peer,
         })
     }

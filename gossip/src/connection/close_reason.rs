@@ -1,5 +1,6 @@
 //! Reasons for the end of a connection.
 
+use crate::direct::Decline;
 use crate::message::Goodbye;
 use crate::reject::Reject;
 
@@ -98,6 +99,20 @@ pub enum CloseReason {
     /// The operator removed the peer
     #[error("the peer was removed")]
     Removed,
+    /// One side refuses or ends a direct path
+    #[error("{why}")]
+    Declined {
+        /// Its reason
+        why: Decline,
+        /// This side decided
+        by_us: bool,
+    },
+    /// The connection was dialed for a direct path, which the protocol version of the other side does not have
+    #[error("the remote has no direct paths")]
+    NoDirectPaths,
+    /// The connection was made for a direct path to one peer, and led to another
+    #[error("the remote is another peer")]
+    OtherPeer,
 }
 
 impl CloseReason {
@@ -135,6 +150,9 @@ impl CloseReason {
             | Self::Unfinished
             | Self::Unsigned
             | Self::Banned
+            | Self::Declined { .. }
+            | Self::NoDirectPaths
+            | Self::OtherPeer
             | Self::Crowded => false,
         }
     }
@@ -148,6 +166,7 @@ impl From<Goodbye> for CloseReason {
             Goodbye::Duplicate => Self::Duplicate,
             Goodbye::Refused(reject) => Self::Refused(reject),
             Goodbye::Malformed => Self::NotUnderstood,
+            Goodbye::Declined(why) => Self::Declined { why, by_us: false },
         }
     }
 }

@@ -3,6 +3,7 @@
 //! It turns received bytes into messages; other modules decide on the admission of the peer.
 
 mod close_reason;
+mod kind;
 mod phase;
 mod secrets;
 mod stream;
@@ -26,6 +27,7 @@ use crate::reject::Reject;
 use crate::wire::{self, WireError};
 
 pub use close_reason::{CloseReason, Disconnect};
+pub(crate) use kind::Kind;
 use phase::{FrameAction, Phase};
 pub(crate) use secrets::Secrets;
 use stream::Stream;
@@ -81,6 +83,11 @@ pub(crate) struct Connection {
     pub(crate) id: u64,
     /// Key of the heartbeats that the other side sends here
     pub(crate) beat_key: BeatKey,
+    pub(crate) kind: Kind,
+    /// Peer to which a connection on demand has to lead
+    pub(crate) expected: Option<PeerName>,
+    /// Address of this host's sleeve for the other side of a carried connection
+    pub(crate) local_sleeve: SocketAddr,
     /// Peer at the other end, once it is a neighbor
     pub(crate) peer: Option<PeerName>,
     /// Hello of the other side, until it is a neighbor
@@ -161,6 +168,9 @@ impl Connection {
             remote: start.remote,
             id: start.id,
             beat_key: start.beat_key,
+            kind: Kind::Listed,
+            expected: None,
+            local_sleeve: start.local,
             peer: None,
             pending_hello: None,
             is_welcomed: false,
@@ -554,7 +564,8 @@ impl Connection {
                 }
                 Received::Welcome
             }
-            (Some(message @ Message::Elsewhere(_)), Some((_, true))) => Received::Message(message),
+            (Some(message @ Message::Elsewhere(_)), Some((_, true)))
+            | (Some(message @ Message::Direct(_)), Some((_, false))) => Received::Message(message),
             (Some(_), Some(_)) | (Some(Message::Hello(_) | Message::Welcome), None) => {
                 return Err(CloseReason::Malformed);
             }

@@ -124,10 +124,10 @@ fn answered_heartbeats_replace_keepalives() {
     assert!(!sends_at(1500, Some(true)));
     assert!(!sends_at(2500, None));
     assert!(sends_at(3000, None), "the next reply is missing");
-    let idle: Vec<u64> = (4..30)
+    let idle: Vec<u64> = (4..130)
         .filter(|second| sends_at(second * 1000, Some(true)))
         .collect();
-    assert_eq!(idle, [13, 23]);
+    assert_eq!(idle, [63, 123]);
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn heartbeats_extend_the_deadline_of_an_idle_connection() {
         deadline_after(2, false),
         Duration::from_secs(2) + timers.silence + timers.heartbeat_delay
     );
-    assert_eq!(deadline_after(24, false), timers.idle_silence);
+    assert_eq!(deadline_after(149, false), 6 * timers.idle_silence);
 }
 
 #[test]

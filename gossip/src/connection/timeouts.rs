@@ -3,13 +3,17 @@
 //! Heartbeats of a data path replace most keepalives: they prove the same, and the data path needs them in any case.
 //! Only pings count for the receiver, because a host that lost the connection still answers those of the other side.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use model::later;
 
 use super::{CloseReason, Connection, Stage};
 use crate::config::Timers;
-use crate::prologue::WITH_HEARTBEATS;
+use crate::prologue::{WITH_DIRECT_PATHS, WITH_HEARTBEATS};
+
+/// Factor of the idle times between peers of version 8: longer than the interval of digests, so that neighbors need no
+/// keepalives at all, and short enough for a NAT to keep the connection of a direct path
+const PATIENCE: u32 = 6;
 
 impl Connection {
     /// Returns the next time for [`Connection::handle_timeout`], and its reason: the end if nothing is
@@ -33,7 +37,16 @@ impl Connection {
     /// Extends the deadline of an established connection on which data arrived
     pub(super) fn data_received(&mut self, timers: &Timers, now: Instant) {
         self.deadline = later(now, timers.silence);
-        self.idle_deadline = later(now, timers.idle_silence);
+        self.idle_deadline = later(now, self.idle(timers.idle_silence));
+    }
+
+    /// Returns the idle time that applies to the version of the other side
+    const fn idle(&self, time: Duration) -> Duration {
+        if self.newest_version < WITH_DIRECT_PATHS {
+            time
+        } else {
+            time.saturating_mul(PATIENCE)
+        }
     }
 
     /// Handles a heartbeat that the other side sent on a data path, or its reply to one of this side
@@ -58,7 +71,7 @@ impl Connection {
         }
         let is_recent = |at, limit| now.saturating_duration_since(at) < limit;
         if self.answered.is_some_and(|at| is_recent(at, timers.answered))
-            && is_recent(self.sent, timers.idle_keepalive)
+            && is_recent(self.sent, self.idle(timers.idle_keepalive))
         {
             return;
         }

@@ -9,10 +9,10 @@ use rand::RngExt;
 
 use super::Mesh;
 use crate::capacity::{self, KNOWN_MS, MAX_NEIGHBORS};
-use crate::connection::{CloseReason, Connection, Received, Start};
+use crate::connection::{CloseReason, Connection, Kind, Received, Start};
 use crate::handshake_limits::Source;
 use crate::keys::BeatKey;
-use crate::message::{Hello, Message};
+use crate::message::{Hello, Message, Step};
 use crate::neighbors::{Change, State};
 use crate::noise;
 use crate::output::{ConnId, DownReason, Event, Output};
@@ -25,12 +25,30 @@ impl Mesh {
     pub(super) fn connect(
         &mut self,
         outbound: bool,
-        (local, remote): (SocketAddr, SocketAddr),
+        ends: (SocketAddr, SocketAddr),
         with_puzzle: bool,
         now: Instant,
     ) -> ConnId {
+        let conn = self.new_conn();
+        self.start_connection(conn, outbound, ends, with_puzzle, now);
+        conn
+    }
+
+    pub(super) const fn new_conn(&mut self) -> ConnId {
         let conn = ConnId(self.next_conn);
         bump(&mut self.next_conn);
+        conn
+    }
+
+    /// Sends the prologue of a new connection
+    pub(super) fn start_connection(
+        &mut self,
+        conn: ConnId,
+        outbound: bool,
+        (local, remote): (SocketAddr, SocketAddr),
+        with_puzzle: bool,
+        now: Instant,
+    ) {
         let entropy = self.config.entropy.rng();
         let start = Start {
             outbound,
@@ -47,7 +65,6 @@ impl Mesh {
         self.connections.insert(conn, connection);
         self.schedule_deadline(conn);
         self.schedule.start_pulse(&self.config.timers, now);
-        conn
     }
 
     /// Handles everything that a connection has received
@@ -60,6 +77,7 @@ impl Mesh {
                 Some(Received::Puzzle) => self.solve(conn, now),
                 Some(Received::Secured) => {
                     bump(&mut self.counters.handshakes);
+                    self.announce_kind(conn, now);
                     self.introduce(conn);
                 }
                 Some(Received::Hello(hello)) => self.greet(conn, hello, now),
@@ -118,7 +136,7 @@ impl Mesh {
         self.candidates.remove(&conn);
         // Unauthenticated hosts can cause any number of lines, and closing a duplicate is normal.
         let level = match connection.peer {
-            Some(_) if ended != CloseReason::Duplicate => Level::Info,
+            Some(_) if ended != CloseReason::Duplicate && connection.kind == Kind::Listed => Level::Info,
             Some(_) | None => Level::Debug,
         };
         log!(level, "connection with {} ended: {ended}", connection.remote);
@@ -139,6 +157,7 @@ impl Mesh {
         }
         if let CloseReason::Rejected(reject) = ended
             && !connection.outbound
+            && connection.kind == Kind::Listed
             && reject != Reject::Ourselves
             && !is_elsewhere
         {
@@ -160,7 +179,11 @@ impl Mesh {
             *turn = turn.wrapping_add(1);
         }
         if let Some(peer) = connection.peer {
-            if ended != CloseReason::Duplicate {
+            if let CloseReason::Declined { why, by_us } = ended {
+                if !self.direct.paths.is_retired(peer) {
+                    self.declined(peer, why, by_us, now);
+                }
+            } else if ended != CloseReason::Duplicate {
                 bump(&mut self.counters.terminations);
             }
             let timers = &self.config.timers;
@@ -173,16 +196,21 @@ impl Mesh {
             };
             let until = later(now, grace);
             self.change_neighbor(peer, Change::Lost { ended, until }, now);
+        } else if let Some(peer) = connection.expected {
+            self.attempt_closed(peer, conn, ended, now);
         }
-        if let Some(peer) = connection.name.filter(|_| is_for_limit) {
-            self.targets.learned(conn, peer);
-        }
+        let refusing = connection.name.filter(|_| is_for_limit);
+        let is_insisted = refusing.is_some_and(|peer| self.targets.learned(conn, peer));
         if is_elsewhere && connection.outbound {
             self.targets.redirected(conn, now);
             self.schedule.select_at(now);
         }
         self.targets
             .failed(conn, ended.to_string(), ended.is_final(), now);
+        if let Some(peer) = refusing.filter(|_| is_insisted) {
+            self.direct.attempts.forget(peer);
+            self.want_direct_path(peer, now);
+        }
         if connection.outbound {
             self.welcome_candidates(now);
         }
@@ -190,13 +218,19 @@ impl Mesh {
 
     /// Applies a change to a neighbor and reports it to the daemon, the targets and this host's record
     pub(super) fn change_neighbor(&mut self, peer: PeerName, change: Change, now: Instant) {
+        let is_listed = !self.is_on_demand(peer);
         let Some((before, after)) = self.neighbors.change(peer, change) else {
             return;
         };
         match (before, &after) {
             (State::Up { .. }, Ok(State::Held { until, .. })) => {
                 debug!("neighbor {peer} is held");
-                self.targets.held(peer, *until, now);
+                if is_listed {
+                    self.targets.held(peer, *until, now);
+                    self.avoid_relay(peer, change);
+                } else {
+                    self.redial(peer, now);
+                }
                 let restarts = matches!(
                     change,
                     Change::Lost {
@@ -208,8 +242,13 @@ impl Mesh {
             }
             (_, Err(reason)) => {
                 debug!("neighbor {peer} is down: {reason}");
-                self.targets
-                    .lost(peer, &reason.to_string(), reason.is_final(), now);
+                if is_listed {
+                    self.targets
+                        .lost(peer, &reason.to_string(), reason.is_final(), now);
+                } else {
+                    self.direct.paths.remove(peer);
+                    self.direct.attempts.stop(peer);
+                }
                 match reason {
                     DownReason::Left | DownReason::Removed => self.targets.remove_addresses_of(peer),
                     DownReason::GraceOver | DownReason::Closed(_) | DownReason::Silent => {}
@@ -221,8 +260,29 @@ impl Mesh {
             | (State::Held { .. }, Ok(State::Held { .. })) => {}
         }
         let is_prolonged = before.stopped() && matches!(change, Change::Forwards { .. });
-        if after != Ok(before) && !is_prolonged {
+        let has_changed = (after != Ok(before) && !is_prolonged) || change == Change::Recovered;
+        if has_changed && is_listed {
             self.own_changed(now);
+        } else if has_changed {
+            if change == Change::Path(true) {
+                self.send_step(peer, Step::Ready);
+            }
+            self.path_changed(peer, now);
+        }
+    }
+
+    /// Moves routes away from a neighbor whose weaved may have ended, since only Open vSwitch relays without it, and
+    /// only old flows. A full mesh has no relays, and spares all peers the changed records.
+    fn avoid_relay(&mut self, peer: PeerName, change: Change) {
+        let is_replaced = matches!(
+            change,
+            Change::Lost {
+                ended: CloseReason::Duplicate | CloseReason::Renewed,
+                ..
+            }
+        );
+        if !is_replaced && self.topology.has_relays() {
+            self.neighbors.avoid(peer);
         }
     }
 
@@ -239,7 +299,7 @@ impl Mesh {
     ///
     /// Heartbeats replace keepalives. Without reports, neighbors exchange keepalives only.
     pub fn handle_heartbeat(&mut self, peer: PeerName, is_reply: bool, now: Instant) {
-        let neighbor = self.neighbors.get(peer);
+        let neighbor = self.neighbors.any(peer);
         let conn = neighbor.and_then(|neighbor| neighbor.state.conn());
         if let Some((conn, connection)) = conn.and_then(|conn| Some((conn, self.connections.get_mut(&conn)?)))
         {
@@ -253,11 +313,19 @@ impl Mesh {
         let Some((connection, peer)) = connection.and_then(|it| it.peer.map(|peer| (it, peer))) else {
             if let Message::Elsewhere(addresses) = message {
                 self.redirect(conn, addresses, now);
+            } else if let Message::Direct(step) = message {
+                self.handle_first_step(conn, step, now);
             }
             return;
         };
         connection.is_confirmed = true;
         match message {
+            Message::Channel(channel, bytes) => self.outputs.event(Event::Message { peer, channel, bytes }),
+            Message::Direct(step) => self.handle_step(peer, step, now),
+            // A direct path carries no gossip; some may be on its way when a connection becomes one.
+            _ if connection.kind != Kind::Listed => {}
+            Message::Carried(piece) => self.handle_piece(peer, piece, now),
+            Message::Seen(address) => self.neighbors.set_our_sleeve(peer, address),
             Message::Digest(digest) => self.handle_digest(conn, digest, now),
             Message::Summary(stamps) => self.handle_summary(conn, stamps.into_iter().collect(), now),
             Message::Want(names) => self.handle_want(conn, &names, now),
@@ -266,7 +334,6 @@ impl Mesh {
             Message::Records(records) => self.handle_records(conn, peer, records, now),
             Message::Bans(bans) => self.handle_bans(conn, &bans, now),
             Message::BansDigest(digest) => self.handle_bans_digest(conn, digest, now),
-            Message::Channel(channel, bytes) => self.outputs.event(Event::Message { peer, channel, bytes }),
             // `Connection` handles these itself.
             Message::Hello(_)
             | Message::Welcome

@@ -47,32 +47,33 @@ pub(super) type Announcements = BTreeMap<ConnId, BTreeSet<PeerName>>;
 
 impl Mesh {
     /// Returns the time after which a change of this host's record is sent; `delay` if peers need it soon
-    pub(super) fn flood_delay(&self, before: &PeerRecord, after: &PeerRecord, delay: Duration) -> Duration {
-        if self.is_urgent(before, after) {
+    pub(super) fn flood_delay(
+        &self,
+        before: &PeerRecord,
+        after: &PeerRecord,
+        delay: Duration,
+        now: Instant,
+    ) -> Duration {
+        if takes_away(before, after) {
             delay
+        } else if self.adds_routes(before, after) {
+            delay.max(self.until_round(now))
         } else {
             delay.max(ADDITIONS)
         }
     }
 
-    /// Returns true if peers need the change of this host's record at once
-    fn is_urgent(&self, before: &PeerRecord, after: &PeerRecord) -> bool {
+    /// Returns true if frames may depend on the connections that this host's record has gained
+    fn adds_routes(&self, before: &PeerRecord, after: &PeerRecord) -> bool {
         if !self.selection.is_large(self.table.len()) {
             return true;
         }
-        let is_kept = |(peer, link): (PeerName, Link)| {
-            let now = after.connections.get(peer);
-            now.is_some_and(|now| now.established >= link.established && now.stopped == link.stopped)
-        };
         let is_known = |(peer, link): (PeerName, Link)| {
             let before = before.connections.get(peer);
             before.is_some_and(|before| before.established == link.established)
                 || self.topology.unicast(peer).is_some()
         };
-        before.short_id != after.short_id
-            || before.disputes != after.disputes
-            || !before.connections.iter().all(is_kept)
-            || !after.connections.iter().all(is_known)
+        !after.connections.iter().all(is_known)
     }
 
     /// Sends changed records to the neighbors that lack them
@@ -80,6 +81,7 @@ impl Mesh {
         let Some(changes) = self.flood.take_due(now) else {
             return;
         };
+        self.rounds.count(now);
         let us = self.config.name;
         let peers = u32::try_from(self.table.len()).unwrap_or(u32::MAX);
         if self.selection.is_large(self.table.len()) {
@@ -95,6 +97,7 @@ impl Mesh {
         let (neighbors, conns): (Vec<PeerName>, Vec<ConnId>) = self.neighbors.up().unzip();
         let record = |name| self.table.get(name).map(Arc::as_ref);
         let needed = changes.needed_by(&neighbors, us, record);
+        let until_round = self.until_round(now);
         // Most neighbors get the same records, which are encoded once.
         let mut encoded: BTreeMap<Vec<PeerName>, Vec<Vec<u8>>> = BTreeMap::new();
         for (conn, mut names) in conns.into_iter().zip(needed) {
@@ -106,7 +109,7 @@ impl Mesh {
                 let announced: Vec<PeerName> = names.extract_if(.., |name| *name != us).collect();
                 if !announced.is_empty() {
                     self.announcements.entry(conn).or_default().extend(announced);
-                    self.schedule.announce_at(later(now, ANNOUNCE));
+                    self.schedule.announce_at(later(now, ANNOUNCE.max(until_round)));
                 }
             }
             self.counters.records_sent = self.counters.records_sent.saturating_add(names.len() as u64);
@@ -197,6 +200,17 @@ impl Mesh {
             self.send_message(conn, &Message::AnnounceOnly);
         }
     }
+}
+
+/// Returns true if a change of a record may end routes that are in use
+pub(super) fn takes_away(before: &PeerRecord, after: &PeerRecord) -> bool {
+    let is_kept = |(peer, link): (PeerName, Link)| {
+        let now = after.connections.get(peer);
+        now.is_some_and(|now| now.established >= link.established && now.stopped == link.stopped)
+    };
+    before.short_id != after.short_id
+        || before.disputes != after.disputes
+        || !before.connections.iter().all(is_kept)
 }
 
 /// Encodes the records of these peers as messages within the size limit

@@ -16,6 +16,7 @@ impl Mesh {
         let conn = self.connect(false, (end(1), end(2)), false, now);
         if let Some(connection) = self.connections.get_mut(&conn) {
             connection.peer_key = Some(hello.identity);
+            connection.newest_version = crate::prologue::WITH_DIRECT_PATHS;
         }
         self.welcome(conn, hello, now);
         self.report_failures();
@@ -37,6 +38,10 @@ impl Mesh {
     pub(crate) fn fuzz_check(&self) {
         assert!(self.table.len() <= MAX_PEERS, "{} records", self.table.len());
         assert!(self.own.epoch < COUNTER_LIMIT, "epoch {}", self.own.epoch);
+        assert!(
+            self.direct.paths.len() <= crate::MAX_DIRECT_PATHS,
+            "too many direct paths"
+        );
         let names: Vec<_> = self.table.iter().map(|record| record.name).collect();
         for bytes in super::flooding::batches(&self.table, &names) {
             let parsed = wire::parse(&bytes[4..]);

@@ -9,7 +9,8 @@ use replica::{Binding, IdentityKey, Keys as _, Purpose};
 
 use super::Mesh;
 use crate::admission::{self, Candidate, Known, Precedence, Verdict};
-use crate::connection::{CloseReason, Connection};
+use crate::connection::{CloseReason, Connection, Kind};
+use crate::direct::Decline;
 use crate::message::{Goodbye, Hello, Message};
 use crate::neighbors::{Arrival, PeerInfo, State};
 use crate::output::{ConnId, Event};
@@ -34,7 +35,8 @@ impl Mesh {
             short_id: self.own.short_id,
             conn_id: connection.id,
             beat_key: connection.beat_key.clone(),
-            trusts_you: self.trusts(connection.remote),
+            // The address at the other end of a carried connection is only a claim.
+            trusts_you: connection.kind != Kind::Carried && self.trusts(connection.remote),
             offer: config.offer.for_version(connection.newest_version),
             control_port: config.control_port,
             you: connection.remote,
@@ -46,6 +48,13 @@ impl Mesh {
     /// Handles a Hello: welcomes the peer if it is acceptable as a neighbor
     pub(super) fn greet(&mut self, conn: ConnId, hello: Box<Hello>, now: Instant) {
         if let Some(connection) = self.connections.get_mut(&conn) {
+            // Hosts in different private networks can have the same address.
+            if connection.expected.is_some_and(|peer| peer != hello.name) {
+                return self.close(conn, Goodbye::Duplicate, CloseReason::OtherPeer, now);
+            }
+            if connection.kind == Kind::Carried && connection.remote.port() == 0 {
+                return self.close(conn, Goodbye::Malformed, CloseReason::Malformed, now);
+            }
             connection.peer_key = Some(hello.identity);
             connection.name = Some(hello.name);
         }
@@ -56,8 +65,15 @@ impl Mesh {
                     self.candidates.insert(conn);
                 }
             }
-            Verdict::Duplicate => self.close_duplicate(conn, hello.name, now),
+            Verdict::Duplicate => {
+                self.close_duplicate(conn, hello.name, now);
+                // The peer may have lost the other connection: its kernel then answers with a reset.
+                if let Some(other) = self.neighbors.any(hello.name).and_then(|it| it.state.conn()) {
+                    self.send_message(other, &Message::Keepalive);
+                }
+            }
             Verdict::Refuse(reject) => self.refuse(conn, &hello, reject, now),
+            Verdict::Decline(why) => self.refuse_path(conn, why, now),
         }
         self.welcome_candidates(now);
     }
@@ -99,7 +115,9 @@ impl Mesh {
             return;
         };
         let ours_comes_first = !connection.outbound && self.config.name < peer;
-        if ours_comes_first && self.targets.is_dialing(peer, connection.remote.ip()) {
+        let is_dialing = self.targets.is_dialing(peer, connection.remote.ip())
+            || (connection.kind != Kind::Listed && self.direct.attempts.is_dialing(peer));
+        if ours_comes_first && is_dialing {
             let patience = later(now, self.config.timers.courtesy);
             if *connection.welcome_due.get_or_insert(patience) > now {
                 return self.schedule_deadline(conn);
@@ -133,7 +151,9 @@ impl Mesh {
 
     fn precedence(&self, connection: &Connection, hello: &Hello) -> Precedence {
         let ids = connection.id ^ hello.conn_id;
-        Precedence::new(self.config.name, hello.name, connection.outbound, ids)
+        let mut precedence = Precedence::new(self.config.name, hello.name, connection.outbound, ids);
+        precedence.kind = connection.kind;
+        precedence
     }
 
     /// Handles a Welcome: the peer becomes a neighbor, unless the situation has changed since its Hello
@@ -155,7 +175,7 @@ impl Mesh {
             Verdict::Replace => {
                 let old = self
                     .neighbors
-                    .get(hello.name)
+                    .any(hello.name)
                     .and_then(|neighbor| neighbor.state.conn());
                 self.welcome(conn, &hello, now);
                 if let Some(old) = old {
@@ -167,6 +187,7 @@ impl Mesh {
             }
             Verdict::Duplicate => self.close_duplicate(conn, hello.name, now),
             Verdict::Refuse(reject) => self.refuse(conn, &hello, reject, now),
+            Verdict::Decline(why) => self.refuse_path(conn, why, now),
         }
     }
 
@@ -184,7 +205,25 @@ impl Mesh {
         }
         let us = (peer == self.config.name).then(|| (self.config.identity.key(), self.config.uid));
         let known = self.known_peer(peer, &hello.identity);
-        admission::judge(candidate, us, known, self.limit_for(connection, hello, now))
+        let is_listed = connection.kind == Kind::Listed;
+        let limit = is_listed
+            .then(|| self.limit_for(connection, hello, now))
+            .flatten();
+        let verdict = admission::judge(candidate, us, known, limit);
+        let objection = match (verdict, limit) {
+            (Verdict::Duplicate | Verdict::Refuse(_) | Verdict::Decline(_), _) => None,
+            (_, Some(limit)) if self.is_on_demand(peer) => {
+                Some(Verdict::Refuse(Reject::ConnectionLimit(limit)))
+            }
+            _ if is_listed => None,
+            _ => self.decline(connection, hello, now).map(Verdict::Decline),
+        };
+        objection.unwrap_or(verdict)
+    }
+
+    fn refuse_path(&mut self, conn: ConnId, why: Decline, now: Instant) {
+        let ended = CloseReason::Declined { why, by_us: true };
+        self.close(conn, Goodbye::Declined(why), ended, now);
     }
 
     /// Closes a connection because another one to the same peer stays
@@ -221,6 +260,9 @@ impl Mesh {
         let (local, remote, outbound) = (connection.local, connection.remote, connection.outbound);
         let precedence = self.precedence(connection, hello);
         let beat_key = connection.beat_key.clone();
+        let is_carried = connection.kind == Kind::Carried;
+        let is_trusted = !is_carried && self.trusts(remote) && hello.trusts_you;
+        let ports = (connection.local_sleeve.port(), remote.port());
         let port = self.config.control_port;
         // The side that dialed sees our listening address, the other an ephemeral port.
         let seen = if outbound {
@@ -233,9 +275,11 @@ impl Mesh {
             nickname: hello.nickname.clone(),
             uid: hello.uid,
             epoch: hello.epoch,
-            encrypted: self.secrets.passwords.is_some() && !(self.trusts(remote) && hello.trusts_you),
+            encrypted: self.secrets.passwords.is_some() && !is_trusted,
             connection: precedence,
             our_addresses: [SocketAddr::new(local.ip(), port), seen],
+            our_sleeve: None,
+            is_remapped: is_carried && ports != (self.config.offer.sleeve_port, hello.offer.sleeve_port),
         };
         let encrypted = info.encrypted;
         let arrival = Arrival {
@@ -245,6 +289,7 @@ impl Mesh {
             remote,
             outbound,
         };
+        let was_listed = self.neighbors.get(hello.name).is_some();
         let resumed = self.neighbors.arrive(arrival, &self.config.timers, now);
         debug!("neighbor {} ({}) is up at {remote}", hello.name, hello.nickname);
         if let Some(neighbor) = self.neighbors.get(hello.name) {
@@ -260,6 +305,17 @@ impl Mesh {
             encrypted,
             resumed,
         });
+        self.direct.attempts.stop(hello.name);
+        if precedence.kind != Kind::Listed {
+            if was_listed {
+                self.own_changed(now);
+            }
+            self.open_path(conn, hello, now);
+            return self.keep_direct_limit(now);
+        }
+        self.direct.paths.remove(hello.name);
+        self.direct.attempts.forget(hello.name);
+        self.targets.reached(hello.name);
         self.selection.connected(hello.name);
         self.keep_limit(now);
         self.own_changed(now);
@@ -279,7 +335,7 @@ impl Mesh {
         if self.pins.binding(name, key) == Binding::Other {
             return Known::Disputed;
         }
-        match self.neighbors.get(name) {
+        match self.neighbors.any(name) {
             Some(neighbor) => match (&neighbor.info, neighbor.state) {
                 (Some(info), State::Up { conn, .. }) => Known::Connected {
                     key: info.key,

@@ -15,11 +15,7 @@ impl Mesh {
             .neighbors
             .iter()
             .filter(|(peer, neighbor)| neighbor.state.established() && !is_dropped(*peer));
-        let held = kept.map(|(peer, neighbor)| Held {
-            peer,
-            address: neighbor.dial,
-        });
-        held.collect()
+        kept.map(|(peer, neighbor)| neighbor.to_hold(peer)).collect()
     }
 
     /// Returns the neighbors that are expected back after a restart, of this host or their own
@@ -35,6 +31,9 @@ impl Mesh {
     pub fn await_held(&mut self) {
         for peer in self.held() {
             self.targets.remove_addresses_of(peer);
+        }
+        for (peer, _) in self.neighbors.unlisted() {
+            self.direct.attempts.stop(peer);
         }
     }
 }

@@ -10,18 +10,27 @@
 //! | `records` | this host's record, those of others, and their exchange with neighbors |
 //! | `flooding` | changed records: sent to some neighbors at once, announced to others |
 //! | `sparse` | neighbors of a sparse mesh: whom to connect to, and whom to send elsewhere |
+//! | `direct` | direct paths on demand: their admission, their use, and their end |
+//! | `attempts` | connections for direct paths |
+//! | `carried` | connections that other peers carry, between hosts behind NATs |
+//! | `status` | state of all connections, for operators |
 //! | `bans` | bans of keys: their rate limits and their effects |
 //! | `timers` | deadlines, and their extension after the process was suspended |
 
+mod attempts;
 mod bans;
+mod carried;
 mod connections;
+mod direct;
 mod flooding;
 #[cfg(fuzzing)]
 mod fuzz;
 mod greeting;
 mod held;
 mod records;
+mod rounds;
 mod sparse;
+mod status;
 mod timers;
 mod twins;
 
@@ -55,12 +64,13 @@ use crate::refused_hosts::RefusedHosts;
 use crate::routes::Topology;
 use crate::selection::Selection;
 use crate::short_ids;
-use crate::status::ConnectionStatus;
 use crate::table::Table;
 use crate::targets::Targets;
 use crate::wire::{self, MAX_CHANNEL_BYTES, MAX_VERSION_TEXT};
 
 use bans::{BanLimits, KeyBindings};
+use carried::Carried;
+use direct::Direct;
 use flooding::Announcements;
 use records::{OwnRecord, REPLIES};
 use timers::Schedule;
@@ -110,8 +120,11 @@ pub struct Mesh {
     /// Budget for replies to each neighbor, by its key
     replies: RateLimiter<IdentityKey>,
     neighbors: Neighbors,
+    direct: Direct,
+    carried: Carried,
     table: Table,
     flood: Flood,
+    rounds: rounds::Rounds,
     announcements: Announcements,
     targets: Targets,
     selection: Selection,
@@ -189,8 +202,11 @@ impl Mesh {
             ban_limits: BanLimits::new(now),
             replies: RateLimiter::new(REPLIES, MAX_REPLY_DELAY),
             neighbors,
+            direct: Direct::new(now),
+            carried: Carried::new(),
             table,
             flood: Flood::default(),
+            rounds: rounds::Rounds::new(now),
             announcements: Announcements::new(),
             targets,
             topology,
@@ -210,6 +226,15 @@ impl Mesh {
         self.report_failures();
     }
 
+    /// Connects to the peers at these targets even if they are reached through others, as most are in a sparse mesh
+    ///
+    /// If one side has no room for another neighbor, the connection is one on demand.
+    pub fn insist(&mut self, targets: &[Target], now: Instant) {
+        let neighbors = &self.neighbors;
+        let is_connected = |peer| neighbors.any(peer).is_some();
+        self.targets.insist(targets, is_connected, now);
+    }
+
     /// Removes targets of the operator; their connections stay
     pub fn forget(&mut self, targets: &[Target], _now: Instant) {
         let before = self.targets.user();
@@ -227,6 +252,10 @@ impl Mesh {
         result: Result<(SocketAddr, SocketAddr), String>,
         now: Instant,
     ) -> Option<ConnId> {
+        let peer = self.direct.attempts.dialed(dial, result.is_ok(), now);
+        if let (Some(peer), Ok(ends), false) = (peer, &result, self.stopped) {
+            return Some(self.connect_direct(peer, *ends, now));
+        }
         let conn = ConnId(self.next_conn);
         let outcome = result.as_ref().map(|_ends| conn).map_err(Clone::clone);
         let wanted = self.targets.dialed(dial, outcome, now);
@@ -322,20 +351,28 @@ impl Mesh {
         bytes: Vec<u8>,
         _now: Instant,
     ) -> Result<(), SendError> {
-        if bytes.len() > MAX_CHANNEL_BYTES {
-            return Err(SendError::TooLong(bytes.len()));
-        }
-        let neighbor = self.neighbors.get(peer);
-        let Some(conn) = neighbor.and_then(|neighbor| neighbor.state.conn()) else {
-            bump(&mut self.counters.messages_dropped);
-            return Err(SendError::NotConnected(peer));
-        };
+        let conn = self.connection_for(peer, bytes.len())?;
         self.send_message(conn, &Message::Channel(channel, bytes));
         Ok(())
     }
 
+    /// Returns the connection for a message of this length on a channel
+    fn connection_for(&mut self, peer: PeerName, len: usize) -> Result<ConnId, SendError> {
+        if len > MAX_CHANNEL_BYTES {
+            return Err(SendError::TooLong(len));
+        }
+        let neighbor = self.neighbors.any(peer);
+        neighbor
+            .and_then(|neighbor| neighbor.state.conn())
+            .ok_or_else(|| {
+                bump(&mut self.counters.messages_dropped);
+                SendError::NotConnected(peer)
+            })
+    }
+
     /// Reports a change of this host's interfaces, addresses or routes: all targets are dialed at once
     pub fn network_changed(&mut self, now: Instant) {
+        self.direct.attempts.retry_soon(now);
         self.targets.dial_soon(now);
         self.report_failures();
     }
@@ -357,7 +394,7 @@ impl Mesh {
 
     /// Closes the connection with a neighbor that sent a malformed message to a protocol above this one
     pub fn refuse_message(&mut self, peer: PeerName, now: Instant) {
-        let neighbor = self.neighbors.get(peer);
+        let neighbor = self.neighbors.any(peer);
         if let Some(conn) = neighbor.and_then(|neighbor| neighbor.state.conn()) {
             self.close(conn, Goodbye::Malformed, CloseReason::Malformed, now);
             self.report_failures();
@@ -381,6 +418,7 @@ impl Mesh {
         if !self.can_drop(peer) {
             return false;
         }
+        self.forget_direct(peer, now);
         self.targets.remove_addresses_of(peer);
         let held = self.neighbors.remove(peer).is_some();
         if held {
@@ -408,10 +446,12 @@ impl Mesh {
             Departure::Restart => Goodbye::Restart,
             Departure::Leave => Goodbye::Leave,
         };
-        for (conn, mut connection) in std::mem::take(&mut self.connections) {
+        // Carried connections have the highest ids, and end before their carriers.
+        while let Some((conn, mut connection)) = self.connections.pop_last() {
             connection.close(goodbye);
             self.outputs.send(conn, connection.take_output());
             self.outputs.push(Output::Close { conn });
+            self.carry_outputs();
         }
         self.stopped = true;
     }
@@ -426,6 +466,7 @@ impl Mesh {
 
     /// Returns the next action for the driver
     pub fn poll_output(&mut self) -> Option<Output> {
+        self.carry_outputs();
         // One call may receive many bans, which are reported together.
         let bans = || {
             self.bans
@@ -489,22 +530,6 @@ impl Mesh {
         &self.counters
     }
 
-    /// Returns the status of every neighbor, of every target that does not lead to one, and of refused hosts
-    pub fn connections(&self, now: Instant) -> Vec<ConnectionStatus> {
-        let neighbors = self.neighbors.iter();
-        let neighbors = neighbors.map(|(peer, neighbor)| ConnectionStatus::of_neighbor(peer, neighbor, now));
-        let targets = self.targets.iter().filter_map(|(target, entry)| {
-            let has_line = entry.peer.is_some_and(|peer| self.neighbors.get(peer).is_some());
-            if has_line {
-                None
-            } else {
-                ConnectionStatus::of_target(target, entry, now)
-            }
-        });
-        let refused = self.refused_hosts.iter(now).map(ConnectionStatus::of_refused);
-        neighbors.chain(targets).chain(refused).collect()
-    }
-
     /// Sets the time of day, in milliseconds of Unix time; a host may start before its clock is set
     pub fn set_time_of_day(&mut self, unix_ms: u64, now: Instant) {
         let was_behind = unix_ms > self.now_ms(now).saturating_add(MAX_AHEAD_MS);
@@ -552,7 +577,7 @@ impl Mesh {
     /// Sends a message to a neighbor, if it is connected
     #[cfg(feature = "hostile")]
     pub(crate) fn send_to_neighbor(&mut self, peer: PeerName, message: &Message) {
-        let neighbor = self.neighbors.get(peer);
+        let neighbor = self.neighbors.any(peer);
         if let Some(conn) = neighbor.and_then(|neighbor| neighbor.state.conn()) {
             self.send_message(conn, message);
         }

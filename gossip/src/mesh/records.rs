@@ -11,7 +11,8 @@ use model::{PeerName, Rate, ShortId, bump, later};
 use replica::{Binding, IdentityKey, Keys as _, Signature};
 
 use super::Mesh;
-use crate::config::Config;
+use super::flooding::takes_away;
+use crate::config::{Config, Timers};
 use crate::connection::CloseReason;
 use crate::digest::{Difference, Digest, Stamp};
 use crate::graph::Graph;
@@ -121,7 +122,7 @@ impl Mesh {
             self.own.advance();
             (record.epoch, record.version) = (self.own.epoch, self.own.version);
         }
-        let delay = known.map_or(delay, |known| self.flood_delay(known, &record, delay));
+        let delay = known.map_or(delay, |known| self.flood_delay(known, &record, delay, now));
         record.sign(&self.config.identity);
         let change = (record.name, record.encoded_bytes());
         self.table.merge(record, None, now);
@@ -197,6 +198,7 @@ impl Mesh {
                 }
                 continue;
             }
+            let is_urgent = known.is_some_and(|known| takes_away(known, &record));
             if !record.is_signed() {
                 // Honest peers verify a record before they forward it.
                 return self.close(conn, Goodbye::Malformed, CloseReason::Unsigned, now);
@@ -219,10 +221,15 @@ impl Mesh {
                 Merged::Newer => {
                     bump(&mut self.counters.records_merged);
                     newer = newer.saturating_add(1);
-                    let delay = self.config.timers.flood;
-                    self.flood.push((name, bytes), Some(sender), delay, now);
+                    let wait = if is_urgent {
+                        Duration::ZERO
+                    } else {
+                        self.until_round(now)
+                    };
+                    let Timers { flood, routes, .. } = self.config.timers;
+                    self.flood.push((name, bytes), Some(sender), flood.max(wait), now);
                     self.has_record((sender, conn), name);
-                    self.schedule.routes_stale(&self.config.timers, now);
+                    self.schedule.routes_due_in(routes.max(wait), now);
                 }
                 Merged::Known => {
                     bump(&mut self.counters.records_known);
@@ -319,6 +326,7 @@ impl Mesh {
         self.mark_unreachable(&graph, &reachable, now);
         for name in self.table.take_evicted() {
             self.unreachable.set(name, None);
+            self.forget_direct(name, now);
             if self.announced.remove(&name) {
                 self.outputs.event(Event::PeerGone(name));
             }
@@ -363,6 +371,7 @@ impl Mesh {
     pub(super) fn collect(&mut self, now: Instant) {
         for name in self.unreachable.take_due(now) {
             debug!("peer {name} is gone");
+            self.forget_direct(name, now);
             self.table.remove(name);
             if self.announced.remove(&name) {
                 self.outputs.event(Event::PeerGone(name));

@@ -10,12 +10,11 @@ use rand::RngExt;
 
 use super::Mesh;
 use super::records::addresses;
-use crate::connection::{CloseReason, Connection};
-use crate::message::{Goodbye, Hello, Message};
+use crate::connection::Connection;
+use crate::message::{Hello, Message, Step};
 use crate::neighbors::Neighbors;
 use crate::output::{ConnId, Output};
 use crate::records::PeerRecord;
-use crate::reject::Reject;
 use crate::routes::Topology;
 use crate::selection::{DEGREE, MAX_DEGREE, Selection};
 use crate::targets::DialContext;
@@ -52,15 +51,17 @@ impl Mesh {
         let is_neighbor = |peer| self.neighbors.get(peer).is_some();
         let is_unreachable = |peer| self.targets.has_failed(peer);
         let neighbors = self.neighbors.len();
-        let degree = DEGREE.min(self.limit());
+        let degree = self.selection.degree().min(self.limit());
         let missing = degree.saturating_sub(neighbors);
+        self.selection
+            .count_peers(peers.len(), || self.topology.is_whole(), now);
         self.selection
             .update(peers, missing, is_neighbor, is_unreachable, &mut self.rng, now);
         let has_others = peers.len() > neighbors.saturating_add(1);
         if let Some(due) = self.selection.timeout(missing == 0 || !has_others) {
             self.schedule.select_at(due);
         }
-        if self.selection.is_sparse() && neighbors > MAX_DEGREE {
+        if self.is_sparse() && neighbors > MAX_DEGREE {
             let spread = self.rng.random_range(0.5..1.5);
             self.schedule.prune_at(later(now, PRUNE.mul_f64(spread)));
         }
@@ -108,6 +109,7 @@ impl Mesh {
         let can_make_room = || surplus(topology, neighbors, selection).is_some();
         let context = DialContext {
             needs_no_dial: &|peer| neighbors.is_up(peer) || (is_reached(peer) && !selection.seeks(peer)),
+            is_connected: &|peer| neighbors.is_up(peer) || neighbors.any(peer).is_some_and(|it| it.is_ready),
             has_neighbors: neighbors.len() > 0,
             common: &|peer| topology.common_neighbors(peer),
             // An unreachable peer may be one of many, and worth the place of one that is reached through others.
@@ -125,7 +127,7 @@ impl Mesh {
     /// elsewhere, and that nobody else has accepted. Otherwise it would stay alone.
     pub(super) fn limit_for_others(&self, connection: &Connection, hello: &Hello) -> Option<u32> {
         let limit = self.limit_reached();
-        let is_full = self.selection.is_sparse() && self.neighbors.len() >= MAX_DEGREE;
+        let is_full = self.selection.is_full(self.neighbors.len());
         if limit.is_none() && !is_full {
             return None;
         }
@@ -184,28 +186,29 @@ impl Mesh {
         }
     }
 
-    /// Closes one connection if there are too many
+    /// Gives up one neighbor if there are too many
     pub(super) fn prune(&mut self, now: Instant) {
-        let is_over = self.selection.is_sparse() && self.neighbors.len() > MAX_DEGREE;
+        let is_over = self.is_sparse() && self.neighbors.len() > MAX_DEGREE;
         if is_over || self.neighbors.len() > self.limit() {
-            self.close_surplus(now);
+            self.unlist_surplus(now);
+            self.keep_direct_limit(now);
             self.seek_neighbors(now);
         }
     }
 
-    /// Closes connections until the operator's limit holds
+    /// Gives up neighbors, and then direct paths, until the operator's limit holds
     pub(super) fn keep_limit(&mut self, now: Instant) {
-        while self.neighbors.len() > self.limit() && self.close_surplus(now) {}
+        while self.neighbors.len() > self.limit() && self.unlist_surplus(now) {}
+        self.keep_direct_limit(now);
     }
 
-    fn close_surplus(&mut self, now: Instant) -> bool {
-        let Some((peer, conn)) = self.surplus() else {
+    fn unlist_surplus(&mut self, now: Instant) -> bool {
+        let Some((peer, _conn)) = self.surplus() else {
             return false;
         };
-        debug!("closing the connection with {peer}: it has others, and this host has too many");
-        let limit = u32::try_from(self.neighbors.len().saturating_sub(1)).unwrap_or(u32::MAX);
-        let reject = Reject::ConnectionLimit(limit);
-        self.close(conn, Goodbye::Refused(reject), CloseReason::Surplus, now);
+        debug!("{peer} is no neighbor any more: it has others, and this host has too many");
+        let may_stay = self.send_step(peer, Step::Unlist);
+        self.unlist(peer, may_stay, now);
         true
     }
 

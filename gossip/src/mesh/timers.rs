@@ -113,10 +113,15 @@ impl Schedule {
     }
 
     pub(super) fn routes_stale(&mut self, timers: &Timers, now: Instant) {
+        self.routes_due_in(timers.routes, now);
+    }
+
+    /// Computes routes after this delay, unless that is planned earlier or limits are against it
+    pub(super) fn routes_due_in(&mut self, delay: Duration, now: Instant) {
         let wait = self.routes_took.saturating_mul(ROUTES_PAUSE);
-        let soon = later(now, wait.max(timers.routes));
         let turn = self.computations.ready_at(1.0, COMPUTATIONS);
-        self.routes.get_or_insert_with(|| soon.max(turn));
+        let due = later(now, wait.max(delay)).max(turn);
+        self.routes = Some(self.routes.map_or(due, |planned| planned.min(due)));
     }
 
     pub(super) fn own_changed(&mut self, timers: &Timers, now: Instant) {
@@ -188,6 +193,7 @@ impl Mesh {
         if self.schedule.announce.take_if(|due| *due <= now).is_some() {
             self.announce();
         }
+        self.finish_round(now);
         if self.schedule.digest <= now {
             let spread = self.rng.random_range(0.75..1.25);
             self.schedule.digest = later(now, self.config.timers.digest.mul_f64(spread));
@@ -217,6 +223,8 @@ impl Mesh {
             self.seek_neighbors(now);
         }
         self.dial(now);
+        self.expire_paths(now);
+        self.continue_attempts(now);
     }
 
     pub(super) fn next_timer(&self) -> Option<(Instant, &'static str)> {
@@ -230,7 +238,10 @@ impl Mesh {
             (self.flood.timeout(), "flood"),
             (self.unreachable.first().map(|(due, _)| due), "collect"),
             (self.targets.timeout(), "dial"),
+            (self.direct.attempts.timeout(), "attempt at a direct path"),
+            (self.direct.paths.timeout(), "end of a direct path"),
             (schedule.announce, "announcements"),
+            (self.rounds.due, "round of gossip"),
             (schedule.select, "selection of neighbors"),
             (schedule.prune, "surplus connections"),
             (schedule.pins, "pins"),

@@ -66,9 +66,9 @@ impl Mesh {
     fn runs_elsewhere(&self, hello: &Hello, remote: IpAddr) -> bool {
         let is_other_run = |key, uid| key == hello.identity && uid != hello.uid;
         let is_here = |ip: IpAddr| ip.to_canonical() == remote.to_canonical();
-        if let Some(neighbor) = self.neighbors.get(hello.name) {
+        if let Some(neighbor) = self.neighbors.any(hello.name) {
             let info = neighbor.info.as_ref();
-            return self.neighbors.is_up(hello.name)
+            return neighbor.state.conn().is_some()
                 && info.is_some_and(|info| is_other_run(info.key, info.uid))
                 && !is_here(neighbor.remote.ip());
         }

@@ -1,4 +1,6 @@
 //! Neighbors: peers that are connected, or held for a while after their disconnection.
+//!
+//! Peers with a direct path on demand are *unlisted*: only [`Neighbors::any`] and [`Neighbors::unlisted`] return them.
 
 mod state;
 
@@ -11,6 +13,7 @@ use replica::IdentityKey;
 
 use crate::admission::Precedence;
 use crate::config::{Held, Timers};
+use crate::connection::Kind;
 use crate::links::Link;
 use crate::message::Hello;
 use crate::output::{ConnId, DownReason};
@@ -30,7 +33,25 @@ pub(crate) struct Neighbor {
     pub(crate) outbound: bool,
     /// Deadline for confirming a data path that was up before this host's restart
     confirm: Option<Instant>,
+    /// This host's record lists the connection
+    pub(crate) is_listed: bool,
+    /// The peer accepts frames whether or not the topology has the connection
+    pub(crate) is_ready: bool,
+    relaying: Relaying,
 }
+
+/// Use of a neighbor as a relay
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Relaying {
+    Yes,
+    /// Its weaved has ended, so routes avoid it
+    Avoided,
+    /// It is back, and has its paths to all its neighbors again at this time
+    From(Instant),
+}
+
+/// Time that a returning neighbor needs for the paths to all of its own
+const RECOVERY: Duration = Duration::from_secs(2);
 
 /// Information from a neighbor's Hello, and its connection
 #[derive(Debug, Clone)]
@@ -43,6 +64,10 @@ pub(crate) struct PeerInfo {
     pub(crate) connection: Precedence,
     /// This host's addresses as seen by both ends of the connection
     pub(crate) our_addresses: [SocketAddr; 2],
+    /// Address of this host's sleeve, if the neighbor sees it at another one than expected
+    pub(crate) our_sleeve: Option<SocketAddr>,
+    /// The connection is carried, and a NAT changes the port of one of both sleeves
+    pub(crate) is_remapped: bool,
 }
 
 /// Connection on which a peer introduced itself
@@ -65,28 +90,28 @@ pub(crate) struct Neighbors {
 impl Neighbors {
     /// Creates the neighbors from before a restart
     pub(crate) fn held(before: &[Held], timers: &Timers, now: Instant) -> Self {
-        let hold = |held: &Held| {
-            let neighbor = Neighbor {
-                state: State::Held {
-                    until: later(now, timers.restart_grace),
-                    established: true,
-                    silent: false,
-                    stopped: false,
-                },
-                info: None,
-                remote: held.address,
-                dial: held.address,
-                outbound: true,
-                confirm: None,
-            };
-            (held.peer, neighbor)
-        };
+        let hold = |held: &Held| (held.peer, Neighbor::held(held, timers, now));
         let mut neighbors = Self {
             all: before.iter().map(hold).collect(),
             deadlines: Deadlines::default(),
         };
         before.iter().for_each(|held| neighbors.schedule(held.peer));
         neighbors
+    }
+
+    /// Adds a peer with a direct path from before a restart; returns false if it is a neighbor
+    pub(crate) fn hold_unlisted(&mut self, held: &Held, timers: &Timers, now: Instant) -> bool {
+        if self.all.contains_key(&held.peer) {
+            return false;
+        }
+        let neighbor = Neighbor {
+            is_listed: false,
+            is_ready: true,
+            ..Neighbor::held(held, timers, now)
+        };
+        self.all.insert(held.peer, neighbor);
+        self.schedule(held.peer);
+        true
     }
 
     /// Returns true if the deadlines are those of the neighbors
@@ -113,7 +138,7 @@ impl Neighbors {
             remote,
             outbound,
         } = arrival;
-        let dial = if outbound {
+        let dial = if outbound && !conn.is_carried() {
             remote
         } else {
             SocketAddr::new(remote.ip(), hello.control_port)
@@ -134,10 +159,18 @@ impl Neighbors {
             Some(neighbor) => neighbor.state.next(Change::Hello(conn)).unwrap_or(fresh),
             None => fresh,
         };
+        let relaying = match before.as_ref().map(|neighbor| neighbor.relaying) {
+            Some(Relaying::Avoided) => Relaying::From(later(now, RECOVERY)),
+            Some(relaying @ (Relaying::Yes | Relaying::From(_))) => relaying,
+            None => Relaying::Yes,
+        };
         self.all.insert(
             hello.name,
             Neighbor {
                 state,
+                is_listed: info.connection.kind == Kind::Listed,
+                is_ready: before.as_ref().is_some_and(|neighbor| neighbor.is_ready),
+                relaying,
                 info: Some(info),
                 remote,
                 dial,
@@ -160,6 +193,9 @@ impl Neighbors {
         if matches!(change, Change::Path(_)) {
             neighbor.confirm = None;
         }
+        if change == Change::Recovered {
+            neighbor.relaying = Relaying::Yes;
+        }
         let after = before.next(change);
         match after {
             Ok(state) => neighbor.state = state,
@@ -171,24 +207,59 @@ impl Neighbors {
         Some((before, after))
     }
 
+    /// Has routes avoid a held neighbor until a moment after its return
+    pub(crate) fn avoid(&mut self, peer: PeerName) {
+        if let Some(neighbor) = self.all.get_mut(&peer) {
+            neighbor.relaying = Relaying::Avoided;
+        }
+    }
+
+    /// Takes a connected neighbor off the list; returns its connection
+    pub(crate) fn unlist(&mut self, peer: PeerName) -> Option<ConnId> {
+        let neighbor = self.all.get_mut(&peer).filter(|neighbor| neighbor.is_listed)?;
+        let conn = neighbor.state.conn()?;
+        neighbor.info.as_mut()?.connection.kind = Kind::Direct;
+        neighbor.is_listed = false;
+        neighbor.is_ready |= neighbor.state.established();
+        Some(conn)
+    }
+
+    /// Notes that a peer accepts frames; returns true if this is new
+    pub(crate) fn set_ready(&mut self, peer: PeerName) -> bool {
+        let neighbor = self.all.get_mut(&peer);
+        neighbor.is_some_and(|neighbor| !std::mem::replace(&mut neighbor.is_ready, true))
+    }
+
+    /// Notes the address at which a neighbor sees this host's sleeve
+    pub(crate) fn set_our_sleeve(&mut self, peer: PeerName, address: SocketAddr) {
+        if let Some(info) = self.all.get_mut(&peer).and_then(|it| it.info.as_mut()) {
+            info.our_sleeve = Some(address);
+        }
+    }
+
     pub(crate) fn remove(&mut self, peer: PeerName) -> Option<Neighbor> {
         self.deadlines.set(peer, None);
         self.all.remove(&peer)
     }
 
-    /// Returns the changes that are due: expired holds, and paths not confirmed after a restart
+    /// Returns the changes that are due: expired holds, paths not confirmed after a restart, and recovered relays
     pub(crate) fn take_due(&mut self, now: Instant) -> Vec<(PeerName, Change)> {
         let due = self.deadlines.take_due(now).into_iter();
-        let change = |peer| match self.get(peer)?.state {
-            State::Held { .. } => Some((peer, Change::GraceOver)),
-            State::Up { .. } => Some((peer, Change::Path(false))),
+        let change = |peer| {
+            let neighbor = self.all.get(&peer)?;
+            let change = match neighbor.state {
+                State::Held { .. } => Change::GraceOver,
+                State::Up { .. } if neighbor.confirm.is_some_and(|due| due <= now) => Change::Path(false),
+                State::Up { .. } => Change::Recovered,
+            };
+            Some((peer, change))
         };
         due.filter_map(change).collect()
     }
 
     pub(crate) fn timeout(&self) -> Option<(Instant, &'static str)> {
         let (_, peer) = self.deadlines.first()?;
-        self.get(*peer)?.deadline()
+        self.any(*peer)?.deadline()
     }
 
     /// Extends the deadlines by the time for which this process was suspended and could not notice returning
@@ -209,15 +280,30 @@ impl Neighbors {
     }
 
     pub(crate) fn get(&self, peer: PeerName) -> Option<&Neighbor> {
+        self.any(peer).filter(|neighbor| neighbor.is_listed)
+    }
+
+    /// Returns a neighbor, listed or not
+    pub(crate) fn any(&self, peer: PeerName) -> Option<&Neighbor> {
         self.all.get(&peer)
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.all.len()
+        self.iter().count()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (PeerName, &Neighbor)> {
-        self.all.iter().map(|(peer, neighbor)| (*peer, neighbor))
+        self.with_listing(true)
+    }
+
+    /// Returns the peers with a direct path on demand
+    pub(crate) fn unlisted(&self) -> impl Iterator<Item = (PeerName, &Neighbor)> {
+        self.with_listing(false)
+    }
+
+    fn with_listing(&self, is_listed: bool) -> impl Iterator<Item = (PeerName, &Neighbor)> {
+        let all = self.all.iter().map(|(peer, neighbor)| (*peer, neighbor));
+        all.filter(move |(_, neighbor)| neighbor.is_listed == is_listed)
     }
 
     /// Returns the connected neighbors
@@ -228,7 +314,7 @@ impl Neighbors {
 
     /// Returns true if a neighbor proved this key
     pub(crate) fn has_key(&self, key: &IdentityKey) -> bool {
-        let infos = self.all.values().filter_map(|neighbor| neighbor.info.as_ref());
+        let infos = self.iter().filter_map(|(_, neighbor)| neighbor.info.as_ref());
         infos.map(|info| &info.key).any(|known| known == key)
     }
 
@@ -240,13 +326,43 @@ impl Neighbors {
 }
 
 impl Neighbor {
+    /// Creates a neighbor from before a restart
+    fn held(held: &Held, timers: &Timers, now: Instant) -> Self {
+        Self {
+            state: State::Held {
+                until: later(now, timers.restart_grace),
+                established: true,
+                silent: false,
+                stopped: false,
+            },
+            info: None,
+            remote: held.address,
+            dial: held.address,
+            outbound: true,
+            confirm: None,
+            is_listed: true,
+            is_ready: false,
+            relaying: Relaying::Yes,
+        }
+    }
+
+    /// Returns the neighbor as the next start needs it
+    pub(crate) const fn to_hold(&self, peer: PeerName) -> Held {
+        let address = self.dial;
+        Held { peer, address }
+    }
+
     /// Returns the time of the next change without a further event, and its reason
     fn deadline(&self) -> Option<(Instant, &'static str)> {
-        match (self.state, self.confirm) {
-            (State::Held { until, .. }, _) => Some((until, "restart grace")),
-            (State::Up { .. }, Some(confirm)) => Some((confirm, "path after restart")),
-            (State::Up { .. }, None) => None,
+        if let State::Held { until, .. } = self.state {
+            return Some((until, "restart grace"));
         }
+        let recovered = match self.relaying {
+            Relaying::From(at) => Some((at, "relay after restart")),
+            Relaying::Yes | Relaying::Avoided => None,
+        };
+        let confirm = self.confirm.map(|at| (at, "path after restart"));
+        confirm.into_iter().chain(recovered).min()
     }
 
     /// Returns the neighbor's entry in this host's record
@@ -255,7 +371,7 @@ impl Neighbor {
             address: self.remote,
             outbound: self.outbound,
             established: self.state.established(),
-            stopped: self.state.stopped(),
+            stopped: self.state.stopped() || !matches!(self.relaying, Relaying::Yes),
         }
     }
 }

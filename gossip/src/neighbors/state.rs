@@ -16,7 +16,7 @@
 //!           │   path down       │             │
 //!           └──────────► Down ◄─┴─────────────┘
 //! ```
-//! A held neighbor stays in this host's record unchanged, so that routes and flows through it stay: killing
+//! A held neighbor stays in this host's record, so that routes and flows to it stay: killing
 //! and restarting a peer costs nothing. The hold is extended while frames still reach the peer's containers:
 //! its weaved was stopped, or hangs. A pending neighbor has no traffic to preserve and is removed at once,
 //! unless it closed this connection in favor of another, which then has time to complete.
@@ -54,6 +54,8 @@ pub(crate) enum Change {
     Forwards { until: Instant },
     /// The hold expired
     GraceOver,
+    /// The peer has been back for long enough to relay again
+    Recovered,
 }
 
 impl State {
@@ -113,7 +115,7 @@ impl State {
                 silent,
                 stopped: true,
             }),
-            (Self::Up { .. } | Self::Held { .. }, Change::Forwards { .. }) => Ok(self),
+            (Self::Up { .. } | Self::Held { .. }, Change::Forwards { .. } | Change::Recovered) => Ok(self),
 
             (Self::Up { established, .. }, Change::Lost { ended, until }) => match Loss::from(ended) {
                 Loss::Final(reason) => Err(reason),
@@ -155,6 +157,9 @@ impl From<CloseReason> for Loss {
             | CloseReason::Unsigned
             | CloseReason::Banned
             | CloseReason::Surplus
+            | CloseReason::Declined { .. }
+            | CloseReason::NoDirectPaths
+            | CloseReason::OtherPeer
             | CloseReason::Ourselves => Self::Final(DownReason::Closed(ended)),
             CloseReason::Silence => Self::Passing { silent: true },
             CloseReason::Duplicate => Self::Replaced,

@@ -144,7 +144,7 @@ const MIN_PER_PEER: usize = MAX_ADVERTISED / MAX_PEERS;
 pub(super) const MAX_ENTRIES: usize = 2 * MAX_ADVERTISED;
 
 /// Returns true if another host's address can mean that host from here
-fn is_dialable(address: SocketAddr, own: &[SocketAddr]) -> bool {
+pub(crate) fn is_dialable(address: SocketAddr, own: &[SocketAddr]) -> bool {
     let reachable = match address.ip() {
         IpAddr::V4(ip) => {
             !(ip.is_unspecified() || ip.is_multicast() || ip.is_broadcast() || ip.is_link_local())

@@ -43,6 +43,8 @@ pub(crate) struct Entry {
     pub(crate) remembered: Option<Instant>,
     /// Another host that had no room named the address
     pub(crate) is_suggested: bool,
+    /// The operator waits for a connection, although the peer may be reached through others
+    pub(crate) is_insisted: bool,
     interval: Duration,
     /// The neighbor is held: dial often until then
     urgent: Option<Instant>,
@@ -80,6 +82,7 @@ impl Entry {
             advertised: false,
             remembered: None,
             is_suggested: false,
+            is_insisted: false,
             interval: timers.retry_first,
             urgent: None,
         }

@@ -2,6 +2,7 @@
 
 mod discovery;
 mod entry;
+mod insisted;
 mod place;
 
 use std::cmp::Reverse;
@@ -17,6 +18,7 @@ use crate::config::Timers;
 use crate::output::{ConnId, DialId};
 
 use discovery::MAX_ENTRIES;
+pub(crate) use discovery::is_dialable;
 use entry::Evidence;
 pub(crate) use entry::{Entry, State};
 pub(crate) use place::Place;
@@ -44,6 +46,8 @@ pub(crate) struct Targets {
 pub(crate) struct DialContext<'a> {
     /// Returns true if the peer is connected, or reached through others
     pub(crate) needs_no_dial: &'a dyn Fn(PeerName) -> bool,
+    /// Returns true if the peer is connected, as a neighbor or for a direct path
+    pub(crate) is_connected: &'a dyn Fn(PeerName) -> bool,
     /// This host is part of a network
     pub(crate) has_neighbors: bool,
     /// Returns the number of common neighbors with a peer
@@ -174,12 +178,21 @@ impl Targets {
         entries.all(|entry| entry.failures > 0)
     }
 
-    /// Records which peer the connection led to, although it is no neighbor
-    pub(crate) fn learned(&mut self, conn: ConnId, peer: PeerName) {
+    /// Records which peer the connection led to, although it is no neighbor; returns true if the operator insists on it
+    pub(crate) fn learned(&mut self, conn: ConnId, peer: PeerName) -> bool {
         let place = self.find_active(|entry| entry.state == (State::Handshake { conn }));
-        if let Some(entry) = place.and_then(|place| self.entries.get_mut(&place)) {
+        let entry = place.and_then(|place| self.entries.get_mut(&place));
+        entry.is_some_and(|entry| {
             entry.peer = Some(peer);
-        }
+            entry.is_insisted
+        })
+    }
+
+    /// Returns an unused id for a dial
+    pub(crate) const fn new_dial(&mut self) -> DialId {
+        let dial = DialId(self.next_dial);
+        bump(&mut self.next_dial);
+        dial
     }
 
     /// Records that the other side had no room and named others: no failure, as these lead to it
@@ -254,7 +267,13 @@ impl Targets {
                 self.entries.remove(&place);
                 continue;
             }
-            if entry.peer.is_some_and(context.needs_no_dial) {
+            let needs_no_dial = if entry.is_insisted {
+                context.is_connected
+            } else {
+                context.needs_no_dial
+            };
+            if entry.peer.is_some_and(needs_no_dial) {
+                entry.is_insisted = false;
                 entry.connected(Evidence::Reported, now);
                 self.update(&place);
                 continue;

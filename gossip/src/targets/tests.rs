@@ -321,6 +321,7 @@ impl Dials {
         let is_up = |peer| self.connected.contains(&peer);
         let context = DialContext {
             needs_no_dial: &is_up,
+            is_connected: &is_up,
             has_neighbors: !self.connected.is_empty(),
             common: &|peer| usize::from(self.known.contains(&peer)),
             limit: &|_| self.limit,

@@ -7,9 +7,10 @@ use replica::{IdentityKey, Signature};
 use super::*;
 use crate::config::{KernelPath, Offer};
 use crate::digest::{Digest, Stamp};
+use crate::direct::Decline;
 use crate::keys::BeatKey;
 use crate::links::Link;
-use crate::message::Goodbye;
+use crate::message::{Goodbye, Step};
 use crate::prologue::Versions;
 use crate::records::tests::{name, record};
 use crate::records::{Dispute, MAX_ADDRESSES};
@@ -133,6 +134,34 @@ fn captures() -> Vec<(Message, Vec<u8>)> {
             4, 1,                                   // tag: goodbye, version
             4,                                      // malformed
         ]),
+        (Message::Goodbye(Goodbye::Declined(Decline::NoDiscovery)), vec![
+            0, 0, 0, 4,
+            4, 1,                                   // tag: goodbye, version
+            5, 2,                                   // declined, no discovery
+        ]),
+        (Message::Direct(Step::OpenAt("192.0.2.1:6783".parse().unwrap())), vec![
+            0, 0, 0, 11,
+            15, 1,                                  // tag: direct, version
+            1, 0, 192, 0, 2, 1, 0xfb, 0x7f, 0x1a,   // open at: IPv4, port 6783
+        ]),
+        (Message::Direct(Step::Retire(Decline::Limit)), vec![
+            0, 0, 0, 4,
+            15, 1,                                  // tag: direct, version
+            4, 1,                                   // retire, limit
+        ]),
+        (Message::Carried(piece()), vec![
+            0, 0, 0, 20,
+            16, 1,                                  // tag: carried, version
+            0x02, 0, 0, 0, 0, 0x01,                 // source
+            0x02, 0, 0, 0, 0, 0x02,                 // destination
+            7, 3, 32,                               // stream, number, hops
+            2, 0xaa, 0xbb,                          // two bytes
+        ]),
+        (Message::Seen("192.0.2.1:6783".parse().unwrap()), vec![
+            0, 0, 0, 10,
+            17, 1,                                  // tag: seen, version
+            0, 192, 0, 2, 1, 0xfb, 0x7f, 0x1a,      // IPv4, port 6783
+        ]),
         (Message::Channel(Channel(9), vec![0xaa, 0xbb]), vec![
             0, 0, 0, 5,
             9, 1,                                   // tag: channel, version
@@ -156,7 +185,35 @@ fn every_message_has_the_bytes_of_its_capture() {
 #[test]
 fn every_message_has_a_capture() {
     let seen: BTreeMap<u8, ()> = captures().iter().map(|(message, _)| (tag(message), ())).collect();
-    assert_eq!(seen.len(), 14);
+    assert_eq!(seen.len(), 17);
+}
+
+fn piece() -> Piece {
+    Piece {
+        source: name(1),
+        destination: name(2),
+        stream: 7,
+        number: 3,
+        hops: MAX_HOPS,
+        bytes: vec![0xaa, 0xbb],
+    }
+}
+
+#[test]
+fn refuses_pieces_out_of_bounds() {
+    let changes: [fn(&mut Piece); 3] = [
+        |piece| piece.bytes = vec![0; MAX_PIECE + 1],
+        |piece| piece.hops = MAX_HOPS + 1,
+        |piece| piece.source = piece.destination,
+    ];
+    for change in changes {
+        let mut piece = piece();
+        change(&mut piece);
+        assert_eq!(
+            parse(&encode(&Message::Carried(piece))[4..]),
+            Err(WireError::OutOfBounds)
+        );
+    }
 }
 
 #[test]
@@ -369,6 +426,9 @@ fn tag(message: &Message) -> u8 {
         Message::Announce(_) => ANNOUNCE,
         Message::AnnounceOnly => ANNOUNCE_ONLY,
         Message::Channel(..) => CHANNEL,
+        Message::Direct(_) => DIRECT,
+        Message::Carried(_) => CARRIED,
+        Message::Seen(_) => SEEN,
     };
     assert_eq!(bytes[4], expected);
     expected

@@ -14,6 +14,7 @@
 )]
 
 mod chaos;
+mod direct;
 mod scale;
 mod scenarios;
 mod world;

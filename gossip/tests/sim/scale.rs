@@ -12,7 +12,7 @@ use crate::world::World;
 
 #[test]
 fn many_hosts_that_know_one_find_all_others() {
-    let count = host_count();
+    let count = host_count(200);
     let mut world = start(1, count);
     let took = converge(&mut world, secs(30));
     println!("all of {count} hosts listed {took:?} after the last start");
@@ -110,13 +110,13 @@ fn a_connection_limit_leaves_nobody_alone() {
 }
 
 /// Returns the number of hosts in the largest network, which `WEAVE_HOSTS` selects
-fn host_count() -> usize {
+pub(super) fn host_count(usual: usize) -> usize {
     let chosen = std::env::var("WEAVE_HOSTS");
-    chosen.map_or(200, |count| count.parse().expect("WEAVE_HOSTS is a number"))
+    chosen.map_or(usual, |count| count.parse().expect("WEAVE_HOSTS is a number"))
 }
 
 /// Starts hosts within a second, each told of the first one only
-fn start(seed: u64, count: usize) -> World {
+pub(super) fn start(seed: u64, count: usize) -> World {
     let mut world = World::new(seed, count);
     world.keeps_events = false;
     world.start(0);
@@ -130,7 +130,7 @@ fn start(seed: u64, count: usize) -> World {
 }
 
 /// Runs until all running hosts know exactly each other; returns the time that it took
-fn converge(world: &mut World, limit: Duration) -> Duration {
+pub(super) fn converge(world: &mut World, limit: Duration) -> Duration {
     let begin = world.now;
     loop {
         world.run_for(Duration::from_millis(50));
@@ -166,6 +166,7 @@ fn neighbors(world: &World, mesh: &Mesh) -> usize {
     connections
         .iter()
         .filter(|connection| is_up(&connection.state))
+        .filter(|connection| !connection.peer.is_some_and(|peer| mesh.is_on_demand(peer)))
         .count()
 }
 

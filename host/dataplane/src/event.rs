@@ -19,4 +19,8 @@ pub enum Event {
     VxlanPortsFailing(BTreeSet<u16>),
     /// No VXLAN device can be created for these neighbors
     TunnelFaults(BTreeMap<PeerName, TunnelFault>),
+    /// Frames of this host to a peer pass a relay; repeated about once a second while they do
+    Relayed(PeerName),
+    /// The switch has room for this number of tunnels beside its containers
+    Capacity(usize),
 }

@@ -65,6 +65,8 @@ pub enum TunnelUse {
     Receive,
     /// Broadcasts, and frames to the remote host's containers
     Send,
+    /// Only frames to the remote host's containers
+    Unicast,
 }
 
 /// Actual state of a tunnel
@@ -169,14 +171,14 @@ impl Links {
 
     /// Sets the use of a port; the bridge forgets the stations behind a tunnel that only receives
     async fn set_port(&self, index: u32, purpose: TunnelUse) -> Result<(), NetlinkError> {
-        let sends = purpose == TunnelUse::Send;
+        let (sends, floods) = (purpose != TunnelUse::Receive, purpose == TunnelUse::Send);
         let port = LinkBridgePort::new(index)
             .append_info_data(InfoBridgePort::Isolated(true))
             .hairpin(false)
             .learning(sends)
-            .flood(sends)
-            .mcast_flood(sends)
-            .bcast_flood(sends);
+            .flood(floods)
+            .mcast_flood(floods)
+            .bcast_flood(floods);
         let port = if sends { port } else { port.fdb_flush() };
         self.set_bridge_port(port.build()).await
     }
@@ -327,6 +329,7 @@ fn purpose(settings: &[InfoBridgePort]) -> Option<TunnelUse> {
         .count()
     {
         0 => Some(TunnelUse::Receive),
+        1 if has(InfoBridgePort::Learning(true)) => Some(TunnelUse::Unicast),
         4 => Some(TunnelUse::Send),
         _ => None,
     }

@@ -38,6 +38,8 @@ impl Slot {
     pub const GIVEN: Self = Self("given");
     /// `Vec<(PeerName, SocketAddr)>`: neighbors whose paths are held through a restart
     pub const NEIGHBORS: Self = Self("neighbours");
+    /// `Vec<(PeerName, SocketAddr)>`: the same for peers with a direct path on demand
+    pub const DIRECT_PATHS: Self = Self("direct-paths");
     /// `u64`: time of the last orderly end, in milliseconds of Unix time
     pub const ENDED_AT: Self = Self("ended-at");
     /// `bool`: the last run ended by a stop request

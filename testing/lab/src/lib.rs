@@ -38,6 +38,7 @@ pub mod member;
 pub mod namespace;
 pub mod ordinary;
 pub mod parallel;
+pub mod relays;
 pub mod requirement;
 pub mod resolving;
 pub mod signals;

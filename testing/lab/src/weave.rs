@@ -50,7 +50,7 @@ pub const fn usual_path() -> PathKind {
     PathKind::Fastdp
 }
 
-/// Returns the path where a bridge has none through the kernel: to a host that relays, and without nftables
+/// Returns the path where a bridge has none through the kernel: for relayed frames, and without nftables
 pub fn openvswitch_or_sleeve() -> PathKind {
     if backend::is_openvswitch() {
         PathKind::Fastdp
@@ -319,6 +319,11 @@ impl Host {
     /// Starts weaved with VXLAN devices on a bridge; [`Skip`] if this kernel cannot have them
     pub fn launch_with_bridge(&self, launch: Launch) -> Result<()> {
         self.launch(&launch.flag("--fastdp=bridge"))?;
+        self.needs_vxlan()
+    }
+
+    /// Returns [`Skip`] if weaved runs with a bridge that cannot have VXLAN devices
+    pub fn needs_vxlan(&self) -> Result<()> {
         match self.status()?.datapath {
             Datapath::Bridge {
                 fastdp: false,
@@ -451,7 +456,10 @@ impl Host {
     }
 
     /// Asks without `weavectl`: waits repeat these questions, and a guest takes long to start a program
-    fn read<Answer>(&self, ask: impl AsyncFnOnce(Client) -> Result<Answer, ClientError>) -> Result<Answer> {
+    pub(crate) fn read<Answer>(
+        &self,
+        ask: impl AsyncFnOnce(Client) -> Result<Answer, ClientError>,
+    ) -> Result<Answer> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let answer = runtime.block_on(ask(Client::new(self.socket())));
         answer.with_context(|| format!("weaved of {self}"))

@@ -14,7 +14,7 @@ use lab::requirement::Kernel;
 use lab::site::{Site, in_a_line};
 use lab::topology::{Container, Host, Lab};
 use lab::wait::wait_until;
-use lab::weave::{Launch, openvswitch_or_sleeve};
+use lab::weave::Launch;
 use model::PathKind;
 
 use crate::scenario::Scenario;
@@ -51,8 +51,7 @@ fn in_a_mesh(lab: &mut Lab) -> Result<()> {
 }
 
 fn in_the_line(lab: &mut Lab) -> Result<()> {
-    let path = openvswitch_or_sleeve();
-    let sites = in_a_line(lab, ["a", "b", "c", "d"], &Launch::plain(), path)?;
+    let sites = in_a_line(lab, ["a", "b", "c", "d"], &Launch::plain(), PathKind::Fastdp)?;
     everybody_hears(lab, &sites)
 }
 

@@ -11,7 +11,7 @@ use lab::requirement::Kernel;
 use lab::site::{Site, full_mesh, ping_all_pairs};
 use lab::topology::Lab;
 use lab::wait::scaled;
-use lab::weave::{Launch, VXLAN_PORT, openvswitch_or_sleeve};
+use lab::weave::{Launch, VXLAN_PORT};
 use model::PathKind;
 
 use crate::scenario::Scenario;
@@ -90,8 +90,7 @@ fn everything([site1, site2, site3]: &[Site; 3], witness: &Witness) -> Result<()
     println!("everything cut: lost after {took:.1?} ({state})");
     host2.wait_lost(host1, LOST)?;
     // The third host is connected to both, so the overlay uses it as a relay.
-    let to_relay = openvswitch_or_sleeve();
-    host1.wait_path(host3, to_relay, TO_THE_SLEEVE)?;
+    host1.wait_path(host3, PathKind::Fastdp, TO_THE_SLEEVE)?;
     site1.ping(site3, |ping| ping)?.all_answered()?;
     for site in [site1, site2, site3] {
         site.host.wait_peers(3, 4, LOST)?;

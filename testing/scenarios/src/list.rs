@@ -4,11 +4,11 @@ use lab::docker::Release;
 
 use crate::scenario::{Run, Scenario, When};
 use crate::{
-    addresses, api_description, bad_input, bridge, broadcast, clock_jump, completion, cut, dashboard, disk,
-    docker, expose, faults, hostile, interface, isolation, kernel_path, lab_itself, lossy_wire, metrics, mtu,
-    names, nat, password, ports, prometheus, relay_chain, repairs, reset, restart, shortages, signals,
-    sparse_mesh, stays_in_kernel, stranger, systemd, three_hosts, traffic, trust, underlay, upcalls, upgrade,
-    waits, why,
+    addresses, api_description, bad_input, bridge, broadcast, clock_jump, completion, cut, dashboard, direct,
+    disk, docker, expose, faults, hostile, interface, isolation, kernel_path, lab_itself, lossy_wire,
+    metrics, mtu, names, nat, password, ports, prometheus, relay_chain, repairs, reset, restart, shortages,
+    signals, sparse_mesh, stays_in_kernel, stranger, systemd, three_hosts, traffic, trust, underlay, upcalls,
+    upgrade, waits, why,
 };
 
 /// Scenarios of a normal run, in the order of execution
@@ -18,6 +18,8 @@ const ALL: &[Scenario] = &[
     three_hosts::SCENARIO,
     relay_chain::SCENARIO,
     sparse_mesh::SCENARIO,
+    direct::IN_THE_KERNEL,
+    direct::punched::SCENARIO,
     cut::SCENARIO,
     cut::LARGE_PACKETS,
     api_description::SCENARIO,
@@ -123,6 +125,9 @@ const SLOW: &[Scenario] = &[
     stranger::MIXED,
     stranger::FLOOD,
     stranger::MOVED,
+    direct::ENCRYPTED,
+    direct::MIXED,
+    direct::OLD_HOST,
     upgrade::SCENARIO,
     docker::joint_upgrade::SCENARIO,
     restart::FOR_LONG,

@@ -11,6 +11,7 @@ mod clock_jump;
 mod completion;
 mod cut;
 mod dashboard;
+mod direct;
 mod disk;
 mod docker;
 mod expose;

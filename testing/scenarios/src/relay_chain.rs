@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use api::PathReason;
 use lab::fault::{self, Traffic};
 use lab::judge::ovs;
 use lab::judge::path::carried;
@@ -12,7 +11,7 @@ use lab::requirement::Kernel;
 use lab::site::{Site, in_a_line, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
 use lab::wait::scaled;
-use lab::weave::{Launch, describe, openvswitch_or_sleeve};
+use lab::weave::{Launch, openvswitch_or_sleeve};
 use model::PathKind;
 
 use crate::scenario::Scenario;
@@ -28,34 +27,25 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 const PAUSE: Duration = Duration::from_secs(2);
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let path = openvswitch_or_sleeve();
-    let sites = in_a_line(lab, ["a", "b", "c", "d"], &Launch::plain(), path)?;
+    let sites = in_a_line(lab, ["a", "b", "c", "d"], &Launch::plain(), PathKind::Fastdp)?;
     let [a, b, c, d] = &sites;
 
     ping_all_pairs(&sites)?;
-    match path {
+    match openvswitch_or_sleeve() {
         PathKind::Fastdp => relays_work_in_the_kernel(a, d, &[b, c])?,
-        PathKind::Sleeve => relays_use_the_sleeve(&[(a, b), (b, c), (c, d)])?,
+        PathKind::Sleeve => only_relayed_frames_take_the_sleeve(&sites)?,
     }
     a_new_link_takes_over(lab, a, d, [b, c])
 }
 
-/// A bridge cannot forward frames between neighbors, and the status says so
-fn relays_use_the_sleeve(links: &[(&Site, &Site)]) -> Result<()> {
-    for (one, other) in links {
-        for (near, far) in [(one, other), (other, one)] {
-            let found = near.host.connection_to(&far.host)?;
-            let reason = found.as_ref().and_then(|connection| connection.reason_id);
-            ensure!(
-                reason == Some(PathReason::Relays),
-                "{} to {}: {}",
-                near.host,
-                far.host,
-                describe(found.as_ref())
-            );
-        }
+/// A bridge cannot forward frames between neighbors, which costs the neighbors themselves nothing
+fn only_relayed_frames_take_the_sleeve([a, b, c, d]: &[Site; 4]) -> Result<()> {
+    let relayed = a.witness(d)?;
+    for (near, far) in [(a, b), (b, c), (d, c)] {
+        near.witness(far)?.takes(PathKind::Fastdp)?;
     }
-    Ok(())
+    relayed.takes(PathKind::Sleeve)?;
+    relayed.finish()?.all_answered().map(drop)
 }
 
 fn relays_work_in_the_kernel(a: &Site, d: &Site, relays: &[&Site]) -> Result<()> {
@@ -104,7 +94,7 @@ fn a_new_link_takes_over(lab: &mut Lab, a: &Site, d: &Site, middle: [&Site; 2]) 
     a.host.ctl(&["connect", &target])?;
     let (_connection, took) = a
         .host
-        .wait_path(&d.host, openvswitch_or_sleeve(), Duration::from_secs(5))?;
+        .wait_path(&d.host, PathKind::Fastdp, Duration::from_secs(5))?;
     let rate = stream.stop_after(Duration::from_secs(6))?;
     let pings = ping.stop()?;
     println!(
@@ -119,6 +109,6 @@ fn a_new_link_takes_over(lab: &mut Lab, a: &Site, d: &Site, middle: [&Site; 2]) 
         "traffic paused for {:?}",
         pings.longest_silence
     );
-    witness.follows(&d.host, openvswitch_or_sleeve())?;
+    witness.follows(&d.host, PathKind::Fastdp)?;
     cut.heal()
 }

@@ -25,7 +25,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     delivered(site1, site1, site2, &[Fastdp])?;
 
     let path = openvswitch_or_sleeve();
-    let [near, relay, far] = &in_a_line(lab, ["near", "relay", "far"], &Launch::plain(), path)?;
+    let [near, relay, far] = &in_a_line(lab, ["near", "relay", "far"], &Launch::plain(), Fastdp)?;
     delivered(relay, near, far, &[path, path])?;
     let witness = far.witness(relay)?;
     let cut = fault::cut(&relay.host, &far.host, Traffic::Udp(VXLAN_PORT))?;
@@ -35,7 +35,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let line = ["why", &near.address.to_string(), &far.address.to_string()];
     print!("{}", near.host.ctl(&line)?);
     cut.heal()?;
-    witness.follows(&relay.host, path)
+    witness.follows(&relay.host, Fastdp)
 }
 
 /// Checks that a container reaches the other one by these paths, according to the host of `at`

@@ -13,6 +13,7 @@ const EXPECTED: &[&str] = &[
     "kernel_drops::tests::counts_packets_to_a_closed_port",
     // User Mode Linux lacks parts of nftables, and guests have no terminals.
     "bridge-with-datapaths (openvswitch)",
+    "direct-mixed (openvswitch)",
     "stalls (openvswitch)",
     "expose-masquerade (openvswitch)",
     "firewall-order (openvswitch)",

@@ -1,6 +1,6 @@
 use std::net::SocketAddr;
 
-use api::{ConnectionState, PeerConnection, PeerRef};
+use api::{ConnectionState, PeerConnection, PeerRef, Traffic};
 use model::{Mac, Uid};
 
 use super::*;
@@ -54,6 +54,8 @@ fn status(n: u64, paths: &[(u64, Option<PathKind>, u64)]) -> PeerStatus {
         retry_in_ms: None,
         loss: Default::default(),
         reconnects: 0,
+        on_demand: false,
+        relays_by_sleeve: false,
         traffic: Traffic {
             sent_bytes: *sent_bytes,
             ..Traffic::default()
@@ -66,6 +68,7 @@ fn status(n: u64, paths: &[(u64, Option<PathKind>, u64)]) -> PeerStatus {
         containers: Some(2),
         problems: Vec::new(),
         connections: connections.collect(),
+        relayed: Default::default(),
     }
 }
 

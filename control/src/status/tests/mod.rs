@@ -67,6 +67,7 @@ fn status_has_every_field_of_the_router() {
             "terminations": 0,
             "handshake_failures": {},
             "peers": { "total": 3, "established": 6, "pending": 0 },
+            "direct_paths": { "on_demand": 0, "limit": 1000, "relayed": {} },
             "trusted_subnets": [],
         })
     );

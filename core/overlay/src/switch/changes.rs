@@ -11,7 +11,7 @@ use openvswitch_sys::{Action, PortNo};
 use super::decide::{Depends, Target};
 use super::proved::Admission;
 use super::{Place, PortRole, Switch};
-use crate::{Path, Routes};
+use crate::{Carries, Path, Routes};
 
 impl Switch {
     /// Sets the filter for a neighbor's frames on the VXLAN port
@@ -291,14 +291,18 @@ impl Difference<'_> {
                     before != after
                         || before
                             .iter()
-                            .any(|peer| old.short_id(*peer) != new.short_id(*peer))
+                            .any(|peer| neighbor(old, *peer) != neighbor(new, *peer))
                 }),
             }
     }
 }
 
 /// Returns the part of the route to a peer that decisions use
-fn next_hop(routes: &dyn Routes, id: ShortId) -> Option<(PeerName, Option<ShortId>)> {
-    let hop = routes.unicast(routes.peer(id)?)?;
-    Some((hop, routes.short_id(hop)))
+fn next_hop(routes: &dyn Routes, id: ShortId) -> Option<(PeerName, Option<ShortId>, Carries)> {
+    Some(neighbor(routes, routes.unicast(routes.peer(id)?)?))
+}
+
+/// Returns what decisions use of a neighbor
+fn neighbor(routes: &dyn Routes, name: PeerName) -> (PeerName, Option<ShortId>, Carries) {
+    (name, routes.short_id(name), routes.tunnel_carries(name))
 }

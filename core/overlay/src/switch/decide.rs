@@ -320,8 +320,7 @@ impl State {
             InputPath::Port | InputPath::Tap => None,
         };
         for &hop in self.routes.broadcast(from.source_name) {
-            let by_sleeve = self.paths.get(&hop) == Some(&Path::Sleeve);
-            if by_sleeve && from.input_path == InputPath::Tap {
+            if from.input_path == InputPath::Tap && self.path(hop, false, true) == Some(Path::Sleeve) {
                 continue;
             }
             if let Some(id) = self.routes.short_id(hop) {
@@ -329,6 +328,13 @@ impl State {
                 let _missing = self.to_neighbor(Vni::new(from.source, id), hop, id, true, outer, copies);
             }
         }
+    }
+
+    /// Returns the path of a frame to a neighbor; see [`Carries::includes`](crate::Carries::includes)
+    fn path(&self, neighbor: PeerName, is_own: bool, is_flooded: bool) -> Option<Path> {
+        let path = *self.paths.get(&neighbor)?;
+        let fits = self.routes.tunnel_carries(neighbor).includes(is_own, is_flooded);
+        Some(if fits { path } else { Path::Sleeve })
     }
 
     fn to_neighbor(
@@ -341,7 +347,8 @@ impl State {
         copies: &mut Copies,
     ) -> Result<(), DropReason> {
         let own = self.routes.own_short_id();
-        match *self.paths.get(&hop).ok_or(DropReason::NoPath)? {
+        let path = self.path(hop, vni == Vni::new(own, id), flooded);
+        match path.ok_or(DropReason::NoPath)? {
             Path::Fastdp(tunnel) => {
                 if outer == Some(tunnel.remote) {
                     return Err(DropReason::Hairpin);

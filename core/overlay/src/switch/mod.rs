@@ -37,6 +37,7 @@ mod oversize;
 mod port_role;
 mod preinstall;
 mod proved;
+mod relayed;
 mod stations;
 
 pub use adopt::SeenFlow;
@@ -208,6 +209,8 @@ pub struct Switch {
     settled: bool,
     /// Flows of other processes, to delete on settling
     foreign: BTreeSet<Ufid>,
+    /// See [`Switch::take_relayed`]
+    relayed: BTreeSet<PeerName>,
     next_sweep: Instant,
     outputs: VecDeque<SwitchOutput>,
     counters: Counters,
@@ -241,6 +244,7 @@ impl Switch {
             ),
             settled: false,
             foreign: BTreeSet::new(),
+            relayed: BTreeSet::new(),
             next_sweep: later(now, SWEEP),
             outputs: VecDeque::new(),
             counters: Counters::default(),
@@ -305,6 +309,7 @@ impl Switch {
         if let Some(reason) = decision.reason {
             self.counters.drops.count(reason);
         }
+        self.relayed.extend(self.state.relayed(decision.depends));
         let owner = self.state.owner(&key);
         let install = decision.cacheable && self.remember(&key, owner, &decision, now);
         if install && decision.reason.is_none() {

@@ -122,8 +122,9 @@ impl Switch {
             return false;
         }
         let decision = self.state.decide(key);
-        // A flow that drops frames does not reduce latency.
-        let is_useful = decision.cacheable && decision.reason.is_none();
+        // A flow that drops frames does not reduce latency, and the miss of one by a relay asks for a direct path.
+        let is_useful =
+            decision.cacheable && decision.reason.is_none() && self.state.relayed(decision.depends).is_none();
         if !is_useful
             || !self.limits.take(Source::Preinstalled, now)
             || !self.remember(key, owner, &decision, now)

@@ -4,6 +4,7 @@ mod families;
 mod former;
 mod listener;
 mod process;
+mod relays;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,7 +31,7 @@ const NO_PATH: &str = "unknown";
 /// Returns all metrics; `dns` has the counters of the DNS server, if it is enabled
 pub(crate) fn registry(
     status: &StatusReport,
-    connections: &[Connection],
+    (connections, kernel_share): (&[Connection], Option<f64>),
     dns: Option<&Counters>,
     kernel_drops: &BTreeMap<(Place, String), u64>,
     latencies: &Latencies,
@@ -39,6 +40,7 @@ pub(crate) fn registry(
     process::add(&mut families);
     host(&mut families, status);
     mesh(&mut families, status, connections);
+    relays::add(&mut families, status, kernel_share);
     peers(&mut families, connections);
     datapath(&mut families, status);
     drops(&mut families, status, kernel_drops);

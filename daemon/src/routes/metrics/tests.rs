@@ -97,7 +97,7 @@ fn all() -> String {
     let dns = Counters::default();
     let registry = registry(
         &status,
-        &connections,
+        (&connections, Some(0.75)),
         Some(&dns),
         &BTreeMap::from(drops),
         &latencies,

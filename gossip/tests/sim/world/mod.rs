@@ -56,6 +56,8 @@ pub struct Host {
     pub events: Vec<Event>,
     pub password: Option<u8>,
     pub discovery: bool,
+    /// Nobody can dial it, as behind a NAT
+    pub is_hidden: bool,
     pub mode: MeshMode,
     pub targets: Vec<HostId>,
     /// Chosen by the operator; random if absent
@@ -67,6 +69,7 @@ pub struct Host {
     /// Number of bytes that its daemons have sent
     pub sent: u64,
     held: Vec<Held>,
+    direct_paths: Vec<Held>,
     /// Stored pins
     pub pins: Vec<Pin>,
     bans: Vec<Ban>,
@@ -137,6 +140,7 @@ impl World {
                 events: vec![],
                 password: None,
                 discovery: true,
+                is_hidden: false,
                 mode: MeshMode::Auto,
                 targets: vec![],
                 short_id: None,
@@ -146,6 +150,7 @@ impl World {
                 epoch: 0,
                 sent: 0,
                 held: vec![],
+                direct_paths: vec![],
                 pins: vec![],
                 bans: vec![],
                 wires: BTreeMap::new(),
@@ -216,6 +221,7 @@ impl World {
             timers: Timers::default(),
         };
         let mut mesh = Mesh::new(config, rng, self.now);
+        mesh.hold_direct_paths(&std::mem::take(&mut host.direct_paths), self.now);
         mesh.set_targets(targets, false, self.now);
         host.mesh = Some(mesh);
         self.names.entry(host.name).or_insert(id);
@@ -232,9 +238,9 @@ impl World {
         let now = self.now;
         let host = &mut self.hosts[id];
         if let Some(mesh) = &mut host.mesh {
-            host.held = match departure {
-                Some(Departure::Leave) => vec![],
-                Some(Departure::Restart) | None => mesh.neighbors_to_hold(),
+            (host.held, host.direct_paths) = match departure {
+                Some(Departure::Leave) => (vec![], vec![]),
+                Some(Departure::Restart) | None => (mesh.neighbors_to_hold(), mesh.direct_paths_to_hold()),
             };
             if let Some(departure) = departure {
                 mesh.shut_down(departure, now);
@@ -488,6 +494,7 @@ impl World {
             | Event::NeighborDown { .. }
             | Event::Message { .. }
             | Event::PeerGone(_)
+            | Event::DirectPathChanged(_)
             | Event::TargetFailed { .. }
             | Event::TargetsChanged(_) => {}
         }
@@ -514,8 +521,12 @@ impl World {
 }
 
 impl Host {
+    pub fn running(&self) -> &Mesh {
+        self.mesh.as_ref().expect("the host runs")
+    }
+
     pub fn topology(&self) -> &Arc<Topology> {
-        self.mesh.as_ref().expect("the host runs").topology()
+        self.running().topology()
     }
 
     fn due(&self) -> Option<Instant> {

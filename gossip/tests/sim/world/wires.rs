@@ -93,6 +93,7 @@ impl World {
         let is_cut = to.is_some_and(|to| self.cuts.contains(&link(from, to)));
         let reached = match (to, remote) {
             _ if is_cut => Err("no route to host"),
+            (Some(to), _) if self.hosts[to].is_hidden => Err("connection timed out"),
             (Some(to), Some(remote)) if self.hosts[to].mesh.is_some() => Ok((to, remote)),
             _ => Err("connection refused"),
         };

@@ -52,7 +52,7 @@ impl Bridge {
             match ports.tunnels.get(&port.name) {
                 _ if port.index == input.index => decision.dropped = Some(DropReason::SamePort),
                 _ if port.isolated && input.isolated => decision.dropped = Some(DropReason::Hairpin),
-                Some(tunnel) => decision.tunnels.extend(self.recipient(tunnel)),
+                Some(tunnel) => decision.tunnels.extend(self.recipient(tunnel, learned.is_none())),
                 None if port.name == config.tap => decision.tap.push(None),
                 None => decision.port = Some(port.name.to_string()),
             }
@@ -60,9 +60,14 @@ impl Bridge {
         Ok(decision)
     }
 
-    /// Returns the neighbor to which a tunnel sends, and the VNI
-    fn recipient(&self, tunnel: &TunnelState) -> Option<(PeerName, Vni)> {
-        let (vni, _address) = tunnel.send.filter(|_| tunnel.purpose == Some(TunnelUse::Send))?;
+    /// Returns the neighbor to which a tunnel sends the frame, and the VNI
+    fn recipient(&self, tunnel: &TunnelState, is_flooded: bool) -> Option<(PeerName, Vni)> {
+        let sends = match tunnel.purpose? {
+            TunnelUse::Receive => false,
+            TunnelUse::Unicast => !is_flooded,
+            TunnelUse::Send => true,
+        };
+        let (vni, _address) = tunnel.send.filter(|_| sends)?;
         let neighbors = self.shared()?.neighbors();
         Some((neighbors.routes().peer(vni.destination())?, vni))
     }

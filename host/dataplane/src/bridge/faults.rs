@@ -8,7 +8,7 @@ use nix::errno::Errno;
 use overlay::TunnelFault;
 use tokio::sync::mpsc;
 
-use super::neighbors::{MAX_TUNNELS, Plan, Wanted};
+use super::neighbors::{Plan, Wanted};
 use crate::Event;
 
 /// Neighbors without a device
@@ -26,7 +26,7 @@ impl Faults {
         failed: &BTreeMap<PeerName, anyhow::Error>,
         is_unprotected: impl Fn(&Wanted) -> bool,
     ) -> Self {
-        let limit = TunnelFault::Limit(MAX_TUNNELS);
+        let limit = TunnelFault::Limit(plan.limit);
         let mut faults = Self {
             tunnels: plan.unserved.iter().map(|peer| (*peer, limit)).collect(),
             ports: BTreeSet::new(),

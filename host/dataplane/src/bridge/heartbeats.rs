@@ -35,14 +35,17 @@ pub(super) struct HeartbeatSender(Mutex<BTreeMap<IpAddr, UdpSocket>>);
 
 impl HeartbeatSender {
     /// Sends a heartbeat; a loss is detected as that of any other heartbeat
-    ///
-    /// Returns the size of the longest packet that the kernel sends to the neighbor if the heartbeat measures the path.
-    pub(super) fn send(&self, heartbeat: &OutgoingHeartbeat) -> Option<u16> {
+    pub(super) fn send(&self, heartbeat: &OutgoingHeartbeat) {
         let packet = [&vxlan::header(heartbeat.vni), heartbeat.frame.as_slice()].concat();
         let remote = SocketAddr::new(heartbeat.remote, heartbeat.udp_port);
         if let Err(error) = self.try_send(heartbeat.local, remote, &packet) {
             log::debug!("heartbeat to {} not sent: {error}", heartbeat.peer);
         }
+    }
+
+    /// Returns the size of the longest packet that the kernel sends to the neighbor, if the heartbeat measures the path
+    pub(super) fn kernel_mtu(heartbeat: &OutgoingHeartbeat) -> Option<u16> {
+        let remote = SocketAddr::new(heartbeat.remote, heartbeat.udp_port);
         let measures = heartbeat.frame.len() > MIN_FRAME;
         measures
             .then(|| kernel_mtu(heartbeat.local, remote).ok())

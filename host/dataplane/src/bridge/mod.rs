@@ -47,11 +47,12 @@ use self::steering::{HOLD, Steering};
 use self::traffic::TunnelMeter;
 use self::tunnels::Tunnels;
 pub(crate) use self::tunnels::remove_tunnels;
+use crate::Event;
 use crate::backend::{Backend, Change, RETRY, Reply, internal, port_refused};
 use crate::config::Context;
 use crate::dry_run::{Frame, SwitchDecision};
 
-/// Delay after the report of a stray station, in which the bridge learns it and other reports add up
+/// Pause after a correction of stray stations, in which the bridge learns new ones and other reports add up
 const STEER_DELAY: Duration = Duration::from_millis(20);
 
 /// Bridge whose neighbors are reached by the sleeve, and by the kernel if possible
@@ -67,7 +68,6 @@ pub(crate) struct Bridge {
 #[derive(Debug)]
 struct KernelPaths {
     shared: Arc<Shared>,
-    sender: HeartbeatSender,
     tasks: [AbortHandle; 2],
 }
 
@@ -76,6 +76,7 @@ struct KernelPaths {
 struct Shared {
     neighbors: Mutex<Neighbors>,
     changed: Notify,
+    sender: HeartbeatSender,
     tunnels: tokio::sync::Mutex<Tunnels>,
     /// Locked after the devices
     reporter: tokio::sync::Mutex<FaultReporter>,
@@ -130,6 +131,7 @@ impl Bridge {
             meter: tokio::sync::Mutex::new(TunnelMeter::start(links.clone(), tunnels.own_frames()).await),
             neighbors: Mutex::new(Neighbors::new(own, routes)),
             changed: Notify::new(),
+            sender: HeartbeatSender::default(),
             guard,
             heartbeat_drops: tunnels.heartbeat_drops(),
             fragments: tunnels.fragments(),
@@ -143,7 +145,6 @@ impl Bridge {
         ];
         bridge.kernel_paths = Some(KernelPaths {
             shared,
-            sender: HeartbeatSender::default(),
             tasks: tasks.map(|task| task.abort_handle()),
         });
         Ok(bridge)
@@ -221,7 +222,12 @@ impl Backend for Bridge {
         {
             log::debug!("cannot receive the echo of {}: {error}", heartbeat.peer);
         }
-        paths.sender.send(&heartbeat)
+        let mtu = HeartbeatSender::kernel_mtu(&heartbeat);
+        let admitted = paths.shared.neighbors().admit(heartbeat);
+        if let Some(heartbeat) = admitted {
+            paths.shared.sender.send(&heartbeat);
+        }
+        mtu
     }
 
     fn tunnel_guard(&self) -> Option<TunnelGuard> {
@@ -369,7 +375,8 @@ impl Shared {
         let mut steering = Steering::new(links.clone(), Arc::clone(&tables.macs));
         loop {
             tokio::select! {
-                () = tables.strays.wait() => tokio::time::sleep(STEER_DELAY).await,
+                () = tables.strays.wait() => {}
+                () = std::future::ready(()), if steering.has_early() => {}
                 () = tokio::time::sleep(HOLD), if steering.is_pending() => {}
             }
             // Locked throughout, so that no entry is moved to a device that has stopped sending.
@@ -382,6 +389,8 @@ impl Shared {
             if let Err(error) = steered {
                 log::debug!("cannot move stations to their VXLAN devices: {error}");
             }
+            drop(tunnels);
+            tokio::time::sleep(STEER_DELAY).await;
         }
     }
 
@@ -390,6 +399,12 @@ impl Shared {
     /// Returns false if some have to be tried again.
     async fn sync(&self, repairs: Option<&Repairs>) -> bool {
         let mut tunnels = self.tunnels.lock().await;
+        if let Ok(room) = tunnels.room().await
+            && self.neighbors().set_room(room)
+            && self.context.config.clear_neighbors
+        {
+            let _stopping = self.context.events.send(Event::Capacity(room)).await;
+        }
         // Locked after the devices, so that the last of several calls has the last decision.
         let plan = self.neighbors().plan();
         // Before the devices exist, so that they never receive from others.
@@ -404,6 +419,8 @@ impl Shared {
         let synced = tunnels
             .sync(&plan.devices, &accepted.sources, plan.is_reconciled, repairs)
             .await;
+        let waited = self.neighbors().set_accepted(tunnels.accepted(&plan.devices));
+        waited.iter().for_each(|heartbeat| self.sender.send(heartbeat));
         let mut started = tunnels.sending();
         started.retain(|id, _device| !sending.contains_key(id));
         if !started.is_empty() {

@@ -4,18 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use control::{Fastdp, HeartbeatFilter, Path, TopologyRoutes};
+use control::{Fastdp, HeartbeatFilter, OutgoingHeartbeat, Path, TopologyRoutes};
 use link::{Tunnel, TunnelUse};
 use model::{IfName, PeerName, Vni};
-use overlay::Routes as _;
+use overlay::{Carries, Routes as _};
 
 use crate::backend::Change;
 
 /// Start of the names of VXLAN devices; the peer's name follows
 pub(crate) const PREFIX: &str = "vxw";
 
-/// Maximum number of devices: a bridge has 1,023 ports, and the containers need some
-pub(super) const MAX_TUNNELS: usize = 512;
+/// Number of devices that neighbors may have however many containers there are: half of the ports of a bridge
+const MIN_TUNNELS: usize = 512;
+
+/// Maximum number of heartbeats that wait for the port of one neighbor
+const MAX_WAITING: usize = 8;
 
 /// Settings of this host's end of each tunnel
 #[derive(Debug, Clone, Copy)]
@@ -36,6 +39,12 @@ pub(super) struct Neighbors {
     fastdp: BTreeMap<PeerName, Fastdp>,
     /// Neighbors with a device, which they keep when others come
     served: BTreeSet<PeerName>,
+    /// Number of devices for which the bridge has room beside its other ports
+    room: usize,
+    /// Neighbors whose devices are ports
+    accepted: BTreeSet<PeerName>,
+    /// Heartbeats to neighbors that have proved their address and have no port yet: a reply invites frames
+    waiting: BTreeMap<PeerName, Vec<OutgoingHeartbeat>>,
     paths: BTreeMap<PeerName, Path>,
     /// The sleeve needs flooded frames for neighbors without fastdp
     sleeve_floods: bool,
@@ -48,6 +57,8 @@ pub(super) struct Plan {
     pub(super) devices: BTreeMap<IfName, Wanted>,
     /// Neighbors beyond the maximum number of devices
     pub(super) unserved: Vec<PeerName>,
+    /// That maximum
+    pub(super) limit: usize,
     /// No earlier neighbor is expected any more
     pub(super) is_reconciled: bool,
     /// The bridge floods frames to the sleeve
@@ -83,6 +94,9 @@ impl Neighbors {
             routes,
             fastdp: BTreeMap::new(),
             served: BTreeSet::new(),
+            room: 0,
+            accepted: BTreeSet::new(),
+            waiting: BTreeMap::new(),
             paths: BTreeMap::new(),
             sleeve_floods: false,
             is_reconciled: false,
@@ -106,11 +120,50 @@ impl Neighbors {
             None => {
                 self.fastdp.remove(&peer);
                 self.served.remove(&peer);
+                self.accepted.remove(&peer);
+                self.waiting.remove(&peer);
             }
         }
-        let room = MAX_TUNNELS.saturating_sub(self.served.len());
+        self.serve();
+    }
+
+    /// Sets the number of devices for which the bridge has room; returns true if it has changed
+    pub(super) fn set_room(&mut self, room: usize) -> bool {
+        let has_changed = std::mem::replace(&mut self.room, room) != room;
+        self.serve();
+        has_changed
+    }
+
+    fn limit(&self) -> usize {
+        self.room.max(MIN_TUNNELS)
+    }
+
+    fn serve(&mut self) {
+        let room = self.limit().saturating_sub(self.served.len());
         let next: Vec<PeerName> = self.unserved().take(room).collect();
         self.served.extend(next);
+    }
+
+    /// Returns the heartbeat if it may be sent now; otherwise it waits for [`Self::set_accepted`]
+    pub(super) fn admit(&mut self, heartbeat: OutgoingHeartbeat) -> Option<OutgoingHeartbeat> {
+        let peer = heartbeat.peer;
+        if self.accepted.contains(&peer) || !self.fastdp.get(&peer).is_some_and(is_proved) {
+            return Some(heartbeat);
+        }
+        let waiting = self.waiting.entry(peer).or_default();
+        if waiting.len() >= MAX_WAITING {
+            waiting.remove(0);
+        }
+        waiting.push(heartbeat);
+        None
+    }
+
+    /// Sets the neighbors whose devices are ports; returns the heartbeats that have waited for them
+    pub(super) fn set_accepted(&mut self, accepted: BTreeSet<PeerName>) -> Vec<OutgoingHeartbeat> {
+        let due = self.waiting.extract_if(.., |peer, _| accepted.contains(peer));
+        let due = due.flat_map(|(_, heartbeats)| heartbeats).collect();
+        self.accepted = accepted;
+        due
     }
 
     /// Returns the neighbors beyond the maximum number of devices
@@ -136,6 +189,7 @@ impl Neighbors {
         Plan {
             devices: self.wanted(),
             unserved: self.unserved().collect(),
+            limit: self.limit(),
             is_reconciled: self.is_reconciled,
             sleeve_floods: self.sleeve_floods(),
         }
@@ -155,11 +209,7 @@ impl Neighbors {
                 remote: SocketAddr::new(fastdp.remote, fastdp.udp_port),
                 csum: self.own.csum,
             };
-            let is_proved = fastdp.proved == Some(fastdp.remote);
-            let port = is_proved.then(|| match self.paths.get(peer) {
-                Some(Path::Fastdp { .. }) => TunnelUse::Send,
-                Some(Path::Sleeve) | None => TunnelUse::Receive,
-            });
+            let port = is_proved(fastdp).then(|| self.tunnel_use(*peer));
             let narrow = match self.paths.get(peer) {
                 Some(Path::Fastdp { mtu, .. }) => Some(*mtu).filter(|mtu| *mtu < self.own.mtu),
                 Some(Path::Sleeve) | None => None,
@@ -179,6 +229,22 @@ impl Neighbors {
         });
         wanted.collect()
     }
+
+    fn tunnel_use(&self, peer: PeerName) -> TunnelUse {
+        let is_relayed = self.routes.unicast(peer).is_some_and(|hop| hop != peer);
+        match self.paths.get(&peer) {
+            Some(Path::Sleeve) | None => TunnelUse::Receive,
+            Some(Path::Fastdp { .. }) if is_relayed => TunnelUse::Receive,
+            Some(Path::Fastdp { .. }) => match self.routes.tunnel_carries(peer) {
+                Carries::Unicast => TunnelUse::Unicast,
+                Carries::Own | Carries::All => TunnelUse::Send,
+            },
+        }
+    }
+}
+
+fn is_proved(fastdp: &Fastdp) -> bool {
+    fastdp.proved == Some(fastdp.remote)
 }
 
 /// Returns the name of the device to a peer
@@ -245,7 +311,7 @@ mod tests {
             PeerName::from(Mac::new([2, 0, 0, 0, a, b]))
         };
         let unserved = |neighbors: &Neighbors| neighbors.unserved().collect::<Vec<_>>();
-        for number in 1..=MAX_TUNNELS {
+        for number in 1..=MIN_TUNNELS {
             neighbors.set_fastdp(peer(number), Some(fastdp(None)));
         }
         assert_eq!(unserved(&neighbors), []);

@@ -2,13 +2,14 @@
 //!
 //! A bridge sends frames to a station by the port on which it last saw it. So two hosts that once used the sleeve would
 //! keep each other there. Their entries are moved to the VXLAN device, and are sticky until the neighbor's frames have
-//! left the sleeve as well: the hosts do not change at the same time, and one late frame would undo the move.
+//! left the sleeve as well: the hosts do not change at the same time, and one late frame would undo the move. The
+//! same undoes the effect of each broadcast of a neighbor whose tunnel carries only unicast.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use link::{Links, NetlinkError};
+use link::{BridgeStation, Links, NetlinkError};
 use model::{Mac, ShortId};
 use overlay::{MacTable, Station};
 
@@ -33,6 +34,8 @@ pub(super) struct Steering {
     macs: Arc<MacTable>,
     /// Sticky entries, each with the time of its release; none until those of an earlier run are read
     sticky: Option<BTreeMap<Mac, Instant>>,
+    /// Stations whose report may have come before their frame reached the bridge
+    early: BTreeSet<Mac>,
 }
 
 impl Steering {
@@ -41,12 +44,18 @@ impl Steering {
             links,
             macs,
             sticky: None,
+            early: BTreeSet::new(),
         }
     }
 
     /// Returns true if [`Self::steer`] has to be called again, also without stations
     pub(super) fn is_pending(&self) -> bool {
         self.sticky.as_ref().is_none_or(|sticky| !sticky.is_empty())
+    }
+
+    /// Returns true if [`Self::steer`] has to look at some stations once more
+    pub(super) fn has_early(&self) -> bool {
+        !self.early.is_empty()
     }
 
     /// Corrects the entries of these stations, and releases the sticky entries that are due
@@ -72,26 +81,23 @@ impl Steering {
             let entry = links.station(ports.bridge, mac).await;
             entry.map(|entry| entry.filter(|entry| !entry.is_static))
         };
-        for mac in strays {
-            let Some(entry) = learned(mac).await? else {
-                continue;
+        let again = std::mem::take(&mut self.early);
+        for &mac in strays.union(&again) {
+            let host = self.macs.lookup(mac).and_then(Station::peer);
+            let tunnel = host.map(|id| ports.tunnels.get(&id));
+            // An entry on the tunnel becomes sticky as well: the frame may be about to move it.
+            let is_ours = |entry: &BridgeStation| {
+                entry.port == ports.tap || entry.is_sticky || tunnel == Some(Some(&entry.port))
             };
-            if entry.port != ports.tap && !entry.is_sticky {
-                continue;
-            }
-            match self
-                .macs
-                .lookup(mac)
-                .and_then(Station::peer)
-                .map(|id| ports.tunnels.get(&id))
-            {
-                Some(Some(tunnel)) => {
+            match (learned(mac).await?.filter(is_ours), tunnel) {
+                (Some(_), Some(Some(tunnel))) => {
                     sticky.insert(mac, now + HOLD);
                     links.move_station(mac, *tunnel, true).await?;
                 }
-                Some(None) => {}
                 // Learned in an earlier run: the bridge finds the station by flooding.
-                None => links.forget_station(mac, ports.tap).await?,
+                (Some(_), None) => links.forget_station(mac, ports.tap).await?,
+                (None, Some(Some(_))) if !again.contains(&mac) => drop(self.early.insert(mac)),
+                (_, Some(_)) | (None, None) => {}
             }
         }
         let due: Vec<Mac> = sticky

@@ -1,6 +1,6 @@
 //! The VXLAN devices of the kernel, compared with those that should exist.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -21,6 +21,12 @@ use super::sources::SourcePolicies;
 use super::steering::Ports;
 use super::traffic::OwnFrames;
 use crate::Event;
+
+/// Number of ports of a bridge
+const PORTS: usize = 1023;
+
+/// Number of ports that tunnels leave to the next containers: a direct path takes seconds to make way
+const SPARE_PORTS: usize = 64;
 
 /// Existing devices
 #[derive(Debug)]
@@ -112,10 +118,28 @@ impl Tunnels {
         let sending = self
             .devices
             .values()
-            .filter(|device| device.port == Some(TunnelUse::Send));
+            .filter(|device| matches!(device.port, Some(TunnelUse::Send | TunnelUse::Unicast)));
         sending
             .map(|device| (device.receive.source(), device.index))
             .collect()
+    }
+
+    /// Returns the neighbors whose frames the bridge accepts
+    pub(super) fn accepted(&self, wanted: &BTreeMap<IfName, Wanted>) -> BTreeSet<PeerName> {
+        let is_port = |name| self.devices.get(name).is_some_and(|device| device.port.is_some());
+        let ports = wanted.iter().filter(|(name, _)| is_port(*name));
+        ports.map(|(_, wanted)| wanted.peer).collect()
+    }
+
+    /// Returns the number of devices for which the bridge has room
+    pub(super) async fn room(&self) -> Result<usize, NetlinkError> {
+        let devices = self.links.devices().await?;
+        let bridge = devices.iter().find(|device| device.name == self.bridge);
+        let ports = devices.iter().filter(|device| {
+            bridge.is_some_and(|bridge| device.master == Some(bridge.index))
+                && !device.name.as_str().starts_with(PREFIX)
+        });
+        Ok((PORTS - SPARE_PORTS).saturating_sub(ports.count()))
     }
 
     /// Returns the ports to other hosts; none while the bridge or the TAP is missing

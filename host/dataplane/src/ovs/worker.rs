@@ -7,6 +7,7 @@ mod dry_run;
 mod event_loop;
 mod flows;
 mod ports;
+mod relayed;
 mod status;
 mod traffic;
 
@@ -72,6 +73,7 @@ pub(super) struct Worker<D, U> {
     next_dump: Instant,
     traffic: TrafficMeter<Ufid>,
     next_traffic_read: Instant,
+    relayed_read_at: Instant,
 }
 
 impl<D: Dpif, U: Upcalls> Worker<D, U> {
@@ -118,6 +120,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             next_dump: now + DUMP_INTERVAL,
             traffic: TrafficMeter::default(),
             next_traffic_read: now,
+            relayed_read_at: now,
         };
         worker
             .read_ports(now)
@@ -243,6 +246,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
                 log::error!("cannot read the datapath's flows: {error:#}");
             }
         }
+        self.report_relayed(now);
         self.switch.handle_timeout(now);
         self.take_outputs();
     }

@@ -21,7 +21,7 @@ mod steering;
 mod transmit;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
@@ -188,6 +188,15 @@ impl Sleeve {
         let len = datagram.len();
         let Ends { local, .. } = session.ends();
         self.shared.udp.send(Ends { local, remote: to }, &datagram, len)
+    }
+
+    /// Opens the NAT of this host for datagrams from an address, without reaching the NAT there
+    ///
+    /// A Linux router that accepts unasked datagrams would reserve the port for them, and give its host another one.
+    pub fn open_nat(&self, to: SocketAddrV4) {
+        if let Err(error) = self.shared.udp.send_one_hop(to) {
+            log::debug!("cannot open the NAT for {to}: {error}");
+        }
     }
 
     /// Returns the TAP that frames are read from and written to

@@ -4,11 +4,11 @@
 //! itself, with probes that may be too large.
 
 use std::io::{self, IoSliceMut};
-use std::net::SocketAddr;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::net::{SocketAddr, SocketAddrV4};
+use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 
 use control::Ends;
-use nix::sys::socket::{setsockopt, sockopt};
+use nix::sys::socket::{ControlMessage, MsgFlags, SockaddrIn, sendmsg, setsockopt, sockopt};
 use quinn_udp::{RecvMeta, Transmit, UdpSockRef, UdpSocketState};
 use socket2::{Domain, Protocol, Socket, Type};
 
@@ -101,6 +101,20 @@ impl UdpSocket {
                 src_ip: ends.local,
             },
         )
+    }
+
+    /// Sends an empty datagram that passes only the first router on the way to an IPv4 address
+    pub(crate) fn send_one_hop(&self, to: SocketAddrV4) -> io::Result<()> {
+        let (socket, ttl) = (self.socket.as_raw_fd(), [ControlMessage::Ipv4Ttl(&2)]);
+        // A socket for both IP versions accepts this form of the address as well.
+        sendmsg(
+            socket,
+            &[],
+            &ttl,
+            MsgFlags::MSG_DONTWAIT,
+            Some(&SockaddrIn::from(to)),
+        )?;
+        Ok(())
     }
 
     /// Returns the maximum number of datagrams per system call

@@ -1,11 +1,12 @@
 //! The send threads, which read the TAP and send datagrams.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read as _};
 use std::os::fd::AsFd as _;
 use std::time::Instant;
 
 use fallback_sleeve::VnetHeader;
-use model::Mac;
+use model::{Mac, PeerName};
 use nix::poll::PollTimeout;
 use overlay::Mode;
 use path::vlan::PeerTags;
@@ -13,6 +14,7 @@ use path::vlan::PeerTags;
 use super::counters::Drop;
 use super::outgoing::{Outgoing, Wire};
 use super::shared::Shared;
+use crate::Event;
 
 /// Size of the largest read: a frame of 64 KiB, tags, and the vnet header
 const READ: usize = (64 << 10) + 256;
@@ -27,6 +29,7 @@ pub(super) fn run(wire: &Wire, number: usize) {
     };
     let mut outgoing = Outgoing::new(wire.clone());
     let mut buffer = vec![0; READ];
+    let mut relayed = Relayed::default();
     if !shared.wait_reads() {
         return;
     }
@@ -35,7 +38,8 @@ pub(super) fn run(wire: &Wire, number: usize) {
         for frame in 0..BURST {
             match queue.read(&mut buffer) {
                 Ok(len) => {
-                    from_tap(shared, &mut outgoing, buffer.get(..len).unwrap_or_default(), tick);
+                    let read = buffer.get(..len).unwrap_or_default();
+                    from_tap(shared, &mut outgoing, &mut relayed, read, tick);
                     // The first does not wait for the search for others, of which there are often none.
                     if frame == 0 {
                         outgoing.flush();
@@ -55,7 +59,25 @@ pub(super) fn run(wire: &Wire, number: usize) {
     }
 }
 
-fn from_tap(shared: &Shared, outgoing: &mut Outgoing, read: &[u8], tick: u32) {
+/// Relayed peers that were reported in the current second; a datapath reports its own
+#[derive(Debug, Default)]
+struct Relayed {
+    tick: u32,
+    peers: BTreeSet<PeerName>,
+}
+
+impl Relayed {
+    fn report(&mut self, shared: &Shared, peer: PeerName, tick: u32) {
+        if std::mem::replace(&mut self.tick, tick) != tick {
+            self.peers.clear();
+        }
+        if self.peers.insert(peer) {
+            let _repeated_next_second = shared.control.try_send(Event::Relayed(peer));
+        }
+    }
+}
+
+fn from_tap(shared: &Shared, outgoing: &mut Outgoing, relayed: &mut Relayed, read: &[u8], tick: u32) {
     let Some((vnet, frame)) = VnetHeader::split(read) else {
         return shared.drops.count(Drop::Malformed);
     };
@@ -78,6 +100,9 @@ fn from_tap(shared: &Shared, outgoing: &mut Outgoing, read: &[u8], tick: u32) {
             }
             forwarding.egress_bridge(&shared.macs, src, dst, tick, |vni, session| {
                 outgoing.send(vni, session, vnet, frame, 0);
+                if let Some(peer) = forwarding.relayed(vni.destination()).filter(|_| !dst.is_group()) {
+                    relayed.report(shared, peer, tick);
+                }
             })
         }
     };

@@ -10,25 +10,34 @@ use nix::unistd::{SysconfVar, sysconf};
 ///
 /// The resolution is the kernel's tick, usually 10 ms.
 pub fn time_of(pid: i32) -> Result<Duration> {
-    time_in(&format!("/proc/{pid}/stat"))
+    time_in(&format!("/proc/{pid}/stat"), OWN)
+}
+
+/// Returns the CPU time of the programs that a process has run to their end
+pub fn time_of_children(pid: i32) -> Result<Duration> {
+    time_in(&format!("/proc/{pid}/stat"), CHILDREN)
 }
 
 /// Returns the CPU time of a process's first thread; in weaved, this thread runs the control plane
 pub fn time_of_first_thread(pid: i32) -> Result<Duration> {
-    time_in(&format!("/proc/{pid}/task/{pid}/stat"))
+    time_in(&format!("/proc/{pid}/task/{pid}/stat"), OWN)
 }
 
-fn time_in(path: &str) -> Result<Duration> {
+/// Positions of times after the name of a process
+const OWN: usize = 11;
+const CHILDREN: usize = 13;
+
+fn time_in(path: &str, at: usize) -> Result<Duration> {
     let stat = fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?;
-    let ticks = ticks(&stat).with_context(|| format!("unexpected format of {path}"))?;
+    let ticks = ticks(&stat, at).with_context(|| format!("unexpected format of {path}"))?;
     let per_second = sysconf(SysconfVar::CLK_TCK)?.context("the kernel has no tick")?;
     Ok(Duration::from_secs(ticks) / u32::try_from(per_second)?)
 }
 
-fn ticks(stat: &str) -> Option<u64> {
+fn ticks(stat: &str, at: usize) -> Option<u64> {
     // The name, in parentheses, may contain any character.
     let (_name, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_whitespace().skip(11);
+    let mut fields = rest.split_whitespace().skip(at);
     let user: u64 = fields.next()?.parse().ok()?;
     let system: u64 = fields.next()?.parse().ok()?;
     Some(user + system)
@@ -42,7 +51,7 @@ mod tests {
     fn process_name_may_have_any_character() {
         let stat = "7 (a) 1 (b) S 1 7 7 0 -1 4194560 900 0 3 0 25 17 0 0 20 0 4 0 100 1 2 3";
 
-        assert_eq!(ticks(stat), Some(42));
-        assert_eq!(ticks("7 (weaved) S 1"), None);
+        assert_eq!(ticks(stat, OWN), Some(42));
+        assert_eq!(ticks("7 (weaved) S 1", OWN), None);
     }
 }

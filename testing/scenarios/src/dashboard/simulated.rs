@@ -114,6 +114,8 @@ impl Source for Simulated {
             retry_in_ms: None,
             loss: Default::default(),
             reconnects: 0,
+            on_demand: false,
+            relays_by_sleeve: false,
             traffic: Traffic::default(),
         });
         Ok(PeerStatus {
@@ -123,6 +125,7 @@ impl Source for Simulated {
             containers: Some(1),
             problems: Vec::new(),
             connections: connections.collect(),
+            relayed: Default::default(),
         })
     }
 

@@ -5,7 +5,7 @@ use lab::fault::{self, Traffic};
 use lab::site::in_a_line;
 use lab::topology::Lab;
 use lab::wait::wait_until;
-use lab::weave::{Launch, PORT, VXLAN_PORT, openvswitch_or_sleeve};
+use lab::weave::{Launch, PORT, VXLAN_PORT};
 use model::PathKind;
 
 use super::reports::{PATIENCE, check_names, pair, sh, status_names, verdict, well};
@@ -101,12 +101,7 @@ pub(super) fn reverse_path_filter(lab: &mut Lab) -> Result<()> {
 }
 
 pub(super) fn relay_gone(lab: &mut Lab) -> Result<()> {
-    let [near, relay, far] = &in_a_line(
-        lab,
-        ["near", "relay", "far"],
-        &Launch::plain(),
-        openvswitch_or_sleeve(),
-    )?;
+    let [near, relay, far] = &in_a_line(lab, ["near", "relay", "far"], &Launch::plain(), PathKind::Fastdp)?;
     well(near, far)?;
     let before = verdict(&near.host)?;
     ensure!(

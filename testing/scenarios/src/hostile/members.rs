@@ -14,7 +14,7 @@ use lab::member::{Member, invented, unix_ms};
 use lab::site::{Site, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::wait_until;
-use lab::weave::{Launch, PORT, openvswitch_or_sleeve};
+use lab::weave::{Launch, PORT, usual_path};
 use model::{Domain, PeerName};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -108,7 +108,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     late.host
         .launch(&Launch::plain().peer(site1.host.address_for(&late.host)?))?;
     late.host
-        .wait_path(&site1.host, openvswitch_or_sleeve(), Duration::from_secs(20))?;
+        .wait_path(&site1.host, usual_path(), Duration::from_secs(20))?;
     late.attach()?;
     late.ping(site2, |ping| ping)?.all_answered()?;
     Ok(())

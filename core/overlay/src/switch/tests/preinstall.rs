@@ -24,12 +24,12 @@ fn announced_pair_needs_no_upcall() {
         ),
         (key(C1, here, station(2)), vec![A::Output(C2)]),
         (key(C2, station(2), here), vec![A::Output(C1)]),
-        // The flow to 3 through the relay is predictable; the key of its frames from there is not.
-        (key(C1, here, station(13)), tunneled(1, vni(0, 3))),
     ];
     for (key, actions) in ready {
         assert_eq!(bench.actions_of(&key), Some(actions), "{key:?}");
     }
+    // The first frame to 3 asks for a direct path; the key of its frames by the relay is not predictable.
+    assert!(!has(&bench, &key(C1, here, station(13))));
     assert!(!has(&bench, &vxlan(1, vni(3, 0), station(13), here)));
     assert!(bench.switch.counters().flows_preinstalled > 0);
 }

@@ -280,6 +280,7 @@ impl World {
             | Event::TopologyChanged(_)
             | Event::Message { .. }
             | Event::TargetsChanged(_)
+            | Event::DirectPathChanged(_)
             | Event::TargetFailed { .. } => {}
         }
     }
