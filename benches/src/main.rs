@@ -50,9 +50,12 @@ enum Command {
     /// Start networks of many hosts on this machine, and measure how soon they agree and what they cost
     Scale {
         /// Numbers of hosts, 10 to 250 each
-        #[arg(long, value_name = "COUNT,...", value_delimiter = ',', default_values_t = [25, 50, 100, 200],
+        #[arg(long, value_name = "COUNT,...", value_delimiter = ',', default_values_t = [25, 40, 100, 200],
             value_parser = clap::value_parser!(u8).range(10..=250))]
         hosts: Vec<u8>,
+        /// Also start networks of 100 hosts or more with the release before, from the directory WEAVE_RELEASES
+        #[arg(long)]
+        with_previous: bool,
         /// Write the results to this file
         #[arg(long, value_name = "FILE")]
         json: Option<PathBuf>,
@@ -111,7 +114,12 @@ fn main() -> ExitCode {
 fn run(args: &Args) -> Result<()> {
     match &args.command {
         None => measure(args),
-        Some(Command::Scale { hosts, json, svg }) => scale(hosts, json.as_deref(), svg.as_deref()),
+        Some(Command::Scale {
+            hosts,
+            with_previous,
+            json,
+            svg,
+        }) => scale(hosts, *with_previous, json.as_deref(), svg.as_deref()),
         Some(Command::Report { runs, json, svg }) => show(&read(runs)?, json.as_deref(), svg.as_deref()),
         Some(Command::Publish { docs, runs, command }) => {
             page::publish(docs, read(runs)?, command.as_deref().unwrap_or_default())
@@ -132,14 +140,18 @@ fn measure(args: &Args) -> Result<()> {
     show(&[report], None, None)
 }
 
-fn scale(hosts: &[u8], json: Option<&Path>, svg: Option<&Path>) -> Result<()> {
+fn scale(hosts: &[u8], with_previous: bool, json: Option<&Path>, svg: Option<&Path>) -> Result<()> {
     prepare_lab()?;
     let mut report = Report::here(1);
     for count in hosts {
         let log = |line: &str| eprintln!("{line}");
-        report
-            .networks
-            .push(scale::measure(&mut Lab::new()?, *count, log)?);
+        let mut network = scale::measure(&mut Lab::new()?, *count, log)?;
+        network.growth = scale::measure_growth(&mut Lab::new()?, *count)?;
+        if with_previous && *count >= 100 {
+            log("the release before");
+            network.previous = Some(scale::measure_previous(&mut Lab::new()?, *count)?);
+        }
+        report.networks.push(network);
         // A larger network may fail.
         println!("\n{}", scale::table(&report.networks));
         write(json, serde_json::to_string_pretty(&report)?)?;

@@ -47,14 +47,24 @@ pub(super) fn relayed(lab: &mut Lab, tag: &str, by: PathKind) -> Result<Path> {
     let [near, middle, far] =
         site::in_a_line(lab, names.each_ref().map(String::as_str), &Launch::plain(), by)?;
     Ok(Path {
-        address: far.address,
         daemons: weaveds(&[&near.host, &middle.host, &far.host])?,
-        ..between(
-            near.container.namespace(),
-            far.container.namespace(),
-            Container::INTERFACE,
-        )
+        ..Path::between(&near, &far)?
     })
+}
+
+impl Path {
+    /// Returns the path between two attached containers
+    pub(crate) fn between(near: &site::Site, far: &site::Site) -> Result<Self> {
+        Ok(Self {
+            address: far.address,
+            daemons: weaveds(&[&near.host, &far.host])?,
+            ..between(
+                near.container.namespace(),
+                far.container.namespace(),
+                Container::INTERFACE,
+            )
+        })
+    }
 }
 
 fn weaveds(hosts: &[&Host]) -> Result<Vec<i32>> {

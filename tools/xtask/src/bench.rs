@@ -11,10 +11,10 @@ use clap::builder::PossibleValuesParser;
 use crate::build::{self, Workspace};
 use crate::command::{cargo, is_installed, quoted, run};
 use crate::guest::Guest;
-use crate::package;
 use crate::setup::{Needed, setup_with};
 use crate::stage::Stages;
-use crate::test::has_open_vswitch;
+use crate::test::{self, has_open_vswitch};
+use crate::{package, previous};
 
 /// Selection and thoroughness of the measurements
 #[derive(Debug, clap::Args)]
@@ -46,7 +46,7 @@ pub(crate) struct Args {
     #[arg(long, exclusive = true)]
     pieces: bool,
     /// Measure networks of many hosts on this machine instead, with these numbers of hosts
-    #[arg(long, value_name = "COUNT,...", num_args = 0..=1, require_equals = true, default_missing_value = "25,50,100,200",
+    #[arg(long, value_name = "COUNT,...", num_args = 0..=1, require_equals = true, default_missing_value = "25,40,100,200",
         conflicts_with_all = ["quick", "rounds", "kernel", "only", "measure", "with_boringtun"])]
     scale: Option<String>,
     /// Put the results into docs/benchmarks.json and docs/benchmarks.md; sections that are not measured stay
@@ -71,7 +71,7 @@ Examples:
   cargo xtask bench --measure idle --kernel native memory and CPU time of an idle weaved
   cargo xtask bench --programs ../old/target/release --json old.json
   cargo xtask bench --pieces                       components only, no network
-  cargo xtask bench --scale                        networks of 25, 50, 100 and 200 hosts
+  cargo xtask bench --scale                        networks of 25, 40, 100 and 200 hosts
   cargo xtask bench --scale=100 --publish";
 
 const BENCH: &str = "weave-bench";
@@ -167,7 +167,12 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
         files: workspace.directory("bench")?,
     };
     let runs = match &args.scale {
-        Some(hosts) => vec![driver.scale(hosts, args, &mut stages)?],
+        Some(hosts) => {
+            let build = || previous::optimized(&driver.releases(), args.programs.is_none());
+            stages.run("the release before", build)?;
+            stages.run("1,000 simulated hosts", || test::thousand_hosts("many_partners"))?;
+            vec![driver.scale(hosts, args, &mut stages)?]
+        }
         None => driver.paths(args, &mut stages)?,
     };
     if args.publish {
@@ -196,6 +201,11 @@ struct Driver {
 }
 
 impl Driver {
+    /// Returns the directory of optimized releases
+    fn releases(&self) -> PathBuf {
+        self.files.join("releases")
+    }
+
     /// Measures networks of many hosts; returns the file with the results
     fn scale(&self, hosts: &str, args: &Args, stages: &mut Stages) -> Result<PathBuf> {
         let json = args.json.clone().unwrap_or_else(|| self.files.join("scale.json"));
@@ -203,6 +213,7 @@ impl Driver {
         let words = [
             "scale".to_owned(),
             format!("--hosts={hosts}"),
+            "--with-previous".to_owned(),
             format!("--json={}", json.display()),
             format!("--svg={}", svg.display()),
         ];
@@ -254,6 +265,7 @@ impl Driver {
     fn run(&self, kernel: Kernel, words: &[String], args: &Args) -> Result<()> {
         let mut line = vec![
             format!("WEAVE_BIN_DIR={}", self.programs.display()),
+            format!("WEAVE_RELEASES={}", self.releases().display()),
             self.bench.display().to_string(),
         ];
         line.extend_from_slice(words);

@@ -68,7 +68,9 @@ pub(crate) fn test(filters: &[String], all: bool, backends: &[Backend]) -> Resul
     scenarios(&mut stages, &workspace, filters, all, backends)?;
     if all {
         stages.run("programs of cargo install", installed::test)?;
-        stages.run("a network of a thousand simulated hosts", thousand_hosts)?;
+        stages.run("a network of a thousand simulated hosts", || {
+            thousand_hosts("many_hosts")
+        })?;
         stages.run("a minute of each fuzz target", fuzz::a_minute_of_each)?;
     }
     stages.summary();
@@ -101,10 +103,11 @@ fn documentation_tests() -> Result<()> {
 const MAIN_JOB: &str = "kernel-path";
 
 /// Scenarios that depend most on the kernel's datapath, for the kernels of releases
-const DATAPATH: [&str; 14] = [
+const DATAPATH: [&str; 15] = [
     MAIN_JOB,
     "three-hosts",
     "bridge-with-datapaths",
+    "direct-mixed",
     "line",
     "cut",
     "restart-in-a-mesh",
@@ -254,7 +257,7 @@ pub(crate) fn has_open_vswitch() -> bool {
 }
 
 /// Runs the simulation of a large network at its full size; unit tests have a smaller one
-fn thousand_hosts() -> Result<()> {
+pub(crate) fn thousand_hosts(filter: &str) -> Result<()> {
     let mut test = cargo();
     test.args([
         "test",
@@ -263,7 +266,7 @@ fn thousand_hosts() -> Result<()> {
         "gossip",
         "--test",
         "sim",
-        "many_hosts",
+        filter,
     ]);
     run(test.args(["--", "--nocapture"]).env("WEAVE_HOSTS", "1000"))
 }

@@ -89,6 +89,13 @@ pub(crate) fn package(formats: &[Format]) -> Result<()> {
 
 /// Builds static programs, and returns their directory
 pub(crate) fn static_programs(workspace: &Workspace) -> Result<PathBuf> {
+    let (mut command, target) = static_build(&workspace.root)?;
+    run(&mut command)?;
+    Ok(workspace.directory(&target)?.join("dist"))
+}
+
+/// Returns the command that builds static programs from these sources, and their target
+pub(crate) fn static_build(root: &Path) -> Result<(Command, String)> {
     setup_only(&[("musl-gcc", "musl-tools", "links programs statically")])?;
     let target = format!("{}-unknown-linux-musl", architecture());
     // Without rustup, the toolchain has to have the target already.
@@ -99,14 +106,14 @@ pub(crate) fn static_programs(workspace: &Workspace) -> Result<PathBuf> {
     })?;
     let flags = format!(
         "-Cforce-unwind-tables=no --remap-path-prefix={}=weave --remap-path-prefix={home}=cargo",
-        workspace.root.display()
+        root.display()
     );
     let mut command = cargo();
     command.args(["build", "--profile=dist", "--locked", "--target", &target]);
     // By packages: the whole workspace would select the features that only tests need.
     command.args(["--package=daemon", "--package=ctl", "--package=docker-agent"]);
-    run(command.env("RUSTFLAGS", flags))?;
-    Ok(workspace.directory(&target)?.join("dist"))
+    command.env("RUSTFLAGS", flags);
+    Ok((command, target))
 }
 
 fn commit_time(workspace: &Workspace) -> Result<String> {

@@ -1,21 +1,22 @@
 //! Networks of many hosts on this machine: how soon they agree, and the cost of each.
 
-use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicUsize, Ordering};
+mod direct;
+mod network;
+
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use lab::judge::nft;
-use lab::topology::{ETHERNET, Host, Lab};
+use lab::topology::{Host, Lab};
 use lab::wait::{Look, wait_for};
-use lab::weave::Launch;
+use lab::weave::{Launch, Version};
 use serde::{Deserialize, Serialize};
 
-use crate::idle::{resident_memory, run_time};
+pub use self::direct::Direct;
+use self::network::{
+    LIMIT, cpu_time, create, for_all, sent_bytes, set_partition, start, start_all, wait_known,
+};
+use crate::idle::resident_memory;
 use crate::table::Table;
-
-/// Time limit for all hosts to agree
-const LIMIT: Duration = Duration::from_secs(300);
 
 /// Time after the last change until costs are measured
 const CALM: Duration = Duration::from_secs(15);
@@ -25,9 +26,6 @@ const WATCH: Duration = Duration::from_secs(30);
 
 /// Duration of a partition
 const PARTITION: Duration = Duration::from_secs(30);
-
-/// Number of programs that run at once
-const THREADS: usize = 8;
 
 /// Results of one network
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -54,26 +52,54 @@ pub struct Scale {
     pub many_killed_s: f64,
     /// Time until all hosts agreed after a partition into halves, in seconds
     pub healed_s: f64,
+    /// Pairs that were relayed, and then had traffic; none in a full mesh
+    #[serde(default)]
+    pub direct: Option<Direct>,
+    /// Datagrams of other pairs that were sent, and lost or duplicated, while a full mesh grew to this size
+    #[serde(default)]
+    pub growth: Option<[usize; 2]>,
+    /// Start of the release before
+    #[serde(default)]
+    pub previous: Option<Previous>,
+}
+
+/// Start of a network with the release before
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Previous {
+    /// CPU time of all hosts, in seconds
+    pub start_cpu_s: f64,
+    /// They agreed within the time limit; otherwise the CPU time is that until the limit
+    pub agreed: bool,
+}
+
+/// Starts this many hosts of the release before
+pub fn measure_previous(lab: &mut Lab, count: u8) -> Result<Previous> {
+    let (_sites, hosts) = create(lab, count.into())?;
+    let agreed = start_all(&hosts, &Launch::plain().version(Version::Previous))?;
+    let start_cpu_s = cpu_time(&hosts)?;
+    Ok(Previous { start_cpu_s, agreed })
+}
+
+/// Lets a full mesh grow to this many hosts, if that is a little more than a full mesh has; see [`Scale::growth`]
+pub fn measure_growth(lab: &mut Lab, count: u8) -> Result<Option<[usize; 2]>> {
+    let is_near = (33..=50).contains(&count);
+    is_near.then(|| direct::growth(lab, count.into())).transpose()
 }
 
 /// Starts this many hosts, and measures them during several events; reports progress to `log`
 pub fn measure(lab: &mut Lab, count: u8, mut log: impl FnMut(&str)) -> Result<Scale> {
     let number = usize::from(count);
     log(&format!("{number} hosts: creating their networks"));
-    let names = (1..=count).map(|n| format!("n{n}"));
-    let hosts: Vec<Host> = names.map(|name| lab.host(&name)).collect::<Result<_>>()?;
-    lab.segment(&hosts.iter().collect::<Vec<_>>(), ETHERNET)?;
-    learn_addresses(&hosts)?;
+    let (sites, hosts) = create(lab, number)?;
 
     log("starting all at once");
-    let plain = Launch::plain().flag("--fastdp=off");
     let first = &hosts[0];
+    let joining = Launch::plain().peer(first.address()?);
     let begun = Instant::now();
-    first.launch(&plain)?;
-    let joining = plain.clone().peer(first.address()?);
-    for_all(&hosts[1..], |host| start(host, &joining))?;
-    log(&format!("  all run after {:.1} s", begun.elapsed().as_secs_f64()));
-    wait_known(&hosts, number)?;
+    ensure!(
+        start_all(&hosts, &Launch::plain())?,
+        "the hosts do not agree within {LIMIT:?}"
+    );
     let start_s = begun.elapsed().as_secs_f64();
     let start_cpu_s = cpu_time(&hosts)?;
     log(&format!(
@@ -98,6 +124,9 @@ pub fn measure(lab: &mut Lab, count: u8, mut log: impl FnMut(&str)) -> Result<Sc
     for series in [&mut rates, &mut resident] {
         series.sort_by(f64::total_cmp);
     }
+
+    log("traffic between relayed hosts");
+    let direct = direct::measure(lab, &sites, &joining)?;
 
     log("one host is killed, and joins again");
     let (last, others) = hosts.split_last().context("a network has hosts")?;
@@ -157,6 +186,9 @@ pub fn measure(lab: &mut Lab, count: u8, mut log: impl FnMut(&str)) -> Result<Sc
         name_s,
         many_killed_s,
         healed_s: healed.elapsed().as_secs_f64(),
+        direct,
+        growth: None,
+        previous: None,
     })
 }
 
@@ -179,6 +211,12 @@ pub fn table(networks: &[Scale]) -> Table {
     });
     row("CPU time of all until then", &|it| {
         format!("{:.1} s", it.start_cpu_s)
+    });
+    row("the same, relative to the release before", &|it| {
+        or_dash(it.previous, |previous| {
+            let bound = if previous.agreed { "" } else { "less than " };
+            format!("{bound}{:.2}", it.start_cpu_s / previous.start_cpu_s)
+        })
     });
     row("resident memory of a weaved, median and maximum", &|it| {
         format!("{:.1} and {:.1} MB", it.resident_mb[0], it.resident_mb[1])
@@ -204,122 +242,24 @@ pub fn table(networks: &[Scale]) -> Table {
     row("partition into halves ends, until all agree", &|it| {
         format!("{:.1} s", it.healed_s)
     });
+    for (label, value) in direct::ROWS {
+        row(label, &|it| or_dash(it.direct.as_ref(), value));
+    }
+    row(
+        "lost or duplicated by other pairs while 30 hosts grow to this",
+        &|it| or_dash(it.growth, |[sent, spoiled]| format!("{spoiled} of {sent}")),
+    );
     table
 }
 
-/// Starts weaved on a host; `weavectl launch` may give up waiting for the connection while many others start
-fn start(host: &Host, launch: &Launch) -> Result<()> {
-    let launched = host.launch(launch);
-    if host.weaved_pid().is_ok() {
-        Ok(())
-    } else {
-        launched
-    }
+fn or_dash<T>(measured: Option<T>, text: impl FnOnce(T) -> String) -> String {
+    measured.map_or_else(|| "-".to_owned(), text)
 }
 
 /// Returns true for three of ten hosts
 fn is_chosen(host: &Host) -> bool {
     let number = host.name().trim_start_matches('n').parse::<u32>();
     number.is_ok_and(|number| number % 10 < 3)
-}
-
-/// Enters the link-layer addresses of all hosts on all others: the kernel has one ARP table for all namespaces,
-/// with room for a thousand
-fn learn_addresses(hosts: &[Host]) -> Result<()> {
-    let address = |host: &Host| {
-        let leg = host.legs().into_iter().next().context("the host has a device")?;
-        let links = host.namespace().ip_json(&["link", "show", "dev", &leg.device])?;
-        let mac = links[0]["address"]
-            .as_str()
-            .context("the device has an address")?;
-        Ok(format!(
-            "neighbor replace {} lladdr {mac} dev {} nud permanent\n",
-            leg.address, leg.device
-        ))
-    };
-    let lines: Vec<String> = hosts.iter().map(address).collect::<Result<_>>()?;
-    for_all(hosts, |host| {
-        let own = host.address()?.to_string();
-        let others = lines.iter().filter(|line| !line.contains(&format!(" {own} ")));
-        let file = host.files().join("neighbors");
-        std::fs::write(&file, others.cloned().collect::<String>())?;
-        host.namespace()
-            .ip(&["-batch", &file.to_string_lossy()])
-            .map(drop)
-    })
-}
-
-/// Drops all packets between two halves, or accepts them again
-fn set_partition(near: &[Host], far: &[Host], is_cut: bool) -> Result<()> {
-    let range = |half: &[Host]| -> Result<(Ipv4Addr, Ipv4Addr)> {
-        let (first, last) = (half.first().context("no host")?, half.last().context("no host")?);
-        Ok((first.address()?, last.address()?))
-    };
-    for (half, other) in [(near, far), (far, near)] {
-        let (from, to) = range(other)?;
-        let script = if is_cut {
-            format!(
-                "table ip scale {{\n chain input {{\n  type filter hook input priority -400;\n  \
-                 ip saddr {from}-{to} drop\n }}\n}}"
-            )
-        } else {
-            "delete table ip scale".to_owned()
-        };
-        for_all(half, |host| nft::apply(host.namespace(), &script))?;
-    }
-    Ok(())
-}
-
-/// Waits until each of these hosts knows this number of peers
-fn wait_known(hosts: &[Host], peers: usize) -> Result<()> {
-    for_all(hosts, |host| {
-        let look = || {
-            let total = host.status()?.router.peers.total;
-            Ok(if total == peers {
-                Look::Done(())
-            } else {
-                Look::NotYet(format!("{host} knows {total}"))
-            })
-        };
-        wait_for(&format!("{peers} peers are known"), LIMIT, look).map(drop)
-    })
-}
-
-/// Returns the CPU time of all hosts, in seconds
-fn cpu_time(hosts: &[Host]) -> Result<f64> {
-    let times = hosts.iter().map(|host| run_time(host.weaved_pid()?));
-    Ok(times.sum::<Result<Duration>>()?.as_secs_f64())
-}
-
-/// Returns the number of bytes that each host has sent
-fn sent_bytes(hosts: &[Host]) -> Result<Vec<f64>> {
-    let sent = |host: &Host| {
-        let links = host.namespace().ip_json(&["-s", "link", "show", "dev", "eth0"])?;
-        links[0]["stats64"]["tx"]["bytes"]
-            .as_f64()
-            .context("ip -s has no counter")
-    };
-    hosts.iter().map(sent).collect()
-}
-
-/// Calls a function for each host, for several at the same time
-fn for_all(hosts: &[Host], act: impl Fn(&Host) -> Result<()> + Sync) -> Result<()> {
-    let next = AtomicUsize::new(0);
-    let work = || -> Result<()> {
-        while let Some(host) = hosts.get(next.fetch_add(1, Ordering::Relaxed)) {
-            act(host).with_context(|| host.to_string())?;
-        }
-        Ok(())
-    };
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(work)).collect();
-        for thread in threads {
-            let result = thread.join();
-            ensure!(result.is_ok(), "a thread panicked");
-            result.unwrap_or(Ok(()))?;
-        }
-        Ok(())
-    })
 }
 
 #[cfg(test)]
@@ -340,10 +280,20 @@ mod tests {
             name_s: 0.1,
             many_killed_s: 6.0,
             healed_s: 3.0,
+            direct: None,
+            growth: Some([900, 0]),
+            previous: Some(Previous {
+                start_cpu_s: 80.0,
+                agreed: hosts == 100,
+            }),
         };
         let text = table(&[scale(100), scale(200)]).to_string();
         assert!(text.contains("100 hosts") && text.contains("200 hosts"), "{text}");
-        assert_eq!(text.lines().count(), 12);
+        assert_eq!(text.lines().count(), 21);
+        assert!(
+            text.contains("| 0.25") && text.contains("less than 0.25"),
+            "{text}"
+        );
         assert!(
             text.contains("14.0 and 15.5 MB") && text.contains("2.1 KB/s"),
             "{text}"

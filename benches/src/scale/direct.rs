@@ -1,0 +1,201 @@
+//! Traffic between hosts of a large network: its move to a direct path, its cost there, and changes around it.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use lab::fault::{self, Traffic};
+use lab::judge::conversation::{Conversation, Outcome, Way};
+use lab::relays::strangers;
+use lab::site::{Site, full_mesh};
+use lab::topology::Lab;
+use lab::weave::{Launch, MEETING};
+use model::PathKind;
+use serde::{Deserialize, Serialize};
+
+use super::network::{create, start, start_all, wait_known};
+use crate::load::{round_trips, streams};
+use crate::path::Path;
+use crate::series::Series;
+
+/// Number of pairs with traffic
+const PAIRS: usize = 12;
+
+/// Time after which a pair counts as not direct
+const MOVE: Duration = Duration::from_secs(5);
+
+/// Number of comparisons with a network of two
+const ROUNDS: usize = 9;
+
+/// Number of hosts in the full mesh that grows
+const FULL: usize = 30;
+
+/// Time in which hosts give up surplus neighbors, and end those of their connections that are unused
+const PRUNING: Duration = Duration::from_secs(35);
+
+/// Results of pairs that were relayed
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Direct {
+    /// Number of pairs
+    pub pairs: usize,
+    /// Number of those whose traffic came to be in VXLAN between their own addresses
+    pub in_kernel: usize,
+    /// Median time from the first datagram until then, in seconds
+    pub moved_s: f64,
+    /// Datagrams that were sent until then, and those that were lost or duplicated
+    pub moving: [usize; 2],
+    /// Round-trip time, relative to a network of two
+    pub round_trip: f64,
+    /// CPU time per GB, relative to a network of two
+    pub cpu: f64,
+    /// Longest gap of a direct pair when its former relay stops, in seconds
+    pub direct_gap_s: f64,
+    /// Longest gap of a pair that has to be relayed when its relay stops, in seconds
+    pub relayed_gap_s: f64,
+}
+
+type Cell = fn(&Direct) -> String;
+
+/// Rows of the table
+pub(super) const ROWS: [(&str, Cell); 7] = [
+    (
+        "relayed pairs with traffic that become direct, in the kernel",
+        |it| format!("{} of {}", it.in_kernel, it.pairs),
+    ),
+    ("time until then, median", |it| format!("{:.2} s", it.moved_s)),
+    ("lost or duplicated in the move", |it| {
+        format!("{} of {}", it.moving[1], it.moving[0])
+    }),
+    ("their round trip, relative to a network of two", |it| {
+        format!("{:.2}", it.round_trip)
+    }),
+    ("their CPU time per GB, relative to a network of two", |it| {
+        format!("{:.2}", it.cpu)
+    }),
+    ("gap of a direct pair when a third host stops", |it| {
+        format!("{:.2} s", it.direct_gap_s)
+    }),
+    ("gap of a relayed pair when its relay stops", |it| {
+        format!("{:.2} s", it.relayed_gap_s)
+    }),
+];
+
+/// Two hosts without a connection, and the relay of the first one
+type Pair<'a> = [&'a Site; 3];
+
+/// Measures pairs of hosts without a connection; none if there are too few
+pub(super) fn measure(lab: &mut Lab, sites: &[Site], joining: &Launch) -> Result<Option<Direct>> {
+    let pairs = relayed_pairs(sites)?;
+    let [blocked, pairs @ ..] = pairs.as_slice() else {
+        return Ok(None);
+    };
+    let Some(first) = pairs.first() else {
+        return Ok(None);
+    };
+    let (mut times, mut in_kernel, mut outcomes) = (Series::default(), 0, Vec::new());
+    for [near, far, _relay] in pairs {
+        let talk = Conversation::start(near, far)?;
+        let took = talk.wait_way(Way::Kernel, MOVE);
+        in_kernel += usize::from(took.is_ok());
+        times.push(took.unwrap_or(MOVE).as_secs_f64());
+        outcomes.push(talk.finish()?);
+    }
+    let [round_trip, cpu] = compare(lab, first)?;
+    let direct_gap_s = gap(first, Way::Kernel, sites, joining)?;
+    let cut = fault::cut(&blocked[0].host, &blocked[1].host, Traffic::All)?;
+    let relayed_gap_s = gap(blocked, Way::Relayed, sites, joining)?;
+    cut.heal()?;
+    Ok(Some(Direct {
+        pairs: pairs.len(),
+        in_kernel,
+        moved_s: times.median().context("no pairs")?,
+        moving: spoiled(&outcomes),
+        round_trip,
+        cpu,
+        direct_gap_s,
+        relayed_gap_s,
+    }))
+}
+
+/// Returns pairs with attached containers, each host in one of them at most
+fn relayed_pairs(sites: &[Site]) -> Result<Vec<Pair<'_>>> {
+    let mut pairs: Vec<Pair<'_>> = Vec::new();
+    for near in sites {
+        let is_free = |site: &Site| {
+            !pairs
+                .iter()
+                .flat_map(|pair| &pair[..2])
+                .any(|it| it.address == site.address)
+        };
+        if pairs.len() > PAIRS || !is_free(near) {
+            continue;
+        }
+        if let Some((far, relay)) = strangers(near, sites)?.into_iter().find(|(far, _)| is_free(far)) {
+            near.attach()?;
+            far.attach()?;
+            pairs.push([near, far, relay]);
+        }
+    }
+    Ok(pairs)
+}
+
+/// Returns the round-trip time and the CPU time per GB of a pair, relative to a network of two beside it
+fn compare(lab: &mut Lab, [near, far, _relay]: &Pair<'_>) -> Result<[f64; 2]> {
+    let [one, other] = full_mesh(lab, ["two1", "two2"], &Launch::plain(), PathKind::Fastdp)?;
+    let paths = [Path::between(near, far)?, Path::between(&one, &other)?];
+    let [mut times, mut costs] = [(); 2].map(|()| [Series::default(), Series::default()]);
+    for round in 0..ROUNDS {
+        for which in [round % 2, 1 - round % 2] {
+            let round_trips = round_trips::measure(&paths[which], Duration::from_millis(500))?;
+            times[which].push(round_trips.percentile(50).context("no round trip was timed")?);
+            costs[which].push(streams::paced_cpu(&paths[which], 2, Duration::from_secs(1))?);
+        }
+    }
+    for site in [one, other] {
+        site.host.stop()?;
+    }
+    let ratio = |[large, small]: [Series; 2]| large.ratio_to(&small).context("no samples");
+    Ok([ratio(times)?, ratio(costs)?])
+}
+
+/// Returns the longest gap of a pair while its relay stops and starts, in seconds
+fn gap([near, far, former]: &Pair<'_>, way: Way, sites: &[Site], joining: &Launch) -> Result<f64> {
+    let talk = Conversation::start(near, far)?;
+    talk.wait_way(way, MOVE)?;
+    let via = near.host.route_to(&far.host)?.via.nickname;
+    let present = sites.iter().find(|site| site.host.name() == via.as_str());
+    let relay = present.filter(|_| way == Way::Relayed).unwrap_or(former);
+    relay.host.stop()?;
+    talk.wait_way(way, MEETING)?;
+    start(&relay.host, joining)?;
+    wait_known(std::slice::from_ref(&relay.host), sites.len())?;
+    talk.wait_way(way, MEETING)?;
+    Ok(talk.finish()?.gap.as_secs_f64())
+}
+
+/// Returns the datagrams of some pairs of a full mesh while it grows to this size: all, and the lost or duplicated ones
+pub(super) fn growth(lab: &mut Lab, count: usize) -> Result<[usize; 2]> {
+    let (sites, hosts) = create(lab, count)?;
+    let (full, new) = hosts.split_at_checked(FULL).context("too few hosts")?;
+    ensure!(start_all(full, &Launch::plain())?, "the hosts do not agree");
+    let mut talks = Vec::new();
+    for [near, far] in sites.as_chunks().0.iter().take(PAIRS) {
+        near.host.wait_peers(FULL, FULL * (FULL - 1), MEETING)?;
+        near.attach()?;
+        far.attach()?;
+        let talk = Conversation::start(near, far)?;
+        talk.wait_way(Way::Kernel, MEETING)?;
+        talks.push(talk);
+    }
+    let joining = Launch::plain().peer(full[0].address()?);
+    new.iter().try_for_each(|host| start(host, &joining))?;
+    wait_known(&hosts, count)?;
+    std::thread::sleep(PRUNING);
+    let outcomes = talks.into_iter().map(Conversation::finish);
+    Ok(spoiled(&outcomes.collect::<Result<Vec<_>>>()?))
+}
+
+/// Returns the number of all datagrams, and that of the lost or duplicated ones
+fn spoiled(outcomes: &[Outcome]) -> [usize; 2] {
+    let sum = |count: fn(&Outcome) -> usize| outcomes.iter().map(count).sum();
+    [sum(|it| it.sent), sum(|it| it.lost + it.duplicated)]
+}
