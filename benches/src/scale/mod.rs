@@ -127,11 +127,16 @@ pub fn measure(lab: &mut Lab, count: u8, mut log: impl FnMut(&str)) -> Result<Sc
 
     log("traffic between relayed hosts");
     let direct = direct::measure(lab, &sites, &joining)?;
+    for (label, value) in direct::ROWS {
+        direct
+            .iter()
+            .for_each(|direct| log(&format!("  {label}: {}", value(direct))));
+    }
 
     log("one host is killed, and joins again");
     let (last, others) = hosts.split_last().context("a network has hosts")?;
     let killed = Instant::now();
-    last.kill_weaved()?;
+    kill(last)?;
     wait_known(others, number - 1)?;
     let killed_s = killed.elapsed().as_secs_f64();
     let joined = Instant::now();
@@ -159,7 +164,7 @@ pub fn measure(lab: &mut Lab, count: u8, mut log: impl FnMut(&str)) -> Result<Sc
     let (dead, alive): (Vec<Host>, Vec<Host>) = (hosts[1..].iter().cloned()).partition(is_chosen);
     let alive: Vec<Host> = [first.clone()].into_iter().chain(alive).collect();
     let killed = Instant::now();
-    for_all(&dead, Host::kill_weaved)?;
+    for_all(&dead, kill)?;
     wait_known(&alive, alive.len())?;
     let many_killed_s = killed.elapsed().as_secs_f64();
     for_all(&dead, |host| start(host, &joining))?;
@@ -254,6 +259,12 @@ pub fn table(networks: &[Scale]) -> Table {
 
 fn or_dash<T>(measured: Option<T>, text: impl FnOnce(T) -> String) -> String {
     measured.map_or_else(|| "-".to_owned(), text)
+}
+
+/// Kills weaved, and ends the forwarding of its kernel, for which neighbors would hold the host
+fn kill(host: &Host) -> Result<()> {
+    host.kill_weaved()?;
+    host.end_forwarding()
 }
 
 /// Returns true for three of ten hosts
