@@ -21,7 +21,7 @@ use std::sync::Arc;
 use model::{Mac, PathKind, PeerName, ShortId, Vni};
 use path::vlan::PeerTags;
 
-use crate::{Carries, DropReason, MacTable, Routes, Station};
+use crate::{Carries, DropReason, FloodedTunnels, MacTable, Routes, Station};
 
 /// Device that the TAP is attached to
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +65,8 @@ pub struct Forwarding<S> {
     next_hops: Box<[u16]>,
     /// Some neighbor has fastdp as its path
     has_fastdp: bool,
+    /// Actual state of a bridge; without it, the chosen paths stand for it
+    flooded: Option<Arc<FloodedTunnels>>,
 }
 
 #[derive(Debug, Clone)]
@@ -121,7 +123,15 @@ impl<S> Forwarding<S> {
             has_fastdp: neighbors.iter().any(|entry| entry.path == Some(PathKind::Fastdp)),
             neighbors: neighbors.into(),
             routes,
+            flooded: None,
         }
+    }
+
+    /// Returns the table for a bridge that floods frames to these tunnels
+    #[must_use]
+    pub fn beside(self, flooded: Arc<FloodedTunnels>) -> Self {
+        let flooded = Some(flooded);
+        Self { flooded, ..self }
     }
 
     /// Returns the short id of this host
@@ -199,7 +209,10 @@ impl<S> Forwarding<S> {
             None => {}
         }
         // The bridge has sent it to the others.
-        let by_sleeve = |hop: &Entry<S>| !hop.has_tunnel_for(true, true);
+        let by_sleeve = |hop: &Entry<S>| match &self.flooded {
+            Some(flooded) => !hop.id.is_some_and(|id| flooded.contains(id)),
+            None => !hop.has_tunnel_for(true, true),
+        };
         if self.flood(self.own, self.own_name, None, by_sleeve, &mut send) || self.has_fastdp {
             Ok(())
         } else {

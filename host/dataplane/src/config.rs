@@ -41,6 +41,7 @@ pub struct DatapathConfig {
 pub(crate) struct Tables {
     pub(crate) macs: Arc<MacTable>,
     pub(crate) strays: Arc<Strays>,
+    pub(crate) flooded: Arc<overlay::FloodedTunnels>,
     pub(crate) drops: Arc<SwitchDrops>,
 }
 
@@ -49,6 +50,7 @@ impl Tables {
         Self {
             macs: Arc::new(MacTable::new(MAX_MACS, rand::random())),
             strays: Arc::default(),
+            flooded: Arc::default(),
             drops: Arc::default(),
         }
     }

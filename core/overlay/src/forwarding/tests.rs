@@ -343,3 +343,26 @@ fn a_bridge_floods_to_the_sleeve_only_for_neighbors_without_fastdp() {
     assert!(of(&[fastdp, sleeve]));
     assert!(of(&[None]), "a new neighbor has no path yet");
 }
+
+#[test]
+fn floods_to_a_neighbor_until_its_port_does() {
+    let flooded = Arc::new(FloodedTunnels::default());
+    let forwarding = forwarding(Mode::Bridge).beside(Arc::clone(&flooded));
+    let receivers = || {
+        let mut sent = vec![];
+        let unknown = station(99);
+        let outcome = forwarding.egress_bridge(&macs(), station(1), unknown, 1, |_vni, to| sent.push(*to));
+        outcome.map(|()| sent)
+    };
+    assert_eq!(
+        receivers(),
+        Ok(vec![1, 2, 5]),
+        "fastdp is chosen for 1, and not in force"
+    );
+    flooded.set([id(1), id(2)]);
+    assert_eq!(
+        receivers(),
+        Ok(vec![5]),
+        "the sleeve is chosen for 2, and not in force"
+    );
+}

@@ -118,6 +118,7 @@ impl Bridge {
             config.vxlan_port,
             links.clone(),
             events.clone(),
+            Arc::clone(&bridge.context.tables.flooded),
         )
         .await?;
         let guard = TunnelGuard::default();

@@ -11,6 +11,7 @@ use control::{FlowDump, HEARTBEAT_ETHERTYPE, HeartbeatDrops, HeartbeatFilter, Ma
 use link::{Links, NetlinkError, Tunnel, TunnelState, TunnelUse};
 use model::{IfName, PeerName, ShortId, Vni};
 use netfilter::filter::TunnelSources;
+use overlay::FloodedTunnels;
 use service::repairs::Repairs;
 use tokio::sync::mpsc;
 
@@ -45,6 +46,7 @@ pub(super) struct Tunnels {
     heartbeat_drops: Arc<HeartbeatDrops>,
     fragments: Arc<Fragments>,
     own_frames: Arc<OwnFrames>,
+    flooded: Arc<FloodedTunnels>,
 }
 
 #[derive(Debug)]
@@ -78,6 +80,7 @@ impl Tunnels {
         port: u16,
         links: Links,
         control: mpsc::Sender<Event>,
+        flooded: Arc<FloodedTunnels>,
     ) -> anyhow::Result<Self> {
         let found = links.tunnels(PREFIX).await.context("cannot read VXLAN devices")?;
         let mut devices = BTreeMap::new();
@@ -96,7 +99,7 @@ impl Tunnels {
                 _ => drop(links.delete_index(state.index).await?),
             }
         }
-        Ok(Self {
+        let tunnels = Self {
             links,
             bridge: bridge.clone(),
             tap: tap.clone(),
@@ -110,7 +113,17 @@ impl Tunnels {
             heartbeat_drops: Arc::default(),
             fragments: Arc::default(),
             own_frames: Arc::default(),
-        })
+            flooded,
+        };
+        tunnels.publish_floods();
+        Ok(tunnels)
+    }
+
+    /// Tells the sleeve which devices get flooded frames
+    fn publish_floods(&self) {
+        let devices = self.devices.values();
+        let flooded = devices.filter(|device| device.port == Some(TunnelUse::Send));
+        self.flooded.set(flooded.map(|device| device.receive.source()));
     }
 
     /// Returns the index of each device by which the bridge sends, by the neighbor
@@ -272,6 +285,7 @@ impl Tunnels {
                 changed.push(name.clone());
             }
         }
+        self.publish_floods();
         for name in changed {
             self.delete(&name).await?;
         }
@@ -342,6 +356,7 @@ impl Tunnels {
                     .use_tunnel(device.index, bridge, device.port, wanted.port)
                     .await?;
                 device.port = wanted.port;
+                self.publish_floods();
             }
         }
         Ok(())
@@ -352,6 +367,7 @@ impl Tunnels {
             self.links.delete_index(device.index).await?;
             self.own_frames.forget(device.index);
             self.devices.remove(name);
+            self.publish_floods();
         }
         Ok(())
     }

@@ -91,6 +91,7 @@ impl Sleeve {
             forwarding: ArcSwap::from_pointee(forwarding),
             macs: tables.macs,
             strays: tables.strays,
+            flooded: tables.flooded,
             drops: Drops::default(),
             heartbeat_drops: HeartbeatDrops::default(),
             switch_drops: tables.drops,
@@ -133,6 +134,7 @@ impl Sleeve {
 
     /// Replaces the forwarding table
     pub fn publish(&self, forwarding: Forwarding<Arc<Session>>) {
+        let forwarding = forwarding.beside(Arc::clone(&self.shared.flooded));
         self.shared.forwarding.store(Arc::new(forwarding));
     }
 

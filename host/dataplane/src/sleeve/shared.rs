@@ -37,6 +37,7 @@ pub(super) struct Shared {
     pub(super) forwarding: ArcSwap<Forwarding<Arc<Session>>>,
     pub(super) macs: Arc<MacTable>,
     pub(super) strays: Arc<Strays>,
+    pub(super) flooded: Arc<overlay::FloodedTunnels>,
     pub(super) drops: Drops,
     pub(super) heartbeat_drops: HeartbeatDrops,
     pub(super) switch_drops: Arc<SwitchDrops>,

@@ -74,6 +74,7 @@ impl Loopback {
             forwarding: ArcSwap::from_pointee(Forwarding::new(Mode::Bridge, Arc::new(Alone), [])),
             macs: Arc::new(MacTable::new(16, 1)),
             strays: Arc::default(),
+            flooded: Arc::default(),
             drops: Default::default(),
             heartbeat_drops: Default::default(),
             switch_drops: Arc::default(),

@@ -27,6 +27,7 @@ impl Host {
             OWN_PORT,
             links.clone(),
             inputs,
+            Arc::default(),
         )
         .await;
         let routes: TopologyRoutes = routes();
