@@ -103,6 +103,13 @@ fn is_own(address: SocketAddr, own: SocketAddr) -> bool {
     address == own || address.port() == own.port() && own.ip().is_unspecified() && is_local()
 }
 
+/// Keeps the segments of a socket's connections within the smallest MTU of IPv6
+///
+/// A narrow path whose routers send no ICMP errors drops longer ones, and the connection is what measures that path.
+pub(crate) fn limit_segments(socket: &TcpSocket) {
+    let _best_effort = socket2::SockRef::from(socket).set_tcp_mss(1220);
+}
+
 async fn connect(address: SocketAddr, from: IpAddr) -> Result<TcpStream, String> {
     let connect = async {
         let socket = if address.is_ipv4() {
@@ -110,6 +117,7 @@ async fn connect(address: SocketAddr, from: IpAddr) -> Result<TcpStream, String>
         } else {
             TcpSocket::new_v6()
         }?;
+        limit_segments(&socket);
         if !from.is_unspecified() && from.is_ipv4() == address.is_ipv4() {
             socket.bind(SocketAddr::new(from, 0))?;
         }

@@ -77,6 +77,7 @@ fn listen(address: SocketAddr) -> anyhow::Result<TcpListener> {
         } else {
             TcpSocket::new_v6()
         }?;
+        crate::driver::dial::limit_segments(&socket);
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
         socket.listen(BACKLOG)
