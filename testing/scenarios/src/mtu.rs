@@ -56,8 +56,8 @@ fn by_the_sleeve(lab: &mut Lab) -> Result<()> {
     found_and_kept(lab, &launch, PathKind::Sleeve, 62)
 }
 
-/// A full mesh, because a connection that relays uses the sleeve: a wide link, a narrow one, and one with a narrow part
-/// between two routers
+/// A full mesh, because relayed frames take the sleeve: a wide link, a narrow one, and one with a narrow part between
+/// two routers
 fn on_a_bridge(lab: &mut Lab) -> Result<()> {
     let sites = ["a", "b", "c"].map(|name| Site::create(lab, name));
     let [a, b, c] = sites;

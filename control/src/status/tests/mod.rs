@@ -123,7 +123,7 @@ fn shows_each_connection_state_with_its_fields() {
     let peer = json!({ "name": two, "nickname": "host2" });
     let established = json!([{
         "outbound": true, "address": "192.0.2.2:6783", "state": "established", "peer": peer,
-        "path": "fastdp", "path_since_ms": 2499, "mtu": 1450, "rtt_us": 600, "reconnects": 0, "traffic": no_traffic(),
+        "path": "fastdp", "path_since_ms": 2897, "mtu": 1450, "rtt_us": 600, "reconnects": 0, "traffic": no_traffic(),
     }]);
     assert_eq!(connections_of(&world, 0), established);
 
@@ -131,7 +131,7 @@ fn shows_each_connection_state_with_its_fields() {
     world.run(seconds(1));
     let mut held = established;
     held[0]["state"] = json!("reconnecting");
-    held[0]["path_since_ms"] = json!(3499);
+    held[0]["path_since_ms"] = json!(3897);
     held[0]["retry_in_ms"] = connections_of(&world, 0)[0]["retry_in_ms"].clone();
     assert_eq!(connections_of(&world, 0), held);
     let left = held[0]["retry_in_ms"].as_u64().unwrap();

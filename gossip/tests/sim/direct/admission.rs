@@ -13,10 +13,10 @@ fn no_discovery_holds_at_either_end() {
     assert_eq!(world.obstacle(1, far), Some(Obstacle::NoDiscovery));
     world.talk(far, 1, 3);
     assert_eq!(world.obstacle(far, 1), Some(Obstacle::PeerNoDiscovery));
-    let handshakes = counters(&world, 1).handshakes;
+    let handshakes = counters(&world, far).handshakes;
     world.talk(far, 1, 30);
     assert_eq!(
-        counters(&world, 1).handshakes,
+        counters(&world, far).handshakes,
         handshakes,
         "one refusal is enough"
     );
