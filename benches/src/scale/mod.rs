@@ -18,8 +18,9 @@ use self::network::{
 use crate::idle::resident_memory;
 use crate::table::Table;
 
-/// Time after the last change until costs are measured
-const CALM: Duration = Duration::from_secs(15);
+/// Time after the last change until costs are measured, for each host: all hosts delete the devices of surplus
+/// connections under one lock of this machine's kernel
+const CALM: Duration = Duration::from_secs(1);
 
 /// Duration of the measurement of an idle network
 const WATCH: Duration = Duration::from_secs(30);
@@ -107,7 +108,7 @@ pub fn measure(lab: &mut Lab, count: u8, mut log: impl FnMut(&str)) -> Result<Sc
     ));
 
     log("idle");
-    std::thread::sleep(CALM);
+    std::thread::sleep(CALM * u32::from(count));
     let (watched, cpu, sent) = (Instant::now(), cpu_time(&hosts)?, sent_bytes(&hosts)?);
     std::thread::sleep(WATCH);
     let elapsed = watched.elapsed().as_secs_f64();
