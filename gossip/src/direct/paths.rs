@@ -24,6 +24,13 @@ pub(super) const IDLE: Duration = Duration::from_secs(300);
 /// The same for a connection that gossip no longer needs, until its first frames; it spans two measurements
 const UNUSED: Duration = Duration::from_secs(25);
 
+/// Time between the ends of such connections, of which a host gives up many at once: the deletion of a device keeps the
+/// kernel from making those of new paths
+const UNUSED_APART: Duration = Duration::from_secs(5);
+
+/// Maximum time until the end of such a connection
+const MAX_UNUSED: Duration = Duration::from_secs(120);
+
 /// Time for the first heartbeats, and for those of a path that has failed
 const PROOF: Duration = Duration::from_secs(5);
 
@@ -43,6 +50,8 @@ pub(crate) struct Paths {
     all: BTreeMap<PeerName, Path>,
     deadlines: Deadlines<PeerName>,
     replacements: Bucket,
+    /// End of the latest connection that gossip gave up
+    unused_until: Instant,
 }
 
 #[derive(Debug)]
@@ -87,6 +96,7 @@ impl Paths {
             all: BTreeMap::new(),
             deadlines: Deadlines::default(),
             replacements: Bucket::full(REPLACEMENTS, now),
+            unused_until: now,
         }
     }
 
@@ -99,7 +109,9 @@ impl Paths {
     /// Adds a connection that the record of this host no longer lists; it stays if it has frames and `may_stay`
     pub(crate) fn inherit(&mut self, peer: PeerName, may_stay: bool, now: Instant) {
         if may_stay {
-            self.insert(peer, Stage::InUse, later(now, UNUSED));
+            let next = later(self.unused_until, UNUSED_APART);
+            self.unused_until = next.clamp(later(now, UNUSED), later(now, MAX_UNUSED));
+            self.insert(peer, Stage::InUse, self.unused_until);
         } else {
             self.insert(peer, Stage::Leaving, later(now, DRAIN));
         }

@@ -27,7 +27,7 @@ fn sparse(seed: u64, prepare: impl FnOnce(&mut World)) -> World {
     (0..HOSTS).for_each(|id| world.start(id));
     converge(&mut world, secs(30));
     // Connections that were given up in the meantime end.
-    world.run_for(secs(45));
+    world.run_for(secs(135));
     world.forget_events();
     world
 }

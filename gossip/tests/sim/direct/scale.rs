@@ -14,7 +14,7 @@ fn many_hosts_with_many_partners_cause_no_gossip() {
     let count = host_count(60);
     let mut world = start(31, count);
     converge(&mut world, secs(30));
-    world.run_for(secs(45));
+    world.run_for(secs(135));
     let before = world.records_sent();
     world.keeps_events = true;
 
