@@ -129,11 +129,13 @@ impl Election {
         let is_pending = last_accepted(cluster, slot, electorate).is_some();
         let is_needed = || proposal::next_value(cluster, electorate, now).is_some();
         let is_reachable = |owner: &&Owner| **owner == cluster.me() || cluster.reaches(**owner);
-        let reachable: BTreeSet<Owner> = electorate.live().iter().filter(is_reachable).copied().collect();
-        if !(is_pending || is_needed()) || !electorate.is_quorum(&reachable, false) {
+        let reachable =
+            || -> BTreeSet<Owner> { electorate.live().iter().filter(is_reachable).copied().collect() };
+        let reachable = (is_pending || is_needed()).then(reachable);
+        let Some(reachable) = reachable.filter(|reachable| electorate.is_quorum(reachable, false)) else {
             self.propose_at = None;
             return;
-        }
+        };
         let greatest = self.greatest_ballot(cluster, slot, electorate);
         // The mesh still reaches voters that have stopped, so these come last.
         let turn = |owner: &&Owner| {
@@ -206,11 +208,9 @@ fn votes<'a>(
     slot: Slot,
     electorate: &'a Electorate,
 ) -> impl Iterator<Item = (Owner, &'a Vote)> {
-    let voters = cluster
-        .records()
-        .iter()
-        .filter(|record| electorate.contains(record.owner));
-    voters.filter_map(move |record| Some((record.owner, record.vote_at(slot)?)))
+    let records = cluster.records().iter();
+    let votes = records.filter_map(move |record| Some((record.owner, record.vote_at(slot)?)));
+    votes.filter(|(owner, _)| electorate.contains(*owner))
 }
 
 /// Returns the value that enough voters accepted in one ballot

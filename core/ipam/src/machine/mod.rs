@@ -46,7 +46,13 @@ pub struct Ipam {
     next_tick: Option<Instant>,
     /// The time of the last input, until the machines react to it
     input_at: Option<Instant>,
+    /// The time of their last reaction
+    stepped_at: Option<Instant>,
 }
+
+/// Minimum time between reactions while no timer is due: a driver wakes up for many others, and each reaction reads the
+/// records of all peers
+const IDLE_STEP: Duration = Duration::from_secs(2);
 
 impl Ipam {
     /// Creates the machine of one peer
@@ -205,6 +211,10 @@ impl Ipam {
 
     /// Does what is due
     pub fn handle_timeout(&mut self, now: Instant) {
+        let is_recent = |at| now.saturating_duration_since(at) < IDLE_STEP;
+        if self.stepped_at.is_some_and(is_recent) && self.poll_timeout().is_none_or(|due| now < due) {
+            return self.cluster.advance(now);
+        }
         if self.next_tick.is_some_and(|at| at <= now) {
             self.next_tick = None;
             self.cluster.tick(now);

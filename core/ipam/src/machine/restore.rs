@@ -196,6 +196,7 @@ impl Ipam {
             summary: OnceCell::new(),
             next_tick: None,
             input_at: None,
+            stepped_at: None,
         }
     }
 

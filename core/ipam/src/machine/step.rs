@@ -15,6 +15,7 @@ const MAX_ROUNDS: usize = 32;
 impl Ipam {
     /// Lets all machines react, then queues outputs for the changes
     pub(super) fn step(&mut self, now: Instant) {
+        self.stepped_at = Some(now);
         self.cluster.advance(now);
         self.summary.take();
         for _ in 0..MAX_ROUNDS {
