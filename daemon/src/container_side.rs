@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnetwork::Ipv4Network;
-use link::{LinkEvent, Links, NetlinkError};
+use link::{LinkEvent, LinkKind, Links, NetlinkError};
 use model::IfName;
 use netfilter::container_side::ContainerSide;
 use tokio::sync::{mpsc, watch};
@@ -62,7 +62,8 @@ pub(crate) async fn watch(
         }
         let concerns = |event: &LinkEvent| {
             let (LinkEvent::Route(route) | LinkEvent::RouteRemoved(route)) = event else {
-                return !matches!(event, LinkEvent::BridgePort { .. });
+                let is_tunnel = matches!(event, LinkEvent::Link(link) if link.kind == LinkKind::Vxlan && dataplane::is_tunnel(link.name.as_str()));
+                return !is_tunnel && !matches!(event, LinkEvent::BridgePort { .. });
             };
             route.is_default()
                 || networks

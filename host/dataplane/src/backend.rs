@@ -72,9 +72,12 @@ pub trait Backend: Debug + Display + Send + Sync {
     ) -> BoxFuture<'a, anyhow::Result<()>>;
 
     /// Restores the tunnels after changes by other programs; `devices` are all of this host
+    ///
+    /// Unless `thorough`, it may skip those for which the kernel has reported no change.
     fn repair_tunnels<'a>(
         &'a self,
         devices: &'a [LinkState],
+        thorough: bool,
         repairs: Option<&'a Repairs>,
     ) -> BoxFuture<'a, anyhow::Result<()>>;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use crate::datapath::VXLAN_PREFIXES;
+use crate::datapath::is_tunnel;
 
 /// Minimum time between two reads, less than an interval of keepalives, which wake the control task anyway
 const INTERVAL: Duration = Duration::from_millis(450);
@@ -35,10 +35,7 @@ pub fn sent_frames() -> Option<u64> {
 fn sent_by_tunnels(devices: &str) -> Option<u64> {
     let sent = devices.lines().filter_map(|line| {
         let (name, counters) = line.split_once(':')?;
-        let is_tunnel = VXLAN_PREFIXES
-            .iter()
-            .any(|prefix| name.trim().starts_with(prefix));
-        let sent = is_tunnel.then(|| counters.split_whitespace().nth(SENT_FRAMES))??;
+        let sent = is_tunnel(name.trim()).then(|| counters.split_whitespace().nth(SENT_FRAMES))??;
         sent.parse::<u64>().ok()
     });
     sent.reduce(u64::wrapping_add)

@@ -34,7 +34,7 @@ mod testing;
 pub use self::backend::{Backend, Change, Reply};
 pub use self::cipher::fastest_cipher;
 pub use self::config::DatapathConfig;
-pub use self::datapath::{Datapath, Devices, Kernel, VXLAN_PREFIXES, remove};
+pub use self::datapath::{Datapath, Devices, Kernel, VXLAN_PREFIXES, is_tunnel, remove};
 pub use self::dry_run::{Frame, SwitchDecision};
 pub use self::event::Event;
 pub use self::kernel_traffic::{TrafficTimer, sent_frames};

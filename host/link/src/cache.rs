@@ -13,11 +13,13 @@ mod devices;
 mod routes;
 
 use std::io;
+use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ipnetwork::IpNetwork;
 use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{Socket, SocketAddr};
 use tokio::io::Interest;
@@ -84,7 +86,19 @@ impl Cache {
 
     /// Returns all devices with their addresses
     pub(crate) async fn devices(&self) -> Result<Arc<Vec<LinkState>>, NetlinkError> {
+        // Another thread costs two wake-ups.
+        if let Ok(state) = self.state.try_lock()
+            && let Some(devices) = state.devices.unchanged().filter(|_| !self.has_events())
+        {
+            return Ok(devices);
+        }
         current(&self.state, |state| state.devices.read(&mut state.requests)).await
+    }
+
+    /// Returns true unless the socket has neither events nor an error
+    fn has_events(&self) -> bool {
+        let mut sockets = [PollFd::new(self.events.as_fd(), PollFlags::POLLIN)];
+        poll(&mut sockets, PollTimeout::ZERO) != Ok(0)
     }
 
     /// Returns the default routes, and the routes that overlap one of the networks

@@ -196,10 +196,18 @@ impl Links {
 
     /// Returns all VXLAN devices with names that begin with `prefix`
     pub async fn tunnels(&self, prefix: &str) -> Result<BTreeMap<IfName, TunnelState>, NetlinkError> {
+        self.tunnels_where(|name| name.as_str().starts_with(prefix)).await
+    }
+
+    /// Returns the VXLAN devices with the selected names
+    pub async fn tunnels_where(
+        &self,
+        is_selected: impl Fn(&IfName) -> bool,
+    ) -> Result<BTreeMap<IfName, TunnelState>, NetlinkError> {
         let mut tunnels = BTreeMap::new();
         for device in self.devices().await?.iter() {
             if matches!(device.kind, LinkKind::Vxlan)
-                && device.name.as_str().starts_with(prefix)
+                && is_selected(&device.name)
                 && let Some(message) = self.link_message(&device.name).await?
                 && let Some(link) = state::link(&message)
             {

@@ -45,8 +45,8 @@ use self::neighbors::{Neighbors, OwnEnd, Wanted};
 use self::oversize::Fragments;
 use self::steering::{HOLD, Steering};
 use self::traffic::TunnelMeter;
-use self::tunnels::Tunnels;
 pub(crate) use self::tunnels::remove_tunnels;
+use self::tunnels::{Check, Tunnels};
 use crate::Event;
 use crate::backend::{Backend, Change, RETRY, Reply, internal, port_refused};
 use crate::config::Context;
@@ -275,12 +275,13 @@ impl Backend for Bridge {
     fn repair_tunnels<'a>(
         &'a self,
         _devices: &'a [LinkState],
+        thorough: bool,
         repairs: Option<&'a Repairs>,
     ) -> BoxFuture<'a, anyhow::Result<()>> {
         Box::pin(async move {
-            if let Some(shared) = self.shared().filter(|_| repairs.is_some()) {
+            if let Some((shared, repairs)) = self.shared().zip(repairs) {
                 // A failure is only logged, as the sleeve replaces the path.
-                shared.sync(repairs).await;
+                shared.sync(Some(Check { repairs, thorough })).await;
             }
             Ok(())
         })
@@ -361,8 +362,15 @@ impl Shared {
         let mut accepted = self.guard.accepted();
         loop {
             let is_complete = self.sync(None).await;
+            // Most changes of routes concern no device.
+            let differs = async {
+                self.changed.notified().await;
+                while self.neighbors().is_applied() {
+                    self.changed.notified().await;
+                }
+            };
             tokio::select! {
-                () = self.changed.notified() => {}
+                () = differs => {}
                 () = tokio::time::sleep(RETRY), if !is_complete => {}
                 // The guard is part of this object.
                 _always_ok = accepted.changed() => {}
@@ -395,10 +403,10 @@ impl Shared {
         }
     }
 
-    /// Makes the devices as wanted; with `repairs`, also checks those that should be so already
+    /// Makes the devices as wanted; with `check`, also checks those that should be so already
     ///
     /// Returns false if some have to be tried again.
-    async fn sync(&self, repairs: Option<&Repairs>) -> bool {
+    async fn sync(&self, check: Option<Check<'_>>) -> bool {
         let mut tunnels = self.tunnels.lock().await;
         if let Ok(room) = tunnels.room().await
             && self.neighbors().set_room(room)
@@ -407,7 +415,7 @@ impl Shared {
             let _stopping = self.context.events.send(Event::Capacity(room)).await;
         }
         // Locked after the devices, so that the last of several calls has the last decision.
-        let plan = self.neighbors().plan();
+        let plan = self.neighbors().begin_plan();
         // Before the devices exist, so that they never receive from others.
         let required: TunnelSources = plan.devices.values().map(Wanted::source).collect();
         self.guard.require(&required | &tunnels.sources());
@@ -418,7 +426,7 @@ impl Shared {
         }
         let sending = tunnels.sending();
         let synced = tunnels
-            .sync(&plan.devices, &accepted.sources, plan.is_reconciled, repairs)
+            .sync(&plan.devices, &accepted.sources, plan.is_reconciled, check)
             .await;
         let waited = self.neighbors().set_accepted(tunnels.accepted(&plan.devices));
         waited.iter().for_each(|heartbeat| self.sender.send(heartbeat));
@@ -444,6 +452,7 @@ impl Shared {
                     |wanted: &Wanted| accepted.has_failed && !made.contains(&wanted.source());
                 let faults = Faults::of(&plan, &failed, is_unprotected);
                 self.reporter.lock().await.report(faults).await;
+                self.neighbors().applied = failed.is_empty().then_some(plan);
                 failed.is_empty()
             }
             Err(error) => {

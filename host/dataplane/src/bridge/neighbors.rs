@@ -49,10 +49,12 @@ pub(super) struct Neighbors {
     /// The sleeve needs flooded frames for neighbors without fastdp
     sleeve_floods: bool,
     is_reconciled: bool,
+    /// State of the kernel; none while it changes, and after a failure
+    pub(super) applied: Option<Plan>,
 }
 
 /// Required state of the kernel
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(super) struct Plan {
     pub(super) devices: BTreeMap<IfName, Wanted>,
     /// Neighbors beyond the maximum number of devices
@@ -80,6 +82,13 @@ pub(super) struct Wanted {
     pub(super) filter: Arc<HeartbeatFilter>,
 }
 
+impl PartialEq for Wanted {
+    fn eq(&self, other: &Self) -> bool {
+        let settings = |it: &Self| (it.peer, it.tunnel, it.port, it.narrow, it.has_path);
+        settings(self) == settings(other) && Arc::ptr_eq(&self.filter, &other.filter)
+    }
+}
+
 impl Wanted {
     /// Returns the source of the neighbor's packets
     pub(super) const fn source(&self) -> (IpAddr, Vni) {
@@ -100,6 +109,7 @@ impl Neighbors {
             paths: BTreeMap::new(),
             sleeve_floods: false,
             is_reconciled: false,
+            applied: None,
         }
     }
 
@@ -183,6 +193,17 @@ impl Neighbors {
 
     pub(super) const fn routes(&self) -> &TopologyRoutes {
         &self.routes
+    }
+
+    /// Returns true if the kernel has the required state
+    pub(super) fn is_applied(&self) -> bool {
+        self.applied.as_ref().is_some_and(|plan| *plan == self.plan())
+    }
+
+    /// Returns the required state, to which the caller changes the kernel
+    pub(super) fn begin_plan(&mut self) -> Plan {
+        self.applied = None;
+        self.plan()
     }
 
     pub(super) fn plan(&self) -> Plan {

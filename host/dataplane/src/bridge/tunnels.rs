@@ -1,20 +1,21 @@
 //! The VXLAN devices of the kernel, compared with those that should exist.
 
+mod check;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use api::RepairKind;
 use control::{FlowDump, HEARTBEAT_ETHERTYPE, HeartbeatDrops, HeartbeatFilter, MacLocation, TunnelCounters};
-use link::{Links, NetlinkError, Tunnel, TunnelState, TunnelUse};
+use link::{Links, NetlinkError, Tunnel, TunnelUse, Watch};
 use model::{IfName, PeerName, ShortId, Vni};
 use netfilter::filter::TunnelSources;
 use overlay::FloodedTunnels;
-use service::repairs::Repairs;
 use tokio::sync::mpsc;
 
+pub(super) use self::check::Check;
 use super::heartbeats::HeartbeatReceiver;
 use super::neighbors::{PREFIX, Wanted};
 use super::oversize::{Fragmenter, Fragments};
@@ -33,6 +34,9 @@ const SPARE_PORTS: usize = 64;
 #[derive(Debug)]
 pub(super) struct Tunnels {
     links: Links,
+    events: Watch,
+    /// The last check has succeeded, so only devices with an event may have changed
+    is_checked: bool,
     bridge: IfName,
     /// Device of the sleeve
     tap: IfName,
@@ -100,6 +104,8 @@ impl Tunnels {
             }
         }
         let tunnels = Self {
+            events: links.watch().await.context("cannot watch VXLAN devices")?,
+            is_checked: false,
             links,
             bridge: bridge.clone(),
             tap: tap.clone(),
@@ -197,7 +203,7 @@ impl Tunnels {
         devices.map(|device| (device.remote, device.receive)).collect()
     }
 
-    /// Makes the devices as wanted, if the packet filter accepts them and no others; with `repairs`, also checks
+    /// Makes the devices as wanted, if the packet filter accepts them and no others; with `check`, also checks
     /// those that should be so already
     ///
     /// Returns the neighbors whose devices failed, after all were tried.
@@ -206,12 +212,16 @@ impl Tunnels {
         wanted: &BTreeMap<IfName, Wanted>,
         accepted: &TunnelSources,
         is_reconciled: bool,
-        repairs: Option<&Repairs>,
+        check: Option<Check<'_>>,
     ) -> anyhow::Result<BTreeMap<PeerName, anyhow::Error>> {
-        let bridge = self.links.index(&self.bridge).await?;
-        let bridge = bridge.with_context(|| format!("device {} is gone", self.bridge))?;
-        if let Some(repairs) = repairs {
-            self.check(bridge, repairs).await?;
+        // This also hands all events so far to the check.
+        let devices = self.links.devices().await?;
+        let bridge = devices.iter().find(|device| device.name == self.bridge);
+        let bridge = bridge
+            .map(|bridge| bridge.index)
+            .with_context(|| format!("device {} is gone", self.bridge))?;
+        if let Some(check) = check {
+            self.check(bridge, check).await?;
         }
         let is_surplus = |name: &IfName, device: &Device| match &device.owner {
             _ if wanted.contains_key(name) => false,
@@ -247,49 +257,6 @@ impl Tunnels {
             }
         }
         Ok(failed)
-    }
-
-    /// Forgets what other programs changed, so that it is made again
-    async fn check(&mut self, bridge: u32, repairs: &Repairs) -> anyhow::Result<()> {
-        if self.policies.restore().await? {
-            repairs.done(
-                RepairKind::PacketFilter,
-                "an xfrm policy for VXLAN",
-                "was deleted",
-            );
-        }
-        let found = self.links.tunnels(PREFIX).await?;
-        let mut changed = Vec::new();
-        let is_there = |name: &IfName, device: &Device| {
-            let state = found.get(name);
-            state.is_some_and(|state| state.index == device.index)
-        };
-        self.devices
-            .retain(|name, device| device.owner.is_some() || is_there(name, device));
-        for (name, device) in &mut self.devices {
-            let Some(owner) = &device.owner else { continue };
-            let fault = match found.get(name) {
-                None => Some("was deleted"),
-                Some(state) if state.index != device.index || !is_intact(state, &owner.tunnel) => {
-                    Some("had other settings")
-                }
-                Some(state) if !port_is_intact(state, device.port, bridge) => {
-                    device.port = None;
-                    repairs.done(RepairKind::Port, name, "had other settings on the bridge");
-                    None
-                }
-                Some(_) => None,
-            };
-            if let Some(fault) = fault {
-                repairs.done(RepairKind::Port, name, fault);
-                changed.push(name.clone());
-            }
-        }
-        self.publish_floods();
-        for name in changed {
-            self.delete(&name).await?;
-        }
-        Ok(())
     }
 
     async fn ensure(&mut self, name: &IfName, wanted: &Wanted, bridge: u32) -> anyhow::Result<()> {
@@ -438,17 +405,6 @@ pub(crate) async fn remove_tunnels(links: &Links) -> anyhow::Result<()> {
     }
     let removed = async { SourcePolicies::adopt().await?.admit(0, []).await };
     removed.await.context("cannot remove the xfrm policies for VXLAN")
-}
-
-fn is_intact(state: &TunnelState, tunnel: &Tunnel) -> bool {
-    state.up && state.receive == Some(tunnel.receive) && state.send == Some((tunnel.send, tunnel.remote.ip()))
-}
-
-fn port_is_intact(state: &TunnelState, port: Option<TunnelUse>, bridge: u32) -> bool {
-    match port {
-        Some(_) => state.master == Some(bridge) && state.purpose == port,
-        None => state.master.is_none(),
-    }
 }
 
 #[cfg(test)]

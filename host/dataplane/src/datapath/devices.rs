@@ -155,7 +155,7 @@ impl Datapath {
                 repaired(RepairKind::Switch, name, "was down");
             }
         }
-        self.backend.repair_tunnels(&all, repairs).await?;
+        self.backend.repair_tunnels(&all, thorough, repairs).await?;
         let switch = switch.index;
         Ok(Devices { switch, all })
     }

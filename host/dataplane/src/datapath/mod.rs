@@ -12,7 +12,7 @@ use crate::config::Context;
 
 pub use self::devices::Devices;
 pub use self::lifecycle::remove;
-pub use self::selection::{Kernel, VXLAN_PREFIXES};
+pub use self::selection::{Kernel, VXLAN_PREFIXES, is_tunnel};
 
 /// Shared handle of the switch, with all methods of its [`Backend`]
 #[derive(Debug, Clone)]

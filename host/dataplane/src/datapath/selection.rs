@@ -15,6 +15,11 @@ use crate::{bridge, ovs};
 /// Starts of the names of VXLAN devices, for all back ends
 pub const VXLAN_PREFIXES: [&str; 2] = [ovs::VXLAN_PREFIX, bridge::PREFIX];
 
+/// Returns true for the name of such a device
+pub fn is_tunnel(name: &str) -> bool {
+    VXLAN_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}
+
 /// Devices that exist only during a probe
 const PROBE_SWITCH: &str = "weave-probe";
 const PROBE_TUNNEL: &str = "vxw-probe";

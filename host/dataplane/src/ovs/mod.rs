@@ -193,6 +193,7 @@ impl Backend for OpenVSwitch {
     fn repair_tunnels<'a>(
         &'a self,
         devices: &'a [LinkState],
+        _thorough: bool,
         repairs: Option<&'a Repairs>,
     ) -> BoxFuture<'a, anyhow::Result<()>> {
         // The thread itself replaces VXLAN ports that were removed.

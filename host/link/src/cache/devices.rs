@@ -50,6 +50,12 @@ impl Devices {
         self.changed = None;
     }
 
+    /// Returns the devices if none is marked
+    pub(super) fn unchanged(&self) -> Option<Arc<Vec<LinkState>>> {
+        let is_current = self.changed.as_ref().is_some_and(BTreeSet::is_empty);
+        is_current.then(|| Arc::clone(&self.all))
+    }
+
     /// Returns the current devices; after a failure, the next read continues
     pub(super) fn read(&mut self, socket: &mut RequestSocket) -> Result<Arc<Vec<LinkState>>, NetlinkError> {
         if self.changed.is_none() {

@@ -1,4 +1,6 @@
+use api::RepairKind;
 use control::{Path, TopologyRoutes};
+use service::repairs::Repairs;
 use testkit::{on_a_host, sh};
 
 use super::super::faults::Faults;
@@ -14,6 +16,7 @@ struct Host {
     bridge: IfName,
     neighbors: Neighbors,
     tunnels: Tunnels,
+    is_thorough: bool,
 }
 
 impl Host {
@@ -36,6 +39,7 @@ impl Host {
             bridge,
             neighbors: Neighbors::new(OWN_END, routes),
             tunnels: tunnels.unwrap(),
+            is_thorough: false,
         }
     }
 
@@ -52,9 +56,13 @@ impl Host {
     async fn sync(&mut self, repairs: Option<&Repairs>) {
         let plan = self.neighbors.plan();
         let accepted = plan.devices.values().map(Wanted::source).collect();
+        let check = repairs.map(|repairs| Check {
+            repairs,
+            thorough: self.is_thorough,
+        });
         let synced = self
             .tunnels
-            .sync(&plan.devices, &accepted, plan.is_reconciled, repairs);
+            .sync(&plan.devices, &accepted, plan.is_reconciled, check);
         let failed = synced.await.unwrap();
         assert!(failed.is_empty(), "{failed:?}");
     }
@@ -175,6 +183,8 @@ fn changes_by_others_are_reverted_and_counted() {
         .enumerate()
         {
             sh(harm);
+            // The kernel reports no change of the device for its destination.
+            host.is_thorough = harm.contains("fdb");
             host.sync(Some(&repairs)).await;
             assert_eq!(host.port().await, Some(Some(TunnelUse::Send)), "{harm}");
             assert_eq!(repairs.counts()[&RepairKind::Port], count as u64 + 1, "{harm}");
