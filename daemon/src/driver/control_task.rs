@@ -74,6 +74,7 @@ impl Control {
     /// Runs until shutdown, then sends a goodbye to all neighbors
     pub(crate) async fn run(mut self, shutdown: Shutdown) {
         service::ready();
+        let mut woken = Instant::now();
         loop {
             let now = Instant::now();
             self.plane.set_time_of_day(unix_ms(), now);
@@ -91,18 +92,27 @@ impl Control {
                 self.plane.timeout_took(start.elapsed());
                 deadline = self.deadline(now);
             }
-            tokio::select! {
+            if woken.elapsed() >= TURN {
+                // The tasks that write to peers and receive heartbeats have the same thread.
+                tokio::task::yield_now().await;
+            }
+            let input = tokio::select! {
                 biased;
                 () = shutdown.token().cancelled() => break,
                 // Cancel-safe: a missed change is reported by the next call.
-                Ok(()) = self.progress.changed() => self.disk_progressed(Instant::now()),
+                Ok(()) = self.progress.changed() => {
+                    self.disk_progressed(Instant::now());
+                    None
+                }
                 // Cancel-safe: an input is either returned or still in its queue.
                 input = self.queues.recv() => {
                     let Some(input) = input else { break };
-                    self.take_turn(input);
+                    Some(input)
                 }
-                () = tokio::time::sleep_until(deadline.into()) => {}
-            }
+                () = tokio::time::sleep_until(deadline.into()) => None,
+            };
+            woken = Instant::now();
+            self.take_turn(input);
         }
         let departure = match shutdown.ending() {
             Ending::Signal | Ending::Stop => Departure::Restart,
@@ -121,9 +131,9 @@ impl Control {
     }
 
     /// Handles an input and further queued inputs
-    fn take_turn(&mut self, first: Input) {
+    fn take_turn(&mut self, first: Option<Input>) {
         let start = Instant::now();
-        let (mut now, mut next) = (start, Some(first));
+        let (mut now, mut next) = (start, first);
         while let Some(input) = next {
             self.handle(input, now);
             now = Instant::now();
