@@ -295,7 +295,8 @@ impl ControlPlane {
     ///
     /// `kernel_frames` is the number of frames that all VXLAN devices of this host have sent so far.
     pub fn measure_traffic(&mut self, kernel_frames: Option<u64>, now: Instant) {
-        self.neighbors.measure_traffic(kernel_frames, now);
+        self.neighbors
+            .measure_traffic(kernel_frames, |peer| self.mesh.is_calm(peer), now);
         self.neighbors
             .check_relaying(|peer| self.topology.relayed_over(peer), now);
     }

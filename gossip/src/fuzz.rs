@@ -251,6 +251,7 @@ fn sign(message: &mut Message) {
         | Message::Direct(_)
         | Message::Carried(_)
         | Message::Seen(_)
+        | Message::Calm
         | Message::Channel(..) => {}
     }
 }

@@ -90,7 +90,7 @@ mod wire;
 
 pub use bans::{Ban, MAX_PER_SIGNER};
 pub use config::{Config, Departure, Entropy, Held, KernelPath, Offer, Timers};
-pub use connection::{CloseReason, Disconnect};
+pub use connection::{CALM_INTERVAL, CloseReason, Disconnect};
 pub use counters::Counters;
 pub use digest::Stamp;
 pub use direct::{Decline, MAX_DIRECT_PATHS, Obstacle};

@@ -55,6 +55,8 @@ pub(crate) enum Message {
     Carried(Piece),
     /// Address from which the datagrams of the receiver's sleeve arrive at the sender
     Seen(SocketAddr),
+    /// The sender's heartbeats may be [`CALM_INTERVAL`](crate::CALM_INTERVAL) apart from now on
+    Calm,
 }
 
 /// Step in the life of a direct path on demand

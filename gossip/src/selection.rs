@@ -58,6 +58,10 @@ pub(crate) struct Selection {
     is_sparse: bool,
     /// End of the time in which a new host learns about its network; none before it knows a peer
     settled_at: Option<Instant>,
+    /// Number of peers at the last count
+    count: usize,
+    /// Time of its last increase beyond [`MAX_DEGREE`]
+    grown_at: Option<Instant>,
     /// The number of peers has decided between a full mesh and a sparse one
     is_settled: bool,
     /// Peers before and after this one in the order of names
@@ -79,6 +83,8 @@ impl Selection {
             mode,
             is_sparse: !matches!(mode, MeshMode::Full),
             settled_at: None,
+            count: 0,
+            grown_at: None,
             is_settled: false,
             ring: [None; 2],
             picks: BTreeSet::new(),
@@ -179,12 +185,20 @@ impl Selection {
         if self.mode != MeshMode::Auto {
             return;
         }
+        let has_grown = count > std::mem::replace(&mut self.count, count).max(MAX_DEGREE);
+        if has_grown && !self.is_settled_sparse() {
+            let is_recent = |at| now.saturating_duration_since(at) < SETTLE;
+            if self.grown_at.replace(now).is_some_and(is_recent) {
+                // While hosts keep coming, most connections of a full mesh may be made only to be given up.
+                (self.settled_at, self.is_settled, self.is_sparse) = (Some(later(now, SETTLE)), false, true);
+            }
+        }
         if count <= 1 {
             (self.settled_at, self.is_settled, self.is_sparse) = (None, false, true);
             return;
         }
         let settled_at = *self.settled_at.get_or_insert_with(|| later(now, SETTLE));
-        if self.is_settled || settled_at <= now || count > MAX_FULL || is_whole() {
+        if self.is_settled || settled_at <= now || count > MAX_FULL || (count <= MAX_DEGREE && is_whole()) {
             let was_sparse = self.is_sparse && self.is_settled;
             let limit = if was_sparse { FULL_AGAIN } else { MAX_FULL };
             self.is_sparse = count > limit;
@@ -279,8 +293,8 @@ mod tests {
                 "a new host does not know how many others there are"
             );
             assert_eq!(selection.timeout(true), Some(start + SETTLE));
-            for (count, is_sparse) in counts {
-                update_at(&mut selection, *count, &[], &[], start + SETTLE);
+            for ((count, is_sparse), step) in counts.iter().zip(1..) {
+                update_at(&mut selection, *count, &[], &[], start + SETTLE * step);
                 assert_eq!(
                     (selection.is_sparse(), selection.timeout(true)),
                     (*is_sparse, None),
@@ -297,6 +311,25 @@ mod tests {
             let mut selection = Selection::new(name(1), mode, discovery);
             update(&mut selection, 100, &[], &[]);
             assert_eq!(selection.is_sparse(), is_sparse, "{mode:?}");
+        }
+    }
+
+    #[test]
+    fn a_full_mesh_waits_while_hosts_keep_coming() {
+        let start = Instant::now();
+        let mut selection = Selection::new(name(1), MeshMode::Auto, true);
+        for (millis, count, is_sparse) in [
+            (0, 15, false),
+            (10, 16, false),
+            (20, 17, false),
+            (5000, 18, false),
+            (5500, 19, true),
+            (6400, 19, true),
+            (6500, 19, false),
+        ] {
+            selection.count_peers(count, || true, start + Duration::from_millis(millis));
+            assert_eq!(selection.is_sparse(), is_sparse, "{millis}");
+            assert!(!selection.is_settled_sparse());
         }
     }
 

@@ -62,6 +62,7 @@ pub(crate) fn encode(message: &Message) -> Vec<u8> {
         Message::Direct(step) => body(&mut out, DIRECT, step),
         Message::Carried(piece) => body(&mut out, CARRIED, piece),
         Message::Seen(address) => body(&mut out, SEEN, address),
+        Message::Calm => body(&mut out, CALM, &()),
         Message::Channel(Channel(channel), bytes) => {
             out.extend_from_slice(&[CHANNEL, VERSION, *channel]);
             out.extend_from_slice(bytes);
@@ -124,6 +125,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Option<Message>, WireError> {
             piece.bytes.len() <= MAX_PIECE && piece.hops <= MAX_HOPS && piece.source != piece.destination
         })?),
         SEEN => Message::Seen(value(body)?),
+        CALM => value::<()>(body).map(|()| Message::Calm)?,
         CHANNEL => {
             let (channel, bytes) = body.split_first().ok_or(WireError::Short)?;
             Message::Channel(Channel(*channel), bytes.to_vec())
@@ -180,6 +182,7 @@ const ANNOUNCE_ONLY: u8 = 14;
 const DIRECT: u8 = 15;
 const CARRIED: u8 = 16;
 const SEEN: u8 = 17;
+const CALM: u8 = 18;
 
 fn body<T: Serialize>(out: &mut Vec<u8>, tag: u8, value: &T) {
     out.extend_from_slice(&[tag, VERSION]);

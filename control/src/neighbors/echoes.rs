@@ -86,6 +86,6 @@ impl Echoes {
 }
 
 /// Interval of echoes to a neighbor that responds; the neighbor deletes flows that are idle for 5 min
-const KEEPALIVE: Duration = Duration::from_secs(60);
+pub(super) const KEEPALIVE: Duration = Duration::from_secs(60);
 /// Number of intervals without an echo after which the neighbor's kernel counts as stopped
 const MISSED: u32 = 4;

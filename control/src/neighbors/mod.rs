@@ -228,12 +228,18 @@ impl Neighbors {
     }
 
     /// Adapts heartbeats to the traffic; `kernel_frames`: sent by all VXLAN devices of this host so far
-    pub(crate) fn measure_traffic(&mut self, kernel_frames: Option<u64>, now: Instant) {
-        let is_kernel_busy = self.kernel_traffic.measure(kernel_frames, now);
-        let changed = self
-            .all
-            .iter_mut()
-            .filter_map(|(peer, neighbor)| neighbor.measure_traffic(is_kernel_busy, now).then_some(*peer));
+    pub(crate) fn measure_traffic(
+        &mut self,
+        kernel_frames: Option<u64>,
+        is_calm: impl Fn(PeerName) -> bool,
+        now: Instant,
+    ) {
+        let kernel = self.kernel_traffic.measure(kernel_frames, self.all.len(), now);
+        let changed = self.all.iter_mut().filter_map(|(peer, neighbor)| {
+            neighbor
+                .measure_traffic(kernel, is_calm(*peer), now)
+                .then_some(*peer)
+        });
         for peer in changed.collect::<Vec<_>>() {
             self.poll_neighbor(peer, now);
         }

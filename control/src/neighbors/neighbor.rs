@@ -23,7 +23,7 @@ use super::kernel_mtu::{KernelMtu, too_small_mtu};
 use super::params::{PathParams, Protection};
 use super::probes::Probes;
 use super::settings::Settings;
-use super::traffic::BusyPaths;
+use super::traffic::{BusyPaths, Load};
 use super::{Fastdp, Output, Path, View};
 use crate::session::{Ends, Session};
 
@@ -539,9 +539,9 @@ impl Neighbor {
         self.probes.set_use(in_use, &self.busy, now);
     }
 
-    /// Measures the traffic; returns true if a path became busy, or is no longer
-    pub(super) fn measure_traffic(&mut self, is_kernel_busy: bool, now: Instant) -> bool {
-        self.busy.measure(is_kernel_busy, &self.session.traffic, now)
+    /// Measures the traffic; returns true if heartbeats have to change
+    pub(super) fn measure_traffic(&mut self, kernel: Load, may_be_calm: bool, now: Instant) -> bool {
+        self.busy.measure(kernel, may_be_calm, &self.session.traffic, now)
     }
 
     /// Returns the size that a path adds to an inner IP packet

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use gossip::CALM_INTERVAL;
 use model::PathKind;
 use overlay::Health;
 use path::probe::{Loss, Output, PathProbe, PathUse, ProbeConfig, ProbeReason, ProbeStatus, Transmit};
@@ -73,10 +74,12 @@ impl Probes {
             Some(used) if used == kind && busy.contains(kind) => PathUse::Busy,
             Some(_) | None => PathUse::Idle,
         };
-        if let Some(probe) = &mut self.fastdp {
-            probe.set_use(path_use(PathKind::Fastdp), now);
+        let idle_interval = busy.is_calm.then_some(CALM_INTERVAL);
+        let fastdp = self.fastdp.iter_mut().map(|probe| (PathKind::Fastdp, probe));
+        for (kind, probe) in fastdp.chain([(PathKind::Sleeve, &mut self.sleeve)]) {
+            probe.set_idle_interval(idle_interval, now);
+            probe.set_use(path_use(kind), now);
         }
-        self.sleeve.set_use(path_use(PathKind::Sleeve), now);
     }
 
     /// Makes the neighbor leave the kernel's path as well, by [`Self::handle_standby_ping`]

@@ -4,21 +4,34 @@ use std::time::{Duration, Instant};
 
 use model::PathKind;
 
+use super::echoes::KEEPALIVE;
 use crate::session::Traffic;
 
 /// Time for which a path counts as busy after frames were sent
 const RECENT: Duration = Duration::from_secs(5);
 /// Smallest number of frames between two measurements that counts as traffic: heartbeats may be counted late
-const MIN_FRAMES: u64 = 4;
+const MIN_FRAMES: f64 = 4.0;
+
+/// Recent frames of containers
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Load {
+    None,
+    /// Fewer than [`MIN_FRAMES`] at a time
+    Light,
+    Busy,
+}
 
 /// Frames that the kernel sent to all neighbors together
 #[derive(Debug, Default)]
 pub(super) struct KernelTraffic {
-    /// Frames of all VXLAN devices at the last measurement
-    total: Option<u64>,
+    /// Frames of all VXLAN devices at the last measurement, and its time
+    total: Option<(u64, Instant)>,
     /// Heartbeats among them since then
     heartbeats: u64,
-    last_sent: Option<Instant>,
+    /// Frames that were taken for echoes of neighbors, less the echoes that were due since
+    echoes: f64,
+    last_light: Option<Instant>,
+    last_busy: Option<Instant>,
 }
 
 impl KernelTraffic {
@@ -27,17 +40,31 @@ impl KernelTraffic {
         self.heartbeats = self.heartbeats.saturating_add(1);
     }
 
-    /// Handles the number of frames that all VXLAN devices have sent so far; returns true if there were frames of
-    /// containers recently
-    pub(super) fn measure(&mut self, total: Option<u64>, now: Instant) -> bool {
+    /// Handles the number of frames that all VXLAN devices have sent so far
+    ///
+    /// These include the echoes that the kernel returns to each of the `neighbors`, which may all come at once.
+    pub(super) fn measure(&mut self, total: Option<u64>, neighbors: usize, now: Instant) -> Load {
         let heartbeats = std::mem::take(&mut self.heartbeats);
-        let last = std::mem::replace(&mut self.total, total);
-        if let (Some(last), Some(total)) = (last, total)
-            && total.saturating_sub(last) >= heartbeats.saturating_add(MIN_FRAMES)
-        {
-            self.last_sent = Some(now);
+        let last = std::mem::replace(&mut self.total, total.map(|total| (total, now)));
+        if let (Some((last, at)), Some(total)) = (last, total) {
+            let neighbors = neighbors as f64;
+            let due = neighbors * now.saturating_duration_since(at).div_duration_f64(KEEPALIVE);
+            let others = total.saturating_sub(last) as f64 - heartbeats as f64;
+            let unexplained = (self.echoes - due).max(0.0) + others;
+            self.echoes = unexplained.clamp(0.0, neighbors);
+            let frames = unexplained - neighbors;
+            if frames > 0.5 {
+                self.last_light = Some(now);
+            }
+            if frames >= MIN_FRAMES {
+                self.last_busy = Some(now);
+            }
         }
-        is_recent(self.last_sent, now)
+        match [self.last_busy, self.last_light].map(|at| is_recent(at, now)) {
+            [true, _] => Load::Busy,
+            [false, true] => Load::Light,
+            [false, false] => Load::None,
+        }
     }
 }
 
@@ -66,15 +93,24 @@ pub(super) struct BusyPaths {
     sleeve_traffic: SleeveTraffic,
     fastdp: bool,
     sleeve: bool,
+    /// Neither path has frames, and the neighbor expects only rare heartbeats then
+    pub(super) is_calm: bool,
 }
 
 impl BusyPaths {
-    /// Measures the traffic of the sleeve; returns true if a path became busy, or is no longer
-    pub(super) fn measure(&mut self, is_kernel_busy: bool, sleeve: &Traffic, now: Instant) -> bool {
-        let before = (self.fastdp, self.sleeve);
-        self.fastdp = is_kernel_busy;
+    /// Measures the traffic of the sleeve; returns true if heartbeats have to change
+    pub(super) fn measure(
+        &mut self,
+        kernel: Load,
+        may_be_calm: bool,
+        sleeve: &Traffic,
+        now: Instant,
+    ) -> bool {
+        let before = (self.fastdp, self.sleeve, self.is_calm);
+        self.fastdp = kernel == Load::Busy;
         self.sleeve = self.sleeve_traffic.measure(sleeve, now);
-        before != (self.fastdp, self.sleeve)
+        self.is_calm = may_be_calm && kernel == Load::None && !self.sleeve;
+        before != (self.fastdp, self.sleeve, self.is_calm)
     }
 
     /// Returns true if frames were sent on this path recently
@@ -102,14 +138,27 @@ mod tests {
             for _neighbor in 0..heartbeats {
                 kernel.add_heartbeat();
             }
-            kernel.measure(Some(total), now)
+            kernel.measure(Some(total), 1, now)
         };
-        assert!(!measure(0, 1000));
-        assert!(!measure(50, 1050));
-        assert!(!measure(0, 1051));
-        assert!(measure(50, 1110));
-        assert!(kernel.measure(None, now + RECENT / 2), "busy for a while");
-        assert!(!kernel.measure(None, now + RECENT));
+        assert_eq!(measure(0, 1000), Load::None);
+        assert_eq!(measure(50, 1050), Load::None);
+        assert_eq!(measure(0, 1051), Load::None);
+        assert_eq!(measure(50, 1110), Load::Busy);
+        assert_eq!(kernel.measure(None, 1, now + RECENT / 2), Load::Busy);
+        assert_eq!(kernel.measure(None, 1, now + RECENT), Load::None);
+    }
+
+    #[test]
+    fn echoes_of_all_neighbors_at_once_are_no_traffic_but_a_frame_a_second_is() {
+        let (start, mut kernel) = (Instant::now(), KernelTraffic::default());
+        let mut measure =
+            |total, second| kernel.measure(Some(total), 25, start + Duration::from_secs(second));
+        for second in 0..=180 {
+            assert_eq!(measure(25 * (second / 60), second), Load::None, "{second}");
+        }
+        for frames in 1..60 {
+            assert_eq!(measure(75 + frames, 180 + frames), Load::Light, "{frames}");
+        }
     }
 
     #[test]

@@ -118,6 +118,7 @@ pub struct PathProbe {
     receives_pings: bool,
     frozen: bool,
     path_use: PathUse,
+    idle_interval: Option<Duration>,
     /// Time of the last reply to a full-size ping; none if frames took another path since then
     last_full: Option<Instant>,
     transmits: VecDeque<Transmit>,
@@ -174,6 +175,7 @@ impl PathProbe {
             receives_pings: false,
             frozen: false,
             path_use: PathUse::default(),
+            idle_interval: None,
             last_full: None,
             transmits: VecDeque::new(),
             reported: ProbeStatus {
@@ -344,11 +346,32 @@ impl PathProbe {
         if before == PathUse::Standby {
             self.last_full = None;
         }
-        let interval = match path_use {
-            PathUse::Standby => self.config.standby_interval,
-            PathUse::Idle => self.config.interval.saturating_mul(2),
+        self.adapt_interval(now);
+    }
+
+    /// Sets a longer time between rounds for a neighbor that gets no frames on any path; none while it does
+    ///
+    /// Such a path also has four times as long for its replies: to give it up would only burden hosts that are slow.
+    pub fn set_idle_interval(&mut self, interval: Option<Duration>, now: Instant) {
+        if std::mem::replace(&mut self.idle_interval, interval) != interval {
+            self.adapt_interval(now);
+        }
+    }
+
+    fn adapt_interval(&mut self, now: Instant) {
+        let idle = self.config.interval.saturating_mul(2);
+        let interval = match self.path_use {
+            PathUse::Standby => {
+                let calm = self
+                    .idle_interval
+                    .unwrap_or_default()
+                    .saturating_mul(CALM_STANDBY);
+                calm.max(self.config.standby_interval)
+            }
+            PathUse::Idle => self.idle_interval.unwrap_or_default().max(idle),
             PathUse::Busy => self.config.interval,
         };
+        self.liveness.set_patient(self.idle_interval.is_some());
         self.liveness.set_calm_interval(interval, now);
     }
 
@@ -359,7 +382,8 @@ impl PathProbe {
 
     /// Handles a ping of the neighbor on the other path, which it uses if this one may have failed
     pub fn neighbor_checks_other(&mut self, is_repeated: bool, now: Instant) {
-        if self.frozen || !self.liveness.is_up() {
+        let is_routine = self.idle_interval.is_some() && !is_repeated;
+        if self.frozen || !self.liveness.is_up() || is_routine {
             return;
         }
         self.liveness.hurry(now);
@@ -548,7 +572,7 @@ impl PathProbe {
     /// Returns the delay before a ping is repeated, long enough for a late reply
     fn retry_gap(&self) -> Duration {
         let rtt = self.rtt.unwrap_or_default();
-        rtt.saturating_mul(2).max(fraction(self.config.interval, 5))
+        rtt.saturating_mul(2).max(fraction(self.liveness.interval(), 5))
     }
 
     /// Returns the time after which a search probe counts as lost
@@ -566,6 +590,8 @@ fn fraction(whole: Duration, parts: u32) -> Duration {
 
 /// Part of an interval; a timeout that is later than this indicates that the process did not run
 const STARVED: u32 = 2;
+/// Idle intervals between the rounds of a path in standby; together they are less than the 30 s of a NAT
+const CALM_STANDBY: u32 = 4;
 /// Consecutive rounds without a reply to a full-size ping that prove a smaller MTU, if it was not checked recently
 const UNCHECKED_MISSED: u32 = 2;
 /// Maximum number of pings in flight, more than the retries of ten seconds

@@ -5,6 +5,7 @@
 mod close_reason;
 mod kind;
 mod phase;
+mod reading;
 mod secrets;
 mod stream;
 mod timeouts;
@@ -13,24 +14,24 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 use model::{PeerName, later};
-use replica::{IdentityKey, Purpose};
+use replica::IdentityKey;
 
 use crate::config::Timers;
-use crate::frame::{self, FrameError, FrameKind, FrameReader};
+use crate::frame::FrameReader;
 use crate::keys::{BeatKey, PskId, PublicKey};
 use crate::message::{Goodbye, Hello, Message};
-use crate::noise::{self, Agreement, Handshake, NoiseError};
+use crate::noise::{self, Handshake};
 use crate::passwords::Passwords;
-use crate::prologue::{Prologue, PrologueError};
+use crate::prologue::Prologue;
 use crate::puzzle::Puzzle;
-use crate::reject::Reject;
-use crate::wire::{self, WireError};
+use crate::wire;
 
 pub use close_reason::{CloseReason, Disconnect};
 pub(crate) use kind::Kind;
-use phase::{FrameAction, Phase};
+use phase::Phase;
 pub(crate) use secrets::Secrets;
 use stream::Stream;
+pub use timeouts::CALM_INTERVAL;
 
 /// Parameters of a new connection
 pub(crate) struct Start {
@@ -114,6 +115,10 @@ pub(crate) struct Connection {
     sent: Instant,
     /// Time of the last heartbeat that the other side answered
     answered: Option<Instant>,
+    /// The other side has announced calm heartbeats
+    receives_calm: bool,
+    /// This side has
+    pub(crate) sends_calm: bool,
     /// Password used in the handshake
     password: Option<PskId>,
     stage: Stage,
@@ -184,6 +189,8 @@ impl Connection {
             has_sent: true,
             sent: now,
             answered: None,
+            receives_calm: false,
+            sends_calm: false,
             password: None,
             out: ours.emit(),
             newest_version: 0,
@@ -323,282 +330,7 @@ impl Connection {
             Stage::Closed => Phase::Closed,
         }
     }
-
-    /// Processes buffered bytes up to the first event
-    fn advance(&mut self, secrets: &Secrets) -> Result<Option<Received>, CloseReason> {
-        loop {
-            let next = match self.phase() {
-                Phase::Closed => return Ok(None),
-                Phase::Prologue => self.read_prologue(secrets)?,
-                Phase::Puzzle | Phase::Noise => self.read_frame(secrets)?,
-                Phase::Greeting { .. } | Phase::Up => match self.read_message()? {
-                    Step::Wait => self.read_frame(secrets)?,
-                    step @ (Step::Continue | Step::Emit(_)) => step,
-                },
-            };
-            match next {
-                Step::Wait => return Ok(None),
-                Step::Continue => {}
-                Step::Emit(received) => return Ok(Some(received)),
-            }
-        }
-    }
-
-    fn read_prologue(&mut self, secrets: &Secrets) -> Result<Step, CloseReason> {
-        let (theirs, len) = match Prologue::parse(self.frames.pending()) {
-            Ok(Some(prologue)) => prologue,
-            Ok(None) => return Ok(Step::Wait),
-            Err(PrologueError::Magic) => return Err(CloseReason::Foreign),
-            Err(PrologueError::Malformed) => return Err(CloseReason::Malformed),
-        };
-        let Stage::Prologue(opening) = std::mem::replace(&mut self.stage, Stage::Closed) else {
-            return Ok(Step::Continue);
-        };
-        let ours = opening.ours;
-        self.newest_version = theirs.versions.max;
-        ours.check(&theirs).map_err(|reject| self.reject(reject))?;
-        self.frames.take(len);
-        self.early_bytes = self.early_bytes.saturating_add(len);
-        let (first, second) = if self.outbound {
-            (&ours, &theirs)
-        } else {
-            (&theirs, &ours)
-        };
-        let bound = [first.emit(), second.emit()].concat();
-        let psks = if self.outbound {
-            secrets.passwords.to_dial_with(opening.password)
-        } else {
-            secrets.passwords.accepted()
-        };
-        let handshake = Handshake::new(self.outbound, &secrets.keys, &psks, &bound, &opening.seed);
-        let handshake = handshake.map_err(|_noise| CloseReason::Malformed)?;
-        match (self.outbound, ours.puzzle, theirs.puzzle) {
-            // Only the accepting side may send a puzzle.
-            (false, _, Some(_)) => return Err(CloseReason::Malformed),
-            (false, Some(puzzle), None) => {
-                self.stage = Stage::Puzzle(puzzle, handshake);
-                return Ok(Step::Continue);
-            }
-            (true, _, Some(puzzle)) => {
-                self.stage = Stage::Solving(puzzle, handshake);
-                return Ok(Step::Emit(Received::Puzzle));
-            }
-            (_, _, None) => {}
-        }
-        self.stage = Stage::Noise(handshake);
-        self.answer_handshake(secrets)
-    }
-
-    /// Solves the other side's puzzle, and begins the handshake
-    pub(crate) fn solve(&mut self, secrets: &Secrets) -> Result<(), CloseReason> {
-        let Stage::Solving(puzzle, handshake) = std::mem::replace(&mut self.stage, Stage::Closed) else {
-            return Err(CloseReason::Malformed);
-        };
-        let solution = puzzle.solve().ok_or(CloseReason::Malformed)?;
-        self.emit_clear(FrameKind::Puzzle, &solution);
-        self.stage = Stage::Noise(handshake);
-        self.answer_handshake(secrets).map(drop)
-    }
-
-    fn read_solution(&mut self, body: &[u8], secrets: &Secrets) -> Result<Step, CloseReason> {
-        let Stage::Puzzle(puzzle, handshake) = std::mem::replace(&mut self.stage, Stage::Closed) else {
-            return Err(CloseReason::Malformed);
-        };
-        match body.try_into() {
-            Ok(nonce) if puzzle.accepts(nonce) => {
-                self.stage = Stage::Noise(handshake);
-                self.answer_handshake(secrets)
-            }
-            Ok(_) | Err(_) => Err(CloseReason::Malformed),
-        }
-    }
-
-    fn read_frame(&mut self, secrets: &Secrets) -> Result<Step, CloseReason> {
-        let limit = if self.is_up() {
-            noise::FRAME
-        } else {
-            MAX_EARLY_BYTES.saturating_sub(self.early_bytes)
-        };
-        let (kind, body) = match self.frames.next(limit) {
-            Ok(Some(frame)) => {
-                self.frame_due = None;
-                frame
-            }
-            Ok(None) => return Ok(Step::Wait),
-            Err(FrameError::TooLong(_)) => return Err(CloseReason::Oversized),
-            Err(FrameError::Kind(_)) => return Err(CloseReason::Malformed),
-        };
-        if !self.is_up() {
-            self.early_bytes = self
-                .early_bytes
-                .saturating_add(frame::HEADER)
-                .saturating_add(body.len());
-        }
-        match self.phase().action(kind) {
-            FrameAction::Handshake => self.read_handshake(&body, secrets),
-            FrameAction::Puzzle => self.read_solution(&body, secrets),
-            FrameAction::Reject => match wire::parse_reject(&body) {
-                Ok(reject) => Err(CloseReason::RefusedInClear(reject)),
-                Err(_malformed) => Err(CloseReason::Malformed),
-            },
-            FrameAction::Open => match &mut self.stage {
-                Stage::Greeting {
-                    stream,
-                    authenticated,
-                    ..
-                } => {
-                    stream.push(&body).map_err(|_noise| CloseReason::Forged)?;
-                    *authenticated = true;
-                    Ok(Step::Continue)
-                }
-                Stage::Up(stream) => {
-                    stream.push(&body).map_err(|_noise| CloseReason::Forged)?;
-                    Ok(Step::Continue)
-                }
-                Stage::Prologue(_)
-                | Stage::Puzzle(..)
-                | Stage::Solving(..)
-                | Stage::Noise(_)
-                | Stage::Closed => Err(CloseReason::Malformed),
-            },
-            FrameAction::Malformed => Err(CloseReason::Malformed),
-        }
-    }
-
-    fn read_handshake(&mut self, message: &[u8], secrets: &Secrets) -> Result<Step, CloseReason> {
-        let Stage::Noise(handshake) = &mut self.stage else {
-            return Err(CloseReason::Malformed);
-        };
-        if let Err(error) = handshake.read(message) {
-            // With a password, the third message is the first that depends on it.
-            let third = !self.outbound && secrets.passwords.is_some();
-            return Err(match error {
-                NoiseError::Decrypt if third => self.reject(Reject::PasswordWrong),
-                NoiseError::Decrypt => CloseReason::Forged,
-                NoiseError::Other(_) => CloseReason::Malformed,
-            });
-        }
-        self.answer_handshake(secrets)
-    }
-
-    /// Sends this side's next message of the pattern, if it is due, and finishes the handshake after the last
-    /// one
-    fn answer_handshake(&mut self, secrets: &Secrets) -> Result<Step, CloseReason> {
-        let Stage::Noise(handshake) = &mut self.stage else {
-            return Err(CloseReason::Malformed);
-        };
-        if handshake.is_my_turn() {
-            let message = handshake.write().map_err(|_noise| CloseReason::Malformed)?;
-            self.emit_clear(FrameKind::Handshake, &message);
-        }
-        let Stage::Noise(handshake) = std::mem::replace(&mut self.stage, Stage::Closed) else {
-            return Err(CloseReason::Malformed);
-        };
-        if !handshake.is_finished() {
-            self.stage = Stage::Noise(handshake);
-            return Ok(Step::Continue);
-        }
-        let agreement = handshake.finish().map_err(|_noise| CloseReason::Malformed)?;
-        let Agreement {
-            session,
-            key,
-            password,
-        } = agreement;
-        if key == secrets.keys.public() {
-            return Err(CloseReason::Ourselves);
-        }
-        if !secrets.passwords.accept(password) {
-            return Err(CloseReason::Renewed);
-        }
-        self.password = password;
-        self.stage = Stage::Greeting {
-            stream: Stream::new(session),
-            key,
-            authenticated: false,
-            hello_received: false,
-        };
-        Ok(Step::Emit(Received::Secured))
-    }
-
-    fn read_message(&mut self) -> Result<Step, CloseReason> {
-        let (stream, greeting) = match &mut self.stage {
-            Stage::Greeting {
-                stream,
-                key,
-                hello_received,
-                ..
-            } => (stream, Some((*key, hello_received))),
-            Stage::Up(stream) => (stream, None),
-            Stage::Prologue(_) | Stage::Puzzle(..) | Stage::Solving(..) | Stage::Noise(_) | Stage::Closed => {
-                return Ok(Step::Wait);
-            }
-        };
-        let limit = if greeting.is_some() {
-            MAX_EARLY_BYTES
-        } else {
-            wire::LIMIT
-        };
-        let bytes = match stream.next(limit) {
-            Ok(Some(bytes)) => bytes,
-            Ok(None) => return Ok(Step::Wait),
-            Err(stream::TooLong) => return Err(CloseReason::Oversized),
-        };
-        let message = wire::parse(bytes).map_err(|error| match error {
-            WireError::Short | WireError::Malformed => CloseReason::Malformed,
-            WireError::OutOfBounds => CloseReason::OutOfBounds,
-        })?;
-        let received = match (message, greeting) {
-            (None, _) => Received::Unknown,
-            (Some(Message::Goodbye(goodbye)), _) => Received::Closed(goodbye.into()),
-            (Some(Message::Hello(hello)), Some((key, hello_received @ false))) => {
-                // Without this proof, anyone who knows a peer's name and key could impersonate it.
-                if !hello.identity.verify(Purpose::Handshake, &key, &hello.proof) {
-                    return Err(CloseReason::Forged);
-                }
-                *hello_received = true;
-                Received::Hello(hello)
-            }
-            (Some(Message::Welcome), Some((_, true))) => {
-                if let Stage::Greeting { stream, .. } = std::mem::replace(&mut self.stage, Stage::Closed) {
-                    self.stage = Stage::Up(stream);
-                }
-                Received::Welcome
-            }
-            (Some(message @ Message::Elsewhere(_)), Some((_, true)))
-            | (Some(message @ Message::Direct(_)), Some((_, false))) => Received::Message(message),
-            (Some(_), Some(_)) | (Some(Message::Hello(_) | Message::Welcome), None) => {
-                return Err(CloseReason::Malformed);
-            }
-            (Some(message), None) => Received::Message(message),
-        };
-        Ok(Step::Emit(received))
-    }
-
-    /// Sends the reason of a refusal in clear text
-    fn reject(&mut self, reject: Reject) -> CloseReason {
-        self.emit_clear(FrameKind::Reject, &wire::emit_reject(reject));
-        CloseReason::Rejected(reject)
-    }
-
-    fn emit_clear(&mut self, kind: FrameKind, body: &[u8]) {
-        let start = frame::begin(kind, &mut self.out);
-        self.out.extend_from_slice(body);
-        frame::end(start, &mut self.out);
-    }
 }
-
-/// Result of a step of reading
-enum Step {
-    /// Wait for more bytes
-    Wait,
-    /// Continue with the buffered bytes
-    Continue,
-    Emit(Received),
-}
-
-/// Maximum number of bytes read from a peer that has not sent its Hello; a handshake and the longest Hello
-/// take a quarter
-const MAX_EARLY_BYTES: usize = 4096;
 
 #[cfg(test)]
 mod tests;

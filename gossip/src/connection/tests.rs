@@ -4,15 +4,18 @@ use model::{NetworkName, ShortId, Uid};
 use proptest::prelude::*;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use replica::Identity;
+use replica::{Identity, Purpose};
 use zeroize::Zeroizing;
 
+use super::reading::MAX_EARLY_BYTES;
 use super::*;
 use crate::config::{KernelPath, Offer};
+use crate::frame;
 use crate::keys::{Psk, StaticKeypair};
 use crate::message::Channel;
 use crate::prologue::WITH_BRIDGES;
 use crate::records::COUNTER_LIMIT;
+use crate::reject::Reject;
 
 #[test]
 fn two_sides_exchange_hellos_and_messages() {
@@ -128,6 +131,30 @@ fn answered_heartbeats_replace_keepalives() {
         .filter(|second| sends_at(second * 1000, Some(true)))
         .collect();
     assert_eq!(idle, [63, 123]);
+}
+
+#[test]
+fn calm_heartbeats_need_no_keepalives_once_they_are_announced() {
+    let timers = Timers::default();
+    let mut pair = Pair::new(None, None);
+    pair.introduce();
+    pair.ends[0].connection.announce_calm();
+    pair.ends[0].connection.announce_calm();
+    assert_eq!(pair.exchange(), [vec![], vec![Received::Message(Message::Calm)]]);
+    let start = pair.now;
+    let [sender, receiver] = pair.ends.each_mut().map(|end| &mut end.connection);
+    receiver.expect_calm(&timers, start);
+    for second in 0..50 {
+        let now = start + Duration::from_secs(second);
+        if second % CALM_INTERVAL.as_secs() == 0 {
+            sender.handle_heartbeat(true, &timers, now);
+            receiver.handle_heartbeat(false, &timers, now);
+        }
+        sender.keep_alive(&timers, now);
+        assert!(sender.take_output().is_empty(), "{second}");
+        assert_eq!(receiver.handle_timeout(now), None, "{second}");
+    }
+    assert_eq!(receiver.deadline().0 - start, Duration::from_secs(45 + 14));
 }
 
 #[test]

@@ -9,11 +9,27 @@ use model::later;
 
 use super::{CloseReason, Connection, Stage};
 use crate::config::Timers;
+use crate::message::Message;
 use crate::prologue::{WITH_DIRECT_PATHS, WITH_HEARTBEATS};
+use crate::wire;
 
 /// Factor of the idle times between peers of version 8: longer than the interval of digests, so that neighbors need no
 /// keepalives at all, and short enough for a NAT to keep the connection of a direct path
 const PATIENCE: u32 = 6;
+
+/// Longest regular time between the heartbeats of a path without frames in a sparse mesh, once the other side was told
+///
+/// See [`Mesh::is_calm`](crate::Mesh::is_calm).
+pub const CALM_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Returns a time limit for heartbeats; a calm one can precede a failure by an interval, and the next can be as far off
+const fn with_calm(limit: Duration, is_calm: bool) -> Duration {
+    if is_calm {
+        limit.saturating_add(CALM_INTERVAL.saturating_mul(2))
+    } else {
+        limit
+    }
+}
 
 impl Connection {
     /// Returns the next time for [`Connection::handle_timeout`], and its reason: the end if nothing is
@@ -36,7 +52,7 @@ impl Connection {
 
     /// Extends the deadline of an established connection on which data arrived
     pub(super) fn data_received(&mut self, timers: &Timers, now: Instant) {
-        self.deadline = later(now, timers.silence);
+        self.deadline = later(now, with_calm(timers.silence, self.receives_calm));
         self.idle_deadline = later(now, self.idle(timers.idle_silence));
     }
 
@@ -58,9 +74,22 @@ impl Connection {
             self.answered = Some(now);
         } else {
             let silence = timers.silence.saturating_add(timers.heartbeat_delay);
-            let due = later(now, silence).min(self.idle_deadline);
+            let due = later(now, with_calm(silence, self.receives_calm)).min(self.idle_deadline);
             self.deadline = self.frame_due.map_or(due, |frame| due.min(frame));
         }
+    }
+
+    /// Tells the other side to expect calm heartbeats, once and if it knows them
+    pub(crate) fn announce_calm(&mut self) {
+        if self.newest_version >= WITH_DIRECT_PATHS && !std::mem::replace(&mut self.sends_calm, true) {
+            self.send(&wire::encode(&Message::Calm));
+        }
+    }
+
+    /// Handles the same from the other side
+    pub(crate) fn expect_calm(&mut self, timers: &Timers, now: Instant) {
+        self.receives_calm = true;
+        self.data_received(timers, now);
     }
 
     /// Queues a frame without a message, if the other side needs a sign of life
@@ -70,7 +99,9 @@ impl Connection {
             return;
         }
         let is_recent = |at, limit| now.saturating_duration_since(at) < limit;
-        if self.answered.is_some_and(|at| is_recent(at, timers.answered))
+        if self
+            .answered
+            .is_some_and(|at| is_recent(at, with_calm(timers.answered, self.sends_calm)))
             && is_recent(self.sent, self.idle(timers.idle_keepalive))
         {
             return;

@@ -64,8 +64,7 @@ impl Carried {
 impl Mesh {
     /// Returns true if other peers carry the connection with this one: its address is then that of its sleeve
     pub fn is_carried(&self, peer: PeerName) -> bool {
-        let conn = self.neighbors.any(peer).and_then(|it| it.state.conn());
-        conn.is_some_and(ConnId::is_carried)
+        self.neighbors.conn(peer).is_some_and(ConnId::is_carried)
     }
 
     /// Reports the address that a neighbor has proved for its sleeve, if it is not that of its connection and offer

@@ -261,12 +261,12 @@ impl Mesh {
         }
         let is_prolonged = before.stopped() && matches!(change, Change::Forwards { .. });
         let has_changed = (after != Ok(before) && !is_prolonged) || change == Change::Recovered;
+        if has_changed && change == Change::Path(true) && (!is_listed || self.is_large()) {
+            self.send_step(peer, Step::Ready);
+        }
         if has_changed && is_listed {
             self.own_changed(now);
         } else if has_changed {
-            if change == Change::Path(true) {
-                self.send_step(peer, Step::Ready);
-            }
             self.path_changed(peer, now);
         }
     }
@@ -299,13 +299,22 @@ impl Mesh {
     ///
     /// Heartbeats replace keepalives. Without reports, neighbors exchange keepalives only.
     pub fn handle_heartbeat(&mut self, peer: PeerName, is_reply: bool, now: Instant) {
-        let neighbor = self.neighbors.any(peer);
-        let conn = neighbor.and_then(|neighbor| neighbor.state.conn());
+        let conn = self.neighbors.conn(peer);
         if let Some((conn, connection)) = conn.and_then(|conn| Some((conn, self.connections.get_mut(&conn)?)))
         {
             connection.handle_heartbeat(is_reply, &self.config.timers, now);
             self.schedule_deadline(conn);
         }
+    }
+
+    /// Returns true if heartbeats to a neighbor may be [`CALM_INTERVAL`](crate::CALM_INTERVAL) apart while its path has
+    /// no frames, as most paths of a sparse mesh do
+    pub fn is_calm(&self, peer: PeerName) -> bool {
+        let connection = self
+            .neighbors
+            .conn(peer)
+            .and_then(|conn| self.connections.get(&conn));
+        self.is_sparse() && connection.is_some_and(|connection| connection.sends_calm)
     }
 
     pub(super) fn handle_message(&mut self, conn: ConnId, message: Message, now: Instant) {
@@ -322,6 +331,7 @@ impl Mesh {
         match message {
             Message::Channel(channel, bytes) => self.outputs.event(Event::Message { peer, channel, bytes }),
             Message::Direct(step) => self.handle_step(peer, step, now),
+            Message::Calm => connection.expect_calm(&self.config.timers, now),
             // A direct path carries no gossip; some may be on its way when a connection becomes one.
             _ if connection.kind != Kind::Listed => {}
             Message::Carried(piece) => self.handle_piece(peer, piece, now),

@@ -179,7 +179,7 @@ impl Mesh {
     /// Handles a step of a connected peer
     pub(super) fn handle_step(&mut self, peer: PeerName, step: Step, now: Instant) {
         match step {
-            Step::Ready if self.is_on_demand(peer) && self.neighbors.set_ready(peer) => {
+            Step::Ready if self.neighbors.set_ready(peer) => {
                 self.path_changed(peer, now);
             }
             Step::Unlist if !self.is_on_demand(peer) => {
@@ -203,7 +203,7 @@ impl Mesh {
 
     /// Returns the connection with a peer, if its protocol version has direct paths
     pub(super) fn connection_for_direct_paths(&self, peer: PeerName) -> Option<ConnId> {
-        let conn = self.neighbors.any(peer)?.state.conn()?;
+        let conn = self.neighbors.conn(peer)?;
         (self.connections.get(&conn)?.newest_version >= WITH_DIRECT_PATHS).then_some(conn)
     }
 
@@ -293,7 +293,7 @@ impl Mesh {
     }
 
     fn close_path(&mut self, peer: PeerName, why: Decline, now: Instant) {
-        let Some(conn) = self.neighbors.any(peer).and_then(|it| it.state.conn()) else {
+        let Some(conn) = self.neighbors.conn(peer) else {
             return self.change_neighbor(peer, Change::GraceOver, now);
         };
         let goodbye = match self.connection_for_direct_paths(peer) {

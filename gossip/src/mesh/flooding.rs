@@ -38,53 +38,19 @@ const BATCH_INTERVAL_PER_PEER: Duration = Duration::from_micros(500);
 /// Maximum of that interval
 const MAX_BATCH_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Delay of a change of this host's record in a large network that only adds connections with peers which frames reach
-/// through others: a new host connects to several peers, one after the other
-const ADDITIONS: Duration = Duration::from_secs(1);
-
 /// Names of records to announce on each connection
 pub(super) type Announcements = BTreeMap<ConnId, BTreeSet<PeerName>>;
 
 impl Mesh {
-    /// Returns the time after which a change of this host's record is sent; `delay` if peers need it soon
-    pub(super) fn flood_delay(
-        &self,
-        before: &PeerRecord,
-        after: &PeerRecord,
-        delay: Duration,
-        now: Instant,
-    ) -> Duration {
-        if takes_away(before, after) {
-            delay
-        } else if self.adds_routes(before, after) {
-            delay.max(self.until_round(now))
-        } else {
-            delay.max(ADDITIONS)
-        }
-    }
-
-    /// Returns true if frames may depend on the connections that this host's record has gained
-    fn adds_routes(&self, before: &PeerRecord, after: &PeerRecord) -> bool {
-        if !self.selection.is_large(self.table.len()) {
-            return true;
-        }
-        let is_known = |(peer, link): (PeerName, Link)| {
-            let before = before.connections.get(peer);
-            before.is_some_and(|before| before.established == link.established)
-                || self.topology.unicast(peer).is_some()
-        };
-        !after.connections.iter().all(is_known)
-    }
-
     /// Sends changed records to the neighbors that lack them
     pub(super) fn flush_flood(&mut self, now: Instant) {
         let Some(changes) = self.flood.take_due(now) else {
             return;
         };
-        self.rounds.count(now);
+        self.count_record_round(now);
         let us = self.config.name;
         let peers = u32::try_from(self.table.len()).unwrap_or(u32::MAX);
-        if self.selection.is_large(self.table.len()) {
+        if self.is_large() {
             let pause = BATCH_INTERVAL_PER_PEER
                 .saturating_mul(peers)
                 .min(MAX_BATCH_INTERVAL);
@@ -97,19 +63,20 @@ impl Mesh {
         let (neighbors, conns): (Vec<PeerName>, Vec<ConnId>) = self.neighbors.up().unzip();
         let record = |name| self.table.get(name).map(Arc::as_ref);
         let needed = changes.needed_by(&neighbors, us, record);
-        let until_round = self.until_round(now);
+        // Announcements and requests would cost further writes.
+        let may_announce = !self.has_record_rounds(now);
         // Most neighbors get the same records, which are encoded once.
         let mut encoded: BTreeMap<Vec<PeerName>, Vec<Vec<u8>>> = BTreeMap::new();
         for (conn, mut names) in conns.into_iter().zip(needed) {
             if self
                 .connections
                 .get(&conn)
-                .is_some_and(|it| it.wants_announcements)
+                .is_some_and(|it| may_announce && it.wants_announcements)
             {
                 let announced: Vec<PeerName> = names.extract_if(.., |name| *name != us).collect();
                 if !announced.is_empty() {
                     self.announcements.entry(conn).or_default().extend(announced);
-                    self.schedule.announce_at(later(now, ANNOUNCE.max(until_round)));
+                    self.schedule.announce_at(later(now, ANNOUNCE));
                 }
             }
             self.counters.records_sent = self.counters.records_sent.saturating_add(names.len() as u64);

@@ -4,10 +4,13 @@
 //! |---|---|
 //! | `mod` | inputs, outputs and accessors |
 //! | `connections` | received bytes, handshakes, neighbors that come and go |
+//! | `sending` | messages and goodbyes to neighbors |
+//! | `rounds` | the pace of gossip among many hosts |
 //! | `twins` | hosts that run with the key of another one |
 //! | `held` | neighbors that are kept through a restart |
 //! | `greeting` | introductions: admission of peers, and the choice between duplicate connections |
-//! | `records` | this host's record, those of others, and their exchange with neighbors |
+//! | `own_record` | this host's record, and the time at which each change is published |
+//! | `records` | records of other peers, and their exchange with neighbors |
 //! | `flooding` | changed records: sent to some neighbors at once, announced to others |
 //! | `sparse` | neighbors of a sparse mesh: whom to connect to, and whom to send elsewhere |
 //! | `direct` | direct paths on demand: their admission, their use, and their end |
@@ -27,8 +30,10 @@ mod flooding;
 mod fuzz;
 mod greeting;
 mod held;
+mod own_record;
 mod records;
 mod rounds;
+mod sending;
 mod sparse;
 mod status;
 mod timers;
@@ -52,9 +57,9 @@ use crate::counters::Counters;
 use crate::flood::Flood;
 use crate::handshake_limits::{Admission, HandshakeLimits};
 use crate::keys::StaticKeypair;
-use crate::message::{Channel, Goodbye, Message};
+use crate::message::Goodbye;
 use crate::neighbors::{Change, Neighbors};
-use crate::output::{ConnId, DialId, DownReason, Event, Output, Refusal, SendError};
+use crate::output::{ConnId, DialId, DownReason, Event, Output, Refusal};
 use crate::output_queue::OutputQueue;
 use crate::passwords::Passwords;
 use crate::pins::{Pin, Pins};
@@ -66,13 +71,14 @@ use crate::selection::Selection;
 use crate::short_ids;
 use crate::table::Table;
 use crate::targets::Targets;
-use crate::wire::{self, MAX_CHANNEL_BYTES, MAX_VERSION_TEXT};
+use crate::wire::MAX_VERSION_TEXT;
 
 use bans::{BanLimits, KeyBindings};
 use carried::Carried;
 use direct::Direct;
 use flooding::Announcements;
-use records::{OwnRecord, REPLIES};
+use own_record::OwnRecord;
+use records::REPLIES;
 use timers::Schedule;
 
 /// One peer's view of the mesh
@@ -339,37 +345,6 @@ impl Mesh {
         self.report_failures();
     }
 
-    /// Sends a message to a neighbor; messages arrive in order, and none is lost while that neighbor stays up
-    ///
-    /// # Errors
-    ///
-    /// If the neighbor is not connected or the message is too long; the message is dropped.
-    pub fn send(
-        &mut self,
-        peer: PeerName,
-        channel: Channel,
-        bytes: Vec<u8>,
-        _now: Instant,
-    ) -> Result<(), SendError> {
-        let conn = self.connection_for(peer, bytes.len())?;
-        self.send_message(conn, &Message::Channel(channel, bytes));
-        Ok(())
-    }
-
-    /// Returns the connection for a message of this length on a channel
-    fn connection_for(&mut self, peer: PeerName, len: usize) -> Result<ConnId, SendError> {
-        if len > MAX_CHANNEL_BYTES {
-            return Err(SendError::TooLong(len));
-        }
-        let neighbor = self.neighbors.any(peer);
-        neighbor
-            .and_then(|neighbor| neighbor.state.conn())
-            .ok_or_else(|| {
-                bump(&mut self.counters.messages_dropped);
-                SendError::NotConnected(peer)
-            })
-    }
-
     /// Reports a change of this host's interfaces, addresses or routes: all targets are dialed at once
     pub fn network_changed(&mut self, now: Instant) {
         self.direct.attempts.retry_soon(now);
@@ -390,15 +365,6 @@ impl Mesh {
         self.password_attempts.clear();
         self.targets.dial_soon(now);
         self.report_failures();
-    }
-
-    /// Closes the connection with a neighbor that sent a malformed message to a protocol above this one
-    pub fn refuse_message(&mut self, peer: PeerName, now: Instant) {
-        let neighbor = self.neighbors.any(peer);
-        if let Some(conn) = neighbor.and_then(|neighbor| neighbor.state.conn()) {
-            self.close(conn, Goodbye::Malformed, CloseReason::Malformed, now);
-            self.report_failures();
-        }
     }
 
     /// Removes a disconnected peer, its addresses and its pin; returns true if anything was known of it
@@ -446,6 +412,9 @@ impl Mesh {
             Departure::Restart => Goodbye::Restart,
             Departure::Leave => Goodbye::Leave,
         };
+        for conn in self.connections.keys().copied().collect::<Vec<_>>() {
+            self.send_waiting(conn);
+        }
         // Carried connections have the highest ids, and end before their carriers.
         while let Some((conn, mut connection)) = self.connections.pop_last() {
             connection.close(goodbye);
@@ -566,37 +535,6 @@ impl Mesh {
         let after = self.targets.user();
         if after != before {
             self.outputs.event(Event::TargetsChanged(after));
-        }
-    }
-
-    /// Sends a message on a connection
-    fn send_message(&mut self, conn: ConnId, message: &Message) {
-        self.send_encoded(conn, &wire::encode(message));
-    }
-
-    /// Sends a message to a neighbor, if it is connected
-    #[cfg(feature = "hostile")]
-    pub(crate) fn send_to_neighbor(&mut self, peer: PeerName, message: &Message) {
-        let neighbor = self.neighbors.any(peer);
-        if let Some(conn) = neighbor.and_then(|neighbor| neighbor.state.conn()) {
-            self.send_message(conn, message);
-        }
-    }
-
-    fn send_encoded(&mut self, conn: ConnId, bytes: &[u8]) {
-        if let Some(connection) = self.connections.get_mut(&conn) {
-            connection.send(bytes);
-            self.outputs.send(conn, connection.take_output());
-        }
-    }
-
-    /// Closes a connection with a goodbye
-    fn close(&mut self, conn: ConnId, goodbye: Goodbye, ended: CloseReason, now: Instant) {
-        if let Some(connection) = self.connections.get_mut(&conn) {
-            connection.close(goodbye);
-            self.outputs.send(conn, connection.take_output());
-            self.outputs.push(Output::Close { conn });
-            self.drop_connection(conn, ended, now);
         }
     }
 }

@@ -1,135 +1,31 @@
-//! This host's record, those of other peers, and their exchange with neighbors.
+//! Records of other peers, and their exchange with neighbors.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ipnetwork::IpNetwork;
-use log::{debug, info, warn};
-use model::{PeerName, Rate, ShortId, bump, later};
-use replica::{Binding, IdentityKey, Keys as _, Signature};
+use log::{debug, info};
+use model::{PeerName, Rate, bump, later};
+use replica::{Binding, IdentityKey, Keys as _};
 
 use super::Mesh;
 use super::flooding::takes_away;
-use crate::config::{Config, Timers};
+use crate::config::Timers;
 use crate::connection::CloseReason;
 use crate::digest::{Difference, Digest, Stamp};
 use crate::graph::Graph;
 use crate::message::{Goodbye, Message};
 use crate::neighbors::Neighbors;
 use crate::output::{ConnId, Event};
-use crate::pins::{Pinned, Pins};
-use crate::records::{COUNTER_LIMIT, MAX_ADDRESSES, PeerRecord};
+use crate::pins::Pinned;
+use crate::records::{MAX_ADDRESSES, PeerRecord};
 use crate::routes::Topology;
 use crate::table::{Merged, Table};
 use crate::{short_ids, wire};
 
-/// Variable parts of this host's record, except its neighbors
-#[derive(Debug)]
-pub(super) struct OwnRecord {
-    pub(super) short_id: ShortId,
-    pub(super) epoch: u64,
-    version: u64,
-    /// The published record may be outdated
-    stale: bool,
-    /// Newest record of this host's name that was not written by this run
-    claim: Option<Stamp>,
-    /// Networks whose addresses only this host's containers can reach; they are not advertised
-    internal: Vec<IpNetwork>,
-    /// Claims by other peers on this host's short id
-    pub(super) id_conflict: short_ids::Conflict,
-}
-
-impl OwnRecord {
-    pub(super) fn new(short_id: ShortId, epoch: u64) -> Self {
-        Self {
-            short_id,
-            epoch,
-            version: 1,
-            stale: false,
-            claim: None,
-            internal: Vec::new(),
-            id_conflict: short_ids::Conflict::default(),
-        }
-    }
-
-    /// Builds this host's record, without signature
-    pub(super) fn record(&self, config: &Config, neighbors: &Neighbors, pins: &Pins) -> PeerRecord {
-        let links = neighbors.iter().map(|(peer, neighbor)| (peer, neighbor.link()));
-        PeerRecord {
-            name: config.name,
-            key: config.identity.key(),
-            nickname: config.nickname.clone(),
-            uid: config.uid,
-            epoch: self.epoch,
-            version: self.version,
-            short_id: self.short_id,
-            addresses: advertised(addresses(neighbors), &self.internal),
-            connections: links.collect(),
-            disputes: pins.disputes(),
-            signature: Signature::default(),
-        }
-    }
-
-    /// Moves epoch and version past a record that an earlier run of this host signed
-    pub(super) fn advance_beyond(&mut self, claim: Stamp) {
-        if (claim.epoch, claim.version) >= (self.epoch, self.version) {
-            (self.epoch, self.version) = (claim.epoch, claim.version);
-            self.advance();
-        }
-    }
-
-    /// Advances to the next version
-    fn advance(&mut self) {
-        self.version = self.version.saturating_add(1);
-        if self.version >= COUNTER_LIMIT {
-            self.version = 1;
-            self.epoch = self.epoch.saturating_add(1).min(COUNTER_LIMIT - 1);
-        }
-    }
-}
-
 impl Mesh {
-    /// Marks this host's record as possibly outdated; changes within a short time are published together
-    pub(super) fn own_changed(&mut self, now: Instant) {
-        self.own.stale = true;
-        self.schedule.own_changed(&self.config.timers, now);
-        self.schedule.routes_stale(&self.config.timers, now);
-    }
-
-    /// Excludes addresses in these networks from this host's record: only its own containers reach it there
-    pub fn set_internal_networks(&mut self, networks: Vec<IpNetwork>, now: Instant) {
-        if self.own.internal != networks {
-            self.own.internal = networks;
-            self.own_changed(now);
-            self.report_failures();
-        }
-    }
-
-    /// Signs this host's record if it changed, and sends it to all neighbors after a delay
-    pub(super) fn publish(&mut self, delay: Duration, now: Instant) {
-        self.schedule.own_record = None;
-        if !std::mem::take(&mut self.own.stale) {
-            return;
-        }
-        let mut record = self.own.record(&self.config, &self.neighbors, &self.pins);
-        let known = self.table.get(record.name);
-        if known.is_some_and(|known| known.has_same_content(&record)) {
-            return;
-        }
-        if known.is_some_and(|known| known.stamp() >= record.stamp()) {
-            self.own.advance();
-            (record.epoch, record.version) = (self.own.epoch, self.own.version);
-        }
-        let delay = known.map_or(delay, |known| self.flood_delay(known, &record, delay, now));
-        record.sign(&self.config.identity);
-        let change = (record.name, record.encoded_bytes());
-        self.table.merge(record, None, now);
-        self.flood.push(change, None, delay, now);
-        self.schedule.routes_stale(&self.config.timers, now);
-    }
-
     pub(super) fn handle_digest(&mut self, conn: ConnId, digest: Digest, now: Instant) {
         if self.table.digest() != digest && self.may_have_reply(conn, now) {
             let stamps = self.table.stamps().into_iter().collect();
@@ -211,6 +107,9 @@ impl Mesh {
                 self.consider_claim(stamp, now);
                 continue;
             }
+            if is_urgent && self.neighbors.get(name).is_some() {
+                self.stop_waiting(now);
+            }
             let (key, bytes) = (record.key, record.encoded_bytes());
             match self.table.merge(record, Some(sender), now) {
                 // Pins outlive records, so only peers within the budget of the table are pinned.
@@ -221,11 +120,7 @@ impl Mesh {
                 Merged::Newer => {
                     bump(&mut self.counters.records_merged);
                     newer = newer.saturating_add(1);
-                    let wait = if is_urgent {
-                        Duration::ZERO
-                    } else {
-                        self.until_round(now)
-                    };
+                    let wait = self.record_delay(is_urgent, now);
                     let Timers { flood, routes, .. } = self.config.timers;
                     self.flood.push((name, bytes), Some(sender), flood.max(wait), now);
                     self.has_record((sender, conn), name);
@@ -240,7 +135,9 @@ impl Mesh {
                 Merged::Full => bump(&mut self.counters.records_dropped),
             }
         }
-        self.consider_announcements(conn, newer, from_others);
+        if !self.has_record_rounds(now) {
+            self.consider_announcements(conn, newer, from_others);
+        }
     }
 
     /// Returns true if the signing key may speak for the record's name; otherwise reports the claim
@@ -291,31 +188,6 @@ impl Mesh {
         }
     }
 
-    /// Handles a record of this host's name that was not written by this run
-    fn consider_claim(&mut self, claim: Stamp, now: Instant) {
-        let ours = self.table.get(self.config.name).map(|record| record.stamp());
-        if ours.is_none_or(|ours| claim <= ours) {
-            return;
-        }
-        self.own.claim = self.own.claim.max(Some(claim));
-        self.schedule.refute_soon(now);
-    }
-
-    /// Publishes a record that is newer than the newest claim on this host's name
-    pub(super) fn refute(&mut self, now: Instant) {
-        let Some(claim) = self.own.claim.take() else {
-            return;
-        };
-        warn!(
-            "peers have a newer record of {} than this host: the stored state is older than the last run",
-            self.config.name
-        );
-        bump(&mut self.counters.refutations);
-        self.own.advance_beyond(claim);
-        self.own.stale = true;
-        self.publish(Duration::ZERO, now);
-    }
-
     /// Computes reachability, the topology and the addresses to dial
     pub(super) fn compute_routes(&mut self, now: Instant) {
         self.resolve_short_id(now);
@@ -347,6 +219,8 @@ impl Mesh {
             self.outputs
                 .event(Event::TopologyChanged(Arc::clone(&self.topology)));
             self.remember_lost(&before, now);
+            // Routes may now depend on a connection that has waited.
+            self.publish(self.config.timers.flood, now);
         }
         self.seek_neighbors(now);
     }
@@ -431,7 +305,7 @@ pub(super) fn addresses(neighbors: &Neighbors) -> Vec<SocketAddr> {
 }
 
 /// Returns the addresses to put into this host's record
-fn advertised(mut addresses: Vec<SocketAddr>, internal: &[IpNetwork]) -> Vec<SocketAddr> {
+pub(super) fn advertised(mut addresses: Vec<SocketAddr>, internal: &[IpNetwork]) -> Vec<SocketAddr> {
     addresses.retain(|address| !internal.iter().any(|network| network.contains(address.ip())));
     addresses.truncate(MAX_ADDRESSES);
     addresses

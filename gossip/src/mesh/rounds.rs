@@ -2,16 +2,17 @@
 //!
 //! A change costs each host a wake-up and a write for each neighbor, however small it is. So while changes follow each
 //! other closely, as when many hosts join, gossip is sent in rounds: one write for each neighbor, with only the newest
-//! version of each record, and one computation of routes. Single changes do not wait, nor does the loss of a route.
+//! version of each record, and one computation of routes. Single changes do not wait, nor does the loss of a route
+//! on a host with enough CPU time.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use model::{Bucket, PeerName, Rate, later};
 
-use super::{Mesh, SendError};
+use super::Mesh;
 use crate::message::{Channel, Message};
-use crate::output::ConnId;
+use crate::output::{ConnId, SendError};
 use crate::selection::MAX_DEGREE;
 use crate::wire;
 
@@ -21,16 +22,45 @@ const ROUNDS: Rate = Rate {
     burst: 16.0,
 };
 
+/// Number of hosts that together have one round of records a second, if that is less than [`ROUNDS`]: many hosts that
+/// join at once cost each of them one record, but only so many rounds
+const HOSTS_PER_ROUND: f64 = 25.0;
+
+/// Lowest rate of rounds of records
+const MIN_RECORD_ROUNDS: f64 = 0.2;
+
+/// Time for which a round of records may be due without a change, until the run of changes is over
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// Size of the gossip for one neighbor that is worth a write of its own
+const MAX_WAITING: usize = 64 << 10;
+
+/// Delay of a timer that shows a lack of CPU time
+const LATE: Duration = Duration::from_millis(100);
+
+/// Time for which such a lack is assumed to last
+const STRAIN: Duration = Duration::from_secs(10);
+
 /// Time in which further gossip belongs to the same round
 const ROUND: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
 pub(super) struct Rounds {
     budget: Bucket,
+    /// Budget of the rounds that have records; while it is used up, all gossip waits
+    record_budget: Bucket,
+    /// End of the latest of these
+    records_until: Instant,
+    /// Earliest time of the next; it stays although the rate changes with each new host
+    records_from: Instant,
+    /// Time from which the run of records is over, and their budget full again
+    run_until: Instant,
     /// End of the latest round
     open_until: Instant,
-    /// Connections with output that waits for the next round
-    waiting: BTreeSet<ConnId>,
+    /// End of the time after a late timer in which the loss of a route waits like any other change
+    strained_until: Instant,
+    /// Encoded messages that wait for the next round
+    waiting: BTreeMap<ConnId, Vec<u8>>,
     /// Time of that round
     pub(super) due: Option<Instant>,
 }
@@ -39,9 +69,23 @@ impl Rounds {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             budget: Bucket::full(ROUNDS, now),
+            record_budget: Bucket::full(ROUNDS, now),
+            records_until: now,
+            records_from: now,
+            run_until: now,
+            strained_until: now,
             open_until: now,
-            waiting: BTreeSet::new(),
+            waiting: BTreeMap::new(),
             due: None,
+        }
+    }
+
+    /// Handles the delay of a timer
+    ///
+    /// Hosts without enough CPU time lose paths that work, and to tell all others at once would cost them more.
+    pub(super) fn timer_was_late(&mut self, late: Duration, now: Instant) {
+        if late >= LATE {
+            self.strained_until = later(now, STRAIN);
         }
     }
 
@@ -54,7 +98,7 @@ impl Rounds {
 }
 
 impl Mesh {
-    /// Like [`Mesh::send`], for gossip: among many hosts with many changes, it waits for up to half a second
+    /// Like [`Mesh::send`], for gossip: among many hosts with many changes, it waits for a round
     ///
     /// # Errors
     ///
@@ -67,14 +111,16 @@ impl Mesh {
         now: Instant,
     ) -> Result<(), SendError> {
         let conn = self.connection_for(peer, bytes.len())?;
-        let (message, wait) = (Message::Channel(channel, bytes), self.until_round(now));
-        if wait.is_zero() || now < self.rounds.open_until {
+        let (message, wait) = (
+            wire::encode(&Message::Channel(channel, bytes)),
+            self.until_round(now),
+        );
+        let waiting = self.rounds.waiting.entry(conn).or_default();
+        waiting.extend(message);
+        if waiting.len() >= MAX_WAITING || wait.is_zero() || now < self.rounds.open_until {
             self.rounds.count(now);
-            self.send_message(conn, &message);
-        } else if let Some(connection) = self.connections.get_mut(&conn) {
-            // Any other message on the connection takes it along, so the order is kept.
-            connection.send(&wire::encode(&message));
-            self.rounds.waiting.insert(conn);
+            self.send_waiting(conn);
+        } else {
             self.rounds.due.get_or_insert_with(|| later(now, wait));
         }
         Ok(())
@@ -86,7 +132,53 @@ impl Mesh {
             return Duration::ZERO;
         }
         let next = self.rounds.budget.ready_at(1.0, ROUNDS);
-        next.saturating_duration_since(now)
+        next.max(self.rounds.records_from).saturating_duration_since(now)
+    }
+
+    /// Returns the time for which a changed record waits; it `is_urgent` if it may end routes
+    pub(super) fn record_delay(&self, is_urgent: bool, now: Instant) -> Duration {
+        if is_urgent && now >= self.rounds.strained_until {
+            return Duration::ZERO;
+        }
+        self.until_round(now)
+    }
+
+    /// Returns true while records come in rounds, so that each neighbor is written to anyway
+    pub(super) fn has_record_rounds(&self, now: Instant) -> bool {
+        self.table.len() > MAX_DEGREE && self.run_ends(2.0, now).is_some()
+    }
+
+    /// Returns the end of a long run of changed records, unless further ones follow; none without such a run
+    pub(super) fn quiet_at(&self, now: Instant) -> Option<Instant> {
+        self.run_ends(ROUNDS.burst / 2.0, now)
+    }
+
+    /// Returns the end of the current run, if it has left fewer rounds than these in the budget
+    fn run_ends(&self, rounds: f64, now: Instant) -> Option<Instant> {
+        let is_spent = self.rounds.record_budget.level(self.record_rate(), now) < rounds;
+        Some(self.rounds.run_until).filter(|end| is_spent && now < *end)
+    }
+
+    /// Counts records that are sent now
+    pub(super) fn count_record_round(&mut self, now: Instant) {
+        let (rate, rounds) = (self.record_rate(), &mut self.rounds);
+        rounds.count(now);
+        if now >= rounds.run_until {
+            rounds.record_budget = Bucket::full(rate, now);
+        }
+        if now >= rounds.records_until && rounds.record_budget.take(rate, now) {
+            rounds.records_until = later(now, ROUND);
+            rounds.records_from = rounds.record_budget.ready_at(1.0, rate);
+        }
+        rounds.run_until = later(rounds.records_from.max(now), PAUSE);
+    }
+
+    fn record_rate(&self) -> Rate {
+        let per_second = HOSTS_PER_ROUND / self.table.len() as f64;
+        Rate {
+            per_second: per_second.clamp(MIN_RECORD_ROUNDS, ROUNDS.per_second),
+            ..ROUNDS
+        }
     }
 
     /// Sends the output that has waited for its round
@@ -95,10 +187,15 @@ impl Mesh {
             return;
         }
         self.rounds.count(now);
-        for conn in std::mem::take(&mut self.rounds.waiting) {
-            if let Some(connection) = self.connections.get_mut(&conn) {
-                self.outputs.send(conn, connection.take_output());
-            }
+        for (conn, messages) in std::mem::take(&mut self.rounds.waiting) {
+            self.send_encoded(conn, &messages);
+        }
+    }
+
+    /// Sends the gossip that waits on a connection
+    pub(super) fn send_waiting(&mut self, conn: ConnId) {
+        if let Some(messages) = self.rounds.waiting.remove(&conn) {
+            self.send_encoded(conn, &messages);
         }
     }
 }

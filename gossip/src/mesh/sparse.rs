@@ -20,9 +20,11 @@ use crate::selection::{DEGREE, MAX_DEGREE, Selection};
 use crate::targets::DialContext;
 use crate::wire::MAX_ELSEWHERE;
 
-/// Mean interval between the ends of surplus connections. Both sides may have too many neighbors, so each waits for
-/// the effect of the last one.
+/// Mean delay before surplus neighbors are given up. Both sides may have too many, so one sees the effect of the other.
 const PRUNE: Duration = Duration::from_millis(200);
+
+/// Number of neighbors above which a host gives up some although others join
+const MAX_WHILE_BUSY: usize = 48;
 
 /// Minimum number of connections of a neighbor in a sparse mesh whose connection may be closed as surplus
 const WELL_CONNECTED: usize = 3;
@@ -40,6 +42,11 @@ impl Mesh {
     /// Returns true if this peer connects to a few others only
     pub const fn is_sparse(&self) -> bool {
         self.selection.is_settled_sparse()
+    }
+
+    /// Returns true in a sparse mesh with more peers than a full one would have
+    pub(super) fn is_large(&self) -> bool {
+        self.selection.is_large(self.table.len())
     }
 
     /// Updates the peers to connect to, and their addresses
@@ -186,14 +193,26 @@ impl Mesh {
         }
     }
 
-    /// Gives up one neighbor if there are too many
+    /// Gives up the neighbors that are too many, with one change of the record
+    ///
+    /// All hosts have to learn of that at once, so it waits while others join.
     pub(super) fn prune(&mut self, now: Instant) {
-        let is_over = self.is_sparse() && self.neighbors.len() > MAX_DEGREE;
-        if is_over || self.neighbors.len() > self.limit() {
-            self.unlist_surplus(now);
-            self.keep_direct_limit(now);
-            self.seek_neighbors(now);
+        let neighbors = self.neighbors.len();
+        let most = if self.is_sparse() { MAX_DEGREE } else { usize::MAX };
+        let surplus = neighbors.saturating_sub(most.min(self.limit()));
+        if surplus == 0 {
+            return;
         }
+        if let Some(quiet_at) = self.quiet_at(now)
+            && neighbors <= self.limit().min(MAX_WHILE_BUSY)
+        {
+            return self.schedule.prune_at(quiet_at);
+        }
+        for _neighbor in 0..surplus {
+            self.unlist_surplus(now);
+        }
+        self.keep_direct_limit(now);
+        self.seek_neighbors(now);
     }
 
     /// Gives up neighbors, and then direct paths, until the operator's limit holds

@@ -125,7 +125,8 @@ impl Schedule {
     }
 
     pub(super) fn own_changed(&mut self, timers: &Timers, now: Instant) {
-        self.own_record.get_or_insert_with(|| later(now, timers.flood));
+        let due = later(now, timers.flood);
+        self.own_record = Some(self.own_record.map_or(due, |planned| planned.min(due)));
     }
 
     pub(super) fn store_pins(&mut self, now: Instant) {
@@ -271,6 +272,7 @@ impl Mesh {
     /// Extends all deadlines if this process was suspended: data from peers may be waiting unread
     fn extend_deadlines_if_suspended(&mut self, now: Instant) {
         let late = self.schedule.pulse.map(|due| now.saturating_duration_since(due));
+        self.rounds.timer_was_late(late.unwrap_or_default(), now);
         let Some(late) = late.filter(|late| *late >= self.config.timers.starvation) else {
             return;
         };
@@ -307,8 +309,12 @@ impl Mesh {
 
     /// Sends a keepalive to each neighbor that was sent nothing since the last check, and answers no heartbeats
     fn keep_alive(&mut self, now: Instant) {
+        let is_sparse = self.is_sparse();
         for (conn, connection) in &mut self.connections {
             if connection.peer.is_some() {
+                if is_sparse {
+                    connection.announce_calm();
+                }
                 connection.keep_alive(&self.config.timers, now);
                 self.outputs.send(*conn, connection.take_output());
             }

@@ -288,6 +288,11 @@ impl Neighbors {
         self.all.get(&peer)
     }
 
+    /// Returns the connection with a neighbor, listed or not
+    pub(crate) fn conn(&self, peer: PeerName) -> Option<ConnId> {
+        self.any(peer)?.state.conn()
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.iter().count()
     }

@@ -162,6 +162,10 @@ fn captures() -> Vec<(Message, Vec<u8>)> {
             17, 1,                                  // tag: seen, version
             0, 192, 0, 2, 1, 0xfb, 0x7f, 0x1a,      // IPv4, port 6783
         ]),
+        (Message::Calm, vec![
+            0, 0, 0, 2,
+            18, 1,                                  // tag: calm, version
+        ]),
         (Message::Channel(Channel(9), vec![0xaa, 0xbb]), vec![
             0, 0, 0, 5,
             9, 1,                                   // tag: channel, version
@@ -185,7 +189,7 @@ fn every_message_has_the_bytes_of_its_capture() {
 #[test]
 fn every_message_has_a_capture() {
     let seen: BTreeMap<u8, ()> = captures().iter().map(|(message, _)| (tag(message), ())).collect();
-    assert_eq!(seen.len(), 17);
+    assert_eq!(seen.len(), 18);
 }
 
 fn piece() -> Piece {
@@ -429,6 +433,7 @@ fn tag(message: &Message) -> u8 {
         Message::Direct(_) => DIRECT,
         Message::Carried(_) => CARRIED,
         Message::Seen(_) => SEEN,
+        Message::Calm => CALM,
     };
     assert_eq!(bytes[4], expected);
     expected

@@ -151,12 +151,23 @@ pub(super) fn converge(world: &mut World, limit: Duration) -> Duration {
 
 /// Waits until all hosts have enough neighbors, and none has too many
 fn check_degrees(world: &mut World) {
-    world.run_for(secs(20));
-    let degrees: Vec<usize> = world.running().map(|mesh| neighbors(world, mesh)).collect();
-    let mean = degrees.iter().sum::<usize>() as f64 / degrees.len() as f64;
-    let (least, most) = (degrees.iter().min().unwrap(), degrees.iter().max().unwrap());
-    println!("neighbors: {least} to {most}, {mean:.1} on average");
-    assert!(*least >= DEGREE && *most <= MAX_DEGREE, "{least} to {most}");
+    let (begin, mut good_since) = (world.now, world.now);
+    // Spare connections are listed late.
+    while world.now - good_since < secs(15) {
+        world.run_for(secs(1));
+        let degrees: BTreeSet<usize> = world.running().map(|mesh| neighbors(world, mesh)).collect();
+        if !degrees
+            .iter()
+            .all(|degree| (DEGREE..=MAX_DEGREE).contains(degree))
+        {
+            good_since = world.now;
+            assert!(good_since - begin < secs(180), "{degrees:?}");
+        }
+    }
+    println!(
+        "all had the right number of neighbors after {:?}",
+        good_since - begin
+    );
 }
 
 fn neighbors(world: &World, mesh: &Mesh) -> usize {

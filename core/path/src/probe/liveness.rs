@@ -19,6 +19,8 @@ pub(super) struct Liveness {
     interval: Duration,
     /// Time between rounds while the path is up and not in doubt; a multiple of `interval`
     calm_interval: Duration,
+    /// No frames are at stake, so a path that has worked gets more time for its replies
+    is_patient: bool,
     /// Reference time of the rounds
     grid: Instant,
     missed: u32,
@@ -69,6 +71,7 @@ impl Liveness {
         Self {
             interval,
             calm_interval: interval,
+            is_patient: false,
             grid,
             missed: missed.max(1),
             in_flight: 0,
@@ -111,9 +114,23 @@ impl Liveness {
         self.checked > 0
     }
 
+    pub(super) const fn set_patient(&mut self, is_patient: bool) {
+        self.is_patient = is_patient;
+    }
+
+    /// Returns the time between rounds of a path that is in doubt, or down
+    pub(super) fn interval(&self) -> Duration {
+        let factor = if self.is_patient && self.phase != Phase::Untried {
+            PATIENCE
+        } else {
+            1
+        };
+        self.interval.saturating_mul(factor)
+    }
+
     /// Starts a round as soon as an interval has passed since the latest one
     pub(super) fn hurry(&mut self, now: Instant) {
-        let soon = later(self.round.started, self.interval).max(now);
+        let soon = later(self.round.started, self.interval()).max(now);
         self.next_round = self.next_round.min(soon);
     }
 
@@ -310,11 +327,11 @@ impl Liveness {
     fn next_round_after(&self, now: Instant) -> Instant {
         let silence = now.saturating_duration_since(self.last_answer);
         let interval = if self.is_up() && !self.is_in_doubt() {
-            self.calm_interval
+            self.calm_interval.max(self.interval())
         } else if self.is_unreachable() && silence > self.interval.saturating_mul(SILENCE) {
             self.interval.saturating_mul(DEAD)
         } else {
-            self.interval
+            self.interval()
         };
         let wait = until_next(interval, self.grid, now);
         if wait.saturating_mul(2) < interval {
@@ -327,7 +344,7 @@ impl Liveness {
     /// Returns the time when a reply is overdue: before the next round, so that an outage is detected within
     /// `missed + 1` intervals
     fn reply_deadline(&self) -> Instant {
-        later(self.round.started, fraction(self.interval.saturating_mul(4), 5))
+        later(self.round.started, fraction(self.interval().saturating_mul(4), 5))
     }
 
     fn retry_at(&self) -> Option<Instant> {
@@ -353,6 +370,8 @@ impl Liveness {
     }
 }
 
+/// Factor of the interval of a patient path
+const PATIENCE: u32 = 4;
 /// Maximum number of pings in one round
 const MAX_TRIES: u32 = 4;
 /// Intervals of silence after which a starved process is no excuse, and a dead path is checked less often

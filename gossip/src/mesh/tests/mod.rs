@@ -12,10 +12,12 @@ use replica::{Binding, Identity};
 use super::*;
 use crate::config::{Entropy, KernelPath, Offer, Timers};
 use crate::handshake_limits::MAX_HANDSHAKES;
+use crate::message::{Channel, Message};
 use crate::prologue::{Prologue, VERSIONS};
 use crate::puzzle::Puzzle;
 use crate::records::PeerRecord;
 use crate::records::tests::{name, record};
+use crate::wire;
 
 #[test]
 fn a_new_mesh_reports_its_short_id_and_topology_and_is_then_idle() {

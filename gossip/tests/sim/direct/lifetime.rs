@@ -151,7 +151,7 @@ fn pairs_with_frames_stay_direct_when_the_mesh_turns_sparse() {
     (0..30).for_each(|id| world.start(id));
     world.run_for(secs(20));
     let (own, partners) = (world.hosts[1].name, 2..30);
-    for step in 0..1200 {
+    for step in 0..1600 {
         if step % 10 == 0 && step < 100 {
             world.start(30 + step / 10);
         }

@@ -20,6 +20,51 @@ fn idle_path_sends_a_small_ping_per_second() {
     assert_eq!(world.packets - before, 2 * 2 * 600);
 }
 
+/// Returns two probes of a path to a neighbor that gets no frames
+fn calm(path_use: PathUse) -> World {
+    let mut world = used(path_use, 1);
+    for probe in &mut world.probes {
+        probe.set_idle_interval(Some(SECOND * 5), world.now);
+    }
+    world.run(SECOND * 30);
+    world
+}
+
+#[test]
+fn calm_paths_send_few_pings() {
+    for (path_use, rounds) in [(PathUse::Idle, 120), (PathUse::Standby, 30)] {
+        let mut world = calm(path_use);
+        let before = world.packets;
+        world.run(SECOND * 600);
+        assert_eq!(world.packets - before, 2 * 2 * rounds, "{path_use:?}");
+    }
+}
+
+#[test]
+fn calm_path_bears_late_replies_and_fails_in_time() {
+    let mut world = calm(PathUse::Idle);
+    world.links.iter_mut().for_each(|link| link.delay = SECOND);
+    world.run(SECOND * 6);
+    world.links = [0, 1].map(|_| Link::lan());
+    world.run(SECOND * 200);
+    assert_eq!(world.downs(), 0);
+    world.cut();
+    let took = world.run_for(SECOND * 9, |world| world.both(|status| !status.up));
+    assert!(took.is_some());
+}
+
+#[test]
+fn calm_path_is_checked_as_soon_as_it_has_frames() {
+    let mut world = calm(PathUse::Idle);
+    world.cut();
+    for probe in &mut world.probes {
+        probe.set_idle_interval(None, world.now);
+    }
+    world.set_use(PathUse::Busy);
+    let took = world.run_for(SECOND * 2, |world| world.both(|status| !status.up));
+    assert!(took.is_some());
+}
+
 #[test]
 fn standby_path_is_checked_every_ten_seconds() {
     let mut world = used(PathUse::Standby, 1);
