@@ -351,7 +351,7 @@ impl PathProbe {
 
     /// Sets a longer time between rounds for a neighbor that gets no frames on any path; none while it does
     ///
-    /// Such a path also has four times as long for its replies: to give it up would only burden hosts that are slow.
+    /// Replies may then take four times as long: to give the path up would only burden hosts that are slow.
     pub fn set_idle_interval(&mut self, interval: Option<Duration>, now: Instant) {
         if std::mem::replace(&mut self.idle_interval, interval) != interval {
             self.adapt_interval(now);
