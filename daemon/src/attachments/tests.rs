@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use api::{AddressSpecs, ContainerSpec, Endpoint, EndpointRequest, JoinRequest};
 use control::TopologyRoutes;
@@ -146,6 +146,7 @@ fn reverts_an_attach_that_is_not_on_disk() {
         assert_eq!(host.listed(), ["one 10.1.0.1/24"]);
 
         fs::remove_file(full).unwrap();
+        has_room_again(&host).await;
         host.attach("two", &["10.1.0.2/24"]).await.unwrap();
         assert_eq!(host.listed(), ["one 10.1.0.1/24", "two 10.1.0.2/24"]);
     });
@@ -170,10 +171,20 @@ fn detach_that_is_not_on_disk_reports_the_change() {
         assert!(!host.is_attached("two"));
         assert_eq!(host.listed(), ["one 10.1.0.1/24"], "the current state");
         fs::remove_file(full).unwrap();
-        host.store.written().wait().await.unwrap();
+        has_room_again(&host).await;
         let kept = host.store.attachments::<Record>().unwrap();
         assert_eq!(kept.len(), 1);
     });
+}
+
+/// Waits until all changes are on a disk that was full
+async fn has_room_again(host: &Host) {
+    // A write that began earlier may still fail.
+    let deadline = Instant::now() + Duration::from_secs(20);
+    while let Err(error) = host.store.written().wait().await {
+        assert!(Instant::now() < deadline, "{error}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 }
 
 #[test]

@@ -42,7 +42,7 @@ const ANSWER: Duration = Duration::from_secs(1);
 /// Duration of an attack without an end of its own
 const LASTS: Duration = Duration::from_secs(3);
 
-type Attack = fn(&mut Member, &mut StdRng) -> Result<()>;
+type Attack = fn(&mut Member, &Host, &mut StdRng) -> Result<()>;
 
 const ATTACKS: [(&str, Attack); 8] = [
     ("asking for all records", wants),
@@ -80,7 +80,7 @@ fn act(lab: &mut Lab) -> Result<()> {
             .with_context(|| format!("before {name}"))?;
         under(name, &sites, || {
             let mut member = member;
-            attack(&mut member, &mut rng)?;
+            attack(&mut member, &site1.host, &mut rng)?;
             member.run_for(Duration::from_secs(1));
             Ok(member.ended().map(str::to_owned))
         })
@@ -176,7 +176,7 @@ fn time_of_answer(host: &Host) -> Result<Duration> {
     Ok(begun.elapsed())
 }
 
-fn wants(member: &mut Member, rng: &mut StdRng) -> Result<()> {
+fn wants(member: &mut Member, _: &Host, rng: &mut StdRng) -> Result<()> {
     let mut all: Vec<PeerName> = (0..4096).map(|_| Identity::generate(rng).peer_name()).collect();
     all.sort_unstable();
     all.dedup();
@@ -192,7 +192,7 @@ fn wants(member: &mut Member, rng: &mut StdRng) -> Result<()> {
     Ok(())
 }
 
-fn repeated_wants(member: &mut Member, _: &mut StdRng) -> Result<()> {
+fn repeated_wants(member: &mut Member, _: &Host, _: &mut StdRng) -> Result<()> {
     let own = member.identity.peer_name();
     member.forge(Forged::Want(vec![own; 4096]));
     member.run_for(LASTS);
@@ -200,7 +200,7 @@ fn repeated_wants(member: &mut Member, _: &mut StdRng) -> Result<()> {
     Ok(())
 }
 
-fn invented_peers(member: &mut Member, rng: &mut StdRng) -> Result<()> {
+fn invented_peers(member: &mut Member, _: &Host, rng: &mut StdRng) -> Result<()> {
     let own = member.identity.peer_name();
     for _ in 0..8 {
         let identities = (0..512).map(|_| Identity::generate(rng)).collect::<Vec<_>>();
@@ -214,7 +214,7 @@ fn invented_peers(member: &mut Member, rng: &mut StdRng) -> Result<()> {
     Ok(())
 }
 
-fn invented_links(member: &mut Member, rng: &mut StdRng) -> Result<()> {
+fn invented_links(member: &mut Member, _: &Host, rng: &mut StdRng) -> Result<()> {
     let identities: Vec<Identity> = (0..2000).map(|_| Identity::generate(rng)).collect();
     let names: Vec<PeerName> = identities.iter().map(Identity::peer_name).collect();
     // As many as fit into a message.
@@ -229,7 +229,7 @@ fn invented_links(member: &mut Member, rng: &mut StdRng) -> Result<()> {
     Ok(())
 }
 
-fn bans(member: &mut Member, rng: &mut StdRng) -> Result<()> {
+fn bans(member: &mut Member, _: &Host, rng: &mut StdRng) -> Result<()> {
     let now_ms = unix_ms();
     for _ in 0..64 {
         let by = Identity::generate(rng);
@@ -242,22 +242,30 @@ fn bans(member: &mut Member, rng: &mut StdRng) -> Result<()> {
 }
 
 /// Names of 40 invented peers that claim the member as their neighbor
-fn names(member: &mut Member, rng: &mut StdRng) -> Result<()> {
+fn names(member: &mut Member, target: &Host, rng: &mut StdRng) -> Result<()> {
     let own = member.identity.peer_name();
-    let mut known = vec![];
-    for origins in 1..=40 {
-        let identity = Identity::generate(rng);
+    let identities: Vec<Identity> = (0..40).map(|_| Identity::generate(rng)).collect();
+    let mut of_own = invented(&member.identity, identities.iter().map(Identity::peer_name), rng)?;
+    let records = identities
+        .iter()
+        .map(|identity| Ok((invented(identity, [own], rng)?, identity.clone())));
+    let records: Vec<_> = records.collect::<Result<_>>()?;
+    for (number, identity) in identities.iter().enumerate() {
         // Every other peer has one name with all addresses.
-        let label = if origins % 2 == 0 { only_one } else { each_its_own };
-        let messages = of_names(own, &identity, MAX_ENTRIES, label)?;
-        known.push((invented(&identity, [own], rng)?, identity));
-        // Names are accepted only of reachable peers, and the member's own mesh soon contradicts its record.
-        let neighbors = known.iter().map(|(record, _)| record.name);
-        let mut of_own = invented(&member.identity, neighbors, rng)?;
-        of_own.version = origins << 32;
-        let of_own = (of_own, member.identity.clone());
-        member.forge(Forged::Records(known.iter().cloned().chain([of_own]).collect()));
-        member.run_for(Duration::from_millis(100));
+        let label = if number % 2 == 1 { only_one } else { each_its_own };
+        let messages = of_names(own, identity, MAX_ENTRIES, label)?;
+        // Names are accepted only of reachable peers, and the member's own mesh may contradict its record.
+        wait_until("an invented peer is reachable", Duration::from_secs(30), || {
+            let origin = identity.peer_name();
+            let is_reachable = target.peers()?.iter().any(|peer| peer.name == origin);
+            if !is_reachable {
+                of_own.version += 1 << 32;
+                let of_own = (of_own.clone(), member.identity.clone());
+                member.forge(Forged::Records(records.iter().cloned().chain([of_own]).collect()));
+            }
+            member.run_for(Duration::from_millis(100));
+            Ok(is_reachable)
+        })?;
         for bytes in messages {
             member.send(NAMES, bytes);
             member.run_for(Duration::ZERO);
@@ -298,7 +306,7 @@ fn only_one(_: usize) -> String {
 }
 
 /// Adds names, and then sends small queries with all names in the response
-fn questions(member: &mut Member, _: &mut StdRng) -> Result<()> {
+fn questions(member: &mut Member, _: &Host, _: &mut StdRng) -> Result<()> {
     let own = member.identity.peer_name();
     for bytes in of_names(own, &member.identity.clone(), 10_000, each_its_own)? {
         member.send(NAMES, bytes);
@@ -315,7 +323,7 @@ fn questions(member: &mut Member, _: &mut StdRng) -> Result<()> {
     Ok(())
 }
 
-fn noise(member: &mut Member, _: &mut StdRng) -> Result<()> {
+fn noise(member: &mut Member, _: &Host, _: &mut StdRng) -> Result<()> {
     let begun = Instant::now();
     while begun.elapsed() < LASTS && member.ended().is_none() {
         for channel in [ADDRESSES, NAMES] {
