@@ -169,7 +169,7 @@ impl Mesh {
         if !after.connections.iter().all(is_spare) {
             return self.until_round(now).min(FIRST_WAIT);
         }
-        let peers = u32::try_from(self.table.len()).unwrap_or(u32::MAX);
+        let peers = u32::try_from(self.present_hosts()).unwrap_or(u32::MAX);
         WAIT_PER_PEER.saturating_mul(peers).min(MAX_WAIT)
     }
 

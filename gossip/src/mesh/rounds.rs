@@ -44,19 +44,40 @@ const STRAIN: Duration = Duration::from_secs(10);
 /// Time in which further gossip belongs to the same round
 const ROUND: Duration = Duration::from_millis(20);
 
+/// Budget of rounds, and the end of the latest one
+#[derive(Debug)]
+struct Budget {
+    bucket: Bucket,
+    open_until: Instant,
+}
+
+impl Budget {
+    fn full(now: Instant) -> Self {
+        Self {
+            bucket: Bucket::full(ROUNDS, now),
+            open_until: now,
+        }
+    }
+
+    /// Counts gossip that is sent now; returns true if it opens a round
+    fn count(&mut self, rate: Rate, now: Instant) -> bool {
+        let opens = now >= self.open_until && self.bucket.take(rate, now);
+        if opens {
+            self.open_until = later(now, ROUND);
+        }
+        opens
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Rounds {
-    budget: Bucket,
-    /// Budget of the rounds that have records; while it is used up, all gossip waits
-    record_budget: Bucket,
-    /// End of the latest of these
-    records_until: Instant,
-    /// Earliest time of the next; it stays although the rate changes with each new host
+    all: Budget,
+    /// Rounds that have records; while their budget is used up, all gossip waits
+    with_records: Budget,
+    /// Earliest time of the next of these; it stays although the rate changes with each new host
     records_from: Instant,
     /// Time from which the run of records is over, and their budget full again
     run_until: Instant,
-    /// End of the latest round
-    open_until: Instant,
     /// End of the time after a late timer in which the loss of a route waits like any other change
     strained_until: Instant,
     /// Encoded messages that wait for the next round
@@ -68,13 +89,11 @@ pub(super) struct Rounds {
 impl Rounds {
     pub(super) fn new(now: Instant) -> Self {
         Self {
-            budget: Bucket::full(ROUNDS, now),
-            record_budget: Bucket::full(ROUNDS, now),
-            records_until: now,
+            all: Budget::full(now),
+            with_records: Budget::full(now),
             records_from: now,
             run_until: now,
             strained_until: now,
-            open_until: now,
             waiting: BTreeMap::new(),
             due: None,
         }
@@ -91,9 +110,7 @@ impl Rounds {
 
     /// Counts gossip that is sent now
     pub(super) fn count(&mut self, now: Instant) {
-        if now >= self.open_until && self.budget.take(ROUNDS, now) {
-            self.open_until = later(now, ROUND);
-        }
+        self.all.count(ROUNDS, now);
     }
 }
 
@@ -117,7 +134,7 @@ impl Mesh {
         );
         let waiting = self.rounds.waiting.entry(conn).or_default();
         waiting.extend(message);
-        if waiting.len() >= MAX_WAITING || wait.is_zero() || now < self.rounds.open_until {
+        if waiting.len() >= MAX_WAITING || wait.is_zero() || now < self.rounds.all.open_until {
             self.rounds.count(now);
             self.send_waiting(conn);
         } else {
@@ -128,10 +145,10 @@ impl Mesh {
 
     /// Returns the time for which gossip has to wait
     pub(super) fn until_round(&self, now: Instant) -> Duration {
-        if self.table.len() <= MAX_DEGREE {
+        if self.present_hosts() <= MAX_DEGREE {
             return Duration::ZERO;
         }
-        let next = self.rounds.budget.ready_at(1.0, ROUNDS);
+        let next = self.rounds.all.bucket.ready_at(1.0, ROUNDS);
         next.max(self.rounds.records_from).saturating_duration_since(now)
     }
 
@@ -145,7 +162,7 @@ impl Mesh {
 
     /// Returns true while records come in rounds, so that each neighbor is written to anyway
     pub(super) fn has_record_rounds(&self, now: Instant) -> bool {
-        self.table.len() > MAX_DEGREE && self.run_ends(2.0, now).is_some()
+        self.present_hosts() > MAX_DEGREE && self.run_ends(2.0, now).is_some()
     }
 
     /// Returns the end of a long run of changed records, unless further ones follow; none without such a run
@@ -155,7 +172,7 @@ impl Mesh {
 
     /// Returns the end of the current run, if it has left fewer rounds than these in the budget
     fn run_ends(&self, rounds: f64, now: Instant) -> Option<Instant> {
-        let is_spent = self.rounds.record_budget.level(self.record_rate(), now) < rounds;
+        let is_spent = self.rounds.with_records.bucket.level(self.record_rate(), now) < rounds;
         Some(self.rounds.run_until).filter(|end| is_spent && now < *end)
     }
 
@@ -164,17 +181,21 @@ impl Mesh {
         let (rate, rounds) = (self.record_rate(), &mut self.rounds);
         rounds.count(now);
         if now >= rounds.run_until {
-            rounds.record_budget = Bucket::full(rate, now);
+            rounds.with_records.bucket = Bucket::full(rate, now);
         }
-        if now >= rounds.records_until && rounds.record_budget.take(rate, now) {
-            rounds.records_until = later(now, ROUND);
-            rounds.records_from = rounds.record_budget.ready_at(1.0, rate);
+        if rounds.with_records.count(rate, now) {
+            rounds.records_from = rounds.with_records.bucket.ready_at(1.0, rate);
         }
         rounds.run_until = later(rounds.records_from.max(now), PAUSE);
     }
 
+    /// Returns the number of hosts that get the gossip: records of unreachable ones must not slow it down
+    pub(super) fn present_hosts(&self) -> usize {
+        self.table.len().saturating_sub(self.unreachable.len())
+    }
+
     fn record_rate(&self) -> Rate {
-        let per_second = HOSTS_PER_ROUND / self.table.len() as f64;
+        let per_second = HOSTS_PER_ROUND / self.present_hosts() as f64;
         Rate {
             per_second: per_second.clamp(MIN_RECORD_ROUNDS, ROUNDS.per_second),
             ..ROUNDS

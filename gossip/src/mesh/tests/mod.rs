@@ -1,5 +1,6 @@
 mod byzantine;
 mod hostile;
+mod rounds;
 
 use std::time::Duration;
 
