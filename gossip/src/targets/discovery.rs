@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use model::{PeerName, later};
 use rand::RngExt;
 
-use super::entry::{Entry, Evidence};
+use super::entry::{Entry, Evidence, State};
 use super::place::Place;
 use super::{Targets, jitter};
 use crate::records::{MAX_ADDRESSES, MAX_PEERS, PeerRecord};
@@ -65,8 +65,8 @@ impl Targets {
             if !claim.is_up && entry.peer != Some(claim.peer) {
                 entry.reassign(claim.peer, due);
                 changed.push(place.clone());
-            } else if !was_advertised && !claim.is_up {
-                // The peer is back, perhaps with half of the network, or newly selected.
+            } else if !claim.is_up && (!was_advertised || matches!(entry.state, State::Connected { .. })) {
+                // The peer is back, perhaps with half of the network, or selected, perhaps just after it was given up.
                 entry.connect_directly(due);
                 entry.dial_soon(due, &self.timers);
                 changed.push(place.clone());

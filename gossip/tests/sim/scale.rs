@@ -8,7 +8,7 @@ use model::PeerName;
 use rand::RngExt;
 
 use crate::scenarios::secs;
-use crate::world::World;
+use crate::world::{World, address};
 
 #[test]
 fn many_hosts_that_know_one_find_all_others() {
@@ -48,6 +48,36 @@ fn a_third_of_all_hosts_may_fail_at_once() {
     let took = converge(&mut world, secs(30));
     println!("all others agreed after {took:?}");
     check_degrees(&mut world);
+}
+
+#[test]
+fn a_spare_connection_is_used_at_once_and_listed_late() {
+    let count = 60;
+    let mut world = start(7, count);
+    converge(&mut world, secs(30));
+    check_degrees(&mut world);
+    let name = |world: &World, id: usize| world.hosts[id].running().name();
+    let is_listed = |world: &World, one, other| {
+        let record = &world.hosts[0].topology().peers[&name(world, one)];
+        record.connections.contains(name(world, other))
+    };
+    let degree = |world: &World, id: usize| neighbors(world, world.hosts[id].running());
+    let with_room: Vec<usize> = (1..count).filter(|id| degree(&world, *id) < MAX_DEGREE).collect();
+    let one = with_room[0];
+    let other = *with_room[1..]
+        .iter()
+        .find(|id| !is_listed(&world, one, **id))
+        .unwrap();
+
+    let before = degree(&world, one);
+    world.with(one, |mesh, now| {
+        mesh.set_targets(vec![address(other).into()], false, now)
+    });
+    world.run_for(secs(2));
+    assert_eq!(degree(&world, one), before + 1);
+    assert!(!is_listed(&world, one, other));
+    world.run_for(secs(2));
+    assert!(is_listed(&world, one, other) && is_listed(&world, other, one));
 }
 
 #[test]
