@@ -13,6 +13,9 @@ use crate::version::Version;
 /// Time to keep the names of an unreachable peer for its return
 pub const RETENTION: Duration = Duration::from_secs(600);
 
+/// Time to keep the names of a new peer until there is a route to it
+pub(crate) const EARLY: Duration = Duration::from_secs(30);
+
 /// Copy of another peer's zone
 #[derive(Debug)]
 pub(crate) struct ZoneCopy {
@@ -22,6 +25,8 @@ pub(crate) struct ZoneCopy {
     pub(crate) proof: Proof,
     /// Time since which the peer is unreachable and its names must not resolve
     pub(crate) unreachable_since: Option<Instant>,
+    /// True until the peer is reachable for the first time
+    pub(crate) is_early: bool,
     /// True while the lookup index contains these entries
     pub(crate) is_indexed: bool,
     /// True if a later version exists that the received deltas did not lead to: a snapshot is needed
@@ -31,7 +36,8 @@ pub(crate) struct ZoneCopy {
 impl ZoneCopy {
     /// Returns the time to remove the copy of an unreachable peer
     fn expiry(&self) -> Option<Instant> {
-        self.unreachable_since?.checked_add(RETENTION)
+        let kept = if self.is_early { EARLY } else { RETENTION };
+        self.unreachable_since?.checked_add(kept)
     }
 }
 
@@ -62,6 +68,7 @@ impl Copies {
                 true => None,
                 false => copy.unreachable_since.or(Some(now)),
             };
+            copy.is_early &= copy.unreachable_since.is_some();
             if copy.is_indexed == copy.unreachable_since.is_some() {
                 changed.push(*origin);
             }
@@ -201,7 +208,7 @@ impl Copies {
         )
     }
 
-    /// Removes and returns the copies of peers that have been unreachable for [`RETENTION`]
+    /// Removes and returns the copies of peers that have been unreachable for [`RETENTION`], or [`EARLY`]
     pub(crate) fn handle_timeout(&mut self, now: Instant) -> Vec<ZoneCopy> {
         if self.expiry.is_none_or(|at| at > now) {
             return Vec::new();
@@ -231,16 +238,22 @@ impl Copies {
 
     /// Returns the copies of reachable peers
     pub(crate) fn reachable(&self) -> impl Iterator<Item = (PeerName, &ZoneCopy)> {
+        self.shared().filter(|(_, copy)| !copy.is_early)
+    }
+
+    /// Returns the copies that neighbors get: those of reachable peers, and of new ones. With those of lost peers,
+    /// neighbors would forever restore to each other the copies that they drop.
+    pub(crate) fn shared(&self) -> impl Iterator<Item = (PeerName, &ZoneCopy)> {
         let all = self
             .all
             .iter()
-            .filter(|(_, copy)| copy.unreachable_since.is_none());
+            .filter(|(_, copy)| copy.is_early || copy.unreachable_since.is_none());
         all.map(|(origin, copy)| (*origin, copy))
     }
 
     /// Returns the versions from which deltas can be applied
     pub(crate) fn versions(&self) -> impl Iterator<Item = (PeerName, Version)> {
-        let sound = self.reachable().filter(|(_, copy)| !copy.needs_snapshot);
+        let sound = self.shared().filter(|(_, copy)| !copy.needs_snapshot);
         sound.map(|(origin, copy)| (origin, copy.zone.version))
     }
 }

@@ -312,8 +312,7 @@ impl Names {
         Some(&self.others.get(origin)?.zone)
     }
 
-    /// Returns the own zone and those of reachable peers. Zones of unreachable peers are not sent to others, or peers
-    /// would forever restore to each other the copies that they drop.
+    /// Returns the own zone and those of reachable peers
     fn zones(&self) -> impl Iterator<Item = (PeerName, &PeerZone)> {
         let others = self.others.reachable();
         let others = others.map(|(origin, copy)| (origin, &copy.zone));

@@ -107,11 +107,19 @@ enum Message {
     /// BLAKE3 hash of the sender's summary
     Hash([u8; 32]),
     /// Summary of the sender; with `answer`, the receiver replies with its own
-    Summary { answer: bool, summary: Vec<u8> },
+    Summary {
+        answer: bool,
+        #[serde(with = "serde_bytes")]
+        summary: Vec<u8>,
+    },
     /// Part that changed at `origin`
-    Change { origin: PeerName, part: Vec<u8> },
+    Change {
+        origin: PeerName,
+        #[serde(with = "serde_bytes")]
+        part: Vec<u8>,
+    },
     /// Part that the receiver lacks, by its summary
-    Missing(Vec<u8>),
+    Missing(#[serde(with = "serde_bytes")] Vec<u8>),
 }
 
 /// Protocol that keeps the copies of neighbors equal to one state

@@ -182,6 +182,11 @@ pub enum Binding {
 pub trait Keys {
     /// Returns the relation between `name` and `key`
     fn binding(&self, name: PeerName, key: &IdentityKey) -> Binding;
+
+    /// Returns true if the mesh has a record of this peer, although it may have no route to it yet
+    fn has_record(&self, _name: PeerName) -> bool {
+        false
+    }
 }
 
 /// Bindings of derived names only

@@ -21,6 +21,7 @@ use crate::message::{Goodbye, Message};
 use crate::output::{BanError, ConnId};
 use crate::pins::Pins;
 use crate::reject::Reject;
+use crate::table::Table;
 use crate::wire;
 
 /// Bans on one account: a full list at once
@@ -74,6 +75,7 @@ impl BanLimits {
 pub(super) struct KeyBindings<'a> {
     pub(super) pins: &'a Pins,
     pub(super) bans: &'a Bans,
+    pub(super) table: &'a Table,
 }
 
 impl Keys for KeyBindings<'_> {
@@ -83,6 +85,10 @@ impl Keys for KeyBindings<'_> {
         } else {
             self.pins.binding(name, key)
         }
+    }
+
+    fn has_record(&self, name: PeerName) -> bool {
+        self.table.get(name).is_some()
     }
 }
 

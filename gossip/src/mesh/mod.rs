@@ -476,6 +476,7 @@ impl Mesh {
         KeyBindings {
             pins: &self.pins,
             bans: &self.bans,
+            table: &self.table,
         }
     }
 

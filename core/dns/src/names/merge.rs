@@ -45,8 +45,9 @@ impl Names {
             version,
             proof,
         } = header;
-        // Updates of a recently lost peer are accepted: its zone may arrive before the mesh reports it as reachable.
-        if !self.reachable.contains(origin) && self.others.get(*origin).is_none() {
+        // The zone of a new or recently lost peer may arrive before the mesh reports it as reachable.
+        let is_expected = self.others.get(*origin).is_some() || keys.has_record(*origin);
+        if !self.reachable.contains(origin) && !is_expected {
             if self.unreachable_origins.len() < MAX_UNREACHABLE_ORIGINS {
                 self.unreachable_origins.insert(*origin);
             }
@@ -176,11 +177,10 @@ impl Names {
         let introducer = self.others.introducer(origin, sender);
         self.make_room(origin, introducer, zone.weight())?;
         self.assemblies.discard_known(origin, zone.version);
-        let since = self
-            .others
-            .get(origin)
-            .and_then(|before| before.unreachable_since);
+        let before = self.others.get(origin);
+        let since = before.and_then(|before| before.unreachable_since);
         let unreachable_since = (!self.reachable.contains(&origin)).then(|| since.unwrap_or(now));
+        let is_early = unreachable_since.is_some() && before.is_none_or(|before| before.is_early);
         if unreachable_since.is_none() {
             self.zone.insert_all(zone.entries().values());
         }
@@ -189,6 +189,7 @@ impl Names {
             introducer,
             proof,
             unreachable_since,
+            is_early,
             is_indexed: unreachable_since.is_none(),
             needs_snapshot: false,
         };
@@ -265,7 +266,7 @@ impl Replica for Names {
         if lacks(self.name, self.own.version) {
             messages.extend(self.own_updates(theirs.get(&self.name).copied()));
         }
-        for (origin, ZoneCopy { zone, proof, .. }) in self.others.reachable() {
+        for (origin, ZoneCopy { zone, proof, .. }) in self.others.shared() {
             if lacks(origin, zone.version) {
                 messages.extend(zone.updates_since(origin, *proof, theirs.get(&origin).copied()));
             }

@@ -7,6 +7,7 @@ use replica::{Binding, DerivedKeys, Keys, MAX_PART_BYTES, Replica as _};
 use super::*;
 use crate::assembly::PIECE_TIMEOUT;
 use crate::budget::{MAX_ENTRIES, MAX_WEIGHT, MAX_ZONES};
+use crate::copies::EARLY;
 use crate::copies::RETENTION;
 use crate::message::{decode_summary, encode_summary};
 use crate::peer_zone::MAX_REMOVED;
@@ -222,6 +223,41 @@ fn requests_sync_when_refused_origin_becomes_reachable() {
     assert!(!there.take_sync_request());
     sync(&here, &mut there);
     assert_eq!(there.count(), 1);
+}
+
+#[test]
+fn zone_that_precedes_the_route_waits_for_it() {
+    struct Recorded;
+    impl Keys for Recorded {
+        fn binding(&self, name: PeerName, key: &replica::IdentityKey) -> Binding {
+            DerivedKeys.binding(name, key)
+        }
+        fn has_record(&self, _name: PeerName) -> bool {
+            true
+        }
+    }
+    let (mut here, start) = (peer(1), now());
+    here.add("c1", id("a"), ip(1)).unwrap();
+    let part = here.take_changes().remove(0);
+    for (waits, count) in [(EARLY / 2, 1), (EARLY, 0)] {
+        let mut there = peer(2);
+        let forwarded = there.merge(relay(), &part, &Recorded, start).unwrap();
+        assert_eq!(forwarded.as_ref(), Some(&part));
+        assert_eq!(there.zone().find("c1.weave.local"), Found::Nothing);
+        assert_eq!(there.count(), 0);
+        assert_eq!(there.missing(&peer(3).summary()).unwrap().len(), 2);
+        there.handle_timeout(start + waits);
+        there.set_reachable(&[name(1)].into(), start + waits);
+        assert_eq!(there.count(), count);
+        assert!(!there.take_sync_request());
+        // From then on, it is a peer like others.
+        there.set_reachable(&[].into(), start + waits);
+        assert_eq!(there.missing(&peer(3).summary()).unwrap().len(), 1);
+        assert_eq!(
+            there.poll_timeout(),
+            (count == 1).then(|| start + waits + RETENTION)
+        );
+    }
 }
 
 #[test]
