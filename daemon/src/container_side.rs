@@ -62,8 +62,7 @@ pub(crate) async fn watch(
         }
         let concerns = |event: &LinkEvent| {
             let (LinkEvent::Route(route) | LinkEvent::RouteRemoved(route)) = event else {
-                let is_tunnel = matches!(event, LinkEvent::Link(link) if link.kind == LinkKind::Vxlan && dataplane::is_tunnel(link.name.as_str()));
-                return !is_tunnel && !matches!(event, LinkEvent::BridgePort { .. });
+                return !is_about_a_port(event);
             };
             route.is_default()
                 || networks
@@ -75,6 +74,14 @@ pub(crate) async fn watch(
         }
         changes.skip(QUIET).await;
     }
+}
+
+/// Returns true for events of tunnels and bridge ports, which have no addresses and change with every neighbor
+fn is_about_a_port(event: &LinkEvent) -> bool {
+    if let LinkEvent::Link(link) = event {
+        return link.kind == LinkKind::Vxlan && dataplane::is_tunnel(link.name.as_str());
+    }
+    matches!(event, LinkEvent::BridgePort { .. })
 }
 
 #[cfg(test)]

@@ -10,9 +10,9 @@
 //! ```
 //! In each round, each side sends a ping and replies to the pings of the other side, so a reply proves both
 //! directions. A ping without a quick reply is repeated within its round: a single lost packet does not fail the
-//! round. The time between rounds is `interval` while frames are sent on the path, twice as long while none are, and
-//! `standby_interval` while frames take another path. After a ping without a reply it is `interval`, until a reply
-//! arrives.
+//! round. The time between rounds is `interval` while frames are sent on the path, twice as long (or the caller's idle
+//! interval) while none are, and `standby_interval` while frames take another path. After a ping without a reply it is
+//! `interval`, until a reply arrives.
 //!
 //! On a path with a long round trip, the limit of failed rounds increases by the number of rounds in flight.
 //! The path counts as slow, not as dead, as long as replies arrive within the round-trip time and variance of

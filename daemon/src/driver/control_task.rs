@@ -37,6 +37,8 @@ pub(crate) const INPUT_QUEUE: usize = 1024;
 pub(crate) const REQUEST_QUEUE: usize = 256;
 /// Time for inputs before timers are handled; a single input may take longer
 const TURN: Duration = Duration::from_millis(10);
+/// Delay of a timer from which neighbors may have begun to send echoes
+const STALL: Duration = Duration::from_millis(250);
 /// Maximum number of address changes that wait for the disk separately; further changes share the last wait
 const MAX_UNWRITTEN: usize = 1024;
 
@@ -83,7 +85,10 @@ impl Control {
             let mut deadline = self.deadline(now);
             if deadline <= now {
                 if self.traffic_timer.take_due(now) {
-                    self.plane.measure_traffic(dataplane::sent_frames(), now);
+                    // After a stall, the count has echoes that are not known as such yet.
+                    let is_in_time = now.duration_since(deadline) < STALL;
+                    let frames = is_in_time.then(|| self.datapath.sent_frames());
+                    self.plane.measure_traffic(frames.flatten(), now);
                 }
                 // Here and not below, where endless inputs would keep timers from being handled.
                 let start = Instant::now();

@@ -44,7 +44,7 @@ pub(crate) use self::neighbors::PREFIX;
 use self::neighbors::{Neighbors, OwnEnd, Wanted};
 use self::oversize::Fragments;
 use self::steering::{HOLD, Steering};
-use self::traffic::TunnelMeter;
+use self::traffic::{OwnFrames, TunnelMeter};
 pub(crate) use self::tunnels::remove_tunnels;
 use self::tunnels::{Check, Tunnels};
 use crate::Event;
@@ -84,6 +84,7 @@ struct Shared {
     guard: TunnelGuard,
     heartbeat_drops: Arc<HeartbeatDrops>,
     fragments: Arc<Fragments>,
+    own_frames: Arc<OwnFrames>,
     context: Arc<Context>,
 }
 
@@ -136,6 +137,7 @@ impl Bridge {
             guard,
             heartbeat_drops: tunnels.heartbeat_drops(),
             fragments: tunnels.fragments(),
+            own_frames: tunnels.own_frames(),
             tunnels: tokio::sync::Mutex::new(tunnels),
             reporter: tokio::sync::Mutex::new(FaultReporter::new(events.clone())),
             context: Arc::clone(context),
@@ -213,6 +215,12 @@ impl Backend for Bridge {
             shared.neighbors().apply(change);
             shared.changed.notify_one();
         }
+    }
+
+    fn sent_frames(&self) -> Option<u64> {
+        // A slow host gets many echoes. If they counted as traffic, it would send more heartbeats, and be slower still.
+        let echoes = self.shared()?.own_frames.returned_echoes();
+        Some(crate::sent_frames()?.saturating_sub(echoes))
     }
 
     fn send_heartbeat(&self, heartbeat: OutgoingHeartbeat) -> Option<u16> {

@@ -1,6 +1,7 @@
 //! Traffic by neighbor, from the counters of the VXLAN devices without the heartbeats.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api::Traffic;
@@ -21,7 +22,11 @@ enum Counter {
 
 /// Heartbeats and echoes among the frames that the devices have counted
 #[derive(Debug, Default)]
-pub(super) struct OwnFrames(Mutex<BTreeMap<Counter, Share>>);
+pub(super) struct OwnFrames {
+    shares: Mutex<BTreeMap<Counter, Share>>,
+    /// Echoes that all devices have returned, also deleted ones
+    returned: AtomicU64,
+}
 
 #[derive(Debug, Default)]
 struct Share {
@@ -33,6 +38,7 @@ struct Share {
 impl OwnFrames {
     /// Counts a frame from the device with this index, with `length` bytes after its Ethernet header
     pub(super) fn add(&self, index: u32, length: usize, is_returned: bool) {
+        self.returned.fetch_add(is_returned.into(), Ordering::Relaxed);
         let mut all = self.lock();
         let sent = is_returned.then_some(Counter::Sent(index));
         for counter in sent.into_iter().chain([Counter::Received(index)]) {
@@ -40,6 +46,10 @@ impl OwnFrames {
             own.packets += 1;
             own.bytes += length as u64;
         }
+    }
+
+    pub(super) fn returned_echoes(&self) -> u64 {
+        self.returned.load(Ordering::Relaxed)
     }
 
     /// Subtracts these frames from a counter; the result never decreases, although a device counts a frame first
@@ -58,7 +68,7 @@ impl OwnFrames {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Counter, Share>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shares.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -128,5 +138,15 @@ mod tests {
             assert_eq!(others(packets), 50);
         }
         assert_eq!(others(109), 500);
+    }
+
+    #[test]
+    fn returned_echoes_outlast_their_device() {
+        let own = OwnFrames::default();
+        for (index, is_returned) in [(7, true), (7, false), (8, true)] {
+            own.add(index, 50, is_returned);
+        }
+        own.forget(7);
+        assert_eq!(own.returned_echoes(), 2);
     }
 }
