@@ -16,6 +16,12 @@ use rand::rngs::StdRng;
 /// Number of neighbors that a peer of a sparse mesh seeks
 pub const DEGREE: usize = 8;
 
+/// Number that it seeks while a large network grows: later hosts select it, too, so all have twice as many on average
+const EARLY_DEGREE: usize = 4;
+
+/// Time without a new host after which a large network has stopped growing, more than two rounds of gossip
+const GROWTH: Duration = Duration::from_secs(12);
+
 /// Number of neighbors above which a peer of a sparse mesh sends others elsewhere
 pub const MAX_DEGREE: usize = 16;
 
@@ -62,6 +68,8 @@ pub(crate) struct Selection {
     count: usize,
     /// Time of its last increase beyond [`MAX_DEGREE`]
     grown_at: Option<Instant>,
+    /// End of the growth of a large network, unless further hosts join
+    grows_until: Option<Instant>,
     /// The number of peers has decided between a full mesh and a sparse one
     is_settled: bool,
     /// Peers before and after this one in the order of names
@@ -85,6 +93,7 @@ impl Selection {
             settled_at: None,
             count: 0,
             grown_at: None,
+            grows_until: None,
             is_settled: false,
             ring: [None; 2],
             picks: BTreeSet::new(),
@@ -106,6 +115,8 @@ impl Selection {
     pub(crate) const fn degree(&self) -> usize {
         if matches!(self.mode, MeshMode::Ring) {
             0
+        } else if self.grows_until.is_some() {
+            EARLY_DEGREE
         } else {
             DEGREE
         }
@@ -132,7 +143,7 @@ impl Selection {
     pub(crate) fn timeout(&self, has_enough: bool) -> Option<Instant> {
         let settled = self.settled_at.filter(|_| !self.is_settled);
         let pick = self.pick_at.filter(|_| self.is_sparse && !has_enough);
-        settled.into_iter().chain(pick).min()
+        settled.into_iter().chain(pick).chain(self.grows_until).min()
     }
 
     /// Updates the selection after a change of the reachable peers or of the neighbors
@@ -182,10 +193,15 @@ impl Selection {
     /// Chooses a full or a sparse mesh by the number of reachable peers, including this one; `is_whole` returns true if
     /// their records name no others
     pub(crate) fn count_peers(&mut self, count: usize, is_whole: impl FnOnce() -> bool, now: Instant) {
+        let before = std::mem::replace(&mut self.count, count);
+        self.grows_until.take_if(|until| *until <= now);
+        if count > before.max(MAX_FULL) {
+            self.grows_until = Some(later(now, GROWTH));
+        }
         if self.mode != MeshMode::Auto {
             return;
         }
-        let has_grown = count > std::mem::replace(&mut self.count, count).max(MAX_DEGREE);
+        let has_grown = count > before.max(MAX_DEGREE);
         if has_grown && !self.is_settled_sparse() {
             let is_recent = |at| now.saturating_duration_since(at) < SETTLE;
             if self.grown_at.replace(now).is_some_and(is_recent) {
@@ -295,11 +311,8 @@ mod tests {
             assert_eq!(selection.timeout(true), Some(start + SETTLE));
             for ((count, is_sparse), step) in counts.iter().zip(1..) {
                 update_at(&mut selection, *count, &[], &[], start + SETTLE * step);
-                assert_eq!(
-                    (selection.is_sparse(), selection.timeout(true)),
-                    (*is_sparse, None),
-                    "{count}"
-                );
+                assert_eq!(selection.is_sparse(), *is_sparse, "{count}");
+                assert_eq!(selection.timeout(true), selection.grows_until);
             }
         }
         for (mode, discovery, is_sparse) in [
@@ -311,6 +324,27 @@ mod tests {
             let mut selection = Selection::new(name(1), mode, discovery);
             update(&mut selection, 100, &[], &[]);
             assert_eq!(selection.is_sparse(), is_sparse, "{mode:?}");
+        }
+    }
+
+    #[test]
+    fn fewer_neighbors_are_sought_while_a_large_network_grows() {
+        let start = Instant::now();
+        let mut selection = Selection::new(name(1), MeshMode::Sparse, true);
+        for (seconds, count, degree, ends) in [
+            (0, 32, DEGREE, None),
+            (1, 33, EARLY_DEGREE, Some(13)),
+            (5, 50, EARLY_DEGREE, Some(17)),
+            (16, 49, EARLY_DEGREE, Some(17)),
+            (17, 49, DEGREE, None),
+            (18, 40, DEGREE, None),
+        ] {
+            let at = |seconds| start + Duration::from_secs(seconds);
+            update_at(&mut selection, count, &[], &[], at(seconds));
+            assert_eq!(
+                (selection.degree(), selection.timeout(true)),
+                (degree, ends.map(at))
+            );
         }
     }
 
@@ -350,7 +384,12 @@ mod tests {
         let now = Instant::now();
         update_at(&mut selection, 100, &[], &[failed], now);
         assert_eq!(selection.picks.len(), 2);
-        assert!(selection.timeout(true).is_none() && selection.timeout(false).unwrap() > now);
+        assert_eq!(selection.timeout(true), selection.grows_until);
+        assert!(
+            selection
+                .timeout(false)
+                .is_some_and(|due| now < due && due < now + GROWTH)
+        );
         update_at(&mut selection, 100, &[], &[failed], now + PICK);
         assert!(selection.picks.len() > 2 && !selection.picks.contains(&name(failed)));
         // Enough neighbors

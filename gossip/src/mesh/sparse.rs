@@ -58,10 +58,10 @@ impl Mesh {
         let is_neighbor = |peer| self.neighbors.get(peer).is_some();
         let is_unreachable = |peer| self.targets.has_failed(peer);
         let neighbors = self.neighbors.len();
-        let degree = self.selection.degree().min(self.limit());
-        let missing = degree.saturating_sub(neighbors);
         self.selection
             .count_peers(peers.len(), || self.topology.is_whole(), now);
+        let degree = self.selection.degree().min(self.limit());
+        let missing = degree.saturating_sub(neighbors);
         self.selection
             .update(peers, missing, is_neighbor, is_unreachable, &mut self.rng, now);
         let has_others = peers.len() > neighbors.saturating_add(1);

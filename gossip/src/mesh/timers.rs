@@ -139,7 +139,7 @@ impl Schedule {
     }
 
     pub(super) fn select_at(&mut self, due: Instant) {
-        self.select.get_or_insert(due);
+        self.select = Some(self.select.map_or(due, |planned| planned.min(due)));
     }
 
     pub(super) fn prune_at(&mut self, due: Instant) {
