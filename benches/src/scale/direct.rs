@@ -30,7 +30,7 @@ const ROUNDS: usize = 9;
 const FULL: usize = 30;
 
 /// Time in which hosts give up surplus neighbors, and end those of their connections that are unused
-const PRUNING: Duration = Duration::from_secs(45);
+const PRUNING: Duration = Duration::from_secs(135);
 
 /// Results of pairs that were relayed
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

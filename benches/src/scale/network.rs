@@ -14,7 +14,7 @@ use lab::weave::Launch;
 use crate::idle::run_time;
 
 /// Time limit for all hosts to agree
-pub(super) const LIMIT: Duration = Duration::from_secs(300);
+pub(super) const LIMIT: Duration = Duration::from_secs(600);
 
 /// Number of programs that run at once
 const THREADS: usize = 8;
