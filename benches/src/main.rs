@@ -18,6 +18,7 @@ use benches::report::Report;
 use benches::{page, plot, run, scale, target};
 use clap::{Parser, Subcommand};
 use lab::topology::Lab;
+use lab::weave::Launch;
 
 /// Measures every path between two hosts, and the resources of weaved
 #[derive(Debug, Parser)]
@@ -56,6 +57,9 @@ enum Command {
         /// Also start networks of 100 hosts or more with the release before, from the directory WEAVE_RELEASES
         #[arg(long)]
         with_previous: bool,
+        /// Connect the hosts in a ring, so that few of them have relays, as in a guest
+        #[arg(long, conflicts_with = "with_previous")]
+        ring: bool,
         /// Write the results to this file
         #[arg(long, value_name = "FILE")]
         json: Option<PathBuf>,
@@ -117,9 +121,14 @@ fn run(args: &Args) -> Result<()> {
         Some(Command::Scale {
             hosts,
             with_previous,
+            ring,
             json,
             svg,
-        }) => scale(hosts, *with_previous, json.as_deref(), svg.as_deref()),
+        }) => {
+            let plain = Launch::plain();
+            let launch = if *ring { plain.flag("--mesh=ring") } else { plain };
+            scale(hosts, &launch, *with_previous, json.as_deref(), svg.as_deref())
+        }
         Some(Command::Report { runs, json, svg }) => show(&read(runs)?, json.as_deref(), svg.as_deref()),
         Some(Command::Publish { docs, runs, command }) => {
             page::publish(docs, read(runs)?, command.as_deref().unwrap_or_default())
@@ -140,12 +149,18 @@ fn measure(args: &Args) -> Result<()> {
     show(&[report], None, None)
 }
 
-fn scale(hosts: &[u8], with_previous: bool, json: Option<&Path>, svg: Option<&Path>) -> Result<()> {
+fn scale(
+    hosts: &[u8],
+    launch: &Launch,
+    with_previous: bool,
+    json: Option<&Path>,
+    svg: Option<&Path>,
+) -> Result<()> {
     prepare_lab()?;
     let mut report = Report::here(1);
     for count in hosts {
         let log = |line: &str| eprintln!("{line}");
-        let mut network = scale::measure(&mut Lab::new()?, *count, log)?;
+        let mut network = scale::measure(&mut Lab::new()?, *count, launch, log)?;
         network.growth = scale::measure_growth(&mut Lab::new()?, *count)?;
         if with_previous && *count >= 100 {
             log("the release before");

@@ -88,17 +88,17 @@ pub fn measure_growth(lab: &mut Lab, count: u8) -> Result<Option<[usize; 2]>> {
 }
 
 /// Starts this many hosts, and measures them during several events; reports progress to `log`
-pub fn measure(lab: &mut Lab, count: u8, mut log: impl FnMut(&str)) -> Result<Scale> {
+pub fn measure(lab: &mut Lab, count: u8, launch: &Launch, mut log: impl FnMut(&str)) -> Result<Scale> {
     let number = usize::from(count);
     log(&format!("{number} hosts: creating their networks"));
     let (sites, hosts) = create(lab, number)?;
 
     log("starting all at once");
     let first = &hosts[0];
-    let joining = Launch::plain().peer(first.address()?);
+    let joining = launch.clone().peer(first.address()?);
     let begun = Instant::now();
     ensure!(
-        start_all(&hosts, &Launch::plain())?,
+        start_all(&hosts, launch)?,
         "the hosts do not agree within {LIMIT:?}"
     );
     let start_s = begun.elapsed().as_secs_f64();
