@@ -4,8 +4,10 @@
 mod probes;
 
 use std::io::{self, IoSliceMut};
+use std::mem::ManuallyDrop;
 use std::net::IpAddr;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::ops::Deref;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::time::Duration;
 
 use libc::c_int;
@@ -60,11 +62,40 @@ impl AsFd for PacketSocket {
     }
 }
 
+/// Descriptor of a packet socket that another thread closes: the kernel waits for an RCU grace period then, which would
+/// delay heartbeats
+#[derive(Debug)]
+struct Descriptor(ManuallyDrop<OwnedFd>);
+
+impl Deref for Descriptor {
+    type Target = OwnedFd;
+
+    fn deref(&self) -> &OwnedFd {
+        &self.0
+    }
+}
+
+impl AsRawFd for Descriptor {
+    fn as_raw_fd(&self) -> RawFd {
+        self.0.as_raw_fd()
+    }
+}
+
+impl Drop for Descriptor {
+    fn drop(&mut self) {
+        // SAFETY: nothing uses the field after this.
+        let fd = unsafe { ManuallyDrop::take(&mut self.0) };
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn_blocking(|| drop(fd));
+        }
+    }
+}
+
 /// `AF_PACKET` socket that receives the frames of one Ethernet type from one device
 ///
 /// It also receives frames that the device's bridge drops, such as those without a source address.
 #[derive(Debug)]
-pub struct FrameReader(AsyncFd<OwnedFd>);
+pub struct FrameReader(AsyncFd<Descriptor>);
 
 impl FrameReader {
     /// Opens a socket on the device with this index in the calling thread's namespace
@@ -78,7 +109,9 @@ impl FrameReader {
         let _optional = set_option(&fd, libc::SOL_PACKET, PACKET_IGNORE_OUTGOING, &1_i32);
         bind(&fd, index, libc::ETH_P_ALL as u16)?;
         // SAFETY: the descriptor stays open until it is dropped with the `AsyncFd`.
-        let fd = unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?;
+        let fd = unsafe {
+            AsyncFd::register_with_interest(Descriptor(ManuallyDrop::new(fd)), Interest::READABLE)
+        }?;
         Ok(Self(fd))
     }
 
@@ -100,7 +133,7 @@ impl FrameReader {
 ///
 /// Each frame has a `virtio_net_hdr` before it, as on a TAP: it may exceed the MTU and lack its checksum.
 #[derive(Debug)]
-pub struct OversizeSocket(AsyncFd<OwnedFd>);
+pub struct OversizeSocket(AsyncFd<Descriptor>);
 
 impl OversizeSocket {
     /// Opens a socket on the device with this index in the calling thread's namespace
@@ -114,7 +147,9 @@ impl OversizeSocket {
         set_receive_buffer(&fd, OVERSIZE_QUEUE)?;
         bind(&fd, index, libc::ETH_P_ALL as u16)?;
         // SAFETY: the descriptor stays open until it is dropped with the `AsyncFd`.
-        let fd = unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?;
+        let fd = unsafe {
+            AsyncFd::register_with_interest(Descriptor(ManuallyDrop::new(fd)), Interest::READABLE)
+        }?;
         Ok(Self(fd))
     }
 
