@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use control::{FlowDump, HEARTBEAT_ETHERTYPE, HeartbeatDrops, HeartbeatFilter, MacLocation, TunnelCounters};
@@ -23,6 +24,9 @@ use super::sources::SourcePolicies;
 use super::steering::Ports;
 use super::traffic::OwnFrames;
 use crate::Event;
+
+/// Time in which each station with steady traffic sends a frame
+const LEARNING: Duration = Duration::from_millis(50);
 
 /// Number of ports of a bridge
 const PORTS: usize = 1023;
@@ -247,6 +251,7 @@ impl Tunnels {
             let cause = || io::Error::from_raw_os_error(error.raw_os_error().unwrap_or(libc::EIO)).into();
             return Ok(wanted.values().map(|wanted| (wanted.peer, cause())).collect());
         }
+        self.learn_before_flooding(wanted, bridge).await;
         let mut failed = BTreeMap::new();
         for (name, wanted) in wanted {
             if accepted.contains(&wanted.source())
@@ -257,6 +262,27 @@ impl Tunnels {
             }
         }
         Ok(failed)
+    }
+
+    /// Lets the bridge learn the stations behind tunnels that only received so far, and are about to flood
+    ///
+    /// The sleeve hears of that a moment after the bridge, so both would send a frame to an unknown station.
+    async fn learn_before_flooding(&mut self, wanted: &BTreeMap<IfName, Wanted>, bridge: u32) {
+        let (before, between) = (Some(TunnelUse::Receive), Some(TunnelUse::Unicast));
+        let mut learns = false;
+        for (name, device) in &mut self.devices {
+            let will_flood = |wanted: &Wanted| wanted.has_path && wanted.port == Some(TunnelUse::Send);
+            if device.port == before && wanted.get(name).is_some_and(will_flood) {
+                // The next change of this port reports an error.
+                let changed = self.links.use_tunnel(device.index, bridge, before, between);
+                if changed.await.is_ok() {
+                    (device.port, learns) = (between, true);
+                }
+            }
+        }
+        if learns {
+            tokio::time::sleep(LEARNING).await;
+        }
     }
 
     async fn ensure(&mut self, name: &IfName, wanted: &Wanted, bridge: u32) -> anyhow::Result<()> {
