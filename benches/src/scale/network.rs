@@ -22,7 +22,11 @@ const THREADS: usize = 8;
 /// Creates this many hosts, each with a container that is not attached
 pub(super) fn create(lab: &mut Lab, count: usize) -> Result<(Vec<Site>, Vec<Host>)> {
     let sites = (1..=count).map(|n| Site::create(lab, &format!("n{n}")));
-    let sites: Vec<Site> = sites.collect::<Result<_>>()?;
+    let mut sites: Vec<Site> = sites.collect::<Result<_>>()?;
+    // Outside the allocation: its first agreement, in which all hosts vote, would overload this machine.
+    for site in &mut sites {
+        site.address = Ipv4Addr::new(10, 99, 0, site.address.octets()[3]);
+    }
     let hosts: Vec<Host> = sites.iter().map(|site| site.host.clone()).collect();
     lab.segment(&hosts.iter().collect::<Vec<_>>(), ETHERNET)?;
     learn_addresses(&hosts)?;
