@@ -23,8 +23,9 @@ const PAIRS: usize = 12;
 /// Time after which a pair counts as not direct
 const MOVE: Duration = Duration::from_secs(5);
 
-/// Number of comparisons with a network of two
-const ROUNDS: usize = 9;
+/// Number of comparisons with a network of two: of the CPU time, and for each of these, of the round trip, which
+/// depends on whether its two threads happen to share a CPU
+const ROUNDS: [usize; 2] = [15, 8];
 
 /// Number of hosts in the full mesh that grows
 const FULL: usize = 30;
@@ -143,10 +144,13 @@ fn compare(lab: &mut Lab, [near, far, _relay]: &Pair<'_>) -> Result<[f64; 2]> {
     let [one, other] = full_mesh(lab, ["two1", "two2"], &Launch::plain(), PathKind::Fastdp)?;
     let paths = [Path::between(near, far)?, Path::between(&one, &other)?];
     let [mut times, mut costs] = [(); 2].map(|()| [Series::default(), Series::default()]);
-    for round in 0..ROUNDS {
-        for which in [round % 2, 1 - round % 2] {
-            let round_trips = round_trips::measure(&paths[which], Duration::from_millis(500))?;
+    let in_turns = |round: usize| [round % 2, 1 - round % 2];
+    for round in 0..ROUNDS[0] {
+        for which in (0..ROUNDS[1]).flat_map(in_turns) {
+            let round_trips = round_trips::measure(&paths[which], Duration::from_millis(40))?;
             times[which].push(round_trips.percentile(50).context("no round trip was timed")?);
+        }
+        for which in in_turns(round) {
             costs[which].push(streams::paced_cpu(&paths[which], 2, Duration::from_secs(1))?);
         }
     }
