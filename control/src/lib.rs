@@ -53,6 +53,7 @@ pub use config::{ControlConfig, IpamConfig};
 pub use containers::{AwaitedAddress, OUTSIDE, RestoredContainer};
 pub use diagnosis::{is_delivered, trace_causes};
 pub use directory::Directory;
+pub use neighbors::KernelFrames;
 pub use neighbors::{Fastdp, HEARTBEAT_ETHERTYPE, Path};
 pub use neighbors::{HeartbeatDrop, HeartbeatDrops, HeartbeatFilter};
 pub use offload_probe::OffloadProbe;

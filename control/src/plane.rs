@@ -18,6 +18,7 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use zeroize::Zeroizing;
 
+use crate::KernelFrames;
 use crate::auxiliary::Auxiliary;
 use crate::command::{Command, IncomingHeartbeat, SleeveHeartbeat};
 use crate::config::ControlConfig;
@@ -295,8 +296,17 @@ impl ControlPlane {
     ///
     /// `kernel_frames` is the number of frames that all VXLAN devices of this host have sent so far.
     pub fn measure_traffic(&mut self, kernel_frames: Option<u64>, now: Instant) {
+        let frames = KernelFrames {
+            shared: kernel_frames,
+            ..KernelFrames::default()
+        };
+        self.measure_frames(&frames, now);
+    }
+
+    /// Like [`ControlPlane::measure_traffic`], also for a host with a device for each neighbor
+    pub fn measure_frames(&mut self, frames: &KernelFrames, now: Instant) {
         self.neighbors
-            .measure_traffic(kernel_frames, |peer| self.mesh.is_calm(peer), now);
+            .measure_traffic(frames, |peer| self.mesh.is_calm(peer), now);
         self.neighbors
             .check_relaying(|peer| self.topology.relayed_over(peer), now);
     }

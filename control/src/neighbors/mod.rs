@@ -39,6 +39,7 @@ pub use self::heartbeat_frame::HEARTBEAT_ETHERTYPE;
 use self::neighbor::Neighbor;
 pub(crate) use self::params::{HeartbeatKeys, PathParams, Protection};
 pub(crate) use self::settings::Settings;
+pub use self::traffic::KernelFrames;
 use self::traffic::KernelTraffic;
 use crate::session::Session;
 
@@ -227,15 +228,16 @@ impl Neighbors {
         });
     }
 
-    /// Adapts heartbeats to the traffic; `kernel_frames`: sent by all VXLAN devices of this host so far
+    /// Adapts heartbeats to the traffic
     pub(crate) fn measure_traffic(
         &mut self,
-        kernel_frames: Option<u64>,
+        frames: &KernelFrames,
         is_calm: impl Fn(PeerName) -> bool,
         now: Instant,
     ) {
-        let kernel = self.kernel_traffic.measure(kernel_frames, self.all.len(), now);
+        let shared = self.kernel_traffic.measure(frames.shared, self.all.len(), now);
         let changed = self.all.iter_mut().filter_map(|(peer, neighbor)| {
+            let kernel = (shared, frames.by_neighbor.get(peer).copied());
             neighbor
                 .measure_traffic(kernel, is_calm(*peer), now)
                 .then_some(*peer)

@@ -540,7 +540,12 @@ impl Neighbor {
     }
 
     /// Measures the traffic; returns true if heartbeats have to change
-    pub(super) fn measure_traffic(&mut self, kernel: Load, may_be_calm: bool, now: Instant) -> bool {
+    pub(super) fn measure_traffic(
+        &mut self,
+        kernel: (Load, Option<u64>),
+        may_be_calm: bool,
+        now: Instant,
+    ) -> bool {
         self.busy.measure(kernel, may_be_calm, &self.session.traffic, now)
     }
 

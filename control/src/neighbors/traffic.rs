@@ -1,8 +1,9 @@
 //! Recent traffic on the paths to neighbors, which determines the rate and the size of heartbeats.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use model::PathKind;
+use model::{PathKind, PeerName};
 
 use super::echoes::KEEPALIVE;
 use crate::session::Traffic;
@@ -12,8 +13,17 @@ const RECENT: Duration = Duration::from_secs(5);
 /// Smallest number of frames between two measurements that counts as traffic: heartbeats may be counted late
 const MIN_FRAMES: f64 = 4.0;
 
+/// Numbers of frames that the VXLAN devices of this host have sent so far, as far as they are known
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct KernelFrames {
+    /// By devices that all neighbors share
+    pub shared: Option<u64>,
+    /// By the device of each neighbor
+    pub by_neighbor: BTreeMap<PeerName, u64>,
+}
+
 /// Recent frames of containers
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Load {
     None,
     /// Fewer than [`MIN_FRAMES`] at a time
@@ -21,7 +31,7 @@ pub(super) enum Load {
     Busy,
 }
 
-/// Frames that the kernel sent to all neighbors together
+/// Frames that the kernel sent to one neighbor, or to all together
 #[derive(Debug, Default)]
 pub(super) struct KernelTraffic {
     /// Frames of all VXLAN devices at the last measurement, and its time
@@ -91,6 +101,7 @@ impl SleeveTraffic {
 #[derive(Debug, Default)]
 pub(super) struct BusyPaths {
     sleeve_traffic: SleeveTraffic,
+    tunnel_traffic: KernelTraffic,
     fastdp: bool,
     sleeve: bool,
     /// Neither path has frames, and the neighbor expects only rare heartbeats then
@@ -98,15 +109,16 @@ pub(super) struct BusyPaths {
 }
 
 impl BusyPaths {
-    /// Measures the traffic of the sleeve; returns true if heartbeats have to change
+    /// Measures the traffic of the sleeve and of the neighbor's own device; returns true if heartbeats have to change
     pub(super) fn measure(
         &mut self,
-        kernel: Load,
+        (shared, own_frames): (Load, Option<u64>),
         may_be_calm: bool,
         sleeve: &Traffic,
         now: Instant,
     ) -> bool {
         let before = (self.fastdp, self.sleeve, self.is_calm);
+        let kernel = shared.max(self.tunnel_traffic.measure(own_frames, 1, now));
         self.fastdp = kernel == Load::Busy;
         self.sleeve = self.sleeve_traffic.measure(sleeve, now);
         self.is_calm = may_be_calm && kernel == Load::None && !self.sleeve;
@@ -170,5 +182,23 @@ mod tests {
         assert!(sleeve.measure(&traffic, now));
         assert!(sleeve.measure(&traffic, now + RECENT / 2));
         assert!(!sleeve.measure(&traffic, now + RECENT));
+    }
+
+    #[test]
+    fn only_the_neighbor_whose_device_sends_is_busy() {
+        let (start, sleeve) = (Instant::now(), Traffic::default());
+        for (per_step, is_busy) in [(0, false), (50, true)] {
+            let mut paths = BusyPaths::default();
+            for step in 0..4_u32 {
+                let frames = Some(1000 + u64::from(step) * per_step);
+                paths.measure((Load::None, frames), true, &sleeve, start + RECENT / 10 * step);
+            }
+            // A missing count changes nothing.
+            paths.measure((Load::None, None), true, &sleeve, start + RECENT / 2);
+            assert_eq!(
+                (paths.contains(PathKind::Fastdp), paths.is_calm),
+                (is_busy, !is_busy)
+            );
+        }
     }
 }

@@ -88,7 +88,7 @@ impl Control {
                     // After a stall, the count has echoes that are not known as such yet.
                     let is_in_time = now.duration_since(deadline) < STALL;
                     let frames = is_in_time.then(|| self.datapath.sent_frames());
-                    self.plane.measure_traffic(frames.flatten(), now);
+                    self.plane.measure_frames(&frames.unwrap_or_default(), now);
                 }
                 // Here and not below, where endless inputs would keep timers from being handled.
                 let start = Instant::now();

@@ -50,9 +50,12 @@ pub trait Backend: Debug + Display + Send + Sync {
     /// Sends a heartbeat; returns the size of the longest packet that the kernel sends to the neighbor, if it is read
     fn send_heartbeat(&self, heartbeat: OutgoingHeartbeat) -> Option<u16>;
 
-    /// Returns the number of frames that the kernel has sent to neighbors; none without a VXLAN device
-    fn sent_frames(&self) -> Option<u64> {
-        crate::sent_frames()
+    /// Returns the number of frames that the kernel has sent to neighbors
+    fn sent_frames(&self) -> control::KernelFrames {
+        control::KernelFrames {
+            shared: crate::sent_frames(),
+            by_neighbor: BTreeMap::new(),
+        }
     }
 
     /// Returns the sources of VXLAN packets, if the packet filter has to check them

@@ -1,5 +1,6 @@
 //! Frames that the kernel's VXLAN devices have sent, from `/proc/net/dev`.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::time::{Duration, Instant};
 
@@ -28,18 +29,31 @@ impl TrafficTimer {
 
 /// Returns the number of frames that all VXLAN devices of weaved have sent; none without such a device
 pub fn sent_frames() -> Option<u64> {
-    sent_by_tunnels(&fs::read_to_string("/proc/self/net/dev").ok()?)
+    sent_by_tunnels(&fs::read_to_string(DEVICES_FILE).ok()?)
+}
+
+/// Returns the number of frames that each VXLAN device has sent, by the key that `key_of` makes of its name
+pub(crate) fn sent_by_device<K: Ord>(key_of: impl Fn(&str) -> Option<K>) -> BTreeMap<K, u64> {
+    let devices = fs::read_to_string(DEVICES_FILE).unwrap_or_default();
+    let with_key = |(name, sent)| Some((key_of(name)?, sent));
+    tunnels(&devices).filter_map(with_key).collect()
 }
 
 /// Returns the sum over all VXLAN devices of weaved; none without such a device
 fn sent_by_tunnels(devices: &str) -> Option<u64> {
-    let sent = devices.lines().filter_map(|line| {
-        let (name, counters) = line.split_once(':')?;
-        let sent = is_tunnel(name.trim()).then(|| counters.split_whitespace().nth(SENT_FRAMES))??;
-        sent.parse::<u64>().ok()
-    });
-    sent.reduce(u64::wrapping_add)
+    tunnels(devices).map(|(_, sent)| sent).reduce(u64::wrapping_add)
 }
+
+/// Returns the name of each VXLAN device of weaved, and the number of frames that it has sent
+fn tunnels(devices: &str) -> impl Iterator<Item = (&str, u64)> {
+    devices.lines().filter_map(|line| {
+        let (name, counters) = line.trim_start().split_once(':')?;
+        let sent = is_tunnel(name).then(|| counters.split_whitespace().nth(SENT_FRAMES))??;
+        Some((name, sent.parse().ok()?))
+    })
+}
+
+const DEVICES_FILE: &str = "/proc/self/net/dev";
 
 /// Position after the eight columns for received packets, and the sent bytes
 const SENT_FRAMES: usize = 9;

@@ -99,7 +99,7 @@ impl HeartbeatReceiver {
                 };
                 // Echoes are for a kernel that forwards without its weaved.
                 if addresses.starts_with(&overlay::ECHO.octets()) {
-                    own.add(index, body.len(), true);
+                    own.add_echo(index, peer, body.len());
                 }
                 if addresses.iter().take(12).any(|byte| *byte != 0) {
                     continue;

@@ -217,10 +217,13 @@ impl Backend for Bridge {
         }
     }
 
-    fn sent_frames(&self) -> Option<u64> {
-        // A slow host gets many echoes. If they counted as traffic, it would send more heartbeats, and be slower still.
-        let echoes = self.shared()?.own_frames.returned_echoes();
-        Some(crate::sent_frames()?.saturating_sub(echoes))
+    fn sent_frames(&self) -> control::KernelFrames {
+        let mut frames = control::KernelFrames::default();
+        if let Some(shared) = self.shared() {
+            frames.by_neighbor = crate::kernel_traffic::sent_by_device(neighbors::peer_of_device);
+            shared.own_frames.subtract_echoes(&mut frames.by_neighbor);
+        }
+        frames
     }
 
     fn send_heartbeat(&self, heartbeat: OutgoingHeartbeat) -> Option<u16> {

@@ -276,6 +276,12 @@ fn device_name(peer: PeerName) -> IfName {
         .expect("a prefix and twelve digits are a valid name")
 }
 
+/// Returns the neighbor that a device with this name leads to
+pub(super) fn peer_of_device(name: &str) -> Option<PeerName> {
+    let bits = u64::from_str_radix(name.strip_prefix(PREFIX)?, 16).ok()?;
+    Some(model::Mac::from_bits(bits).into())
+}
+
 #[cfg(test)]
 pub(super) const OWN_END: OwnEnd = OwnEnd {
     port: 6784,

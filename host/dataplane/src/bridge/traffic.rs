@@ -1,7 +1,6 @@
 //! Traffic by neighbor, from the counters of the VXLAN devices without the heartbeats.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api::Traffic;
@@ -24,8 +23,8 @@ enum Counter {
 #[derive(Debug, Default)]
 pub(super) struct OwnFrames {
     shares: Mutex<BTreeMap<Counter, Share>>,
-    /// Echoes that all devices have returned, also deleted ones
-    returned: AtomicU64,
+    /// Neighbor of each device that has returned echoes, by its index
+    echoed: Mutex<BTreeMap<u32, PeerName>>,
 }
 
 #[derive(Debug, Default)]
@@ -38,7 +37,6 @@ struct Share {
 impl OwnFrames {
     /// Counts a frame from the device with this index, with `length` bytes after its Ethernet header
     pub(super) fn add(&self, index: u32, length: usize, is_returned: bool) {
-        self.returned.fetch_add(is_returned.into(), Ordering::Relaxed);
         let mut all = self.lock();
         let sent = is_returned.then_some(Counter::Sent(index));
         for counter in sent.into_iter().chain([Counter::Received(index)]) {
@@ -48,8 +46,25 @@ impl OwnFrames {
         }
     }
 
-    pub(super) fn returned_echoes(&self) -> u64 {
-        self.returned.load(Ordering::Relaxed)
+    /// Counts an echo that the device with this index has returned to a neighbor
+    pub(super) fn add_echo(&self, index: u32, peer: PeerName, length: usize) {
+        self.echoed().insert(index, peer);
+        self.add(index, length, true);
+    }
+
+    /// Subtracts the returned echoes from the frames that were sent to each neighbor
+    ///
+    /// A slow host gets many echoes. If they counted as traffic, it would send more heartbeats, and be slower still.
+    pub(super) fn subtract_echoes(&self, sent: &mut BTreeMap<PeerName, u64>) {
+        for (index, peer) in self.echoed().iter() {
+            if let Some((sent, share)) = sent.get_mut(peer).zip(self.lock().get(&Counter::Sent(*index))) {
+                *sent = sent.saturating_sub(share.own.packets);
+            }
+        }
+    }
+
+    fn echoed(&self) -> MutexGuard<'_, BTreeMap<u32, PeerName>> {
+        self.echoed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Subtracts these frames from a counter; the result never decreases, although a device counts a frame first
@@ -63,6 +78,7 @@ impl OwnFrames {
 
     /// Removes the counts of a deleted device
     pub(super) fn forget(&self, index: u32) {
+        self.echoed().remove(&index);
         let is_its = |counter: &Counter| [Counter::Received(index), Counter::Sent(index)].contains(counter);
         self.lock().retain(|counter, _share| !is_its(counter));
     }
@@ -141,12 +157,18 @@ mod tests {
     }
 
     #[test]
-    fn returned_echoes_outlast_their_device() {
+    fn returned_echoes_are_no_traffic() {
+        let peer = |name| super::super::neighbors::peer_of_device(name).unwrap();
+        let [one, other] = ["vxw020000000001", "vxw0200000000fe"].map(peer);
+        assert_eq!(other.to_string(), "02:00:00:00:00:fe");
         let own = OwnFrames::default();
-        for (index, is_returned) in [(7, true), (7, false), (8, true)] {
-            own.add(index, 50, is_returned);
+        own.add(7, 50, false);
+        for (index, peer) in [(7, one), (7, one), (8, other)] {
+            own.add_echo(index, peer, 50);
         }
-        own.forget(7);
-        assert_eq!(own.returned_echoes(), 2);
+        own.forget(8);
+        let mut sent = BTreeMap::from([(one, 10), (other, 10)]);
+        own.subtract_echoes(&mut sent);
+        assert_eq!(sent, BTreeMap::from([(one, 8), (other, 10)]));
     }
 }
