@@ -1,6 +1,7 @@
 //! The behavior that every back end must have, on a real kernel and judged by `ip` and `ping`.
 
 mod host;
+mod hub;
 
 use std::io::Read as _;
 
@@ -12,13 +13,14 @@ use overlay::DryRunInput;
 use testkit::{on_a_host, sh};
 
 use self::host::{C1_TO_C2, C1_TO_FAR, FAR, Host, NO_TUNNEL, holds, mac, until};
+use self::hub::hub;
 use crate::testing::{NEIGHBOR, OWN, config, fastdp};
 use crate::{Change, Frame};
 
 /// Defines a module with all tests for the back end that this option selects
 macro_rules! contract {
     ($name:ident, $choice:expr, $needs:meta) => {
-        contract!($name, $choice, $needs, [ports, tunnel, repair, restart, sleeve_port]);
+        contract!($name, $choice, $needs, [ports, tunnel, repair, restart, sleeve_port, hub]);
     };
     ($name:ident, $choice:expr, $needs:meta, [$($test:ident),+]) => {
         mod $name {

@@ -1,4 +1,4 @@
-//! Two peers for tests: this host, and a neighbor.
+//! Peers for tests: this host, and its neighbors.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -16,40 +16,47 @@ pub(crate) const NEIGHBOR: Peer = Peer(2);
 pub(crate) const OWN_PORT: u16 = 6784;
 pub(crate) const NEIGHBOR_PORT: u16 = 7000;
 
-/// A peer, by the last byte of its name and address
+/// A peer, by the last bytes of its name and address
 #[derive(Clone, Copy)]
-pub(crate) struct Peer(u8);
+pub(crate) struct Peer(pub(crate) u16);
 
 impl Peer {
     pub(crate) fn name(self) -> PeerName {
-        PeerName::from(Mac::new([0, 0, 0, 0, 0, self.0]))
+        let [high, low] = self.0.to_be_bytes();
+        PeerName::from(Mac::new([0, 0, 0, 0, high, low]))
     }
 
     pub(crate) fn short_id(self) -> ShortId {
-        ShortId::truncated(self.0.into())
+        ShortId::truncated(self.0)
     }
 
     pub(crate) const fn address(self) -> IpAddr {
-        IpAddr::V4(Ipv4Addr::new(192, 0, 2, self.0))
+        IpAddr::V4(match self.0.to_be_bytes() {
+            [0, low] => Ipv4Addr::new(192, 0, 2, low),
+            [high, low] => Ipv4Addr::new(198, 18, high, low),
+        })
     }
 
-    fn record(self, neighbor: Self) -> Arc<PeerRecord> {
-        let link = Link {
-            address: (neighbor.address(), 6783).into(),
-            outbound: true,
-            established: true,
-            stopped: false,
+    fn record(self, neighbors: &[Self]) -> Arc<PeerRecord> {
+        let link = |neighbor: &Self| {
+            let link = Link {
+                address: (neighbor.address(), 6783).into(),
+                outbound: true,
+                established: true,
+                stopped: false,
+            };
+            (neighbor.name(), link)
         };
         Arc::new(PeerRecord {
             name: self.name(),
-            key: IdentityKey([self.0; 32]),
+            key: IdentityKey([self.0.to_be_bytes()[1]; 32]),
             nickname: format!("host{}", self.0).parse().unwrap(),
             uid: Uid(1),
             epoch: 1,
             version: 1,
             short_id: self.short_id(),
             addresses: vec![],
-            connections: [(neighbor.name(), link)].into_iter().collect(),
+            connections: neighbors.iter().map(link).collect(),
             disputes: vec![],
             signature: Signature::default(),
         })
@@ -82,10 +89,19 @@ pub(crate) const fn kernel_path(mtu: u16) -> Path {
 
 /// Topology of this host and one neighbor
 pub(crate) fn routes() -> TopologyRoutes {
-    let records = [OWN.record(NEIGHBOR), NEIGHBOR.record(OWN)];
-    let records = records.into_iter().map(|record| (record.name, record));
+    routes_with(&[])
+}
+
+/// Topology with further neighbors, which use no relay
+pub(crate) fn routes_with(others: &[Peer]) -> TopologyRoutes {
+    let neighbors = [&[NEIGHBOR], others].concat();
+    let records = neighbors.iter().map(|neighbor| neighbor.record(&[OWN]));
+    let records = records
+        .chain([OWN.record(&neighbors)])
+        .map(|record| (record.name, record));
     let topology = Topology::new(OWN.name(), records.collect(), None);
-    TopologyRoutes::new(Arc::new(topology), Arc::default())
+    let direct = others.iter().map(|other| other.name()).collect();
+    TopologyRoutes::new(Arc::new(topology), Arc::new(direct))
 }
 
 /// Returns the fastdp state of the neighbor
