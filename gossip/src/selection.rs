@@ -309,10 +309,13 @@ mod tests {
                 "a new host does not know how many others there are"
             );
             assert_eq!(selection.timeout(true), Some(start + SETTLE));
+            let mut grew = None;
             for ((count, is_sparse), step) in counts.iter().zip(1..) {
+                grew = grew.or((*count == 33).then_some(step));
                 update_at(&mut selection, *count, &[], &[], start + SETTLE * step);
                 assert_eq!(selection.is_sparse(), *is_sparse, "{count}");
-                assert_eq!(selection.timeout(true), selection.grows_until);
+                let growth_ends = grew.map(|step| start + SETTLE * step + GROWTH);
+                assert_eq!(selection.timeout(true), growth_ends);
             }
         }
         for (mode, discovery, is_sparse) in [
@@ -372,6 +375,7 @@ mod tests {
         let mut selection = Selection::new(name(1), MeshMode::Sparse, true);
         let sought =
             |selection: &Selection| -> Vec<u16> { (1..=100).filter(|n| selection.seeks(name(*n))).collect() };
+        let start = Instant::now();
         update(&mut selection, 100, &[], &[]);
         let first = sought(&selection);
         assert!(first.contains(&2) && first.contains(&100) && !first.contains(&1));
@@ -384,7 +388,8 @@ mod tests {
         let now = Instant::now();
         update_at(&mut selection, 100, &[], &[failed], now);
         assert_eq!(selection.picks.len(), 2);
-        assert_eq!(selection.timeout(true), selection.grows_until);
+        let growth_ends = selection.timeout(true).unwrap();
+        assert!((start + GROWTH..=now + GROWTH).contains(&growth_ends));
         assert!(
             selection
                 .timeout(false)
