@@ -18,7 +18,6 @@ use benches::report::Report;
 use benches::{page, plot, run, scale, target};
 use clap::{Parser, Subcommand};
 use lab::topology::Lab;
-use lab::weave::Launch;
 
 /// Measures every path between two hosts, and the resources of weaved
 #[derive(Debug, Parser)]
@@ -60,6 +59,9 @@ enum Command {
         /// Connect the hosts in a ring, so that few of them have relays, as in a guest
         #[arg(long, conflicts_with = "with_previous")]
         ring: bool,
+        /// Give every other host a bridge, and the rest Open vSwitch
+        #[arg(long, conflicts_with = "with_previous")]
+        mixed: bool,
         /// Write the results to this file
         #[arg(long, value_name = "FILE")]
         json: Option<PathBuf>,
@@ -122,12 +124,12 @@ fn run(args: &Args) -> Result<()> {
             hosts,
             with_previous,
             ring,
+            mixed,
             json,
             svg,
         }) => {
-            let plain = Launch::plain();
-            let launch = if *ring { plain.flag("--mesh=ring") } else { plain };
-            scale(hosts, &launch, *with_previous, json.as_deref(), svg.as_deref())
+            let setup = scale::Setup::new(*ring, *mixed);
+            scale(hosts, &setup, *with_previous, json.as_deref(), svg.as_deref())
         }
         Some(Command::Report { runs, json, svg }) => show(&read(runs)?, json.as_deref(), svg.as_deref()),
         Some(Command::Publish { docs, runs, command }) => {
@@ -151,7 +153,7 @@ fn measure(args: &Args) -> Result<()> {
 
 fn scale(
     hosts: &[u8],
-    launch: &Launch,
+    setup: &scale::Setup,
     with_previous: bool,
     json: Option<&Path>,
     svg: Option<&Path>,
@@ -160,8 +162,8 @@ fn scale(
     let mut report = Report::here(1);
     for count in hosts {
         let log = |line: &str| eprintln!("{line}");
-        let mut network = scale::measure(&mut Lab::new()?, *count, launch, log)?;
-        network.growth = scale::measure_growth(&mut Lab::new()?, *count)?;
+        let mut network = scale::measure(&mut Lab::new()?, *count, setup, log)?;
+        network.growth = scale::measure_growth(&mut Lab::new()?, *count, setup)?;
         if with_previous && *count >= 100 {
             log("the release before");
             network.previous = Some(scale::measure_previous(&mut Lab::new()?, *count)?);

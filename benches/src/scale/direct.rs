@@ -6,13 +6,13 @@ use anyhow::{Context as _, Result, ensure};
 use lab::fault::{self, Traffic};
 use lab::judge::conversation::{Conversation, Outcome, Way};
 use lab::relays::strangers;
-use lab::site::{Site, full_mesh};
-use lab::topology::Lab;
-use lab::weave::{Launch, MEETING};
+use lab::site::{Site, on_one_network};
+use lab::topology::{ETHERNET, Lab};
+use lab::weave::MEETING;
 use model::PathKind;
 use serde::{Deserialize, Serialize};
 
-use super::network::{create, start, start_all, wait_known};
+use super::network::{Setup, create, is_odd, start, start_all, wait_known};
 use crate::load::{round_trips, streams};
 use crate::path::Path;
 use crate::series::Series;
@@ -26,9 +26,6 @@ const MOVE: Duration = Duration::from_secs(5);
 /// Number of comparisons with a network of two: of the CPU time, and for each of these, of the round trip, which
 /// depends on whether its two threads happen to share a CPU
 const ROUNDS: [usize; 2] = [15, 8];
-
-/// Number of hosts in the full mesh that grows
-const FULL: usize = 30;
 
 /// Time in which hosts give up surplus neighbors, and end those of their connections that are unused
 const PRUNING: Duration = Duration::from_secs(135);
@@ -84,8 +81,8 @@ pub(super) const ROWS: [(&str, Cell); 7] = [
 type Pair<'a> = [&'a Site; 3];
 
 /// Measures pairs of hosts without a connection; none if there are too few
-pub(super) fn measure(lab: &mut Lab, sites: &[Site], joining: &Launch) -> Result<Option<Direct>> {
-    let pairs = relayed_pairs(sites)?;
+pub(super) fn measure(lab: &mut Lab, sites: &[Site], joining: &Setup) -> Result<Option<Direct>> {
+    let pairs = relayed_pairs(sites, joining.is_mixed)?;
     let [blocked, pairs @ ..] = pairs.as_slice() else {
         return Ok(None);
     };
@@ -100,7 +97,7 @@ pub(super) fn measure(lab: &mut Lab, sites: &[Site], joining: &Launch) -> Result
         times.push(took.unwrap_or(MOVE).as_secs_f64());
         outcomes.push(talk.finish()?);
     }
-    let [round_trip, cpu] = compare(lab, first)?;
+    let [round_trip, cpu] = compare(lab, first, joining.is_mixed)?;
     let direct_gap_s = gap(first, Way::Kernel, sites, joining)?;
     let cut = fault::cut(&blocked[0].host, &blocked[1].host, Traffic::All)?;
     let relayed_gap_s = gap(blocked, Way::Relayed, sites, joining)?;
@@ -117,8 +114,8 @@ pub(super) fn measure(lab: &mut Lab, sites: &[Site], joining: &Launch) -> Result
     }))
 }
 
-/// Returns pairs with attached containers, each host in one of them at most
-fn relayed_pairs(sites: &[Site]) -> Result<Vec<Pair<'_>>> {
+/// Returns pairs with attached containers, each host in one of them at most, and with different back ends if asked
+fn relayed_pairs(sites: &[Site], is_mixed: bool) -> Result<Vec<Pair<'_>>> {
     let mut pairs: Vec<Pair<'_>> = Vec::new();
     for near in sites {
         let is_free = |site: &Site| {
@@ -130,7 +127,8 @@ fn relayed_pairs(sites: &[Site]) -> Result<Vec<Pair<'_>>> {
         if pairs.len() > PAIRS || !is_free(near) {
             continue;
         }
-        if let Some((far, relay)) = strangers(near, sites)?.into_iter().find(|(far, _)| is_free(far)) {
+        let fits = |far: &Site| is_free(far) && (!is_mixed || is_odd(&far.host) != is_odd(&near.host));
+        if let Some((far, relay)) = strangers(near, sites)?.into_iter().find(|(far, _)| fits(far)) {
             near.attach()?;
             far.attach()?;
             pairs.push([near, far, relay]);
@@ -140,8 +138,18 @@ fn relayed_pairs(sites: &[Site]) -> Result<Vec<Pair<'_>>> {
 }
 
 /// Returns the round-trip time and the CPU time per GB of a pair, relative to a network of two beside it
-fn compare(lab: &mut Lab, [near, far, _relay]: &Pair<'_>) -> Result<[f64; 2]> {
-    let [one, other] = full_mesh(lab, ["two1", "two2"], &Launch::plain(), PathKind::Fastdp)?;
+fn compare(lab: &mut Lab, [near, far, _relay]: &Pair<'_>, is_mixed: bool) -> Result<[f64; 2]> {
+    let names = [("two1", "two2", near), ("two3", "two4", far)];
+    let names = names.map(|(odd, even, like)| if is_odd(&like.host) { odd } else { even });
+    let [one, other] = on_one_network(lab, names, ETHERNET)?;
+    let hosts = [one.host.clone(), other.host.clone()];
+    ensure!(
+        start_all(&hosts, &Setup::new(false, is_mixed))?,
+        "two hosts do not agree"
+    );
+    one.host.wait_path(&other.host, PathKind::Fastdp, MEETING)?;
+    one.attach()?;
+    other.attach()?;
     let paths = [Path::between(near, far)?, Path::between(&one, &other)?];
     let [mut times, mut costs] = [(); 2].map(|()| [Series::default(), Series::default()]);
     let in_turns = |round: usize| [round % 2, 1 - round % 2];
@@ -162,7 +170,7 @@ fn compare(lab: &mut Lab, [near, far, _relay]: &Pair<'_>) -> Result<[f64; 2]> {
 }
 
 /// Returns the longest gap of a pair while its relay stops and starts, in seconds
-fn gap([near, far, former]: &Pair<'_>, way: Way, sites: &[Site], joining: &Launch) -> Result<f64> {
+fn gap([near, far, former]: &Pair<'_>, way: Way, sites: &[Site], joining: &Setup) -> Result<f64> {
     let talk = Conversation::start(near, far)?;
     talk.wait_way(way, MOVE)?;
     let via = near.host.route_to(&far.host)?.via.nickname;
@@ -176,21 +184,23 @@ fn gap([near, far, former]: &Pair<'_>, way: Way, sites: &[Site], joining: &Launc
     Ok(talk.finish()?.gap.as_secs_f64())
 }
 
-/// Returns the datagrams of some pairs of a full mesh while it grows to this size: all, and the lost or duplicated ones
-pub(super) fn growth(lab: &mut Lab, count: usize) -> Result<[usize; 2]> {
+/// Returns the datagrams of some pairs while a network grows from one size to another: all, and the lost or duplicated
+pub(super) fn growth(lab: &mut Lab, [before, count]: [usize; 2], setup: &Setup) -> Result<[usize; 2]> {
     let (sites, hosts) = create(lab, count)?;
-    let (full, new) = hosts.split_at_checked(FULL).context("too few hosts")?;
-    ensure!(start_all(full, &Launch::plain())?, "the hosts do not agree");
+    let (full, new) = hosts.split_at_checked(before).context("too few hosts")?;
+    ensure!(start_all(full, setup)?, "the hosts do not agree");
     let mut talks = Vec::new();
-    for [near, far] in sites.as_chunks().0.iter().take(PAIRS) {
-        near.host.wait_peers(FULL, FULL * (FULL - 1), MEETING)?;
+    for [near, far] in sites[..before].as_chunks().0.iter().take(PAIRS) {
+        if !setup.is_ring {
+            near.host.wait_peers(before, before * (before - 1), MEETING)?;
+        }
         near.attach()?;
         far.attach()?;
         let talk = Conversation::start(near, far)?;
         talk.wait_way(Way::Kernel, MEETING)?;
         talks.push(talk);
     }
-    let joining = Launch::plain().peer(full[0].address()?);
+    let joining = setup.joining(&full[0])?;
     new.iter().try_for_each(|host| start(host, &joining))?;
     wait_known(&hosts, count)?;
     std::thread::sleep(PRUNING);

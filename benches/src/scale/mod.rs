@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use lab::topology::{Host, Lab};
 use lab::wait::{Look, wait_for};
-use lab::weave::{Launch, Version};
 use serde::{Deserialize, Serialize};
 
 pub use self::direct::Direct;
+pub use self::network::Setup;
 use self::network::{
     LIMIT, cpu_time, create, for_all, sent_bytes, set_partition, start, start_all, wait_known,
 };
@@ -24,6 +24,9 @@ const CALM: Duration = Duration::from_secs(1);
 
 /// Duration of the measurement of an idle network
 const WATCH: Duration = Duration::from_secs(30);
+
+/// Number of hosts in the full mesh that grows
+const FULL: u8 = 30;
 
 /// Duration of a partition
 const PARTITION: Duration = Duration::from_secs(30);
@@ -76,29 +79,33 @@ pub struct Previous {
 /// Starts this many hosts of the release before
 pub fn measure_previous(lab: &mut Lab, count: u8) -> Result<Previous> {
     let (_sites, hosts) = create(lab, count.into())?;
-    let agreed = start_all(&hosts, &Launch::plain().version(Version::Previous))?;
+    let agreed = start_all(&hosts, &Setup::previous())?;
     let start_cpu_s = cpu_time(&hosts)?;
     Ok(Previous { start_cpu_s, agreed })
 }
 
-/// Lets a full mesh grow to this many hosts, if that is a little more than a full mesh has; see [`Scale::growth`]
-pub fn measure_growth(lab: &mut Lab, count: u8) -> Result<Option<[usize; 2]>> {
-    let is_near = (33..=50).contains(&count);
-    is_near.then(|| direct::growth(lab, count.into())).transpose()
+/// Lets a ring grow to this many hosts, or a full mesh if that is a little more than it has; see [`Scale::growth`]
+pub fn measure_growth(lab: &mut Lab, count: u8, setup: &Setup) -> Result<Option<[usize; 2]>> {
+    let before = match count {
+        _ if setup.is_ring => count / 2,
+        33..=50 => FULL,
+        _ => return Ok(None),
+    };
+    direct::growth(lab, [before, count].map(usize::from), setup).map(Some)
 }
 
 /// Starts this many hosts, and measures them during several events; reports progress to `log`
-pub fn measure(lab: &mut Lab, count: u8, launch: &Launch, mut log: impl FnMut(&str)) -> Result<Scale> {
+pub fn measure(lab: &mut Lab, count: u8, setup: &Setup, mut log: impl FnMut(&str)) -> Result<Scale> {
     let number = usize::from(count);
     log(&format!("{number} hosts: creating their networks"));
     let (sites, hosts) = create(lab, number)?;
 
     log("starting all at once");
     let first = &hosts[0];
-    let joining = launch.clone().peer(first.address()?);
+    let joining = setup.joining(first)?;
     let begun = Instant::now();
     ensure!(
-        start_all(&hosts, launch)?,
+        start_all(&hosts, setup)?,
         "the hosts do not agree within {LIMIT:?}"
     );
     let start_s = begun.elapsed().as_secs_f64();
@@ -141,7 +148,7 @@ pub fn measure(lab: &mut Lab, count: u8, launch: &Launch, mut log: impl FnMut(&s
     wait_known(others, number - 1)?;
     let killed_s = killed.elapsed().as_secs_f64();
     let joined = Instant::now();
-    last.launch(&joining)?;
+    last.launch(&joining.of(last))?;
     wait_known(&hosts, number)?;
     let joined_s = joined.elapsed().as_secs_f64();
 
@@ -252,7 +259,7 @@ pub fn table(networks: &[Scale]) -> Table {
         row(label, &|it| or_dash(it.direct.as_ref(), value));
     }
     row(
-        "lost or duplicated by other pairs while 30 hosts grow to this",
+        "lost or duplicated by other pairs while 30 hosts, or half a ring, grow to this",
         &|it| or_dash(it.growth, |[sent, spoiled]| format!("{spoiled} of {sent}")),
     );
     table

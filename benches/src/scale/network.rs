@@ -9,7 +9,7 @@ use lab::judge::{cpu, nft};
 use lab::site::Site;
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::{Look, wait_for};
-use lab::weave::Launch;
+use lab::weave::{Launch, Version};
 
 use crate::idle::run_time;
 
@@ -18,6 +18,56 @@ pub(super) const LIMIT: Duration = Duration::from_secs(600);
 
 /// Number of programs that run at once
 const THREADS: usize = 8;
+
+/// Options of the hosts of a network
+#[derive(Debug, Clone)]
+pub struct Setup {
+    common: Launch,
+    pub(super) is_ring: bool,
+    pub(super) is_mixed: bool,
+}
+
+impl Setup {
+    /// Creates default options, or those for a ring, and for both back ends in turn
+    pub fn new(is_ring: bool, is_mixed: bool) -> Self {
+        let plain = Launch::plain();
+        Self {
+            common: if is_ring { plain.flag("--mesh=ring") } else { plain },
+            is_ring,
+            is_mixed,
+        }
+    }
+
+    /// Returns the default options of the release before
+    pub(super) fn previous() -> Self {
+        Self {
+            common: Launch::plain().version(Version::Previous),
+            ..Self::new(false, false)
+        }
+    }
+
+    /// Returns these options with a target
+    pub(super) fn joining(&self, seed: &Host) -> Result<Self> {
+        Ok(Self {
+            common: self.common.clone().peer(seed.address()?),
+            ..*self
+        })
+    }
+
+    /// Returns the options of a host
+    pub(super) fn of(&self, host: &Host) -> Launch {
+        match (self.is_mixed, is_odd(host)) {
+            (false, _) => self.common.clone(),
+            (true, true) => self.common.clone().flag("--fastdp=bridge"),
+            (true, false) => self.common.clone().flag("--fastdp=datapath"),
+        }
+    }
+}
+
+/// Returns true if the name of a host ends with an odd number
+pub(super) fn is_odd(host: &Host) -> bool {
+    host.name().ends_with(['1', '3', '5', '7', '9'])
+}
 
 /// Creates this many hosts, each with a container that is not attached
 pub(super) fn create(lab: &mut Lab, count: usize) -> Result<(Vec<Site>, Vec<Host>)> {
@@ -34,11 +84,11 @@ pub(super) fn create(lab: &mut Lab, count: usize) -> Result<(Vec<Site>, Vec<Host
 }
 
 /// Starts all hosts at once, each told of the first one; returns false if they do not agree within the time limit
-pub(super) fn start_all(hosts: &[Host], launch: &Launch) -> Result<bool> {
+pub(super) fn start_all(hosts: &[Host], setup: &Setup) -> Result<bool> {
     let until = Instant::now() + LIMIT;
     let (first, others) = hosts.split_first().context("a network has hosts")?;
-    first.launch(launch)?;
-    let joining = launch.clone().peer(first.address()?);
+    first.launch(&setup.of(first))?;
+    let joining = setup.joining(first)?;
     let is_in_time = || Instant::now() < until;
     for_all(others, |host| {
         if is_in_time() {
@@ -61,8 +111,8 @@ pub(super) fn start_all(hosts: &[Host], launch: &Launch) -> Result<bool> {
 }
 
 /// Starts weaved on a host; `weavectl launch` may give up waiting for the connection while many others start
-pub(super) fn start(host: &Host, launch: &Launch) -> Result<()> {
-    let launched = host.launch(launch);
+pub(super) fn start(host: &Host, setup: &Setup) -> Result<()> {
+    let launched = host.launch(&setup.of(host));
     if host.weaved_pid().is_ok() {
         Ok(())
     } else {
