@@ -311,7 +311,9 @@ mod tests {
             assert_eq!(selection.timeout(true), Some(start + SETTLE));
             let mut grew = None;
             for ((count, is_sparse), step) in counts.iter().zip(1..) {
-                grew = grew.or((*count == 33).then_some(step));
+                if *count == 33 {
+                    grew = Some(step);
+                }
                 update_at(&mut selection, *count, &[], &[], start + SETTLE * step);
                 assert_eq!(selection.is_sparse(), *is_sparse, "{count}");
                 let growth_ends = grew.map(|step| start + SETTLE * step + GROWTH);

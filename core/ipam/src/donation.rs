@@ -270,7 +270,8 @@ fn share_of(cluster: &Cluster, allocation: &Allocation, span: Span) -> Option<Sp
 }
 
 fn free_within(cluster: &Cluster, allocation: &Allocation, span: Span) -> Vec<Span> {
-    let own = cluster.own_within(span);
+    let open = allocation.subnets.open(span, span);
+    let own = open.iter().flat_map(|open| cluster.own_within(*open));
     own.flat_map(|(own, _)| {
         let uses = cluster.records().uses().within(own);
         let elsewhere = uses.filter(|(_, user)| *user != cluster.me());

@@ -1,7 +1,8 @@
 //! Addresses that no allocation keeps unique: outside the range, IPv6, or on a host without a range.
 //!
 //! Each host signs a list of them, so that two hosts notice if both have one. A host also lists an allocated address
-//! once another list has it. Nothing is stored, and only lists of reachable hosts are kept.
+//! once another list has it, and the [subnets](crate::subnets) that it uses. Nothing is stored, and only lists of
+//! reachable hosts are kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -13,9 +14,10 @@ use replica::encoding::encode;
 use replica::{Binding, Identity, IdentityKey, Keys, Malformed, Purpose, Replica, Signature};
 use serde::{Deserialize, Serialize};
 
+use crate::subnets::{Subnets, Use, subnet_of};
 use crate::wire::decode;
 
-/// The number of addresses in a list
+/// The number of addresses in a list, and that of its subnets
 const MAX_ADDRESSES: usize = 1024;
 
 /// The number of versions that are left free between two epochs
@@ -34,6 +36,10 @@ pub struct Holders {
     /// The range in which the allocation finds conflicts
     range: Option<Ipv4Network>,
     own: BTreeMap<IpAddr, ContainerId>,
+    /// The subnets of this host's addresses, and those of its networks
+    allocated: BTreeSet<Ipv4Network>,
+    networks: Subnets,
+    have_subnets_changed: bool,
     lists: BTreeMap<PeerName, List>,
     /// The addresses of this host that each other one lists
     shared: BTreeMap<PeerName, Vec<IpAddr>>,
@@ -53,13 +59,21 @@ struct List {
     version: u64,
     /// Ascending
     addresses: Vec<IpAddr>,
+    /// Ascending
+    subnets: Vec<(Ipv4Network, Use)>,
     key: IdentityKey,
     signature: Signature,
 }
 
 impl List {
     fn message(&self) -> Vec<u8> {
-        encode(&("holder", self.holder, self.version, &self.addresses))
+        encode(&(
+            "holder",
+            self.holder,
+            self.version,
+            &self.addresses,
+            &self.subnets,
+        ))
     }
 }
 
@@ -71,6 +85,9 @@ impl Holders {
             identity,
             range,
             own: BTreeMap::new(),
+            allocated: BTreeSet::new(),
+            networks: Subnets::new(),
+            have_subnets_changed: true,
             lists: BTreeMap::new(),
             shared: BTreeMap::new(),
             reachable: BTreeSet::new(),
@@ -108,14 +125,46 @@ impl Holders {
         self.publish();
     }
 
+    /// Replaces the subnets of this host's allocated addresses
+    pub fn set_allocated(&mut self, subnets: BTreeSet<Ipv4Network>) {
+        self.allocated = subnets;
+        self.publish();
+    }
+
+    /// Replaces the subnets of this host's networks
+    pub fn set_networks(&mut self, networks: Subnets) {
+        self.networks = networks
+            .into_iter()
+            .map(|(subnet, how)| (subnet_of(subnet), how))
+            .collect();
+        self.publish();
+    }
+
+    /// Returns the subnets that any host uses
+    pub fn subnets(&self) -> Subnets {
+        self.lists
+            .values()
+            .flat_map(|list| &list.subnets)
+            .copied()
+            .collect()
+    }
+
+    /// Returns the same at first, and if they may have changed since the last call
+    pub fn take_subnets(&mut self) -> Option<Subnets> {
+        std::mem::take(&mut self.have_subnets_changed).then(|| self.subnets())
+    }
+
     /// Updates the peers that the mesh reaches
     pub fn reachable(&mut self, peers: &BTreeSet<PeerName>) {
         if self.was_early && !peers.is_subset(&self.reachable) {
             (self.was_early, self.needs_sync) = (false, true);
         }
         self.reachable.clone_from(peers);
-        self.lists
-            .retain(|peer, _| *peer == self.name || peers.contains(peer));
+        self.lists.retain(|peer, list| {
+            let stays = *peer == self.name || peers.contains(peer);
+            self.have_subnets_changed |= !stays && !list.subnets.is_empty();
+            stays
+        });
         self.shared.retain(|peer, _| peers.contains(peer));
         self.publish();
     }
@@ -136,13 +185,37 @@ impl Holders {
         }
     }
 
-    /// Signs another list if the addresses in it changed
+    /// Signs another list if its content changed
     fn publish(&mut self) {
-        let addresses = self.listed();
-        let known = self.lists.get(&self.name);
-        if known.map_or(&[][..], |list| &list.addresses) != addresses {
-            self.sign(addresses);
+        let (addresses, subnets) = (self.listed(), self.own_subnets());
+        let known = self
+            .lists
+            .get(&self.name)
+            .map(|list| (&list.addresses[..], &list.subnets[..]));
+        if known.unwrap_or_default() != (&addresses[..], &subnets[..]) {
+            self.sign(addresses, subnets);
         }
+    }
+
+    /// Returns the subnets for this host's list; that of a network stays the same with and without containers
+    fn own_subnets(&self) -> Vec<(Ipv4Network, Use)> {
+        let of_networks: BTreeSet<&Ipv4Network> = self.networks.iter().map(|(subnet, _)| subnet).collect();
+        let others = self
+            .allocated
+            .iter()
+            .filter(|subnet| !of_networks.contains(subnet));
+        let all = self
+            .networks
+            .iter()
+            .copied()
+            .chain(others.map(|subnet| (*subnet, Use::Addresses)));
+        all.take(MAX_ADDRESSES).collect::<Subnets>().into_iter().collect()
+    }
+
+    fn insert(&mut self, list: List) {
+        let before = self.lists.get(&list.holder).map(|known| &known.subnets[..]);
+        self.have_subnets_changed |= before.unwrap_or_default() != list.subnets;
+        self.lists.insert(list.holder, list);
     }
 
     /// Returns the addresses for this host's list; of too many, the shared ones first
@@ -161,17 +234,18 @@ impl Holders {
         listed.into_iter().collect()
     }
 
-    fn sign(&mut self, addresses: Vec<IpAddr>) {
+    fn sign(&mut self, addresses: Vec<IpAddr>, subnets: Vec<(Ipv4Network, Use)>) {
         self.version = self.version.saturating_add(1);
         let mut list = List {
             holder: self.name,
             version: self.version,
             addresses,
+            subnets,
             key: self.identity.key(),
             signature: Signature::default(),
         };
         list.signature = self.identity.sign(Purpose::Addresses, &list.message());
-        self.lists.insert(self.name, list);
+        self.insert(list);
         self.has_changed = true;
     }
 
@@ -180,7 +254,7 @@ impl Holders {
         if self.outbids < MAX_OUTBIDS {
             self.outbids = self.outbids.saturating_add(1);
             self.version = self.version.max(earlier.version);
-            self.sign(self.listed());
+            self.sign(self.listed(), self.own_subnets());
         }
     }
 }
@@ -215,7 +289,14 @@ impl Replica for Holders {
         keys: &dyn Keys,
         _now: Instant,
     ) -> Result<Option<Vec<u8>>, Malformed> {
-        let is_valid = |list: &List| list.addresses.len() <= MAX_ADDRESSES && list.addresses.is_sorted();
+        let is_valid = |list: &List| {
+            list.addresses.len().max(list.subnets.len()) <= MAX_ADDRESSES
+                && list.addresses.is_sorted()
+                && list
+                    .subnets
+                    .iter()
+                    .all(|(subnet, _)| *subnet == subnet_of(*subnet))
+        };
         let list = decode(part).filter(is_valid);
         let list = list.ok_or(Malformed("no list of addresses"))?;
         let holder = list.holder;
@@ -245,7 +326,7 @@ impl Replica for Holders {
             self.outbid(&list);
             return Ok(None);
         }
-        self.lists.insert(holder, list);
+        self.insert(list);
         self.compare(holder);
         self.publish();
         Ok(Some(part.to_vec()))

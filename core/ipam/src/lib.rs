@@ -44,6 +44,7 @@ mod rejection;
 mod relay;
 mod state;
 mod status;
+mod subnets;
 mod time;
 mod wire;
 
@@ -57,6 +58,7 @@ pub use rejection::Rejection;
 pub use relay::Relay;
 pub use state::{Change, Held, State};
 pub use status::{Budget, Conflict, Entry, Inheriting, OwnerStatus, Pending, Phase, Status, Waits, Wanted};
+pub use subnets::{Subnets, Use, choose_subnet};
 
 /// The number of owners that are stored
 pub const MAX_OWNERS: usize = 4096;

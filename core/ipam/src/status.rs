@@ -135,7 +135,9 @@ pub enum Waits {
     #[error("peer {0} was asked for addresses")]
     Answer(PeerName),
     /// No peer has a free address there
-    #[error("no address is free there; detach containers, or use a larger subnet")]
+    #[error(
+        "no address is free there; detach containers, use a larger subnet, or remove narrower subnets in it"
+    )]
     Full,
     /// The heir of a removed owner waits for the others to confirm the removal
     #[error(

@@ -69,10 +69,20 @@ impl Allocation {
     /// Releases the kept address of a span that this peer owns and would release next
     pub(super) fn yield_one(&mut self, cluster: &mut Cluster, span: Span) {
         let kept = self.dormant.range(span.first..=span.last);
-        let own = kept.filter(|(address, _)| cluster.own(**address).is_some());
+        let is_open = |address| !self.subnets.open(Span::one(address), span).is_empty();
+        let own = kept.filter(|(address, _)| cluster.own(**address).is_some() && is_open(**address));
         if let Some((&address, _)) = own.min_by_key(|(_, terms)| terms.until) {
             self.free(cluster, address);
         }
+    }
+
+    /// Returns the addresses of running containers
+    pub(crate) fn active(&self) -> impl Iterator<Item = &crate::state::Held> {
+        let active = self
+            .held
+            .iter()
+            .filter(|(address, _)| !self.dormant.contains_key(address));
+        active.map(|(_, held)| held)
     }
 
     /// Returns the number of addresses in a span that running containers have

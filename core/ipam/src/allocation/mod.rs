@@ -1,6 +1,7 @@
 //! Addresses of this host's containers, and requests that wait for one.
 
 mod dormant;
+mod in_use;
 mod request;
 mod search;
 
@@ -41,6 +42,7 @@ pub(crate) struct Allocation {
     /// Requests to other owners, for this peer's record
     transfers: Vec<TransferRequest>,
     conflicts: BTreeSet<Conflict>,
+    pub(crate) subnets: in_use::InUse,
 }
 
 /// Addresses that a request lacks
@@ -292,7 +294,7 @@ impl Allocation {
             let why = Refusal::TooSmall(subnet);
             return Outcome::Done(Output::Refused { ticket, why });
         };
-        match self.lowest_free(cluster, hosts) {
+        match self.lowest_free(cluster, &self.subnets.open(hosts, Span::of(subnet))) {
             Some(address) => Outcome::Done(self.grant(cluster, ticket, container, address, subnet.prefix())),
             None => Outcome::Lacks(Wanted {
                 span: Span::of(subnet),
@@ -342,10 +344,11 @@ impl Allocation {
 
     /// Returns the lowest free address; or, if there are only addresses of removed owners, the highest:
     /// containers of the removed owner may still run, and have the lowest ones
-    fn lowest_free(&self, cluster: &Cluster, hosts: Span) -> Option<u32> {
+    fn lowest_free(&self, cluster: &Cluster, open: &[Span]) -> Option<u32> {
         let is_free = |address: &u32| !self.is_used(cluster, *address);
-        let (original, inherited): (Vec<_>, Vec<_>) = cluster
-            .own_within(hosts)
+        let (original, inherited): (Vec<_>, Vec<_>) = open
+            .iter()
+            .flat_map(|open| cluster.own_within(*open))
             .partition(|(_, register)| register.epoch == 0);
         let lowest = |(span, _): &(Span, Register)| (span.first..=span.last).find(is_free);
         let highest = |(span, _): &(Span, Register)| (span.first..=span.last).rfind(is_free);

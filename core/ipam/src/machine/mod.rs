@@ -156,6 +156,31 @@ impl Ipam {
         }
     }
 
+    /// Returns the subnets of this host's addresses and requests that are narrower than the range, if they changed
+    pub fn take_own_subnets(&mut self) -> Option<BTreeSet<Ipv4Network>> {
+        self.allocation.subnets.take_own()
+    }
+
+    /// Replaces the subnets that are in use on any host; addresses of wider subnets stay out of them
+    pub fn set_subnets(&mut self, subnets: BTreeSet<Ipv4Network>, now: Instant) {
+        self.allocation.subnets.set_reported(subnets);
+        self.react_soon(now);
+    }
+
+    /// Returns the addresses of running containers that are inside a narrower subnet, each with that subnet
+    pub fn overlaps(&self) -> impl Iterator<Item = (&Held, Ipv4Network)> {
+        let subnets = &self.allocation.subnets;
+        let inside = self
+            .active()
+            .filter(|held| self.cluster.range().contains(held.network.ip().into()));
+        inside.filter_map(|held| Some((held, subnets.around(held.network)?)))
+    }
+
+    /// Returns the addresses of running containers
+    pub fn active(&self) -> impl Iterator<Item = &Held> {
+        self.allocation.active()
+    }
+
     /// Returns true if the peer owns addresses, or may come to own some
     pub fn knows(&self, name: PeerName) -> bool {
         self.cluster.known().iter().any(|owner| owner.name == name)

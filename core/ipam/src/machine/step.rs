@@ -54,6 +54,7 @@ impl Ipam {
         self.cluster.sign_migrated(now);
         self.inheritance.step(&mut self.cluster, now);
         self.allocation.yield_dormant(&mut self.cluster, now);
+        self.allocation.review_subnets(self.cluster.range());
         self.donations.step(
             &mut self.cluster,
             &self.allocation,

@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use ipam::{Config, Init, MAX_VOTERS};
+use ipnetwork::Ipv4Network;
 use model::ContainerId;
 use rand::RngExt as _;
 use sim::for_each_seed;
@@ -28,6 +29,8 @@ pub struct History {
     seeded: bool,
     /// The network is larger, and its hosts often stop cleanly
     stops: bool,
+    /// Hosts learn the subnets of all others after each step
+    shares_subnets: bool,
 }
 
 #[test]
@@ -44,6 +47,21 @@ fn clean_stops_cause_no_duplicate_and_no_loss() {
     });
 }
 
+#[test]
+fn avoiding_subnets_causes_no_duplicate_and_no_loss() {
+    for_each_seed(SEEDS / 5, &[], |seed| {
+        let mut history = History::new(seed);
+        history.shares_subnets = true;
+        history.live();
+        history.heal();
+        for (n, container, _subnet) in history.narrower() {
+            history.world.end(n, &container);
+        }
+        history.share_subnets();
+        history.end();
+    });
+}
+
 fn run(seed: u64) {
     let mut history = History::new(seed);
     history.live();
@@ -56,6 +74,9 @@ impl History {
         let steps = self.world.rng.random_range(5..30);
         for _ in 0..steps {
             self.act();
+            if self.shares_subnets {
+                self.share_subnets();
+            }
             let pause = match self.world.rng.random_range(0..10) {
                 0..=4 => self.world.rng.random_range(1..500),
                 5..=7 => self.world.rng.random_range(500..20_000),
@@ -64,6 +85,33 @@ impl History {
             };
             self.world.advance(Duration::from_millis(pause));
             self.judge();
+        }
+    }
+
+    /// Returns the containers of running hosts with a narrower subnet than the range
+    fn narrower(&self) -> Vec<(usize, ContainerId, Ipv4Network)> {
+        let of_host = |n: usize| {
+            let inside = self.world.hosts[n]
+                .ipam()
+                .active()
+                .filter(|held| held.network.prefix() == 29);
+            inside.map(move |held| {
+                (
+                    n,
+                    held.container.clone(),
+                    Ipv4Network::new(held.network.network(), 29).unwrap(),
+                )
+            })
+        };
+        self.world.alive().into_iter().flat_map(of_host).collect()
+    }
+
+    fn share_subnets(&mut self) {
+        let subnets: Vec<_> = self.narrower().into_iter().map(|(.., subnet)| subnet).collect();
+        for n in self.world.alive() {
+            self.world.with(n, |ipam, now| {
+                ipam.set_subnets(subnets.iter().copied().collect(), now)
+            });
         }
     }
 
@@ -115,6 +163,7 @@ impl History {
             voters,
             seeded,
             stops,
+            shares_subnets: false,
         };
         history.wire();
         history
@@ -218,7 +267,7 @@ impl History {
     }
 
     fn subnet(&mut self) -> String {
-        let range: ipnetwork::Ipv4Network = self.range.parse().unwrap();
+        let range: Ipv4Network = self.range.parse().unwrap();
         if self.world.rng.random_range(0..3) > 0 {
             return self.range.to_owned();
         }
@@ -227,7 +276,7 @@ impl History {
     }
 
     fn address(&mut self) -> Ipv4Addr {
-        let range: ipnetwork::Ipv4Network = self.range.parse().unwrap();
+        let range: Ipv4Network = self.range.parse().unwrap();
         (u32::from(range.network()) + self.world.rng.random_range(1..range.size() - 1)).into()
     }
 
@@ -351,7 +400,7 @@ impl History {
         if self.world.status(first).lineage.is_none() {
             return;
         }
-        let range: ipnetwork::Ipv4Network = self.range.parse().unwrap();
+        let range: Ipv4Network = self.range.parse().unwrap();
         let mut taken: std::collections::BTreeSet<Ipv4Addr> = [range.network(), range.broadcast()].into();
         for n in &alive {
             taken.extend(

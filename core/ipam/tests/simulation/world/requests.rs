@@ -51,11 +51,11 @@ impl World {
     }
 
     pub fn cancel_all(&mut self, n: usize) {
-        for ticket in std::mem::take(&mut self.hosts[n].waiting).into_keys() {
-            if !self.hosts[n].runs() {
-                return;
+        // The end of one request may let a later one through.
+        while let Some((ticket, _container)) = self.hosts[n].waiting.pop_first() {
+            if self.hosts[n].runs() {
+                self.with(n, |ipam, now| ipam.cancel(ticket, now));
             }
-            self.with(n, |ipam, now| ipam.cancel(ticket, now));
         }
     }
 
