@@ -6,6 +6,7 @@
 //! | [`Zone`] | published change | immutable index for lookups, cheap to clone |
 //! | [`Authority`] | daemon | decides the reply to the bytes of a query |
 //! | [`Forward`] | forwarded query | selects the next upstream server and recognizes the reply |
+//! | [`Silences`] | daemon | puts upstream servers last that have stopped responding |
 //!
 //! This crate is neither a resolver nor a cache: queries outside the domain go to an upstream server, and its reply
 //! is returned unchanged.
@@ -51,10 +52,10 @@ mod upstream;
 mod version;
 mod zone;
 
-pub use answer::{Answer, Authority, Transport, refused, servfail};
+pub use answer::{Answer, Authority, Networks, Transport, refused, servfail};
 pub use budget::{Fill, MAX_ENTRIES, MAX_TEXT_BYTES, MAX_WAITING_BYTES, MAX_WEIGHT, MAX_ZONES, Refused};
 pub use copies::RETENTION;
 pub use entry::{Entry, Filter, Listed};
 pub use names::{AddError, Names};
-pub use upstream::{ANSWER_TIMEOUT, Forward, MAX_SERVERS, ServerReply, servers};
+pub use upstream::{ANSWER_TIMEOUT, Forward, MAX_SERVERS, ServerReply, Silences, servers};
 pub use zone::{Found, Zone};

@@ -236,6 +236,11 @@ impl Names {
         times.into_iter().flatten().min()
     }
 
+    /// Replaces the networks whose names hold only for their own containers
+    pub fn set_networks(&mut self, networks: crate::Networks) {
+        self.zone.set_networks(networks);
+    }
+
     /// Returns the lookup index if it changed since the last call
     pub fn take_zone(&mut self) -> Option<Zone> {
         // Each step copies the shards that a published clone still uses.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use crate::answer::Networks;
 use crate::entry::Entry;
 use model::{Domain, HostName};
 
@@ -19,6 +20,7 @@ pub struct Zone {
     domain: Domain,
     names: Shards<Arc<str>, Node>,
     addresses: Shards<Ipv4Addr, Hosts>,
+    networks: Arc<Networks>,
     version: u32,
 }
 
@@ -40,6 +42,7 @@ impl Zone {
             domain,
             names: Shards::default(),
             addresses: Shards::default(),
+            networks: Arc::default(),
             version: 1,
         }
     }
@@ -47,6 +50,17 @@ impl Zone {
     /// Returns the domain of the zone
     pub const fn domain(&self) -> &Domain {
         &self.domain
+    }
+
+    pub(crate) fn networks(&self) -> &Networks {
+        &self.networks
+    }
+
+    pub(crate) fn set_networks(&mut self, networks: Networks) {
+        if *self.networks != networks {
+            self.networks = Arc::new(networks);
+            self.version = self.version.wrapping_add(1);
+        }
     }
 
     /// Returns the number of changes

@@ -4,10 +4,10 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use dns::{Forward, ServerReply, Transport};
+use dns::{Forward, ServerReply, Silences, Transport};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use model::unspecified_like;
 use tokio::io::Interest;
@@ -18,12 +18,27 @@ use super::framing;
 /// Maximum size of a datagram
 const MAX_DATAGRAM_BYTES: usize = 65_535;
 
+/// The history of the upstream servers, for all queries
+#[derive(Debug, Clone, Default)]
+pub(super) struct History(Arc<Mutex<Silences>>);
+
+impl History {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Silences> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// Queries the servers in order; returns the response with the client's id, or none if there was no response in time
-pub(super) async fn resolve(mut forward: Forward, transport: Transport) -> Option<Vec<u8>> {
+pub(super) async fn resolve(
+    mut forward: Forward,
+    transport: Transport,
+    history: &History,
+) -> Option<Vec<u8>> {
     let mut waiting = FuturesUnordered::new();
     let mut sockets: Vec<(SocketAddr, Arc<UdpSocket>)> = Vec::new();
     loop {
         while let Some(server) = forward.poll_send(Instant::now()) {
+            history.lock().asked(server, Instant::now());
             match transport {
                 Transport::Tcp => waiting.push(on_connection(server, forward.query().to_vec())),
                 Transport::Udp => match socket_of(&sockets, server) {
@@ -48,6 +63,9 @@ pub(super) async fn resolve(mut forward: Forward, transport: Transport) -> Optio
         tokio::select! {
             Some((server, came)) = waiting.next() => {
                 let now = Instant::now();
+                if came.as_ref().is_ok_and(|bytes| forward.is_reply(bytes)) {
+                    history.lock().heard(server);
+                }
                 match came {
                     Ok(bytes) => match (forward.handle_reply(server, &bytes, now), transport) {
                         (ServerReply::Answer(answer), _) => return Some(answer),
@@ -93,18 +111,21 @@ fn datagram(server: SocketAddr, socket: Arc<UdpSocket>) -> Waiting {
                 let error = socket.take_error()?;
                 return Err(error.unwrap_or_else(|| io::ErrorKind::ConnectionRefused.into()));
             }
-            let mut bytes = vec![0; MAX_DATAGRAM_BYTES];
-            match socket.try_recv(&mut bytes) {
-                Ok(length) => {
-                    bytes.truncate(length);
-                    return Ok(bytes);
-                }
+            match try_receive(&socket) {
+                Ok(bytes) => return Ok(bytes),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => return Err(error),
             }
         }
     };
     Box::pin(async move { (server, receive.await) })
+}
+
+/// Receives a datagram; its large buffer is no part of a future
+fn try_receive(socket: &UdpSocket) -> io::Result<Vec<u8>> {
+    let mut buffer = [0; MAX_DATAGRAM_BYTES];
+    let length = socket.try_recv(&mut buffer)?;
+    Ok(buffer[..length].to_vec())
 }
 
 fn on_connection(server: SocketAddr, query: Vec<u8>) -> Waiting {

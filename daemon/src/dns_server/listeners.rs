@@ -134,6 +134,7 @@ fn socket(address: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Soc
         socket.set_reuse_address(true)?;
     } else {
         link::set_receive_buffer(&socket, RECEIVE_BUFFER)?;
+        super::datagrams::learn_destinations(&socket, address)?;
     }
     socket.bind(&address.into())?;
     Ok(socket)

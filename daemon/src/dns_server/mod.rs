@@ -1,11 +1,12 @@
 //! The DNS server: it responds from the published zone, and forwards other queries.
 //!
 //! The crate `dns` decides about responses; this module has the sockets and the clock. There is one task for each
-//! listening socket, for each connection, and for each forwarded datagram. Their numbers are limited, and each client
-//! has a share. At the limit, the connection with the longest idle time is closed, and the oldest query gets
-//! SERVFAIL. Clients that are neither on this host, nor containers, nor in an allowed network get REFUSED.
+//! listening socket, for each connection, and for each forwarded datagram. Their numbers are limited; at a limit, the
+//! client that has the most gives way. Clients that are neither on this host, nor containers, nor in an allowed network
+//! get REFUSED.
 
 mod clients;
+mod datagrams;
 mod forward;
 mod framing;
 mod listeners;
@@ -32,7 +33,7 @@ use tokio_util::task::TaskTracker;
 pub(crate) use self::clients::Clients;
 pub(crate) use self::listeners::BindError;
 use self::listeners::Listeners;
-pub(crate) use self::responder::{Counters, Settings};
+pub(crate) use self::responder::{Counters, Settings, max_forwarded};
 use self::responder::{Responder, Task};
 pub(crate) use self::upstream_servers::Upstreams;
 

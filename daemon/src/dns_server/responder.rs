@@ -3,26 +3,32 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use dns::{Answer, Authority, Forward, Transport, Zone};
 use ipnetwork::Ipv4Network;
+use nix::sys::resource::{Resource, getrlimit};
 use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::clients::{Client, Clients, account};
-use super::forward;
+use super::forward::{self, History};
 use super::shares::{Share, Shares};
 use super::upstream_servers::{Servers, Upstreams};
 use crate::attachments::Attachments;
 use crate::latency::Latency;
 
-/// Maximum number of forwarded queries at a time: each needs a file descriptor for each upstream server, and a process
-/// may have only 1024
-const MAX_FORWARDED: usize = 128;
+/// Maximum number of forwarded queries at a time, if the process has the file descriptors
+const MAX_FORWARDED: usize = 4096;
+
+/// File descriptors of the process for each forwarded query, which takes one for each upstream server
+const DESCRIPTORS: usize = 2 * dns::MAX_SERVERS;
+
+/// Time in which a query does not end for a later one of its client: by then, all servers have been asked
+const PROTECTED: Duration = Duration::from_millis(2500);
 
 /// Configuration of the DNS server
 #[derive(Debug, Clone)]
@@ -35,6 +41,14 @@ pub(crate) struct Settings {
     pub(crate) clients: Clients,
     /// Containers of this host, whose subnets come first in responses
     pub(crate) attachments: Option<Attachments>,
+    /// Maximum number of forwarded queries at a time
+    pub(crate) max_forwarded: usize,
+}
+
+/// Returns the number of queries that this process can forward at a time
+pub(crate) fn max_forwarded() -> usize {
+    let descriptors = getrlimit(Resource::RLIMIT_NOFILE).map_or(1024, |(soft, _hard)| soft);
+    MAX_FORWARDED.min(usize::try_from(descriptors).unwrap_or(usize::MAX) / DESCRIPTORS)
 }
 
 /// Counters of the DNS server
@@ -46,7 +60,7 @@ pub(crate) struct Counters {
     pub(crate) forwarded: AtomicU64,
     /// Time until upstream servers respond
     pub(crate) forwards: Latency,
-    /// Forwarded queries without a response, also those dropped for newer ones
+    /// Forwarded queries without a response, also those that met the limit
     pub(crate) failed: AtomicU64,
     /// Queries of refused clients
     pub(crate) refused: AtomicU64,
@@ -70,6 +84,7 @@ pub(super) struct Responder {
     authority: Authority,
     zone: watch::Receiver<Zone>,
     servers: Servers,
+    history: History,
     listening: ArcSwap<Vec<SocketAddr>>,
     clients: Clients,
     attachments: Option<Attachments>,
@@ -114,10 +129,11 @@ impl Responder {
             authority: settings.authority,
             zone,
             servers: Servers::new(settings.upstreams),
+            history: History::default(),
             listening: ArcSwap::default(),
             clients: settings.clients,
             attachments: settings.attachments,
-            forwarded: Shares::new(MAX_FORWARDED),
+            forwarded: Shares::new(settings.max_forwarded, PROTECTED),
             counters: Arc::default(),
         }
     }
@@ -160,21 +176,22 @@ impl Responder {
             Counters::count(&self.counters.refused);
             return dns::refused(query).map_or(Outcome::Drop, Outcome::Reply);
         }
-        let answer = self
-            .authority
-            .answer(query, transport, None, &self.zone.borrow(), rng);
+        let answer = self.answer((query, transport), from, None, rng);
         match answer {
             Answer::Reply(reply) => Outcome::Reply(reply),
             Answer::Forward => self.forward(query, from, transport, rng),
             Answer::NeedsSubnets => match self.subnets(from) {
                 Ok(subnets) => {
-                    let reply = self.respond_in(&subnets, query, transport, rng);
+                    let reply = self.respond_in(from, &subnets, query, transport, rng);
                     reply.map_or(Outcome::Drop, Outcome::Reply)
                 }
-                Err(container) => {
-                    let share = self.forwarded.take(account(from), Instant::now());
-                    Outcome::Pending(Pending::Subnets(container), share)
-                }
+                Err(container) => match self.forwarded.take(account(from), Instant::now()) {
+                    Some(share) => Outcome::Pending(Pending::Subnets(container), share),
+                    None => {
+                        let reply = self.respond_in(from, &[], query, transport, rng);
+                        reply.map_or(Outcome::Drop, Outcome::Reply)
+                    }
+                },
             },
             Answer::Drop => {
                 Counters::count(&self.counters.dropped);
@@ -197,7 +214,7 @@ impl Responder {
                 let begun = Instant::now();
                 let response = tokio::select! {
                     () = share.revoked() => None,
-                    response = forward::resolve(*forward, transport) => response,
+                    response = forward::resolve(*forward, transport, &self.history) => response,
                 };
                 if response.is_some() {
                     self.counters.forwards.observe(begun.elapsed());
@@ -215,7 +232,25 @@ impl Responder {
                     () = share.revoked() => Vec::new(),
                     subnets = found => subnets,
                 };
-                self.respond_in(&subnets, query, transport, rng)
+                self.respond_in(container.into(), &subnets, query, transport, rng)
+            }
+        }
+    }
+
+    fn answer(
+        &self,
+        (query, transport): (&[u8], Transport),
+        from: IpAddr,
+        subnets: Option<&[Ipv4Network]>,
+        rng: &mut StdRng,
+    ) -> Answer {
+        let zone = self.zone.borrow();
+        match self.clients.kind(from) {
+            Client::Container => self
+                .authority
+                .answer_container(query, transport, subnets, &zone, rng),
+            Client::ThisHost | Client::Allowed | Client::Unknown => {
+                self.authority.answer(query, transport, subnets, &zone, rng)
             }
         }
     }
@@ -234,13 +269,13 @@ impl Responder {
     /// Returns the response for a client in these subnets
     fn respond_in(
         &self,
+        from: IpAddr,
         subnets: &[Ipv4Network],
         query: &[u8],
         transport: Transport,
         rng: &mut StdRng,
     ) -> Option<Vec<u8>> {
-        let zone = self.zone.borrow();
-        match self.authority.answer(query, transport, Some(subnets), &zone, rng) {
+        match self.answer((query, transport), from, Some(subnets), rng) {
             Answer::Reply(reply) => Some(reply),
             Answer::Forward | Answer::NeedsSubnets | Answer::Drop => self.failure(query),
         }
@@ -254,14 +289,19 @@ impl Responder {
 
     fn forward(&self, query: &[u8], from: IpAddr, transport: Transport, rng: &mut StdRng) -> Outcome {
         let now = Instant::now();
-        let servers = self.servers.current(&self.listening.load(), now);
+        let mut servers = self.servers.current(&self.listening.load(), now);
+        let silent = self.history.lock().rank(&mut servers, now);
         let is_lossy = transport == Transport::Udp;
+        if let Some(copy) = silent.and_then(|server| Forward::new(query, &[server], false, rng, now)) {
+            // It outlasts the query, and ends by its own time limit.
+            let history = self.history.clone();
+            tokio::spawn(async move { forward::resolve(copy, transport, &history).await });
+        }
         let forward = Forward::new(query, &servers, is_lossy, rng, now);
-        match forward {
-            Some(forward) => {
+        match forward.and_then(|forward| Some((forward, self.forwarded.take(account(from), now)?))) {
+            Some((forward, share)) => {
                 Counters::count(&self.counters.forwarded);
-                let pending = Pending::Forward(Box::new(forward));
-                Outcome::Pending(pending, self.forwarded.take(account(from), now))
+                Outcome::Pending(Pending::Forward(Box::new(forward)), share)
             }
             None => self.failure(query).map_or(Outcome::Drop, Outcome::Reply),
         }

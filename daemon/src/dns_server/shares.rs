@@ -7,23 +7,17 @@ use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
 
-/// Time for which a client counts as active after a request
-const RECENTLY: Duration = Duration::from_secs(5);
-
 /// Units in use, by client
 #[derive(Debug)]
 struct Table {
     /// Total number of units
     capacity: usize,
-    /// Maximum for one client while others are active
-    share: usize,
+    /// Time in which a unit is not revoked for its own client
+    protected: Duration,
     held: usize,
     next: u64,
     /// Units of each client, the least recently used one first
     clients: BTreeMap<IpAddr, VecDeque<Held>>,
-    /// The client of the latest request, and the time of the latest request of another client
-    last: Option<(IpAddr, Instant)>,
-    other_at: Option<Instant>,
 }
 
 /// A unit in use
@@ -32,27 +26,14 @@ struct Held {
     id: u64,
     /// Sequence number of its last use
     used: u64,
+    taken_at: Instant,
     revoked: CancellationToken,
 }
 
 impl Table {
-    fn take(&mut self, client: IpAddr, now: Instant) -> (u64, CancellationToken) {
-        if self.last.is_some_and(|(last, _)| last != client) {
-            self.other_at = self.last.map(|(_, at)| at);
-        }
-        self.last = Some((client, now));
-        let is_recent = |at: Instant| now.saturating_duration_since(at) < RECENTLY;
-        let others_hold = self.clients.keys().any(|holder| *holder != client);
-        let most = if others_hold || self.other_at.is_some_and(is_recent) {
-            self.share
-        } else {
-            self.capacity
-        };
-        let mine = self.clients.get(&client).map_or(0, VecDeque::len);
-        if mine >= most {
-            self.revoke_oldest(client);
-        } else if self.held >= self.capacity {
-            self.revoke_one(mine);
+    fn take(&mut self, client: IpAddr, now: Instant) -> Option<(u64, CancellationToken)> {
+        if self.held >= self.capacity {
+            self.revoke_oldest(self.loser(client, now)?);
         }
         let (id, revoked) = (self.tick(), CancellationToken::new());
         self.held += 1;
@@ -60,31 +41,27 @@ impl Table {
         held.push_back(Held {
             id,
             used: id,
+            taken_at: now,
             revoked: revoked.clone(),
         });
-        (id, revoked)
+        Some((id, revoked))
     }
 
-    /// Revokes a unit for a client that has `mine` units: one of the client with the most units, or the least
-    /// recently used one if no client has more
-    ///
-    /// The second rule handles forged addresses, each of which has one unit.
-    fn revoke_one(&mut self, mine: usize) {
+    /// Returns the client that gives up its oldest unit for this one; none if the request is refused
+    fn loser(&self, client: IpAddr, now: Instant) -> Option<IpAddr> {
+        let own = self.clients.get(&client);
         let counts = self.clients.iter().map(|(holder, held)| (held.len(), *holder));
-        let greediest = counts.max().filter(|(count, _)| *count > mine + 1);
-        let oldest = || {
-            let oldest = self
-                .clients
-                .iter()
-                .filter_map(|(holder, held)| Some((held.front()?.used, *holder)));
-            oldest.min()
-        };
-        let loser = greediest
-            .map(|(_, holder)| holder)
-            .or_else(|| oldest().map(|(_, holder)| holder));
-        if let Some(loser) = loser {
-            self.revoke_oldest(loser);
+        let (most, greediest) = counts.max()?;
+        if most > own.map_or(0, VecDeque::len) + 1 {
+            return Some(greediest);
         }
+        if let Some(oldest) = own.and_then(VecDeque::front) {
+            return (now.saturating_duration_since(oldest.taken_at) >= self.protected).then_some(client);
+        }
+        // All have one unit, as with forged addresses.
+        let fronts = self.clients.iter();
+        let fronts = fronts.filter_map(|(holder, held)| Some((held.front()?.used, *holder)));
+        fronts.min().map(|(_, holder)| holder)
     }
 
     fn revoke_oldest(&mut self, client: IpAddr) {
@@ -139,29 +116,27 @@ pub(super) struct Share {
 }
 
 impl Shares {
-    /// Returns this number of units; while others are active, a client gets at most a quarter
-    pub(super) fn new(capacity: usize) -> Self {
+    /// Returns this number of units, of which a client loses none for its own requests within the `protected` time
+    pub(super) fn new(capacity: usize, protected: Duration) -> Self {
         Self(Arc::new(Mutex::new(Table {
             capacity,
-            share: (capacity / 4).max(1),
+            protected,
             held: 0,
             next: 0,
             clients: BTreeMap::new(),
-            last: None,
-            other_at: None,
         })))
     }
 
-    /// Takes a unit for a client; at the limit of the client or of all clients, another unit is revoked
-    pub(super) fn take(&self, client: IpAddr, now: Instant) -> Share {
+    /// Takes a unit for a client; at the limit, another one is revoked, or the client with the most units is refused
+    pub(super) fn take(&self, client: IpAddr, now: Instant) -> Option<Share> {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (id, revoked) = table.take(client, now);
-        Share {
+        let (id, revoked) = table.take(client, now)?;
+        Some(Share {
             table: Arc::clone(&self.0),
             client,
             id,
             revoked,
-        }
+        })
     }
 }
 
@@ -201,38 +176,35 @@ mod tests {
         shares.iter().map(is_revoked).collect()
     }
 
+    const PROTECTED: Duration = Duration::from_secs(2);
+
     #[test]
-    fn single_client_may_use_all_units_until_another_one_appears() {
-        let (shares, now) = (Shares::new(8), Instant::now());
-        let greedy: Vec<Share> = (0..8).map(|_| shares.take(client(1), now)).collect();
-        assert_eq!(revoked(&greedy), [false; 8]);
-        let other = shares.take(client(2), now);
-        assert_eq!(
-            revoked(&greedy),
-            [true, false, false, false, false, false, false, false]
-        );
-        // While another client is active, a client with its quarter gets no more.
-        let more = shares.take(client(1), now);
-        assert!(is_revoked(&greedy[1]) && !is_revoked(&more) && !is_revoked(&other));
+    fn a_client_may_use_all_units_until_others_need_theirs() {
+        let (shares, now) = (Shares::new(6, PROTECTED), Instant::now());
+        let greedy: Vec<Share> = (0..9).filter_map(|_| shares.take(client(1), now)).collect();
+        assert_eq!(revoked(&greedy), [false; 6]);
+        let other: Vec<Share> = (0..9).filter_map(|_| shares.take(client(2), now)).collect();
+        assert_eq!(revoked(&greedy), [true, true, true, false, false, false]);
+        assert!(shares.take(client(1), now).is_none());
+        assert_eq!(revoked(&other), [false; 3]);
     }
 
     #[test]
-    fn recently_active_client_limits_others_to_their_share() {
-        let (shares, now) = (Shares::new(8), Instant::now());
-        drop(shares.take(client(2), now));
-        let held: Vec<_> = (0..8).map(|_| shares.take(client(1), now)).collect();
-        assert_eq!(held.iter().filter(|share| !is_revoked(share)).count(), 2);
-        let more: Vec<_> = (0..6).map(|_| shares.take(client(1), now + RECENTLY)).collect();
-        let left = held.iter().chain(&more).filter(|share| !is_revoked(share));
-        assert_eq!(left.count(), 8);
+    fn a_client_loses_only_an_old_unit_for_a_new_one() {
+        let (shares, now) = (Shares::new(2, PROTECTED), Instant::now());
+        let held = [now, now + PROTECTED / 2].map(|at| shares.take(client(1), at).unwrap());
+        assert!(shares.take(client(1), now + PROTECTED / 2).is_none());
+        let more = [(); 2].map(|()| shares.take(client(1), now + PROTECTED));
+        assert_eq!(more.map(|share| share.is_some()), [true, false]);
+        assert_eq!(revoked(&held), [true, false]);
     }
 
     #[test]
     fn revokes_least_recently_used_unit_if_all_clients_have_one() {
-        let (shares, now) = (Shares::new(128), Instant::now());
-        let held: Vec<_> = (0..128).map(|n| shares.take(client(n), now)).collect();
+        let (shares, now) = (Shares::new(128, PROTECTED), Instant::now());
+        let held: Vec<_> = (0..128).map(|n| shares.take(client(n), now).unwrap()).collect();
         held[0].mark_used();
-        let next = shares.take(client(200), now);
+        let next = shares.take(client(200), now).unwrap();
         assert!(!is_revoked(&next));
         let revoked: Vec<usize> = (0..128).filter(|n| is_revoked(&held[*n])).collect();
         assert_eq!(revoked, [1]);
@@ -240,8 +212,8 @@ mod tests {
 
     #[test]
     fn revokes_most_recently_used_unit_last() {
-        let (shares, now) = (Shares::new(4), Instant::now());
-        let held: Vec<_> = (0..4).map(|_| shares.take(client(1), now)).collect();
+        let (shares, now) = (Shares::new(4, Duration::ZERO), Instant::now());
+        let held: Vec<_> = (0..4).map(|_| shares.take(client(1), now).unwrap()).collect();
         held[0].mark_used();
         let _other = shares.take(client(2), now);
         assert_eq!(revoked(&held), [false, true, false, false]);

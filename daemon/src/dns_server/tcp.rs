@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use dns::Transport;
+use futures_util::{FutureExt as _, StreamExt as _, future, stream};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use tokio::net::{TcpListener, TcpStream};
@@ -21,6 +22,9 @@ const MAX_CONNECTIONS: usize = 128;
 /// Maximum number of connections of refused clients, until they have their response
 const MAX_REFUSED: usize = 16;
 
+/// Maximum number of queries of a connection that are resolved at a time; further ones wait
+const MAX_PIPELINED: usize = 64;
+
 /// Time limit for a query, and for the client to read a response (RFC 7766, 6.2.3)
 const IDLE: Duration = Duration::from_secs(10);
 
@@ -29,8 +33,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(500);
 
 /// Serves a socket until it is to be closed
 pub(super) async fn serve(mut task: Task, listener: TcpListener) {
-    let connections = Shares::new(MAX_CONNECTIONS);
-    let refused = Shares::new(MAX_REFUSED);
+    let connections = Shares::new(MAX_CONNECTIONS, Duration::ZERO);
+    let refused = Shares::new(MAX_REFUSED, Duration::ZERO);
     loop {
         let accepted = tokio::select! {
             () = task.closed.cancelled() => return,
@@ -45,7 +49,9 @@ pub(super) async fn serve(mut task: Task, listener: TcpListener) {
                 } else {
                     &refused
                 };
-                let share = shares.take(account(from), Instant::now());
+                let Some(share) = shares.take(account(from), Instant::now()) else {
+                    continue;
+                };
                 let (responder, closed) = (Arc::clone(&task.responder), task.closed.clone());
                 let rng = StdRng::from_rng(&mut task.rng);
                 task.tasks.spawn(async move {
@@ -67,31 +73,38 @@ pub(super) async fn serve(mut task: Task, listener: TcpListener) {
     }
 }
 
-/// Responds to the queries of a connection
+/// Responds to the queries of a connection, each as soon as it is resolved (RFC 7766, 6.2.1.1)
 async fn serve_connection(
     responder: &Responder,
-    mut stream: TcpStream,
+    stream: TcpStream,
     (from, connection): (IpAddr, &Share),
-    mut rng: StdRng,
+    rng: StdRng,
 ) -> io::Result<()> {
-    loop {
-        let query = tokio::time::timeout(IDLE, read(&mut stream)).await??;
+    stream.set_nodelay(true)?;
+    let (reader, mut writer) = stream.into_split();
+    let most = if responder.accepts(from) { usize::MAX } else { 1 };
+    let queries = stream::unfold((reader, rng), |(mut reader, mut rng)| async move {
+        let query = tokio::time::timeout(IDLE, read(&mut reader)).await.ok()?.ok()?;
         connection.mark_used();
         let reply = match responder.handle(&query, from, Transport::Tcp, &mut rng) {
-            Outcome::Reply(reply) => Some(reply),
+            Outcome::Reply(reply) => future::ready(Some(reply)).boxed(),
             Outcome::Pending(pending, share) => {
-                let finished = responder.finish(pending, share, &query, Transport::Tcp, &mut rng);
-                finished.await
+                let mut rng = StdRng::from_rng(&mut rng);
+                async move {
+                    responder
+                        .finish(pending, share, &query, Transport::Tcp, &mut rng)
+                        .await
+                }
+                .boxed()
             }
-            Outcome::Drop => None,
+            Outcome::Drop => return None,
         };
-        let Some(reply) = reply else {
-            return Ok(());
-        };
-        tokio::time::timeout(IDLE, write(&mut stream, &reply)).await??;
-        if !responder.accepts(from) {
-            return Ok(());
-        }
+        Some((reply, (reader, rng)))
+    });
+    let mut replies = queries.take(most).buffer_unordered(MAX_PIPELINED).boxed();
+    while let Some(Some(reply)) = replies.next().await {
+        tokio::time::timeout(IDLE, write(&mut writer, &reply)).await??;
         connection.mark_used();
     }
+    Ok(())
 }

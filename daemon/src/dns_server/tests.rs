@@ -12,6 +12,7 @@ use model::Domain;
 use super::*;
 
 mod limits;
+mod upstreams;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dig_reads_responses() {
@@ -35,7 +36,9 @@ async fn dig_reads_responses() {
         ("c1.weave.local MX", "NOERROR", SOA),
         ("b.weave.local A", "NOERROR", SOA),
         ("none.weave.local A", "NXDOMAIN", SOA),
-        ("none. A", "NXDOMAIN", ""),
+        ("none1. A", "NXDOMAIN", ""),
+        ("com. A", "NOERROR", ""),
+        ("xn--p1ai. AAAA", "NOERROR", ""),
         (
             "-x 10.32.9.9",
             "NXDOMAIN",
@@ -181,6 +184,31 @@ async fn follows_changes_of_names_and_addresses() {
     asked.stop().await;
 }
 
+#[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
+fn responds_from_the_queried_address() {
+    testkit::isolated(ask_several_addresses);
+}
+
+async fn ask_several_addresses() {
+    testkit::sh("ip link set lo up");
+    let (server, _zone, _wanted) =
+        server(zone(), Upstreams::Given(vec![]), "0.0.0.0:0".parse().unwrap()).unwrap();
+    let (port, stop) = (server.addresses()[0].port(), CancellationToken::new());
+    let serving = tokio::spawn(server.serve(stop.clone()));
+    for last in [1, 7] {
+        let asker = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let asked = SocketAddr::from(([127, 0, 0, last], port));
+        // The second name is forwarded.
+        for name in ["c1.weave.local", "www.example.com"] {
+            asker.send_to(&query(1, name), asked).await.unwrap();
+            assert_eq!(asker.recv_from(&mut [0; 512]).await.unwrap().1, asked);
+        }
+    }
+    stop.cancel();
+    serving.await.unwrap();
+}
+
 #[tokio::test]
 async fn reports_an_address_in_use_with_the_cure() {
     let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -191,6 +219,9 @@ async fn reports_an_address_in_use_with_the_cure() {
         format!("DNS address {address} is in use; choose another with --dns-listen-address, or add --no-dns")
     );
 }
+
+/// Limit of forwarded queries, which a test reaches quickly
+const FORWARDED: usize = 256;
 
 /// Beginning of the SOA record
 const SOA: &str = "weave.local. 1 IN SOA weave.local. hostmaster.weave.local.";
@@ -293,6 +324,7 @@ fn server(zone: Zone, upstreams: Upstreams, address: SocketAddr) -> Result<Ends,
         upstreams,
         clients: Clients::with_unknown(vec![std::net::IpAddr::from([127, 0, 0, 9]).into()]),
         attachments: None,
+        max_forwarded: FORWARDED,
     };
     let server = Server::bind(settings, zones, addresses, |_| true, StdRng::seed_from_u64(7))?;
     Ok((server, zone, wanted))

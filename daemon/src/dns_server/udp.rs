@@ -1,7 +1,6 @@
 //! DNS over UDP.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,6 +10,7 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use tokio::net::UdpSocket;
 
+use super::datagrams::{self, Ends};
 use super::responder::{Counters, Outcome, Responder, Task};
 
 /// Maximum size of a query; a response to a longer one would not fit into the advertised size
@@ -26,6 +26,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(super) async fn serve(mut task: Task, socket: UdpSocket) {
     let socket = Arc::new(socket);
     let mut buffer = [0; MAX_QUESTION_BYTES];
+    let mut control = datagrams::control_buffer();
     let mut counted_drops = 0;
     loop {
         // Both branches are cancel-safe: a datagram is read only when it is handled.
@@ -33,7 +34,7 @@ pub(super) async fn serve(mut task: Task, socket: UdpSocket) {
             () = task.closed.cancelled() => return,
             readable = socket.readable() => readable,
         };
-        let turn = readable.and_then(|()| handle_some(&mut task, &socket, &mut buffer));
+        let turn = readable.and_then(|()| handle_some(&mut task, &socket, &mut buffer, &mut control));
         match turn {
             // The buffer was not full.
             Ok(0 | 1) => {}
@@ -55,9 +56,14 @@ pub(super) async fn serve(mut task: Task, socket: UdpSocket) {
 }
 
 /// Handles waiting queries; returns their number
-fn handle_some(task: &mut Task, socket: &Arc<UdpSocket>, buffer: &mut [u8]) -> io::Result<usize> {
+fn handle_some(
+    task: &mut Task,
+    socket: &Arc<UdpSocket>,
+    buffer: &mut [u8],
+    control: &mut [u8],
+) -> io::Result<usize> {
     for handled in 0..BUDGET {
-        let (length, from) = match socket.try_recv_from(buffer) {
+        let (length, from) = match datagrams::receive(socket, buffer, control) {
             Ok(received) => received,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(handled),
             Err(error) => return Err(error),
@@ -65,9 +71,9 @@ fn handle_some(task: &mut Task, socket: &Arc<UdpSocket>, buffer: &mut [u8]) -> i
         let query = &buffer[..length];
         match task
             .responder
-            .handle(query, from.ip(), Transport::Udp, &mut task.rng)
+            .handle(query, from.client.ip(), Transport::Udp, &mut task.rng)
         {
-            Outcome::Reply(reply) => send(&task.responder, socket, &reply, from),
+            Outcome::Reply(reply) => send(&task.responder, socket, &reply, &from),
             Outcome::Pending(pending, share) => {
                 let (responder, closed) = (Arc::clone(&task.responder), task.closed.clone());
                 let (socket, query) = (Arc::clone(socket), query.to_vec());
@@ -78,7 +84,7 @@ fn handle_some(task: &mut Task, socket: &Arc<UdpSocket>, buffer: &mut [u8]) -> i
                         reply = responder.finish(pending, share, &query, Transport::Udp, &mut rng) => reply,
                     };
                     if let Some(reply) = reply {
-                        send(&responder, &socket, &reply, from);
+                        send(&responder, &socket, &reply, &from);
                     }
                 });
             }
@@ -89,9 +95,9 @@ fn handle_some(task: &mut Task, socket: &Arc<UdpSocket>, buffer: &mut [u8]) -> i
 }
 
 /// Sends a response, or drops it if the socket buffer is full; the client will repeat the query
-fn send(responder: &Responder, socket: &UdpSocket, reply: &[u8], to: SocketAddr) {
-    if let Err(error) = socket.try_send_to(reply, to) {
+fn send(responder: &Responder, socket: &UdpSocket, reply: &[u8], to: &Ends) {
+    if let Err(error) = datagrams::send(socket, reply, to) {
         Counters::count(&responder.counters.dropped);
-        log::debug!("cannot send a DNS response to {to}: {error}");
+        log::debug!("cannot send a DNS response to {}: {error}", to.client);
     }
 }

@@ -53,6 +53,7 @@ impl Dns {
             upstreams: upstreams(&options.dns),
             clients: clients.clone(),
             attachments: Some(containers.attachments.clone()),
+            max_forwarded: crate::dns_server::max_forwarded(),
         };
         let addresses = containers.dns_listeners.clone();
         let fixed = dns_addresses(&options.dns);

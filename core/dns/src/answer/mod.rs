@@ -7,7 +7,7 @@
 //! | unknown name in the domain | NXDOMAIN, with the SOA |
 //! | the domain itself | its SOA and NS |
 //! | single label of a name in the domain | same as the full name |
-//! | address of any other single label | NXDOMAIN: see `docs/decisions/014-names.md` |
+//! | address of any other single label | NXDOMAIN, or no records if it may be a top-level domain: see `docs/decisions/014-names.md` |
 //! | `PTR` of an address with a name | the first of its names |
 //! | `PTR` of any other address in the local networks | NXDOMAIN, with an SOA: no other server knows more |
 //! | anything else | reply of an upstream server |
@@ -16,6 +16,7 @@ mod order;
 mod query;
 mod reply;
 mod reverse;
+mod scope;
 
 use std::net::Ipv4Addr;
 
@@ -29,6 +30,8 @@ use model::{Domain, HostName};
 use query::{Parsed, Question};
 use reply::{Reply, Section};
 use reverse::Reverse;
+pub use scope::Networks;
+use scope::Scope;
 
 /// Transport of a query
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +49,7 @@ pub enum Answer {
     Reply(Vec<u8>),
     /// Forward the query to an upstream server
     Forward,
-    /// Call again with the client's subnets: the name has several addresses
+    /// Call again with the client's subnets: the reply depends on them
     NeedsSubnets,
     /// Ignore the message: it is not a query
     Drop,
@@ -74,6 +77,29 @@ impl Authority {
         zone: &Zone,
         rng: &mut impl Rng,
     ) -> Answer {
+        self.answer_within(&Networks::new(), (query, transport), subnets, zone, rng)
+    }
+
+    /// Same as [`Self::answer`] for a container, which gets no addresses of networks that it is not on
+    pub fn answer_container(
+        &self,
+        query: &[u8],
+        transport: Transport,
+        subnets: Option<&[Ipv4Network]>,
+        zone: &Zone,
+        rng: &mut impl Rng,
+    ) -> Answer {
+        self.answer_within(zone.networks(), (query, transport), subnets, zone, rng)
+    }
+
+    fn answer_within(
+        &self,
+        networks: &Networks,
+        (query, transport): (&[u8], Transport),
+        subnets: Option<&[Ipv4Network]>,
+        zone: &Zone,
+        rng: &mut impl Rng,
+    ) -> Answer {
         let question = match Question::read(query) {
             Parsed::Question(question) => question,
             Parsed::Nothing => return Answer::Drop,
@@ -88,7 +114,25 @@ impl Authority {
         {
             return Answer::Reply(reply.finish(ResponseCode::Refused));
         }
-        let (code, authority) = match self.decide(&question, zone) {
+        let visible: Vec<(Ipv4Addr, u32)>;
+        let mut decision = self.decide(&question, zone);
+        if let (Decision::Found(Data::Addresses(all), authority), false) = (&decision, networks.is_empty()) {
+            let Some(subnets) = subnets else {
+                return Answer::NeedsSubnets;
+            };
+            let scope = Scope::new(networks, &self.networks, subnets);
+            visible = all
+                .iter()
+                .filter(|(address, _)| scope.has(*address))
+                .copied()
+                .collect();
+            decision = match (visible.is_empty(), *authority) {
+                (false, authority) => Decision::Found(Data::Addresses(&visible), authority),
+                (true, None) => unknown_label(&question.key),
+                (true, authority) => Decision::NoName(authority),
+            };
+        }
+        let (code, authority) = match decision {
             Decision::Forward => return Answer::Forward,
             Decision::Found(data, authority) => {
                 let matches_type = |kind| question.kind == kind || question.kind == RecordType::ANY;
@@ -140,7 +184,7 @@ impl Authority {
             return match zone.find(&whole) {
                 Found::Addresses(addresses) => Decision::Found(Data::Addresses(addresses), None),
                 Found::Below => Decision::Found(Data::Nothing, None),
-                Found::Nothing if is_host_lookup(question.kind) => Decision::NoName(None),
+                Found::Nothing if is_host_lookup(question.kind) => unknown_label(name),
                 Found::Nothing => Decision::Forward,
             };
         }
@@ -210,6 +254,16 @@ enum Data<'a> {
 
 fn labels(domain: &Domain) -> usize {
     domain.as_str().split('.').count()
+}
+
+/// Decides about an unknown single label: NXDOMAIN for a top-level domain would deny all names below it (RFC 8020)
+fn unknown_label(label: &str) -> Decision<'static> {
+    match label.starts_with("xn--")
+        || (label.len() > 1 && label.bytes().all(|byte| byte.is_ascii_alphabetic()))
+    {
+        true => Decision::Found(Data::Nothing, None),
+        false => Decision::NoName(None),
+    }
 }
 
 /// Returns true for types that programs query to connect to a host by its short name

@@ -1,7 +1,8 @@
 //! Parser of DNS queries.
 
-use hickory_proto::op::{Message, ResponseCode};
+use hickory_proto::op::{Header, Message, Query, ResponseCode};
 use hickory_proto::rr::{DNSClass, RecordType};
+use hickory_proto::serialize::binary::{BinDecodable as _, BinDecoder};
 
 /// Bytes before the question
 pub(super) const HEADER_BYTES: usize = 12;
@@ -94,6 +95,29 @@ impl Question {
     pub(super) fn is_single(&self) -> bool {
         !self.key.is_empty() && !self.key.contains('.')
     }
+}
+
+/// Returns true if a message has an OPT record, also if its content, or the rest of the message, is malformed
+pub(super) fn has_opt(bytes: &[u8]) -> bool {
+    let find = || {
+        let mut decoder = BinDecoder::new(bytes);
+        let counts = Header::read(&mut decoder).ok()?.counts;
+        for _question in 0..counts.queries {
+            Query::read(&mut decoder).ok()?;
+        }
+        let records = [counts.answers, counts.authorities, counts.additionals];
+        for _record in 0..records.into_iter().map(u32::from).sum() {
+            // A record begins like a question.
+            if Query::read(&mut decoder).ok()?.query_type == RecordType::OPT {
+                return Some(());
+            }
+            let _ttl = decoder.read_u32().ok()?;
+            let length = decoder.read_u16().ok()?.unverified();
+            let _data = decoder.read_slice(length.into()).ok()?;
+        }
+        None
+    };
+    find().is_some()
 }
 
 /// Response flag in the third byte

@@ -9,7 +9,7 @@ use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 
 use super::Transport;
-use super::query::{HEADER_BYTES, Question};
+use super::query::{HEADER_BYTES, Question, has_opt};
 use crate::zone::Zone;
 use model::HostName;
 
@@ -139,12 +139,7 @@ impl<'a> Reply<'a> {
         let mut additionals = 0_u16;
         if let Some(edns) = question.edns {
             additionals = 1;
-            self.bytes.push(0);
-            self.bytes
-                .extend_from_slice(&u16::from(RecordType::OPT).to_be_bytes());
-            self.bytes.extend_from_slice(&OUR_PAYLOAD.to_be_bytes());
-            let dnssec = if edns.dnssec { DNSSEC_OK } else { 0 };
-            self.bytes.extend_from_slice(&[code.high(), 0, dnssec, 0, 0, 0]);
+            opt(&mut self.bytes, code, edns.dnssec);
         }
         let flag = |set: bool, flag: u16| if set { flag } else { 0 };
         let flags = RESPONSE
@@ -192,14 +187,27 @@ impl<'a> Reply<'a> {
     }
 }
 
-/// Returns a reply that consists of a header only, for a message with at least a header
+/// Returns a reply without a question, for a message with at least a header
 pub(super) fn refusal(query: &[u8], code: ResponseCode) -> Vec<u8> {
     let mut bytes = vec![0; HEADER_BYTES];
     if let Some(&[id, id_low, high, ..]) = query.get(..HEADER_BYTES) {
         let kept = high & (super::query::OPCODE | (RECURSION_DESIRED >> 8) as u8);
         bytes[..4].copy_from_slice(&[id, id_low, (RESPONSE >> 8) as u8 | kept, code.low()]);
     }
+    // Otherwise the client concludes that the server lacks EDNS (RFC 6891, 7).
+    if has_opt(query) {
+        bytes[HEADER_BYTES - 1] = 1;
+        opt(&mut bytes, code, false);
+    }
     bytes
+}
+
+/// Writes an OPT record without options
+fn opt(bytes: &mut Vec<u8>, code: ResponseCode, dnssec: bool) {
+    bytes.push(0);
+    bytes.extend_from_slice(&u16::from(RecordType::OPT).to_be_bytes());
+    bytes.extend_from_slice(&OUR_PAYLOAD.to_be_bytes());
+    bytes.extend_from_slice(&[code.high(), 0, if dnssec { DNSSEC_OK } else { 0 }, 0, 0, 0]);
 }
 
 /// Bytes of an address record: pointer, type, class, TTL, length, address

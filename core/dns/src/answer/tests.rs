@@ -22,6 +22,41 @@ fn names_with_invalid_bytes_do_not_exist() {
 }
 
 #[test]
+fn refusals_have_an_opt_record_if_the_query_has_one() {
+    type Harm = fn(&mut Vec<u8>);
+    let harms: [(Harm, _); 3] = [
+        (|bytes| bytes[2] |= 4 << 3, ResponseCode::NotImp),
+        // No question, as in a request for a cookie
+        (
+            |bytes| {
+                bytes[5] = 0;
+                bytes.drain(12..32);
+            },
+            ResponseCode::FormErr,
+        ),
+        // A record is missing at the end.
+        (|bytes| bytes[11] += 1, ResponseCode::FormErr),
+    ];
+    for (harm, code) in harms {
+        for payload in [None, Some(4096)] {
+            let mut query = query("c1.weave.local.", RecordType::A);
+            query.edns = payload.map(edns);
+            let (mut bytes, mut rng) = (query.to_vec().unwrap(), StdRng::seed_from_u64(1));
+            harm(&mut bytes);
+            let Answer::Reply(reply) = authority().answer(&bytes, Transport::Udp, None, &zone(1), &mut rng)
+            else {
+                panic!("no reply")
+            };
+            let reply = Message::from_vec(&reply).unwrap();
+            assert_eq!(
+                (reply.metadata.response_code, reply.edns.is_some()),
+                (code, payload.is_some())
+            );
+        }
+    }
+}
+
+#[test]
 fn reply_keeps_case_of_query() {
     let reply = reply(&query("c1.WEAVE.local.", RecordType::A), Transport::Udp);
     assert_eq!(reply.queries[0].name.to_string(), "c1.WEAVE.local.");

@@ -137,6 +137,11 @@ impl Forward {
         ServerReply::Ignored
     }
 
+    /// Returns true if these bytes are an answer or an error reply to the query
+    pub fn is_reply(&self, bytes: &[u8]) -> bool {
+        classify(bytes, &self.query).is_some()
+    }
+
     /// Records that a server is unreachable or does not listen
     pub fn failed(&mut self, address: SocketAddr, now: Instant) {
         let mut servers = self.servers.iter_mut();

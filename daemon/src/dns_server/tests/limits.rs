@@ -23,28 +23,29 @@ async fn silent_upstream_causes_servfail_before_the_client_times_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn oldest_query_ends_for_a_new_one() {
+async fn client_at_the_limit_keeps_its_queries_and_others_get_answers() {
     let server = Running::start(zone(), Upstreams::Given(vec![upstream()]));
-    let asker = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let asker = UdpSocket::bind("127.0.0.2:0").unwrap();
     asker.connect(server.address).unwrap();
     asker.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
-    for id in 0..128_u16 {
+    for id in 0..=FORWARDED as u16 {
         asker.send(&query(id, "www.example.com")).unwrap();
-        while server.counters.forwarded.load(Ordering::Relaxed) <= id.into() {
+        while server.counters.queries.load(Ordering::Relaxed) <= id.into() {
             tokio::task::yield_now().await;
         }
     }
-    asker.send(&query(1000, "live.example.com")).unwrap();
-    let answers = [0; 2].map(|_| {
+    let failed = || {
         let mut buffer = [0; 512];
         asker.recv(&mut buffer).unwrap();
-        (u16::from_be_bytes([buffer[0], buffer[1]]), buffer[3] & 15)
-    });
-    let (servfail, noerror) = ((0, 2), (1000, 0));
-    assert!(
-        answers.contains(&servfail) && answers.contains(&noerror),
-        "{answers:?}"
+        assert_eq!(buffer[3] & 15, 2);
+        usize::from(u16::from_be_bytes([buffer[0], buffer[1]]))
+    };
+    assert_eq!(failed(), FORWARDED);
+    assert_eq!(
+        server.dig("-b 127.0.0.3 live.example.com A").await.status,
+        "NOERROR"
     );
+    assert_eq!(failed(), 0);
     // The end of the server does not wait for forwarded queries.
     let start = Instant::now();
     server.stop().await;

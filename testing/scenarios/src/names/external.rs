@@ -139,7 +139,7 @@ fn passes_on(host: &Host, server: &Server) -> Result<()> {
     );
     // Queries for names of containers are never forwarded.
     ask(host, &["nobody.weave.local"])?.expect("NXDOMAIN")?;
-    ask(host, &["nobody"])?.expect("NXDOMAIN")?;
+    ask(host, &["nobody1"])?.expect("NXDOMAIN")?;
     Ok(())
 }
 

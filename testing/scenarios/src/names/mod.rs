@@ -37,7 +37,9 @@ fn set(host: &Host, name: &str) -> Result<BTreeSet<Ipv4Addr>> {
         return Ok(BTreeSet::new());
     }
     let set = answer.expect("NOERROR")?.set()?;
-    ensure!(!set.is_empty(), "{host} has {name} without addresses");
+    // Such a name might be a top-level domain.
+    let is_word = name.bytes().all(|byte| byte.is_ascii_alphabetic());
+    ensure!(is_word || !set.is_empty(), "{host} has {name} without addresses");
     Ok(set)
 }
 

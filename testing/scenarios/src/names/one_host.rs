@@ -127,7 +127,9 @@ fn single_labels(host: &Host, address: Ipv4Addr) -> Result<()> {
     ensure!(answer.addresses()? == [address], "{answer:?}");
     let answer = ask(host, &["web", "AAAA"])?.expect("NOERROR")?;
     ensure!(answer.records.is_empty(), "{answer:?}");
-    ask(host, &["nobody"])?.expect("NXDOMAIN")?;
+    ask(host, &["nobody1"])?.expect("NXDOMAIN")?;
+    let answer = ask(host, &["com"])?.expect("NOERROR")?;
+    ensure!(answer.records.is_empty(), "{answer:?}");
     Ok(())
 }
 

@@ -116,7 +116,8 @@ fn negative(hosts: &Hosts) -> Result<()> {
         ("web.corp.example", "AAAA", "NOERROR"),
         ("nobody.corp.example", "MX", "NXDOMAIN"),
         ("nobody.corp.example", "A", "NXDOMAIN"),
-        ("nobody", "A", "NXDOMAIN"),
+        ("nobody1", "A", "NXDOMAIN"),
+        ("nobody", "A", "NOERROR"),
         ("web.weave.local", "A", "REFUSED"),
         ("nobody.example.test", "A", "NXDOMAIN"),
     ] {

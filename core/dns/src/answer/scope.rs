@@ -1,0 +1,93 @@
+//! The addresses that a container may learn: names on a network of Docker hold on that network.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use ipnetwork::Ipv4Network;
+use smallvec::SmallVec;
+
+/// Subnets of Docker's networks, each with true if weaved chose it, so that it has no containers of other networks
+pub type Networks = BTreeMap<Ipv4Network, bool>;
+
+/// The view of one container
+pub(super) struct Scope<'a> {
+    networks: &'a Networks,
+    /// Networks from which addresses are allocated
+    ranges: &'a [Ipv4Network],
+    own: SmallVec<[Ipv4Network; 3]>,
+}
+
+fn subnet(address: Ipv4Addr, prefix: u8) -> Option<Ipv4Network> {
+    Ipv4Network::new(Ipv4Network::new(address, prefix).ok()?.network(), prefix).ok()
+}
+
+impl<'a> Scope<'a> {
+    pub(super) fn new(networks: &'a Networks, ranges: &'a [Ipv4Network], addresses: &[Ipv4Network]) -> Self {
+        let own = addresses
+            .iter()
+            .filter_map(|address| subnet(address.ip(), address.prefix()));
+        Self {
+            networks,
+            ranges,
+            own: own.collect(),
+        }
+    }
+
+    pub(super) fn has(&self, address: Ipv4Addr) -> bool {
+        let is_network = |subnet: &Ipv4Network| self.networks.contains_key(subnet);
+        if self.own.is_empty()
+            || self
+                .own
+                .iter()
+                .any(|own| own.contains(address) && is_network(own))
+        {
+            return true;
+        }
+        let mut around = (1..=30).filter_map(|prefix| self.networks.get(&subnet(address, prefix)?));
+        if self.own.iter().all(is_network) {
+            // Only addresses outside weaved's networks are left.
+            around.next().is_none() && !self.ranges.iter().any(|range| range.contains(address))
+        } else {
+            !around.any(|is_chosen| *is_chosen)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_container_sees_its_networks_and_addresses_outside() {
+        let net = |text: &str| text.parse::<Ipv4Network>().unwrap();
+        let networks = [
+            ("10.33.0.0/22", true),
+            ("10.34.0.0/22", true),
+            ("10.3.0.0/24", false),
+        ];
+        let networks = networks
+            .map(|(subnet, is_chosen)| (net(subnet), is_chosen))
+            .into();
+        let ranges = [net("10.32.0.0/12")];
+        let addresses = ["10.33.0.9", "10.34.0.9", "10.3.0.9", "10.32.0.9", "192.0.2.9"];
+        for (own, expected) in [
+            (&[][..], [true; 5]),
+            (&["10.33.0.1/22"], [true, false, false, false, true]),
+            (
+                &["10.33.0.1/22", "10.34.0.1/22"],
+                [true, true, false, false, true],
+            ),
+            (&["10.3.0.1/24"], [false, false, true, false, true]),
+            (&["10.32.0.1/12"], [false, false, true, true, true]),
+            (&["10.32.0.1/16", "10.34.0.1/22"], [false, true, true, true, true]),
+        ] {
+            let subnets: Vec<_> = own.iter().map(|text| net(text)).collect();
+            let scope = Scope::new(&networks, &ranges, &subnets);
+            assert_eq!(
+                addresses.map(|it| scope.has(it.parse().unwrap())),
+                expected,
+                "{own:?}"
+            );
+        }
+    }
+}
