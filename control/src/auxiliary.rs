@@ -80,6 +80,8 @@ impl Auxiliary {
         now: Instant,
     ) -> Result<(), Malformed> {
         let Some(relay) = self.relay.as_mut().filter(|relay| relay.is_on(channel)) else {
+            // Some host has a list, which this one may lack.
+            self.holders.speak(now);
             return self.holders.handle_message(from, bytes, keys, topology, now);
         };
         relay.state.listen_to(from);

@@ -28,6 +28,7 @@ mod durability;
 mod hops;
 mod mesh_events;
 mod neighbors;
+mod networks;
 mod offer;
 mod offload_probe;
 mod outputs;

@@ -63,8 +63,15 @@ impl ControlPlane {
     /// One step at a time: replies and messages that depend on a change of the addresses wait until the change is
     /// durable, while all other work continues.
     pub(crate) fn advance_replicated(&mut self, now: Instant) -> bool {
+        if self.exchange_subnets(now) {
+            return true;
+        }
         if let Some(output) = self.ipam.as_mut().and_then(|ipam| ipam.state.poll_output()) {
             self.handle_ipam_output(output, now);
+            return true;
+        }
+        // The step of the allocator may have changed the subnets without an output.
+        if self.exchange_subnets(now) {
             return true;
         }
         if let Some((ticket, reply)) = self.durability.take_reply() {

@@ -133,6 +133,12 @@ pub enum IpamRequest {
     Prime,
     /// Reassigns the addresses of an unreachable peer, by its name or nickname: [`Response::PeerRemoved`]
     RemovePeer(String),
+    /// Chooses the subnet for the network of this name: [`Response::Address`]
+    ClaimSubnet(String),
+    /// Replaces the networks of the container runtime: [`Response::Done`]
+    SetNetworks(Vec<api::RuntimeNetwork>),
+    /// [`Response::Held`]
+    Held,
     /// [`Response::Ipam`]
     Status,
     /// [`Response::OwnershipHistory`]
@@ -197,6 +203,8 @@ pub enum Response {
     },
     /// Number of addresses that the peer had
     PeerRemoved(u64),
+    /// Addresses in use on this host, with their holders; none without address allocation
+    Held(Option<Vec<(ContainerId, Ipv4Network)>>),
     /// Status of the address allocation; none if it is disabled
     Ipam(Option<Box<IpamStatus>>),
     /// Latest changes of address ownership

@@ -6,11 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
+use api_client::ClientError;
 use model::ContainerId;
 use tokio::sync::Notify;
 
 use self::multicast::MulticastInterfaces;
+
+/// Time from a request to start a container until Docker calls the driver, at most
+const START: Duration = Duration::from_secs(10);
 
 /// Known containers and endpoints
 ///
@@ -31,6 +36,8 @@ struct State {
     multicast: MulticastInterfaces,
     /// Full DNS names of containers that Docker renamed after the proxy connected them
     renamed: BTreeMap<ContainerId, String>,
+    /// Waits for addresses that have failed just before a start, with the time of their end
+    failed_waits: BTreeMap<ContainerId, (Instant, ClientError)>,
     /// Ids of networks without multicast
     without_multicast: BTreeSet<String>,
 }
@@ -65,6 +72,19 @@ impl EndpointCache {
     /// Reports that weaved was unavailable for a new endpoint
     pub(crate) fn report_weaved_unavailable(&self) {
         self.weaved_unavailable.notify_one();
+    }
+
+    /// Stores the error with which the wait for a container's addresses has ended, if any
+    pub(crate) fn set_failed_wait(&self, container: ContainerId, error: Option<ClientError>) {
+        let waits = &mut self.lock().failed_waits;
+        waits.retain(|other, (at, _)| *other != container && at.elapsed() < START);
+        waits.extend(error.map(|error| (container, (Instant::now(), error))));
+    }
+
+    /// Returns that error to the start that follows, which need not wait again
+    pub(crate) fn take_failed_wait(&self, container: &ContainerId) -> Option<ClientError> {
+        let (at, error) = self.lock().failed_waits.remove(container)?;
+        (at.elapsed() < START).then_some(error)
     }
 
     /// Waits for a report since the last call

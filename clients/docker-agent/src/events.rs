@@ -6,6 +6,7 @@
 mod names;
 mod orphans;
 mod restarts;
+mod subnets;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use api::{ContainerRequest, routes};
 use api_client::Client;
 use docker::connected::{Connected, Network, Networks};
+use docker::network::is_driver;
 use model::ContainerId;
 use serde::Deserialize;
 use tokio::sync::Notify;
@@ -36,7 +38,8 @@ const MAX_RESTORE_DELAY: Duration = Duration::from_secs(30);
 /// Number of further attempts to inspect a container after a timeout
 const INSPECT_RETRIES: u32 = 5;
 /// Event filters
-const FILTERS: &str = r#"{"type":["container","network"],"event":["destroy","connect","rename","prune"]}"#;
+const FILTERS: &str =
+    r#"{"type":["container","network"],"event":["create","destroy","connect","rename","prune"]}"#;
 
 /// Synchronizes names and containers with Docker
 #[derive(Debug)]
@@ -158,7 +161,10 @@ impl DockerWatcher {
             }
             // Docker sends this event after `docker network prune`, which weavectl does not use.
             ("network", "prune") => *restore_at = restore_at.map(|_later| Instant::now()),
-            ("network", "connect") if attribute("type") == DRIVER => {
+            ("network", "create" | "destroy") if is_driver(attribute("type"), DRIVER) => {
+                self.on_networks_changed().await;
+            }
+            ("network", "connect") if is_driver(attribute("type"), DRIVER) => {
                 if let Err(error) = self
                     .on_container_connected(attribute("container"), &event.actor.id)
                     .await
@@ -234,17 +240,22 @@ impl DockerWatcher {
 
     /// Returns the networks of this driver
     async fn networks(&self) -> Result<Networks, DockerError> {
-        let filters = percent_encoded(&format!(r#"{{"driver":["{DRIVER}"]}}"#));
+        Ok(Networks::of(DRIVER, self.list_networks().await?))
+    }
+
+    async fn list_networks(&self) -> Result<Vec<Network>, DockerError> {
+        let filters = percent_encoded(&format!(r#"{{"driver":["{DRIVER}","{DRIVER}mesh"]}}"#));
         let all: Vec<Network> = self.docker.get(&format!("/networks?filters={filters}")).await?;
         for network in &all {
             self.cache.set_multicast(network.id(), network.has_multicast());
         }
-        Ok(Networks::of(DRIVER, all))
+        Ok(all)
     }
 
     /// Creates the network if it is missing, and reads the existing containers
     async fn load(&self) -> Result<(), DockerError> {
         let network = network::ensure(&self.docker, &self.network).await?;
+        self.on_networks_changed().await;
         self.load_containers(network.as_deref()).await
     }
 

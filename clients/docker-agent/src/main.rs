@@ -67,6 +67,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     let cache = Arc::new(EndpointCache::default());
     let settings = settings(&args)?;
     let plugin_socket = Socket::bind(&options.docker_plugin).await?;
+    let _driver_link = listen::link_former_driver(&options.docker_plugin);
     let tls = options.tls_files()?.map(Tls::load).transpose()?.map(Arc::new);
     let proxy_socket = Path::new(api::DEFAULT_DOCKER_SOCKET);
     listen::unlink_former_socket(proxy_socket, &options.docker_proxy);
@@ -97,7 +98,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     tasks.spawn(stop.clone().run_until_cancelled_owned(reporting));
     let driver = Driver::new(
         weaved,
-        cache,
+        Arc::clone(&cache),
         !options.no_multicast_route,
         !options.no_rewrite_hosts,
         tasks.clone(),
@@ -112,6 +113,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     let shared = proxy::Shared {
         docker,
         policies,
+        cache,
         rewrite_inspect: options.rewrite_inspect,
     };
     tasks.spawn(proxy::serve(listeners, Arc::new(shared), stop.clone()));
@@ -170,5 +172,6 @@ fn settings(args: &DockerArgs) -> anyhow::Result<Settings> {
         dns: !args.options.without_dns,
         dns_server: args.dns_server,
         dns_domain: args.dns_domain.clone(),
+        resolv_conf: Some("/etc/resolv.conf".into()),
     })
 }

@@ -1,6 +1,9 @@
 //! The Docker network of the containers.
 
+use api::{SubnetRequest, routes};
+use api_client::{Client, ClientError};
 use hyper::Method;
+use ipnetwork::IpNetwork;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -72,15 +75,38 @@ async fn create(docker: &Dockerd, name: &str) -> Result<(), DockerError> {
     }
 }
 
+/// Returns the subnet for the network of this name; none if the range is too small to be divided
+pub(crate) async fn subnet(weaved: &Client, name: &str) -> Result<Option<IpNetwork>, ClientError> {
+    let range = weaved.call(&routes::IPAM).await?.range;
+    if range.prefix() > api::MAX_DIVIDED_PREFIX {
+        log::warn!(
+            "the network {name} shares the default subnet, because {range} is too small; give it a --subnet"
+        );
+        return Ok(None);
+    }
+    let name = name.to_owned();
+    weaved
+        .call_with(&routes::CLAIM_SUBNET, &SubnetRequest { name })
+        .await
+        .map(Some)
+}
+
 /// Connects a stopped container to the network, with its settings from the previous network of this name
 pub(crate) async fn reconnect(docker: &Dockerd, name: &str, container: &str) -> Result<(), DockerError> {
     let container = percent_encoded(container);
     let inspected: Value = docker.get(&format!("/containers/{container}/json")).await?;
     let before = &inspected["NetworkSettings"]["Networks"][name];
-    let settings: Map<String, Value> = ["IPAMConfig", "Links", "Aliases", "DriverOpts"]
-        .into_iter()
-        .filter_map(|key| Some((key.to_owned(), before.get(key)?.clone())))
-        .collect();
+    let settings: Map<String, Value> = [
+        "IPAMConfig",
+        "Links",
+        "Aliases",
+        "DriverOpts",
+        "GwPriority",
+        "MacAddress",
+    ]
+    .into_iter()
+    .filter_map(|key| Some((key.to_owned(), before.get(key)?.clone())))
+    .collect();
     let body = json!({ "Container": container, "EndpointConfig": settings });
     let path = format!("/networks/{}/connect", percent_encoded(name));
     let body = body.to_string().into_bytes();

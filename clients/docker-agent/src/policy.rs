@@ -6,6 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use api::{DnsStatus, StatusReport, routes};
 use api_client::{Client, ClientError};
 use docker::create::{Dns, HostnamePolicy, InvalidAddresses, Policy, Rewrite, rewrite};
+use docker::files::resolv_conf::Site;
 use hyper::StatusCode;
 
 use crate::weaved::user_message;
@@ -25,6 +26,8 @@ pub(crate) struct Settings {
     pub(crate) dns_server: Option<Ipv4Addr>,
     /// Domain of the containers; by default the domain that weaved reports
     pub(crate) dns_domain: Option<String>,
+    /// Resolver settings of the host
+    pub(crate) resolv_conf: Option<std::path::PathBuf>,
 }
 
 /// Settings of new containers
@@ -56,6 +59,11 @@ impl Policies {
     /// Returns the name of the Docker network
     pub(crate) fn network(&self) -> &str {
         &self.settings.network
+    }
+
+    /// Returns the client of weaved
+    pub(crate) const fn weaved(&self) -> &Client {
+        &self.weaved
     }
 
     /// Requests the state of weaved
@@ -105,8 +113,11 @@ impl Policies {
     }
 
     fn policy(&self, dns: Option<Dns>) -> Policy {
+        let file = self.settings.resolv_conf.as_ref().filter(|_| dns.is_some());
+        let bytes = file.and_then(|path| std::fs::read(path).ok()).unwrap_or_default();
         Policy {
             dns,
+            site: Site::parse(&options::decode(&bytes)),
             default_addresses: self.settings.default_addresses,
             hostname: self.settings.hostname.clone(),
             network: self.settings.network.clone(),

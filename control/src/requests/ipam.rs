@@ -23,6 +23,15 @@ impl ControlPlane {
                 let status = status::ipam(self, now);
                 Ok(Response::Ipam(status.map(Box::new)))
             }
+            (IpamRequest::Held, ipam) => Ok(Response::Held(ipam.map(|ipam| {
+                let held = ipam.active().map(|held| (held.container.clone(), held.network));
+                held.collect()
+            }))),
+            (IpamRequest::ClaimSubnet(name), _) => self.claim_subnet(name).map(Response::Address),
+            (IpamRequest::SetNetworks(networks), _) => {
+                self.set_networks(networks);
+                Ok(Response::Done)
+            }
             (IpamRequest::History, _) => Ok(Response::OwnershipHistory(self.ownership_history.to_vec())),
             (IpamRequest::Release { container, address }, ipam) => {
                 if let Some(ipam) = ipam {

@@ -58,6 +58,12 @@ pub(crate) fn ipam(plane: &ControlPlane, now: Instant) -> Option<IpamStatus> {
             .iter()
             .filter_map(|inheriting| pending_inheritance(inheriting, &directory))
             .collect(),
+        overlaps: plane.overlaps(),
+        consensus: if let Phase::AwaitingConsensus { quorum, known } = status.phase {
+            Some(api::Consensus { quorum, known })
+        } else {
+            None
+        },
         limits: status.budgets.iter().filter_map(limit).collect(),
     })
 }

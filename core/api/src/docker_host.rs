@@ -128,6 +128,13 @@ pub struct DockerListener {
     pub tls: bool,
 }
 
+impl DockerListener {
+    /// Returns the addresses in the text of [`DOCKER_HOSTS`]
+    pub fn all_in(text: &str) -> Vec<Self> {
+        text.lines().filter_map(|line| line.parse().ok()).collect()
+    }
+}
+
 impl fmt::Display for DockerListener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}", self.host, if self.tls { TLS } else { "" })

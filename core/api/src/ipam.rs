@@ -43,6 +43,49 @@ pub struct IpamStatus {
     /// Limits that are more than half reached, one line each with consequence and remedy
     #[serde(default)]
     pub limits: Vec<String>,
+    /// Addresses of this host inside a narrower subnet, and networks on which hosts disagree, one line each
+    #[serde(default)]
+    pub overlaps: Vec<String>,
+    /// Progress of the initial allocation; absent unless too few peers are known for it
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consensus: Option<Consensus>,
+}
+
+/// Peers for the initial allocation
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Consensus {
+    /// Number of peers that have to agree
+    pub quorum: usize,
+    /// Number of known peers
+    pub known: usize,
+}
+
+/// A network of a container runtime
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RuntimeNetwork {
+    /// Its subnet
+    #[schemars(with = "Network")]
+    pub subnet: Ipv4Network,
+    /// Name for which weaved chose the subnet; absent if a user chose it
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+}
+
+/// Replaces the networks of this host's container runtime
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NetworksRequest {
+    /// The networks; other hosts learn of 1024 subnets at most
+    pub networks: Vec<RuntimeNetwork>,
+}
+
+/// Prefix length of the smallest range that has subnets for networks
+pub const MAX_DIVIDED_PREFIX: u8 = 22;
+
+/// Requests the subnet of a network
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SubnetRequest {
+    /// Name of the network, the same on all hosts
+    pub name: String,
 }
 
 impl IpamStatus {

@@ -12,9 +12,9 @@ use crate::{
     AttachRequest, Attached, Attachment, BanRequest, Banned, ConnectRequest, Connection, ContainerRequest,
     DetachRequest, Detached, DockerCalls, Endpoint, EndpointRequest, ExposeRequest, Exposed, Flow,
     ForgetRequest, Health, Hidden, HideRequest, IpamStatus, JoinRequest, LookupRequest, MacEntry, NameEntry,
-    NameRequest, OffloadTest, PasswordChanged, PasswordRequest, Peer, PeerKey, PeerQuery, PeerStatus,
-    PeersPage, Ping, PingRequest, RemovePeersRequest, RemovedPeer, RenameRequest, Report, ReserveRequest,
-    StatusReport, Stopping, Trace, TraceRequest, UnicastRoute,
+    NameRequest, NetworksRequest, OffloadTest, PasswordChanged, PasswordRequest, Peer, PeerKey, PeerQuery,
+    PeerStatus, PeersPage, Ping, PingRequest, RemovePeersRequest, RemovedPeer, RenameRequest, Report,
+    ReserveRequest, StatusReport, Stopping, SubnetRequest, Trace, TraceRequest, UnicastRoute,
 };
 use model::Target;
 
@@ -112,6 +112,8 @@ routes! {
     DETACH: POST "/v1/containers/detach", DetachRequest => Detached;
     /// Releases the addresses that are held for a removed container
     FORGET_CONTAINER: POST "/v1/containers/forget", ContainerRequest => ();
+    /// Allocates the addresses of a container that is about to start, and holds them as after its end
+    PREPARE_ENDPOINT: POST "/v1/endpoints/prepare", EndpointRequest => ();
     /// Creates an interface that a container runtime moves into a container
     CREATE_ENDPOINT: POST "/v1/endpoints/create", EndpointRequest => Endpoint;
     /// Completes the setup of a moved interface: further addresses, routes, announcements to the neighbors
@@ -132,6 +134,10 @@ routes! {
     RESERVE_ADDRESS: POST "/v1/ipam/reserve", ReserveRequest => IpNetwork as Network;
     /// Releases the addresses reserved for a container that is not attached; succeeds even if there are none
     RELEASE_ADDRESS: POST "/v1/ipam/release", ContainerRequest => ();
+    /// Returns the subnet that a network has on other hosts, or else a free one, and keeps it for the network
+    CLAIM_SUBNET: POST "/v1/ipam/subnet", SubnetRequest => IpNetwork as Network;
+    /// Replaces the networks of this host's container runtime; it repeats this after a restart of weaved
+    SET_NETWORKS: POST "/v1/ipam/networks", NetworksRequest => ();
     /// Starts the initial allocation among the peers, and returns when it is complete
     PRIME: POST "/v1/ipam/prime", () => IpamStatus;
     /// Removes permanently lost peers and reassigns their addresses

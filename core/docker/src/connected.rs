@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use crate::create::option;
 use crate::multicast::multicast;
+use crate::network::{NAME_OPTION, is_driver};
 
 /// Prefix of the id of a container with an address that was allocated before its interface
 const ADDRESS_PREFIX: &str = "address:";
@@ -74,6 +75,17 @@ impl Network {
         &self.id
     }
 
+    /// Returns the IPv4 subnets that an IPAM driver allocates from, each with the name for which weaved chose it
+    pub fn subnets(&self) -> impl Iterator<Item = (ipnetwork::Ipv4Network, Option<&str>)> {
+        let configs = self
+            .ipam
+            .config
+            .iter()
+            .filter(|_| self.ipam.driver != NO_ADDRESSES);
+        let subnets = configs.filter_map(|config| text(config, "Subnet")?.parse().ok());
+        subnets.map(|subnet| (subnet, text(&self.ipam.options, NAME_OPTION)))
+    }
+
     /// Returns true if containers on the network get a multicast route
     pub fn has_multicast(&self) -> bool {
         multicast(&self.options)
@@ -85,6 +97,10 @@ impl Network {
 struct Ipam {
     #[serde(deserialize_with = "or_empty")]
     driver: String,
+    #[serde(deserialize_with = "or_empty")]
+    options: Map<String, Value>,
+    #[serde(deserialize_with = "or_empty")]
+    config: Vec<Map<String, Value>>,
 }
 
 /// The networks of one driver, each with true if another driver allocates the addresses before the call
@@ -94,7 +110,9 @@ pub struct Networks(BTreeMap<String, bool>);
 impl Networks {
     /// Returns the networks of this driver
     pub fn of(driver: &str, all: impl IntoIterator<Item = Network>) -> Self {
-        let ours = all.into_iter().filter(|network| network.driver == driver);
+        let ours = all
+            .into_iter()
+            .filter(|network| is_driver(&network.driver, driver));
         Self(
             ours.map(|network| (network.id, network.ipam.driver != NO_ADDRESSES))
                 .collect(),
@@ -126,6 +144,12 @@ impl Connected {
     /// Returns true if the proxy connected the container
     pub fn is_by_proxy(&self) -> bool {
         text(&self.driver_opts, option::CONTAINER).is_some()
+    }
+
+    /// Returns the container's id and its requested addresses, separated by blanks, if the proxy connected it
+    pub fn request_of_proxy(&self) -> Option<(&str, &str)> {
+        let addresses = text(&self.driver_opts, option::ADDRESSES).unwrap_or_default();
+        Some((text(&self.driver_opts, option::CONTAINER)?, addresses))
     }
 
     /// Returns the full DNS name that the proxy chose

@@ -12,11 +12,15 @@ pub use connect::{Connect, option};
 pub use hostname::{HostnamePolicy, PatternError};
 pub use rewrite::{addresses, rewrite};
 
+use crate::files::resolv_conf::Site;
+
 /// Settings for all containers
 #[derive(Debug, Clone)]
 pub struct Policy {
     /// DNS settings of containers; absent to keep those of Docker
     pub dns: Option<Dns>,
+    /// Resolver settings of the host, which ours extend
+    pub site: Site,
     /// Attach containers without `WEAVE_CIDR`, with an address of the default subnet
     pub default_addresses: bool,
     /// Derivation of a container's hostname from its name
@@ -30,6 +34,7 @@ impl Default for Policy {
     fn default() -> Self {
         Self {
             dns: None,
+            site: Site::default(),
             default_addresses: true,
             hostname: HostnamePolicy::default(),
             network: "weave".to_owned(),

@@ -77,6 +77,7 @@ fn policy(text: &str) -> (Policy, Option<String>) {
     let matching = value("match");
     let replacement = value("replacement");
     let policy = Policy {
+        site: Default::default(),
         dns,
         default_addresses: value("default-addresses").is_none_or(|value| value != "no"),
         hostname: HostnamePolicy::new(

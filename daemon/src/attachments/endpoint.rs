@@ -27,6 +27,22 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Attachments {
+    /// Allocates the addresses for [`Self::create_endpoint`], which then needs no other host
+    pub(crate) async fn prepare_endpoint(&self, request: EndpointRequest) -> Result<(), ApiError> {
+        let id = InterfaceId::of(request.container);
+        let _guard = self.0.locks.interface(&id).await;
+        if self.record(&id).is_none() {
+            let allocation = self.allocate(&id, &request.addresses).await?;
+            let record = Record {
+                addresses: allocation.addresses.to_vec(),
+                chosen: allocation.chosen,
+                ..Record::new(id.clone())
+            };
+            self.end(&record).await;
+        }
+        Ok(())
+    }
+
     /// Creates an interface for a container that is about to start
     pub(crate) async fn create_endpoint(&self, request: EndpointRequest) -> Result<Endpoint, ApiError> {
         let inner = &*self.0;

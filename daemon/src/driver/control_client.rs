@@ -148,6 +148,27 @@ impl ControlClient {
         Ok(expect!(response, Response::Address).map(IpNetwork::V4)?)
     }
 
+    /// Returns the subnet for a network of the container runtime
+    pub(crate) async fn claim_subnet(&self, name: String) -> Result<IpNetwork, ApiError> {
+        expect!(
+            self.call(IpamRequest::ClaimSubnet(name)).await?,
+            Response::Address
+        )
+        .map(IpNetwork::V4)
+    }
+
+    /// Replaces the networks of the container runtime
+    pub(crate) async fn set_networks(&self, networks: Vec<api::RuntimeNetwork>) -> Result<(), ApiError> {
+        self.call(IpamRequest::SetNetworks(networks))
+            .await
+            .map(|_done| ())
+    }
+
+    /// Returns the addresses in use with their holders; none without address allocation
+    pub(crate) async fn held(&self) -> Result<Option<Vec<(ContainerId, Ipv4Network)>>, ApiError> {
+        expect!(self.call(IpamRequest::Held).await?, Response::Held)
+    }
+
     /// Releases addresses of a container, except those that it had before
     pub(crate) async fn release_except(&self, container: &ContainerId, got: &[IpNetwork], had: &[IpNetwork]) {
         for address in got.iter().filter(|address| !had.contains(address)) {

@@ -123,6 +123,7 @@ fn router(app: App) -> Router {
         ATTACH => |app, request| app.attachments.attach(request).await,
         DETACH => |app, request| app.attachments.detach(request).await,
         FORGET_CONTAINER => |app, request| app.forget_container(request).await,
+        PREPARE_ENDPOINT => |app, request| app.attachments.prepare_endpoint(request).await,
         CREATE_ENDPOINT => |app, request| app.attachments.create_endpoint(request).await,
         JOIN_ENDPOINT => |app, request| app.attachments.join_endpoint(request).await,
         ABANDON_ENDPOINT => |app, request| app.attachments.abandon(&request.container).await,
@@ -133,6 +134,8 @@ fn router(app: App) -> Router {
         IPAM => |app, ()| app.control.ipam_status().await,
         PRIME => |app, ()| app.prime().await,
         RESERVE_ADDRESS => |app, request| app.reserve_address(request).await,
+        CLAIM_SUBNET => |app, request| app.control.claim_subnet(request.name).await,
+        SET_NETWORKS => |app, request| app.control.set_networks(request.networks).await,
         RELEASE_ADDRESS => |app, request| app.release_address(request).await,
 
         NAMES => |app, ()| app.names().await,

@@ -21,7 +21,7 @@ impl DockerWatcher {
             .flatten()
     }
 
-    fn repeat_if_away(&self, error: &ClientError) {
+    pub(super) fn repeat_if_away(&self, error: &ClientError) {
         if !matches!(error, ClientError::Refused(_) | ClientError::Status { .. }) {
             self.incomplete.notify_one();
         }

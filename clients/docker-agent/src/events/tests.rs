@@ -18,6 +18,7 @@ fn watcher(directory: &TempDir) -> DockerWatcher {
         dns: true,
         dns_server: Some([10, 32, 0, 1].into()),
         dns_domain: Some("weave.local.".to_owned()),
+        resolv_conf: None,
     };
     DockerWatcher {
         incomplete: Notify::new(),
@@ -292,5 +293,6 @@ async fn repeats_synchronization_until_docker_and_weaved_are_back() {
         }
     });
     assert_eq!(watcher.restore(&mut pause).await, None);
+    assert_eq!(weaved.recv().await.unwrap().0, routes::SET_NETWORKS.path);
     assert_eq!(next_name(&mut weaved).await[2], "a2.weave.local");
 }

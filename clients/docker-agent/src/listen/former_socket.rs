@@ -1,4 +1,5 @@
-//! Link from the socket of Weave Net's proxy, `/var/run/weave/weave.sock`, which scripts and tutorials name.
+//! Links from sockets of Weave Net that scripts name: the proxy's `/var/run/weave/weave.sock`, and the driver
+//! `weavemesh`.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -12,12 +13,20 @@ const NAME: &str = "weave.sock";
 
 /// Makes the link to a socket if the proxy listens on it; another file of that name stays, as Weave Net may use it
 pub(crate) fn link_former_socket(socket: &Path, hosts: &[DockerHost]) -> Option<OwnedFile> {
-    let link = socket.with_file_name(NAME);
-    if !hosts.contains(&DockerHost::Unix(socket.to_owned())) {
-        return None;
-    }
+    hosts
+        .contains(&DockerHost::Unix(socket.to_owned()))
+        .then(|| link_beside(socket, NAME))?
+}
+
+/// Makes the link by which Docker finds the driver as `weavemesh`
+pub(crate) fn link_former_driver(socket: &Path) -> Option<OwnedFile> {
+    link_beside(socket, "weavemesh.sock")
+}
+
+fn link_beside(socket: &Path, name: &str) -> Option<OwnedFile> {
+    let link = socket.with_file_name(name);
     // A relative link also works in a container that mounts the directory elsewhere.
-    if !is_link_to(socket)
+    if !is_link_to(socket, name)
         && let Err(error) = symlink(socket.file_name()?, &link)
     {
         log::info!("cannot link {} to {}: {error}", link.display(), socket.display());
@@ -29,14 +38,14 @@ pub(crate) fn link_former_socket(socket: &Path, hosts: &[DockerHost]) -> Option<
 /// Removes the link that a killed weave-docker left, if the proxy is to listen on a socket of that name
 pub(crate) fn unlink_former_socket(socket: &Path, hosts: &[DockerHost]) {
     let has_name = |host: &DockerHost| matches!(host, DockerHost::Unix(path) if path.ends_with(NAME));
-    if hosts.iter().any(has_name) && is_link_to(socket) {
+    if hosts.iter().any(has_name) && is_link_to(socket, NAME) {
         // The bind reports a file that remains.
         let _remains = fs::remove_file(socket.with_file_name(NAME));
     }
 }
 
-fn is_link_to(socket: &Path) -> bool {
-    let target = fs::read_link(socket.with_file_name(NAME));
+fn is_link_to(socket: &Path, name: &str) -> bool {
+    let target = fs::read_link(socket.with_file_name(name));
     target.is_ok_and(|target| Some(target.as_os_str()) == socket.file_name())
 }
 

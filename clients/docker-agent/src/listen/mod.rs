@@ -12,7 +12,7 @@ use api::{DockerHost, DockerListener};
 use service::{BindError, Socket};
 
 pub(crate) use self::address_file::AddressFile;
-pub(crate) use self::former_socket::{link_former_socket, unlink_former_socket};
+pub(crate) use self::former_socket::{link_former_driver, link_former_socket, unlink_former_socket};
 pub(crate) use self::tcp::{Port, TcpError};
 pub(crate) use self::tls::Tls;
 

@@ -160,7 +160,10 @@ impl Driver {
             container,
         };
         let weaved = with_address_timeout(&self.weaved);
-        let created = weaved.call_with(&routes::CREATE_ENDPOINT, &request).await;
+        let created = match self.cache.take_failed_wait(&request.container) {
+            Some(error) => Err(error),
+            None => weaved.call_with(&routes::CREATE_ENDPOINT, &request).await,
+        };
         let created = created.inspect_err(|error| {
             if is_temporary(error) {
                 self.cache.report_weaved_unavailable();

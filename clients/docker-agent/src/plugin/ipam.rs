@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 
 use api::{AddressSpec, ContainerRequest, ErrorKind, ReserveRequest, reserved_for, routes};
 use api_client::ClientError;
+use docker::network::NAME_OPTION;
 use docker::plugin::{
     AddressAnswer, AddressReleased, AddressRequest, AddressSpaces, Done, Pool, PoolAnswer, PoolRequest,
     parse_request,
@@ -30,11 +31,11 @@ impl Driver {
         })
     }
 
-    /// Returns the requested subnet, or the default one
+    /// Returns the requested subnet, that of the named network, or the default one
     pub(super) async fn request_pool(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: PoolRequest = parse_request(body)?;
         let default = match call.pool.is_empty() {
-            true => self.weaved.call(&routes::IPAM).await?.default_subnet,
+            true => self.choose_subnet(&call).await?,
             // Not used.
             false => Ipv4Network::from(Ipv4Addr::UNSPECIFIED),
         };
@@ -44,6 +45,20 @@ impl Driver {
             pool: pool.subnet.to_string(),
             ..PoolAnswer::default()
         }))
+    }
+
+    async fn choose_subnet(&self, call: &PoolRequest) -> Result<Ipv4Network, CallError> {
+        if let Some(name) = call.options.get(NAME_OPTION).filter(|_| !call.v6) {
+            if let Some(subnet) = crate::network::subnet(&self.weaved, name).await? {
+                return v4(subnet);
+            }
+        } else {
+            log::warn!(
+                "a new network shares the default subnet with others, because Docker tells no name; create it through \
+                 the proxy, or with --ipam-opt {NAME_OPTION}=NAME"
+            );
+        }
+        Ok(self.weaved.call(&routes::IPAM).await?.default_subnet)
     }
 
     /// Allocates an address

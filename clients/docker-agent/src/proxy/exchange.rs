@@ -103,7 +103,7 @@ impl Exchange {
                 create::answer(&self.shared, self, request, name.as_deref()).await
             }
             RequestKind::Start { container } => start::answer(&self.shared, self, request, &container).await,
-            RequestKind::CreateNetwork => network::answer(self, request).await,
+            RequestKind::CreateNetwork => network::answer(&self.shared, self, request).await,
             RequestKind::Inspect { .. } if self.shared.rewrite_inspect => {
                 inspect::answer(&self.shared, self, request).await
             }

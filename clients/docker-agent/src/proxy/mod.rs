@@ -3,7 +3,7 @@
 //! ```text
 //!   client --- connection --- exchange --+-- forwarded ----------------------- Docker
 //!                  |                     +-- create: rewritten, connected ----
-//!                  |                     +-- start: rewritten for old clients
+//!                  |                     +-- start: after its allocation -----
 //!                  |                     +-- inspect: rewritten if enabled ---
 //!                  |                     +-- status of weaved: sent to weaved
 //!                  +-- splice: bytes of an upgraded connection ----------------
@@ -18,6 +18,7 @@ mod exchange;
 mod host;
 mod inspect;
 mod network;
+mod prepare;
 mod request_line;
 mod shared;
 mod splice;

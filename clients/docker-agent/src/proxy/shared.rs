@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::dockerd::Dockerd;
+use crate::endpoint_cache::EndpointCache;
 use crate::policy::Policies;
 
 /// State shared by all connections
@@ -12,6 +13,8 @@ pub(crate) struct Shared {
     pub(crate) docker: Dockerd,
     /// Settings of new containers
     pub(crate) policies: Arc<Policies>,
+    /// Known containers
+    pub(crate) cache: Arc<EndpointCache>,
     /// Rewrite the address in inspections
     pub(crate) rewrite_inspect: bool,
 }

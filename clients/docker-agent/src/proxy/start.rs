@@ -1,4 +1,4 @@
-//! Start of a container by an old client, whose request repeats the host settings.
+//! Start of a container; the request of an old client repeats the host settings.
 
 use docker::start::{has_host_settings, rewrite};
 use hyper::body::{Body as _, Bytes, Incoming};
@@ -19,6 +19,7 @@ pub(super) async fn answer(
     request: Request<Incoming>,
     container: &str,
 ) -> Result<Response<Body>, DockerError> {
+    super::prepare::prepare(shared, container).await;
     if request.body().is_end_stream() {
         let response = exchange.forward(request.map(stream)).await?;
         return Ok(exchange.streamed(response));

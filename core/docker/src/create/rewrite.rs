@@ -117,11 +117,12 @@ impl Creation {
             self.host.set("Dns", json(&[dns.server]));
         }
         if self.is_unset("DnsSearch") {
-            let search = self.search_domains(dns.domain());
-            // With ndots:0, short names go to Docker's resolver first, which knows only containers on this host, and
-            // returns only one address of each.
-            if search != ["."] && self.is_unset("DnsOptions") {
-                self.host.set("DnsOptions", json(&["ndots:1"]));
+            let mut search = self.search_domains(dns.domain());
+            if search != ["."] {
+                search = policy.site.search_after(search);
+                if self.is_unset("DnsOptions") {
+                    self.host.set("DnsOptions", json(&policy.site.options()));
+                }
             }
             self.host.set("DnsSearch", json(&search));
         }

@@ -57,6 +57,60 @@ pub fn with_dns(text: &str, dns: &Dns, keeps_search: bool) -> Result<Option<Stri
     Ok((after != text).then_some(after))
 }
 
+/// Resolver settings of the host, which Docker gives to containers that have none of their own
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Site {
+    search: Vec<String>,
+    options: Vec<String>,
+}
+
+impl Site {
+    /// Reads the host's file
+    pub fn parse(text: &str) -> Self {
+        let is_plain = |word: &&str| {
+            word.bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte))
+        };
+        let options = values(text, "options").flat_map(|line| line.split_whitespace().take_while(is_plain));
+        Self {
+            search: search(text)
+                .take_while(is_plain)
+                .filter(|domain| *domain != ".")
+                .map(str::to_owned)
+                .collect(),
+            options: options.map(str::to_owned).collect(),
+        }
+    }
+
+    /// Returns these search domains, followed by those of the host
+    pub fn search_after(&self, mut domains: Vec<String>) -> Vec<String> {
+        let others: Vec<_> = self
+            .search
+            .iter()
+            .filter(|domain| !domains.contains(domain))
+            .cloned()
+            .collect();
+        domains.extend(others);
+        domains
+    }
+
+    /// Returns the options of the host, with one that puts the search domains first
+    ///
+    /// With Docker's `ndots:0`, its resolver answers a short name with the containers of this host alone.
+    pub fn options(&self) -> Vec<String> {
+        let mut options: Vec<String> = self
+            .options
+            .iter()
+            .filter(|it| *it != "ndots:0")
+            .cloned()
+            .collect();
+        if !options.iter().any(|option| option.starts_with("ndots:")) {
+            options.push("ndots:1".to_owned());
+        }
+        options
+    }
+}
+
 /// Returns the search domains: those of the last line with the keyword
 fn search(text: &str) -> impl Iterator<Item = &str> {
     let domains = |line| value(line, SEARCH).or_else(|| value(line, DOMAIN));
@@ -77,6 +131,31 @@ fn value<'a>(line: &'a str, keyword: &str) -> Option<&'a str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn extends_the_settings_of_the_host() {
+        for (text, search, options) in [
+            ("", "weave.local", "ndots:1"),
+            ("search .\noptions ndots:0", "weave.local", "ndots:1"),
+            (
+                "domain a\r\nsearch b.test weave.local # c\r\noptions edns0\r\n",
+                "weave.local b.test",
+                "edns0 ndots:1",
+            ),
+            (
+                "options rotate\noptions ndots:3 $(x)",
+                "weave.local",
+                "rotate ndots:3",
+            ),
+        ] {
+            let site = Site::parse(text);
+            assert_eq!(
+                site.search_after(vec!["weave.local".to_owned()]).join(" "),
+                search
+            );
+            assert_eq!(site.options().join(" "), options);
+        }
+    }
 
     fn dns() -> Dns {
         Dns {

@@ -44,11 +44,13 @@ impl Setup {
             dns: false,
             dns_server: None,
             dns_domain: None,
+            resolv_conf: None,
         };
         let weaved = crate::weaved::client(&directory.path().join("weaved.sock"));
         let shared = Shared {
             docker: Dockerd::new(DockerHost::Unix(path.clone())),
             policies: Arc::new(Policies::new(settings, weaved)),
+            cache: Arc::default(),
             rewrite_inspect: true,
         };
         let docker = docker.then(|| UnixListener::bind(&path).unwrap());

@@ -1,0 +1,45 @@
+//! Allocation before a start: Docker creates one endpoint of a network at a time, so a wait in the driver would delay
+//! all other starts.
+
+use api::{EndpointRequest, routes};
+use docker::connected::Connected;
+
+use super::shared::Shared;
+use crate::addresses::specs;
+use crate::container::Container;
+use crate::dockerd::percent_encoded;
+use crate::weaved::{is_temporary, with_address_timeout};
+
+/// Waits for the addresses of a container that the proxy has connected
+///
+/// Errors are left to the driver: clients of `docker run --rm` wait until Docker removes the container.
+pub(super) async fn prepare(shared: &Shared, container: &str) {
+    let weaved = shared.policies.weaved();
+    if weaved.call(&routes::IPAM).await.is_err() {
+        return;
+    }
+    let Ok(container) = Container::inspect(&shared.docker, &percent_encoded(container)).await else {
+        return;
+    };
+    let stopped = container
+        .connected()
+        .filter(|connected| connected.endpoint_id.is_empty());
+    for (id, addresses) in stopped.filter_map(Connected::request_of_proxy) {
+        let (Ok(container), Ok(addresses)) = (id.parse(), specs(addresses)) else {
+            continue;
+        };
+        let request = EndpointRequest {
+            container,
+            addresses,
+            name: None,
+        };
+        let result = with_address_timeout(weaved)
+            .call_with(&routes::PREPARE_ENDPOINT, &request)
+            .await;
+        // Without weaved, the driver fails at once by itself.
+        let waited = result
+            .err()
+            .filter(|error| is_temporary(error) && !error.is_not_running());
+        shared.cache.set_failed_wait(request.container, waited);
+    }
+}
