@@ -45,6 +45,9 @@ pub struct Report {
     /// Responses of a DNS server, one sample per round, if measured
     #[serde(default)]
     pub names: Vec<Names>,
+    /// Forwarders of external names, if measured
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forwarding: Vec<names::forwarding::Forwarding>,
     /// Starts of Docker containers, one sample per round, if measured
     #[serde(default)]
     pub containers: Vec<Starts>,
@@ -161,7 +164,10 @@ impl Report {
             Part::Flood => vec![flood::table(&self.floods)],
             Part::Setups => vec![setups::table(&self.setups)],
             Part::Idle => vec![self.rest.as_ref().map(Idle::table)],
-            Part::Names => vec![names::table(&self.names)],
+            Part::Names => vec![
+                names::table(&self.names),
+                names::forwarding::table(&self.forwarding),
+            ],
             Part::Containers => Release::ALL
                 .map(|docker| containers::table(docker, &self.containers))
                 .to_vec(),
@@ -184,7 +190,7 @@ impl Report {
             Part::Flood => self.floods.clear(),
             Part::Setups => self.setups.clear(),
             Part::Idle => self.rest = None,
-            Part::Names => self.names.clear(),
+            Part::Names => (self.names, self.forwarding) = Default::default(),
             Part::Containers => self.containers.clear(),
             Part::Growth => self.growth = None,
             Part::Networks => self.networks.clear(),

@@ -58,6 +58,10 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
             Ok(samples) => report.names = samples,
             Err(error) => log(&format!("  failed: {error:#}")),
         }
+        match names::forwarding::measure(&mut Lab::new()?, plan.names * names::FORWARDING) {
+            Ok(forwarders) => report.forwarding = forwarders,
+            Err(error) => log(&format!("  external names failed: {error:#}")),
+        }
     }
     // In the guest, the time of Docker's own programs hides that of the network.
     if plan.wants(Measure::Containers) && !report.has_open_vswitch {

@@ -3,7 +3,7 @@
 mod adding;
 mod asking;
 mod cores;
-
+pub mod forwarding;
 mod question;
 
 use std::time::{Duration, Instant};
@@ -59,7 +59,7 @@ impl Names {
 
 /// Returns the expected duration of the rounds; each has two parts of this length
 pub fn expected(rounds: u16, lasts: Duration) -> Duration {
-    SET_UP + lasts * 2 * u32::from(rounds)
+    SET_UP + lasts * (2 * u32::from(rounds) + 4 * FORWARDING)
 }
 
 /// Registers the names at one weaved, then sends sequential and parallel queries for this duration in each round;
@@ -129,6 +129,9 @@ pub(crate) fn table(rounds: &[Names]) -> Option<Table> {
     ];
     Table::of_rounds("10,000 names", rounds, lines)
 }
+
+/// Duration of each load with external names, as a multiple of that of a part of a round
+pub(crate) const FORWARDING: u32 = 5;
 
 /// Expected time to register the names
 const SET_UP: Duration = Duration::from_secs(4);
