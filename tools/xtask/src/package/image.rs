@@ -23,13 +23,14 @@ const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
 /// Directories of the host with the programs for the packet filter, and their libraries
-const OF_HOST: [&str; 7] = [
+const OF_HOST: [&str; 8] = [
     "bin",
     "etc/alternatives",
     "lib",
     "lib64",
     "sbin",
     "usr/lib",
+    "usr/lib64",
     "usr/sbin",
 ];
 
