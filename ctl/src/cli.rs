@@ -177,6 +177,12 @@ pub(crate) enum Command {
     /// Write man pages, completion scripts and the configuration file with all options; used by packages
     #[command(hide = true)]
     Generate { directory: PathBuf },
+    /// Run a command that only Weave Net had; used under the name weave
+    #[command(hide = true)]
+    WeaveNet {
+        #[command(subcommand)]
+        command: crate::weave::OldCommand,
+    },
     /// Run a program in a new session; used by a launch without systemd
     #[command(hide = true)]
     Detached {

@@ -150,10 +150,7 @@ pub(crate) fn attach_one(args: &AttachArgs, daemon: &Daemon) -> Result<Vec<IpNet
 fn not_found(container: &ContainerSpec, error: ClientError) -> anyhow::Error {
     match (container, &error) {
         (ContainerSpec::Name(name), ClientError::Refused(refusal)) if refusal.kind == ErrorKind::NotFound => {
-            NotFound(format!(
-                "no container of Docker and no network namespace is called {name:?}"
-            ))
-            .into()
+            unknown(name)
         }
         _other => error.into(),
     }
@@ -161,12 +158,19 @@ fn not_found(container: &ContainerSpec, error: ClientError) -> anyhow::Error {
 
 pub(crate) fn detach(args: &DetachArgs, daemon: &Daemon) -> Result<()> {
     let (addresses, container) = split(&args.args).map_err(wrong_usage)?;
-    let found = find_docker_container(&container, daemon)?;
-    let removed = match &found {
-        None => remove_addresses(daemon, container, addresses)?,
-        Some(found) => docker_container::detach(found, addresses, daemon)?,
-    };
-    print_addresses(&removed)
+    print_addresses(&detach_addresses(addresses, container, daemon)?)
+}
+
+/// Removes addresses from a container, by default all; returns the removed addresses
+pub(crate) fn detach_addresses(
+    addresses: AddressSpecs,
+    container: ContainerSpec,
+    daemon: &Daemon,
+) -> Result<Vec<IpNetwork>> {
+    match find_docker_container(&container, daemon)? {
+        None => remove_addresses(daemon, container, addresses),
+        Some(found) => docker_container::detach(&found, addresses, daemon),
+    }
 }
 
 /// Removes addresses from one attachment; returns the removed addresses
@@ -228,12 +232,15 @@ fn print_rows(args: &PsArgs, rows: &[text::ContainerRow]) -> Result<()> {
     let lines = |line: fn(&Attachment) -> String| rows.iter().map(|row| line(&row.container)).collect();
     print::answer(&rows, args.format, |rows| match args {
         PsArgs { quiet: true, .. } => lines(|container| format!("{}\n", container.container)),
-        PsArgs { weave_net: true, .. } => lines(text::weave_net::container),
+        PsArgs { weave_net: true, .. } => lines(|one| crate::weave::line(one.container.as_str(), one)),
         PsArgs { .. } => text::Containers(rows, !args.no_header, args.format).to_string(),
     })
 }
 
 fn list_this_host(args: &PsArgs, daemon: &Daemon) -> Result<()> {
+    if args.weave_net && args.format == Format::Text && !args.quiet {
+        return crate::weave::ps(&args.containers, daemon);
+    }
     let all = daemon.call(&routes::CONTAINERS)?;
     let (_shown, missing) = select(all.clone(), &args.containers);
     let names = args
@@ -251,6 +258,38 @@ fn list_this_host(args: &PsArgs, daemon: &Daemon) -> Result<()> {
         [one] => Err(NotFound(format!("container {one} is not attached")).into()),
         many => Err(NotFound(format!("containers {} are not attached", many.join(", "))).into()),
     }
+}
+
+/// Returns the attachments of the container with this name, in weaved or in Docker
+pub(crate) fn attachments_of(name: &str, attached: &[Attachment]) -> Vec<Attachment> {
+    let (found, _missing) = select(attached.to_vec(), &[name.to_owned()]);
+    match found.is_empty() {
+        true => select(attached.to_vec(), &weaved_ids(name, attached)).0,
+        false => found,
+    }
+}
+
+/// Fails for a name that neither weaved, nor Docker, nor `ip netns` knows
+pub(crate) fn ensure_exists(name: &str, daemon: &Daemon) -> Result<()> {
+    let spec: ContainerSpec = name.parse()?;
+    let exists = !matches!(spec, ContainerSpec::Name(_))
+        || crate::netns::exists(name)
+        || daemon
+            .call(&routes::CONTAINERS)?
+            .iter()
+            .any(|one| one.is_called(name))
+        || find_docker_container(&spec, daemon)?.is_some();
+    match exists {
+        true => Ok(()),
+        false => Err(unknown(name)),
+    }
+}
+
+fn unknown(name: &str) -> anyhow::Error {
+    NotFound(format!(
+        "no container of Docker and no network namespace is called {name:?}"
+    ))
+    .into()
 }
 
 /// Returns the ids in weaved of the Docker container with this name; the name itself if there is none

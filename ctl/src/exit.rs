@@ -17,9 +17,11 @@ pub(crate) fn on_panic() {
 }
 
 /// Returns 2 for invalid usage or a probe that was not sent, 3 for a degraded host, 4 if an object in the command does
-/// not exist, else 1
+/// not exist, else 1; `weave` has only 1 for its failures
 pub(crate) fn code(error: &anyhow::Error) -> ExitCode {
-    if is_wrong_usage(error) || error.is::<CannotTell>() {
+    if crate::weave::is_called() && (is_wrong_usage(error) || is_not_found(error)) {
+        ExitCode::FAILURE
+    } else if is_wrong_usage(error) || error.is::<CannotTell>() {
         ExitCode::from(2)
     } else if error.is::<Degraded>() {
         ExitCode::from(3)
@@ -62,7 +64,11 @@ pub(crate) fn usage(error: &clap::Error) -> ExitCode {
         let line = usage_line(error);
         let _closed = writeln!(std::io::stderr(), "weavectl: {line}");
     }
-    ExitCode::from(if is_help { 0 } else { 2 })
+    match (is_help, crate::weave::is_called()) {
+        (true, _) => ExitCode::SUCCESS,
+        (false, true) => ExitCode::FAILURE,
+        (false, false) => ExitCode::from(2),
+    }
 }
 
 /// Returns clap's error message and its suggestion, in one line

@@ -59,13 +59,7 @@ pub(crate) fn expose(args: &ExposeArgs, daemon: &Daemon) -> Result<()> {
 }
 
 pub(crate) fn hide(args: &HideArgs, daemon: &Daemon) -> Result<()> {
-    let request = HideRequest {
-        addresses: specs(&args.addresses).map_err(wrong_usage)?,
-    };
-    let hidden = daemon
-        .with_timeout(ADDRESS_TIMEOUT)?
-        .call_with(&routes::HIDE, &request)?
-        .addresses;
+    let hidden = hide_addresses(specs(&args.addresses).map_err(wrong_usage)?, daemon)?;
     if hidden.is_empty() && !args.addresses.is_empty() {
         let text = format!(
             "this host has no address {} on the network",
@@ -74,4 +68,15 @@ pub(crate) fn hide(args: &HideArgs, daemon: &Daemon) -> Result<()> {
         return Err(NotFound(text).into());
     }
     print_addresses(&hidden)
+}
+
+/// Removes addresses of this host, by default all; returns the removed addresses
+pub(crate) fn hide_addresses(
+    addresses: api::AddressSpecs,
+    daemon: &Daemon,
+) -> Result<Vec<ipnetwork::IpNetwork>> {
+    let daemon = daemon.with_timeout(ADDRESS_TIMEOUT)?;
+    Ok(daemon
+        .call_with(&routes::HIDE, &HideRequest { addresses })?
+        .addresses)
 }

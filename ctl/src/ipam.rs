@@ -32,23 +32,26 @@ pub(crate) fn prime(daemon: &Daemon) -> Result<()> {
 
 /// Removes peers one by one, so that completed removals are printed even if a later one fails
 pub(crate) fn rmpeer(args: &RmpeerArgs, daemon: &Daemon) -> Result<()> {
-    let daemon = daemon.with_timeout(ADDRESS_TIMEOUT)?;
     if args.ban || args.unban {
-        return ban(args, &daemon);
+        return ban(args, &daemon.with_timeout(ADDRESS_TIMEOUT)?);
     }
-    for peer in &args.peers {
-        let request = RemovePeersRequest {
-            peers: vec![peer.clone()],
-        };
-        for removed in daemon.call_with(&routes::REMOVE_PEERS, &request)? {
-            let peer = clean(&removed.peer);
-            print::text(&format_args!(
-                "{} IPs taken over from {peer}\n",
-                removed.addresses
-            ))?;
-        }
-    }
-    Ok(())
+    args.peers.iter().try_for_each(|peer| remove_peer(peer, daemon))
+}
+
+pub(crate) fn remove_peer(peer: &str, daemon: &Daemon) -> Result<()> {
+    let request = RemovePeersRequest {
+        peers: vec![peer.to_owned()],
+    };
+    let removed = daemon
+        .with_timeout(ADDRESS_TIMEOUT)?
+        .call_with(&routes::REMOVE_PEERS, &request)?;
+    removed
+        .iter()
+        .try_for_each(|one| print_removal(&one.peer, one.addresses))
+}
+
+pub(crate) fn print_removal(peer: &str, addresses: u64) -> Result<()> {
+    print::text(&format_args!("{addresses} IPs taken over from {}\n", clean(peer)))
 }
 
 /// Bans peers, or accepts them again; the addresses of a banned host are reassigned after it becomes unreachable

@@ -30,6 +30,7 @@ mod config;
 mod docker;
 mod docker_settings;
 mod files;
+mod former_ports;
 mod last;
 mod launch_files;
 mod log;
@@ -52,15 +53,7 @@ pub(crate) use self::start::become_detached;
 pub(crate) use self::systemd::runs as runs_systemd;
 
 /// Variables of Weave Net without effect, and their replacements
-const OBSOLETE_VARIABLES: [(&str, &str); 5] = [
-    (
-        "WEAVE_STATUS_ADDR",
-        "status is served on weaved's socket only; --metrics-address serves metrics",
-    ),
-    (
-        "WEAVE_HTTP_ADDR",
-        "the API is served on weaved's socket only; --metrics-address serves metrics",
-    ),
+const OBSOLETE_VARIABLES: [(&str, &str); 3] = [
     (
         "WEAVE_DOCKER_ARGS",
         "weaved does not run in a container; use a drop-in of its systemd unit",
@@ -80,10 +73,10 @@ const STOP_LIMIT: Duration = Duration::from_secs(10);
 
 /// Starts weaved unless it runs, and weave-docker
 ///
-/// With `resumes`, weaved connects to its earlier targets if no peers are given; Weave Net's `launch` forgot them.
-pub(crate) fn launch(given: Layer, resumes: bool, daemon: &Daemon) -> Result<()> {
+/// Weave Net's `launch` forgot the earlier targets if no peers were given, and opened two ports.
+pub(crate) fn launch(given: Layer, as_weave_net: bool, daemon: &Daemon) -> Result<()> {
     let mut given = checked(given)?;
-    if !resumes && !given.decides(PEERS) {
+    if as_weave_net && !given.decides(PEERS) {
         let mut names = vec![PEERS.to_owned()];
         if let Some(Value::Texts(others)) = given.value("default") {
             names.extend_from_slice(others);
@@ -91,6 +84,9 @@ pub(crate) fn launch(given: Layer, resumes: bool, daemon: &Daemon) -> Result<()>
         given.insert("default", Value::Texts(names), Source::Flag);
     }
     let health = health(daemon)?;
+    if as_weave_net && health.is_none() {
+        former_ports::add(&mut given, conf::file().settings());
+    }
     let running = health.as_ref().and_then(|_health| Running::find(daemon.socket()));
     let last = last::find(&given, daemon.socket(), running.as_ref())?;
     let settings = settings(&given, last.as_ref(), false, daemon)?;
@@ -201,6 +197,13 @@ fn checked(mut given: Layer) -> Result<Layer> {
         nix::unistd::geteuid().is_root(),
         "weaved changes the network of this host; run weavectl launch as root"
     );
+    if let Some(unit) = systemd::former_unit() {
+        print::warning(&format!(
+            "{} is a unit for Weave Net, and fails without its container; disable it, and put its flags into {}",
+            unit.display(),
+            conf::file().path().display()
+        ));
+    }
     for (variable, instead) in OBSOLETE_VARIABLES {
         if std::env::var_os(variable).is_some_and(|value| !value.is_empty()) {
             print::warning(&format!("{variable} has no effect: {instead}"));

@@ -95,8 +95,15 @@ fn run(cli: Cli) -> Result<()> {
         daemon.wait_for_socket()?;
         anyhow::Ok(daemon)
     };
+    check_machine(&cli.command)?;
+    if let Some(result) = weave::is_called()
+        .then(|| weave::run(&cli.command, &daemon))
+        .flatten()
+    {
+        return result;
+    }
     match cli.command {
-        Command::Launch(args) => launch::launch(args.0, !weave::is_called(), &daemon()?),
+        Command::Launch(args) => launch::launch(args.0, weave::is_called(), &daemon()?),
         Command::Restart(args) => launch::restart(args.0, &daemon()?),
         Command::Stop => stop::stop(&daemon()?),
         Command::Reset(args) => stop::reset(&args, &daemon()?),
@@ -141,9 +148,32 @@ fn run(cli: Cli) -> Result<()> {
         Command::Import(args) => import::import(&args, &daemon()?),
         Command::Version => version(&daemon()?),
         Command::Completion { shell } => print::text(&completion::script(shell)?),
+        Command::WeaveNet { command } => weave::run_old(&command, &daemon()?),
         Command::Generate { directory } => generate::generate(&directory),
         Command::Detached { program, args } => launch::become_detached(&program, &args),
     }
+}
+
+/// Refuses or warns if the environment names the Docker of another machine, on which Weave Net would have acted
+fn check_machine(command: &Command) -> Result<()> {
+    let needs_no_host = matches!(
+        command,
+        Command::Genkey
+            | Command::Completion { .. }
+            | Command::Generate { .. }
+            | Command::Detached { .. }
+            | Command::Env(docker::EnvArgs { restore: true, .. })
+    );
+    let Some(machine) = (!needs_no_host).then(docker::remote).flatten() else {
+        return Ok(());
+    };
+    let cause = format!("DOCKER_HOST or Docker's context names {machine}");
+    anyhow::ensure!(
+        !weave::is_called() || weave::is_local(),
+        "{cause}, but weave acts only on its own host; run it there, as with ssh, or add --local for this host"
+    );
+    print::warning(&format!("{cause}, but this command acts on this host"));
+    Ok(())
 }
 
 fn dump_flows(daemon: &Daemon, format: print::Format) -> Result<()> {

@@ -1,6 +1,9 @@
-//! Counters of the network devices in this process's namespace.
+//! Network devices of this host: their counters and their addresses.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+
+use nix::sys::socket::SockaddrStorage;
 use std::fs;
 
 /// Returns the received and sent bytes, and the received and sent packets, of each device
@@ -26,6 +29,32 @@ fn parse(text: &str) -> BTreeMap<String, [u64; 4]> {
         }
     });
     devices.collect()
+}
+
+/// Returns all addresses, each with its device
+fn addresses() -> impl Iterator<Item = (String, SockaddrStorage)> {
+    let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
+    all.filter_map(|one| Some((one.interface_name, one.address?)))
+}
+
+/// Returns the first IPv4 address of a device
+pub(crate) fn address(device: &str) -> Option<Ipv4Addr> {
+    addresses().find_map(|(name, address)| Some(address.as_sockaddr_in().filter(|_| name == device)?.ip()))
+}
+
+/// Returns the MAC address of a device
+pub(crate) fn mac(device: &str) -> Option<model::Mac> {
+    let octets =
+        addresses().find_map(|(name, address)| address.as_link_addr().filter(|_| name == device)?.addr());
+    octets.map(model::Mac::new)
+}
+
+/// Returns true if a device has this address
+pub(crate) fn has_address(wanted: IpAddr) -> bool {
+    addresses().any(|(_, address)| {
+        address.as_sockaddr_in().is_some_and(|it| it.ip() == wanted)
+            || address.as_sockaddr_in6().is_some_and(|it| it.ip() == wanted)
+    })
 }
 
 #[cfg(test)]

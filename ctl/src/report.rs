@@ -34,6 +34,9 @@ pub(crate) struct HostReport<'a> {
     #[serde(flatten)]
     pub(crate) weaved: Option<&'a api::Report>,
     pub(crate) host: Vec<Section>,
+    /// The keys of Weave Net, under the name `weave`
+    #[serde(flatten)]
+    former: Option<serde_json::Value>,
 }
 
 /// Output of a program, or a file of this host
@@ -51,12 +54,22 @@ pub(crate) fn report(args: &ReportArgs, daemon: &Daemon) -> Result<()> {
     });
     let report = HostReport {
         weaved: weaved.as_ref().ok(),
+        former: weaved
+            .as_ref()
+            .ok()
+            .filter(|_| crate::weave::is_called())
+            .map(of_weave_net),
         host: failure.into_iter().chain(sections(daemon.socket())).collect(),
     };
     print::answer(&report, args.format, |report| {
         text::Report(report.weaved, &report.host)
     })?;
     Ok(weaved.map(drop)?)
+}
+
+/// Returns the report with the keys of Weave Net
+pub(crate) fn of_weave_net(report: &api::Report) -> serde_json::Value {
+    weave_net::report(report, &crate::docker::proxy_addresses(), jiff::Timestamp::now())
 }
 
 fn sections(socket: &Path) -> Vec<Section> {

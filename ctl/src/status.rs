@@ -29,7 +29,7 @@ pub(crate) struct StatusArgs {
     /// Exit with status 3 if this host is degraded
     #[arg(long, conflicts_with = "part")]
     pub(crate) check: bool,
-    /// Print peers and owners of addresses as Weave Net does
+    /// Print text as Weave Net does
     #[arg(long, hide = true)]
     pub(crate) weave_net: bool,
     /// Format of the output
@@ -59,6 +59,13 @@ pub(crate) fn status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
 
 fn print_status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
     let format = args.format;
+    if args.weave_net
+        && format == Format::Text
+        && !args.check
+        && crate::weave::status(args.part, daemon)?.is_some()
+    {
+        return Ok(());
+    }
     match args.part {
         None => {
             let mut status = HostStatus::new(daemon.call(&routes::STATUS)?, find_agent(daemon.socket()));
@@ -80,12 +87,6 @@ fn print_status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
                 rates: rates(connections, daemon),
                 format,
             })
-        }
-        Some(StatusPart::Peers) if args.weave_net => {
-            print::answer(&daemon.peers()?, format, |peers| text::weave_net::Peers(peers))
-        }
-        Some(StatusPart::Ipam) if args.weave_net => {
-            print::answer(&daemon.call(&routes::IPAM)?, format, text::weave_net::Ipam)
         }
         Some(StatusPart::Peers) => {
             let status = daemon.call(&routes::STATUS)?;

@@ -87,6 +87,20 @@ pub(crate) fn reset(args: &ResetArgs, daemon: &Daemon) -> Result<()> {
     clean_up(args, datapath, daemon)
 }
 
+/// Returns true if a weaved has run on this host since the last reset, with the configured or default names
+pub(crate) fn has_remains() -> bool {
+    let setting = |variable, name, default: &str| {
+        let of_file = || crate::conf::file().settings().text(name).map(str::to_owned);
+        std::env::var(variable)
+            .ok()
+            .or_else(of_file)
+            .unwrap_or_else(|| default.to_owned())
+    };
+    let state = PathBuf::from(setting("WEAVE_STATE_DIR", "state-dir", "/var/lib/weave")).join("weaved.redb");
+    state.try_exists().unwrap_or(true)
+        || crate::net_devices::mac(&setting("WEAVE_DATAPATH", "datapath", "weave")).is_some()
+}
+
 /// Requests a stop; repeats the request if a stopping weaved drops the connection, until the socket is closed
 fn request_stop(daemon: &Daemon, route: &Route<(), Stopping>) -> Result<Stopping, ClientError> {
     let (limit, pause) = SOCKET_CLOSE;

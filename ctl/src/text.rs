@@ -16,7 +16,6 @@ mod table;
 mod top;
 mod trace;
 pub(crate) mod units;
-pub(crate) mod weave_net;
 
 pub(crate) use checks::Checks;
 pub(crate) use connections::*;

@@ -1,10 +1,16 @@
 //! The command line of Weave Net's script `weave`, which weavectl understands under that name.
 
+mod commands;
+mod lists;
+mod template;
+
 use std::ffi::OsString;
 use std::path::Path;
 
 use clap::{ArgAction, Args as _};
 
+pub(crate) use self::commands::{OldCommand, run, run_old};
+pub(crate) use self::lists::{line, ps, status};
 use crate::launch::LaunchArgs;
 
 /// Name under which weavectl accepts the old command line
@@ -55,14 +61,8 @@ const COMMANDS: &[(&str, Successor)] = &[
         "attach-bridge",
         Elsewhere("weavectl expose --expose-to docker lets containers of Docker's bridge reach the network"),
     ),
-    (
-        "docker-bridge-ip",
-        Elsewhere("ip -4 address show docker0 shows the address of Docker's bridge"),
-    ),
-    (
-        "bridge-type",
-        Elsewhere("weavectl status shows the kind of the datapath"),
-    ),
+    ("docker-bridge-ip", Words(&["weave-net", "docker-bridge-ip"])),
+    ("bridge-type", Words(&["weave-net", "bridge-type"])),
 ];
 
 /// Counterpart of an old flag of `launch`
@@ -72,6 +72,8 @@ enum Flag {
     Renamed(&'static str),
     /// This flag, whose value in seconds needs a unit
     Seconds(&'static str),
+    /// This flag, whose address may be empty for none, or only a port
+    Port(&'static str),
     /// Number of peers for the first allocation
     PeerCount,
     /// This flag, which includes the value
@@ -85,8 +87,6 @@ enum Flag {
     /// weavectl cannot do it; the text names the successor
     Refused(&'static str),
 }
-
-const SOCKET_ONLY: &str = "the API is served on weaved's socket only; --metrics-address serves metrics";
 
 const NO_CLOUD: &str = "Weave Cloud has ended; give the addresses of peers";
 
@@ -104,7 +104,7 @@ const FLAGS: &[(&str, Flag)] = &[
     ("docker-api", Flag::Renamed("docker")),
     ("iprange", Flag::Renamed("ipalloc-range")),
     ("ipsubnet", Flag::Renamed("ipalloc-default-subnet")),
-    ("metrics-addr", Flag::Renamed("metrics-address")),
+    ("metrics-addr", Flag::Port("metrics-address")),
     ("plugin-socket", Flag::Renamed("docker-plugin")),
     ("weave-bridge", Flag::Renamed("datapath")),
     ("dns-ttl", Flag::Seconds("dns-ttl")),
@@ -126,9 +126,9 @@ const FLAGS: &[(&str, Flag)] = &[
     ("advertise-address", Flag::IgnoredWithValue(NO_CLOUD)),
     ("peer-discovery-url", Flag::IgnoredWithValue(NO_CLOUD)),
     ("token", Flag::IgnoredWithValue(NO_CLOUD)),
-    ("http-addr", Flag::IgnoredWithValue(SOCKET_ONLY)),
-    ("httpaddr", Flag::IgnoredWithValue(SOCKET_ONLY)),
-    ("status-addr", Flag::IgnoredWithValue(SOCKET_ONLY)),
+    ("http-addr", Flag::Port("http-addr")),
+    ("httpaddr", Flag::Port("http-addr")),
+    ("status-addr", Flag::Port("status-addr")),
     (
         "db-prefix",
         Flag::IgnoredWithValue("--state-dir selects the directory of the state"),
@@ -186,6 +186,11 @@ pub(crate) fn is_called() -> bool {
     std::env::args_os().next().as_ref().is_some_and(is_old)
 }
 
+/// Returns true if the old command line asks for this host, whatever Docker the environment names
+pub(crate) fn is_local() -> bool {
+    std::env::args_os().nth(1).is_some_and(|word| word == "--local")
+}
+
 fn is_old(program: &OsString) -> bool {
     Path::new(program).file_name() == Some(NAME.as_ref())
 }
@@ -210,12 +215,14 @@ fn words(line: Vec<String>) -> Result<(Vec<String>, Vec<String>), Translated> {
     let mut notices = Vec::new();
     match new.get(1).map(String::as_str).unwrap_or_default() {
         "launch" => new.extend(launch(line, &mut notices)?),
-        "run" => new.extend(run(line)),
+        "run" => new.extend(detached(line)),
         "expose" => new.extend(expose(line)),
-        "report" if line.iter().any(|word| word == "-f" || word.contains("{{")) => {
-            let text = "use jq, as in weavectl report | jq .status.router.name";
-            return Err(refused("a template of weave report", text));
+        "report" if line.first().is_some_and(|word| word == "-f") => {
+            new.splice(1.., ["weave-net", "template"].map(str::to_owned));
+            new.extend(line.into_iter().skip(1));
         }
+        // Scripts pass the arguments of their docker run.
+        "dns-args" => {}
         _other => new.extend(line),
     }
     Ok((new, notices))
@@ -228,6 +235,7 @@ fn refused(what: &str, successor: &str) -> Translated {
 /// Returns the counterpart of an old command, for a message
 pub(crate) fn successor(command: &str) -> Option<String> {
     Some(match find(COMMANDS, command)? {
+        Words(["weave-net", ..]) => format!("use weave {command}"),
         Words(words) => format!("use weavectl {}", words.join(" ")),
         Needless(text) | Elsewhere(text) => text.to_owned(),
     })
@@ -265,6 +273,11 @@ fn launch(line: Vec<String>, notices: &mut Vec<String>) -> Result<Vec<String>, T
         match find(FLAGS, name) {
             Some(Flag::Renamed(to)) => new.push(format!("--{to}={}", value_or_next())),
             Some(Flag::Seconds(to)) => new.push(format!("--{to}={}s", value_or_next())),
+            Some(Flag::Port(to)) => new.push(match value_or_next() {
+                address if address.is_empty() => format!("--default={to}"),
+                port if port.starts_with(':') => format!("--{to}=0.0.0.0{port}"),
+                address => format!("--{to}={address}"),
+            }),
             Some(Flag::PeerCount) => new.push(format!("--ipalloc-init=consensus={}", value_or_next())),
             Some(Flag::IgnoredWithValue(reason)) => {
                 value_or_next();
@@ -297,7 +310,11 @@ fn launch(line: Vec<String>, notices: &mut Vec<String>) -> Result<Vec<String>, T
 fn takes_value(name: &str) -> Option<bool> {
     if let Some(flag) = find(FLAGS, name) {
         return Some(match flag {
-            Flag::Renamed(_) | Flag::Seconds(_) | Flag::PeerCount | Flag::IgnoredWithValue(_) => true,
+            Flag::Renamed(_)
+            | Flag::Seconds(_)
+            | Flag::Port(_)
+            | Flag::PeerCount
+            | Flag::IgnoredWithValue(_) => true,
             Flag::Instead(_) | Flag::Ignored(_) | Flag::DockerPart | Flag::Refused(_) => false,
         });
     }
@@ -316,7 +333,7 @@ fn expose(mut line: Vec<String>) -> Vec<String> {
 }
 
 /// Adds `-d` after the addresses: the script always ran containers in the background
-fn run(line: Vec<String>) -> Vec<String> {
+fn detached(line: Vec<String>) -> Vec<String> {
     let is_address = |word: &String| word.parse::<api::AddressSpec>().is_ok();
     let line: Vec<String> = line.into_iter().filter(|word| word != "--with-dns").collect();
     let addresses = line.iter().take_while(|word| is_address(word)).count();

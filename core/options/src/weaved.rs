@@ -134,6 +134,12 @@ pub struct WeavedOptions {
     /// [default: none]
     #[arg(long, value_name = "ADDRESS:PORT", env = "WEAVE_METRICS_ADDR", value_parser = with_port)]
     pub metrics_address: Option<SocketAddr>,
+    /// Address and port for the reading part of Weave Net's HTTP API, such as 127.0.0.1:6784 [default: none]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = with_port)]
+    pub status_addr: Option<SocketAddr>,
+    /// Address and port for all of Weave Net's HTTP API; every client can change the network [default: none]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = with_port)]
+    pub http_addr: Option<SocketAddr>,
     /// Directory for the state: identity, targets, attached containers
     #[arg(long, value_name = "DIR", default_value = "/var/lib/weave", env = "WEAVE_STATE_DIR", value_parser = path)]
     pub state_dir: PathBuf,

@@ -1,4 +1,4 @@
-//! Settings and addresses that Weave Net stored on a host.
+//! The formats of Weave Net: the state that it stored on a host, and the output that scripts read.
 //!
 //! Weave Net keeps its state in a database of bolt, whose bucket `top` has one value of Go's `encoding/gob` for each
 //! part of the state. This crate decodes the content of such a file and never writes one.
@@ -8,6 +8,7 @@
 //! | `bolt` | pages of the database |
 //! | `gob` | values in Go's self-describing encoding |
 //! | `state` | meaning of the values |
+//! | [`status`], `report` | the state of weaved as Weave Net would print it |
 #![forbid(unsafe_code)]
 #![deny(clippy::arithmetic_side_effects)]
 #![cfg_attr(test, allow(clippy::disallowed_methods, clippy::arithmetic_side_effects))]
@@ -16,8 +17,11 @@ mod bolt;
 #[cfg(fuzzing)]
 pub mod fuzz;
 mod gob;
+mod report;
 mod state;
+pub mod status;
 
+pub use report::report;
 pub use state::State;
 
 /// A file that cannot be decoded

@@ -70,6 +70,11 @@ pub(crate) fn find(
     let Some(text) = inspect(name)? else {
         return Ok(None);
     };
+    if let Some(machine) = super::remote() {
+        bail!(
+            "container {name} is on {machine}, which DOCKER_HOST or Docker's context names; run the command there"
+        );
+    }
     let inspected: Inspected = serde_json::from_str(&text)
         .with_context(|| format!("unexpected output of docker inspect for container {name}"))?;
     let networks = networks(&inspected)?;
@@ -82,6 +87,26 @@ pub(crate) fn find(
         }
     }
     Ok(Some(found))
+}
+
+/// Returns the ids of running containers by the MAC addresses of their interfaces; none without Docker
+pub(crate) fn ids_by_mac() -> BTreeMap<model::Mac, String> {
+    let running = super::remote().is_none().then(|| docker(&["ps", "--quiet"]).ok());
+    let running = running.flatten().unwrap_or_default();
+    let mut line = vec![
+        "inspect",
+        "--format={{.Id}}{{range .NetworkSettings.Networks}} {{.MacAddress}}{{end}}",
+    ];
+    line.extend(running.split_whitespace());
+    let mut ids = BTreeMap::new();
+    for line in docker(&line).unwrap_or_default().lines() {
+        let (id, macs) = line.split_once(' ').unwrap_or_default();
+        ids.extend(
+            macs.split(' ')
+                .filter_map(|mac| Some((mac.parse().ok()?, id.to_owned()))),
+        );
+    }
+    ids
 }
 
 /// Returns the ids of attached containers in the same network namespace, which `--net=container:` shares
@@ -106,8 +131,7 @@ fn may_have_docker() -> bool {
     let is_configured = ["DOCKER_HOST", "DOCKER_CONTEXT"]
         .iter()
         .any(|name| std::env::var_os(name).is_some());
-    let home = std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".docker"));
-    let config = std::env::var_os("DOCKER_CONFIG").map(PathBuf::from).or(home);
+    let config = super::remote::config_directory();
     let has_contexts = config.is_some_and(|config| config.join("contexts").exists());
     is_configured || has_contexts || Path::new(SOCKET).exists()
 }

@@ -1,6 +1,7 @@
 //! `env`, `config` and `dns-args`: settings that make docker use the proxy or the DNS server.
 
 use super::proxy::ProxyArgs;
+use ::docker::files::resolv_conf::Site;
 use anyhow::{Result, bail};
 use api::{StatusReport, routes};
 use api_client::ClientError;
@@ -52,18 +53,32 @@ fn find_proxy(args: &ProxyArgs) -> Result<Proxy> {
 /// Prints the flags of `docker run` for a container that uses weaved as its DNS server
 pub(crate) fn dns_args(daemon: &Daemon) -> Result<()> {
     // Without a DNS server, print nothing and succeed: the output is part of another command line.
+    match dns_for_containers(daemon)? {
+        Some((server, domain)) => {
+            let site = Site::parse(&options::decode(
+                &std::fs::read("/etc/resolv.conf").unwrap_or_default(),
+            ));
+            let search = site.search_after(vec![domain]).join(" --dns-search=");
+            let options = site.options().join(" --dns-option=");
+            print::text(&format_args!(
+                "--dns={server} --dns-search={search} --dns-option={options}\n"
+            ))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns the DNS server and the domain of containers; nothing if DNS is disabled
+pub(crate) fn dns_for_containers(daemon: &Daemon) -> Result<Option<(std::net::Ipv4Addr, String)>> {
     let status = match daemon.call(&routes::STATUS) {
         Err(denied @ ClientError::Denied { .. }) => status_from_proxy().ok_or(denied)??,
         status => status?,
     };
     let Some(dns) = status.dns else {
-        return Ok(());
+        return Ok(None);
     };
     match dns.for_containers {
-        Some(server) => {
-            let domain = dns.domain;
-            print::text(&format_args!("--dns={server} --dns-search={domain}\n"))
-        }
+        Some(server) => Ok(Some((server, dns.domain))),
         None => bail!(
             "containers on Docker's bridge cannot reach the DNS server of weaved: docker0 does not exist, and \
             --dns-listen-address has no address with port 53"

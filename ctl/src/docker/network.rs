@@ -22,7 +22,17 @@ pub(crate) fn report() {
 }
 
 fn list() -> Vec<String> {
-    let listed = docker(&["network", "ls", "--filter=driver=weave", "--format={{.Name}}"]);
+    if super::remote().is_some() {
+        print::notice("the networks of this host's Docker stay; see docker network ls --filter driver=weave");
+        return Vec::new();
+    }
+    let listed = docker(&[
+        "network",
+        "ls",
+        "--filter=driver=weave",
+        "--filter=driver=weavemesh",
+        "--format={{.Name}}",
+    ]);
     listed.unwrap_or_default().lines().map(str::to_owned).collect()
 }
 

@@ -110,9 +110,16 @@ pub(crate) fn listen_addresses() -> Vec<DockerListener> {
     read_addresses(Path::new(DOCKER_HOSTS))
 }
 
+/// Returns the same as URLs
+pub(crate) fn proxy_addresses() -> Vec<String> {
+    listen_addresses()
+        .iter()
+        .map(|one| one.host.to_string())
+        .collect()
+}
+
 fn read_addresses(file: &Path) -> Vec<DockerListener> {
-    let text = fs::read_to_string(file).unwrap_or_default();
-    text.lines().filter_map(|line| line.parse().ok()).collect()
+    DockerListener::all_in(&fs::read_to_string(file).unwrap_or_default())
 }
 
 /// Returns an error if nothing accepts connections on the address

@@ -44,6 +44,22 @@ fn runs_below(root: &Path) -> bool {
     root.join("run/systemd/system").is_dir()
 }
 
+/// Returns the file of a unit for Weave Net, whose main process follows the container `weave`
+pub(super) fn former_unit() -> Option<std::path::PathBuf> {
+    former_unit_in(Path::new("/etc/systemd/system"))
+}
+
+fn former_unit_in(directory: &Path) -> Option<std::path::PathBuf> {
+    let follows =
+        |line: &str| line.trim().starts_with("ExecStart=") && line.trim().ends_with("docker attach weave");
+    let paths = std::fs::read_dir(directory)
+        .ok()?
+        .flatten()
+        .map(|entry| entry.path());
+    let mut units = paths.filter(|path| path.extension().is_some_and(|it| it == "service"));
+    units.find(|path| std::fs::read_to_string(path).is_ok_and(|text| text.lines().any(follows)))
+}
+
 fn has_unit(root: &Path, unit: &str) -> bool {
     UNIT_DIRS.iter().any(|dir| root.join(dir).join(unit).exists())
 }
@@ -161,6 +177,25 @@ mod tests {
     use tempfile::tempdir;
 
     use super::*;
+
+    #[test]
+    fn finds_the_unit_of_weave_net() {
+        let directory = tempdir().unwrap();
+        let write = |name: &str, text: &str| fs::write(directory.path().join(name), text).unwrap();
+        write(
+            "other.service",
+            "# ExecStart=docker attach weave\nExecStart=/usr/bin/docker attach weavescope\n",
+        );
+        assert_eq!(former_unit_in(directory.path()), None);
+        write(
+            "weave.service",
+            "[Service]\r\nExecStart=/usr/bin/docker attach weave\r\n",
+        );
+        assert_eq!(
+            former_unit_in(directory.path()),
+            Some(directory.path().join("weave.service"))
+        );
+    }
 
     #[test]
     fn is_usable_only_with_running_systemd_and_unit() {

@@ -42,7 +42,7 @@ pub(super) fn percent(owner: &AddressOwner, status: &IpamStatus) -> f64 {
 }
 
 /// Prints waiting requests and problems
-pub(super) fn allocation_notes(f: &mut fmt::Formatter<'_>, status: &IpamStatus) -> fmt::Result {
+fn allocation_notes(f: &mut fmt::Formatter<'_>, status: &IpamStatus) -> fmt::Result {
     if let Some(reason) = &status.why {
         writeln!(f, "{}: {}", status.state, clean(reason))?;
     }
@@ -51,6 +51,9 @@ pub(super) fn allocation_notes(f: &mut fmt::Formatter<'_>, status: &IpamStatus) 
     }
     for conflict in &status.conflicts {
         writeln!(f, "conflict: {}", clean(conflict))?;
+    }
+    for overlap in &status.overlaps {
+        writeln!(f, "overlap: {}", clean(overlap))?;
     }
     for inheriting in &status.inheriting {
         writeln!(f, "taking over: {}", clean(inheriting))?;

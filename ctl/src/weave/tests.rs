@@ -33,6 +33,7 @@ const LINES: &[(&str, Old)] = &[
     ("weave env --restore", Is("env --restore")),
     ("weave config", Is("config")),
     ("weave dns-args", Is("dns-args")),
+    ("weave dns-args -h web --name x", Is("dns-args")),
     ("weave connect host1", Is("connect host1")),
     (
         "weave connect --replace host1 host2",
@@ -62,7 +63,10 @@ const LINES: &[(&str, Old)] = &[
     ("weave status dns", Is("status --weave-net dns")),
     ("weave status ipam", Is("status --weave-net ipam")),
     ("weave report", Is("report")),
-    ("weave report -f {{.Version}}", Says("jq")),
+    (
+        "weave report -f {{.Version}}",
+        Is("weave-net template {{.Version}}"),
+    ),
     ("weave ps", Is("ps --weave-net")),
     ("weave ps c1 weave:expose", Is("ps --weave-net c1 weave:expose")),
     ("weave stop", Is("stop")),
@@ -72,8 +76,8 @@ const LINES: &[(&str, Old)] = &[
     ("weave reset --force", Is("reset --force")),
     ("weave rmpeer host1", Is("rmpeer host1")),
     ("weave attach-bridge docker0", Says("weavectl expose")),
-    ("weave bridge-type", Says("weavectl status")),
-    ("weave docker-bridge-ip", Says("docker0")),
+    ("weave bridge-type", Is("weave-net bridge-type")),
+    ("weave docker-bridge-ip", Is("weave-net docker-bridge-ip")),
     ("weave start c1", Says("docker start")),
     ("weave restart c1", Says("docker restart")),
     (
@@ -142,9 +146,13 @@ const LINES: &[(&str, Old)] = &[
     ("weave launch --awsvpc", Says("AWS")),
     (
         "weave launch --http-addr 127.0.0.1:6784",
-        With("launch", "--metrics-address"),
+        Is("launch --http-addr=127.0.0.1:6784"),
     ),
-    ("weave launch --status-addr=", With("launch", "--metrics-address")),
+    ("weave launch --status-addr=", Is("launch --default=status-addr")),
+    (
+        "weave launch --status-addr :6782",
+        Is("launch --status-addr=0.0.0.0:6782"),
+    ),
     (
         "weave launch --metrics-addr 127.0.0.1:6782",
         Is("launch --metrics-address=127.0.0.1:6782"),

@@ -92,7 +92,7 @@ impl App {
     }
 
     /// Waits until the effects of all completed requests to the control task are on disk
-    async fn stored(&self) -> Result<(), ApiError> {
+    pub(crate) async fn stored(&self) -> Result<(), ApiError> {
         // The control task hands them to the store before it handles the next request.
         self.control.targets(MeshRequest::Targets).await?;
         durable(self.store.written()).await

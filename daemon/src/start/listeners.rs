@@ -1,4 +1,4 @@
-//! The ports of weaved: control, sleeve, metrics.
+//! The ports of weaved: control, sleeve, and those for HTTP.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -11,7 +11,7 @@ use options::WeavedOptions;
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::standing::Standing;
-use crate::routes::metrics;
+use crate::routes::listener::Listener;
 
 /// Maximum number of connections that wait to be accepted
 const BACKLOG: u32 = 128;
@@ -25,8 +25,10 @@ pub(super) struct Listeners {
     pub(super) sleeve: Vec<UdpSocket>,
     pub(super) sleeve_threads: u16,
     /// Port for Prometheus
-    pub(super) metrics: Option<metrics::Listener>,
-    /// Reason for which this host runs without that port
+    pub(super) metrics: Option<Listener>,
+    /// Ports for Weave Net's API: for reading, and for all requests
+    pub(super) weave_net: [Option<Listener>; 2],
+    /// Reason for which this host runs without one of these ports
     pub(super) no_metrics: Option<String>,
 }
 
@@ -46,16 +48,24 @@ impl Listeners {
         let address = SocketAddr::new(host, options.port);
         let control = listen(address)?;
         let mut no_metrics = None;
-        let metrics = match options.metrics_address {
-            Some(address) => match metrics::Listener::bind(address).await {
+        let mut bind = async |option, address: Option<SocketAddr>| {
+            let Some(address) = address else { return Ok(None) };
+            match Listener::bind(option, address).await {
                 Err(error) if standing.has_served(address) => {
                     no_metrics = Some(format!("{error:#}; restart weaved once the address is available"));
-                    None
+                    Ok(None)
                 }
-                bound => Some(bound?),
-            },
-            None => None,
+                bound => bound.map(Some),
+            }
         };
+        let metrics = bind("metrics-address", options.metrics_address).await?;
+        let status_addr = options
+            .status_addr
+            .filter(|address| options.http_addr != Some(*address));
+        let weave_net = [
+            bind("status-addr", status_addr).await?,
+            bind("http-addr", options.http_addr).await?,
+        ];
         let sleeve_threads = sleeve_threads(options.sleeve_threads);
         let sleeve =
             UdpSocket::bind(address, sleeve_threads).map_err(|error| cannot_bind("UDP", address, error))?;
@@ -65,6 +75,7 @@ impl Listeners {
             sleeve,
             sleeve_threads,
             metrics,
+            weave_net,
             no_metrics,
         })
     }

@@ -97,7 +97,11 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         .repairs
         .set_problem(ProblemKind::Metrics, "no metrics", no_metrics);
     let mut served = containers::dns_addresses(&options.dns);
-    served.extend(options.metrics_address);
+    served.extend(
+        [options.metrics_address, options.status_addr, options.http_addr]
+            .into_iter()
+            .flatten(),
+    );
     resources.store.put(Slot::SERVED, &served).later();
 
     let reporter = Arc::new(Reporter {

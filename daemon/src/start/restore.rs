@@ -162,7 +162,12 @@ pub(super) fn reserved(store: &Store, has_ipam: bool) -> Result<Vec<ContainerId>
     let reserved = states
         .flat_map(|(state, _mark)| state.addresses)
         .filter(|(address, held)| {
-            held.container == api::reserved_for(*address) && !store.has_attachment(held.container.as_str())
+            let is_by_http = held
+                .container
+                .as_str()
+                .starts_with(crate::routes::weave_net::HOLDER_PREFIX);
+            (is_by_http || held.container == api::reserved_for(*address))
+                && !store.has_attachment(held.container.as_str())
         });
     Ok(reserved.map(|(_address, held)| held.container).collect())
 }

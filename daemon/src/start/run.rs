@@ -23,7 +23,9 @@ use crate::driver::control_task::{self, Control, Input, unix_ms};
 use crate::neighbor_tables;
 use crate::reconcile::Reconciler;
 use crate::routes::app::App;
+use crate::routes::listener::{CHANGING, READING};
 use crate::routes::server::Server;
+use crate::routes::{metrics, weave_net};
 use crate::shutdown::{Ending, Shutdown};
 use crate::trace;
 
@@ -82,10 +84,10 @@ impl Daemon {
             side,
             range,
             port_guard,
-            metrics_port,
             repairs,
             ..
         } = self.containers;
+        let container_side = Arc::clone(&side.borrow());
         let overlay_mtu = self.control.plane.config().overlay_mtu;
         tasks.spawn(Arc::clone(&self.app.reporter).audit_paths(overlay_mtu, stop.clone()));
         tasks.spawn(Arc::clone(&self.app.reporter).measure_direct_paths(stop.clone()));
@@ -131,9 +133,24 @@ impl Daemon {
         tasks.spawn(stop.clone().run_until_cancelled_owned(tables.run()));
         tasks.spawn(self.packet_filter.run(stop.clone()));
         tasks.spawn(self.server.serve(self.app.clone(), stop.clone()));
-        if let Some(listener) = self.listeners.metrics {
-            let port_guard = metrics_port.map(|_closed| port_guard);
-            tasks.spawn(listener.serve(self.app, port_guard, stop.clone()));
+        let [status, http] = self.listeners.weave_net;
+        type Routes = fn() -> axum::Router<App>;
+        let ports: [(_, Routes, _); 3] = [
+            (self.listeners.metrics, metrics::routes, READING),
+            (status, || weave_net::routes(false), READING),
+            (http, || weave_net::routes(true), CHANGING),
+        ];
+        for (listener, routes, limit) in ports {
+            let Some(listener) = listener else { continue };
+            let port_guard = listener
+                .closed_port(&container_side)
+                .map(|_closed| port_guard.clone());
+            tasks.spawn(listener.serve(
+                routes().with_state(self.app.clone()),
+                limit,
+                port_guard,
+                stop.clone(),
+            ));
         }
         tasks.spawn(host_leg.watch(stop.clone()));
         tasks.spawn(reconciler.run(stop.clone()));

@@ -2,7 +2,7 @@
 
 mod families;
 mod former;
-mod listener;
+mod handlers;
 mod process;
 mod relays;
 
@@ -19,7 +19,7 @@ use model::PathKind;
 use prometheus_client::registry::Registry;
 
 use self::families::Families;
-pub(crate) use self::listener::{Listener, routes};
+pub(crate) use self::handlers::routes;
 use crate::dns_server::Counters;
 use crate::kernel_drops::Place;
 use crate::latency::Latencies;

@@ -1,103 +1,23 @@
-//! TCP port for Prometheus: metrics and a health probe, without the rest of the control API.
-//!
-//! A client occupies a connection only for some seconds, and each connection serves one request.
+//! The routes for monitoring programs: metrics and a health probe.
 
-use std::net::SocketAddr;
-use std::time::{Duration, Instant};
-use std::{fmt, io};
+use std::fmt;
+use std::time::Duration;
 
-use anyhow::Context as _;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use hyper::server::conn::http1;
-use hyper_util::rt::TokioIo;
-use hyper_util::service::TowerToHyperService;
-use netfilter::container_side::ContainerSide;
 use prometheus_client::encoding;
 use prometheus_client::registry::Registry;
-use tokio::net::TcpListener;
-use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
 
-use crate::port_guard::PortGuard;
 use crate::routes::app::App;
 
-/// Maximum number of connections; further clients wait
-const CONNECTIONS: usize = 16;
-/// Time limit for a request with its response
-const TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for the tasks that supply the status
 const ANSWER: Duration = Duration::from_secs(5);
-/// Delay after the process ran out of file descriptors
-const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 
 /// Media type of OpenMetrics
 const OPEN_METRICS: &str = "application/openmetrics-text";
-
-/// The bound port
-#[derive(Debug)]
-pub(crate) struct Listener {
-    socket: TcpListener,
-    address: SocketAddr,
-}
-
-impl Listener {
-    /// Binds the port
-    pub(crate) async fn bind(address: SocketAddr) -> anyhow::Result<Self> {
-        let bound = TcpListener::bind(address).await.map_err(|error| {
-            let causes = [
-                (io::ErrorKind::AddrNotAvailable, "this host has no such address"),
-                (io::ErrorKind::AddrInUse, "another program listens there"),
-            ];
-            let cause = causes.into_iter().find(|(kind, _text)| *kind == error.kind());
-            let text = cause.map_or("cannot listen there", |(_kind, text)| text);
-            anyhow::Error::from(error).context(text)
-        });
-        let socket = bound.with_context(|| format!("--metrics-address {address}"))?;
-        Ok(Self { socket, address })
-    }
-
-    /// Returns the port for the packet filter, which hides it from containers unless the operator chose one of their
-    /// addresses
-    pub(crate) fn closed_port(&self, container_side: &ContainerSide) -> Option<u16> {
-        let is_open = container_side.addresses.contains(&self.address.ip());
-        (!is_open).then_some(self.address.port())
-    }
-
-    /// Serves clients that pass the filter, until `stop`
-    pub(crate) async fn serve(self, app: App, port_guard: Option<PortGuard>, stop: CancellationToken) {
-        let service = TowerToHyperService::new(routes().with_state(app));
-        let mut connections = JoinSet::new();
-        let accept = async {
-            loop {
-                if connections.len() >= CONNECTIONS {
-                    connections.join_next().await;
-                }
-                let (stream, remote) = match self.socket.accept().await {
-                    Ok(accepted) => accepted,
-                    Err(error) => {
-                        log::warn!("cannot accept connections to the metrics port: {error}");
-                        tokio::time::sleep(ACCEPT_PAUSE).await;
-                        continue;
-                    }
-                };
-                let Ok(local) = stream.local_addr() else { continue };
-                let is_accepted = |port_guard: &PortGuard| port_guard.accepts(local, remote, Instant::now());
-                if port_guard.as_ref().is_none_or(is_accepted) {
-                    let connection = http1::Builder::new()
-                        .keep_alive(false)
-                        .serve_connection(TokioIo::new(stream), service.clone());
-                    connections.spawn(tokio::time::timeout(TIMEOUT, connection));
-                }
-            }
-        };
-        stop.run_until_cancelled(accept).await;
-        connections.shutdown().await;
-    }
-}
 
 /// Returns the routes for monitoring programs
 pub(crate) fn routes() -> Router<App> {
