@@ -6,9 +6,9 @@ use crate::scenario::{Run, Scenario, When};
 use crate::{
     addresses, api_description, bad_input, bridge, broadcast, clock_jump, completion, cut, dashboard, direct,
     disk, docker, expose, faults, hostile, interface, isolation, kernel_path, lab_itself, lossy_wire,
-    metrics, mtu, names, nat, password, ports, prometheus, relay_chain, repairs, reset, restart, shortages,
-    signals, sparse_mesh, stays_in_kernel, stranger, systemd, three_hosts, traffic, trust, underlay, upcalls,
-    upgrade, waits, why,
+    metrics, mtu, names, nat, old_name, password, ports, prometheus, relay_chain, repairs, reset, restart,
+    shortages, signals, sparse_mesh, stays_in_kernel, stranger, systemd, three_hosts, traffic, trust,
+    underlay, upcalls, upgrade, waits, why,
 };
 
 /// Scenarios of a normal run, in the order of execution
@@ -74,6 +74,7 @@ const ALL: &[Scenario] = &[
     addresses::lost_state::AFTER_LOSS,
     addresses::gone::SCENARIO,
     addresses::relayed::SCENARIO,
+    addresses::narrower::SCENARIO,
     addresses::imported::SCENARIO,
     addresses::partition::WHILE_APART,
     addresses::partition::TWO_NETWORKS,
@@ -91,6 +92,7 @@ const ALL: &[Scenario] = &[
     shortages::SCENARIO,
     signals::SCENARIO,
     completion::SCENARIO,
+    old_name::SCENARIO,
     waits::SCENARIO,
     why::SCENARIO,
     reset::SCENARIO,
@@ -163,6 +165,8 @@ const DOCKER_BY_ONE: &[Scenario] = &[
     docker::dns::DOCKER_DNS,
     docker::dns::LAUNCHED_ANEW,
     docker::aliases::SCENARIO,
+    docker::projects::SCENARIO,
+    docker::waiting::SCENARIO,
     docker::by_hand::DOCKER_BY_HAND,
     docker::by_hand::BY_EVERY_WAY,
     docker::exposed::SCENARIO,

@@ -29,6 +29,7 @@ mod metrics;
 mod mtu;
 mod names;
 mod nat;
+mod old_name;
 mod password;
 mod ports;
 mod prometheus;

@@ -14,12 +14,14 @@ use crate::build::Workspace;
 const DIRECTORY: &str = "docker-newest";
 /// Debian's rolling release
 const SUITE: &str = "sid";
-const PACKAGE: &str = "docker.io";
+const PACKAGES: [&str; 2] = ["docker.io", "docker-compose"];
+/// A program of the last package
+const COMPOSE: &str = "root/usr/libexec/docker/cli-plugins/docker-compose";
 
-/// Downloads and unpacks the package, unless it exists; prints the reason if it is not available
+/// Downloads and unpacks the packages, unless they exist; prints the reason if they are not available
 pub(crate) fn docker() -> Result<()> {
     let directory = Workspace::find()?.directory(DIRECTORY)?;
-    if directory.join("root/usr/sbin/dockerd").is_file() {
+    if directory.join(COMPOSE).is_file() {
         return Ok(());
     }
     println!(
@@ -35,7 +37,8 @@ pub(crate) fn docker() -> Result<()> {
 fn fetch(directory: &Path) -> Result<()> {
     let apt = Apt::open(directory, Archive::Debian, &[SUITE])?;
     let unpacked = apt.path("root");
-    apt.unpack(&[PACKAGE.to_owned()], &unpacked)?;
+    apt.unpack(&PACKAGES.map(str::to_owned), &unpacked)?;
+    let _absent = fs::remove_dir_all(directory.join("root"));
     // This name exists only after a complete download.
     fs::rename(unpacked, directory.join("root")).context("cannot rename the unpacked package")
 }

@@ -36,6 +36,14 @@ impl Release {
         }
     }
 
+    /// Returns the program of Docker Compose, which comes with the newest version; skips the scenario without it
+    pub fn compose() -> Result<PathBuf> {
+        let program = Self::Newest.program("../libexec/docker/cli-plugins/docker-compose");
+        let missing = "this machine has no Docker Compose; cargo xtask setup fetches it";
+        ensure!(program.is_file(), Skip(missing.to_owned()));
+        Ok(program)
+    }
+
     /// Returns the suffix for names of scenarios with this version
     pub fn suffix(self) -> &'static str {
         match self {

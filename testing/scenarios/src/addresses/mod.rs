@@ -5,6 +5,7 @@ pub(crate) mod first;
 pub(crate) mod gone;
 pub(crate) mod imported;
 pub(crate) mod lost_state;
+pub(crate) mod narrower;
 pub(crate) mod partition;
 pub(crate) mod relayed;
 pub(crate) mod replaced;

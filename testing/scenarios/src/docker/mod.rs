@@ -21,6 +21,7 @@ pub(crate) mod joint_upgrade;
 pub(crate) mod names;
 pub(crate) mod networks;
 pub(crate) mod power_cut;
+pub(crate) mod projects;
 pub(crate) mod reached;
 pub(crate) mod renamed;
 pub(crate) mod restarts;
@@ -33,6 +34,7 @@ pub(crate) mod systemd;
 pub(crate) mod tutorials;
 mod unit_reports;
 mod units;
+pub(crate) mod waiting;
 pub(crate) mod without_weaved;
 
 use std::collections::BTreeSet;
