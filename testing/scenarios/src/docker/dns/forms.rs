@@ -25,8 +25,7 @@ fn short(hosts: &Hosts, web: Ipv4Addr) -> Result<()> {
         .next()
         .context("no server in dns-args")?;
     ensure!(
-        dns_args.trim() == format!("{server} --dns-search={DOMAIN}.")
-            || dns_args.trim() == format!("{server} --dns-search={DOMAIN}"),
+        dns_args.trim() == format!("{server} --dns-search={DOMAIN}. --dns-option=ndots:1"),
         "dns-args printed {dns_args}"
     );
     let both: Vec<&str> = dns_args.split_whitespace().collect();
