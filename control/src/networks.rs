@@ -8,6 +8,7 @@ use api::{ApiError, ErrorKind, RuntimeNetwork};
 use ipam::Use;
 use ipnetwork::Ipv4Network;
 
+use crate::persisted::Persist;
 use crate::plane::ControlPlane;
 
 impl ControlPlane {
@@ -31,8 +32,17 @@ impl ControlPlane {
         true
     }
 
-    /// Replaces the networks of this host
-    pub(crate) fn set_networks(&mut self, mut networks: Vec<RuntimeNetwork>) {
+    /// Replaces the networks of this host, and stores them
+    pub(crate) fn set_networks(&mut self, networks: Vec<RuntimeNetwork>) {
+        let before = std::mem::take(&mut self.networks);
+        self.restore_networks(networks);
+        if self.networks != before {
+            self.persist(Persist::Networks(self.networks.clone()));
+        }
+    }
+
+    /// Continues with the networks of [`Persist::Networks`]
+    pub fn restore_networks(&mut self, mut networks: Vec<RuntimeNetwork>) {
         // Such a network is the default one under another name.
         let shared = self
             .config
@@ -41,6 +51,8 @@ impl ControlPlane {
             .flat_map(|ipam| [ipam.range, ipam.default_subnet]);
         let shared: Vec<Ipv4Network> = shared.collect();
         networks.retain(|network| !shared.contains(&network.subnet));
+        // Docker lists them in any order.
+        networks.sort_by(|a, b| (a.subnet, &a.name).cmp(&(b.subnet, &b.name)));
         let uses = networks.iter().map(|network| (network.subnet, use_of(network)));
         self.auxiliary.holders.state.set_networks(uses.collect());
         self.networks = networks;
@@ -65,7 +77,7 @@ impl ControlPlane {
             );
             ApiError::new(ErrorKind::Conflict, text)
         })?;
-        let mut networks = std::mem::take(&mut self.networks);
+        let mut networks = self.networks.clone();
         networks.retain(|network| network.name.as_ref() != Some(&name));
         let name = Some(name);
         networks.push(RuntimeNetwork { subnet, name });

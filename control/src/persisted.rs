@@ -48,6 +48,8 @@ pub enum Persist {
     Pins(Vec<Pin>),
     /// Refused keys
     Bans(Vec<Ban>),
+    /// Networks of the container runtime
+    Networks(Vec<api::RuntimeNetwork>),
     /// A change of the address allocation, with the number for [`ControlPlane::persisted`]
     ///
     /// [`ControlPlane::persisted`]: crate::ControlPlane::persisted

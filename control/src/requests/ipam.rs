@@ -6,6 +6,7 @@ use api::{ApiError, ErrorKind, OwnershipChange};
 use ipam::{Dormant, Event, Ipam, Refusal, Ticket, Why};
 use model::PeerName;
 
+use crate::command::Command;
 use crate::directory::Directory;
 use crate::durability::IpamReply;
 use crate::plane::ControlPlane;
@@ -27,10 +28,19 @@ impl ControlPlane {
                 let held = ipam.active().map(|held| (held.container.clone(), held.network));
                 held.collect()
             }))),
-            (IpamRequest::ClaimSubnet(name), _) => self.claim_subnet(name).map(Response::Address),
+            (IpamRequest::ClaimSubnet(name), _) => match self.claim_subnet(name) {
+                Ok(subnet) => {
+                    return self
+                        .commands
+                        .push_back(Command::ReplyWhenPersisted(id, Response::Address(subnet)));
+                }
+                Err(error) => Err(error),
+            },
             (IpamRequest::SetNetworks(networks), _) => {
                 self.set_networks(networks);
-                Ok(Response::Done)
+                return self
+                    .commands
+                    .push_back(Command::ReplyWhenPersisted(id, Response::Done));
             }
             (IpamRequest::History, _) => Ok(Response::OwnershipHistory(self.ownership_history.to_vec())),
             (IpamRequest::Release { container, address }, ipam) => {

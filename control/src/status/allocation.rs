@@ -58,6 +58,7 @@ pub(crate) fn ipam(plane: &ControlPlane, now: Instant) -> Option<IpamStatus> {
             .iter()
             .filter_map(|inheriting| pending_inheritance(inheriting, &directory))
             .collect(),
+        networks: plane.networks.clone(),
         overlaps: plane.overlaps(),
         consensus: if let Phase::AwaitingConsensus { quorum, known } = status.phase {
             Some(api::Consensus { quorum, known })

@@ -43,6 +43,9 @@ pub struct IpamStatus {
     /// Limits that are more than half reached, one line each with consequence and remedy
     #[serde(default)]
     pub limits: Vec<String>,
+    /// Networks of this host's container runtime
+    #[serde(default)]
+    pub networks: Vec<RuntimeNetwork>,
     /// Addresses of this host inside a narrower subnet, and networks on which hosts disagree, one line each
     #[serde(default)]
     pub overlaps: Vec<String>,

@@ -136,7 +136,7 @@ routes! {
     RELEASE_ADDRESS: POST "/v1/ipam/release", ContainerRequest => ();
     /// Returns the subnet that a network has on other hosts, or else a free one, and keeps it for the network
     CLAIM_SUBNET: POST "/v1/ipam/subnet", SubnetRequest => IpNetwork as Network;
-    /// Replaces the networks of this host's container runtime; it repeats this after a restart of weaved
+    /// Replaces the networks of this host's container runtime
     SET_NETWORKS: POST "/v1/ipam/networks", NetworksRequest => ();
     /// Starts the initial allocation among the peers, and returns when it is complete
     PRIME: POST "/v1/ipam/prime", () => IpamStatus;

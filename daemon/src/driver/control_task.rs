@@ -308,6 +308,10 @@ impl Control {
             Persist::Nicknames(nicknames) => self.store.put(Slot::NICKNAMES, &nicknames),
             Persist::Pins(pins) => self.store.put(Slot::PINS, &pins),
             Persist::Bans(bans) => self.store.put(Slot::BANS, &bans),
+            Persist::Networks(networks) => {
+                let networks: Vec<_> = networks.into_iter().map(|it| (it.subnet, it.name)).collect();
+                self.store.put(Slot::NETWORKS, &networks)
+            }
             Persist::Ipam(number, change) => {
                 let written = self.store.put_addresses(change, &Mark::now());
                 if self.unwritten.len() >= MAX_UNWRITTEN {

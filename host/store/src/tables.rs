@@ -72,6 +72,8 @@ impl Slot {
     pub const OUTSIDE_NAMES: Self = Self("outside-name");
     /// `Vec<SocketAddr>`: addresses for DNS and metrics in the options of the last successful start
     pub const SERVED: Self = Self("served");
+    /// `Vec<(Ipv4Network, Option<String>)>`: subnets of Docker's networks, each with the name for which it was chosen
+    pub const NETWORKS: Self = Self("networks");
     /// `Restored`: the file is a restored backup, and no other host has been met since
     pub const RESTORED: Self = Self("restored");
     /// `Origin`: time of the last transaction, and the file that it was written to

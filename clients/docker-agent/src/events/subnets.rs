@@ -1,4 +1,4 @@
-//! Subnets of Docker's networks, which weaved does not store.
+//! Subnets of Docker's networks, which all hosts have to know.
 
 use api::{NetworksRequest, RuntimeNetwork, routes};
 use docker::connected::Network;

@@ -35,16 +35,16 @@ impl<'a> Scope<'a> {
 
     pub(super) fn has(&self, address: Ipv4Addr) -> bool {
         let is_network = |subnet: &Ipv4Network| self.networks.contains_key(subnet);
-        if self.own.is_empty()
-            || self
-                .own
-                .iter()
-                .any(|own| own.contains(address) && is_network(own))
+        if self
+            .own
+            .iter()
+            .any(|own| own.contains(address) && is_network(own))
         {
             return true;
         }
         let mut around = (1..=30).filter_map(|prefix| self.networks.get(&subnet(address, prefix)?));
-        if self.own.iter().all(is_network) {
+        // A container that has just started may not be known yet.
+        if !self.own.is_empty() && self.own.iter().all(is_network) {
             // Only addresses outside weaved's networks are left.
             around.next().is_none() && !self.ranges.iter().any(|range| range.contains(address))
         } else {
@@ -71,7 +71,7 @@ mod tests {
         let ranges = [net("10.32.0.0/12")];
         let addresses = ["10.33.0.9", "10.34.0.9", "10.3.0.9", "10.32.0.9", "192.0.2.9"];
         for (own, expected) in [
-            (&[][..], [true; 5]),
+            (&[][..], [false, false, true, true, true]),
             (&["10.33.0.1/22"], [true, false, false, false, true]),
             (
                 &["10.33.0.1/22", "10.34.0.1/22"],

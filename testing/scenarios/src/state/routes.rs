@@ -34,11 +34,13 @@ struct Stage {
 }
 
 /// Routes with the method POST that leave nothing to compare
-fn without_rows() -> [&'static str; 6] {
+fn without_rows() -> [&'static str; 7] {
     [
         routes::LOOKUP.path,
         routes::TRACE.path,
         routes::TEST_OFFLOADS.path,
+        // The hold of an address does not outlast weaved, and the creation of the endpoint allocates it again.
+        routes::PREPARE_ENDPOINT.path,
         // Counters start from zero in each run.
         routes::DOCKER_CALLS.path,
         // These end weaved: see the scenarios `state-of-releases` and `reset`.
@@ -67,6 +69,8 @@ fn rows() -> Vec<Row> {
         row(routes::HIDE.path, |_| Ok(json!({"addresses": ["10.32.8.1/24"]}))),
         row(routes::RESERVE_ADDRESS.path, |_| Ok(json!({"address": "10.32.7.1/24"}))),
         row(routes::RELEASE_ADDRESS.path, |_| Ok(json!({"container": "address:10.32.7.1"}))),
+        row(routes::CLAIM_SUBNET.path, |_| Ok(json!({"name": "prod"}))),
+        row(routes::SET_NETWORKS.path, |_| Ok(json!({"networks": [{"subnet": "10.33.0.0/24"}, {"subnet": "10.34.0.0/22", "name": "n"}]}))),
         // Outside the range, because the hold of an address for a container that ended does not outlast weaved.
         row(routes::CREATE_ENDPOINT.path, |_| Ok(json!({"container": "e", "addresses": ["10.9.1.1/24"], "name": "end"}))),
         row(routes::JOIN_ENDPOINT.path, Stage::move_endpoint),
@@ -123,6 +127,7 @@ fn snapshot(host: &Host) -> Result<Value> {
     let mut snapshot = lasting(&report);
     snapshot["macs"] = project(&report["containers"], &["/container", "/mac"]).into();
     snapshot["exposed"] = json!([status["host"]["exposed"], status["host"]["exposed_to"]]);
+    snapshot["networks"] = status["ipam"]["networks"].clone();
     snapshot["password"] = status["security"]["password"].clone();
     snapshot["bans"] = project(&status["security"]["banned"], &["/key"]).into();
     Ok(snapshot)
