@@ -35,14 +35,14 @@ impl ControlPlane {
     /// Replaces the networks of this host, and stores them
     pub(crate) fn set_networks(&mut self, networks: Vec<RuntimeNetwork>) {
         let before = std::mem::take(&mut self.networks);
-        self.restore_networks(networks);
+        self.use_networks(networks);
         if self.networks != before {
             self.persist(Persist::Networks(self.networks.clone()));
         }
     }
 
-    /// Continues with the networks of [`Persist::Networks`]
-    pub fn restore_networks(&mut self, mut networks: Vec<RuntimeNetwork>) {
+    /// Replaces the networks of this host without storing them
+    pub(crate) fn use_networks(&mut self, mut networks: Vec<RuntimeNetwork>) {
         // Such a network is the default one under another name.
         let shared = self
             .config

@@ -23,6 +23,8 @@ pub struct Persisted {
     pub pins: Vec<Pin>,
     /// Refused keys
     pub bans: Vec<Ban>,
+    /// Networks of the container runtime
+    pub networks: Vec<api::RuntimeNetwork>,
     /// State of the address allocation
     pub ipam: Option<ipam::State>,
     /// Time since the last change of that state; none after a reboot

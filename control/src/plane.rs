@@ -203,6 +203,7 @@ impl ControlPlane {
             mesh,
             unix_ms,
         };
+        plane.use_networks(persisted.networks);
         plane.persist(Persist::ShortId(plane.mesh.short_id()));
         plane.publish();
         plane.update_reachability(now);

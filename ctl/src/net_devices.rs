@@ -1,10 +1,10 @@
 //! Network devices of this host: their counters and their addresses.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 
 use nix::sys::socket::SockaddrStorage;
-use std::fs;
 
 /// Returns the received and sent bytes, and the received and sent packets, of each device
 pub(crate) fn counters() -> BTreeMap<String, [u64; 4]> {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use api::{ApiError, ErrorKind, ExposeTo, RepairKind};
+use api::{ApiError, ErrorKind, ExposeTo, HOST_CONTAINER, RepairKind};
 use arc_swap::ArcSwap;
 use ipnetwork::{IpNetwork, Ipv4Network};
 use link::{LinkEvent, Links, NetlinkError};
@@ -22,9 +22,6 @@ use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::dns_addresses::ListenAddresses;
-
-/// Container id that owns the addresses of this host
-pub(crate) const HOST_CONTAINER: &str = "weave:expose";
 
 /// Returns [`HOST_CONTAINER`] as an id
 pub(crate) fn host_container() -> Result<model::ContainerId, ApiError> {

@@ -293,7 +293,8 @@ impl Host {
                 Persist::DirectPaths(paths) => persisted.direct_paths = paths,
                 Persist::Pins(pins) => persisted.pins = pins,
                 Persist::Bans(bans) => persisted.bans = bans,
-                Persist::Nicknames(_) | Persist::Networks(_) | Persist::Ipam(..) => {}
+                Persist::Networks(networks) => persisted.networks = networks,
+                Persist::Nicknames(_) | Persist::Ipam(..) => {}
             }
         }
         persisted

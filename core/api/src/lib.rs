@@ -81,6 +81,9 @@ pub const DEFAULT_SOCKET: &str = "/run/weave/weaved.sock";
 /// Default socket of weave-docker, which serves Docker's API
 pub const DEFAULT_DOCKER_SOCKET: &str = "/run/weave/docker.sock";
 
+/// Container id that owns the addresses of a host itself
+pub const HOST_CONTAINER: &str = "weave:expose";
+
 /// Maximum size of a request body, in bytes
 pub const REQUEST_LIMIT: usize = 1 << 20;
 

@@ -37,7 +37,7 @@ impl Display for Ipam<'_> {
 }
 
 /// Returns an owner's share of the range
-pub(super) fn percent(owner: &AddressOwner, status: &IpamStatus) -> f64 {
+fn percent(owner: &AddressOwner, status: &IpamStatus) -> f64 {
     100.0 * f64::from(owner.addresses) / f64::from(status.range.size().max(1))
 }
 

@@ -1,15 +1,12 @@
 //! `status` and `ps` in the formats of Weave Net.
 
 use anyhow::Result;
-use api::{Attachment, Datapath, routes};
+use api::{Attachment, Datapath, HOST_CONTAINER, routes};
 use weave_net::status::{Connections, Ipam, Names, Peers, Status, Targets};
 
 use crate::daemon::Daemon;
 use crate::status::StatusPart;
 use crate::{docker, net_devices, print};
-
-/// Id of the host's own addresses
-const HOST: &str = "weave:expose";
 
 /// Prints a part of the status; returns nothing for a part that Weave Net lacks
 pub(crate) fn status(part: Option<StatusPart>, daemon: &Daemon) -> Result<Option<()>> {
@@ -35,15 +32,16 @@ pub(crate) fn status(part: Option<StatusPart>, daemon: &Daemon) -> Result<Option
 
 /// Prints the attached ones of these containers under the given names; by default the host and all containers
 pub(crate) fn ps(names: &[String], daemon: &Daemon) -> Result<()> {
-    let (host, attached): (Vec<_>, Vec<_>) =
-        (daemon.call(&routes::CONTAINERS)?.into_iter()).partition(|one| one.container.as_str() == HOST);
+    let (host, attached): (Vec<_>, Vec<_>) = (daemon.call(&routes::CONTAINERS)?.into_iter())
+        .partition(|one| one.container.as_str() == HOST_CONTAINER);
     let of_host = || -> Result<String> {
         if let Some(host) = host.first() {
-            return Ok(line(HOST, host));
+            return Ok(line(HOST_CONTAINER, host));
         }
         let (Datapath::Fastdp { name, .. } | Datapath::Bridge { name, .. }) =
             daemon.call(&routes::STATUS)?.datapath;
-        Ok(net_devices::mac(name.as_str()).map_or_else(String::new, |mac| format!("{HOST} {mac}\n")))
+        Ok(net_devices::mac(name.as_str())
+            .map_or_else(String::new, |mac| format!("{HOST_CONTAINER} {mac}\n")))
     };
     let mut text = String::new();
     if names.is_empty() {
@@ -60,7 +58,7 @@ pub(crate) fn ps(names: &[String], daemon: &Daemon) -> Result<()> {
         }
     }
     for name in names {
-        if name == HOST {
+        if name == HOST_CONTAINER {
             text += &of_host()?;
         } else {
             let found = crate::containers::attachments_of(name, &attached);

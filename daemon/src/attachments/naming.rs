@@ -12,7 +12,6 @@ use super::container::{container, default_name};
 use super::error::store_error;
 use super::locks::Guard;
 use super::{Attachments, InterfaceId, Record, not_attached};
-use crate::host_leg::HOST_CONTAINER;
 
 /// A DNS name to add
 #[derive(Debug)]
@@ -147,7 +146,7 @@ impl Attachments {
         };
         let written = match (id.container.as_str(), record) {
             (OUTSIDE, _) => inner.store.put_set(Slot::OUTSIDE_NAMES, &names),
-            (HOST_CONTAINER, _) => inner.store.put(Slot::EXPOSED_NAMES, &names),
+            (api::HOST_CONTAINER, _) => inner.store.put(Slot::EXPOSED_NAMES, &names),
             (_, Some(mut record)) if record.names.as_ref() != Some(&names) => {
                 record.names = Some(names);
                 self.update(&record)

@@ -176,8 +176,7 @@ impl Responder {
             Counters::count(&self.counters.refused);
             return dns::refused(query).map_or(Outcome::Drop, Outcome::Reply);
         }
-        let answer = self.answer((query, transport), from, None, rng);
-        match answer {
+        match self.answer((query, transport), from, None, rng) {
             Answer::Reply(reply) => Outcome::Reply(reply),
             Answer::Forward => self.forward(query, from, transport, rng),
             Answer::NeedsSubnets => match self.subnets(from) {

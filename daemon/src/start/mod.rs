@@ -88,13 +88,6 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     containers
         .repairs
         .set_problem(ProblemKind::KernelPath, "no kernel path", no_kernel_path);
-    let networks: Option<Vec<_>> = resources.store.value(Slot::NETWORKS)?;
-    let networks = networks.into_iter().flatten();
-    plane.restore_networks(
-        networks
-            .map(|(subnet, name)| api::RuntimeNetwork { subnet, name })
-            .collect(),
-    );
     containers.restore(&mut plane, now).await?;
     let packet_filter = containers.packet_filter(options, &datapath).await;
     let (zone, zones) = watch::channel(Zone::new(options.dns.dns_domain.clone()));

@@ -138,6 +138,10 @@ pub(super) fn persisted(
     let direct_paths = direct_paths
         .filter(|_| !previous_run.held.is_empty())
         .unwrap_or_default();
+    let networks: Vec<_> = store.value(Slot::NETWORKS)?.unwrap_or_default();
+    let networks = networks
+        .into_iter()
+        .map(|(subnet, name)| api::RuntimeNetwork { subnet, name });
     Ok(Persisted {
         short_id: store.value(Slot::SHORT_ID)?,
         targets: previous_run.targets,
@@ -146,6 +150,7 @@ pub(super) fn persisted(
         nicknames: store.value(Slot::NICKNAMES)?.unwrap_or_default(),
         pins: store.value(Slot::PINS)?.unwrap_or_default(),
         bans: store.value(Slot::BANS)?.unwrap_or_default(),
+        networks: networks.collect(),
         ipam,
         ipam_age,
         ipam_unix_ms,

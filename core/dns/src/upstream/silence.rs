@@ -50,7 +50,7 @@ impl Silences {
     }
 
     /// Returns true if the server counts as silent
-    pub fn is_silent(&self, server: SocketAddr, now: Instant) -> bool {
+    fn is_silent(&self, server: SocketAddr, now: Instant) -> bool {
         self.0.get(&server).is_some_and(|silence| silence.is_long(now))
     }
 

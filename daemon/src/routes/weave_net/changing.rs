@@ -13,7 +13,7 @@ use axum::routing::{delete, post, put};
 use control::MeshRequest;
 use model::{ContainerId, Target};
 
-use super::reading::{dns, ipam, listed, owned};
+use super::reading::{dns, ipam, owned, owned_in};
 use super::{Answer, Failure, HOLDER_PREFIX};
 use crate::client_disconnect::Client;
 use crate::routes::app::App;
@@ -137,9 +137,9 @@ async fn allocate_in(
 ) -> Answer<String> {
     let spec: AddressSpec = format!("net:{address}/{prefix}").parse().map_err(Failure::bad)?;
     if let AddressSpec::Subnet(subnet) = spec
-        && let Some(present) = listed(&app, &id, subnet).await?.split_whitespace().next()
+        && let Some(present) = owned_in(&app, &id, subnet).await?.first()
     {
-        return Ok(present.to_owned());
+        return Ok(present.to_string());
     }
     let addresses = app.control.acquire(&holder(&id)?, &[spec], &[]).await?;
     Ok(addresses.iter().map(ToString::to_string).collect())
@@ -150,7 +150,7 @@ async fn claim(
     Path((id, address, prefix)): Path<(String, Ipv4Addr, u8)>,
 ) -> Answer<StatusCode> {
     let spec: AddressSpec = format!("{address}/{prefix}").parse().map_err(Failure::bad)?;
-    if listed(&app, &id, address.into()).await?.is_empty() {
+    if owned_in(&app, &id, address.into()).await?.is_empty() {
         app.control.acquire(&holder(&id)?, &[spec], &[]).await?;
     }
     Ok(StatusCode::NO_CONTENT)

@@ -129,11 +129,21 @@ async fn addresses_in(
     .await
 }
 
-/// Returns the addresses of a container in a subnet, separated by blanks
-pub(super) async fn listed(app: &App, id: &str, subnet: Ipv4Network) -> Answer<String> {
-    let addresses = owned(app).await?.remove(id).unwrap_or_default();
-    let inside = addresses.iter().filter(|address| subnet.contains(address.ip()));
-    Ok(inside.map(ToString::to_string).collect::<Vec<_>>().join(" "))
+/// Returns the addresses of a container in a subnet
+pub(super) async fn owned_in(app: &App, id: &str, subnet: Ipv4Network) -> Answer<Vec<Ipv4Network>> {
+    let mut addresses = owned(app).await?.remove(id).unwrap_or_default();
+    addresses.retain(|address| subnet.contains(address.ip()));
+    Ok(addresses)
+}
+
+/// Returns the same, separated by blanks
+async fn listed(app: &App, id: &str, subnet: Ipv4Network) -> Answer<String> {
+    let addresses = owned_in(app, id, subnet).await?;
+    Ok(addresses
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(" "))
 }
 
 async fn default_subnet(State(app): State<App>) -> Answer<String> {
