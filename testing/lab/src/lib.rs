@@ -25,7 +25,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod backend;
-mod cgroup;
+pub mod cgroup;
 pub mod command;
 pub mod demo;
 pub mod diagnose;

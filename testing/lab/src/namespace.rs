@@ -19,7 +19,7 @@ use crate::cgroup;
 use crate::command::{Background, DEADLINE, Finished, run, run_here};
 use crate::wait::wait_until;
 
-const NAMED: &str = "/run/netns";
+pub(crate) const NAMED: &str = "/run/netns";
 const PREFIX: &str = "wl";
 
 /// Directory for the files of all labs
@@ -258,7 +258,7 @@ fn sweep(prefix: &str) -> Result<()> {
         run_here(&["ip", "netns", "del", &name])?.ok()?;
     }
     empty?;
-    cgroup::remove(prefix, Path::new(NAMED))
+    cgroup::remove(prefix)
 }
 
 /// Returns the processes in these network namespaces

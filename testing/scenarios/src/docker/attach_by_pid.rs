@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use lab::command::run_here;
+use lab::cgroup;
 use lab::docker::{Docker, clients};
 use lab::topology::Lab;
 use lab::wait::{Look, wait_for};
@@ -38,6 +38,9 @@ fn act(outer: &mut Lab) -> Result<()> {
         let known = own.iter().any(|name| name.starts_with(program));
         ensure!(known, "no {program} is seen among {own:?}");
     }
+    for name in &names {
+        ensure!(!cgroup::named(name)?.is_empty(), "no cgroup of {name} is seen");
+    }
     drop(dockers);
     drop(lab);
     wait_for("no process is left", ENDING, || {
@@ -48,8 +51,8 @@ fn act(outer: &mut Lab) -> Result<()> {
     let mounts = fs::read_to_string("/proc/self/mounts")?;
     for name in &names {
         ensure!(!mounts.contains(name), "mounts of {name} are left: {mounts}");
-        let cgroups = run_here(&["find", "/sys/fs/cgroup", "-name", name])?.ok()?;
-        ensure!(cgroups.is_empty(), "cgroups are left: {cgroups}");
+        let cgroups = cgroup::named(name)?;
+        ensure!(cgroups.is_empty(), "cgroups are left: {cgroups:?}");
     }
     ensure!(!files.exists(), "{} is left", files.display());
     Ok(())

@@ -116,7 +116,8 @@ fn act(lab: &mut Lab) -> Result<()> {
         let left = host1.namespace().processes()?;
         Ok(!left.iter().any(|process| process.name.starts_with("weave")))
     })?;
-    let files = docker.sh("find /run -xdev -name '*weave*.sock' -o -path '/run/weave/*'")?;
+    let files =
+        docker.sh("find /run -xdev -ignore_readdir_race -name '*weave*.sock' -o -path '/run/weave/*'")?;
     ensure!(files.is_empty(), "files after a reset: {files}");
     Ok(())
 }

@@ -352,26 +352,12 @@ struct Traces {
 
 impl Traces {
     fn of(site: &Site, machine: &Machine) -> Result<Self> {
-        // systemd keeps notes about its units until they are reset.
-        let line = [
-            "find",
-            "/etc",
-            "/run",
-            "/var",
-            "-name",
-            "*weave*",
-            "-not",
-            "-path",
-            "/run/systemd/*",
-            "-not",
-            "-path",
-            "/run/bin/*",
-            // man's own cache of pages that were read
-            "-not",
-            "-path",
-            "/var/cache/man/*",
-        ];
-        let files = machine.output(&line)?;
+        // systemd keeps notes about its units until they are reset, and man a cache of the pages that were read. They
+        // change these at any time, so find must not enter them.
+        let line = "find /etc /run /var -ignore_readdir_race \
+                    \\( -path /run/systemd -o -path /run/bin -o -path /var/cache/man \\) -prune \
+                    -o -name '*weave*' -print";
+        let files = machine.output(&["sh", "-c", line])?;
         let processes = site.host.namespace().processes()?;
         let processes = processes.into_iter().map(|process| process.name);
         let container = site.container.namespace().devices()?;

@@ -123,7 +123,7 @@ fn nobody(docker: &Docker) -> Result<()> {
             "weavectl {command}: {told}"
         );
     }
-    let left = docker.sh("find /run -xdev -path '/run/weave/docker*'")?;
+    let left = docker.sh("find /run -maxdepth 2 -ignore_readdir_race -path '/run/weave/docker*'")?;
     ensure!(left.is_empty(), "files of one that ended: {left}");
     Ok(())
 }
