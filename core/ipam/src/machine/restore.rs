@@ -15,7 +15,7 @@ use super::{Ipam, earlier_format};
 use crate::allocation::Allocation;
 use crate::cluster::Cluster;
 use crate::config::{Config, MAX_VOTERS};
-use crate::configuration::Configuration;
+use crate::configuration::{Configuration, Lineage};
 use crate::decision::{Decision, ForcedRemoval, Heir};
 use crate::donation::Donations;
 use crate::election::Election;
@@ -255,13 +255,17 @@ fn restore(cluster: &mut Cluster, stored: Stored, away: Option<Duration>, now: I
         peers.seen.into_iter().partition(|(_, ago)| ago & ESTIMATED == 0);
     cluster.restore_estimates(estimated.into_iter().filter_map(last_seen).collect(), now);
     let seen = seen.into_iter().filter_map(last_seen).collect();
+    // A migration drops the records of others: without any, this peer has met none since then.
+    let is_migrated = cluster.membership().lineage().is_some_and(Lineage::is_migrated);
+    if is_earlier || (is_migrated && peers.records.is_empty()) {
+        cluster.set_migrated();
+    }
     cluster.restore_peers(record, peers.records, keys, seen);
     // Neighbors that did not receive the last change receive it now.
     cluster.outbox().announce_record();
     // The time since others were seen counts from the last stored state: so this one is stored first.
     cluster.outbox().persist_peers();
     if is_earlier {
-        cluster.set_migrated();
         cluster.outbox().persist_all();
     }
 }

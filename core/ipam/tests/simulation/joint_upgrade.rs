@@ -59,6 +59,10 @@ fn host_that_missed_donations_and_its_own_removal_follows_the_others() {
     // Alone, it signs the addresses that it once had.
     world.start(0, false);
     world.advance(MINUTE);
+    // It restarts with the migrated state, before it has met another host.
+    world.crash(0);
+    world.start(0, false);
+    world.advance(MINUTE);
     for n in 1..4 {
         world.start(n, false);
     }
