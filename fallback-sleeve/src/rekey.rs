@@ -52,16 +52,16 @@ pub struct KeysConfig {
 }
 
 impl KeysConfig {
-    /// Returns the default limits: 2 minutes, 2^28 datagrams, an overlap of 10 seconds
+    /// Returns the default limits: 2 minutes, 2^25 datagrams, an overlap of 10 seconds
     ///
-    /// 2^28 is the limit of RFC 9001 (appendix B.1.1) for AES-GCM with packets of 2 KiB.
+    /// By RFC 9001 (appendix B.1.1), a key of AES-GCM seals 2^39 bytes: 2^25 datagrams of 16 KiB, above any jumbo frame.
     pub fn new(suite: Suite, slot: u16) -> Self {
         Self {
             suite,
             require_sealed: suite.is_sealed(),
             slot,
             max_age: Duration::from_secs(120),
-            max_datagrams: 1 << 28,
+            max_datagrams: 1 << 25,
             overlap: Duration::from_secs(10),
         }
     }
