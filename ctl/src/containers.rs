@@ -124,12 +124,14 @@ pub(crate) fn attach_one(args: &AttachArgs, daemon: &Daemon) -> Result<Vec<IpNet
         None if args.without_dns => None,
         None => found.as_ref()?.name_for_later(),
     };
+    // Weave Net named only containers whose host name has a domain.
+    let is_nameless = crate::weave::is_called() && found.as_ref().is_some_and(|found| !found.has_domain());
     let request = AttachRequest {
         container: spec,
         addresses: or_default(addresses)?,
         multicast_route: !args.no_multicast_route,
         dns: !args.without_dns,
-        name: args.name.clone().or_else(own_name),
+        name: args.name.clone().or_else(|| own_name().filter(|_| !is_nameless)),
         id,
         force: args.force,
     };

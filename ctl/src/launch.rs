@@ -71,6 +71,9 @@ const END_LIMIT: Duration = Duration::from_secs(2);
 /// Time limit for a running weaved to end
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 
+/// Option of weave-docker that `weave launch` implies
+const AS_WEAVE_NET: &str = "as-weave-net";
+
 /// Starts weaved unless it runs, and weave-docker
 ///
 /// Weave Net's `launch` forgot the earlier targets if no peers were given, and opened two ports.
@@ -82,6 +85,9 @@ pub(crate) fn launch(given: Layer, as_weave_net: bool, daemon: &Daemon) -> Resul
             names.extend_from_slice(others);
         }
         given.insert("default", Value::Texts(names), Source::Flag);
+    }
+    if as_weave_net && !conf::file().settings().has(AS_WEAVE_NET) {
+        given.insert(AS_WEAVE_NET, Value::Switch(true), Source::Flag);
     }
     let health = health(daemon)?;
     if as_weave_net && health.is_none() {

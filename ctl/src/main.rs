@@ -138,10 +138,7 @@ fn run(cli: Cli) -> Result<()> {
         Command::DnsLookup(args) => names::lookup(&args, &daemon()?),
         Command::Run(args) => docker::run(&args),
         Command::Env(args) => docker::env(&args),
-        Command::Config(args) => match weave::is_called() {
-            true => docker::config(&args.proxy),
-            false => launch::config(&args, &cli.socket.socket),
-        },
+        Command::Config(args) => launch::config(&args, &cli.socket.socket),
         Command::DnsArgs => docker::dns_args(&daemon()?),
         Command::Ps(args) => containers::ps(&args, &daemon()?),
         Command::Report(args) => report::report(&args, &daemon()?),

@@ -37,6 +37,8 @@ pub(crate) struct LookupArgs {
 
 pub(crate) fn add(args: &NameArgs, daemon: &Daemon) -> Result<()> {
     let mut request = request(args).map_err(wrong_usage)?;
+    // Weave Net named any address.
+    request.force = crate::weave::is_called();
     let found = find_container(&request, daemon)?;
     if let (None, Some(found)) = (&request.name, &found) {
         // weaved knows the container only by an id.
@@ -89,8 +91,7 @@ fn in_parts(request: NameRequest) -> Vec<NameRequest> {
     }
     let part = |addresses: &[Ipv4Addr]| NameRequest {
         addresses: addresses.to_vec(),
-        container: request.container.clone(),
-        name: request.name.clone(),
+        ..request.clone()
     };
     request.addresses.chunks(api::ADDRESSES_LIMIT).map(part).collect()
 }
@@ -118,11 +119,13 @@ fn for_each_network(request: NameRequest, found: Option<&DockerContainer>) -> Ve
 
 /// Keeps in each request the addresses that the container has on that network, and drops requests without any
 fn distribute_addresses(requests: Vec<NameRequest>, attached: &[Attachment]) -> Result<Vec<NameRequest>> {
-    let given = requests.first().map(|request| request.addresses.clone());
-    let given = given.unwrap_or_default();
-    if given.is_empty() {
+    let Some(whole) = requests
+        .first()
+        .filter(|first| !first.addresses.is_empty())
+        .cloned()
+    else {
         return Ok(requests);
-    }
+    };
     let mut distributed = Vec::new();
     for mut request in requests {
         let id = request.container.as_ref().map(ToString::to_string);
@@ -140,8 +143,18 @@ fn distribute_addresses(requests: Vec<NameRequest>, attached: &[Attachment]) -> 
             .iter()
             .any(|request| request.addresses.contains(address))
     };
-    match given.iter().find(|address| !is_found(address)) {
-    None => Ok(distributed),
+    let others: Vec<Ipv4Addr> = whole
+        .addresses
+        .iter()
+        .filter(|address| !is_found(address))
+        .copied()
+        .collect();
+    match others.first() {
+        None => Ok(distributed),
+        Some(_) if whole.force => {
+            distributed.push(NameRequest { addresses: others, ..whole });
+            Ok(distributed)
+        }
         Some(address) => Err(NotFound(format!(
             "the container does not have {address}; to name an address outside the network, omit the container: \
              weavectl dns-add {address} -h NAME"
@@ -168,6 +181,7 @@ fn request(args: &NameArgs) -> Result<NameRequest> {
         container,
         addresses,
         name: args.name.clone(),
+        force: false,
     })
 }
 
@@ -208,6 +222,7 @@ mod tests {
                 container: Some(ContainerSpec::Name(id.to_owned())),
                 addresses: addresses.iter().map(|address| (*address).into()).collect(),
                 name: Some("www".to_owned()),
+                force: false,
             };
             let split = distribute_addresses(vec![request("n1"), request("n2")], &attached)?;
             let texts = split.iter().map(|request| {

@@ -34,6 +34,7 @@ fn add_some(socket: &Path, indices: impl Iterator<Item = usize>) -> Result<()> {
     runtime.block_on(async {
         for index in indices {
             let request = NameRequest {
+                force: false,
                 container: None,
                 addresses: vec![address(index)],
                 name: Some(host_name(index)),

@@ -2,12 +2,13 @@
 
 mod multicast;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use api::InterfaceNaming;
 use api_client::ClientError;
 use model::ContainerId;
 use tokio::sync::Notify;
@@ -38,8 +39,23 @@ struct State {
     renamed: BTreeMap<ContainerId, String>,
     /// Waits for addresses that have failed just before a start, with the time of their end
     failed_waits: BTreeMap<ContainerId, (Instant, ClientError)>,
-    /// Ids of networks without multicast
-    without_multicast: BTreeSet<String>,
+    /// Networks that are not usual, by their ids
+    networks: BTreeMap<String, NetworkTraits>,
+}
+
+/// Settings of a network that Docker does not repeat for its endpoints
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct NetworkTraits {
+    pub(crate) has_multicast: bool,
+    pub(crate) is_internal: bool,
+}
+
+impl NetworkTraits {
+    /// Those of a network without options
+    pub(crate) const USUAL: Self = Self {
+        has_multicast: true,
+        is_internal: false,
+    };
 }
 
 /// An endpoint of Docker
@@ -55,6 +71,10 @@ pub(crate) struct Endpoint {
     pub(crate) multicast: bool,
     /// IP address in Docker's inspection
     pub(crate) address: Option<IpAddr>,
+    /// How the interface gets the name `ethwe`
+    pub(crate) naming: InterfaceNaming,
+    /// Name server of the container that weaved has to provide
+    pub(crate) dns_server: Option<Ipv4Addr>,
 }
 
 /// Endpoint that takes over the multicast route of a removed one
@@ -173,18 +193,22 @@ impl EndpointCache {
         })
     }
 
-    /// Stores if a network permits multicast
-    pub(crate) fn set_multicast(&self, id: &str, has_multicast: bool) {
-        let mut state = self.lock();
-        match has_multicast {
-            true => state.without_multicast.remove(id),
-            false => state.without_multicast.insert(id.to_owned()),
+    /// Stores the settings of a network
+    pub(crate) fn set_network(&self, id: &str, network: NetworkTraits) {
+        let networks = &mut self.lock().networks;
+        match network == NetworkTraits::USUAL {
+            true => networks.remove(id),
+            false => networks.insert(id.to_owned(), network),
         };
     }
 
-    /// Returns true if a network permits multicast, which is the default
-    pub(crate) fn has_multicast(&self, network: &str) -> bool {
-        !self.lock().without_multicast.contains(network)
+    /// Returns the settings of a network; the usual ones for an unknown network
+    pub(crate) fn network(&self, id: &str) -> NetworkTraits {
+        self.lock()
+            .networks
+            .get(id)
+            .copied()
+            .unwrap_or(NetworkTraits::USUAL)
     }
 
     /// Removes an endpoint, and returns it
@@ -208,6 +232,8 @@ mod tests {
             interface: Some("vc1".to_owned()),
             by_proxy: true,
             multicast: true,
+            naming: InterfaceNaming::Alternative,
+            dns_server: None,
             address: None,
         }
     }

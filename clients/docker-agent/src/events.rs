@@ -3,6 +3,7 @@
 //! Docker sends no container names to its drivers. This module adds the DNS names right after the start of a
 //! container's process, which is when Docker reports the names.
 
+mod internal;
 mod names;
 mod orphans;
 mod restarts;
@@ -12,7 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ContainerRequest, routes};
+use api::{ContainerRequest, InterfaceNaming, routes};
 use api_client::Client;
 use docker::connected::{Connected, Network, Networks};
 use docker::network::is_driver;
@@ -24,7 +25,7 @@ use tokio::time::Instant;
 use crate::body::error_line;
 use crate::container::Container;
 use crate::dockerd::{DockerError, Dockerd, Event, Events, percent_encoded};
-use crate::endpoint_cache::{Endpoint, EndpointCache};
+use crate::endpoint_cache::{Endpoint, EndpointCache, NetworkTraits};
 use crate::network::{self, DRIVER};
 use crate::policy::Policies;
 use crate::weaved::user_message;
@@ -87,6 +88,7 @@ impl DockerWatcher {
 
     /// Synchronizes until Docker closes the event stream
     async fn synchronize(&self) -> Result<(), DockerError> {
+        self.docker.agree_on_version().await?;
         // Subscribe before the first read, so that no change is missed.
         let mut events = Events::open(&self.docker, FILTERS).await?;
         let info: Info = self.docker.get("/info").await?;
@@ -247,7 +249,11 @@ impl DockerWatcher {
         let filters = percent_encoded(&format!(r#"{{"driver":["{DRIVER}","{DRIVER}mesh"]}}"#));
         let all: Vec<Network> = self.docker.get(&format!("/networks?filters={filters}")).await?;
         for network in &all {
-            self.cache.set_multicast(network.id(), network.has_multicast());
+            let traits = NetworkTraits {
+                has_multicast: network.has_multicast(),
+                is_internal: network.is_internal(),
+            };
+            self.cache.set_network(network.id(), traits);
         }
         Ok(all)
     }
@@ -293,7 +299,8 @@ impl DockerWatcher {
                     continue;
                 }
                 self.store(connected, &key);
-                if !container.netns().is_empty() && self.cache.has_multicast(&connected.network_id) {
+                self.serve_internal(&container, connected, &key).await;
+                if !container.netns().is_empty() && self.cache.network(&connected.network_id).has_multicast {
                     self.cache
                         .add_multicast_interface(&connected.endpoint_id, container.netns());
                 }
@@ -310,8 +317,10 @@ impl DockerWatcher {
             container: key.clone(),
             interface: None,
             by_proxy: connected.is_by_proxy(),
-            multicast: self.cache.has_multicast(&connected.network_id),
+            multicast: self.cache.network(&connected.network_id).has_multicast,
             address: None,
+            naming: InterfaceNaming::Unchanged,
+            dns_server: None,
         };
         self.cache.insert_if_absent(&connected.endpoint_id, endpoint);
     }

@@ -45,7 +45,7 @@ use crate::dockerd::Dockerd;
 use crate::endpoint_cache::EndpointCache;
 use crate::events::DockerWatcher;
 use crate::listen::{AddressFile, Listener, Tls};
-use crate::plugin::Driver;
+use crate::plugin::{Driver, DriverSettings};
 use crate::policy::{Policies, Settings};
 use crate::restart_failed::FailedStartRetrier;
 
@@ -99,8 +99,11 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     let driver = Driver::new(
         weaved,
         Arc::clone(&cache),
-        !options.no_multicast_route,
-        !options.no_rewrite_hosts,
+        DriverSettings {
+            multicast: !options.no_multicast_route,
+            rewrite_hosts: !options.no_rewrite_hosts,
+            as_weave_net: options.as_weave_net,
+        },
         tasks.clone(),
         stop.clone(),
     );
@@ -172,6 +175,7 @@ fn settings(args: &DockerArgs) -> anyhow::Result<Settings> {
         dns: !args.options.without_dns,
         dns_server: args.dns_server,
         dns_domain: args.dns_domain.clone(),
-        resolv_conf: Some("/etc/resolv.conf".into()),
+        site: || options::site(|path| std::fs::read(path).ok()),
+        as_weave_net: args.options.as_weave_net,
     })
 }

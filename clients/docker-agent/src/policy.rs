@@ -26,8 +26,10 @@ pub(crate) struct Settings {
     pub(crate) dns_server: Option<Ipv4Addr>,
     /// Domain of the containers; by default the domain that weaved reports
     pub(crate) dns_domain: Option<String>,
-    /// Resolver settings of the host
-    pub(crate) resolv_conf: Option<std::path::PathBuf>,
+    /// Returns the resolver settings of the host
+    pub(crate) site: fn() -> Site,
+    /// Follow the proxy of Weave Net where ours differs
+    pub(crate) as_weave_net: bool,
 }
 
 /// Settings of new containers
@@ -113,11 +115,14 @@ impl Policies {
     }
 
     fn policy(&self, dns: Option<Dns>) -> Policy {
-        let file = self.settings.resolv_conf.as_ref().filter(|_| dns.is_some());
-        let bytes = file.and_then(|path| std::fs::read(path).ok()).unwrap_or_default();
         Policy {
+            site: dns.as_ref().map(|_| (self.settings.site)()).unwrap_or_default(),
             dns,
-            site: Site::parse(&options::decode(&bytes)),
+            has_other_server: self
+                .settings
+                .dns_server
+                .is_some_and(|server| !server.is_loopback()),
+            as_weave_net: self.settings.as_weave_net,
             default_addresses: self.settings.default_addresses,
             hostname: self.settings.hostname.clone(),
             network: self.settings.network.clone(),

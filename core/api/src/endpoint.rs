@@ -54,6 +54,32 @@ pub struct JoinRequest {
     /// Route multicast to this interface unless another interface has the route; at first the runtime sets the route
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub multicast_route: bool,
+    /// How the interface gets the name `ethwe`
+    #[serde(default, skip_serializing_if = "InterfaceNaming::is_default")]
+    pub naming: InterfaceNaming,
+    /// A name server of the container. Unless this host has the address, weaved serves it inside the container; on
+    /// 127.0.0.67 without external names
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns_server: Option<std::net::Ipv4Addr>,
+}
+
+/// The place of the name `ethwe` on an interface that a runtime has named
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum InterfaceNaming {
+    /// It is an alternative name, unless another interface has it
+    #[default]
+    Alternative,
+    /// It is the name, and that of the runtime the alternative one
+    Primary,
+    /// The names stay as they are
+    Unchanged,
+}
+
+impl InterfaceNaming {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// A request about one container

@@ -74,10 +74,14 @@ pub struct RuntimeNetwork {
     pub name: Option<String>,
 }
 
+/// Maximum number of networks of a container runtime
+pub const NETWORKS_LIMIT: usize = 4096;
+
 /// Replaces the networks of this host's container runtime
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NetworksRequest {
-    /// The networks; other hosts learn of 1024 subnets at most
+    /// The networks, at most [`NETWORKS_LIMIT`]; other hosts learn of 1024 subnets at most
+    #[serde(deserialize_with = "crate::bounded::bounded::<_, _, NETWORKS_LIMIT>")]
     pub networks: Vec<RuntimeNetwork>,
 }
 

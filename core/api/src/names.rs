@@ -25,6 +25,9 @@ pub struct NameRequest {
     /// The name, with or without the domain
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
+    /// Also name addresses that the container does not have; such a name ends with the container
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// Replaces the container's own name; additional names stay

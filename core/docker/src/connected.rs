@@ -63,6 +63,8 @@ pub struct Network {
     id: String,
     #[serde(deserialize_with = "or_empty")]
     driver: String,
+    #[serde(deserialize_with = "or_empty")]
+    internal: bool,
     #[serde(rename = "IPAM", deserialize_with = "or_empty")]
     ipam: Ipam,
     #[serde(deserialize_with = "or_empty")]
@@ -84,6 +86,11 @@ impl Network {
             .filter(|_| self.ipam.driver != NO_ADDRESSES);
         let subnets = configs.filter_map(|config| text(config, "Subnet")?.parse().ok());
         subnets.map(|subnet| (subnet, text(&self.ipam.options, NAME_OPTION)))
+    }
+
+    /// Returns true if Docker gives the containers on the network no route to their host
+    pub const fn is_internal(&self) -> bool {
+        self.internal
     }
 
     /// Returns true if containers on the network get a multicast route

@@ -8,17 +8,24 @@ mod rewrite;
 use std::net::Ipv4Addr;
 
 pub use addresses::InvalidAddresses;
-pub use connect::{Connect, option};
+pub use connect::{Connect, INTERFACE, option};
 pub use hostname::{HostnamePolicy, PatternError};
 pub use rewrite::{addresses, rewrite};
 
 use crate::files::resolv_conf::Site;
+
+/// Name server that weaved provides inside containers without a route to their host; it refuses external names
+pub const INTERNAL_DNS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 67);
 
 /// Settings for all containers
 #[derive(Debug, Clone)]
 pub struct Policy {
     /// DNS settings of containers; absent to keep those of Docker
     pub dns: Option<Dns>,
+    /// The DNS server is not that of weaved
+    pub has_other_server: bool,
+    /// Name the interface `ethwe`, and take an empty `WEAVE_CIDR` for a request
+    pub as_weave_net: bool,
     /// Resolver settings of the host, which ours extend
     pub site: Site,
     /// Attach containers without `WEAVE_CIDR`, with an address of the default subnet
@@ -34,6 +41,8 @@ impl Default for Policy {
     fn default() -> Self {
         Self {
             dns: None,
+            has_other_server: false,
+            as_weave_net: false,
             site: Site::default(),
             default_addresses: true,
             hostname: HostnamePolicy::default(),

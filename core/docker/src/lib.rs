@@ -5,6 +5,7 @@
 //! | [`request`] | classification of requests by method and path |
 //! | [`create`] | creation of a container, rewritten so that the container joins the network |
 //! | [`connected`] | a container on a network, and its id in weaved |
+//! | [`dockerd`] | resolver settings of dockerd |
 //! | [`files`] | `/etc/resolv.conf` and `/etc/hosts` of a container that is attached manually |
 //! | [`start`] | start of a container, where old clients repeat the settings of the creation |
 //! | [`inspect`] | address in the inspection of a container |
@@ -35,6 +36,7 @@
 
 pub mod connected;
 pub mod create;
+pub mod dockerd;
 pub mod files;
 pub mod inspect;
 pub mod multicast;

@@ -5,7 +5,7 @@
 use docker::create::{Dns, HostnamePolicy, Policy, Rewrite, addresses, rewrite};
 
 const JOINED: &str =
-    r#""HostConfig":{"Dns":["172.17.0.1"],"DnsOptions":["ndots:1"],"DnsSearch":["weave.local"]}"#;
+    r#""HostConfig":{"Dns":["172.17.0.1"],"DnsSearch":["weave.local"],"DnsOptions":["ndots:1"]}"#;
 
 #[test]
 fn rewrites_unusual_requests() {
@@ -23,7 +23,7 @@ fn rewrites_unusual_requests() {
         ),
         (
             "{\n  \"Image\": \"img\" ,\n  \"HostConfig\": { \"Memory\": 18446744073709551616 }\n}\n",
-            "{\"Image\":\"img\",\"HostConfig\":{\"Memory\":18446744073709551616,\"Dns\":[\"172.17.0.1\"],\"DnsOptions\":[\"ndots:1\"],\"DnsSearch\":[\"weave.local\"]}}\n".to_owned(),
+            "{\"Image\":\"img\",\"HostConfig\":{\"Memory\":18446744073709551616,\"Dns\":[\"172.17.0.1\"],\"DnsSearch\":[\"weave.local\"],\"DnsOptions\":[\"ndots:1\"]}}\n".to_owned(),
         ),
         ("{} and more", format!("{{{JOINED}}} and more")),
         (r#"{"Hostname":"web","Domainname":"example.com","HostConfig":{"DnsSearch":["b"]}}"#,

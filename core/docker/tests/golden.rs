@@ -77,7 +77,6 @@ fn policy(text: &str) -> (Policy, Option<String>) {
     let matching = value("match");
     let replacement = value("replacement");
     let policy = Policy {
-        site: Default::default(),
         dns,
         default_addresses: value("default-addresses").is_none_or(|value| value != "no"),
         hostname: HostnamePolicy::new(
@@ -87,6 +86,7 @@ fn policy(text: &str) -> (Policy, Option<String>) {
         )
         .unwrap(),
         network: value("network").as_deref().unwrap_or("weave").to_owned(),
+        ..Policy::default()
     };
     (policy, value("name"))
 }

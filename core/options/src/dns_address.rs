@@ -4,10 +4,21 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::str::FromStr;
 
+use docker::dockerd::Resolver;
+use docker::files::resolv_conf::Site;
 use serde::{Serialize, Serializer};
 
 /// Listen address of the DNS server for this host
 pub const LOCAL_DNS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6753);
+
+/// Resolver settings of a host
+pub const RESOLV_CONF: &str = "/etc/resolv.conf";
+
+/// Returns the resolver settings that Docker gives to containers; `read` returns the content of a file
+pub fn site(read: impl Fn(&str) -> Option<Vec<u8>>) -> Site {
+    let text = crate::decode(&read(RESOLV_CONF).unwrap_or_default());
+    Site::of(&text, &Resolver::find(read))
+}
 
 /// The address of a DNS server; without a port in its text form, the port is 53
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

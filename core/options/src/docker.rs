@@ -99,6 +99,10 @@ pub struct DockerOptions {
     /// Do not add a multicast route for the network in containers
     #[arg(long)]
     pub no_multicast_route: bool,
+    /// Name the interface of new containers of the proxy ethwe instead of ethwe0, and attach those with an empty
+    /// WEAVE_CIDR, as Weave Net did
+    #[arg(long)]
+    pub as_weave_net: bool,
 }
 
 impl DockerArgs {

@@ -209,7 +209,7 @@ pub struct DnsOptions {
     #[arg(long, value_name = "CIDR,...", default_value = "")]
     pub dns_allow: Subnets,
     /// File that lists the upstream DNS servers
-    #[arg(long, value_name = "FILE", default_value = "/etc/resolv.conf", value_parser = path)]
+    #[arg(long, value_name = "FILE", default_value = crate::RESOLV_CONF, value_parser = path)]
     pub resolv_conf: PathBuf,
 }
 

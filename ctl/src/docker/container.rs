@@ -47,6 +47,11 @@ impl DockerContainer {
         in_domain(names, domain)
     }
 
+    /// Returns true if its host name has a domain
+    pub(crate) fn has_domain(&self) -> bool {
+        !self.files.domainname.is_empty() || self.files.hostname.trim_end_matches('.').contains('.')
+    }
+
     /// Returns the name for a weaved without DNS, which keeps it for a later run; a single label fits any domain
     pub(crate) fn name_for_later(&self) -> Option<String> {
         let domain = model::Domain::default();

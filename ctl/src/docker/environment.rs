@@ -1,7 +1,6 @@
 //! `env`, `config` and `dns-args`: settings that make docker use the proxy or the DNS server.
 
 use super::proxy::ProxyArgs;
-use ::docker::files::resolv_conf::Site;
 use anyhow::{Result, bail};
 use api::{StatusReport, routes};
 use api_client::ClientError;
@@ -55,9 +54,7 @@ pub(crate) fn dns_args(daemon: &Daemon) -> Result<()> {
     // Without a DNS server, print nothing and succeed: the output is part of another command line.
     match dns_for_containers(daemon)? {
         Some((server, domain)) => {
-            let site = Site::parse(&options::decode(
-                &std::fs::read("/etc/resolv.conf").unwrap_or_default(),
-            ));
+            let site = options::site(|path| std::fs::read(path).ok());
             let search = site.search_after(vec![domain]).join(" --dns-search=");
             let options = site.options().join(" --dns-option=");
             print::text(&format_args!(

@@ -13,7 +13,7 @@ mod run;
 pub(crate) use self::container::{DockerContainer, find, ids_by_mac};
 pub(crate) use self::environment::{EnvArgs, config, dns_args, dns_for_containers, env};
 pub(crate) use self::network::{remove as remove_networks, report as report_networks};
-pub(crate) use self::proxy::{ProxyArgs, connect, listen_addresses, proxy_addresses};
+pub(crate) use self::proxy::{NoProxy, ProxyArgs, connect, listen_addresses, proxy_addresses};
 pub(crate) use self::remote::remote;
 pub(crate) use self::run::{RunArgs, run};
 

@@ -31,6 +31,20 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Variable that enables TLS in Docker's clients
 pub(super) const TLS_VERIFY: &str = "DOCKER_TLS_VERIFY";
 
+/// Nothing listens at the address of the proxy
+#[derive(Debug)]
+pub(crate) struct NoProxy(DockerHost);
+
+impl std::fmt::Display for NoProxy {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "weave-docker is not running at {}; start it with: weavectl launch",
+            self.0
+        )
+    }
+}
+
 /// The proxy, with its address for clients on this host
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Proxy(DockerListener);
@@ -46,10 +60,7 @@ impl Proxy {
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
                 bail!("permission denied for {host}: run as root, or join the group of the socket")
             }
-            Err(error) => {
-                let text = format!("weave-docker is not running at {host}; start it with: weavectl launch");
-                Err(anyhow::Error::from(error).context(text))
-            }
+            Err(error) => Err(anyhow::Error::from(error).context(NoProxy(host.clone()))),
         }
     }
 

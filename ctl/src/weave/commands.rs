@@ -1,5 +1,7 @@
 //! Commands whose output or exit status under the name `weave` is that of Weave Net.
 
+use std::net::Ipv4Addr;
+
 use anyhow::{Context as _, Result, ensure};
 use api::{AddressSpec, Datapath, routes};
 use clap::Subcommand;
@@ -28,7 +30,11 @@ pub(crate) enum OldCommand {
 pub(crate) fn run_old(command: &OldCommand, daemon: &Daemon) -> Result<()> {
     let line = match command {
         OldCommand::Template { template } => {
-            super::template::fill(template, &report::of_weave_net(&daemon.report()?))?
+            // As in Weave Net, only the template ends lines.
+            return print::text(&super::template::fill(
+                template,
+                &report::of_weave_net(&daemon.report()?),
+            )?);
         }
         OldCommand::DockerBridgeIp => {
             let bridge = std::env::var("DOCKER_BRIDGE")
@@ -69,8 +75,14 @@ pub(crate) fn run(command: &Command, daemon: &dyn Fn() -> Result<Daemon>) -> Opt
             })
         }
         Command::Env(args) if args.restore => Some(restore(args)),
+        Command::Env(args) => Some(or_no_proxy(docker::env(args))),
+        Command::Config(args) => Some(or_no_proxy(docker::config(&args.proxy))),
         Command::Forget(args) => with(&|daemon| or_nothing(targets::forget(args, daemon)).map(drop)),
-        Command::DnsRemove(args) => with(&|daemon| or_nothing(names::remove(args, daemon)).map(drop)),
+        Command::DnsRemove(args) => with(&|daemon| {
+            let container = args.args.last().filter(|last| last.parse::<Ipv4Addr>().is_err());
+            container.map_or(Ok(()), |name| containers::ensure_exists(name, daemon))?;
+            or_nothing(names::remove(args, daemon)).map(drop)
+        }),
         Command::DnsLookup(args) => with(&|daemon| or_nothing(names::lookup(args, daemon)).map(drop)),
         Command::Rmpeer(args) if !args.ban && !args.unban => with(&|daemon| {
             args.peers
@@ -81,12 +93,12 @@ pub(crate) fn run(command: &Command, daemon: &dyn Fn() -> Result<Daemon>) -> Opt
                 })
         }),
         Command::Hide(args) => {
-            with(&|daemon| remove_each(&args.addresses, &|one| host::hide_addresses(one, daemon)))
+            with(&|daemon| remove_each(&args.addresses, daemon, &|one| host::hide_addresses(one, daemon)))
         }
         Command::Detach(args) => with(&|daemon| {
             let (container, addresses) = args.args.split_last().context("no container given")?;
             containers::ensure_exists(container, daemon)?;
-            remove_each(addresses, &|one| {
+            remove_each(addresses, daemon, &|one| {
                 containers::detach_addresses(one, container.parse()?, daemon)
             })
         }),
@@ -108,12 +120,26 @@ fn or_nothing<T>(result: Result<T>) -> Result<Option<T>> {
     }
 }
 
+/// Succeeds without a proxy, with the cause on standard error
+fn or_no_proxy(result: Result<()>) -> Result<()> {
+    result.or_else(|error| {
+        error
+            .downcast::<docker::NoProxy>()
+            .map(|cause| print::notice(&cause.to_string()))
+    })
+}
+
 /// Removes addresses, by default those of the default subnet, and prints them even if they were gone before
 fn remove_each(
     texts: &[String],
+    daemon: &Daemon,
     remove: &dyn Fn(api::AddressSpecs) -> Result<Vec<ipnetwork::IpNetwork>>,
 ) -> Result<()> {
     let mut removed = Vec::new();
+    // Without an allocation there is no default subnet.
+    if texts.is_empty() && daemon.call(&routes::STATUS)?.ipam.is_none() {
+        return print_addresses(&removed);
+    }
     for spec in addresses::or_default(addresses::specs(texts)?)?.iter() {
         let found = or_nothing(remove(vec![*spec].try_into()?))?;
         match spec {

@@ -11,7 +11,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use api::ipv4_addresses;
-use api::{AddressSpec, ApiError, Attached, Endpoint, EndpointRequest, ErrorKind, JoinRequest};
+use api::{
+    AddressSpec, ApiError, Attached, Endpoint, EndpointRequest, ErrorKind, InterfaceNaming, JoinRequest,
+};
 use ipnetwork::IpNetwork;
 use link::{LinkEvent, LinkState, Links, NetnsRef, Watch};
 use model::{ContainerId, IfName};
@@ -91,26 +93,31 @@ impl Attachments {
         let keys = [Key::Namespace(inside.netns().id()), Key::Interface(id.clone())];
         let guard = inner.locks.lock(keys.into()).await;
         let record = self.record(&id).filter(|record| record.mac == waiting.mac);
+        let record = record.ok_or_else(|| not_attached(&id))?;
+        let found = name_interface(&inside, found, &id, request.naming).await;
+        let dns_server = match request.dns_server {
+            Some(server) if self.needs_inside_server(server).await => Some(server),
+            Some(_) | None => record.dns_server,
+        };
         let mut record = Record {
+            dns_server,
             netns: Some(netns),
             container_if: found.clone(),
             // For a container's first network, the runtime adds the route a moment later, and fails if it exists.
-            multicast_route: request.multicast_route,
-            ..record.ok_or_else(|| not_attached(&id))?
+            multicast_route: request.multicast_route || record.multicast_route,
+            ..record
         };
         let spec = record.spec();
         let change = self.ensure(&mut record, spec, Purpose::Join).await?;
-        // The runtime numbers interfaces, but users look for this name.
-        if let Err(error) = inside.add_alternative_name(&found, &id.name).await {
-            log::debug!("container {id}: {found} has no other name: {error}");
-        }
         let written = self.update(&record);
+        let served = self.report_to_dns(&record);
         drop(guard);
         let done = format!("container {id} has {} by {found}", text(&record.addresses));
         // After an error, the runtime removes the endpoint.
         let stored = written.wait().await;
         stored.map_err(|error| done_but(&done, "it counts as not started", error))?;
         change.announce(&record, &record.addresses).await;
+        let _dropped = served.await;
         log::info!("{done}");
         Ok(Attached {
             warnings: Vec::new(),
@@ -122,8 +129,8 @@ impl Attachments {
         })
     }
 
-    /// Waits for the interface in the container; returns the devices there and its name
-    async fn wait_for_move(&self, record: &Record, netns: &NetnsRef) -> Result<(Links, IfName), ApiError> {
+    /// Waits for the interface in the container; returns the devices there and the interface
+    async fn wait_for_move(&self, record: &Record, netns: &NetnsRef) -> Result<(Links, LinkState), ApiError> {
         let links = &self.0.links;
         let opened = netns
             .open_container(links.netns().id())
@@ -149,7 +156,7 @@ impl Attachments {
                     .into_iter()
                     .find(|device| Some(device.index) == host.peer && is_ready(device, host.index));
                 if let Some(device) = named {
-                    return Ok::<_, ApiError>(device.name);
+                    return Ok::<_, ApiError>(device);
                 }
                 tokio::select! {
                     () = wait_for_device(&mut watch, host.index) => {}
@@ -157,7 +164,7 @@ impl Attachments {
                 }
             }
         };
-        let name = tokio::time::timeout(MOVE_TIMEOUT, found)
+        let device = tokio::time::timeout(MOVE_TIMEOUT, found)
             .await
             .map_err(|_elapsed| {
                 let text = format!(
@@ -166,7 +173,7 @@ impl Attachments {
                 );
                 ApiError::new(ErrorKind::NotFound, text)
             })??;
-        Ok((inside, name))
+        Ok((inside, device))
     }
 
     /// Removes an interface, if it exists, wherever its other end is
@@ -231,6 +238,33 @@ impl Attachments {
         log::warn!("{warning}");
         Some(warning)
     }
+}
+
+/// Gives the name that users look for to an interface that the runtime has numbered; returns its name after that
+async fn name_interface(
+    inside: &Links,
+    device: LinkState,
+    id: &InterfaceId,
+    naming: InterfaceNaming,
+) -> IfName {
+    let found = device.name;
+    let (name, alternative) = match naming {
+        _ if found == id.name => return found,
+        InterfaceNaming::Unchanged => return found,
+        InterfaceNaming::Alternative => (found, id.name.clone()),
+        InterfaceNaming::Primary => {
+            if let Err(error) = inside.rename(device.index, &id.name).await {
+                log::warn!("container {id}: cannot rename {found} to {}: {error}", id.name);
+                return found;
+            }
+            // The runtime looks for its name when the container ends.
+            (id.name.clone(), found)
+        }
+    };
+    if let Err(error) = inside.add_alternative_name(&name, &alternative).await {
+        log::debug!("container {id}: {name} has no other name: {error}");
+    }
+    name
 }
 
 /// Waits for an event about a device that may be the other end of this one

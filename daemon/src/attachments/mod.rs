@@ -11,6 +11,7 @@ mod container;
 mod endpoint;
 mod ensure;
 mod error;
+mod inside_dns;
 mod label;
 mod locks;
 mod naming;
@@ -42,6 +43,7 @@ use self::address_hold::HeldAddresses;
 use self::container::{container, default_name};
 use self::ensure::{InterfaceSpec, Purpose};
 use self::error::{detach_error, done_but, netns_error, store_error};
+pub(crate) use self::inside_dns::InsideServer;
 use self::locks::{Guard, Key, Locks};
 use self::record::{InterfaceId, Record, Records};
 pub(crate) use self::repair::Scope;
@@ -75,6 +77,7 @@ struct Inner {
     /// Addresses of containers that had not returned from a reboot when this run began
     awaited: Vec<AwaitedAddress>,
     dns_clients: DnsClients,
+    dns_changes: inside_dns::Changes,
 }
 
 impl Attachments {
@@ -145,6 +148,7 @@ impl Attachments {
             held: held.into(),
             awaited,
             dns_clients: DnsClients::default(),
+            dns_changes: inside_dns::Changes::new(),
         }));
         for (id, number) in timers {
             attachments.release_after_hold(id, number);
@@ -392,6 +396,7 @@ impl Attachments {
     fn remove(&self, record: &Record) -> Written {
         let written = record.erase(&self.0.store);
         Arc::make_mut(&mut self.lock_records()).remove(&record.id);
+        self.report_to_dns(record);
         written
     }
 

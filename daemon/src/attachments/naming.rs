@@ -49,7 +49,10 @@ impl Attachments {
             .ok_or_else(|| bad("the container has no name of its own, so the request needs one"))?;
         let addresses = match request.addresses.as_slice() {
             [] => ipv4_addresses(&record.addresses),
-            given => match given.iter().find(|address| !record.has(**address)) {
+            given => match given
+                .iter()
+                .find(|address| !request.force && !record.has(**address))
+            {
                 Some(address) => return Err(not_of_container(&record, *address)),
                 None => given.to_vec(),
             },

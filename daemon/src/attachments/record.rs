@@ -53,6 +53,9 @@ pub(super) struct Record {
     /// All DNS names, if names were added or removed individually
     #[serde(default)]
     pub(super) names: Option<Vec<(String, Ipv4Addr)>>,
+    /// Name server of the container that weaved provides inside it
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) dns_server: Option<Ipv4Addr>,
     /// None until this run has seen the interface in its container
     #[serde(skip)]
     pub(super) location: Option<Location>,
@@ -115,6 +118,7 @@ impl Record {
             multicast_route: false,
             name: None,
             names: None,
+            dns_server: None,
             location: None,
             id,
         }

@@ -479,6 +479,8 @@ impl Host {
 
     async fn join(&self, container: &str, netns: &str) -> Result<Attached, ApiError> {
         let request = JoinRequest {
+            naming: api::InterfaceNaming::Alternative,
+            dns_server: None,
             container: container.parse().unwrap(),
             netns: format!("/run/netns/{netns}"),
             multicast_route: false,

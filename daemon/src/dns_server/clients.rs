@@ -36,6 +36,32 @@ pub(super) enum Client {
     Unknown,
 }
 
+/// Servers for the external names of a client
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Forwarding {
+    /// Those of this host
+    AsHost,
+    /// Those that Docker would give to the container
+    AsDocker,
+    /// None: a container without a route out gets none through queries
+    Never,
+}
+
+/// The sender of a query
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Asker {
+    pub(super) address: IpAddr,
+    pub(super) kind: Client,
+    pub(super) forwarding: Forwarding,
+}
+
+impl Asker {
+    /// Returns true if it may use this server
+    pub(super) fn is_accepted(self) -> bool {
+        self.kind != Client::Unknown
+    }
+}
+
 /// Addresses that determine the kind of a client
 #[derive(Debug, Default)]
 pub(super) struct KnownAddresses {
@@ -43,6 +69,8 @@ pub(super) struct KnownAddresses {
     pub(super) own: Vec<IpAddr>,
     /// Networks of the own device and of bridges for containers, and the range if the host has an address in it
     pub(super) containers: Vec<IpNetwork>,
+    /// Networks of the bridges alone
+    pub(super) bridges: Vec<IpNetwork>,
     /// Allowed networks
     pub(super) allowed: Vec<IpNetwork>,
     /// Subnets of the network in which this host has an address
@@ -88,9 +116,10 @@ fn known_addresses(
     allowed: &[IpNetwork],
 ) -> KnownAddresses {
     let is_own = |address: &&HostAddress| address.device == device;
+    let is_bridge = |address: &&HostAddress| bridges.iter().any(|bridge| bridge.as_str() == address.device);
     let of_containers = addresses
         .iter()
-        .filter(|address| is_own(address) || bridges.iter().any(|bridge| bridge.as_str() == address.device));
+        .filter(|address| is_own(address) || is_bridge(address));
     let subnet = |address: &HostAddress| match address.network {
         IpNetwork::V4(subnet) => Some(subnet),
         IpNetwork::V6(_) => None,
@@ -102,6 +131,11 @@ fn known_addresses(
         containers: of_containers
             .map(|address| address.network)
             .chain(range.map(IpNetwork::V4))
+            .collect(),
+        bridges: addresses
+            .iter()
+            .filter(is_bridge)
+            .map(|address| address.network)
             .collect(),
         allowed: allowed.to_vec(),
         exposed: addresses.iter().filter(is_own).filter_map(subnet).collect(),
@@ -162,7 +196,7 @@ impl Clients {
     }
 
     /// Returns the kind of the client with this address
-    pub(super) fn kind(&self, from: IpAddr) -> Client {
+    fn kind(&self, from: IpAddr) -> Client {
         let inner = &*self.0;
         #[cfg(test)]
         if inner.unknown.iter().any(|network| network.contains(from)) {
@@ -173,6 +207,21 @@ impl Clients {
             inner.unknown_client.notify_one();
         }
         client
+    }
+
+    /// Returns the sender with this address
+    pub(super) fn asker(&self, address: IpAddr) -> Asker {
+        let kind = self.kind(address);
+        let is_on = |bridge: &IpNetwork| bridge.contains(address.to_canonical());
+        let forwarding = match kind == Client::Container && self.0.known.load().bridges.iter().any(is_on) {
+            true => Forwarding::AsDocker,
+            false => Forwarding::AsHost,
+        };
+        Asker {
+            address,
+            kind,
+            forwarding,
+        }
     }
 
     /// Returns the subnets of the network in which this host has an address

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio_util::sync::CancellationToken;
 
@@ -109,18 +109,18 @@ impl BindError {
 }
 
 fn sockets(address: SocketAddr) -> io::Result<(SocketAddr, UdpSocket, TcpListener)> {
-    let udp = socket(address, Type::DGRAM, Protocol::UDP)?;
+    let udp = socket(address, Type::DGRAM)?;
     let udp = UdpSocket::from_std(udp.into())?;
     // TCP uses the same port, even if the kernel selected it.
     let bound = udp.local_addr()?;
-    let tcp = socket(bound, Type::STREAM, Protocol::TCP)?;
-    tcp.listen(BACKLOG)?;
+    let tcp = socket(bound, Type::STREAM)?;
     Ok((bound, udp, TcpListener::from_std(tcp.into())?))
 }
 
-fn socket(address: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Socket> {
+/// Returns a socket for queries
+pub(super) fn socket(address: SocketAddr, kind: Type) -> io::Result<Socket> {
     let domain = Domain::for_address(address);
-    let socket = Socket::new(domain, kind.nonblocking().cloexec(), Some(protocol))?;
+    let socket = Socket::new(domain, kind.nonblocking().cloexec(), None)?;
     // The address may appear later, with a bridge or with an exposed host.
     match address {
         SocketAddr::V4(_) => socket.set_freebind_v4(true)?,
@@ -137,5 +137,8 @@ fn socket(address: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Soc
         super::datagrams::learn_destinations(&socket, address)?;
     }
     socket.bind(&address.into())?;
+    if kind == Type::STREAM {
+        socket.listen(BACKLOG)?;
+    }
     Ok(socket)
 }

@@ -7,8 +7,10 @@
 
 mod clients;
 mod datagrams;
+mod docker_servers;
 mod forward;
 mod framing;
+mod inside;
 mod listeners;
 mod responder;
 mod shares;
@@ -24,7 +26,6 @@ use std::time::Duration;
 
 use api::{Problem, ProblemKind};
 use dns::Zone;
-use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -47,6 +48,7 @@ pub(crate) struct Server {
     wanted: watch::Receiver<Vec<SocketAddr>>,
     listeners: Listeners,
     problems: watch::Sender<Vec<Problem>>,
+    inside_problems: watch::Sender<Vec<Problem>>,
     rng: StdRng,
 }
 
@@ -55,6 +57,7 @@ pub(crate) struct Server {
 pub(crate) struct View {
     responder: Arc<Responder>,
     problems: watch::Receiver<Vec<Problem>>,
+    inside_problems: watch::Receiver<Vec<Problem>>,
 }
 
 impl View {
@@ -65,7 +68,7 @@ impl View {
 
     /// Returns a problem for each address that the server cannot bind
     pub(crate) fn problems(&self) -> Vec<Problem> {
-        self.problems.borrow().clone()
+        [&self.problems.borrow()[..], &self.inside_problems.borrow()].concat()
     }
 
     /// Returns the servers for other names
@@ -109,6 +112,7 @@ impl Server {
             wanted,
             listeners,
             problems: watch::Sender::default(),
+            inside_problems: watch::Sender::default(),
             rng,
         })
     }
@@ -124,19 +128,34 @@ impl Server {
         View {
             responder: Arc::clone(&self.responder),
             problems: self.problems.subscribe(),
+            inside_problems: self.inside_problems.subscribe(),
         }
     }
 
     /// Serves the wanted addresses until `stop`
     pub(crate) async fn serve(mut self, stop: CancellationToken) {
         let tasks = TaskTracker::new();
+        let mut main = Task {
+            responder: Arc::clone(&self.responder),
+            tasks: tasks.clone(),
+            closed: stop.clone(),
+            rng: self.rng,
+            inside: None,
+        };
+        if let Some(attachments) = self.responder.attachments() {
+            tasks.spawn(inside::serve(
+                main.child(&stop, None),
+                attachments,
+                self.inside_problems,
+            ));
+        }
         let mut errors = Vec::new();
         loop {
             self.responder.set_listening(self.listeners.addresses());
             for (address, udp, tcp, closed) in self.listeners.start(&stop) {
                 log::info!("DNS server listening on {address}");
-                tasks.spawn(udp::serve(self.task(&tasks, &closed), udp));
-                tasks.spawn(tcp::serve(self.task(&tasks, &closed), tcp));
+                tasks.spawn(udp::serve(main.child(&closed, None), udp));
+                tasks.spawn(tcp::serve(main.child(&closed, None), tcp));
             }
             tokio::select! {
                 () = stop.cancelled() => break,
@@ -159,14 +178,5 @@ impl Server {
         }
         tasks.close();
         tasks.wait().await;
-    }
-
-    fn task(&mut self, tasks: &TaskTracker, closed: &CancellationToken) -> Task {
-        Task {
-            responder: Arc::clone(&self.responder),
-            tasks: tasks.clone(),
-            closed: closed.clone(),
-            rng: StdRng::from_rng(&mut self.rng),
-        }
     }
 }

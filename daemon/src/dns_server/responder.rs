@@ -9,12 +9,14 @@ use arc_swap::ArcSwap;
 use dns::{Answer, Authority, Forward, Transport, Zone};
 use ipnetwork::Ipv4Network;
 use nix::sys::resource::{Resource, getrlimit};
+use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::clients::{Client, Clients, account};
+use super::clients::{Asker, Client, Clients, Forwarding, account};
+use super::docker_servers::DockerServers;
 use super::forward::{self, History};
 use super::shares::{Share, Shares};
 use super::upstream_servers::{Servers, Upstreams};
@@ -37,6 +39,8 @@ pub(crate) struct Settings {
     pub(crate) authority: Authority,
     /// Servers for other names
     pub(crate) upstreams: Upstreams,
+    /// Servers of dockerd take their place for its containers
+    pub(crate) follows_docker: bool,
     /// Accepted clients
     pub(crate) clients: Clients,
     /// Containers of this host, whose subnets come first in responses
@@ -84,6 +88,7 @@ pub(super) struct Responder {
     authority: Authority,
     zone: watch::Receiver<Zone>,
     servers: Servers,
+    docker_servers: Option<DockerServers>,
     history: History,
     listening: ArcSwap<Vec<SocketAddr>>,
     clients: Clients,
@@ -101,6 +106,26 @@ pub(super) struct Task {
     /// Cancelled when the socket is to be closed
     pub(super) closed: CancellationToken,
     pub(super) rng: StdRng,
+    /// The container in which the socket is
+    pub(super) inside: Option<Asker>,
+}
+
+impl Task {
+    /// Returns the task for a socket
+    pub(super) fn child(&mut self, closed: &CancellationToken, inside: Option<Asker>) -> Self {
+        Self {
+            responder: Arc::clone(&self.responder),
+            tasks: self.tasks.clone(),
+            closed: closed.clone(),
+            rng: StdRng::from_rng(&mut self.rng),
+            inside,
+        }
+    }
+
+    /// Returns the sender of a query from this address
+    pub(super) fn asker(&self, from: IpAddr) -> Asker {
+        self.inside.unwrap_or_else(|| self.responder.clients.asker(from))
+    }
 }
 
 /// Result of a query
@@ -120,7 +145,7 @@ pub(super) enum Pending {
     /// Upstream servers resolve the query
     Forward(Box<Forward>),
     /// The subnets of the container with this address are read
-    Subnets(Ipv4Addr),
+    Subnets(Asker, Ipv4Addr),
 }
 
 impl Responder {
@@ -129,6 +154,7 @@ impl Responder {
             authority: settings.authority,
             zone,
             servers: Servers::new(settings.upstreams),
+            docker_servers: settings.follows_docker.then(DockerServers::default),
             history: History::default(),
             listening: ArcSwap::default(),
             clients: settings.clients,
@@ -155,24 +181,21 @@ impl Responder {
         self.authority.ttl
     }
 
-    /// Returns true if the client may use this server
-    pub(super) fn accepts(&self, from: IpAddr) -> bool {
-        match self.clients.kind(from) {
-            Client::ThisHost | Client::Container | Client::Allowed => true,
-            Client::Unknown => false,
-        }
+    /// Returns the containers of this host
+    pub(super) fn attachments(&self) -> Option<Attachments> {
+        self.attachments.clone()
     }
 
     /// Handles a query from a client
     pub(super) fn handle(
         &self,
         query: &[u8],
-        from: IpAddr,
+        from: Asker,
         transport: Transport,
         rng: &mut StdRng,
     ) -> Outcome {
         Counters::count(&self.counters.queries);
-        if !self.accepts(from) {
+        if !from.is_accepted() {
             Counters::count(&self.counters.refused);
             return dns::refused(query).map_or(Outcome::Drop, Outcome::Reply);
         }
@@ -184,8 +207,8 @@ impl Responder {
                     let reply = self.respond_in(from, &subnets, query, transport, rng);
                     reply.map_or(Outcome::Drop, Outcome::Reply)
                 }
-                Err(container) => match self.forwarded.take(account(from), Instant::now()) {
-                    Some(share) => Outcome::Pending(Pending::Subnets(container), share),
+                Err(container) => match self.forwarded.take(account(from.address), Instant::now()) {
+                    Some(share) => Outcome::Pending(Pending::Subnets(from, container), share),
                     None => {
                         let reply = self.respond_in(from, &[], query, transport, rng);
                         reply.map_or(Outcome::Drop, Outcome::Reply)
@@ -220,7 +243,7 @@ impl Responder {
                 }
                 response.or_else(|| self.failure(query))
             }
-            Pending::Subnets(container) => {
+            Pending::Subnets(from, container) => {
                 let found = async {
                     match &self.attachments {
                         Some(attachments) => attachments.find_subnets(container).await,
@@ -231,7 +254,7 @@ impl Responder {
                     () = share.revoked() => Vec::new(),
                     subnets = found => subnets,
                 };
-                self.respond_in(container.into(), &subnets, query, transport, rng)
+                self.respond_in(from, &subnets, query, transport, rng)
             }
         }
     }
@@ -239,12 +262,12 @@ impl Responder {
     fn answer(
         &self,
         (query, transport): (&[u8], Transport),
-        from: IpAddr,
+        from: Asker,
         subnets: Option<&[Ipv4Network]>,
         rng: &mut StdRng,
     ) -> Answer {
         let zone = self.zone.borrow();
-        match self.clients.kind(from) {
+        match from.kind {
             Client::Container => self
                 .authority
                 .answer_container(query, transport, subnets, &zone, rng),
@@ -255,8 +278,8 @@ impl Responder {
     }
 
     /// Returns the subnets of a client, or the address of a container whose subnets must be read first
-    fn subnets(&self, from: IpAddr) -> Result<Vec<Ipv4Network>, Ipv4Addr> {
-        match (self.clients.kind(from), from.to_canonical(), &self.attachments) {
+    fn subnets(&self, from: Asker) -> Result<Vec<Ipv4Network>, Ipv4Addr> {
+        match (from.kind, from.address.to_canonical(), &self.attachments) {
             (Client::ThisHost, ..) => Ok(self.clients.exposed()),
             (Client::Container, IpAddr::V4(container), Some(attachments)) => {
                 attachments.subnets(container).ok_or(container)
@@ -268,7 +291,7 @@ impl Responder {
     /// Returns the response for a client in these subnets
     fn respond_in(
         &self,
-        from: IpAddr,
+        from: Asker,
         subnets: &[Ipv4Network],
         query: &[u8],
         transport: Transport,
@@ -286,9 +309,15 @@ impl Responder {
         dns::servfail(query)
     }
 
-    fn forward(&self, query: &[u8], from: IpAddr, transport: Transport, rng: &mut StdRng) -> Outcome {
+    fn forward(&self, query: &[u8], from: Asker, transport: Transport, rng: &mut StdRng) -> Outcome {
         let now = Instant::now();
-        let mut servers = self.servers.current(&self.listening.load(), now);
+        let own = self.listening.load();
+        let of_docker = match from.forwarding {
+            Forwarding::Never => return dns::refused(query).map_or(Outcome::Drop, Outcome::Reply),
+            Forwarding::AsDocker => self.docker_servers.as_ref().and_then(|it| it.current(&own, now)),
+            Forwarding::AsHost => None,
+        };
+        let mut servers = of_docker.unwrap_or_else(|| self.servers.current(&own, now));
         let silent = self.history.lock().rank(&mut servers, now);
         let is_lossy = transport == Transport::Udp;
         if let Some(copy) = silent.and_then(|server| Forward::new(query, &[server], false, rng, now)) {
@@ -297,7 +326,7 @@ impl Responder {
             tokio::spawn(async move { forward::resolve(copy, transport, &history).await });
         }
         let forward = Forward::new(query, &servers, is_lossy, rng, now);
-        match forward.and_then(|forward| Some((forward, self.forwarded.take(account(from), now)?))) {
+        match forward.and_then(|forward| Some((forward, self.forwarded.take(account(from.address), now)?))) {
             Some((forward, share)) => {
                 Counters::count(&self.counters.forwarded);
                 Outcome::Pending(Pending::Forward(Box::new(forward)), share)

@@ -1,7 +1,6 @@
 //! DNS over TCP.
 
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,7 +10,7 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use tokio::net::{TcpListener, TcpStream};
 
-use super::clients::account;
+use super::clients::{Asker, account};
 use super::framing::{read, write};
 use super::responder::{Counters, Outcome, Responder, Task};
 use super::shares::{Share, Shares};
@@ -42,14 +41,14 @@ pub(super) async fn serve(mut task: Task, listener: TcpListener) {
         };
         match accepted {
             Ok((stream, from)) => {
-                let from = from.ip();
+                let from = task.asker(from.ip());
                 // Refused clients get a response, but no connection of accepted clients.
-                let shares = if task.responder.accepts(from) {
+                let shares = if from.is_accepted() {
                     &connections
                 } else {
                     &refused
                 };
-                let Some(share) = shares.take(account(from), Instant::now()) else {
+                let Some(share) = shares.take(account(from.address), Instant::now()) else {
                     continue;
                 };
                 let (responder, closed) = (Arc::clone(&task.responder), task.closed.clone());
@@ -61,7 +60,7 @@ pub(super) async fn serve(mut task: Task, listener: TcpListener) {
                         ended = serve_connection(&responder, stream, (from, &share), rng) => ended,
                     };
                     if let Err(error) = ended {
-                        log::debug!("DNS connection from {from}: {error}");
+                        log::debug!("DNS connection from {}: {error}", from.address);
                     }
                 });
             }
@@ -77,14 +76,21 @@ pub(super) async fn serve(mut task: Task, listener: TcpListener) {
 async fn serve_connection(
     responder: &Responder,
     stream: TcpStream,
-    (from, connection): (IpAddr, &Share),
+    (from, connection): (Asker, &Share),
     rng: StdRng,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let (reader, mut writer) = stream.into_split();
-    let most = if responder.accepts(from) { usize::MAX } else { 1 };
+    let most = if from.is_accepted() { usize::MAX } else { 1 };
     let queries = stream::unfold((reader, rng), |(mut reader, mut rng)| async move {
-        let query = tokio::time::timeout(IDLE, read(&mut reader)).await.ok()?.ok()?;
+        let query = match tokio::time::timeout(IDLE, read(&mut reader)).await.ok()? {
+            Ok(query) => query,
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return None,
+            Err(error) => {
+                log::debug!("cannot read a DNS query from {}: {error}", from.address);
+                return None;
+            }
+        };
         connection.mark_used();
         let reply = match responder.handle(&query, from, Transport::Tcp, &mut rng) {
             Outcome::Reply(reply) => future::ready(Some(reply)).boxed(),

@@ -9,6 +9,8 @@ use std::time::Instant;
 use dns::{Authority, Names};
 use model::Domain;
 
+use rand::SeedableRng as _;
+
 use super::*;
 
 mod limits;
@@ -320,6 +322,7 @@ fn server(zone: Zone, upstreams: Upstreams, address: SocketAddr) -> Result<Ends,
     let (zone, zones) = watch::channel(zone);
     let (wanted, addresses) = watch::channel(vec![address]);
     let settings = Settings {
+        follows_docker: false,
         authority,
         upstreams,
         clients: Clients::with_unknown(vec![std::net::IpAddr::from([127, 0, 0, 9]).into()]),

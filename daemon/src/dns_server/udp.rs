@@ -69,10 +69,8 @@ fn handle_some(
             Err(error) => return Err(error),
         };
         let query = &buffer[..length];
-        match task
-            .responder
-            .handle(query, from.client.ip(), Transport::Udp, &mut task.rng)
-        {
+        let asker = task.asker(from.client.ip());
+        match task.responder.handle(query, asker, Transport::Udp, &mut task.rng) {
             Outcome::Reply(reply) => send(&task.responder, socket, &reply, &from),
             Outcome::Pending(pending, share) => {
                 let (responder, closed) = (Arc::clone(&task.responder), task.closed.clone());

@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Minimum interval between checks of the file
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Server of a file that names none, as in resolv.conf(5)
 const LOCAL_SERVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 53);
@@ -115,7 +115,7 @@ impl Read {
 }
 
 /// Returns true if this server listens on the address, perhaps through an unspecified address
-fn is_own(server: SocketAddr, own: &[SocketAddr]) -> bool {
+pub(super) fn is_own(server: SocketAddr, own: &[SocketAddr]) -> bool {
     own.iter().any(|own| {
         own.port() == server.port()
             && (own.ip() == server.ip() || own.ip().is_unspecified() && is_of_this_host(server.ip()))

@@ -51,6 +51,8 @@ impl Dns {
                 networks: pool.iter().map(|pool| pool.range).collect(),
             },
             upstreams: upstreams(&options.dns),
+            follows_docker: options.dns.dns_upstream.is_empty()
+                && options.dns.resolv_conf.as_os_str() == options::RESOLV_CONF,
             clients: clients.clone(),
             attachments: Some(containers.attachments.clone()),
             max_forwarded: crate::dns_server::max_forwarded(),

@@ -13,6 +13,7 @@ pub mod container_side;
 pub mod filter;
 pub mod masquerade;
 mod nft;
+pub mod redirect;
 mod rule_changes;
 pub mod subprocess;
 pub mod tables;

@@ -17,6 +17,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
             domain: "weave.local.".to_owned(),
         }),
         default_addresses: how & 2 != 0,
+        as_weave_net: how & 4 != 0,
         ..Policy::default()
     };
     for method in ["GET", "POST"] {
@@ -39,6 +40,9 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let _has_settings = start::has_host_settings(body);
     if let Some(start) = start::rewrite(body, inspection, "weave") {
         assert_ne!(format!("{start:?}"), "");
+    }
+    if let Some(open) = network::WithoutSubnet::parse(body, "weave") {
+        is_text(&open.with("10.33.0.0/22".parse().expect("a subnet")));
     }
     for rewritten in [inspect::rewrite(body, "weave"), network::rewrite(body, "weave")]
         .into_iter()

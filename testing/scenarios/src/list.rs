@@ -150,6 +150,7 @@ const DOCKER_BY_BOTH: &[Scenario] = &[
     docker::run::SCENARIO,
     docker::starts::SCENARIO,
     docker::restarts::SCENARIO,
+    docker::as_weave_net::SCENARIO,
 ];
 
 /// Scenarios that run with the newest Docker; with both if selected by name
@@ -164,6 +165,7 @@ const DOCKER_BY_ONE: &[Scenario] = &[
     docker::names::SCENARIO,
     docker::dns::DOCKER_DNS,
     docker::dns::LAUNCHED_ANEW,
+    docker::resolvers::SCENARIO,
     docker::aliases::SCENARIO,
     docker::projects::SCENARIO,
     docker::waiting::SCENARIO,

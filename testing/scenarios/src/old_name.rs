@@ -32,6 +32,7 @@ const NOTHING_TO_DO: Steps<'_> = &[
     ("weave status ipam", 0, ""),
     ("weave detach nobody", 1, ""),
     ("weave attach nobody", 1, ""),
+    ("weave dns-remove nobody", 1, ""),
     ("weave status nothing", 1, ""),
     ("weavectl dns-lookup gone", 4, ""),
 ];
@@ -67,12 +68,12 @@ const OUTPUT: Steps<'_> = &[
     (
         "weave report -f '{{len .Router.Peers}} {{.DNS.Domain}}'",
         0,
-        "2 weave.local.\n",
+        "2 weave.local.",
     ),
     (
         "weave report -f '{{range .DNS.Entries}}{{.Hostname}}{{end}}'",
         0,
-        "c1.weave.local.\n",
+        "c1.weave.local.",
     ),
     ("weave report -f '{{.Nothing}}'", 1, ""),
     ("weave report | grep -c '^  \"\\(Router\\|status\\)\"'", 0, "2\n"),

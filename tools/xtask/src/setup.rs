@@ -53,6 +53,11 @@ const NEEDED_FOR_TESTS: &[Needed] = &[
     // A separate package since Debian 13.
     ("docker", "docker-cli", "asks it to"),
     ("busybox", "busybox-static", "image of these containers"),
+    (
+        "musl-gcc",
+        "musl-tools",
+        "builds a program with the resolver of Alpine's images",
+    ),
     ("curl", "curl", "reads weaved's metrics"),
     ("promtool", "prometheus", "judges them"),
     ("openssl", "openssl", "creates certificates for Docker's clients"),

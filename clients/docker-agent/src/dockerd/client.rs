@@ -1,6 +1,6 @@
 //! Client for Docker's API, with one connection for each request.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::DockerHost;
@@ -24,6 +24,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a response in bytes; the inspection of a container has some ten thousand
 const RESPONSE_LIMIT: usize = 16 << 20;
 
+/// Major and minor version of Docker's API
+type Version = (u16, u16);
+
+/// The newest version whose fields this program knows: that of Docker 28.5
+const KNOWN: Version = (1, 51);
+
 /// An HTTP connection to Docker
 pub(crate) type DockerConnection = SendRequest<Body>;
 
@@ -32,6 +38,8 @@ pub(crate) type DockerConnection = SendRequest<Body>;
 pub(crate) struct Dockerd {
     host: Arc<DockerHost>,
     times: CallTimes,
+    /// Version of the API for all requests; none until Docker has told its own
+    version: Arc<Mutex<Option<Version>>>,
 }
 
 impl Dockerd {
@@ -40,6 +48,7 @@ impl Dockerd {
         Self {
             host: host.into(),
             times: CallTimes::default(),
+            version: Arc::default(),
         }
     }
 
@@ -99,6 +108,30 @@ impl Dockerd {
         Ok(sender)
     }
 
+    /// Chooses the version of the API for a Docker that has just started, and may have been upgraded
+    pub(crate) async fn agree_on_version(&self) -> Result<(), DockerError> {
+        let ping = async || {
+            let response = tokio::time::timeout(TIMEOUT, self.open(Method::GET, "/_ping", None)).await;
+            response.unwrap_or_else(|_elapsed| Err(self.timeout(TIMEOUT)))
+        };
+        *self.version() = None;
+        let response = ping().await?;
+        let theirs = response.headers().get("api-version").and_then(|value| {
+            let (major, minor) = value.to_str().ok()?.split_once('.')?;
+            Some((major.parse().ok()?, minor.parse().ok()?))
+        });
+        *self.version() = theirs.map(|theirs| KNOWN.min(theirs));
+        // Docker drops old versions after some years.
+        if theirs > Some(KNOWN) && !ping().await?.status().is_success() {
+            *self.version() = theirs;
+        }
+        Ok(())
+    }
+
+    fn version(&self) -> MutexGuard<'_, Option<Version>> {
+        self.version.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Sends a request, and returns the response with its body unread
     pub(crate) async fn open(
         &self,
@@ -106,6 +139,10 @@ impl Dockerd {
         path: &str,
         body: Option<Vec<u8>>,
     ) -> Result<Response<Incoming>, DockerError> {
+        let path = match *self.version() {
+            Some((major, minor)) => format!("/v{major}.{minor}{path}"),
+            None => path.to_owned(),
+        };
         let mut request = Request::builder().method(method).uri(path).header(HOST, "docker");
         if body.is_some() {
             request = request.header(CONTENT_TYPE, "application/json");
@@ -157,3 +194,46 @@ impl Dockerd {
 
 /// Maximum size of the header section in bytes, the same as in Docker
 pub(crate) const HEAD_LIMIT: usize = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::UnixListener;
+
+    use super::*;
+    use crate::testing::in_time;
+
+    /// Returns the path at which a Docker with these versions, its oldest and its newest, is asked for `/info`
+    async fn path_of_info(oldest: &'static str, newest: &'static str) -> String {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("docker.sock");
+        let listener = UnixListener::bind(&socket).unwrap();
+        tokio::spawn(async move {
+            loop {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                let mut head = Vec::new();
+                while !head.ends_with(b"\r\n\r\n") {
+                    head.push(stream.read_u8().await.unwrap());
+                }
+                let head = String::from_utf8(head).unwrap();
+                let path = head.split(' ').nth(1).unwrap();
+                let is_old = path.strip_prefix("/v").is_some_and(|rest| rest < oldest);
+                let (status, length) = (if is_old { 400 } else { 200 }, path.len() + 2);
+                let response = format!(
+                    "HTTP/1.1 {status} -\r\nApi-Version: {newest}\r\nContent-Length: {length}\r\n\r\n{path:?}"
+                );
+                stream.write_all(response.as_bytes()).await.unwrap();
+            }
+        });
+        let docker = Dockerd::new(DockerHost::Unix(socket));
+        in_time("a version", docker.agree_on_version()).await.unwrap();
+        docker.get("/info").await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn requests_name_the_newest_version_that_both_know() {
+        assert_eq!(path_of_info("1.12", "1.41").await, "/v1.41/info");
+        assert_eq!(path_of_info("1.44", "1.60").await, "/v1.51/info");
+        assert_eq!(path_of_info("1.55", "1.70").await, "/v1.70/info");
+    }
+}

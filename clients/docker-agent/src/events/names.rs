@@ -117,6 +117,7 @@ impl DockerWatcher {
                 continue;
             }
             let request = NameRequest {
+                force: false,
                 container: Some(ContainerSpec::Name(key.to_string())),
                 addresses: Vec::new(),
                 name: Some(name),

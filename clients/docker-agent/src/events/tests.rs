@@ -18,7 +18,8 @@ fn watcher(directory: &TempDir) -> DockerWatcher {
         dns: true,
         dns_server: Some([10, 32, 0, 1].into()),
         dns_domain: Some("weave.local.".to_owned()),
-        resolv_conf: None,
+        site: Default::default,
+        as_weave_net: false,
     };
     DockerWatcher {
         incomplete: Notify::new(),
@@ -85,7 +86,7 @@ async fn loads_existing_containers_and_releases_removed_one() {
         assert_eq!((known.container.as_str(), known.by_proxy), (key, by_proxy));
     }
     assert_eq!(watcher.cache.get("e0"), None);
-    let has_multicast = ["n1", "n2"].map(|network| watcher.cache.has_multicast(network));
+    let has_multicast = ["n1", "n2"].map(|network| watcher.cache.network(network).has_multicast);
     assert_eq!(has_multicast, [true, false]);
     // Names may have been lost before.
     for expected in [

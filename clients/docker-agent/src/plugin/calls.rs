@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use api::{ContainerRequest, EndpointRequest, ErrorKind, routes};
+use api::{ContainerRequest, EndpointRequest, ErrorKind, InterfaceNaming, JoinRequest, routes};
 use api_client::{Client, ClientError};
+use docker::create::{INTERFACE, INTERNAL_DNS};
 use docker::multicast::multicast;
 use docker::plugin::{
     Activated, Call, Capabilities, CreateEndpoint, CreateNetwork, DeleteNetwork, Done, EndpointCreated,
@@ -20,21 +21,26 @@ use super::pending_joins::PendingJoins;
 use super::{ipam_error, network_error, reply};
 use crate::addresses::specs;
 use crate::body::{Body, error_line};
-use crate::endpoint_cache::{Endpoint, EndpointCache};
+use crate::endpoint_cache::{Endpoint, EndpointCache, NetworkTraits};
 use crate::weaved::{is_temporary, user_message, with_address_timeout};
 
-/// Prefix of interface names in containers; Docker appends a number
-const CONTAINER_INTERFACE_PREFIX: &str = "ethwe";
+/// Options of the driver
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DriverSettings {
+    /// Containers may get a multicast route
+    pub(crate) multicast: bool,
+    /// Containers get their address on the network in `/etc/hosts`
+    pub(crate) rewrite_hosts: bool,
+    /// The name `ethwe` is reserved for the interface that the proxy requests
+    pub(crate) as_weave_net: bool,
+}
 
 /// Handles Docker's calls with requests to weaved
 #[derive(Debug)]
 pub(crate) struct Driver {
     pub(super) weaved: Client,
     cache: Arc<EndpointCache>,
-    /// Containers may get a multicast route
-    multicast: bool,
-    /// Containers get their address on the network in `/etc/hosts`
-    rewrite_hosts: bool,
+    settings: DriverSettings,
     pending_joins: Arc<PendingJoins>,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -82,16 +88,14 @@ impl Driver {
     pub(crate) fn new(
         weaved: Client,
         cache: Arc<EndpointCache>,
-        multicast: bool,
-        rewrite_hosts: bool,
+        settings: DriverSettings,
         tasks: TaskTracker,
         stop: CancellationToken,
     ) -> Self {
         Self {
             weaved,
             cache,
-            multicast,
-            rewrite_hosts,
+            settings,
             pending_joins: Arc::default(),
             tasks,
             stop,
@@ -135,14 +139,17 @@ impl Driver {
 
     fn create_network(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: CreateNetwork = parse_request(body)?;
-        self.cache
-            .set_multicast(&call.network_id, multicast(&call.options));
+        let network = NetworkTraits {
+            has_multicast: multicast(&call.options),
+            is_internal: call.is_internal(),
+        };
+        self.cache.set_network(&call.network_id, network);
         Ok(reply(&Done {}))
     }
 
     fn delete_network(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: DeleteNetwork = parse_request(body)?;
-        self.cache.set_multicast(&call.network_id, true);
+        self.cache.set_network(&call.network_id, NetworkTraits::USUAL);
         Ok(reply(&Done {}))
     }
 
@@ -170,12 +177,25 @@ impl Driver {
             }
         })?;
         let v4 = created.addresses.iter().find(|address| address.is_ipv4());
+        let network = self.cache.network(&call.network_id);
         let endpoint = Endpoint {
+            dns_server: wanted
+                .dns_server
+                .or_else(|| network.is_internal.then_some(INTERNAL_DNS)),
+            naming: match (
+                wanted.renames_interface,
+                self.settings.as_weave_net && !wanted.by_proxy,
+            ) {
+                (true, _) => InterfaceNaming::Primary,
+                // Docker could not give the name to an interface that joins later.
+                (false, true) => InterfaceNaming::Unchanged,
+                (false, false) => InterfaceNaming::Alternative,
+            },
             container: request.container,
             address: v4.map(|address| address.ip()),
             interface: Some(created.interface.to_string()),
             by_proxy: wanted.by_proxy,
-            multicast: self.multicast && self.cache.has_multicast(&call.network_id),
+            multicast: self.settings.multicast && network.has_multicast,
         };
         self.cache.insert(&call.endpoint_id, endpoint);
         // Docker accepts only addresses that its request left open.
@@ -207,29 +227,37 @@ impl Driver {
         let hosts = self
             .cache
             .hosts_path(&endpoint.container)
-            .filter(|_| self.rewrite_hosts);
+            .filter(|_| self.settings.rewrite_hosts);
         let multicast = endpoint.multicast
             && self
                 .cache
                 .add_multicast_interface(&call.endpoint_id, &call.sandbox_key);
+        // Before Linux 6.2 a rename takes the interface down, and Docker's route with it.
+        let adds_route_later = endpoint.naming == InterfaceNaming::Primary;
         let interface_to_complete = MovedInterface {
             hosts: hosts.zip(endpoint.address),
             endpoint: call.endpoint_id,
-            container: endpoint.container,
-            netns: call.sandbox_key,
+            request: JoinRequest {
+                container: endpoint.container,
+                netns: call.sandbox_key,
+                multicast_route: multicast && adds_route_later,
+                naming: endpoint.naming,
+                dns_server: endpoint.dns_server,
+            },
         };
         let (weaved, cache) = (self.weaved.clone(), Arc::clone(&self.cache));
-        let pending = self
-            .pending_joins
-            .add(&interface_to_complete.endpoint, &interface_to_complete.netns);
+        let pending = self.pending_joins.add(
+            &interface_to_complete.endpoint,
+            &interface_to_complete.request.netns,
+        );
         let work = async move { complete(&weaved, &cache, interface_to_complete, pending).await };
         self.spawn(work);
         Ok(reply(&Joined {
             interface_name: InterfaceName {
                 src_name: interface,
-                dst_prefix: CONTAINER_INTERFACE_PREFIX.to_owned(),
+                dst_prefix: INTERFACE.to_owned(),
             },
-            static_routes: if multicast {
+            static_routes: if multicast && !adds_route_later {
                 vec![Route::multicast()]
             } else {
                 Vec::new()
@@ -262,7 +290,7 @@ impl Driver {
                 return Err(error.into());
             }
         }
-        if self.multicast
+        if self.settings.multicast
             && let Some(successor) = self.cache.remove_multicast_interface(&call.endpoint_id)
         {
             let work = move_multicast_route(self.weaved.clone(), Arc::clone(&self.cache), successor);

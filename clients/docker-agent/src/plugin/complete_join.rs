@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use api::{JoinRequest, routes};
 use api_client::Client;
-use model::ContainerId;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::hosts::prefer;
@@ -23,10 +22,8 @@ const DEADLINE: Duration = Duration::from_secs(600);
 pub(super) struct MovedInterface {
     /// Docker's endpoint id
     pub(super) endpoint: String,
-    /// Id of the container in weaved
-    pub(super) container: ContainerId,
-    /// Path of the container's network namespace, which may not exist yet
-    pub(super) netns: String,
+    /// The request to weaved, whose network namespace may not exist yet
+    pub(super) request: JoinRequest,
     /// Path of the container's `/etc/hosts`, and the address to move to its first line
     pub(super) hosts: Option<(PathBuf, IpAddr)>,
 }
@@ -56,13 +53,9 @@ async fn update_hosts(hosts: Option<(PathBuf, IpAddr)>) {
 }
 
 async fn join_network(weaved: &Client, cache: &EndpointCache, interface: MovedInterface) {
-    let endpoint = interface.endpoint;
-    let request = JoinRequest {
-        container: interface.container,
-        netns: interface.netns,
-        // Docker adds the route.
-        multicast_route: false,
-    };
+    let MovedInterface {
+        endpoint, request, ..
+    } = interface;
     let started = Instant::now();
     let mut reason = format!("{} does not exist", request.netns);
     let mut is_logged = false;

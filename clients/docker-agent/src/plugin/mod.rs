@@ -30,7 +30,7 @@ use tokio::net::UnixStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub(crate) use self::calls::Driver;
+pub(crate) use self::calls::{Driver, DriverSettings};
 pub(crate) use self::hosts::path as hosts_path;
 use crate::body::{Body, error_line, failure, full, read_all};
 use crate::call_times::CallTimes;

@@ -7,7 +7,7 @@ use api::{JoinRequest, routes};
 use api_client::Client;
 use tokio::time::sleep;
 
-use crate::endpoint_cache::{EndpointCache, MulticastSuccessor};
+use crate::endpoint_cache::{Endpoint, EndpointCache, MulticastSuccessor};
 use crate::weaved::user_message;
 
 /// Delay before the change: when a container ends, Docker removes all its interfaces, and no change is necessary
@@ -20,14 +20,16 @@ pub(super) async fn move_multicast_route(
     successor: MulticastSuccessor,
 ) {
     sleep(DELAY).await;
-    if cache.get(&successor.endpoint).is_none() {
+    let Some(Endpoint { naming, .. }) = cache.get(&successor.endpoint) else {
         return;
-    }
+    };
     let container = successor.container.clone();
     let request = JoinRequest {
         container: successor.container,
         netns: successor.netns,
         multicast_route: true,
+        naming,
+        dns_server: None,
     };
     match weaved.call_with(&routes::JOIN_ENDPOINT, &request).await {
         Ok(attached) => log::info!("{container} sends multicast through {}", attached.interface),

@@ -27,8 +27,11 @@ impl Setup {
         let driver = Driver::new(
             crate::weaved::client(&directory.path().join("weaved.sock")),
             Arc::new(EndpointCache::default()),
-            true,
-            true,
+            super::DriverSettings {
+                multicast: true,
+                rewrite_hosts: true,
+                as_weave_net: false,
+            },
             TaskTracker::new(),
             CancellationToken::new(),
         );

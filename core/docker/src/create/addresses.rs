@@ -10,6 +10,8 @@ const VARIABLE: &str = "WEAVE_CIDR";
 pub(super) enum RequestedAddresses {
     /// Not specified: an address of the default subnet
     Default,
+    /// The variable has no value
+    Empty,
     /// `none`: do not attach the container
     None,
     /// A list, separated by single blanks
@@ -33,11 +35,13 @@ pub(super) fn requested_addresses(env: &[Box<RawValue>]) -> Result<RequestedAddr
         .find_map(|variable| {
             let (name, value) = variable.split_once('=').unwrap_or((&variable, ""));
             (name == VARIABLE).then(|| value.to_owned())
-        })
-        .unwrap_or_default();
+        });
+    let Some(text) = text else {
+        return Ok(RequestedAddresses::Default);
+    };
     let words: Vec<&str> = text.split_whitespace().collect();
     match words.as_slice() {
-        [] => Ok(RequestedAddresses::Default),
+        [] => Ok(RequestedAddresses::Empty),
         ["none"] => Ok(RequestedAddresses::None),
         words if words.contains(&"none") => Err(InvalidAddresses::NoneAndMore(words.join(" "))),
         words => Ok(RequestedAddresses::List(words.join(" "))),
@@ -57,12 +61,12 @@ mod tests {
                 r#"["A=1","WEAVE_CIDRS=10.2.1.1/24"]"#,
                 Ok(RequestedAddresses::Default),
             ),
-            (r#"["WEAVE_CIDR="]"#, Ok(RequestedAddresses::Default)),
-            (r#"["WEAVE_CIDR= \t"]"#, Ok(RequestedAddresses::Default)),
-            (r#"["WEAVE_CIDR"]"#, Ok(RequestedAddresses::Default)),
+            (r#"["WEAVE_CIDR="]"#, Ok(RequestedAddresses::Empty)),
+            (r#"["WEAVE_CIDR= \t"]"#, Ok(RequestedAddresses::Empty)),
+            (r#"["WEAVE_CIDR"]"#, Ok(RequestedAddresses::Empty)),
             (
                 r#"["WEAVE_CIDR=10.2.1.1/24","WEAVE_CIDR"]"#,
-                Ok(RequestedAddresses::Default),
+                Ok(RequestedAddresses::Empty),
             ),
             (r#"["WEAVE_CIDR=none"]"#, Ok(RequestedAddresses::None)),
             (

@@ -1,6 +1,11 @@
 //! The request to connect a container to the network, and the options for the network driver.
 
+use std::net::Ipv4Addr;
+
 use crate::object::{Object, json};
+
+/// Name of the interface in Weave Net
+pub const INTERFACE: &str = "ethwe";
 
 /// Names of the driver options of an endpoint
 pub mod option {
@@ -12,6 +17,10 @@ pub mod option {
     pub const NAME: &str = "works.weave.name";
     /// Docker's name of the container, if the DNS name was derived from it
     pub const DOCKER_NAME: &str = "works.weave.called";
+    /// Name server of the container that weaved has to provide
+    pub const DNS_SERVER: &str = "works.weave.dns";
+    /// Name of the interface in the container; before version 28, Docker only passes it to the driver
+    pub const INTERFACE: &str = "com.docker.network.endpoint.ifname";
 }
 
 /// Parameters of the connection
@@ -25,6 +34,10 @@ pub struct Connect {
     pub name: Option<String>,
     /// Docker's name of the container, if `name` was derived from it: `name` changes when Docker renames the container
     pub docker_name: Option<String>,
+    /// Name server of the container that weaved has to provide
+    pub dns_server: Option<Ipv4Addr>,
+    /// The interface is to have the name [`INTERFACE`]
+    pub renames_interface: bool,
     /// The client's endpoint settings, as JSON, if the creation itself connects the container: the container is
     /// disconnected first, because the driver options contain its id
     pub reconnect: Option<String>,
@@ -45,6 +58,12 @@ impl Connect {
         }
         if let Some(docker_name) = &self.docker_name {
             options.insert(option::DOCKER_NAME, json(docker_name));
+        }
+        if let Some(server) = &self.dns_server {
+            options.insert(option::DNS_SERVER, json(server));
+        }
+        if self.renames_interface {
+            options.insert(option::INTERFACE, json(INTERFACE));
         }
         endpoint.set("DriverOpts", options.to_string());
         format!(
@@ -72,12 +91,16 @@ mod tests {
             addresses: "10.2.1.1/24 net:default".to_owned(),
             name: Some("c\"1.weave.local".to_owned()),
             docker_name: Some("c\"1".to_owned()),
+            dns_server: Some([172, 17, 0, 1].into()),
+            renames_interface: true,
             reconnect: None,
         };
         let minimal = Connect {
             addresses: String::new(),
             name: None,
             docker_name: None,
+            dns_server: None,
+            renames_interface: false,
             ..connect.clone()
         };
         let reconnect = Connect {
@@ -91,7 +114,7 @@ mod tests {
         for (connect, body) in [
             (
                 connect,
-                r#"{"Container":"5f3a","EndpointConfig":{"DriverOpts":{"works.weave.addresses":"10.2.1.1/24 net:default","works.weave.container":"5f3a","works.weave.name":"c\"1.weave.local","works.weave.called":"c\"1"}}}"#,
+                r#"{"Container":"5f3a","EndpointConfig":{"DriverOpts":{"works.weave.addresses":"10.2.1.1/24 net:default","works.weave.container":"5f3a","works.weave.name":"c\"1.weave.local","works.weave.called":"c\"1","works.weave.dns":"172.17.0.1","com.docker.network.endpoint.ifname":"ethwe"}}}"#,
             ),
             (
                 minimal,

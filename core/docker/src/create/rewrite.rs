@@ -1,12 +1,14 @@
 //! Rewriting of requests to create a container.
 
+use std::net::Ipv4Addr;
+
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use super::addresses::{InvalidAddresses, RequestedAddresses, requested_addresses};
 use super::connect::Connect;
 use super::hostname::MAX_BYTES;
-use super::{Dns, Policy, Rewrite};
+use super::{Dns, INTERNAL_DNS, Policy, Rewrite};
 use crate::names::{ContainerNames, has_domain, in_domain, is_in, is_name};
 use crate::object::{Object, json};
 
@@ -25,8 +27,9 @@ pub fn rewrite(body: &[u8], name: Option<&str>, policy: &Policy) -> Result<Rewri
     };
     let addresses = match requested_addresses(&creation.env)? {
         RequestedAddresses::None => return Ok(Rewrite::Unchanged),
-        RequestedAddresses::Default if !policy.default_addresses => return Ok(Rewrite::Unchanged),
-        RequestedAddresses::Default => String::new(),
+        RequestedAddresses::Empty if policy.as_weave_net => String::new(),
+        RequestedAddresses::Default | RequestedAddresses::Empty if policy.default_addresses => String::new(),
+        RequestedAddresses::Default | RequestedAddresses::Empty => return Ok(Rewrite::Unchanged),
         RequestedAddresses::List(addresses) => addresses,
     };
     let dns = policy.dns.as_ref();
@@ -38,6 +41,7 @@ pub fn rewrite(body: &[u8], name: Option<&str>, policy: &Policy) -> Result<Rewri
         },
     };
     let uses_docker_name = creation.uses_docker_name(policy);
+    let dns_server = dns.and_then(|dns| creation.set_servers(dns, policy));
     let dns_name = dns.and_then(|dns| creation.set_dns(name, dns, policy));
     let connect = Connect {
         network: policy.network.clone(),
@@ -46,6 +50,8 @@ pub fn rewrite(body: &[u8], name: Option<&str>, policy: &Policy) -> Result<Rewri
             .filter(|_| dns_name.is_some() && uses_docker_name)
             .map(|name| name.trim_start_matches('/').to_owned()),
         name: dns_name,
+        dns_server,
+        renames_interface: policy.as_weave_net,
         reconnect,
     };
     Ok(Rewrite::Joined {
@@ -67,7 +73,7 @@ pub fn addresses(body: &[u8]) -> Result<Option<String>, InvalidAddresses> {
     };
     match requested_addresses(&creation.env)? {
         RequestedAddresses::List(addresses) => Ok(Some(addresses)),
-        RequestedAddresses::None | RequestedAddresses::Default => Ok(None),
+        RequestedAddresses::None | RequestedAddresses::Default | RequestedAddresses::Empty => Ok(None),
     }
 }
 
@@ -111,20 +117,37 @@ impl Creation {
         Some((creation, rest))
     }
 
-    /// Sets the container's DNS server and search domains; returns its DNS name, as far as known
-    fn set_dns(&mut self, name: Option<&str>, dns: &Dns, policy: &Policy) -> Option<String> {
-        if self.is_unset("Dns") {
-            self.host.set("Dns", json(&[dns.server]));
+    /// Sets the container's DNS servers, unless it has its own; returns the one that weaved has to provide
+    fn set_servers(&mut self, dns: &Dns, policy: &Policy) -> Option<Ipv4Addr> {
+        if !self.is_unset("Dns") {
+            return None;
         }
+        let mut servers = vec![dns.server];
+        // Without a route, the first one fails at once; it serves if the container gets another network.
+        if self.mode == Mode::None && !policy.has_other_server {
+            servers = servers
+                .into_iter()
+                .filter(|it| !it.is_loopback())
+                .chain([INTERNAL_DNS])
+                .collect();
+        }
+        self.host.set("Dns", json(&servers));
+        servers.pop().filter(|_| !policy.has_other_server)
+    }
+
+    /// Sets the container's search domains and hostname; returns its DNS name, as far as known
+    fn set_dns(&mut self, name: Option<&str>, dns: &Dns, policy: &Policy) -> Option<String> {
         if self.is_unset("DnsSearch") {
             let mut search = self.search_domains(dns.domain());
             if search != ["."] {
                 search = policy.site.search_after(search);
-                if self.is_unset("DnsOptions") {
-                    self.host.set("DnsOptions", json(&policy.site.options()));
-                }
             }
             self.host.set("DnsSearch", json(&search));
+        }
+        let search: Vec<String> = self.host.read("DnsSearch").unwrap_or_default();
+        let is_ours = |domain: &String| is_in(&format!(".{}", domain.trim_end_matches('.')), dns.domain());
+        if search.iter().any(is_ours) && self.is_unset("DnsOptions") {
+            self.host.set("DnsOptions", json(&policy.site.options()));
         }
         let derived = self.derived_hostname(name, policy);
         if self.hostname.is_empty() {

@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use super::marked::{original, replace_added};
 use crate::create::Dns;
+use crate::dockerd::Resolver;
 
 /// Docker's own resolver, in user-defined networks
 const DOCKER_RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
@@ -65,6 +66,19 @@ pub struct Site {
 }
 
 impl Site {
+    /// Returns the settings of dockerd, and for the rest those in the text of the host's file
+    pub fn of(text: &str, dockerd: &Resolver) -> Self {
+        let line = |keyword: &str, words: &[String]| Self::parse(&format!("{keyword} {}", words.join(" ")));
+        let mut site = Self::parse(text);
+        if !dockerd.search.is_empty() {
+            site.search = line(SEARCH, &dockerd.search).search;
+        }
+        if !dockerd.options.is_empty() {
+            site.options = line("options", &dockerd.options).options;
+        }
+        site
+    }
+
     /// Reads the host's file
     pub fn parse(text: &str) -> Self {
         let is_plain = |word: &&str| {

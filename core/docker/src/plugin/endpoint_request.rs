@@ -1,8 +1,10 @@
 //! The endpoint that Docker requests from the network driver.
 
+use std::net::Ipv4Addr;
+
 use super::network::CreateEndpoint;
 use crate::connected::{container_key, text};
-use crate::create::option;
+use crate::create::{INTERFACE, option};
 
 /// A requested endpoint
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,6 +17,10 @@ pub struct RequestedEndpoint {
     pub name: Option<String>,
     /// The request is from the proxy
     pub by_proxy: bool,
+    /// Name server of the container that weaved has to provide
+    pub dns_server: Option<Ipv4Addr>,
+    /// The interface is to have the name [`INTERFACE`]
+    pub renames_interface: bool,
 }
 
 impl From<&CreateEndpoint> for RequestedEndpoint {
@@ -27,6 +33,8 @@ impl From<&CreateEndpoint> for RequestedEndpoint {
             addresses: option(option::ADDRESSES).unwrap_or(address).to_owned(),
             name: option(option::NAME).map(str::to_owned),
             by_proxy: option(option::CONTAINER).is_some(),
+            dns_server: option(option::DNS_SERVER).and_then(|text| text.parse().ok()),
+            renames_interface: option(option::INTERFACE) == Some(INTERFACE),
         }
     }
 }

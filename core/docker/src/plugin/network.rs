@@ -59,6 +59,13 @@ pub struct CreateNetwork {
     pub options: Map<String, Value>,
 }
 
+impl CreateNetwork {
+    /// Returns true if Docker gives the containers on the network no route to their host
+    pub fn is_internal(&self) -> bool {
+        self.options.get("com.docker.network.internal") == Some(&Value::Bool(true))
+    }
+}
+
 /// Removal of a network
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

@@ -60,6 +60,7 @@ fn tls_needs_all_files_and_a_port() {
 #[test]
 fn prints_every_option_as_an_argument() {
     let args = [
+        "--as-weave-net",
         "--docker=tcp://h:2375",
         "--docker-plugin=/run/x.sock",
         "--docker-proxy=unix:///run/a b.sock",

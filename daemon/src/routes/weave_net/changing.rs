@@ -213,6 +213,7 @@ async fn remove_name(
 async fn remove(app: &App, id: String, addresses: Vec<Ipv4Addr>, form: &Form) -> Answer<StatusCode> {
     dns(app).await?;
     let request = NameRequest {
+        force: false,
         container: Some(ContainerSpec::Name(id)),
         addresses,
         name: form.name(),

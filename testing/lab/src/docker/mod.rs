@@ -30,6 +30,9 @@ const SCRIPT: &str = include_str!("boot.sh");
 /// Program of the containers: busybox, and links to it
 pub const IMAGE: &str = "busybox";
 
+/// Configuration of dockerd, among the files of its host
+const CONFIG: &str = "docker/daemon.json";
+
 /// Socket of Docker
 const DOCKERD: &str = "unix:///run/docker.sock";
 
@@ -78,6 +81,7 @@ impl Docker {
         let directory = host.files().join("docker");
         fs::create_dir_all(&directory)?;
         make_image(&directory)?;
+        fs::write(host.files().join(CONFIG), "{}")?;
         let script = directory.join("boot.sh");
         fs::write(&script, SCRIPT)?;
         let mut command = host.namespace().tied_command("unshare");
@@ -132,6 +136,11 @@ impl Docker {
         Client::of(&self.host, PROXY)
     }
 
+    /// Replaces the configuration for the next start of dockerd
+    pub fn configure(&self, json: &str) -> Result<()> {
+        Ok(fs::write(self.host.files().join(CONFIG), json)?)
+    }
+
     /// Starts dockerd and waits until it responds
     pub fn start_dockerd(&mut self) -> Result<()> {
         self.spawn_dockerd()?;
@@ -141,8 +150,7 @@ impl Docker {
     fn spawn_dockerd(&mut self) -> Result<()> {
         ensure!(self.dockerd.is_none(), "dockerd of {} runs", self.host);
         // Without systemd, and independent of the configuration of this machine's own Docker.
-        let config = self.host.files().join("docker/daemon.json");
-        fs::write(&config, "{}")?;
+        let config = self.host.files().join(CONFIG);
         let service = Service::start(
             &self.host,
             "dockerd",

@@ -2,6 +2,7 @@
 
 pub(crate) mod adopted;
 pub(crate) mod aliases;
+pub(crate) mod as_weave_net;
 pub(crate) mod attach_by_pid;
 pub(crate) mod by_hand;
 pub(crate) mod closed;
@@ -24,6 +25,7 @@ pub(crate) mod power_cut;
 pub(crate) mod projects;
 pub(crate) mod reached;
 pub(crate) mod renamed;
+pub(crate) mod resolvers;
 pub(crate) mod restarts;
 pub(crate) mod run;
 pub(crate) mod soak;

@@ -72,6 +72,10 @@ fn act(lab: &mut Lab) -> Result<()> {
         resolves(&docker2, "prod-web-2", "db", &prod)?;
         resolves(&docker2, "stage-web-1", "db", &stage)?;
         resolves(&docker2, "stage-web-1", "prod-db-1", &[])?;
+        // These are only on an internal network.
+        resolves(&docker1, "prod-db-1", "db", &prod)?;
+        resolves(&docker1, "prod-db-1", "stage-db-1", &[])?;
+        resolves(&docker2, "prod-db-1", "db", &prod)?;
         resolves(&docker2, "other", "db", &[])
     };
     are_separate()?;

@@ -3,11 +3,12 @@
 use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::docker::Docker;
+use lab::docker::{Docker, IMAGE};
 use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING, usual_path};
 use nix::sys::signal::Signal;
+use serde_json::Value;
 
 use super::{AT_ONCE, PATIENCE, two_hosts, wait_name};
 use crate::scenario::Scenario;
@@ -66,16 +67,47 @@ fn act(lab: &mut Lab) -> Result<()> {
 
     // `docker system prune` removes networks without running containers.
     docker1.proxied().output(&["stop", "-t0", "a1"])?;
+    let settings = with_settings(&docker1)?;
     docker1.direct().output(&["network", "prune", "--force"])?;
     wait_until("the network is created again, and a1 starts", PATIENCE, || {
         Ok(docker1.direct().run(&["start", "a1"])?.status.success())
     })?;
     is_there(&docker1, &docker2, address).context("its network was pruned")?;
+    wait_until("a3 starts", PATIENCE, || {
+        Ok(docker1.direct().run(&["start", "a3"])?.status.success())
+    })?;
+    let after = settings_of(&docker1)?;
+    ensure!(
+        after == settings,
+        "a3 had {settings:?} before the prune, and has {after:?}"
+    );
 
     // After removal, the name disappears immediately.
     docker1.proxied().remove(&["a1"])?;
     wait_name(docker2.host(), "a1", &[], AT_ONCE)?;
     Ok(())
+}
+
+/// Leaves a stopped container with settings of its connection; returns those that this Docker has applied
+fn with_settings(docker: &Docker) -> Result<[Value; 2]> {
+    let client = docker.direct();
+    client.output(&["create", "--name=a3", IMAGE, "sleep", "1000000"])?;
+    let body =
+        r#"{"Container": "a3", "EndpointConfig": {"GwPriority": 7, "MacAddress": "02:00:00:00:00:07"}}"#;
+    docker.sh(&format!(
+        "curl -sf --noproxy '*' --unix-socket /run/docker.sock --json '{body}' http://docker/networks/weave/connect"
+    ))?;
+    client.output(&["start", "a3"])?;
+    let settings = settings_of(docker)?;
+    client.output(&["stop", "-t0", "a3"])?;
+    Ok(settings)
+}
+
+/// Returns the priority of its gateway, and whether it has the MAC address
+fn settings_of(docker: &Docker) -> Result<[Value; 2]> {
+    let connection = &docker.direct().inspect("a3")?["NetworkSettings"]["Networks"]["weave"];
+    let has_mac = connection["MacAddress"] == "02:00:00:00:00:07";
+    Ok([connection["GwPriority"].clone(), has_mac.into()])
 }
 
 /// The container has its address, and is reachable by its name on both hosts

@@ -44,7 +44,8 @@ impl Setup {
             dns: false,
             dns_server: None,
             dns_domain: None,
-            resolv_conf: None,
+            site: Default::default,
+            as_weave_net: false,
         };
         let weaved = crate::weaved::client(&directory.path().join("weaved.sock"));
         let shared = Shared {

@@ -1,0 +1,178 @@
+//! The resolvers of glibc, musl and Go in containers, on a site with resolver settings of its own.
+
+use std::fs;
+use std::net::Ipv4Addr;
+
+use anyhow::{Context as _, Result, ensure};
+use lab::command::run_here;
+use lab::docker::Docker;
+use lab::topology::Lab;
+use lab::wait::{Look, wait_for, wait_until};
+use lab::weave::{Launch, MEETING, usual_path};
+use nix::sys::signal::Signal;
+
+use super::PATIENCE;
+use crate::names::Server;
+use crate::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-resolvers",
+    "glibc, musl and Go find containers and the site's names: without a route, with dockerd's settings, beside port 53",
+    act,
+);
+
+const WWW: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
+
+/// Shell commands that print the address of the name `$0`; promtool is a program in Go that names it in its error
+const RESOLVERS: [(&str, &str); 3] = [
+    ("glibc", "/probes/cc $0"),
+    ("musl", "/probes/musl-gcc $0"),
+    (
+        "Go",
+        "GODEBUG=netdns=go /usr/bin/promtool query instant http://$0:1 up 2>&1 | sed -n 's/.*dial tcp \\([0-9.]*\\):1:.*/\\1/p'",
+    ),
+];
+
+/// A host whose containers ask, and the address of the container `web` of another host
+struct Site {
+    docker: Docker,
+    web: Ipv4Addr,
+    peer: Ipv4Addr,
+}
+
+fn act(lab: &mut Lab) -> Result<()> {
+    let [host1, host2] = lab.hosts_on_segment(["host1", "host2"])?;
+    let server = Server::start(&host2, WWW)?;
+    // Connections to it fail at once.
+    host1
+        .namespace()
+        .output(&["ip", "address", "add", &WWW.to_string(), "dev", "lo"])?;
+    let [mut docker, mut other] = Docker::boot([&host1, &host2])?;
+    let file = host1.files().join("resolv.conf");
+    fs::write(
+        &file,
+        format!("nameserver {}\nsearch example.test\n", server.address),
+    )?;
+    docker.sh(&format!("mount --bind {} /etc/resolv.conf", file.display()))?;
+    host2.launch(&Launch::plain())?;
+    other.start_agent(&[])?;
+    let peer = host2.address()?;
+    host1.launch(&Launch::plain().peer(peer))?;
+    host1.wait_path(&host2, usual_path(), MEETING)?;
+    docker.start_agent(&[])?;
+    other.proxied().sleeper("web", &[])?;
+    let web = other.proxied().address("web")?;
+    let mut site = Site { docker, web, peer };
+    site.compile()?;
+
+    site.start("usual", &[])?;
+    site.finds_all("usual")?;
+    site.without_a_route().context("a container has no route")?;
+
+    fs::write(&file, "nameserver 127.0.0.9\n")?;
+    let settings = format!(
+        r#"{{"bip": "172.30.0.1/24", "dns": ["{}"], "dns-search": ["example.test"]}}"#,
+        server.address
+    );
+    site.docker.direct().output(&["kill", "usual"])?;
+    site.docker.end_dockerd(Signal::SIGTERM)?;
+    site.docker.configure(&settings)?;
+    site.docker.start_dockerd()?;
+    site.docker.proxied().output(&["start", "usual"])?;
+    site.finds_all("usual").context("docker0 has another address")?;
+    site.start("new", &[])?;
+    site.finds_all("new").context("only dockerd has the settings")?;
+    site.beside_port_53().context("a container publishes port 53")
+}
+
+impl Site {
+    fn compile(&self) -> Result<()> {
+        let probes = self.docker.host().files().join("probes");
+        fs::create_dir(&probes)?;
+        fs::write(probes.join("probe.c"), include_str!("resolvers.c"))?;
+        let script = "cd \"$0\" && cc -o cc probe.c && musl-gcc -static -o musl-gcc probe.c";
+        run_here(&["sh", "-c", script, &probes.to_string_lossy()])?
+            .ok()
+            .map(drop)
+    }
+
+    /// Starts a container with the programs of this machine
+    fn start(&self, name: &str, options: &[&str]) -> Result<()> {
+        let probes = format!(
+            "--volume={}/probes:/probes:ro",
+            self.docker.host().files().display()
+        );
+        let shared = ["/usr", "/lib", "/lib64"]
+            .into_iter()
+            .filter(|path| fs::exists(path).unwrap_or(false));
+        let shared: Vec<String> = shared.map(|path| format!("--volume={path}:{path}:ro")).collect();
+        let volumes = shared.iter().chain([&probes]).map(String::as_str);
+        let line: Vec<&str> = volumes.chain(options.iter().copied()).collect();
+        self.docker.proxied().sleeper(name, &line)
+    }
+
+    fn resolve(&self, container: &str, script: &str, name: &str) -> Result<String> {
+        let line = ["exec", container, "/bin/sh", "-c", script, name];
+        Ok(self.docker.direct().run(&line)?.stdout.trim().to_owned())
+    }
+
+    fn finds(&self, container: &str, name: &str, address: Ipv4Addr) -> Result<()> {
+        for (resolver, script) in RESOLVERS {
+            wait_for(
+                &format!("{resolver} finds {name} in {container}"),
+                PATIENCE,
+                || {
+                    let found = self.resolve(container, script, name)?;
+                    ensure!(found == address.to_string(), "it finds {found:?}, not {address}");
+                    Ok(Look::Done(()))
+                },
+            )?;
+        }
+        Ok(())
+    }
+
+    fn finds_all(&self, container: &str) -> Result<()> {
+        self.finds(container, "web", self.web)?;
+        self.finds(container, "web.weave.local", self.web)?;
+        self.finds(container, "www", WWW)?;
+        self.finds(container, "www.example.test", WWW)
+    }
+
+    fn without_a_route(&self) -> Result<()> {
+        let (host, client) = (self.docker.host(), self.docker.direct());
+        self.start("alone", &["--net=none"])?;
+        self.finds("alone", "web", self.web)?;
+        let outside = self.resolve("alone", RESOLVERS[1].1, "www.example.test.")?;
+        ensure!(outside.is_empty(), "its queries leave the network: {outside}");
+        let dig = "/usr/bin/dig +tcp +short @127.0.0.67 $0";
+        let by_tcp = self.resolve("alone", dig, "web.weave.local")?;
+        ensure!(by_tcp == self.web.to_string(), "by TCP it finds {by_tcp:?}");
+        client.exec("alone", &["/bin/httpd", "-p", "53"])?;
+
+        host.kill_weaved()?;
+        host.launch(&Launch::plain().peer(self.peer))?;
+        self.finds("alone", "web", self.web)?;
+
+        // A socket of weaved would keep the namespace, which this link shows.
+        let pid = client.pid("alone")?;
+        self.docker.sh(&format!(
+            "ip link add witness type veth peer name witness netns {pid}"
+        ))?;
+        client.remove(&["alone"])?;
+        wait_until("its namespace has ended", PATIENCE, || {
+            Ok(!host.namespace().devices()?.contains("witness"))
+        })
+        .map(drop)
+    }
+
+    /// Follows the table of the documentation
+    fn beside_port_53(&mut self) -> Result<()> {
+        self.docker.end_agent(Signal::SIGTERM)?;
+        self.docker.host().stop()?;
+        let launch = Launch::plain().flag("--dns-listen-address=127.0.0.1:6753");
+        self.docker.host().launch(&launch.peer(self.peer))?;
+        self.docker.start_agent(&["--dns-server=127.0.0.68"])?;
+        self.start("server", &["--publish=53:53", "--publish=53:53/udp"])?;
+        self.finds_all("server")
+    }
+}
