@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs weaved, weavectl and weave-docker from this directory, or removes them with --uninstall.
+# Installs weaved, weavectl, weave-docker and weave-cni from this directory, or removes them with --uninstall.
 set -eu
 
 if [ "$(id -u)" -ne 0 ]; then

@@ -143,6 +143,12 @@ pub(crate) enum Command {
     /// Look up a DNS name
     #[command(after_help = DNS_LOOKUP)]
     DnsLookup(LookupArgs),
+    /// Set up containerd and podman to use the network
+    #[command(after_help = crate::examples::CNI)]
+    Cni {
+        #[command(subcommand)]
+        command: crate::cni::CniCommand,
+    },
     /// Run `docker run` through the proxy, with addresses for the container
     #[command(after_help = RUN)]
     Run(RunArgs),

@@ -38,6 +38,15 @@ EXAMPLES:
   weavectl restart --mtu 1400          change one setting, and keep the others
   weavectl restart --default mtu       return one setting to its default";
 
+pub(crate) const CNI: &str = "\
+install links weave-cni into the directory of the CNI plugins, and writes the network weave, with the plugins portmap \
+and bandwidth if they are there. If podman is installed, it gets the network too.
+
+EXAMPLES:
+  weavectl cni install                          then: ctr run --cni, or podman run --network weave
+  weavectl cni install --bin-dir /usr/lib/cni   for the containerd of Debian under Kubernetes
+  weavectl cni uninstall";
+
 pub(crate) const STOP: &str = "\
 Traffic between the containers of this host continues. Traffic with other hosts depends on the path, which \
 weavectl status connections shows:
@@ -170,7 +179,7 @@ EXAMPLES:
 pub(crate) const EXPOSE: &str = "\
 This host and containers of the same subnet can reach each other. With masquerading, containers also \
 reach the outside through this host. Sources outside the network reach containers if they have a route \
-through this host and --expose-to permits them: underlay, docker (containers on Docker's bridges), or \
+through this host and --expose-to permits them: underlay, docker (containers on Docker's bridges), published (ports that rules of this host translate to containers), or \
 networks. The setting applies to all addresses of the host until it is changed or all are hidden.
 
 EXAMPLES:

@@ -24,6 +24,7 @@ use crate::weave::Translated;
 mod addresses;
 mod check;
 mod cli;
+mod cni;
 mod completion;
 mod conf;
 mod containers;
@@ -130,6 +131,7 @@ fn run(cli: Cli) -> Result<()> {
         Command::Ipam {
             command: IpamCommand::Prime,
         } => ipam::prime(&daemon()?),
+        Command::Cni { command } => cni::run(&command, &cli.socket.socket),
         Command::Rmpeer(args) => ipam::rmpeer(&args, &daemon()?),
         Command::Genkey => password::genkey(),
         Command::Password { command } => password::password(&command, &daemon()?),

@@ -45,10 +45,7 @@ const COMMANDS: &[(&str, Successor)] = &[
     ("ps", Words(&["ps", "--weave-net"])),
     ("status", Words(&["status", "--weave-net"])),
     ("setup", Needless(NO_DOWNLOAD)),
-    (
-        "setup-cni",
-        Elsewhere("weaved has no CNI plugin; weavectl attach connects containers of any runtime"),
-    ),
+    ("setup-cni", Words(&["cni", "install"])),
     (
         "start",
         Elsewhere("docker start CONTAINER starts it; it keeps its addresses on the network"),

@@ -80,6 +80,14 @@ impl ListenAddresses {
         });
     }
 
+    /// Returns true if resolvers find the server at this address
+    pub(crate) fn has(&self, address: Ipv4Addr) -> bool {
+        let is_it = |own: &SocketAddr| {
+            own.port() == DOMAIN_PORT && (own.ip() == address || own.ip().is_unspecified())
+        };
+        self.0.wanted.borrow().iter().any(is_it)
+    }
+
     /// Returns the address for containers outside the network, if they can reach one; resolvers support only port 53
     pub(crate) fn for_containers(&self) -> Option<Ipv4Addr> {
         let dynamic = self.0.dynamic.lock().unwrap_or_else(PoisonError::into_inner);

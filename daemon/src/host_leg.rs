@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use api::{ApiError, ErrorKind, ExposeTo, HOST_CONTAINER, RepairKind};
+use api::{ApiError, ErrorKind, ExposeScope, ExposeTo, HOST_CONTAINER, RepairKind};
 use arc_swap::ArcSwap;
 use ipnetwork::{IpNetwork, Ipv4Network};
 use link::{LinkEvent, Links, NetlinkError};
@@ -55,10 +55,14 @@ struct Inner {
     /// Addresses of the DNS server, which include the exposed ones
     listen_addresses: ListenAddresses,
     repairs: Repairs,
+    /// Frames between containers pass the packet filter
+    passes_netfilter: bool,
+    /// Locked while an address is found or made that serves as a gateway
+    gateway: Mutex<()>,
     /// Locked during a change
     state: Mutex<State>,
     /// Addresses after the last change, for readers that must not wait
-    published: ArcSwap<Vec<IpNetwork>>,
+    published: ArcSwap<Vec<Exposure>>,
     /// Sources that reach containers through this host; none without addresses
     exposed: watch::Sender<Option<ExposeTo>>,
 }
@@ -80,13 +84,14 @@ impl HostLeg {
         range: Option<Ipv4Network>,
         listen_addresses: ListenAddresses,
         repairs: Repairs,
+        passes_netfilter: bool,
     ) -> anyhow::Result<Self> {
         let kept: Vec<Exposure> = store.value(Slot::EXPOSURES)?.unwrap_or_default();
         let name = store.value(Slot::EXPOSED_NAME)?;
         listen_addresses.set_exposed(kept.iter().map(|exposure| &exposure.address));
         let to: ExposeTo = store.value(Slot::EXPOSED_TO)?.unwrap_or_default();
         let exposed = watch::Sender::new((!kept.is_empty()).then(|| to.clone()));
-        let published = ArcSwap::from_pointee(kept.iter().map(|exposure| exposure.address).collect());
+        let published = ArcSwap::from_pointee(kept.clone());
         let exposures = kept.into_iter().map(|exposure| (exposure.address, exposure));
         let leg = Self(Arc::new(Inner {
             links,
@@ -95,6 +100,8 @@ impl HostLeg {
             range,
             listen_addresses,
             repairs,
+            passes_netfilter,
+            gateway: Mutex::default(),
             state: Mutex::new(State {
                 exposures: exposures.collect(),
                 to,
@@ -104,7 +111,9 @@ impl HostLeg {
             exposed,
         }));
         leg.restore().await;
-        let _repeated = leg.0.write_rules(&leg.0.state.lock().await.exposures).await;
+        let state = leg.0.state.lock().await;
+        let _repeated = leg.0.write_rules(&state.exposures, &state.to).await;
+        drop(state);
         Ok(leg)
     }
 
@@ -134,7 +143,25 @@ impl HostLeg {
 
     /// Returns the addresses
     pub(crate) fn addresses(&self) -> Vec<IpNetwork> {
-        self.0.published.load().to_vec()
+        self.0
+            .published
+            .load()
+            .iter()
+            .map(|exposure| exposure.address)
+            .collect()
+    }
+
+    /// Returns true if the subnet of one of the addresses is masqueraded
+    pub(crate) fn masquerades(&self, address: IpNetwork) -> bool {
+        self.0.published.load().contains(&Exposure {
+            address,
+            masquerade: true,
+        })
+    }
+
+    /// Waits until no other task looks for a gateway
+    pub(crate) async fn lock_gateway(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.0.gateway.lock().await
     }
 
     /// Returns the sources that reach containers through this host
@@ -170,27 +197,27 @@ impl HostLeg {
             };
             wanted.insert(*address, exposure);
         }
+        let to = to.unwrap_or_else(|| state.to.clone());
         // The rules come first: without them, the host would send from addresses that nobody outside can reach.
-        if let Err(error) = inner.write_rules(&wanted).await {
-            inner.revert(&[], &state.exposures).await;
+        if let Err(error) = inner.write_rules(&wanted, &to).await {
+            inner.revert(&[], &state).await;
             return Err(error);
         }
         for address in addresses {
             let added = inner.links.add_address(inner.device(), *address).await;
             if let Err(error) = added {
-                inner.revert(addresses, &state.exposures).await;
+                inner.revert(addresses, &state).await;
                 let error = anyhow::Error::from(error).context(format!("cannot add {address}"));
                 return Err(ApiError::new(ErrorKind::Internal, format!("{error:#}")));
             }
         }
-        let to = to.unwrap_or_else(|| state.to.clone());
         let to_written = inner.store.put(Slot::EXPOSED_TO, &to);
         let written = inner.persist(&wanted).wait().await;
         if let Err(error) = match written {
             Ok(()) => to_written.wait().await,
             Err(error) => Err(error),
         } {
-            inner.revert(addresses, &state.exposures).await;
+            inner.revert(addresses, &state).await;
             inner.persist(&state.exposures).later();
             inner.store.put(Slot::EXPOSED_TO, &state.to).later();
             let why = store::line(error);
@@ -246,7 +273,7 @@ impl HostLeg {
         let written = inner.persist(&wanted);
         state.exposures = wanted;
         inner.publish(&state);
-        let rules = inner.write_rules(&state.exposures).await;
+        let rules = inner.write_rules(&state.exposures, &state.to).await;
         drop(state);
         // The addresses are removed whatever fails later, so each error states that.
         written.wait().await.map_err(|error| {
@@ -356,23 +383,23 @@ impl Inner {
     }
 
     /// Reverts an incomplete change: only the addresses in `previous` stay
-    async fn revert(&self, addresses: &[IpNetwork], previous: &BTreeMap<IpNetwork, Exposure>) {
+    async fn revert(&self, addresses: &[IpNetwork], previous: &State) {
         for address in addresses
             .iter()
-            .filter(|address| !previous.contains_key(*address))
+            .filter(|address| !previous.exposures.contains_key(*address))
         {
             if let Err(error) = self.links.remove_address(self.device(), *address).await {
                 log::error!("cannot remove {address} from {}: {error}", self.device());
             }
         }
-        let _repeated = self.write_rules(previous).await;
+        let _repeated = self.write_rules(&previous.exposures, &previous.to).await;
     }
 
     /// Publishes the addresses to readers
     fn publish(&self, state: &State) {
         self.listen_addresses.set_exposed(state.exposures.keys());
         self.published
-            .store(Arc::new(state.exposures.keys().copied().collect()));
+            .store(Arc::new(state.exposures.values().copied().collect()));
         let exposed = (!state.exposures.is_empty()).then(|| state.to.clone());
         self.exposed.send_if_modified(|was| {
             let differs = *was != exposed;
@@ -382,9 +409,15 @@ impl Inner {
     }
 
     /// Writes the rules; after a failure, [`Tables`] keeps trying
-    async fn write_rules(&self, exposures: &BTreeMap<IpNetwork, Exposure>) -> Result<(), ApiError> {
+    async fn write_rules(
+        &self,
+        exposures: &BTreeMap<IpNetwork, Exposure>,
+        to: &ExposeTo,
+    ) -> Result<(), ApiError> {
         let masqueraded = exposures.values().filter(|exposure| exposure.masquerade);
         let rules = Masquerade {
+            publishes: to.has(ExposeScope::Published),
+            passes_netfilter: self.passes_netfilter,
             inside: exposures
                 .keys()
                 .copied()

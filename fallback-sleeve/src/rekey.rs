@@ -54,7 +54,7 @@ pub struct KeysConfig {
 impl KeysConfig {
     /// Returns the default limits: 2 minutes, 2^25 datagrams, an overlap of 10 seconds
     ///
-    /// By RFC 9001 (appendix B.1.1), a key of AES-GCM seals 2^39 bytes: 2^25 datagrams of 16 KiB, above any jumbo frame.
+    /// By RFC 9001 (appendix B.1.1), a key of AES-GCM seals 2^39 bytes: 2^25 datagrams of 16 KiB, or jumbo frames.
     pub fn new(suite: Suite, slot: u16) -> Self {
         Self {
             suite,

@@ -51,7 +51,7 @@ pub(crate) struct NetworkTraits {
 }
 
 impl NetworkTraits {
-    /// Those of a network without options
+    /// Settings of a network without options
     pub(crate) const USUAL: Self = Self {
         has_multicast: true,
         is_internal: false,
@@ -71,7 +71,7 @@ pub(crate) struct Endpoint {
     pub(crate) multicast: bool,
     /// IP address in Docker's inspection
     pub(crate) address: Option<IpAddr>,
-    /// How the interface gets the name `ethwe`
+    /// Place of the name `ethwe` on the interface
     pub(crate) naming: InterfaceNaming,
     /// Name server of the container that weaved has to provide
     pub(crate) dns_server: Option<Ipv4Addr>,

@@ -90,6 +90,9 @@ pub struct Attachment {
     /// Its network namespace: the path or name used to attach it
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub netns: Option<String>,
+    /// Name of its interface in the request, unless that is `ethwe`; a container has an entry for each interface
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interface: Option<IfName>,
     /// The host's end of its interface
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_interface: Option<IfName>,

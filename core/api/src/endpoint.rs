@@ -54,7 +54,7 @@ pub struct JoinRequest {
     /// Route multicast to this interface unless another interface has the route; at first the runtime sets the route
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub multicast_route: bool,
-    /// How the interface gets the name `ethwe`
+    /// Place of the name `ethwe` on the interface
     #[serde(default, skip_serializing_if = "InterfaceNaming::is_default")]
     pub naming: InterfaceNaming,
     /// A name server of the container. Unless this host has the address, weaved serves it inside the container; on

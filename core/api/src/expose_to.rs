@@ -22,11 +22,13 @@ pub enum ExposeScope {
     Underlay,
     /// `docker`: containers on Docker's bridges of this host
     Docker,
+    /// `published`: connections that a rule of this host translates to a container, which keep their source address
+    Published,
     /// `192.168.1.0/24`: sources in this network
     Network(IpNetwork),
 }
 
-text_schema!(ExposeScope "`host`, `underlay`, `docker`, or a network" "192.168.1.0/24");
+text_schema!(ExposeScope "`host`, `underlay`, `docker`, `published`, or a network" "192.168.1.0/24");
 
 impl fmt::Display for ExposeScope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -34,6 +36,7 @@ impl fmt::Display for ExposeScope {
             Self::Host => f.pad("host"),
             Self::Underlay => f.pad("underlay"),
             Self::Docker => f.pad("docker"),
+            Self::Published => f.pad("published"),
             Self::Network(network) => network.fmt(f),
         }
     }
@@ -47,6 +50,7 @@ impl FromStr for ExposeScope {
             "host" => return Ok(Self::Host),
             "underlay" => return Ok(Self::Underlay),
             "docker" => return Ok(Self::Docker),
+            "published" => return Ok(Self::Published),
             _ => {}
         }
         let network: IpNetwork = text
@@ -119,7 +123,9 @@ impl<'de> Deserialize<'de> for ExposeTo {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ExposeScopeError {
     /// Neither a keyword nor a network
-    #[error("invalid scope {0:?}: give host, underlay, docker, or a network such as 192.168.1.0/24")]
+    #[error(
+        "invalid scope {0:?}: give host, underlay, docker, published, or a network such as 192.168.1.0/24"
+    )]
     Unknown(String),
     /// Network with host bits
     #[error("invalid network - bits after network prefix are not all zero: {0}")]

@@ -180,7 +180,13 @@ pub struct PendingAddress {
 pub struct ReserveRequest {
     /// The address, or the subnet to allocate one from
     pub address: AddressSpec,
+    /// Id to reserve it for instead, which begins with [`HOLDER_PREFIX`]; it gets one address in each subnet
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container: Option<ContainerId>,
 }
+
+/// Beginning of the ids that clients choose for reserved addresses
+pub const HOLDER_PREFIX: &str = "held:";
 
 /// Returns the container id for which an address is reserved
 pub fn reserved_for(address: Ipv4Addr) -> ContainerId {

@@ -9,12 +9,13 @@ use ipnetwork::IpNetwork;
 use crate::openapi::Description;
 use crate::schema::Network;
 use crate::{
-    AttachRequest, Attached, Attachment, BanRequest, Banned, ConnectRequest, Connection, ContainerRequest,
-    DetachRequest, Detached, DockerCalls, Endpoint, EndpointRequest, ExposeRequest, Exposed, Flow,
-    ForgetRequest, Health, Hidden, HideRequest, IpamStatus, JoinRequest, LookupRequest, MacEntry, NameEntry,
-    NameRequest, NetworksRequest, OffloadTest, PasswordChanged, PasswordRequest, Peer, PeerKey, PeerQuery,
-    PeerStatus, PeersPage, Ping, PingRequest, RemovePeersRequest, RemovedPeer, RenameRequest, Report,
-    ReserveRequest, StatusReport, Stopping, SubnetRequest, Trace, TraceRequest, UnicastRoute,
+    AddedInterface, AttachRequest, Attached, Attachment, BanRequest, Banned, ConnectRequest, Connection,
+    ContainerRequest, DetachRequest, Detached, DockerCalls, Endpoint, EndpointRequest, ExposeRequest,
+    Exposed, Flow, ForgetRequest, Health, Hidden, HideRequest, Interface, InterfaceRef, InterfaceRequest,
+    IpamStatus, JoinRequest, LookupRequest, MacEntry, NameEntry, NameRequest, NetworksRequest, OffloadTest,
+    PasswordChanged, PasswordRequest, Peer, PeerKey, PeerQuery, PeerStatus, PeersPage, Ping, PingRequest,
+    RemovePeersRequest, RemovedPeer, RenameRequest, Report, ReserveRequest, StatusReport, Stopping,
+    SubnetRequest, Trace, TraceRequest, UnicastRoute,
 };
 use model::Target;
 
@@ -124,6 +125,14 @@ routes! {
     ///
     /// Returns a conflict while a process runs in the container.
     ABANDON_ENDPOINT: POST "/v1/endpoints/abandon", ContainerRequest => ();
+    /// Interfaces that runtimes have requested by the next route
+    INTERFACES: GET "/v1/interfaces", () => Vec<Interface>;
+    /// Creates an interface in a container, with its addresses and routes
+    ADD_INTERFACE: POST "/v1/interfaces/add", InterfaceRequest => AddedInterface;
+    /// Compares an interface with the kernel; returns a conflict while it is damaged
+    CHECK_INTERFACE: GET "/v1/interfaces/check", InterfaceRef => Interface;
+    /// Removes an interface, and succeeds even if there is none; holds its addresses for a restart of the container
+    REMOVE_INTERFACE: POST "/v1/interfaces/remove", InterfaceRef => ();
     /// Gives this host addresses on the network
     EXPOSE: POST "/v1/expose", ExposeRequest => Exposed;
     /// Removes addresses from this host

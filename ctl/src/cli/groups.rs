@@ -18,7 +18,15 @@ pub(crate) const GROUPS: [(&str, &[&str]); 7] = [
     ),
     (
         "Container commands",
-        &["attach", "detach", "ps", "dns-add", "dns-remove", "dns-lookup"],
+        &[
+            "attach",
+            "detach",
+            "ps",
+            "dns-add",
+            "dns-remove",
+            "dns-lookup",
+            "cni",
+        ],
     ),
     ("Docker commands", &["run", "env", "dns-args"]),
     (

@@ -19,7 +19,7 @@ const LINES: &[(&str, Old)] = &[
     ("weave launch --help", Is("launch --help")),
     ("weave version", Is("version")),
     ("weave setup", Says("nothing to download")),
-    ("weave setup-cni", Says("weavectl attach")),
+    ("weave attach-bridge", Says("weavectl expose")),
     ("weave launch", Is("launch")),
     (
         "weave launch host1 10.0.0.2:7000",

@@ -178,10 +178,15 @@ impl Attachments {
 
     /// Removes an interface, if it exists, wherever its other end is
     pub(crate) async fn delete_endpoint(&self, container: &ContainerId) -> Result<(), ApiError> {
-        let inner = &*self.0;
         let id = InterfaceId::of(container.clone());
-        let _guard = inner.locks.interface(&id).await;
-        let Some(record) = self.record(&id) else {
+        let _guard = self.0.locks.interface(&id).await;
+        self.delete_locked(&id).await
+    }
+
+    /// Same as [`Self::delete_endpoint`], with the lock of the interface
+    pub(super) async fn delete_locked(&self, id: &InterfaceId) -> Result<(), ApiError> {
+        let inner = &*self.0;
+        let Some(record) = self.record(id) else {
             // After a loss of the state, the interface may have another id.
             let host_if = id.host_end();
             if let Err(error) = inner.links.delete(&host_if).await {

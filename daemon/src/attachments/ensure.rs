@@ -2,10 +2,11 @@
 
 use api::{ApiError, RepairKind};
 use ipnetwork::IpNetwork;
-use link::{Attach, AttachError, NetnsRef, PendingPair, PendingPairError, Step};
+use link::{Attach, AttachError, NetnsRef, PendingPair, PendingPairError, Route, Step, Warning};
 use model::Mac;
 use service::repairs::Repairs;
 
+use super::interface::{kernel_route, stored_route};
 use super::{Attachments, Record};
 
 /// Desired state of an interface; the names of its ends are in its record
@@ -18,6 +19,8 @@ pub(super) struct InterfaceSpec {
     /// Required addresses; others stay
     pub(super) addresses: Vec<IpNetwork>,
     pub(super) multicast_route: bool,
+    /// Routes of a new interface, and those that a repair restores
+    pub(super) routes: Vec<Route>,
 }
 
 /// Reason for [`Attachments::ensure`]
@@ -64,6 +67,7 @@ impl Record {
             mac: None,
             addresses: self.addresses.clone(),
             multicast_route: self.multicast_route,
+            routes: self.routes.iter().map(kernel_route).collect(),
         }
     }
 }
@@ -81,13 +85,12 @@ impl Attachments {
         let inner = &*self.0;
         let links = &inner.links;
         let _permit = inner.kernel_work.acquire().await;
-        let (host_if, mtu, master) = (record.host_if.clone(), inner.mtu, inner.datapath.master());
-        let Some(netns) = spec.netns else {
+        let Some(attach) = self.attach_of(record, spec) else {
             let pair = PendingPair {
-                host_if,
+                host_if: record.host_if.clone(),
                 pending_if: link::pending_end(&record.id.container, &record.id.name),
-                mtu,
-                master,
+                mtu: inner.mtu,
+                master: inner.datapath.master(),
             };
             let created = pair.create(links).await?;
             for warning in &created.warnings {
@@ -97,16 +100,8 @@ impl Attachments {
             return self.add_port(record, Change::Waiting).await;
         };
         let attach = Attach {
-            netns,
-            host_if,
-            container_if: record.container_if.clone(),
-            mac: spec.mac,
-            mtu,
-            addresses: spec.addresses,
-            multicast_route: spec.multicast_route,
-            master,
-            hairpin: false,
             moved_in: matches!(purpose, Purpose::Join),
+            ..attach
         };
         let (plan, host) = match purpose {
             Purpose::Request | Purpose::Join => (attach.plan(links).await?, None),
@@ -118,6 +113,9 @@ impl Attachments {
                 )
             }
         };
+        if let Some(routes) = plan.kept_routes() {
+            record.routes = routes.iter().map(stored_route).collect();
+        }
         // Most checks end here, and do not enter the container again.
         if let Some(host) = &host
             && plan.steps().is_empty()
@@ -131,6 +129,13 @@ impl Attachments {
         let attached = Box::new(plan.apply(links).await?);
         (record.mac, record.container_if) = (attached.mac, attached.container_if.clone());
         record.locate(attached.netns(), attached.host_index);
+        let is_missing = |route: Route| {
+            attached
+                .warnings
+                .iter()
+                .any(|it| matches!(it, Warning::NoRoute(it) if *it == route))
+        };
+        record.routes.retain(|route| !is_missing(kernel_route(route)));
         let Purpose::Repair { repairs, .. } = purpose else {
             for warning in &attached.warnings {
                 log::warn!("container {}: {warning}", record.id);
@@ -151,6 +156,23 @@ impl Attachments {
             log::error!("container {} is cut off: {error:#}", record.id);
         }
         Ok(Change::Applied(attached))
+    }
+
+    /// Returns the description of the devices; none for an interface that waits on the host
+    pub(super) fn attach_of(&self, record: &Record, spec: InterfaceSpec) -> Option<Attach> {
+        Some(Attach {
+            netns: spec.netns?,
+            host_if: record.host_if.clone(),
+            container_if: record.container_if.clone(),
+            mac: spec.mac,
+            mtu: self.0.mtu,
+            addresses: spec.addresses,
+            multicast_route: spec.multicast_route,
+            routes: spec.routes,
+            master: self.0.datapath.master(),
+            hairpin: record.hairpin,
+            moved_in: false,
+        })
     }
 
     /// Connects the end on the host to the switch, or undoes the change
@@ -209,6 +231,11 @@ const fn repair_of(step: &Step) -> Option<(RepairKind, &'static str)> {
         Step::ContainerUp => Some((RepairKind::ContainerInterface, "had its interface down")),
         Step::AddAddress(_) => Some((RepairKind::ContainerAddress, "had lost an address")),
         Step::SetMtu(_) | Step::SetHostMtu(_) => Some((RepairKind::Port, "had another MTU")),
-        Step::SetSysctls | Step::AddMulticastRoute | Step::Announce => None,
+        Step::SetHairpin => Some((RepairKind::Port, "had hairpin mode switched off")),
+        Step::SetSysctls
+        | Step::AddMulticastRoute
+        | Step::AddRoute(_)
+        | Step::RestoreRoute(_)
+        | Step::Announce => None,
     }
 }

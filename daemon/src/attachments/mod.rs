@@ -12,6 +12,7 @@ mod endpoint;
 mod ensure;
 mod error;
 mod inside_dns;
+mod interface;
 mod label;
 mod locks;
 mod naming;
@@ -162,6 +163,7 @@ impl Attachments {
         let view = |record: &Record| Attachment {
             container: record.id.container.clone(),
             netns: record.netns.as_ref().map(|path| path.display().to_string()),
+            interface: record.id.other_name().cloned(),
             host_interface: Some(record.host_if.clone()),
             mac: record.mac,
             addresses: record.addresses.clone(),
@@ -211,6 +213,7 @@ impl Attachments {
             mac: None,
             addresses: granted.clone(),
             multicast_route: request.multicast_route,
+            routes: Vec::new(),
         };
         if let Err(error) = self.connect(&mut record, spec).await {
             self.revert(&id, &allocation).await;
@@ -297,7 +300,7 @@ impl Attachments {
     pub(crate) async fn detach(&self, request: DetachRequest) -> Result<Detached, ApiError> {
         let inner = &*self.0;
         let (reference, id) = container(&request.container)?;
-        let (id, guard) = self.lock_in(&reference, InterfaceId::of(id)).await;
+        let (id, guard) = self.lock_in(&reference, self.interface_of(id)).await;
         let mut record = self.record(&id).ok_or_else(|| not_attached(&id))?;
         let wanted = inner.network.select(&request.addresses, &record.addresses)?;
         for address in &wanted {
@@ -379,6 +382,14 @@ impl Attachments {
         self.lock_records().get(id).cloned()
     }
 
+    /// Returns `ethwe` of a container, or else its first interface, or the one with this [key](InterfaceId::key)
+    fn interface_of(&self, container: ContainerId) -> InterfaceId {
+        let (usual, records) = (InterfaceId::of(container), self.records());
+        let is_it = |id: &&InterfaceId| id.container == usual.container || id.key() == usual.container;
+        let found = (!records.contains_key(&usual)).then(|| records.keys().find(is_it));
+        found.flatten().cloned().unwrap_or(usual)
+    }
+
     /// Shows a record to readers
     fn publish(&self, record: &Record) {
         Arc::make_mut(&mut self.lock_records()).insert(record.id.clone(), record.clone());
@@ -403,6 +414,13 @@ impl Attachments {
     fn lock_records(&self) -> MutexGuard<'_, Arc<Records>> {
         self.0.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Returns the id under which the addresses and names of an interface are registered
+pub(crate) fn key_of(attachment: &Attachment) -> ContainerId {
+    let mut id = InterfaceId::of(attachment.container.clone());
+    id.name = attachment.interface.clone().unwrap_or(id.name);
+    id.key()
 }
 
 fn not_attached(id: &InterfaceId) -> ApiError {

@@ -39,7 +39,7 @@ impl Attachments {
                 name,
             });
         };
-        let id = InterfaceId::of(container(spec)?.1);
+        let id = self.interface_of(container(spec)?.1);
         let record = self.record(&id).ok_or_else(|| not_attached(&id))?;
         let name = request
             .name
@@ -67,7 +67,7 @@ impl Attachments {
     /// Returns the container whose names a request removes, and filters for these
     pub(crate) fn filters(&self, request: &NameRequest) -> Result<(ContainerId, Vec<dns::Filter>), ApiError> {
         let container = match &request.container {
-            Some(spec) => container(spec)?.1,
+            Some(spec) => self.interface_of(container(spec)?.1).key(),
             None if request.name.is_none() && request.addresses.is_empty() => {
                 let text = "the request has no container, address or name";
                 return Err(ApiError::new(ErrorKind::BadInput, text));
@@ -125,7 +125,7 @@ impl Attachments {
 
     /// Stores the names of a container, of addresses outside the network, or of this host; the next start restores them
     pub(crate) async fn store_names(&self, container: &ContainerId) -> Result<(), ApiError> {
-        let id = InterfaceId::of(container.clone());
+        let id = self.interface_of(container.clone());
         // The lock keeps the names of an earlier request from being stored last.
         let guard = self.0.locks.interface(&id).await;
         self.store_names_of(&id, true, guard).await

@@ -56,6 +56,15 @@ pub(super) struct Record {
     /// Name server of the container that weaved provides inside it
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) dns_server: Option<Ipv4Addr>,
+    /// The runtime's name of the network, if it has described the interface
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) network: Option<ContainerId>,
+    /// Routes through the interface, as they were requested or last seen
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) routes: Vec<api::InterfaceRoute>,
+    /// A bridge may send frames back to the container
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) hairpin: bool,
     /// None until this run has seen the interface in its container
     #[serde(skip)]
     pub(super) location: Option<Location>,
@@ -80,6 +89,11 @@ impl InterfaceId {
             container,
             name: ethwe(),
         }
+    }
+
+    /// Returns the name, unless it is the usual one
+    pub(super) fn other_name(&self) -> Option<&IfName> {
+        (!is_ethwe(&self.name)).then_some(&self.name)
     }
 
     /// Returns the name that the end on the host gets
@@ -119,6 +133,9 @@ impl Record {
             name: None,
             names: None,
             dns_server: None,
+            network: None,
+            routes: Vec::new(),
+            hairpin: false,
             location: None,
             id,
         }

@@ -212,7 +212,9 @@ impl Attachments {
         if let Some(location) = &mut record.location {
             (location.carrier_losses, location.restored) = (carrier_losses, restored);
         }
-        if (record.mac, &record.container_if) != (before.mac, &before.container_if) {
+        if (record.mac, &record.container_if, &record.routes)
+            != (before.mac, &before.container_if, &before.routes)
+        {
             self.update(&record).later();
         } else if record != *before {
             self.publish(&record);

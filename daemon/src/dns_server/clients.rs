@@ -39,9 +39,9 @@ pub(super) enum Client {
 /// Servers for the external names of a client
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Forwarding {
-    /// Those of this host
+    /// The servers of this host
     AsHost,
-    /// Those that Docker would give to the container
+    /// The servers that Docker would give to the container
     AsDocker,
     /// None: a container without a route out gets none through queries
     Never,

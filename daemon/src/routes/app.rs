@@ -1,19 +1,20 @@
 //! Handlers of the API requests that involve several parts of weaved.
 
+mod interface;
 mod ping;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use api::{
-    ApiError, ContainerRequest, DockerCalls, ErrorKind, ExposeRequest, Exposed, Health, Hidden, HideRequest,
-    IpamStatus, NameEntry, NameRequest, PasswordChanged, PasswordRequest, PeersPage, RemovePeersRequest,
-    RemovedPeer, Report, ReserveRequest, Stopping, ipv4_addresses,
+    AddressSpec, ApiError, ContainerRequest, DockerCalls, ErrorKind, ExposeRequest, Exposed, HOLDER_PREFIX,
+    Health, Hidden, HideRequest, IpamStatus, NameEntry, NameRequest, PasswordChanged, PasswordRequest,
+    PeersPage, RemovePeersRequest, RemovedPeer, Report, ReserveRequest, Stopping, ipv4_addresses,
 };
 use control::MeshRequest;
 use ipnetwork::IpNetwork;
 use link::KernelDrops;
-use model::NetworkName;
+use model::{ContainerId, NetworkName};
 use netfilter::filter::InForce;
 use prometheus_client::registry::Registry;
 use store::Store;
@@ -77,12 +78,33 @@ impl App {
 
     /// Allocates an address for a later interface
     pub(crate) async fn reserve_address(&self, request: ReserveRequest) -> Result<IpNetwork, ApiError> {
+        if let Some(holder) = &request.container {
+            return self.reserve_for(holder, request.address).await;
+        }
         let address = self.attachments.reserve(request.address).await?;
         let stored = self.stored().await;
         if let (Err(_), IpNetwork::V4(address)) = (&stored, address) {
             self.attachments.release(&api::reserved_for(address.ip())).await;
         }
         stored.map(|()| address)
+    }
+
+    /// Allocates an address for an id that the client has chosen
+    async fn reserve_for(&self, holder: &ContainerId, spec: AddressSpec) -> Result<IpNetwork, ApiError> {
+        let bad = || {
+            ApiError::new(
+                ErrorKind::BadInput,
+                format!("the id {holder} does not begin with {HOLDER_PREFIX}"),
+            )
+        };
+        if !holder.as_str().starts_with(HOLDER_PREFIX) {
+            return Err(bad());
+        }
+        let addresses = self.control.acquire(holder, &[spec], &[]).await?;
+        addresses
+            .first()
+            .copied()
+            .ok_or_else(|| ApiError::new(ErrorKind::Internal, "no address was allocated"))
     }
 
     /// Releases an address without an interface

@@ -128,6 +128,10 @@ fn router(app: App) -> Router {
         JOIN_ENDPOINT => |app, request| app.attachments.join_endpoint(request).await,
         ABANDON_ENDPOINT => |app, request| app.attachments.abandon(&request.container).await,
         DELETE_ENDPOINT => |app, request| app.attachments.delete_endpoint(&request.container).await,
+        INTERFACES => |app, ()| Ok(app.attachments.interfaces()),
+        ADD_INTERFACE => |app, request| app.add_interface(request).await,
+        CHECK_INTERFACE => |app, request| app.attachments.check_interface(request).await,
+        REMOVE_INTERFACE => |app, request| app.attachments.remove_interface(request).await,
         EXPOSE => |app, request| app.expose(request).await,
         HIDE => |app, request| app.hide(request).await,
 

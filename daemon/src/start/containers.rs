@@ -83,6 +83,7 @@ impl Containers {
             range,
             listen_addresses.clone(),
             repairs.clone(),
+            datapath.capabilities().passes_netfilter,
         )
         .await?;
         let side = container_side::read(links, &options.datapath, range).await?;

@@ -167,11 +167,11 @@ pub(super) fn reserved(store: &Store, has_ipam: bool) -> Result<Vec<ContainerId>
     let reserved = states
         .flat_map(|(state, _mark)| state.addresses)
         .filter(|(address, held)| {
-            let is_by_http = held
-                .container
-                .as_str()
-                .starts_with(crate::routes::weave_net::HOLDER_PREFIX);
-            (is_by_http || held.container == api::reserved_for(*address))
+            let prefixes = [api::HOLDER_PREFIX, crate::routes::weave_net::HOLDER_PREFIX];
+            let is_by_client = prefixes
+                .iter()
+                .any(|prefix| held.container.as_str().starts_with(prefix));
+            (is_by_client || held.container == api::reserved_for(*address))
                 && !store.has_attachment(held.container.as_str())
         });
     Ok(reserved.map(|(_address, held)| held.container).collect())

@@ -148,6 +148,7 @@ impl Reporter {
             all.push(Attachment {
                 container: host_container()?,
                 netns: None,
+                interface: None,
                 host_interface: Some(self.host_leg.device().clone()),
                 mac,
                 addresses,
@@ -162,7 +163,10 @@ impl Reporter {
     /// Adds the DNS names of containers of this host
     pub(crate) async fn add_own_names(&self, containers: &mut [Attachment]) -> Result<(), ApiError> {
         for container in containers {
-            let names = self.control.names_of(&container.container).await?;
+            let names = self
+                .control
+                .names_of(&crate::attachments::key_of(container))
+                .await?;
             for (name, _address) in names.into_iter().flatten() {
                 let host = self.dns_domain.host(&name).unwrap_or(&name).to_owned();
                 if !container.names.contains(&host) {

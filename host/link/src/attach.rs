@@ -18,6 +18,7 @@ mod detach;
 mod pending;
 mod plan;
 mod repair;
+mod routes;
 
 use std::fmt;
 
@@ -28,6 +29,7 @@ pub use self::apply::{AnnounceAttachedError, Attached};
 pub use self::detach::{Detach, DetachError, DetachPlan, DetachStep, Detached};
 pub use self::pending::{CreatedPair, PendingPair, PendingPairError};
 pub use self::plan::{AttachPlan, are_pair};
+pub use self::routes::Route;
 use crate::announce::AnnounceError;
 use crate::error::{NetlinkError, OpenError};
 use crate::netns::{EnterError, NetnsError, NetnsRef};
@@ -51,6 +53,8 @@ pub struct Attach {
     pub addresses: Vec<IpNetwork>,
     /// Add a route for 224.0.0.0/4, which sends multicast over this interface
     pub multicast_route: bool,
+    /// Routes of a new interface, and those that a repair restores
+    pub routes: Vec<Route>,
     /// Bridge of the host's end; `None` if the caller connects it to the overlay
     pub master: Option<u32>,
     /// Allow the bridge to send frames back to the container
@@ -81,6 +85,12 @@ pub enum Step {
     ContainerUp,
     /// Add the multicast route
     AddMulticastRoute,
+    /// Add a route, unless another interface has it
+    AddRoute(Route),
+    /// Add a route again, if the kernel still accepts it
+    RestoreRoute(Route),
+    /// Allow the bridge to send frames back to the container
+    SetHairpin,
     /// Announce the added addresses to the neighbors
     Announce,
 }
@@ -96,6 +106,8 @@ impl fmt::Display for Step {
             Self::AddAddress(address) => write!(f, "add address {address}"),
             Self::ContainerUp => f.write_str("activate the container's end"),
             Self::AddMulticastRoute => f.write_str("add the multicast route"),
+            Self::AddRoute(route) | Self::RestoreRoute(route) => write!(f, "add the route {route}"),
+            Self::SetHairpin => f.write_str("switch hairpin mode on"),
             Self::Announce => f.write_str("announce the addresses"),
         }
     }
@@ -110,6 +122,9 @@ pub enum Warning {
     /// Another route for 224.0.0.0/4 exists in the container and is kept
     #[error("another interface already has the multicast route")]
     OtherMulticastRoute,
+    /// The route was not added
+    #[error("the route {0} was not added: another one has its destination, or its gateway is not reachable")]
+    NoRoute(Route),
     /// The new addresses were not announced to the neighbors
     #[error("the addresses were not announced")]
     Announce(#[from] AnnounceError),

@@ -214,7 +214,7 @@ const WITHOUT_OTHER_TABLES: [libc::sock_filter; 7] = [
     step(RETURN, 0, 0, DROP),
 ];
 /// Offsets of `nlmsg_type` and `rtm_table`
-const TYPE_OFFSET: u32 = 4;
+pub(crate) const TYPE_OFFSET: u32 = 4;
 const TABLE_OFFSET: u32 = 20;
 
 const GROUPS: [u32; 6] = [

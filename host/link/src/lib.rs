@@ -28,6 +28,7 @@
 //!     addresses: vec!["10.32.0.5/12".parse()?],
 //!     multicast_route: true,
 //!     master: None,
+//!     routes: Vec::new(),
 //!     hairpin: false,
 //!     moved_in: false,
 //! };
@@ -79,7 +80,7 @@ mod testing;
 pub use announce::{AnnounceError, announce};
 pub use attach::{
     AnnounceAttachedError, Attach, AttachError, AttachPlan, Attached, CreatedPair, Detach, DetachError,
-    DetachPlan, DetachStep, Detached, End, FailedUndo, PendingPair, PendingPairError, Step, StepError,
+    DetachPlan, DetachStep, Detached, End, FailedUndo, PendingPair, PendingPairError, Route, Step, StepError,
     UndoStep, Warning, are_pair,
 };
 pub use cache::overlap;

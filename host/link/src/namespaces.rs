@@ -12,9 +12,11 @@ use rtnetlink::sys::{Socket, SocketAddr};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
+use crate::cache::TYPE_OFFSET;
+use crate::packet::{ACCEPT, DROP, IF_EQUAL, LOAD_BYTE, LOAD_HALF, RETURN, attach_filter, step};
 use crate::socket_buffers::set_receive_buffer;
 
-/// Watches devices and addresses in all namespaces that have an id in this one
+/// Watches devices, addresses and default routes in all namespaces that have an id in this one
 ///
 /// One socket serves all namespaces. It reports only that something changed; the reader then reads the state
 /// there.
@@ -37,6 +39,7 @@ impl NamespacesWatch {
         socket.set_non_blocking(true)?;
         set_receive_buffer(&socket, RECEIVE_BUFFER)?;
         socket.set_listen_all_namespaces(true)?;
+        attach_filter(&socket, &WITHOUT_OTHER_ROUTES)?;
         let groups = GROUPS
             .iter()
             .fold(0, |mask, group| mask | 1 << (*group as u32 - 1));
@@ -98,7 +101,22 @@ fn receive(socket: RawFd) -> io::Result<Option<i32>> {
     }))
 }
 
-const GROUPS: [MulticastGroup; 3] = [
+/// Filter program that drops the events of other routes than default ones, of which a router has no end
+const WITHOUT_OTHER_ROUTES: [libc::sock_filter; 7] = [
+    step(LOAD_HALF, 0, 0, TYPE_OFFSET),
+    step(IF_EQUAL, 1, 0, libc::RTM_NEWROUTE.to_be() as u32),
+    step(IF_EQUAL, 0, 2, libc::RTM_DELROUTE.to_be() as u32),
+    step(LOAD_BYTE, 0, 0, PREFIX_OFFSET),
+    step(IF_EQUAL, 0, 1, 0),
+    step(RETURN, 0, 0, ACCEPT),
+    step(RETURN, 0, 0, DROP),
+];
+/// Offset of `rtm_dst_len`
+const PREFIX_OFFSET: u32 = 17;
+
+const GROUPS: [MulticastGroup; 5] = [
+    MulticastGroup::Ipv4Route,
+    MulticastGroup::Ipv6Route,
     MulticastGroup::Link,
     MulticastGroup::Ipv4Ifaddr,
     MulticastGroup::Ipv6Ifaddr,

@@ -219,6 +219,7 @@ pub(crate) fn attach(netns: NetnsRef, addresses: &[&str]) -> Attach {
         addresses: addresses.iter().map(|a| a.parse().unwrap()).collect(),
         multicast_route: true,
         master: None,
+        routes: Vec::new(),
         hairpin: false,
         moved_in: false,
     }

@@ -25,12 +25,17 @@ pub struct Masquerade {
     pub inside: BTreeSet<IpNetwork>,
     /// Networks whose containers exchange packets with the outside under the address of this host
     pub masqueraded: BTreeSet<IpNetwork>,
+    /// Connections that other rules translate to containers keep their source
+    pub publishes: bool,
+    /// Replies from one container to another pass this host's packet filter, which reverts such a translation
+    pub passes_netfilter: bool,
 }
 
 impl Masquerade {
     /// Writes the rules, or removes them if nothing is masqueraded; after a failure, `tables` keeps trying
     pub async fn apply(&self, tables: &Tables) -> Result<(), ApiError> {
-        let table = (!self.masqueraded.is_empty()).then(|| self.table(tables.device()));
+        let table = (!self.masqueraded.is_empty() || (self.publishes && !self.passes_netfilter))
+            .then(|| self.table(tables.device()));
         let outcome = tables.set_table(Purpose::Masquerade, table).await;
         outcome.map_err(|error| explain(&error))
     }
@@ -39,7 +44,16 @@ impl Masquerade {
         let from = |name| is(Ip::V4.saddr(), set(name));
         let to = |name| is(Ip::V4.daddr(), set(name));
         let multicast = is(Ip::V4.daddr(), prefix("224.0.0.0", 4));
-        let rules = [
+        let inward = [is(OIFNAME, rule::device(device)), rule::is_translated()];
+        let mut rules = Vec::new();
+        if self.publishes {
+            if !self.passes_netfilter {
+                // The reply has to come back to this host.
+                rules.push([&inward[..], &[from("inside"), Statement::Masquerade(None)]].concat());
+            }
+            rules.push([&inward[..], &[Statement::Return(None)]].concat());
+        }
+        rules.extend([
             vec![from("inside"), to("inside"), Statement::Return(None)],
             vec![from("masqueraded"), multicast, Statement::Return(None)],
             vec![
@@ -52,7 +66,7 @@ impl Masquerade {
                 to("masqueraded"),
                 Statement::Masquerade(None),
             ],
-        ];
+        ]);
         Table::default()
             .with_set("inside", Set::networks(Ip::V4, &self.inside))
             .with_set("masqueraded", Set::networks(Ip::V4, &self.masqueraded))

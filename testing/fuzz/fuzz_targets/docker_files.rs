@@ -21,7 +21,11 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     assert!(dockerd.servers().all(|server| !server.is_loopback()));
     let site = Site::of(&text, &dockerd);
     for word in site.search_after(site.options()) {
-        assert!(word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte)), "a shell reads it");
+        assert!(
+            word.bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte)),
+            "a shell reads it"
+        );
     }
     let own = OwnName {
         hostname: "c1",

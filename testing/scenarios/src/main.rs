@@ -8,6 +8,7 @@ mod bad_input;
 mod bridge;
 mod broadcast;
 mod clock_jump;
+mod cni;
 mod completion;
 mod cut;
 mod dashboard;

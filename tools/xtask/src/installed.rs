@@ -21,7 +21,7 @@ pub(crate) fn test() -> Result<()> {
         .current_dir(root.path())
         .args(["install", "--locked", "--root=.", "--git"])
         .arg(format!("file://{}", workspace.root.display()))
-        .args(["daemon", "ctl", "docker-agent", "--target-dir"])
+        .args(["daemon", "ctl", "docker-agent", "cni-plugin", "--target-dir"])
         .arg(workspace.directory("installed")?))?;
     run(Command::new(workspace.program("weave-lab"))
         .current_dir(root.path())

@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use crate::command::{cargo, output};
 
 /// Crates without I/O
-const PURE: [&str; 14] = [
+const PURE: [&str; 15] = [
     "openvswitch-sys",
     "model",
     "api",
@@ -17,6 +17,7 @@ const PURE: [&str; 14] = [
     "dns",
     "ipam",
     "docker",
+    "cni",
     "control",
     "options",
     "weave-net",

@@ -52,6 +52,11 @@ const NEEDED_FOR_TESTS: &[Needed] = &[
     ("dockerd", "docker.io", "runs containers on hosts of the lab"),
     // A separate package since Debian 13.
     ("docker", "docker-cli", "asks it to"),
+    (
+        "/usr/lib/cni/portmap",
+        "containernetworking-plugins",
+        "are chained with weave-cni",
+    ),
     ("busybox", "busybox-static", "image of these containers"),
     (
         "musl-gcc",

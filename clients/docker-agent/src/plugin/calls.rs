@@ -31,7 +31,7 @@ pub(crate) struct DriverSettings {
     pub(crate) multicast: bool,
     /// Containers get their address on the network in `/etc/hosts`
     pub(crate) rewrite_hosts: bool,
-    /// The name `ethwe` is reserved for the interface that the proxy requests
+    /// The name `ethwe`, and the setting for multicast, are for the interface that the proxy requests
     pub(crate) as_weave_net: bool,
 }
 
@@ -178,14 +178,13 @@ impl Driver {
         })?;
         let v4 = created.addresses.iter().find(|address| address.is_ipv4());
         let network = self.cache.network(&call.network_id);
+        // In Weave Net, the options of the proxy did not apply to the driver.
+        let is_of_old_driver = self.settings.as_weave_net && !wanted.by_proxy;
         let endpoint = Endpoint {
             dns_server: wanted
                 .dns_server
                 .or_else(|| network.is_internal.then_some(INTERNAL_DNS)),
-            naming: match (
-                wanted.renames_interface,
-                self.settings.as_weave_net && !wanted.by_proxy,
-            ) {
+            naming: match (wanted.renames_interface, is_of_old_driver) {
                 (true, _) => InterfaceNaming::Primary,
                 // Docker could not give the name to an interface that joins later.
                 (false, true) => InterfaceNaming::Unchanged,
@@ -195,7 +194,7 @@ impl Driver {
             address: v4.map(|address| address.ip()),
             interface: Some(created.interface.to_string()),
             by_proxy: wanted.by_proxy,
-            multicast: self.settings.multicast && network.has_multicast,
+            multicast: (self.settings.multicast || is_of_old_driver) && network.has_multicast,
         };
         self.cache.insert(&call.endpoint_id, endpoint);
         // Docker accepts only addresses that its request left open.
@@ -290,7 +289,7 @@ impl Driver {
                 return Err(error.into());
             }
         }
-        if self.settings.multicast
+        if endpoint.multicast
             && let Some(successor) = self.cache.remove_multicast_interface(&call.endpoint_id)
         {
             let work = move_multicast_route(self.weaved.clone(), Arc::clone(&self.cache), successor);

@@ -135,7 +135,13 @@ impl Driver {
 
     async fn reserve(&self, address: AddressSpec) -> Result<IpNetwork, ClientError> {
         with_address_timeout(&self.weaved)
-            .call_with(&routes::RESERVE_ADDRESS, &ReserveRequest { address })
+            .call_with(
+                &routes::RESERVE_ADDRESS,
+                &ReserveRequest {
+                    address,
+                    container: None,
+                },
+            )
             .await
     }
 }

@@ -182,6 +182,16 @@ impl Execution<'_> {
                 });
             }
             Step::AddMulticastRoute => self.add_multicast_route().await?,
+            // Requests add routes only to a new pair, whose deletion undoes them.
+            Step::AddRoute(route) | Step::RestoreRoute(route) => {
+                let container = self.end(End::Container).await?;
+                match self.inside.add_route(container.index, route).await {
+                    Ok(true) => {}
+                    Err(error) if step == Step::AddRoute(route) => return Err(error.into()),
+                    Ok(false) | Err(_) => self.warnings.push(Warning::NoRoute(route)),
+                }
+            }
+            Step::SetHairpin => self.host.set_hairpin(&self.attach.host_if, true).await?,
             Step::Announce => {
                 // A request for the host's end has the kernel handle its new carrier, without which a bridge drops.
                 let (_host, container) = self.ends().await?;

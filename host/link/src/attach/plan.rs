@@ -3,7 +3,8 @@
 use ipnetwork::IpNetwork;
 use model::IfName;
 
-use super::{Attach, AttachError, Step};
+use super::routes::in_order;
+use super::{Attach, AttachError, Route, Step};
 use crate::error::NetlinkError;
 use crate::links::Links;
 use crate::netns::{Netns, NetnsId};
@@ -15,12 +16,18 @@ pub struct AttachPlan {
     pub(super) attach: Attach,
     pub(super) netns: NetnsId,
     pub(super) steps: Vec<Step>,
+    pub(super) kept_routes: Option<Vec<Route>>,
 }
 
 impl AttachPlan {
     /// Returns the steps in order; empty if the container is already attached
     pub fn steps(&self) -> &[Step] {
         &self.steps
+    }
+
+    /// Returns the routes through an interface that needs no repair, which are as its owner wants them
+    pub fn kept_routes(&self) -> Option<&[Route]> {
+        self.kept_routes.as_deref()
     }
 
     /// Leaves the announcement to the caller; each one is copied to all ports
@@ -54,6 +61,7 @@ impl Attach {
             attach: self,
             netns: netns.id(),
             steps,
+            kept_routes: None,
         })
     }
 
@@ -98,6 +106,7 @@ impl Attach {
         if self.multicast_route {
             steps.push(Step::AddMulticastRoute);
         }
+        steps.extend(in_order(&self.routes).map(Step::AddRoute));
         // Without a bridge the host's end is not connected yet, so an announcement would reach no neighbors.
         if self.master.is_some() && !addresses.is_empty() {
             steps.push(Step::Announce);
@@ -132,6 +141,9 @@ impl Attach {
                 .filter(|m| host.master != Some(*m))
                 .map(Step::SetMaster),
         );
+        if self.hairpin && self.master.is_some() && host.master == self.master && !host.hairpin {
+            steps.push(Step::SetHairpin);
+        }
         if !host.up {
             steps.push(Step::HostUp);
         }
@@ -238,7 +250,7 @@ fn is_assignable(address: IpNetwork) -> bool {
     !ip.is_unspecified() && !ip.is_multicast() && !broadcast
 }
 
-fn is_multicast(destination: IpNetwork) -> bool {
+pub(super) fn is_multicast(destination: IpNetwork) -> bool {
     destination.prefix() == 4 && destination.is_ipv4() && destination.ip().is_multicast()
 }
 

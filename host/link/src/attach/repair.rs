@@ -7,11 +7,12 @@
 //! | IPv6 is disabled | no IPv6 addresses |
 //! | a smaller MTU than that of the host's end | kept |
 //! | other sysctls | kept |
-//! | no multicast route, although the interface stayed up and kept its addresses | not added |
+//! | a route is missing, although the interface stayed up and kept its addresses | not added |
 
 use ipnetwork::IpNetwork;
 
-use super::{Attach, AttachError, AttachPlan, Step};
+use super::routes::in_order;
+use super::{Attach, AttachError, AttachPlan, Route, Step};
 use crate::error::OpenError;
 use crate::links::Links;
 use crate::state::LinkState;
@@ -24,15 +25,27 @@ impl Attach {
     pub async fn plan_repair(mut self, links: &Links, was_down: bool) -> Result<AttachPlan, AttachError> {
         let netns = self.netns.open_container(links.netns().id())?;
         let inside = Links::open_in(&netns).await?;
+        // The routes come first: what is found intact afterwards had not lost them.
+        let routes = match inside.index(&self.container_if).await? {
+            Some(index) => Some(inside.static_routes(index).await?),
+            None => None,
+        };
         let Some((host, end)) = self.find_pair(links, &inside).await? else {
-            return self.plan(links).await;
+            let mut plan = self.plan(links).await?;
+            for step in &mut plan.steps {
+                if let Step::AddRoute(route) = *step {
+                    *step = Step::RestoreRoute(route);
+                }
+            }
+            return Ok(plan);
         };
         let is_port = end.master.is_some();
         self.addresses = match is_port {
             true => Vec::new(),
             false => lost_addresses(&self.addresses, &end, &inside).await?,
         };
-        self.multicast_route &= !is_port && (was_down || !end.up || !self.addresses.is_empty());
+        let has_lost_routes = !is_port && (was_down || !end.up || !self.addresses.is_empty());
+        self.multicast_route &= has_lost_routes;
         let mut steps = self.steps_for_existing_pair(&host, &end, &inside).await?;
         steps.retain(|step| *step != Step::SetSysctls && !(is_port && *step == Step::ContainerUp));
         // Equal MTUs of both ends are those of an earlier run.
@@ -41,7 +54,12 @@ impl Attach {
             steps.retain(|step| *step != Step::SetMtu(self.mtu));
             steps.extend((host.mtu != mtu).then_some(Step::SetHostMtu(self.mtu)));
         }
+        if has_lost_routes {
+            let is_lost = |route: &Route| routes.as_ref().is_some_and(|routes| !routes.contains(route));
+            steps.extend(in_order(&self.routes).filter(is_lost).map(Step::RestoreRoute));
+        }
         Ok(AttachPlan {
+            kept_routes: routes.filter(|_| !has_lost_routes),
             attach: self,
             netns: netns.id(),
             steps,

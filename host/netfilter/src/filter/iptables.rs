@@ -342,6 +342,7 @@ fn lines(rule: &Rule, ports: Ports, family: Family) -> Vec<String> {
         Traffic::Replies => vec![format!(
             "{matches}-m conntrack --ctstate RELATED,ESTABLISHED {verdict}"
         )],
+        Traffic::Translated => vec![format!("{matches}-m conntrack --ctstate DNAT {verdict}")],
         Traffic::Dns => vec![
             format!("{matches}-p tcp -m tcp --dport {DOMAIN_PORT} {verdict}"),
             format!("{matches}-p udp -m udp --dport {DOMAIN_PORT} {verdict}"),

@@ -66,6 +66,8 @@ pub(super) enum Traffic {
     HostPorts,
     /// Packets of connections that were accepted in the other direction
     Replies,
+    /// Packets of connections whose destination a rule has translated
+    Translated,
     /// DNS queries
     Dns,
 }
@@ -207,8 +209,12 @@ pub(super) fn forward_clauses(host: &HostState<'_>, bridged: bool) -> Vec<Clause
     };
     let allowed = exposed.scopes().iter().filter_map(|scope| match scope {
         ExposeScope::Network(network) => Some(*network),
-        ExposeScope::Host | ExposeScope::Underlay | ExposeScope::Docker => None,
+        ExposeScope::Host | ExposeScope::Underlay | ExposeScope::Docker | ExposeScope::Published => None,
     });
+    if exposed.has(ExposeScope::Published) {
+        let translated = Rule::between(Device::Any, is.clone(), Traffic::Translated, Verdict::Accept);
+        clauses.push(Clause(Each::Once, translated));
+    }
     clauses.extend([
         Clause(Each::Once, inward(Traffic::Replies, Verdict::Accept)),
         Clause(

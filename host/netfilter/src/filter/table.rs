@@ -123,6 +123,7 @@ fn traffic(traffic: Traffic, ports: Ports) -> Vec<Rule> {
             let states = Expression::List(vec![text("established"), text("related")]);
             vec![vec![compare(ct("state"), Operator::IN, states)]]
         }
+        Traffic::Translated => vec![vec![rule::is_translated()]],
         Traffic::Dns => vec![vec![dport("tcp", DOMAIN_PORT)], vec![dport("udp", DOMAIN_PORT)]],
         Traffic::Ports | Traffic::HostPorts => {
             let tcp = ports

@@ -70,6 +70,11 @@ pub(crate) const fn compare(left: Expression, op: Operator, right: Expression) -
     Statement::Match(Match { left, right, op })
 }
 
+/// Matches the packets of connections whose destination a rule has translated
+pub(crate) fn is_translated() -> Statement {
+    compare(ct("status"), Operator::IN, text("dnat"))
+}
+
 pub(crate) fn dport(protocol: &'static str, port: u16) -> Statement {
     is(field(protocol, "dport"), number(port))
 }

@@ -14,6 +14,8 @@ fn masquerade(inside: &[&str], masqueraded: &[&str]) -> Masquerade {
     Masquerade {
         inside: parse(inside),
         masqueraded: parse(masqueraded),
+        publishes: false,
+        passes_netfilter: true,
     }
 }
 

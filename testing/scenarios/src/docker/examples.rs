@@ -100,6 +100,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
         "dashboard",
         "its examples serve a page until Ctrl-C: see dashboard",
     ),
+    ("cni", "its examples write to /opt and /etc: see cni-containerd"),
     ("why", "its examples name containers that do not exist: see why"),
     (
         "ping",

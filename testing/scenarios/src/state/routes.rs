@@ -77,6 +77,8 @@ fn rows() -> Vec<Row> {
         row(routes::DELETE_ENDPOINT.path, |_| Ok(json!({"container": "e"}))),
         row(routes::FORGET_CONTAINER.path, Stage::end_container),
         row(routes::ABANDON_ENDPOINT.path, |it| it.create_endpoint("10.9.2.1/24")),
+        row(routes::ADD_INTERFACE.path, |it| Ok(json!({"container": "p", "interface": "eth1", "netns": it.netns(), "network": "n", "addresses": ["10.9.3.1/24"], "names": ["pod"]}))),
+        row(routes::REMOVE_INTERFACE.path, |_| Ok(json!({"container": "p", "interface": "eth1"}))),
         row(routes::CONNECT.path, |it| Ok(json!({"peers": [it.peer.host.address()?, "192.0.2.9"]}))),
         row(routes::FORGET.path, |_| Ok(json!({"peers": ["192.0.2.9"]}))),
         row(routes::PASSWORD.path, |_| Ok(json!({"action": "add", "password": "the second password"}))),

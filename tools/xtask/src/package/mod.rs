@@ -111,7 +111,12 @@ pub(crate) fn static_build(root: &Path) -> Result<(Command, String)> {
     let mut command = cargo();
     command.args(["build", "--profile=dist", "--locked", "--target", &target]);
     // By packages: the whole workspace would select the features that only tests need.
-    command.args(["--package=daemon", "--package=ctl", "--package=docker-agent"]);
+    command.args([
+        "--package=daemon",
+        "--package=ctl",
+        "--package=docker-agent",
+        "--package=cni-plugin",
+    ]);
     command.env("RUSTFLAGS", flags);
     Ok((command, target))
 }

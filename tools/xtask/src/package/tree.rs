@@ -11,7 +11,7 @@ use crate::build::Workspace;
 use crate::command::{run, run_quietly};
 
 /// Installed programs
-pub(super) const PROGRAMS: [&str; 3] = ["weaved", "weavectl", "weave-docker"];
+pub(super) const PROGRAMS: [&str; 4] = ["weaved", "weavectl", "weave-docker", "weave-cni"];
 
 /// Files of the repository, and their places
 const FILES: [(&str, &str); 11] = [

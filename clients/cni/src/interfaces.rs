@@ -1,0 +1,107 @@
+//! The commands of the CNI plugin.
+
+use api::{InterfaceRef, InterfaceRequest, routes};
+use cni::call::{Config, interface, is_pod};
+use cni::outcome::Outcome;
+use cni::{Code, Failure};
+use serde_json::{Value, json};
+
+use crate::delegate::Plugin;
+use crate::weaved::Weaved;
+use crate::{Reply, host, variable, warn};
+
+/// Runs a known command; `input` is the text of the configuration
+pub(crate) fn run(command: &str, config: &Config, input: &[u8], weaved: &Weaved) -> Reply {
+    let ipam = |command: &str| {
+        let run = |name| Plugin::in_cni_path(name)?.run(command, &[], input);
+        config.delegate().map(run).transpose()
+    };
+    match command {
+        "ADD" => return add(config, weaved, &ipam).map(Some),
+        "DEL" => {
+            weaved.remove(&interface(&variable)?);
+            // After the interface: until then the address is in use.
+            ipam("DEL").unwrap_or_else(|failure| {
+                warn(&format_args!("the IPAM plugin may keep the address: {failure}"));
+                None
+            });
+            return Ok(None);
+        }
+        "CHECK" => {
+            let found = weaved.call(&routes::CHECK_INTERFACE, &interface(&variable)?)?;
+            if let Some(missing) = config.prev_result.missing_from(&found) {
+                return Err(Code::Other.because(format!("{} lacks {missing}", found.interface)));
+            }
+        }
+        "GC" => {
+            let (network, keeps) = (config.network()?, config.keeps());
+            for found in weaved.get(&routes::INTERFACES)? {
+                if found.network == network && !keeps(&found) {
+                    weaved.remove(&InterfaceRef {
+                        container: found.container,
+                        interface: found.interface,
+                    });
+                }
+            }
+        }
+        _status => weaved.status(config.delegate().is_none())?,
+    }
+    ipam(command).map(|_nothing| None)
+}
+
+/// Runs a command of the IPAM plugin, if there is one, and returns its output
+type Ipam<'a> = &'a dyn Fn(&str) -> Result<Option<Vec<u8>>, Failure>;
+
+fn add(config: &Config, weaved: &Weaved, ipam: Ipam<'_>) -> Result<Value, Failure> {
+    // Bad input fails before anything is allocated.
+    config.bare_request(&variable)?;
+    let Some(given) = ipam("ADD")? else {
+        let subnet = weaved.default_subnet(config.needs_default_subnet(&variable))?;
+        return connect(config, weaved, &config.request(&variable, subnet)?, None);
+    };
+    let connected = Outcome::parse(&given).and_then(|given| {
+        connect(
+            config,
+            weaved,
+            &config.delegated_request(&variable, &given)?,
+            Some(given),
+        )
+    });
+    if connected.is_err()
+        && let Err(failure) = ipam("DEL")
+    {
+        warn(&format_args!("the IPAM plugin may keep the address: {failure}"));
+    }
+    connected
+}
+
+/// Creates the interface; `given` is the result of the IPAM plugin
+fn connect(
+    config: &Config,
+    weaved: &Weaved,
+    request: &InterfaceRequest,
+    given: Option<Outcome>,
+) -> Result<Value, Failure> {
+    let is_pod = is_pod(&variable);
+    if request.gateway {
+        host::forward();
+    }
+    if is_pod {
+        host::filter_bridges();
+    }
+    let added = weaved.add(request)?;
+    let given = given.map_or_else(|| config.allocated(&added.interface.addresses), Ok)?;
+    let mut result = config.prev_result.clone();
+    result.add(&added, &request.netns, &given);
+    let own = added.dns_domain.filter(|_| !is_pod).and_then(|domain| {
+        json!({"nameservers": [added.gateway], "search": [domain]})
+            .as_object()
+            .cloned()
+    });
+    let settings = [config.dns.clone(), given.dns, result.dns, own.unwrap_or_default()];
+    result.dns = settings
+        .into_iter()
+        .find(|dns| !dns.is_empty())
+        .unwrap_or_default();
+    Ok(result.to_json(config.version()?))
+}

@@ -1,0 +1,73 @@
+//! The commands of the netavark plugin.
+
+use std::path::Path;
+
+use cni::netavark::{self, Call};
+use cni::outcome::Outcome;
+use cni::{Code, Failure, Version};
+use serde_json::{Value, json};
+
+use crate::delegate::Plugin;
+use crate::weaved::Weaved;
+use crate::{Reply, host, input, warn};
+
+/// Places of the CNI plugins in the distributions
+const CNI_DIRECTORIES: &str = "/opt/cni/bin:/usr/lib/cni:/usr/libexec/cni";
+
+/// Runs a known command
+pub(crate) fn run(command: &str, arguments: &[&str]) -> Reply {
+    let netns = match (command, arguments) {
+        ("info", _) => {
+            return Ok(Some(
+                json!({"version": env!("CARGO_PKG_VERSION"), "api_version": "1.0.0"}),
+            ));
+        }
+        ("create", _) => return netavark::create(&input()?).map(Some),
+        (_, [netns]) => netns,
+        _ => return Err(Code::Variable.because(format!("{command} needs the path of a network namespace"))),
+    };
+    let call = Call::parse(&input()?)?;
+    let weaved = Weaved::new(call.socket().map(Path::new))?;
+    if command == "teardown" {
+        tear_down(&call, netns, &weaved);
+        return Ok(None);
+    }
+    let request = call.request(netns, weaved.default_subnet(call.needs_default_subnet())?)?;
+    host::forward();
+    let added = weaved.add(&request)?;
+    let mut result = Outcome::default();
+    result.add(&added, netns, &Outcome::default());
+    if let Err(failure) = publish("ADD", &call, netns, Some(result.to_json(Version::CHECK))) {
+        tear_down(&call, netns, &weaved);
+        return Err(Code::Other.because(format!("cannot publish ports: {failure}")));
+    }
+    Ok(Some(netavark::status(&added)))
+}
+
+fn tear_down(call: &Call, netns: &str, weaved: &Weaved) {
+    if let Err(failure) = publish("DEL", call, netns, None) {
+        warn(&format_args!("ports may stay published: {failure}"));
+    }
+    weaved.remove(&call.interface());
+}
+
+/// Runs a command of `portmap` if the container publishes ports, which netavark leaves to its plugins
+fn publish(command: &str, call: &Call, netns: &str, result: Option<Value>) -> Result<(), Failure> {
+    let Some(mut config) = call.portmap() else {
+        return Ok(());
+    };
+    if let Some(result) = result {
+        config["prevResult"] = result;
+    }
+    let interface = call.interface();
+    let variables = [
+        ("CNI_CONTAINERID", interface.container.as_str()),
+        ("CNI_IFNAME", interface.interface.as_str()),
+        ("CNI_NETNS", netns),
+        ("CNI_PATH", CNI_DIRECTORIES),
+    ];
+    let portmap = Plugin::find("portmap", CNI_DIRECTORIES)?;
+    portmap
+        .run(command, &variables, config.to_string().as_bytes())
+        .map(drop)
+}

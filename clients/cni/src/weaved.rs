@@ -1,0 +1,139 @@
+//! Requests to weaved.
+
+use std::path::Path;
+use std::time::Duration;
+
+use api::{AddedInterface, InterfaceRef, InterfaceRequest, IpamState, Route, routes};
+use api_client::{Client, ClientError};
+use cni::{Code, Failure};
+use ipnetwork::Ipv4Network;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::runtime::Runtime;
+
+use crate::{variable, warn};
+
+/// Time limit for an interface: after 30 s each, weaved tells why the gateway or the container gets no address
+const TIMEOUT: Duration = Duration::from_secs(75);
+
+/// Time after which a removal no longer waits for weaved
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The weaved of this host
+#[derive(Debug)]
+pub(crate) struct Weaved {
+    client: Client,
+    runtime: Runtime,
+}
+
+impl Weaved {
+    /// Uses this socket, that of `WEAVE_SOCKET`, or the usual one
+    pub(crate) fn new(socket: Option<&Path>) -> Result<Self, Failure> {
+        let usual = variable("WEAVE_SOCKET").unwrap_or_else(|| api::DEFAULT_SOCKET.to_owned());
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        Ok(Self {
+            client: Client::new(socket.unwrap_or_else(|| Path::new(&usual))).with_timeout(TIMEOUT),
+            runtime: runtime.map_err(|error| Code::TryAgain.because(format!("cannot start: {error}")))?,
+        })
+    }
+
+    pub(crate) fn socket(&self) -> &Path {
+        self.client.socket()
+    }
+
+    pub(crate) fn get<Reply: DeserializeOwned>(&self, route: &Route<(), Reply>) -> Result<Reply, Failure> {
+        self.runtime.block_on(self.client.call(route)).map_err(failure)
+    }
+
+    pub(crate) fn call<Request: Serialize + Sync, Reply: DeserializeOwned>(
+        &self,
+        route: &Route<Request, Reply>,
+        request: &Request,
+    ) -> Result<Reply, Failure> {
+        self.runtime
+            .block_on(self.client.call_with(route, request))
+            .map_err(failure)
+    }
+
+    /// Returns the default subnet if it `is_needed`
+    pub(crate) fn default_subnet(&self, is_needed: bool) -> Result<Option<Ipv4Network>, Failure> {
+        is_needed
+            .then(|| Ok(self.get(&routes::IPAM)?.default_subnet))
+            .transpose()
+    }
+
+    /// Fails unless weaved can make interfaces, and if asked allocate their addresses
+    pub(crate) fn status(&self, allocates: bool) -> Result<(), Failure> {
+        let unavailable = |failure: Failure| Code::Unavailable.because(failure.message);
+        if let Some(why) = self.get(&routes::HEALTH).map_err(unavailable)?.why {
+            return Err(Code::Unavailable.because(format!("weaved is {why}")));
+        }
+        if !allocates {
+            return Ok(());
+        }
+        let ipam = self.get(&routes::IPAM).map_err(unavailable)?;
+        match ipam.state {
+            // Some subnet is full, or nobody has asked yet.
+            IpamState::Idle | IpamState::Ready | IpamState::Waiting => Ok(()),
+            IpamState::AwaitingConsensus
+            | IpamState::Priming
+            | IpamState::Unreachable
+            | IpamState::Fenced
+            | IpamState::Left => {
+                let why = ipam.why.unwrap_or_else(|| ipam.state.to_string());
+                Err(Code::Unavailable.because(format!(
+                    "weaved allocates no addresses: {why}; see weavectl status ipam"
+                )))
+            }
+        }
+    }
+
+    /// Creates an interface; leaves none after a failure
+    pub(crate) fn add(&self, request: &InterfaceRequest) -> Result<AddedInterface, Failure> {
+        let added = self
+            .runtime
+            .block_on(self.client.call_with(&routes::ADD_INTERFACE, request));
+        let added = added.map_err(|error| {
+            // Without a reply, it is unknown how far weaved has come.
+            if !matches!(error, ClientError::Refused(_)) && !error.is_not_running() {
+                self.remove(&InterfaceRef {
+                    container: request.container.clone(),
+                    interface: request.interface.clone(),
+                });
+            }
+            failure(error)
+        })?;
+        added.warnings.iter().for_each(warn);
+        Ok(added)
+    }
+
+    /// Removes an interface, also while weaved is away: its next start then releases the addresses
+    pub(crate) fn remove(&self, interface: &InterfaceRef) {
+        let client = self.client.clone().with_timeout(REMOVAL_TIMEOUT);
+        self.runtime.block_on(async {
+            let Err(error) = client.call_with(&routes::REMOVE_INTERFACE, interface).await else {
+                return;
+            };
+            warn(&failure(error));
+            let device = link::host_end(&interface.container, &interface.interface);
+            let deleted = match link::Links::open() {
+                Ok(links) => links.delete(&device).await.map_err(|error| error.to_string()),
+                Err(error) => Err(error.to_string()),
+            };
+            if let Err(error) = deleted {
+                warn(&format_args!("{device} stays until its container ends: {error}"));
+            }
+        });
+    }
+}
+
+fn failure(error: ClientError) -> Failure {
+    if let ClientError::Refused(refusal) = error {
+        return refusal.into();
+    }
+    let may_pass =
+        error.is_not_running() || error.is_cut_off() || matches!(error, ClientError::Timeout { .. });
+    let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}"));
+    let code = if may_pass { Code::TryAgain } else { Code::Other };
+    code.because(format!("{error}{}", cause.unwrap_or_default()))
+}

@@ -1,0 +1,286 @@
+//! The protocol of netavark, by which podman calls a plugin.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use api::{AddedInterface, AddressSpec, InterfaceRef, InterfaceRequest, InterfaceRoute};
+use ipnetwork::{IpNetwork, Ipv4Network};
+use model::{ContainerId, IfName, Mac};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use crate::call::{default_route, invalid};
+use crate::{Code, Failure, decode, or_empty};
+
+/// A network of podman
+#[derive(Debug, Clone, Deserialize)]
+pub struct Network {
+    name: ContainerId,
+    #[serde(default, deserialize_with = "or_empty")]
+    subnets: Vec<Subnet>,
+    #[serde(default, deserialize_with = "or_empty")]
+    routes: Vec<Route>,
+    #[serde(default)]
+    internal: bool,
+    #[serde(default, deserialize_with = "or_empty")]
+    options: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+struct Subnet {
+    subnet: IpNetwork,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+struct Route {
+    destination: IpNetwork,
+    gateway: IpAddr,
+    metric: Option<u32>,
+}
+
+/// The one option of a network: the control socket of weaved
+const SOCKET: &str = "socket";
+
+/// Checks a new network, and returns it with weaved as the source of its addresses
+pub fn create(bytes: &[u8]) -> Result<Value, Failure> {
+    let network: Network = decode(bytes, "the network")?;
+    network.subnet()?;
+    if let Some(option) = network.options.keys().find(|option| *option != SOCKET) {
+        return Err(
+            Code::Configuration.because(format!("the driver has no option {option:?}, only {SOCKET:?}"))
+        );
+    }
+    let mut fields: Map<String, Value> = decode(bytes, "the network")?;
+    // Otherwise podman allocates addresses itself, and the same ones on each host.
+    fields.insert("ipam_options".to_owned(), json!({"driver": "weave"}));
+    fields.insert("dns_enabled".to_owned(), json!(false));
+    Ok(fields.into())
+}
+
+impl Network {
+    fn subnet(&self) -> Result<Option<Ipv4Network>, Failure> {
+        match self.subnets[..] {
+            [] => Ok(None),
+            [
+                Subnet {
+                    subnet: IpNetwork::V4(subnet),
+                },
+            ] => Ok(Some(subnet)),
+            _ => Err(invalid("the network", "give it one IPv4 subnet, or none")),
+        }
+    }
+}
+
+/// The call for the start or the end of a container
+#[derive(Debug, Clone, Deserialize)]
+pub struct Call {
+    container_id: ContainerId,
+    container_name: String,
+    #[serde(default, deserialize_with = "or_empty")]
+    port_mappings: Vec<PortMapping>,
+    network: Network,
+    network_options: Options,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+struct Options {
+    interface_name: IfName,
+    #[serde(default, deserialize_with = "or_empty")]
+    aliases: Vec<String>,
+    #[serde(default, deserialize_with = "or_empty")]
+    static_ips: Vec<IpAddr>,
+    static_mac: Option<Mac>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+struct PortMapping {
+    container_port: u16,
+    host_port: u16,
+    #[serde(default)]
+    host_ip: String,
+    /// Separated by commas
+    protocol: String,
+    /// Number of consecutive ports
+    range: u16,
+}
+
+/// Maximum number of ports that a container publishes
+const PORTS_LIMIT: usize = 1 << 17;
+
+impl Call {
+    /// Reads a call
+    pub fn parse(bytes: &[u8]) -> Result<Self, Failure> {
+        decode(bytes, "the call of podman")
+    }
+
+    /// Returns the control socket of weaved, unless it is the usual one
+    pub fn socket(&self) -> Option<&str> {
+        self.network.options.get(SOCKET).map(String::as_str)
+    }
+
+    /// Returns the interface that the call is about
+    pub fn interface(&self) -> InterfaceRef {
+        InterfaceRef {
+            container: self.container_id.clone(),
+            interface: self.network_options.interface_name.clone(),
+        }
+    }
+
+    /// Returns true if a requested address lacks the prefix length of weaved's default subnet
+    pub fn needs_default_subnet(&self) -> bool {
+        self.network.subnets.is_empty() && !self.network_options.static_ips.is_empty()
+    }
+
+    /// Returns the request for the interface; `default_subnet` is that of weaved, if it is known
+    pub fn request(
+        &self,
+        netns: &str,
+        default_subnet: Option<Ipv4Network>,
+    ) -> Result<InterfaceRequest, Failure> {
+        let (options, subnet) = (&self.network_options, self.network.subnet()?);
+        let prefix = subnet.or(default_subnet).map_or(32, |subnet| subnet.prefix());
+        let mut texts: Vec<String> = options
+            .static_ips
+            .iter()
+            .map(|ip| format!("{ip}/{prefix}"))
+            .collect();
+        if texts.is_empty() {
+            texts.push(subnet.map_or_else(
+                || AddressSpec::DefaultSubnet.to_string(),
+                |it| format!("net:{it}"),
+            ));
+        }
+        let specs: Result<Vec<AddressSpec>, _> = texts.iter().map(|text| text.parse()).collect();
+        let specs = specs.map_err(|error| invalid("an address", error))?;
+        let routes = self.network.routes.iter().map(|route| InterfaceRoute {
+            destination: route.destination,
+            gateway: Some(route.gateway),
+            metric: route.metric.unwrap_or_default(),
+        });
+        // podman adds the beginning of the id as an alias.
+        let is_name = |alias: &&String| alias.as_str() != api::short_id(self.container_id.as_str());
+        let names = [&self.container_name]
+            .into_iter()
+            .chain(options.aliases.iter().filter(is_name));
+        Ok(InterfaceRequest {
+            container: self.container_id.clone(),
+            interface: options.interface_name.clone(),
+            netns: netns.to_owned(),
+            // GC of a CNI network with the same name must not find it.
+            network: format!("podman:{}", self.network.name)
+                .parse()
+                .map_err(|error| invalid("the name", error))?,
+            addresses: specs
+                .try_into()
+                .map_err(|error| invalid("the list of addresses", error))?,
+            mac: options.static_mac,
+            routes: routes
+                .chain((!self.network.internal).then(|| default_route(None)))
+                .collect(),
+            gateway: true,
+            hairpin: !self.port_mappings.is_empty(),
+            multicast_route: true,
+            names: names.cloned().collect(),
+        })
+    }
+
+    /// Returns the configuration with which the CNI plugin `portmap` publishes the ports; none without ports
+    pub fn portmap(&self) -> Option<Value> {
+        let each = self.port_mappings.iter().flat_map(|mapping| {
+            let ports = (mapping.host_port..=u16::MAX).zip(mapping.container_port..=u16::MAX);
+            let ports = ports.take(mapping.range.max(1).into());
+            ports.flat_map(move |(host, container)| {
+                mapping.protocol.split(',').map(move |protocol| {
+                    json!({"hostPort": host, "containerPort": container, "protocol": protocol, "hostIP": mapping.host_ip})
+                })
+            })
+        });
+        let mappings: Vec<Value> = each.take(PORTS_LIMIT).collect();
+        let config = json!({
+            "cniVersion": "0.4.0", "name": self.network.name, "type": "portmap",
+            "runtimeConfig": {"portMappings": mappings},
+        });
+        (!self.port_mappings.is_empty()).then_some(config)
+    }
+}
+
+/// Returns the reply to the start of a container
+pub fn status(added: &AddedInterface) -> Value {
+    let interface = &added.interface;
+    let subnet = |address| json!({"ipnet": address, "gateway": added.gateway});
+    let subnets: Vec<Value> = interface.addresses.iter().map(subnet).collect();
+    let server = added.gateway.filter(|_| added.dns_domain.is_some());
+    json!({
+        "dns_search_domains": added.dns_domain.as_slice(),
+        "dns_server_ips": server.as_slice(),
+        "interfaces": {interface.interface.as_str(): {"mac_address": interface.mac, "subnets": subnets}},
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: &str = "752947ff91f961eb3cb47ffe9315016979f3ffbec09e4d96a4fae3fb03391697";
+
+    fn call(network: &Value, options: &Value, ports: &Value) -> Call {
+        let call = json!({
+            "container_id": ID, "container_name": "web", "port_mappings": ports, "network": network,
+            "network_options": options,
+        });
+        Call::parse(call.to_string().as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn a_network_gets_its_addresses_from_weaved() {
+        let created =
+            create(br#"{"name": "n", "id": "7", "ipam_options": {"driver": "host-local"}, "subnets": null}"#);
+        let created = created.unwrap();
+        assert_eq!(
+            (&created["id"], &created["ipam_options"]["driver"]),
+            (&json!("7"), &json!("weave"))
+        );
+        for (network, text) in [
+            (
+                r#"{"name": "n", "options": {"mtu": "1400"}}"#,
+                "no option \"mtu\"",
+            ),
+            (
+                r#"{"name": "n", "subnets": [{"subnet": "fd00::/64"}]}"#,
+                "one IPv4 subnet",
+            ),
+        ] {
+            assert!(
+                create(network.as_bytes()).unwrap_err().message.contains(text),
+                "{network}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_container_has_its_names_and_its_address() {
+        let options =
+            json!({"interface_name": "eth0", "aliases": ["db", &ID[..12]], "static_ips": ["10.40.9.9"]});
+        let network = json!({"name": "n", "internal": true, "subnets": [{"subnet": "10.40.0.0/16"}]});
+        let request = call(&network, &options, &Value::Null)
+            .request("/n", None)
+            .unwrap();
+        assert_eq!(request.names, ["web", "db"]);
+        assert_eq!(
+            json!([request.addresses, request.routes]),
+            json!([["10.40.9.9/16"], []])
+        );
+    }
+
+    #[test]
+    fn a_range_of_ports_is_published_port_by_port() {
+        let ports = json!([{"container_port": 80, "host_port": 65534, "host_ip": "", "protocol": "tcp,udp", "range": 2}]);
+        let call = call(&json!({"name": "n"}), &json!({"interface_name": "eth0"}), &ports);
+        let mappings = &call.portmap().unwrap()["runtimeConfig"]["portMappings"];
+        assert_eq!(mappings.as_array().unwrap().len(), 4);
+        assert_eq!(
+            mappings[3],
+            json!({"hostPort": 65535, "containerPort": 81, "protocol": "udp", "hostIP": ""})
+        );
+    }
+}

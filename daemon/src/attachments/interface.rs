@@ -1,0 +1,167 @@
+//! Interfaces that a runtime describes completely, and identifies by container and name.
+
+use api::{ApiError, ErrorKind, Interface, InterfaceRef, InterfaceRequest, InterfaceRoute};
+use link::{NetnsRef, Route};
+
+use super::ensure::EnsureError;
+use super::error::netns_error;
+use super::locks::Key;
+use super::{Attachments, InterfaceId, Record, text};
+
+impl From<InterfaceRef> for InterfaceId {
+    fn from(InterfaceRef { container, interface }: InterfaceRef) -> Self {
+        Self {
+            container,
+            name: interface,
+        }
+    }
+}
+
+impl Attachments {
+    /// Returns an error for a request that cannot succeed, before anything is changed for it
+    pub(crate) async fn check_request(&self, request: &InterfaceRequest) -> Result<link::NetnsId, ApiError> {
+        let netns = NetnsRef::Path(request.netns.clone().into()).open_container(self.0.links.netns().id());
+        let netns = netns.map_err(|error| netns_error(&error))?;
+        self.refuse_routed(&request.addresses).await?;
+        Ok(netns.id())
+    }
+
+    /// Creates an interface; returns it, and a warning for each name that it did not get
+    pub(crate) async fn add_interface(
+        &self,
+        request: InterfaceRequest,
+        netns: link::NetnsId,
+    ) -> Result<(Interface, Vec<String>), ApiError> {
+        let id = InterfaceId {
+            container: request.container,
+            name: request.interface,
+        };
+        let keys = [Key::Namespace(netns), Key::Interface(id.clone())];
+        let guard = self.0.locks.lock(keys.into()).await;
+        match self.record(&id) {
+            Some(record) if record.is_in(netns) => {
+                let text = format!(
+                    "container {id} has the interface {} already; remove it first",
+                    id.name
+                );
+                return Err(ApiError::new(ErrorKind::Conflict, text));
+            }
+            // The container has started again, and its runtime has not removed the last interface.
+            Some(_) => self.delete_locked(&id).await?,
+            None => {}
+        }
+        let allocation = self.allocate(&id, &request.addresses).await?;
+        let mut record = Record {
+            netns: Some(request.netns.into()),
+            addresses: allocation.addresses.to_vec(),
+            chosen: allocation.chosen.clone(),
+            multicast_route: request.multicast_route,
+            network: Some(request.network),
+            routes: request.routes,
+            hairpin: request.hairpin,
+            ..Record::new(id.clone())
+        };
+        let mut spec = record.spec();
+        spec.mac = request.mac;
+        if let Err(error) = self.connect(&mut record, spec).await {
+            self.revert(&id, &allocation).await;
+            return Err(error);
+        }
+        log::info!("container {id} has {} by {}", text(&record.addresses), id.name);
+        let mut warnings = Vec::new();
+        for name in &request.names {
+            warnings.extend(self.add_name(&id, Some(name.clone()), &record.addresses).await);
+        }
+        if let Err(error) = self.store_names_of(&id, !request.names.is_empty(), guard).await {
+            warnings.push(format!(
+                "container {id} may lose names after a restart: {}",
+                error.message
+            ));
+        }
+        let interface = self.interface(&record).ok_or_else(|| unknown(&id))?;
+        Ok((interface, warnings))
+    }
+
+    /// Removes an interface, if it exists
+    pub(crate) async fn remove_interface(&self, interface: InterfaceRef) -> Result<(), ApiError> {
+        let id = InterfaceId::from(interface);
+        let _guard = self.0.locks.interface(&id).await;
+        if self.record(&id).is_none() {
+            // After a reboot its addresses wait for it.
+            self.0.network.release_kept(&id.key()).await;
+        }
+        self.delete_locked(&id).await
+    }
+
+    /// Returns the interfaces that runtimes have requested
+    pub(crate) fn interfaces(&self) -> Vec<Interface> {
+        let records = self.records();
+        records
+            .values()
+            .filter_map(|record| self.interface(record))
+            .collect()
+    }
+
+    /// Returns an interface with the routes that the kernel has, or its first fault
+    pub(crate) async fn check_interface(&self, interface: InterfaceRef) -> Result<Interface, ApiError> {
+        let id = InterfaceId::from(interface);
+        let _guard = self.0.locks.interface(&id).await;
+        let mut record = self.record(&id).ok_or_else(|| unknown(&id))?;
+        let mut spec = record.spec();
+        spec.mac = Some(record.mac);
+        let attach = self.attach_of(&record, spec).ok_or_else(|| unknown(&id))?;
+        let plan = attach.plan_repair(&self.0.links, false).await;
+        let plan = plan.map_err(EnsureError::from)?;
+        if let Some(step) = plan.steps().first() {
+            let text = format!(
+                "{} of container {id} is damaged: weaved has yet to {step}",
+                id.name
+            );
+            return Err(ApiError::new(ErrorKind::Conflict, text));
+        }
+        record.routes = plan
+            .kept_routes()
+            .into_iter()
+            .flatten()
+            .map(stored_route)
+            .collect();
+        self.interface(&record).ok_or_else(|| unknown(&id))
+    }
+
+    fn interface(&self, record: &Record) -> Option<Interface> {
+        Some(Interface {
+            network: record.network.clone()?,
+            container: record.id.container.clone(),
+            interface: record.id.name.clone(),
+            host_interface: record.host_if.clone(),
+            mac: record.mac,
+            mtu: self.0.mtu,
+            addresses: record.addresses.clone(),
+            routes: record.routes.clone(),
+        })
+    }
+}
+
+fn unknown(id: &InterfaceId) -> ApiError {
+    let text = format!(
+        "container {id} has no interface {} that a runtime has requested",
+        id.name
+    );
+    ApiError::new(ErrorKind::NotFound, text)
+}
+
+pub(super) const fn kernel_route(route: &InterfaceRoute) -> Route {
+    Route {
+        destination: route.destination,
+        gateway: route.gateway,
+        metric: route.metric,
+    }
+}
+
+pub(super) const fn stored_route(route: &Route) -> InterfaceRoute {
+    InterfaceRoute {
+        destination: route.destination,
+        gateway: route.gateway,
+        metric: route.metric,
+    }
+}

@@ -1,0 +1,111 @@
+//! weave-cni, as runtimes call it.
+
+pub(crate) mod containerd;
+pub(crate) mod interfaces;
+pub(crate) mod many;
+pub(crate) mod published;
+
+use std::os::unix::fs::symlink;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use lab::command::{DEADLINE, Finished, run};
+use lab::namespace::Namespace;
+use lab::topology::{Container, Host};
+use lab::wait::wait_until;
+use lab::weave::program;
+use serde_json::{Value, json};
+
+/// Time limit for automatic changes on a busy machine
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Debian's reference plugins
+const REFERENCE: &str = "/usr/lib/cni";
+
+/// Calls plugins on a host, as a runtime does
+#[derive(Debug, Clone, Copy)]
+struct Runtime<'a> {
+    host: &'a Host,
+    /// Value of `CNI_ARGS`
+    arguments: &'a str,
+}
+
+impl<'a> Runtime<'a> {
+    fn new(host: &'a Host) -> Result<Self> {
+        for name in ["weave-cni", "weave-ipam"] {
+            symlink(program("weave-cni")?, host.files().join(name))?;
+        }
+        Ok(Self { host, arguments: "" })
+    }
+
+    /// Runs a command for an interface; `fields` replace those of the usual configuration
+    fn call(&self, command: &str, (container, name): (&Container, &str), fields: &Value) -> Result<Finished> {
+        let mut config = json!({"cniVersion": "1.1.0", "name": "weave", "type": "weave-cni"});
+        for (key, value) in fields.as_object().context("the fields are no object")? {
+            config[key] = value.clone();
+        }
+        let mut shell = self.host.command("sh");
+        shell
+            .args(["-c", "printf %s \"$1\" | PATH=$CNI_PATH:$PATH \"$0\""])
+            .args([config["type"].as_str().unwrap_or_default(), &config.to_string()])
+            .env("WEAVE_SOCKET", self.host.socket())
+            .env("CNI_PATH", format!("{}:{REFERENCE}", self.host.files().display()))
+            .env("CNI_NETNS", container.namespace().path())
+            .envs([("CNI_COMMAND", command), ("CNI_ARGS", self.arguments)])
+            .envs([("CNI_CONTAINERID", container.name()), ("CNI_IFNAME", name)]);
+        run(shell, DEADLINE)
+    }
+
+    /// Runs a command that must succeed; returns its result, if any
+    fn ok(&self, command: &str, interface: (&Container, &str), fields: &Value) -> Result<Value> {
+        let output = self.call(command, interface, fields)?.ok()?;
+        Ok(if output.is_empty() {
+            Value::Null
+        } else {
+            serde_json::from_str(&output)?
+        })
+    }
+
+    /// Runs a command that must fail with this code and a message with this text
+    fn fails(
+        &self,
+        command: &str,
+        interface: (&Container, &str),
+        fields: &Value,
+        (code, text): (u32, &str),
+    ) -> Result<()> {
+        let finished = self.call(command, interface, fields)?;
+        let error: Value = serde_json::from_str(&finished.stdout).unwrap_or_default();
+        let is_clear = error["msg"]
+            .as_str()
+            .is_some_and(|message| message.contains(text));
+        ensure!(
+            !finished.status.success() && error["code"] == code && is_clear,
+            "{command} with {fields} should fail with {code} and {text:?}: {finished}"
+        );
+        Ok(())
+    }
+}
+
+/// Returns the first address of a result, without its prefix length
+fn address_of(result: &Value) -> Result<String> {
+    let address = result["ips"][0]["address"]
+        .as_str()
+        .and_then(|text| text.split('/').next());
+    address
+        .map(str::to_owned)
+        .with_context(|| format!("no address in {result}"))
+}
+
+fn wait_ping(from: &Namespace, to: &str) -> Result<()> {
+    let answers = || Ok(from.run(&["ping", "-c1", "-W1", to])?.status.success());
+    wait_until(&format!("{} reaches {to}", from.name()), PATIENCE, answers).map(drop)
+}
+
+/// Returns the ends of containers on a host
+fn host_ends(host: &Host) -> Result<Vec<String>> {
+    let devices = host.namespace().devices()?.into_iter();
+    Ok(devices
+        .filter(|device| device.starts_with(link::HOST_END_PREFIX))
+        .collect())
+}
