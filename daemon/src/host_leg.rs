@@ -55,8 +55,8 @@ struct Inner {
     /// Addresses of the DNS server, which include the exposed ones
     listen_addresses: ListenAddresses,
     repairs: Repairs,
-    /// Frames between containers pass the packet filter
-    passes_netfilter: bool,
+    /// Replies from one container to another pass the packet filter
+    sees_replies: bool,
     /// Locked while an address is found or made that serves as a gateway
     gateway: Mutex<()>,
     /// Locked during a change
@@ -84,7 +84,7 @@ impl HostLeg {
         range: Option<Ipv4Network>,
         listen_addresses: ListenAddresses,
         repairs: Repairs,
-        passes_netfilter: bool,
+        sees_replies: bool,
     ) -> anyhow::Result<Self> {
         let kept: Vec<Exposure> = store.value(Slot::EXPOSURES)?.unwrap_or_default();
         let name = store.value(Slot::EXPOSED_NAME)?;
@@ -100,7 +100,7 @@ impl HostLeg {
             range,
             listen_addresses,
             repairs,
-            passes_netfilter,
+            sees_replies,
             gateway: Mutex::default(),
             state: Mutex::new(State {
                 exposures: exposures.collect(),
@@ -417,7 +417,7 @@ impl Inner {
         let masqueraded = exposures.values().filter(|exposure| exposure.masquerade);
         let rules = Masquerade {
             publishes: to.has(ExposeScope::Published),
-            passes_netfilter: self.passes_netfilter,
+            sees_replies: self.sees_replies,
             inside: exposures
                 .keys()
                 .copied()

@@ -17,6 +17,7 @@ pub fn flow() -> (FlowKey, [Action; 2]) {
         dst: station(1),
         tunnel: None,
         vlans: Vlans::None,
+        stage: openvswitch_sys::Stage::Only,
     };
     let set = SetTunnel::unfragmented(0x0020_0100, address(0), address(1), true);
     (key, [Action::SetTunnel(set), Action::Output(VXLAN)])
@@ -102,6 +103,7 @@ impl Host {
             tunnel,
             vlans: Vlans::None,
             ethertype: Some(0x0800),
+            delivery: None,
         };
         let verdict = self.switch.miss(&key, self.now);
         while self.switch.poll_output().is_some() {}

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::{Flow, FlowAction, MacEntry, Tunnel};
 use model::{IfName, Mac, ShortId, Vni, unspecified_like};
-use openvswitch_sys::{Action, FlowMatch, PortNo};
+use openvswitch_sys::{Action, FlowMatch, PortNo, Stage};
 
 use crate::directory::Directory;
 
@@ -107,6 +107,8 @@ fn view_tunnel(counters: &TunnelCounters, directory: &Directory) -> [Flow; 2] {
         dst: None,
         tunnel,
         tags: Vec::new(),
+        ethertype: None,
+        is_reply: None,
         actions,
         packets,
         bytes,
@@ -136,6 +138,8 @@ fn view_flow(flow: &openvswitch_sys::Flow, ports: &Ports, directory: &Directory)
         dst: None,
         tunnel: None,
         tags: Vec::new(),
+        ethertype: None,
+        is_reply: None,
         actions: actions(&flow.actions, ports, directory),
         packets: flow.stats.packets,
         bytes: flow.stats.bytes,
@@ -143,6 +147,14 @@ fn view_flow(flow: &openvswitch_sys::Flow, ports: &Ports, directory: &Directory)
     };
     if let FlowMatch::Canonical(key) = &flow.matches {
         view.in_port = port(key.in_port, ports);
+        match key.stage {
+            Stage::Only => {}
+            Stage::First(ethertype) => view.ethertype = Some(ethertype),
+            Stage::Delivery { is_reply } => {
+                view.is_reply = Some(is_reply);
+                return view;
+            }
+        }
         view.src = Some(key.src);
         view.dst = Some(key.dst);
         view.tunnel = key
@@ -177,6 +189,11 @@ fn actions(list: &[Action], ports: &Ports, directory: &Directory) -> Vec<FlowAct
             greater: actions(greater, ports, directory),
             less_equal: actions(less_equal, ports, directory),
         },
+        Action::Conntrack => FlowAction::Conntrack,
+        Action::Recirculate(to) => FlowAction::Recirculate {
+            port: port(PortNo(*to), ports),
+        },
+        Action::SetDestination(mac) => FlowAction::SetDestination { mac: *mac },
         Action::Other(kind, _bytes) => FlowAction::Other { attribute: *kind },
     };
     list.iter().map(view).collect()

@@ -163,6 +163,7 @@ mod tests {
                 dst: address(9),
             }),
             vlans: Vlans::None,
+            stage: openvswitch_sys::Stage::Only,
         };
         let tunnel = SetTunnel::unfragmented(id, address(9), address(2), true);
         let flow = Flow {

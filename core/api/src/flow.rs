@@ -26,6 +26,13 @@ pub struct Flow {
     /// VLAN tags of the frames, outermost first
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<Tag>,
+    /// Ethernet type under the tags; absent if any matches
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ethertype: Option<u16>,
+    /// For a flow after `recirculate`, whose `in_port` is that action's port: whether it matches the replies in
+    /// connections that the host knows, or all other packets
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_reply: Option<bool>,
     /// Actions on matching frames; an empty list drops them
     pub actions: Vec<FlowAction>,
     /// Packets that matched
@@ -135,6 +142,18 @@ pub enum FlowAction {
         greater: Vec<Self>,
         /// Actions on other packets
         less_equal: Vec<Self>,
+    },
+    /// Look for the packet's connection in the host's conntrack table
+    Conntrack,
+    /// Continue with one of the two flows that deliver to a port
+    Recirculate {
+        /// Name of the port, or `port N` for a removed port
+        port: String,
+    },
+    /// Set the Ethernet destination
+    SetDestination {
+        /// The new destination
+        mac: Mac,
     },
     /// Action unknown to this version
     Other {

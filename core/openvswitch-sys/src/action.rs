@@ -4,10 +4,10 @@
 
 use std::net::IpAddr;
 
-use model::unspecified_like;
+use model::{Mac, unspecified_like};
 
 use crate::attr::{Attr, AttrWriter, Attrs};
-use crate::key::{PortNo, Tag, write_destination, write_source};
+use crate::key::{PortNo, Tag, ethernet, write_destination, write_source};
 use crate::uapi::*;
 
 /// Action of a flow
@@ -38,6 +38,12 @@ pub enum Action {
         /// Actions for other frames
         less_equal: Vec<Self>,
     },
+    /// Look for the packet's connection in the host's conntrack table, without adding it
+    Conntrack,
+    /// Look up the packet again, with this id and the state of its connection in its key
+    Recirculate(u32),
+    /// Set the destination MAC address
+    SetDestination(Mac),
     /// Unknown action: `nla_type` and value
     Other(u16, Vec<u8>),
 }
@@ -108,6 +114,11 @@ impl Action {
                 w.nest(OVS_CHECK_PKT_LEN_ATTR_ACTIONS_IF_GREATER, |w| {
                     Self::write_all(greater, w)
                 });
+            }),
+            Self::Conntrack => w.nest(OVS_ACTION_ATTR_CT, |_w| {}),
+            Self::Recirculate(id) => w.put_u32(OVS_ACTION_ATTR_RECIRC, *id),
+            Self::SetDestination(mac) => w.nest(OVS_ACTION_ATTR_SET_MASKED, |w| {
+                w.put(OVS_KEY_ATTR_ETHERNET, masked_destination(*mac).as_flattened());
             }),
             Self::Other(kind, value) => w.put(*kind, value),
         }
@@ -235,8 +246,26 @@ fn decode(attr: Attr<'_>, depth: usize) -> Option<Action> {
                 less_equal: list(OVS_CHECK_PKT_LEN_ATTR_ACTIONS_IF_LESS_EQUAL)?,
             })
         }
+        OVS_ACTION_ATTR_CT => {
+            // A kernel with zones lists the default one.
+            let is_default = |a: Attr<'_>| a.kind == OVS_CT_ATTR_ZONE && a.value == [0, 0];
+            attr.nested().all(is_default).then_some(Action::Conntrack)
+        }
+        OVS_ACTION_ATTR_RECIRC => Some(Action::Recirculate(u32::from_ne_bytes(
+            attr.value.try_into().ok()?,
+        ))),
+        OVS_ACTION_ATTR_SET_MASKED => {
+            let value = attr.nested().value(OVS_KEY_ATTR_ETHERNET)?;
+            let mac = Mac::new(value.get(6..12)?.try_into().ok()?);
+            (value == masked_destination(mac).as_flattened()).then_some(Action::SetDestination(mac))
+        }
         _unknown => None,
     }
+}
+
+/// Returns value and mask that set only the destination of an Ethernet header
+fn masked_destination(mac: Mac) -> [[u8; 12]; 2] {
+    [ethernet(Mac::ZERO, mac), ethernet(Mac::ZERO, Mac::BROADCAST)]
 }
 
 /// Usual time to live of an outer header
@@ -259,7 +288,8 @@ mod tests {
             (OVS_ACTION_ATTR_PUSH_VLAN, vec![0x81, 0, 0xf0, 1]),
             (OVS_ACTION_ATTR_SET, vec![6, 0, 16, 0, 1, 2, 0, 0]),
             (OVS_ACTION_ATTR_USERSPACE, vec![8, 0, 1, 0, 1, 0, 0, 0]),
-            (OVS_ACTION_ATTR_RECIRC, vec![1, 0, 0, 0]),
+            (OVS_ACTION_ATTR_TRUNC, vec![1, 0, 0, 0]),
+            (OVS_ACTION_ATTR_CT, vec![6, 0, 2, 0, 7, 0, 0, 0]),
         ] {
             let action = Action::Other(kind, value);
             let bytes = Action::encode_all(std::slice::from_ref(&action));

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use crate::action::{Action, SetTunnel};
 use crate::key::{FlowKey, PortNo, Tag, Ufid, Vlans};
+use crate::stage::Stage;
 use crate::uapi::ETH_P_8021Q;
 
 impl fmt::Display for PortNo {
@@ -27,6 +28,14 @@ impl fmt::Debug for Ufid {
 
 impl fmt::Display for FlowKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.stage {
+            Stage::Only => {}
+            Stage::First(ethertype) => write!(f, "recirc_id(0),eth_type({ethertype:#06x}),")?,
+            Stage::Delivery { is_reply } => {
+                let sign = if is_reply { '+' } else { '-' };
+                return write!(f, "recirc_id({:#x}),ct_state({sign}rpl)", self.in_port.0);
+            }
+        }
         if let Some(t) = self.tunnel {
             let (src, dst) = (Outer("src", t.src), Outer("dst", t.dst));
             write!(f, "tunnel(tun_id={:#x},{src},{dst}),", t.id)?;
@@ -97,6 +106,9 @@ impl fmt::Display for Action {
                 ActionList(greater),
                 ActionList(less_equal)
             ),
+            Self::Conntrack => f.write_str("ct"),
+            Self::Recirculate(id) => write!(f, "recirc({id:#x})"),
+            Self::SetDestination(mac) => write!(f, "set(eth(dst={mac}))"),
             Self::Other(kind, value) => {
                 write!(f, "action{kind}(")?;
                 value.iter().try_for_each(|b| write!(f, "{b:02x}"))?;

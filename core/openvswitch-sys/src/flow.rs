@@ -133,7 +133,7 @@ mod tests {
     proptest! {
         #[test]
         fn flows_round_trip(
-            ufid: Option<[u8; 16]>, key in samples::flow_key(),
+            ufid: Option<[u8; 16]>, key in samples::staged_key(),
             actions in proptest::collection::vec(samples::action(), 0..4),
             packets in 1..u64::MAX, bytes: u64, used: Option<u64>,
         ) {

@@ -3,7 +3,7 @@
 //! The key of a packet in an upcall lists all parsed fields, up to the ports. A [`FlowKey`] is the small
 //! canonical key that this project installs: input port, Ethernet addresses, the tunnel for the VXLAN port,
 //! and VLAN tags. The Ethernet type under the tags and all higher layers are wildcards, so there are few
-//! masks and lookups are fast.
+//! masks and lookups are fast. Only a [`Stage`] adds to them.
 //!
 //! ```text
 //! IN_PORT  TUNNEL{ID SRC DST TTL}  ETHERNET                               no tag
@@ -23,6 +23,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use model::Mac;
 
 use crate::attr::{AttrWriter, Attrs};
+use crate::stage::{Stage, read_delivery, write_header};
 use crate::uapi::*;
 
 /// Number of a vport in its datapath
@@ -106,6 +107,8 @@ pub struct FlowKey {
     pub tunnel: Option<TunnelKey>,
     /// VLAN tags
     pub vlans: Vlans,
+    /// Place before or after conntrack
+    pub stage: Stage,
 }
 
 /// Selects the attribute list to write
@@ -133,6 +136,18 @@ impl Side {
 }
 
 impl FlowKey {
+    /// Returns the key of all recirculated packets on their way to a port, which is kept as `in_port`
+    pub const fn delivery(port: PortNo, is_reply: bool) -> Self {
+        Self {
+            in_port: port,
+            src: Mac::ZERO,
+            dst: Mac::ZERO,
+            tunnel: None,
+            vlans: Vlans::None,
+            stage: Stage::Delivery { is_reply },
+        }
+    }
+
     /// Encodes the attributes of `OVS_FLOW_ATTR_KEY`
     pub fn encode(&self) -> Vec<u8> {
         let mut buf = Vec::with_capacity(96);
@@ -168,7 +183,11 @@ impl FlowKey {
     /// Decodes the key and mask of a flow; `None` if it is not canonical
     pub fn decode(key: Attrs<'_>, mask: Attrs<'_>) -> Option<Self> {
         let parsed = ParsedKey::read(key);
-        let key = parsed.flow_key()?;
+        let key = match (mask.u32(OVS_KEY_ATTR_RECIRC_ID), read_delivery(key)) {
+            (None | Some(0), _) => parsed.flow_key(Stage::Only)?,
+            (Some(_), None) => parsed.flow_key(Stage::First(parsed.ethertype?))?,
+            (Some(_), Some((port, is_reply))) => Self::delivery(port, is_reply),
+        };
         masks_exactly(&key, mask).then_some(key)
     }
 
@@ -178,6 +197,20 @@ impl FlowKey {
     }
 
     fn write(&self, w: &mut AttrWriter<'_>, side: Side, ethertype: Option<u16>) {
+        match self.stage {
+            Stage::Only => {}
+            Stage::First(_) => w.put(OVS_KEY_ATTR_RECIRC_ID, &side.of([0; 4])),
+            Stage::Delivery { is_reply } => {
+                let state = if is_reply || side == Side::Mask {
+                    OVS_CS_F_REPLY_DIR
+                } else {
+                    0
+                };
+                w.put(OVS_KEY_ATTR_RECIRC_ID, &side.of(self.in_port.0.to_ne_bytes()));
+                w.put_u32(OVS_KEY_ATTR_CT_STATE, state);
+                return w.put(OVS_KEY_ATTR_ETHERNET, &[0; 12]);
+            }
+        }
         w.put(OVS_KEY_ATTR_IN_PORT, &side.of(self.in_port.0.to_ne_bytes()));
         if let Some(tunnel) = self.tunnel {
             w.nest(OVS_KEY_ATTR_TUNNEL, |w| {
@@ -191,14 +224,19 @@ impl FlowKey {
         }
         w.put(OVS_KEY_ATTR_ETHERNET, &side.of(ethernet(self.src, self.dst)));
         let payload = |w: &mut AttrWriter<'_>| {
-            if let Some(ethertype) = ethertype {
+            if let Stage::First(ethertype) = self.stage {
+                w.put(OVS_KEY_ATTR_ETHERTYPE, &side.of(ethertype.to_be_bytes()));
+                if side == Side::Key {
+                    write_header(w, ethertype);
+                }
+            } else if let Some(ethertype) = ethertype {
                 w.put(OVS_KEY_ATTR_ETHERTYPE, &ethertype.to_be_bytes());
             } else if side == Side::Mask {
                 w.put(OVS_KEY_ATTR_ETHERTYPE, &[0, 0]);
             }
         };
         match self.vlans {
-            Vlans::None if side == Side::Mask => {}
+            Vlans::None if side == Side::Mask && self.stage == Stage::Only => {}
             Vlans::None => payload(w),
             Vlans::One(tag) => write_tag(w, side, tag, payload),
             Vlans::Two(outer, inner) => write_tag(w, side, outer, |w| write_tag(w, side, inner, payload)),
@@ -272,7 +310,7 @@ impl ParsedKey {
         key
     }
 
-    fn flow_key(&self) -> Option<FlowKey> {
+    fn flow_key(&self, stage: Stage) -> Option<FlowKey> {
         let (src, dst) = self.ethernet?;
         let tunnel = match self.tunnel {
             None => None,
@@ -284,6 +322,7 @@ impl ParsedKey {
             dst,
             tunnel,
             vlans: self.vlans,
+            stage,
         })
     }
 }
@@ -358,6 +397,8 @@ fn has_no_other_fields(expected: Attrs<'_>, mut mask: Attrs<'_>) -> bool {
         (OVS_KEY_ATTR_ENCAP, None) => false,
         // The kernel lists a tunnel in every mask, so only fields without wildcards count.
         (OVS_KEY_ATTR_TUNNEL, None) => a.nested().all(|field| field.is_wildcard()),
+        // It lists the mask of a port with 16 bits that no port has.
+        (OVS_KEY_ATTR_IN_PORT, None) => a.is_wildcard() || a.value == 0xffff_0000_u32.to_ne_bytes(),
         (_kind, Some(_checked)) => true,
         (_kind, None) => a.is_wildcard(),
     })

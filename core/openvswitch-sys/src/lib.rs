@@ -7,6 +7,7 @@
 //! | [`attr`] | netlink attributes: reader and writer |
 //! | [`netlink`] | message framing, acknowledgments, lookup of families |
 //! | [`key`] | [`FlowKey`], the only form of flow key that this project installs, with its mask |
+//! | [`stage`] | [`Stage`], the place of a flow before or after conntrack |
 //! | [`action`] | [`Action`] lists |
 //! | [`datapath`], [`vport`], [`flow`], [`upcall`] | messages of the four families |
 //!
@@ -18,7 +19,7 @@
 //!
 //! ```
 //! use model::Mac;
-//! use openvswitch_sys::{Attrs, FlowKey, PortNo, Vlans};
+//! use openvswitch_sys::{Attrs, FlowKey, PortNo, Stage, Vlans};
 //!
 //! let key = FlowKey {
 //!     in_port: PortNo(2),
@@ -26,6 +27,7 @@
 //!     dst: Mac::new([2, 0, 0, 0, 0, 2]),
 //!     tunnel: None,
 //!     vlans: Vlans::None,
+//!     stage: Stage::Only,
 //! };
 //! let (bytes, mask) = (key.encode(), key.encode_mask());
 //! assert_eq!(FlowKey::decode(Attrs::new(&bytes), Attrs::new(&mask)), Some(key));
@@ -44,6 +46,7 @@ pub mod key;
 pub mod netlink;
 #[cfg(test)]
 mod samples;
+pub mod stage;
 pub mod uapi;
 pub mod upcall;
 pub mod vport;
@@ -55,5 +58,6 @@ pub use display::ActionList;
 pub use flow::{Flow, FlowMatch, FlowStats};
 pub use key::{FlowKey, PortNo, Tag, TunnelKey, Ufid, Vlans};
 pub use netlink::DecodeError;
+pub use stage::Stage;
 pub use upcall::{Upcall, UpcallCommand, UpcallKey};
 pub use vport::{Vport, VportKind, VportStats};

@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use crate::action::{Action, SetTunnel};
 use crate::attr::AttrWriter;
 use crate::key::{FlowKey, PortNo, Tag, TunnelKey, Vlans};
+use crate::stage::Stage;
 use crate::uapi::*;
 
 pub(crate) fn mac() -> impl Strategy<Value = Mac> {
@@ -53,7 +54,22 @@ pub(crate) fn flow_key() -> impl Strategy<Value = FlowKey> {
             dst,
             tunnel,
             vlans,
+            stage: Stage::Only,
         })
+}
+
+pub(crate) fn staged_key() -> impl Strategy<Value = FlowKey> {
+    let ethertype = prop_oneof![
+        Just(ETH_P_IP),
+        Just(ETH_P_ARP),
+        Just(ETH_P_IPV6),
+        0x9000..u16::MAX
+    ];
+    prop_oneof![
+        flow_key(),
+        (flow_key(), ethertype.prop_map(Stage::First)).prop_map(|(key, stage)| FlowKey { stage, ..key }),
+        (1..u32::MAX, any::<bool>()).prop_map(|(port, is_reply)| FlowKey::delivery(PortNo(port), is_reply)),
+    ]
 }
 
 pub(crate) fn action() -> impl Strategy<Value = Action> {
@@ -75,6 +91,9 @@ pub(crate) fn action() -> impl Strategy<Value = Action> {
         set,
         tag().prop_map(Action::PushVlan),
         Just(Action::PopVlan),
+        Just(Action::Conntrack),
+        any::<u32>().prop_map(Action::Recirculate),
+        mac().prop_map(Action::SetDestination),
         any::<(u32, u64)>().prop_map(|(pid, cookie)| Action::Userspace { pid, cookie }),
         (100..0x4000u16, any::<Vec<u8>>()).prop_map(|(kind, value)| Action::Other(kind, value)),
     ];

@@ -171,6 +171,10 @@ pub const OVS_ACTION_ATTR_CHECK_PKT_LEN: u16 = 21;
 pub const OVS_ACTION_ATTR_ADD_MPLS: u16 = 22;
 pub const OVS_ACTION_ATTR_DEC_TTL: u16 = 23;
 
+// `enum ovs_ct_attr`, and a bit of `OVS_KEY_ATTR_CT_STATE`
+pub const OVS_CT_ATTR_ZONE: u16 = 2;
+pub const OVS_CS_F_REPLY_DIR: u32 = 0x08;
+
 // `enum ovs_userspace_attr`
 pub const OVS_USERSPACE_ATTR_PID: u16 = 1;
 pub const OVS_USERSPACE_ATTR_USERDATA: u16 = 2;
@@ -217,6 +221,16 @@ pub const ETH_P_8021Q: u16 = 0x8100;
 pub const ETH_P_8021AD: u16 = 0x88a8;
 pub const VLAN_CFI_MASK: u16 = 0x1000;
 pub const VLAN_VID_MASK: u16 = 0x0fff;
+
+// Ethernet types whose headers the datapath parses, and the lowest number that is a type
+pub const ETH_P_IP: u16 = 0x0800;
+pub const ETH_P_ARP: u16 = 0x0806;
+pub const ETH_P_RARP: u16 = 0x8035;
+pub const ETH_P_IPV6: u16 = 0x86dd;
+pub const ETH_P_MPLS_UC: u16 = 0x8847;
+pub const ETH_P_MPLS_MC: u16 = 0x8848;
+pub const ETH_P_NSH: u16 = 0x894f;
+pub const ETH_P_802_3_MIN: u16 = 0x0600;
 
 // Errors returned by these families (`asm-generic/errno*.h`)
 pub const EPERM: i32 = 1;

@@ -5,6 +5,7 @@ use model::Mac;
 use crate::attr::{AttrWriter, Attrs};
 use crate::key::{FlowKey, ParsedKey, PortNo, TunnelKey, Vlans};
 use crate::netlink::{DecodeError, Generic};
+use crate::stage::{Stage, read_delivery};
 use crate::uapi::*;
 
 /// Packet from the datapath
@@ -50,6 +51,8 @@ pub struct UpcallKey {
     pub vlans: Vlans,
     /// Ethernet type under the tags; `None` for an 802.2 frame
     pub ethertype: Option<u16>,
+    /// For a recirculated packet, the port to which it is on its way, and whether it is a reply
+    pub delivery: Option<(PortNo, bool)>,
 }
 
 impl UpcallKey {
@@ -62,6 +65,7 @@ impl UpcallKey {
             tunnel,
             vlans,
             ethertype: _,
+            delivery: _,
         } = *self;
         FlowKey {
             in_port,
@@ -69,6 +73,7 @@ impl UpcallKey {
             dst,
             tunnel,
             vlans,
+            stage: Stage::Only,
         }
     }
 
@@ -102,6 +107,7 @@ impl UpcallKey {
             tunnel,
             vlans,
             ethertype,
+            delivery: read_delivery(attrs),
         })
     }
 }
@@ -176,8 +182,8 @@ mod tests {
             dp: i32, packet: Vec<u8>, key in samples::flow_key(), miss: bool, userdata: Option<Vec<u8>>,
             hash: Option<u64>, ethertype in proptest::option::of(0x600..0x8000u16),
         ) {
-            let FlowKey { in_port, src, dst, tunnel, vlans } = key;
-            let parsed = UpcallKey { in_port, src, dst, tunnel, vlans, ethertype };
+            let FlowKey { in_port, src, dst, tunnel, vlans, stage: _ } = key;
+            let parsed = UpcallKey { in_port, src, dst, tunnel, vlans, ethertype, delivery: None };
             let raw_key = parsed.encode();
             let upcall = Upcall {
                 command: if miss { UpcallCommand::Miss } else { UpcallCommand::Action },

@@ -106,6 +106,9 @@ pub struct WeavedOptions {
     /// The same as --fastdp=off
     #[arg(long, env = "WEAVE_NO_FASTDP", value_parser = FalseyValueParser::new())]
     pub no_fastdp: bool,
+    /// This host is a Kubernetes node: clients of Services keep their addresses, and pods reach --metrics-address
+    #[arg(long)]
+    pub kubernetes: bool,
     /// MTU of container interfaces [default: MTU of the underlay minus the encapsulation overhead]
     #[arg(long, value_name = "BYTES", env = "WEAVE_MTU", value_parser = from_to(576, 65535))]
     pub mtu: Option<u16>,

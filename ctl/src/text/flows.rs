@@ -40,7 +40,11 @@ impl Display for Port<'_> {
 }
 
 fn line(f: &mut fmt::Formatter<'_>, flow: &Flow, names: &Names<'_>) -> fmt::Result {
-    write!(f, "in={}", Port(&flow.in_port, names))?;
+    let port = Port(&flow.in_port, names);
+    match flow.is_reply {
+        None => write!(f, "in={port}")?,
+        Some(is_reply) => write!(f, "recirc={port} reply={is_reply}")?,
+    }
     if let Some(tunnel) = &flow.tunnel {
         write!(f, " {}", In(tunnel))?;
     }
@@ -52,6 +56,9 @@ fn line(f: &mut fmt::Formatter<'_>, flow: &Flow, names: &Names<'_>) -> fmt::Resu
     }
     if let Some(dst) = flow.dst {
         write!(f, " dst={dst}")?;
+    }
+    if let Some(ethertype) = flow.ethertype {
+        write!(f, " type={ethertype:#06x}")?;
     }
     write!(f, " actions={}", Actions(&flow.actions, names))?;
     write!(f, " packets={} bytes={}", flow.packets, flow.bytes)?;
@@ -122,6 +129,9 @@ impl Display for Actions<'_> {
                     let (greater, less_equal) = (Self(greater, self.1), Self(less_equal, self.1));
                     write!(f, "check_pkt_len({max},gt({greater}),le({less_equal}))")?;
                 }
+                FlowAction::Conntrack => f.write_str("ct")?,
+                FlowAction::Recirculate { port } => write!(f, "recirc({})", Port(port, self.1))?,
+                FlowAction::SetDestination { mac } => write!(f, "set_dst({mac})")?,
                 FlowAction::Other { attribute } => write!(f, "action({attribute})")?,
             }
         }

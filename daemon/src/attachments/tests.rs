@@ -394,6 +394,7 @@ impl Host {
             clear_neighbors: true,
             csum: true,
             overlay_mtu: 1400,
+            returns_replies: false,
         };
         let routes = TopologyRoutes::new(topology(), Arc::default());
         let opened = Datapath::open(

@@ -33,6 +33,8 @@ pub(crate) const CHANGING: Duration = Duration::from_secs(45);
 pub(crate) struct Listener {
     socket: TcpListener,
     address: SocketAddr,
+    /// Containers may connect to any address
+    is_open: bool,
 }
 
 impl Listener {
@@ -48,13 +50,22 @@ impl Listener {
             anyhow::Error::from(error).context(text)
         });
         let socket = bound.with_context(|| format!("--{option} {address}"))?;
-        Ok(Self { socket, address })
+        Ok(Self {
+            socket,
+            address,
+            is_open: false,
+        })
+    }
+
+    /// Sets whether containers may connect
+    pub(crate) fn open_to_containers(self, is_open: bool) -> Self {
+        Self { is_open, ..self }
     }
 
     /// Returns the port for the packet filter, which hides it from containers unless the operator chose one of their
     /// addresses
     pub(crate) fn closed_port(&self, container_side: &ContainerSide) -> Option<u16> {
-        let is_open = container_side.addresses.contains(&self.address.ip());
+        let is_open = self.is_open || container_side.addresses.contains(&self.address.ip());
         (!is_open).then_some(self.address.port())
     }
 

@@ -83,7 +83,7 @@ impl Containers {
             range,
             listen_addresses.clone(),
             repairs.clone(),
-            datapath.capabilities().passes_netfilter,
+            datapath.capabilities().passes_netfilter || options.kubernetes,
         )
         .await?;
         let side = container_side::read(links, &options.datapath, range).await?;

@@ -59,6 +59,7 @@ impl Listeners {
             }
         };
         let metrics = bind("metrics-address", options.metrics_address).await?;
+        let metrics = metrics.map(|listener| listener.open_to_containers(options.kubernetes));
         let status_addr = options
             .status_addr
             .filter(|address| options.http_addr != Some(*address));

@@ -220,5 +220,6 @@ fn datapath_config(options: &WeavedOptions, resources: &Resources, config: &Cont
         clear_neighbors: !resources.has_password || !options.trusted_subnets.0.is_empty(),
         csum: options.vxlan_csum == OnOff::On,
         overlay_mtu: config.overlay_mtu,
+        returns_replies: options.kubernetes,
     }
 }

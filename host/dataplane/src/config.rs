@@ -34,6 +34,8 @@ pub struct DatapathConfig {
     pub csum: bool,
     /// MTU of containers
     pub overlay_mtu: u16,
+    /// Replies in connections that the host has translated return through the host; on a bridge, br_netfilter does it
+    pub returns_replies: bool,
 }
 
 /// Tables that the back end shares with the sleeve

@@ -74,6 +74,7 @@ pub(crate) fn config() -> DatapathConfig {
         clear_neighbors: true,
         csum: true,
         overlay_mtu: 1400,
+        returns_replies: false,
     }
 }
 

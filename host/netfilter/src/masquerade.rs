@@ -28,13 +28,13 @@ pub struct Masquerade {
     /// Connections that other rules translate to containers keep their source
     pub publishes: bool,
     /// Replies from one container to another pass this host's packet filter, which reverts such a translation
-    pub passes_netfilter: bool,
+    pub sees_replies: bool,
 }
 
 impl Masquerade {
     /// Writes the rules, or removes them if nothing is masqueraded; after a failure, `tables` keeps trying
     pub async fn apply(&self, tables: &Tables) -> Result<(), ApiError> {
-        let table = (!self.masqueraded.is_empty() || (self.publishes && !self.passes_netfilter))
+        let table = (!self.masqueraded.is_empty() || (self.publishes && !self.sees_replies))
             .then(|| self.table(tables.device()));
         let outcome = tables.set_table(Purpose::Masquerade, table).await;
         outcome.map_err(|error| explain(&error))
@@ -47,11 +47,18 @@ impl Masquerade {
         let inward = [is(OIFNAME, rule::device(device)), rule::is_translated()];
         let mut rules = Vec::new();
         if self.publishes {
-            if !self.passes_netfilter {
+            if !self.sees_replies {
                 // The reply has to come back to this host.
                 rules.push([&inward[..], &[from("inside"), Statement::Masquerade(None)]].concat());
             }
             rules.push([&inward[..], &[Statement::Return(None)]].concat());
+            // IPVS translates without that status. kube-proxy's rule has to see such a packet, to clear its mark.
+            let elsewhere = is_not(rule::original_daddr(), set("masqueraded"));
+            rules.push(vec![
+                is(OIFNAME, rule::device(device)),
+                elsewhere,
+                Statement::Return(None),
+            ]);
         }
         rules.extend([
             vec![from("inside"), to("inside"), Statement::Return(None)],

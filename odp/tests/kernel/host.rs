@@ -74,6 +74,7 @@ impl Host {
             dst: DST,
             tunnel: None,
             vlans,
+            stage: openvswitch_sys::Stage::Only,
         }
     }
 

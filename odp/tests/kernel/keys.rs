@@ -101,6 +101,7 @@ fn check_tunnel(host: &mut Host, port: PortNo, outer: IpAddr) {
         dst: DST,
         tunnel: Some(tunnel),
         vlans: Vlans::None,
+        stage: openvswitch_sys::Stage::Only,
     };
     for (src, csum) in [(outer, false), (outer, true), (unspecified_like(outer), true)] {
         let set = SetTunnel {

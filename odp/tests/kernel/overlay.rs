@@ -89,6 +89,7 @@ fn flows(here: &Node, peer: &Node) -> Vec<(FlowKey, Vec<Action>)> {
         dst,
         tunnel,
         vlans: Vlans::None,
+        stage: openvswitch_sys::Stage::Only,
     };
     let tunnel = tunnel_key(peer, here);
     vec![

@@ -20,12 +20,14 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         max_flows: 32,
         preinstall_limit: 8,
         oversize_pid: (how & 1 != 0).then_some(7),
+        returns_replies: how & 4 != 0,
         ..Config::default()
     };
     let mut now = Instant::now();
     let shared = Arc::new(MacTable::new(64, 1));
     let mut switch = Switch::new(config, Arc::new(Chain::new()), shared, now);
     switch.port_added(PortNo::LOCAL, PortRole::Host, now);
+    switch.set_host_mac(model::Mac::new([2, 0, 0, 0, 0, 0xfe]), now);
     switch.port_added(VXLAN, PortRole::Vxlan, now);
     switch.port_added(TAP, PortRole::Tap, now);
     switch.port_added(PortNo(3), PortRole::Container, now);
@@ -145,6 +147,7 @@ fn key(input: &mut Input<'_>) -> UpcallKey {
         tunnel,
         vlans,
         ethertype: Some(0x0800),
+        delivery: None,
     }
 }
 

@@ -40,6 +40,7 @@ fn shows_flows_with_names_of_peers_and_ports() {
                     dst,
                     tunnel: None,
                     vlans: Vlans::None,
+                    stage: openvswitch_sys::Stage::Only,
                 },
                 vec![
                     Action::SetTunnel(SetTunnel {
@@ -70,6 +71,7 @@ fn shows_flows_with_names_of_peers_and_ports() {
                         dst: here,
                     }),
                     vlans: Vlans::One(tag),
+                    stage: openvswitch_sys::Stage::Only,
                 },
                 vec![Action::PopVlan, Action::PushVlan(tag), Action::Output(PortNo(99))],
                 None,

@@ -10,6 +10,7 @@ fn key(vlans: Vlans, tunnel: Option<TunnelKey>) -> FlowKey {
         dst: Mac::new([2, 0, 0, 0, 0, 2]),
         tunnel,
         vlans,
+        stage: Stage::Only,
     }
 }
 
@@ -123,6 +124,18 @@ fn tunnel_key_with_another_mask_is_not_canonical() {
         None,
         "another IP version"
     );
+}
+
+#[test]
+fn delivery_is_recognized_with_the_kernels_mask_of_any_port() {
+    let key = FlowKey::delivery(PortNo(4), true);
+    let decode = |port: u32| {
+        let mut mask = key.encode_mask();
+        AttrWriter::new(&mut mask).put_u32(OVS_KEY_ATTR_IN_PORT, port);
+        FlowKey::decode(Attrs::new(&key.encode()), Attrs::new(&mask))
+    };
+    assert_eq!(decode(0xffff_0000), Some(key));
+    assert_eq!(decode(u32::MAX), None);
 }
 
 #[test]

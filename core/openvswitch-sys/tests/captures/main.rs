@@ -133,6 +133,7 @@ fn captured_miss_round_trips() {
         }),
         vlans: Vlans::None,
         ethertype: Some(0x88b5),
+        delivery: None,
     };
     assert_eq!(upcall.key, expected);
     assert_eq!(written(|w| upcall.write(w)), message.ovs().unwrap().1.as_bytes());
@@ -153,6 +154,7 @@ fn captured_action_upcall_round_trips() {
         tunnel: None,
         vlans: Vlans::Two(Tag::dot1ad(0xabc), Tag::dot1q(0x123)),
         ethertype: Some(0x88b5),
+        delivery: None,
     };
     assert_eq!(upcall.key, expected);
     assert_eq!(written(|w| upcall.write(w)), message.ovs().unwrap().1.as_bytes());
@@ -209,6 +211,7 @@ fn captured_tunnel_flow_round_trips() {
         dst: DST,
         tunnel,
         vlans: Vlans::None,
+        stage: Stage::Only,
     };
     assert_flow(
         TUNNEL_FLOW,
@@ -230,6 +233,7 @@ fn captured_tagged_flow_round_trips() {
         dst: DST,
         tunnel: None,
         vlans,
+        stage: Stage::Only,
     };
     assert_flow(
         TAGGED_FLOW,

@@ -49,6 +49,7 @@ impl Frame {
             tunnel,
             vlans,
             ethertype: Some(0x0800),
+            delivery: None,
         }
     }
 }
@@ -97,7 +98,9 @@ fn run(actions: &[Action], frame: &mut Frame, tunnel: &mut Option<SetTunnel>, ou
                 let list = if frame.len > *max { greater } else { less_equal };
                 run(list, &mut frame.clone(), &mut tunnel.clone(), out);
             }
-            Action::Other(kind, _) => panic!("unknown action {kind}"),
+            Action::Conntrack | Action::Recirculate(_) | Action::SetDestination(_) | Action::Other(..) => {
+                panic!("unknown action {action}")
+            }
         }
     }
 }

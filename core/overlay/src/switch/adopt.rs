@@ -8,6 +8,7 @@ use openvswitch_sys::{Action, FlowKey, Ufid};
 
 use super::decide::{Depends, Target};
 use super::flows::Installed;
+use super::replies::is_delivery;
 use super::{Place, PortRole, Switch};
 
 /// Flow in a dump
@@ -55,6 +56,7 @@ impl Switch {
             self.flows.remove(&ufid);
         }
         self.delete_idle(now);
+        self.install_all_deliveries(now);
     }
 
     /// Ends the protection of adopted flows
@@ -213,9 +215,11 @@ impl Switch {
             self.config.flow_idle
         };
         let settled = self.settled;
-        let old = self
-            .flows
-            .select(|flow| (settled || !flow.adopted) && now.saturating_duration_since(flow.used) > idle);
+        let old = self.flows.select(|flow| {
+            (settled || !flow.adopted)
+                && !is_delivery(&flow.key)
+                && now.saturating_duration_since(flow.used) > idle
+        });
         for ufid in old {
             self.delete(&ufid);
         }
@@ -234,6 +238,9 @@ fn redirect(actions: &mut [Action], to: u32) -> bool {
             | Action::SetTunnel(_)
             | Action::PushVlan(_)
             | Action::PopVlan
+            | Action::Conntrack
+            | Action::Recirculate(_)
+            | Action::SetDestination(_)
             | Action::Other(..) => {}
         }
     }

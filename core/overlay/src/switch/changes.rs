@@ -106,6 +106,7 @@ impl Switch {
         }
         self.state.ports.insert(port, role);
         if role.is_local() {
+            self.install_deliveries(port, now);
             self.join_adopted_floods(port, now);
             self.reconsider_floods(now);
         } else {
@@ -119,7 +120,10 @@ impl Switch {
         let Some(role) = self.state.ports.remove(&port) else {
             return;
         };
-        for ufid in self.flows.select(|flow| flow.key.in_port == port) {
+        for ufid in self
+            .flows
+            .select(|flow| flow.key.in_port == port || flow.actions.ends_with(&[Action::Recirculate(port.0)]))
+        {
             self.delete(&ufid);
         }
         self.leave_adopted(port, now);

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use model::{Mac, PeerName, ShortId, Vni};
 use openvswitch_sys::uapi::{ETH_P_8021AD, ETH_P_8021Q};
-use openvswitch_sys::{Action, FlowKey, PortNo, Tag, Vlans};
+use openvswitch_sys::{Action, FlowKey, PortNo, Stage, Tag, Vlans};
 
 use super::actions::{Copies, PeerTag, TunnelCopy};
 use super::cookie::Cookie;
@@ -94,6 +94,10 @@ pub(super) struct State {
     pub(super) mtu: u16,
     /// Netlink port id for frames that are too long; `None` if the kernel cannot check the length
     pub(super) oversize_pid: Option<u32>,
+    /// See [`Config::returns_replies`](super::Config::returns_replies)
+    pub(super) returns_replies: bool,
+    /// MAC address of the host's own port
+    pub(super) host_mac: Option<Mac>,
 }
 
 /// Origin of the frames of a key
@@ -202,6 +206,9 @@ impl State {
 
     /// Decides the actions for the frames of a key
     pub(super) fn decide(&self, key: &FlowKey) -> Decision {
+        if let Stage::Delivery { is_reply } = key.stage {
+            return self.delivery(key.in_port, is_reply);
+        }
         if is_echo(key) {
             return self.echo(key);
         }
@@ -218,10 +225,13 @@ impl State {
             reason,
         } = outcome;
         let mut lists = copies.lists().into_iter();
-        let actions = lists.next().unwrap_or_default();
+        let mut actions = lists.next().unwrap_or_default();
+        if target == Target::Here {
+            self.ask_conntrack(key, &mut actions);
+        }
         let further: Vec<_> = lists.collect();
         Decision {
-            cacheable: cacheable && is_source_current && further.is_empty(),
+            cacheable: cacheable && is_source_current && further.is_empty() && self.is_staged_right(key),
             reason: reason.or_else(|| copies.is_empty().then_some(DropReason::Nobody)),
             depends: Depends {
                 source: (from.input_path != InputPath::Port).then_some(from.source),

@@ -3,7 +3,8 @@
 use std::time::Instant;
 
 use model::{Mac, PeerName, Vni, unspecified_like};
-use openvswitch_sys::{FlowKey, PortNo, Tag, TunnelKey, Vlans};
+use openvswitch_sys::uapi::ETH_P_IP;
+use openvswitch_sys::{FlowKey, PortNo, Stage, Tag, TunnelKey, Vlans};
 use path::vlan::PeerTags;
 
 use super::actions::PeerTag;
@@ -44,7 +45,7 @@ pub struct DryRun {
 impl Switch {
     /// Returns the result of [`Switch::decide`] for a frame; fails if the switch has no such input
     pub fn dry_run(&self, input: DryRunInput<PortNo>, src: Mac, dst: Mac) -> Result<DryRun, DropReason> {
-        let key = self.key_of(input, src, dst)?;
+        let key = self.state.staged(self.key_of(input, src, dst)?, ETH_P_IP);
         let decision = self.decide(&key);
         let copies = self.state.copies(&key).map(|(_from, copies, _outcome)| copies);
         let copies = copies.unwrap_or_default();
@@ -78,6 +79,7 @@ impl Switch {
             dst,
             tunnel,
             vlans,
+            stage: Stage::Only,
         };
         match input {
             DryRunInput::Port(port) => Ok(key(port, None, Vlans::None)),

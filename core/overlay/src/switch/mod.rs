@@ -38,6 +38,7 @@ mod port_role;
 mod preinstall;
 mod proved;
 mod relayed;
+mod replies;
 mod stations;
 
 pub use adopt::SeenFlow;
@@ -94,6 +95,8 @@ pub struct Config {
     /// Netlink port id for frames that are too long for their path; `None` if the kernel lacks
     /// `OVS_ACTION_ATTR_CHECK_PKT_LEN`. Must not be zero, even with per-CPU dispatch
     pub oversize_pid: Option<u32>,
+    /// Replies in connections that the host has translated return through the host
+    pub returns_replies: bool,
 }
 
 impl Default for Config {
@@ -116,6 +119,7 @@ impl Default for Config {
             unknown_mac_burst: 500,
             mtu: 1500,
             oversize_pid: None,
+            returns_replies: false,
         }
     }
 }
@@ -232,6 +236,8 @@ impl Switch {
                 macs: Macs::new(config.max_macs.max(1)),
                 mtu: config.mtu,
                 oversize_pid: config.oversize_pid,
+                returns_replies: config.returns_replies,
+                host_mac: None,
             },
             shared,
             start: now,
@@ -256,7 +262,12 @@ impl Switch {
     /// The caller must filter out fastdp heartbeats, which are frames from address zero to address zero.
     pub fn miss(&mut self, key: &UpcallKey, now: Instant) -> Verdict {
         bump(&mut self.counters.misses);
-        let key = key.flow_key();
+        if let Some((port, is_reply)) = key.delivery {
+            return self.missed_delivery(FlowKey::delivery(port, is_reply), now);
+        }
+        let key = self
+            .state
+            .staged(key.flow_key(), key.ethertype.unwrap_or_default());
         if echo::is_echo(&key) {
             return self.echo(key, now);
         }

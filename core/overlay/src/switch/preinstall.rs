@@ -10,10 +10,11 @@
 use std::time::Instant;
 
 use model::{Mac, ShortId, Vni, bump};
-use openvswitch_sys::{FlowKey, PortNo, Tag, TunnelKey, Vlans};
+use openvswitch_sys::{FlowKey, PortNo, Stage, Tag, TunnelKey, Vlans};
 
 use super::limit::Source;
 use super::macs::Place;
+use super::replies::USUAL_TYPES;
 use super::{Command, PortRole, Switch, SwitchOutput};
 use crate::Path;
 
@@ -83,6 +84,7 @@ impl Switch {
             dst,
             tunnel,
             vlans,
+            stage: Stage::Only,
         };
         let id = match from {
             Place::Port(port) => return Some(key(port, None, Vlans::None)),
@@ -115,8 +117,15 @@ impl Switch {
         ports.all(|(_, role)| *role != PortRole::Vxlan).then_some(*port)
     }
 
-    /// Installs a flow; returns false if it exists, is not needed or exceeds a limit
+    /// Installs the flows of a key for the usual frames; returns false if it has installed none
     fn preinstall(&mut self, key: &FlowKey, owner: Place, now: Instant) -> bool {
+        let [first, second] = USUAL_TYPES.map(|ethertype| self.state.staged(*key, ethertype));
+        self.preinstall_one(&first, owner, now)
+            | (second != first && self.preinstall_one(&second, owner, now))
+    }
+
+    /// Installs a flow; returns false if it exists, is not needed or exceeds a limit
+    fn preinstall_one(&mut self, key: &FlowKey, owner: Place, now: Instant) -> bool {
         let ufid = key.ufid();
         if self.flows.get(&ufid).is_some() {
             return false;

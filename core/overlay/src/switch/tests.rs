@@ -15,6 +15,7 @@ mod ingress;
 mod limits;
 mod oversize;
 mod preinstall;
+mod replies;
 mod verdicts;
 
 const VXLAN: PortNo = PortNo(1);
@@ -66,6 +67,7 @@ fn key(in_port: PortNo, src: Mac, dst: Mac) -> UpcallKey {
         tunnel: None,
         vlans: Vlans::None,
         ethertype: Some(0x0800),
+        delivery: None,
     }
 }
 

@@ -200,6 +200,15 @@ impl Backend for OpenVSwitch {
         Box::pin(async move {
             let switch = Some(self.context.switch());
             for device in devices {
+                if self.context.config.returns_replies
+                    && let Some(mac) = device.mac.filter(|_mac| Some(device.index) == switch)
+                {
+                    let set = self.request(move |worker, now| {
+                        worker.set_host_mac(mac, now);
+                        Ok(())
+                    });
+                    set.await?;
+                }
                 if device.kind == LinkKind::Vxlan && device.master == switch && !device.up {
                     self.context.links.ensure_up(&device.name).await?;
                     if let Some(repairs) = repairs {

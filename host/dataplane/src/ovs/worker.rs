@@ -92,6 +92,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         let limits = Config {
             mtu: config.overlay_mtu,
             oversize_pid: Some(datapath.action_pid()),
+            returns_replies: config.returns_replies,
             ..Config::default()
         };
         let macs = Arc::clone(&tables.macs);
@@ -218,6 +219,10 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         let tunnel = SetTunnel::unfragmented(u32::from(vni).into(), local, remote, self.csum);
         let actions = [Action::SetTunnel(tunnel), Action::Output(port)];
         self.batch.packets.push(&frame, PortNo::LOCAL, &actions);
+    }
+
+    pub(super) fn set_host_mac(&mut self, mac: Mac, now: Instant) {
+        self.switch.set_host_mac(mac, now);
     }
 
     pub(super) fn macs(&self, now: Instant) -> Vec<MacLocation> {

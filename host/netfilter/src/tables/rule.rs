@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use model::IfName;
 use nftables::expr::{
-    CT, Fib, FibFlag, FibResult, Meta, MetaKey, NamedExpression, Payload, PayloadField, Prefix,
+    CT, CTDir, Fib, FibFlag, FibResult, Meta, MetaKey, NamedExpression, Payload, PayloadField, Prefix,
 };
 use nftables::schema::SetType;
 use nftables::stmt::{Match, Operator};
@@ -95,6 +95,15 @@ pub(crate) fn ct(key: &'static str) -> Expression {
     Expression::Named(NamedExpression::CT(CT {
         key: key.into(),
         ..CT::default()
+    }))
+}
+
+/// Returns the IPv4 address that the client of a connection has asked for
+pub(crate) fn original_daddr() -> Expression {
+    Expression::Named(NamedExpression::CT(CT {
+        key: "ip daddr".into(),
+        family: None,
+        dir: Some(CTDir::Original),
     }))
 }
 

@@ -15,7 +15,7 @@ fn masquerade(inside: &[&str], masqueraded: &[&str]) -> Masquerade {
         inside: parse(inside),
         masqueraded: parse(masqueraded),
         publishes: false,
-        passes_netfilter: true,
+        sees_replies: true,
     }
 }
 

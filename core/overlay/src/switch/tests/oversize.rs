@@ -57,9 +57,15 @@ fn checks_frame_length_on_narrow_paths() {
 fn cookies(actions: &[A]) -> Vec<u64> {
     let lists = actions.iter().filter_map(|action| match action {
         A::CheckPktLen { greater, .. } => Some(greater),
-        A::Output(_) | A::SetTunnel(_) | A::PushVlan(_) | A::PopVlan | A::Userspace { .. } | A::Other(..) => {
-            None
-        }
+        A::Output(_)
+        | A::SetTunnel(_)
+        | A::PushVlan(_)
+        | A::PopVlan
+        | A::Userspace { .. }
+        | A::Conntrack
+        | A::Recirculate(_)
+        | A::SetDestination(_)
+        | A::Other(..) => None,
     });
     let cookies = lists.flatten().filter_map(|action| match action {
         A::Userspace { cookie, .. } => Some(*cookie),
@@ -68,6 +74,9 @@ fn cookies(actions: &[A]) -> Vec<u64> {
         | A::PushVlan(_)
         | A::PopVlan
         | A::CheckPktLen { .. }
+        | A::Conntrack
+        | A::Recirculate(_)
+        | A::SetDestination(_)
         | A::Other(..) => None,
     });
     cookies.collect()

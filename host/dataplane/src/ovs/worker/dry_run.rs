@@ -60,5 +60,6 @@ fn is_same(one: &FlowKey, other: &FlowKey) -> bool {
             .map(|tunnel| (tunnel.id, tunnel.src))
             .ok_or(key.in_port)
     };
-    (origin(one), one.src, one.dst, one.vlans) == (origin(other), other.src, other.dst, other.vlans)
+    let fields = |key: &FlowKey| (origin(key), key.src, key.dst, key.vlans, key.stage);
+    fields(one) == fields(other)
 }

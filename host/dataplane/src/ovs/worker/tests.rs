@@ -114,6 +114,7 @@ impl Host {
             tunnel: None,
             vlans: Vlans::None,
             ethertype: Some(0x0806),
+            delivery: None,
         };
         self.socket.miss(key, b"broadcast");
         self.turn(false);
@@ -150,6 +151,7 @@ fn broadcast_key(in_port: PortNo) -> FlowKey {
         dst: Mac::BROADCAST,
         tunnel: None,
         vlans: Vlans::None,
+        stage: openvswitch_sys::Stage::Only,
     }
 }
 
