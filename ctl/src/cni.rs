@@ -16,6 +16,9 @@ use crate::process::{find_program, output};
 /// Names of the plugin for CNI
 const NAMES: [&str; 3] = ["weave-cni", "weave-net", "weave-ipam"];
 
+/// Plugin that containerd needs beside ours, and that weave-cni replaces where it is missing
+const LOOPBACK: &str = "loopback";
+
 /// The same file as Weave Net's: runtimes take the first one
 const CONFIGURATION: &str = "10-weave.conflist";
 
@@ -29,7 +32,13 @@ const CHAINED: [(&str, &str); 2] = [("portmap", "portMappings"), ("bandwidth", "
 pub(crate) enum CniCommand {
     /// Set up containerd, other runtimes with CNI, and podman
     #[command(after_help = crate::examples::CNI)]
-    Install(Places),
+    Install {
+        #[command(flatten)]
+        places: Places,
+        /// Copy the plugin instead of linking to it, as from a container
+        #[arg(long)]
+        copy: bool,
+    },
     /// Remove what install has made; containers stay attached
     #[command(after_help = crate::examples::CNI)]
     Uninstall(Places),
@@ -47,21 +56,28 @@ pub(crate) struct Places {
 
 pub(crate) fn run(command: &CniCommand, socket: &Path) -> Result<()> {
     match command {
-        CniCommand::Install(places) => install(places, socket),
+        CniCommand::Install { places, copy } => install(places, *copy, socket),
         CniCommand::Uninstall(places) => uninstall(places),
     }
 }
 
-fn install(places: &Places, socket: &Path) -> Result<()> {
+fn install(places: &Places, copy: bool, socket: &Path) -> Result<()> {
     let plugin =
         find_program(NAMES[0])?.context("weave-cni is neither beside weavectl nor in PATH; install it")?;
     let socket = std::path::absolute(socket)?;
     let socket = Some(&socket).filter(|socket| *socket != Path::new(api::DEFAULT_SOCKET));
-    // Links follow the upgrades of the package.
-    for link in NAMES.map(|name| places.bin_dir.join(name)) {
-        if std::path::absolute(&link)? != plugin {
-            replace(&link, |new| symlink(&plugin, new))?;
-        }
+    let installed = places.bin_dir.join(NAMES[0]);
+    if copy {
+        replace(&installed, |new| {
+            fs::copy(&plugin, new).and_then(|_bytes| fs::File::open(new)?.sync_all())
+        })?;
+    } else if std::path::absolute(&installed)? != plugin {
+        // A link follows the upgrades of the package.
+        replace(&installed, |new| symlink(&plugin, new))?;
+    }
+    let loopback = Some(&LOOPBACK).filter(|name| fs::symlink_metadata(places.bin_dir.join(name)).is_err());
+    for name in NAMES[1..].iter().chain(loopback) {
+        replace(&places.bin_dir.join(name), |new| symlink(NAMES[0], new))?;
     }
     // Last, because a runtime takes it to mean that the network is ready.
     let file = places.conf_dir.join(CONFIGURATION);
@@ -98,11 +114,17 @@ fn uninstall(places: &Places) -> Result<()> {
         }
         remove(Path::new(DRIVER))?;
     }
-    let links = NAMES.map(|name| places.bin_dir.join(name));
-    links
+    let loopback = places.bin_dir.join(LOOPBACK);
+    if fs::read_link(&loopback).is_ok_and(|target| target == Path::new(NAMES[0])) {
+        remove(&loopback)?;
+    }
+    let packaged = find_program(NAMES[0])?;
+    let files = NAMES.map(|name| places.bin_dir.join(name));
+    let is_installed = |file: &&PathBuf| std::path::absolute(file).ok() != packaged;
+    files
         .iter()
-        .filter(|link| link.is_symlink())
-        .try_for_each(|link| remove(link))
+        .filter(is_installed)
+        .try_for_each(|file| remove(file))
 }
 
 fn has_podman_network() -> bool {

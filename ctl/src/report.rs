@@ -106,10 +106,11 @@ fn sections(socket: &Path) -> Vec<Section> {
 pub(crate) fn weaved_process(socket: &Path) -> Option<WeavedProcess> {
     let options = options("weaved", socket)?;
     let log = logs::log_file("weaved", socket);
-    let log = log.map_or_else(
-        || "journalctl -u weaved".to_owned(),
-        |path| path.display().to_string(),
-    );
+    let log = match (log, std::env::var_os("KUBERNETES_SERVICE_HOST")) {
+        (Some(path), _) => path.display().to_string(),
+        (None, Some(_in_a_pod)) => "kubectl logs of this pod".to_owned(),
+        (None, None) => "journalctl -u weaved".to_owned(),
+    };
     Some(WeavedProcess { options, log })
 }
 

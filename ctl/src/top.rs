@@ -125,7 +125,7 @@ fn counters(daemon: &Daemon, remote: &mut RemoteNames) -> Result<Counters> {
         // This end receives what the container sends.
         let device = container.host_interface.as_ref();
         if let Some(counters) = device.and_then(|device| devices.get(device.as_str())) {
-            add("container", text::name_of(container).to_owned(), *counters);
+            add("container", container.title().to_owned(), *counters);
         }
     }
     // Only Open vSwitch counts the packets of each pair.
@@ -133,7 +133,7 @@ fn counters(daemon: &Daemon, remote: &mut RemoteNames) -> Result<Counters> {
     remote.look_up(&flows, daemon);
     let local: BTreeMap<Mac, &str> = containers
         .iter()
-        .map(|container| (container.mac, text::name_of(container)))
+        .map(|container| (container.mac, container.title()))
         .collect();
     for flow in &flows {
         let (Some(src), Some(dst)) = (flow.src, flow.dst) else {
@@ -177,7 +177,7 @@ impl RemoteNames {
                 .flatten()
                 .filter(|container| new.contains(&container.mac))
             {
-                let name = format!("{} ({})", text::name_of(container), host.nickname);
+                let name = format!("{} ({})", container.title(), host.nickname);
                 self.0.insert(container.mac, Some(name));
             }
         }

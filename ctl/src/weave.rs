@@ -87,7 +87,7 @@ enum Flag {
 
 const NO_CLOUD: &str = "Weave Cloud has ended; give the addresses of peers";
 
-const NO_KUBERNETES: &str = "weaved does not integrate with Kubernetes";
+const NO_KUBERNETES: &str = "Kubernetes has a manifest of its own";
 
 const ONE_DRIVER: &str = "the network driver weave needs neither a cluster store nor Docker's swarm mode";
 

@@ -18,10 +18,10 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub(crate) struct WhyArgs {
-    /// Container that sends, on any host: its DNS name, id or address
+    /// Container that sends, on any host: its DNS name, pod, id or address
     #[arg(value_name = "FROM", add = completion::names())]
     pub(crate) from: String,
-    /// Container that receives, on any host: its DNS name, id or address
+    /// Container that receives, on any host: its DNS name, pod, id or address
     #[arg(value_name = "TO", add = completion::names())]
     pub(crate) to: String,
     /// TCP port to connect to, for example tcp/80

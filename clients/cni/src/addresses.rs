@@ -1,7 +1,7 @@
 //! The commands of the IPAM plugin, which gives addresses of the network to the interfaces of other plugins.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use api::{ContainerRequest, InterfaceRef, ReserveRequest, routes};
 use cni::call::{Config, interface};
@@ -11,14 +11,20 @@ use model::ContainerId;
 use crate::weaved::Weaved;
 use crate::{Reply, variable, warn};
 
+/// Directories beside the socket with a note for each holder: with the name of its network, and for a release that
+/// weaved has missed. A reboot ends both notes and holders
+const HELD: &str = "held";
+const RELEASED: &str = "released";
+
 /// Runs a known command
 pub(crate) fn run(command: &str, config: &Config, weaved: &Weaved) -> Reply {
     match command {
         "ADD" => return add(config, weaved),
         "DEL" => release(holder(&interface(&variable)?)?, weaved),
         "STATUS" => weaved.status(true)?,
+        "GC" => collect(config, weaved)?,
         // weaved keeps an address until it is released.
-        _check_or_gc => {}
+        _check => {}
     }
     Ok(None)
 }
@@ -28,6 +34,16 @@ fn add(config: &Config, weaved: &Weaved) -> Reply {
     let subnet = weaved.default_subnet(config.needs_default_subnet(&variable))?;
     let specs = config.addresses(&variable, subnet)?;
     release_noted(weaved)?;
+    let note = note(
+        &weaved.socket().with_file_name(HELD),
+        &holder,
+        config.network()?.as_str(),
+    );
+    note.map_err(|error| {
+        Code::Io.because(format!(
+            "cannot note the address beside the socket of weaved: {error}"
+        ))
+    })?;
     let reserve = |address: &_| {
         let request = ReserveRequest {
             address: *address,
@@ -45,43 +61,66 @@ fn holder(InterfaceRef { container, interface }: &InterfaceRef) -> Result<Contai
     holder.map_err(|_long| Code::Variable.because("CNI_CONTAINERID has more than 100 characters"))
 }
 
-/// Returns the directory with a note for each release that weaved has missed; a reboot ends both notes and holders
-fn notes(weaved: &Weaved) -> PathBuf {
-    weaved.socket().with_file_name("released")
+/// Releases the addresses of this network's interfaces that the runtime does not list
+fn collect(config: &Config, weaved: &Weaved) -> Result<(), Failure> {
+    let (network, keeps) = (config.network()?, config.keeps());
+    for (note, holder) in notes(&weaved.socket().with_file_name(HELD)) {
+        let interface = holder.as_str().strip_prefix(api::HOLDER_PREFIX);
+        let interface = interface.and_then(|text| text.rsplit_once('/'));
+        let is_stale = interface.is_some_and(|(container, name)| !keeps(container, name));
+        if is_stale && fs::read_to_string(note).is_ok_and(|text| text == network.as_str()) {
+            release(holder, weaved);
+        }
+    }
+    Ok(())
 }
 
 fn release(container: ContainerId, weaved: &Weaved) {
     let request = ContainerRequest { container };
-    if weaved.call(&routes::RELEASE_ADDRESS, &request).is_ok() {
-        return;
-    }
-    let (notes, holder) = (notes(weaved), request.container.as_str());
-    // The name is the whole note, so that none is read before it is complete.
-    let noted = fs::create_dir_all(&notes).and_then(|()| fs::write(notes.join(holder.replace('/', " ")), ""));
-    if let Err(error) = noted {
-        warn(&format_args!(
-            "weaved keeps the address until the next boot: {}: {error}",
-            notes.display()
+    let missed = weaved.socket().with_file_name(RELEASED);
+    if weaved.call(&routes::RELEASE_ADDRESS, &request).is_err()
+        && let Err(error) = note(&missed, &request.container, "")
+    {
+        let missed = missed.display();
+        return warn(&format_args!(
+            "weaved keeps the address until GC or the next boot: {missed}: {error}"
         ));
     }
+    let _never_added = fs::remove_file(note_of(&weaved.socket().with_file_name(HELD), &request.container));
+}
+
+fn note_of(directory: &Path, holder: &ContainerId) -> PathBuf {
+    directory.join(holder.as_str().replace('/', " "))
+}
+
+fn note(directory: &Path, holder: &ContainerId, text: &str) -> std::io::Result<()> {
+    fs::create_dir_all(directory).and_then(|()| fs::write(note_of(directory, holder), text))
+}
+
+/// Returns the notes in a directory, with their holders
+fn notes(directory: &Path) -> impl Iterator<Item = (PathBuf, ContainerId)> + use<> {
+    let files = fs::read_dir(directory).into_iter().flatten().flatten();
+    files.filter_map(|file| {
+        Some((
+            file.path(),
+            file.file_name().to_str()?.replace(' ', "/").parse().ok()?,
+        ))
+    })
 }
 
 fn release_noted(weaved: &Weaved) -> Result<(), Failure> {
-    let notes = notes(weaved);
+    let missed = weaved.socket().with_file_name(RELEASED);
+    let cannot = |what: &str, path: &Path, error| {
+        Code::Io.because(format!("cannot {what} {}: {error}", path.display()))
+    };
     // Another call must not release a holder that this one is about to use again.
-    let Ok(directory) = fs::File::open(&notes) else {
+    let Ok(directory) = fs::File::open(&missed) else {
         return Ok(());
     };
-    directory
-        .lock()
-        .map_err(|error| Code::Io.because(format!("cannot lock {}: {error}", notes.display())))?;
-    for note in fs::read_dir(&notes).into_iter().flatten().flatten() {
-        if let Ok(container) = note.file_name().to_string_lossy().replace(' ', "/").parse() {
-            weaved.call(&routes::RELEASE_ADDRESS, &ContainerRequest { container })?;
-        }
-        let removed = fs::remove_file(note.path());
-        removed
-            .map_err(|error| Code::Io.because(format!("cannot remove {}: {error}", note.path().display())))?;
+    directory.lock().map_err(|error| cannot("lock", &missed, error))?;
+    for (note, container) in notes(&missed) {
+        weaved.call(&routes::RELEASE_ADDRESS, &ContainerRequest { container })?;
+        fs::remove_file(&note).map_err(|error| cannot("remove", &note, error))?;
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ pub(crate) fn run(command: &str, config: &Config, input: &[u8], weaved: &Weaved)
         "GC" => {
             let (network, keeps) = (config.network()?, config.keeps());
             for found in weaved.get(&routes::INTERFACES)? {
-                if found.network == network && !keeps(&found) {
+                if found.network == network && !keeps(found.container.as_str(), found.interface.as_str()) {
                     weaved.remove(&InterfaceRef {
                         container: found.container,
                         interface: found.interface,

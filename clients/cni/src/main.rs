@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | with `CNI_COMMAND` | a CNI plugin | [`interfaces`] |
 //! | the same, under the name `weave-ipam` | an IPAM plugin for other CNI plugins | [`addresses`] |
+//! | the same, under the name `loopback` | the reference plugin of that name | [`loopback`] |
 //! | with `create`, `setup`, `teardown` or `info` | a plugin of netavark | [`podman`] |
 //!
 //! It only translates: weaved makes the interfaces, stores them, and repairs them.
@@ -18,6 +19,7 @@ mod addresses;
 mod delegate;
 mod host;
 mod interfaces;
+mod loopback;
 mod podman;
 mod weaved;
 
@@ -46,9 +48,9 @@ fn main() -> ExitCode {
             podman::run(command, rest).map_err(|failure| json!({"error": failure.message}))
         }
         (Some(command), _) => {
-            let is_ipam = Path::new(program).file_name() == Some(cni::call::IPAM.as_ref());
+            let name = Path::new(program).file_name().and_then(|name| name.to_str());
             let mut version = Version::NEWEST;
-            run(&command, is_ipam, &mut version).map_err(|failure| {
+            run(&command, name.unwrap_or_default(), &mut version).map_err(|failure| {
                 let mut failure = json!(failure);
                 failure["cniVersion"] = version.name().into();
                 failure
@@ -78,8 +80,8 @@ fn print(text: &impl std::fmt::Display, code: ExitCode) -> ExitCode {
     writeln!(std::io::stdout(), "{text}").map_or(ExitCode::FAILURE, |()| code)
 }
 
-/// Runs a command of CNI; sets `version` to that of the configuration
-fn run(command: &str, is_ipam: bool, version: &mut Version) -> Reply {
+/// Runs a command of CNI as the plugin with this name; sets `version` to that of the configuration
+fn run(command: &str, name: &str, version: &mut Version) -> Reply {
     if command == "VERSION" {
         // Runtimes differ in whether they send any input.
         return Ok(Some(
@@ -101,8 +103,11 @@ fn run(command: &str, is_ipam: bool, version: &mut Version) -> Reply {
     if ["ADD", "CHECK"].contains(&command) {
         required::<String>(&variable, "CNI_NETNS")?;
     }
+    if name == loopback::NAME {
+        return loopback::run(command, *version);
+    }
     let weaved = weaved::Weaved::new(config.socket.as_deref())?;
-    match is_ipam {
+    match name == cni::call::IPAM {
         true => addresses::run(command, &config, &weaved),
         false => interfaces::run(command, &config, &input, &weaved),
     }

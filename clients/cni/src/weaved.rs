@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use api::{AddedInterface, InterfaceRef, InterfaceRequest, IpamState, Route, routes};
+use api::{AddedInterface, InterfaceRef, InterfaceRequest, Route, routes};
 use api_client::{Client, ClientError};
 use cni::{Code, Failure};
 use ipnetwork::Ipv4Network;
@@ -72,20 +72,13 @@ impl Weaved {
             return Ok(());
         }
         let ipam = self.get(&routes::IPAM).map_err(unavailable)?;
-        match ipam.state {
-            // Some subnet is full, or nobody has asked yet.
-            IpamState::Idle | IpamState::Ready | IpamState::Waiting => Ok(()),
-            IpamState::AwaitingConsensus
-            | IpamState::Priming
-            | IpamState::Unreachable
-            | IpamState::Fenced
-            | IpamState::Left => {
-                let why = ipam.why.unwrap_or_else(|| ipam.state.to_string());
-                Err(Code::Unavailable.because(format!(
-                    "weaved allocates no addresses: {why}; see weavectl status ipam"
-                )))
-            }
+        if ipam.state.allocates() {
+            return Ok(());
         }
+        let why = ipam.why.unwrap_or_else(|| ipam.state.to_string());
+        Err(Code::Unavailable.because(format!(
+            "weaved allocates no addresses: {why}; see weavectl status ipam"
+        )))
     }
 
     /// Creates an interface; leaves none after a failure

@@ -292,7 +292,7 @@ impl Known {
         let mut attached = Vec::new();
         for container in &self.listing.as_ref()?.containers {
             for address in api::ipv4_addresses(&container.addresses) {
-                let id = || api::short_id(container.container.as_str()).to_owned();
+                let id = || container.title().to_owned();
                 attached.push((names.get(&address).map_or_else(id, ToString::to_string), address));
             }
         }

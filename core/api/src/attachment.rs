@@ -104,6 +104,9 @@ pub struct Attachment {
     /// Its DNS names
     #[serde(default)]
     pub names: Vec<String>,
+    /// The pod of Kubernetes that it is, as `NAMESPACE/NAME`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod: Option<String>,
 }
 
 /// Number of characters that stand for a long id, as in Docker
@@ -123,7 +126,13 @@ pub fn short_id(id: &str) -> &str {
 pub const NETNS_DIRECTORIES: [&str; 2] = ["/run/netns", "/var/run/netns"];
 
 impl Attachment {
-    /// Returns true for its id, for the first 12 or more characters of a long id, and for any form of its namespace
+    /// Returns its first DNS name, its pod, or its id
+    pub fn title(&self) -> &str {
+        let name = self.names.first().or(self.pod.as_ref());
+        name.map_or_else(|| short_id(self.container.as_str()), String::as_str)
+    }
+
+    /// Returns true for its id or pod, for 12 or more first characters of a long id, and for any form of its namespace
     pub fn is_called(&self, name: &str) -> bool {
         let id = self.container.as_str();
         let is_netns = |path: &str| {
@@ -133,6 +142,7 @@ impl Attachment {
                 || path == format!("/proc/{name}/ns/net")
         };
         id == name
+            || self.pod.as_deref() == Some(name)
             || (name.len() >= SHORT_ID && id.starts_with(name))
             || self.netns.as_deref().is_some_and(is_netns)
     }

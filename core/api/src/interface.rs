@@ -17,6 +17,9 @@ pub const ROUTES_LIMIT: usize = 256;
 /// Maximum number of DNS names in a request for an interface
 pub const NAMES_LIMIT: usize = 256;
 
+/// Maximum length of the namespace and name of a pod, as in Kubernetes
+pub const POD_LIMIT: usize = 63 + 1 + 253;
+
 /// Creates an interface in a container; a container can have several
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -51,6 +54,9 @@ pub struct InterfaceRequest {
     /// DNS names of its addresses, at most [`NAMES_LIMIT`]
     #[serde(default, deserialize_with = "bounded::<_, _, NAMES_LIMIT>")]
     pub names: Vec<String>,
+    /// The pod of Kubernetes that it is, as `NAMESPACE/NAME` of at most [`POD_LIMIT`] bytes
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod: Option<String>,
 }
 
 /// A route through an interface

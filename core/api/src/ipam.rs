@@ -134,6 +134,16 @@ pub enum IpamState {
     Left,
 }
 
+impl IpamState {
+    /// Returns true if a request for an address has a chance: also if nobody has asked yet, or some subnet is full
+    pub const fn allocates(self) -> bool {
+        match self {
+            Self::Idle | Self::Ready | Self::Waiting => true,
+            Self::AwaitingConsensus | Self::Priming | Self::Unreachable | Self::Fenced | Self::Left => false,
+        }
+    }
+}
+
 impl fmt::Display for IpamState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {

@@ -13,9 +13,9 @@ use crate::{DropReason, Flow, PeerRef, Problem, RelayCause};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TraceRequest {
-    /// Container that sends: its id, DNS name or address
+    /// Container that sends: its id, DNS name, pod or address
     pub from: String,
-    /// Container that receives: its id, DNS name or address
+    /// Container that receives: its id, DNS name, pod or address
     pub to: String,
     /// TCP port to connect to
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -58,7 +58,7 @@ pub struct TraceEnd {
     pub peer: PeerRef,
     /// Id of the container
     pub container: ContainerId,
-    /// DNS name of the container
+    /// DNS name of the container, or its pod
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// Address of the container that the probe uses

@@ -172,11 +172,11 @@ impl Config {
         Some(self.ipam.plugin.as_str()).filter(|plugin| !["", IPAM].contains(plugin))
     }
 
-    /// Returns true if GC has to keep an interface of this network
-    pub fn keeps(&self) -> impl Fn(&api::Interface) -> bool {
+    /// Returns true if GC has to keep the interface of this network with this container and name
+    pub fn keeps(&self) -> impl Fn(&str, &str) -> bool {
         let valid = self.valid.iter().chain(&self.also_valid);
         let valid: std::collections::BTreeSet<_> = valid.map(|it| (&*it.container, &*it.ifname)).collect();
-        move |interface| valid.contains(&(interface.container.as_str(), interface.interface.as_str()))
+        move |container, interface| valid.contains(&(container, interface))
     }
 
     /// Returns the addresses that weaved is to allocate; `default_subnet` is that of weaved, if it is known
@@ -296,7 +296,11 @@ impl Config {
             .flatten()
             .filter_map(|alias| Some(alias.as_str()?.to_owned()));
         // Pods have the DNS of their cluster.
-        let name = argument(variables, "K8S_POD_NAME").filter(|_| !is_pod(variables));
+        let name = argument(variables, "K8S_POD_NAME");
+        let (name, pod) = match argument(variables, "K8S_POD_NAMESPACE").filter(|_| is_pod(variables)) {
+            Some(namespace) => (None, name.map(|name| format!("{namespace}/{name}"))),
+            None => (name, None),
+        };
         Ok(InterfaceRequest {
             container,
             interface,
@@ -311,6 +315,7 @@ impl Config {
             hairpin: self.hairpin_mode != Some(false),
             multicast_route: false,
             names: name.into_iter().chain(aliases).collect(),
+            pod,
         })
     }
 }
@@ -404,6 +409,7 @@ mod tests {
         );
         let pod = "K8S_POD_NAMESPACE=shop;K8S_POD_NAME=web-0;K8S_POD_UID=u-1";
         assert_eq!(request("", pod).unwrap()["names"], json!([]));
+        assert_eq!(request("", pod).unwrap()["pod"], "shop/web-0");
     }
 
     #[test]

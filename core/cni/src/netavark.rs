@@ -178,6 +178,7 @@ impl Call {
                 .chain((!self.network.internal).then(|| default_route(None)))
                 .collect(),
             gateway: true,
+            pod: None,
             hairpin: !self.port_mappings.is_empty(),
             multicast_route: true,
             names: names.cloned().collect(),

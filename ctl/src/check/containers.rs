@@ -3,7 +3,6 @@
 use api::{Attachment, StatusReport};
 
 use super::{Check, Facts};
-use crate::text::name_of;
 
 pub(super) fn checks(facts: &Facts) -> impl Iterator<Item = Check> {
     let running = facts.status.iter();
@@ -45,7 +44,7 @@ fn duplicate_mac(facts: &Facts, status: &StatusReport) -> Check {
             Some(format!(
                 "{} is in use by {} here and by an interface on {}",
                 own.mac,
-                name_of(own),
+                own.title(),
                 station.peer.nickname
             ))
         })
@@ -74,8 +73,8 @@ fn find_shared<T: std::fmt::Display>(
                     .find_map(|other| Some((shared(own, other)?, other)))?;
                 Some(format!(
                     "{value} is in use by {} here and by {} on {host}",
-                    name_of(own),
-                    name_of(other)
+                    own.title(),
+                    other.title()
                 ))
             })
     })

@@ -48,7 +48,7 @@ impl Display for Containers<'_> {
         for ContainerRow { container, .. } in rows {
             let addresses: Vec<String> = container.addresses.iter().map(ToString::to_string).collect();
             table.row([
-                clean(&container.names.join(",")),
+                clean(&[container.pod.as_slice(), &container.names].concat().join(",")),
                 match is_wide {
                     true => container.container.to_string(),
                     false => short_id(container.container.as_str()).to_owned(),
@@ -70,12 +70,6 @@ impl Display for Containers<'_> {
         }
         write!(f, "{table}")
     }
-}
-
-/// Returns the first DNS name of a container, or its id
-pub(crate) fn name_of(container: &Attachment) -> &str {
-    let name = container.names.first().map(String::as_str);
-    name.unwrap_or_else(|| short_id(container.container.as_str()))
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@ use std::fmt::{self, Display};
 
 use api::{Attachment, Flow, FlowAction, Tag, Tunnel};
 
-use super::name_of;
 use crate::exit::clean;
 
 /// Prints one line for each flow; the ports of these containers have their names: `vethwepl1a2b3c(web)`
@@ -16,7 +15,7 @@ impl Display for Flows<'_> {
         let Self(flows, containers) = self;
         let names = containers
             .iter()
-            .filter_map(|container| Some((container.host_interface.as_ref()?.as_str(), name_of(container))));
+            .filter_map(|container| Some((container.host_interface.as_ref()?.as_str(), container.title())));
         let names = names.collect();
         flows.iter().try_for_each(|flow| line(f, flow, &names))
     }

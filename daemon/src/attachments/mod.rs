@@ -168,6 +168,7 @@ impl Attachments {
             mac: record.mac,
             addresses: record.addresses.clone(),
             names: Vec::new(),
+            pod: record.pod.clone(),
         };
         records.values().map(view).collect()
     }

@@ -59,12 +59,21 @@ pub(super) struct Record {
     /// The runtime's name of the network, if it has described the interface
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) network: Option<ContainerId>,
+    /// Namespace and name of the pod that the container is
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) pod: Option<String>,
     /// Routes through the interface, as they were requested or last seen
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) routes: Vec<api::InterfaceRoute>,
     /// A bridge may send frames back to the container
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) hairpin: bool,
+    /// Token bucket of the end on the host, as it was last seen; see [`link::Shaping`]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) bucket: Option<Vec<u8>>,
+    /// Device that limits the frames of the container, as it was last seen
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) redirect: Option<IfName>,
     /// None until this run has seen the interface in its container
     #[serde(skip)]
     pub(super) location: Option<Location>,
@@ -134,8 +143,11 @@ impl Record {
             names: None,
             dns_server: None,
             network: None,
+            pod: None,
             routes: Vec::new(),
             hairpin: false,
+            bucket: None,
+            redirect: None,
             location: None,
             id,
         }

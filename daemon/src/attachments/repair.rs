@@ -6,11 +6,11 @@ use std::time::Duration;
 use api::{ProblemKind, RepairKind};
 use dataplane::Devices;
 use ipnetwork::IpNetwork;
-use link::{AttachError, LinkKind, LinkState, Links, NamespaceChange, NetnsRef};
+use link::{AttachError, LinkKind, LinkState, Links, NamespaceChange, NetnsRef, Shaping};
 use model::{IfName, Mac};
 use service::repairs::Repairs;
 
-use super::ensure::{EnsureError, InterfaceSpec, Purpose};
+use super::ensure::{Change, EnsureError, InterfaceSpec, Purpose};
 use super::locks::Key;
 use super::{Attachments, Record, text};
 use crate::transient::is_transient;
@@ -201,6 +201,7 @@ impl Attachments {
             }
             other => other?,
         };
+        self.keep_shaping(&mut record, &change).await;
         let added = change.added();
         if !added.is_empty() {
             record.write_label(links).await;
@@ -212,14 +213,42 @@ impl Attachments {
         if let Some(location) = &mut record.location {
             (location.carrier_losses, location.restored) = (carrier_losses, restored);
         }
-        if (record.mac, &record.container_if, &record.routes)
-            != (before.mac, &before.container_if, &before.routes)
-        {
+        let stored = |record: &Record| Record {
+            location: None,
+            ..record.clone()
+        };
+        if stored(&record) != stored(before) {
             self.update(&record).later();
         } else if record != *before {
             self.publish(&record);
         }
         Ok(())
+    }
+
+    /// Notes the limits that other plugins have put on an interface of a runtime, or restores them on a new one
+    async fn keep_shaping(&self, record: &mut Record, change: &Change) {
+        let links = &self.0.links;
+        let Some(location) = record
+            .location
+            .as_ref()
+            .filter(|_location| record.network.is_some())
+        else {
+            return;
+        };
+        if matches!(change, Change::Applied(attached) if attached.created) {
+            let (bucket, redirect) = (record.bucket.clone(), record.redirect.clone());
+            if let Err(error) = links
+                .shape(location.host_index, &Shaping { bucket, redirect })
+                .await
+            {
+                log::warn!(
+                    "container {} has lost the limits of its bandwidth: {error}",
+                    record.id
+                );
+            }
+        } else if let Ok(found) = links.shaping(location.host_index).await {
+            (record.bucket, record.redirect) = (found.bucket, found.redirect);
+        }
     }
 
     /// Removes the cause of a failed repair; returns the MAC address for the next attempt, or none while the runtime of

@@ -153,6 +153,7 @@ impl Reporter {
                 mac,
                 addresses,
                 names: Vec::new(),
+                pod: None,
             });
         }
         all.extend(self.attachments.list());

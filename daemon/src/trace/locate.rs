@@ -121,7 +121,7 @@ impl Tracer {
             Some(Found {
                 end: TraceEnd {
                     peer: own.clone(),
-                    name: container.names.into_iter().next(),
+                    name: container.names.into_iter().next().or(container.pod),
                     container: container.container,
                     address: address.filter(|_| is_address_given).unwrap_or(first),
                     mac: container.mac,

@@ -63,6 +63,7 @@ mod packet;
 mod rtnl;
 mod rule_trace;
 mod rulesets;
+mod shaping;
 mod socket_buffers;
 mod socket_option;
 mod source_policy;
@@ -101,6 +102,7 @@ pub use packet::{
 };
 pub use rule_trace::{RuleTrace, TracedDrop};
 pub use rulesets::RulesetWatch;
+pub use shaping::Shaping;
 pub use socket_buffers::{set_receive_buffer, set_send_buffer, socket_drops};
 pub use source_policy::SourcePolicy;
 pub use state::{LinkKind, LinkState, RouteState};

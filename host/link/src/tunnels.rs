@@ -30,6 +30,7 @@ use rtnetlink::packet_route::neighbour::{
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::{LinkBridgePort, LinkUnspec, LinkVxlan};
 
+pub(crate) use self::reflection::send_by;
 pub use self::stations::BridgeStation;
 use crate::error::NetlinkError;
 use crate::links::Links;

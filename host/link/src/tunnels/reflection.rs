@@ -90,7 +90,8 @@ fn selector(destination: Mac) -> TcU32Selector {
     selector
 }
 
-fn send_by(index: u32) -> TcAction {
+/// Returns the action that sends a frame by the device with this index
+pub(crate) fn send_by(index: u32) -> TcAction {
     let mut redirect = TcMirror::default();
     (redirect.eaction, redirect.ifindex) = (TcMirrorActionType::EgressRedir, index);
     redirect.generic.action = TcActionType::Stolen;
