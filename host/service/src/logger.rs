@@ -12,6 +12,8 @@ use serde_json::json;
 pub(crate) fn logger(options: &LogOptions) -> env_logger::Builder {
     let mut builder = env_logger::Builder::new();
     builder.filter_level(options.log_level.default_level());
+    // It logs each failed request as an error, without its cause; the caller reports that once.
+    builder.filter_module("kube_client", log::LevelFilter::Off);
     for (module, level) in options.log_level.modules() {
         builder.filter_module(module, level);
     }

@@ -1,13 +1,23 @@
 //! Separate mounts, processes and cgroups of a host, in addition to its network.
 
 use std::ffi::OsStr;
+use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::command::Background;
+use crate::topology::Host;
+use crate::wait::{Look, wait_for};
+
+pub(crate) const SCRIPT: &str = include_str!("boot.sh");
+
+/// Time limit for the boot; a guest has only one CPU
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Time limit for the end of the last process
 const ENDING: Duration = Duration::from_secs(10);
@@ -21,15 +31,46 @@ pub(crate) struct Inside {
     namespaces: Option<Background>,
 }
 
-impl Inside {
-    /// Lock of this process, and the first process
-    pub(crate) fn new(namespaces: Background, first: i32) -> Self {
-        Self {
-            first,
-            namespaces: Some(namespaces),
-        }
-    }
+/// Gives a host its own mounts, processes and cgroups; `directory` is for the files of that
+pub(crate) fn boot(host: &Host, directory: &Path) -> Result<()> {
+    let script = directory.join("boot.sh");
+    fs::write(&script, SCRIPT)?;
+    let mut command = host.namespace().tied_command("unshare");
+    command
+        .args(["--mount", "--propagation", "slave", "sh"])
+        .args([&script, directory])
+        .arg(host.namespace().name());
+    let mut namespaces = Background::start(command)?;
+    wait_for("a host with mounts of its own", PATIENCE, || {
+        ensure!(namespaces.is_running()?, "{}", namespaces.complained());
+        ensure!(directory.join("booted").exists(), "{}", namespaces.complained());
+        Ok(Look::Done(()))
+    })?;
+    let (first, _took) = wait_for("its first process waits", PATIENCE, || {
+        let processes = host.namespace().processes()?;
+        let found = processes.iter().find(|process| process.name == "sleep");
+        Ok(match found {
+            Some(found) => Look::Done(parent_of(found.pid)?),
+            None => Look::NotYet(format!("{processes:?}")),
+        })
+    })?;
+    host.set_inside(Some(Inside {
+        first,
+        namespaces: Some(namespaces),
+    }));
+    Ok(())
+}
 
+fn parent_of(process: i32) -> Result<i32> {
+    let status = fs::read_to_string(format!("/proc/{process}/status"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("PPid:"));
+    line.context("no PPid")?
+        .trim()
+        .parse()
+        .context("PPid is no number")
+}
+
+impl Inside {
     /// Returns a command that runs there
     pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("nsenter");

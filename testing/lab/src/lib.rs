@@ -26,6 +26,7 @@
 
 pub mod backend;
 pub mod cgroup;
+pub mod cluster;
 pub mod command;
 pub mod demo;
 pub mod diagnose;
@@ -41,6 +42,7 @@ pub mod parallel;
 pub mod relays;
 pub mod requirement;
 pub mod resolving;
+mod service;
 pub mod signals;
 pub mod site;
 pub mod terminal;

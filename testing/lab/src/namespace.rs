@@ -44,6 +44,13 @@ impl Namespace {
         Ok(namespace)
     }
 
+    /// Names the network namespace of a process after this one, so that it is removed with the lab
+    pub(crate) fn adopt(&self, name: &str, pid: i32) -> Result<Self> {
+        let name = format!("{}-{name}", self.name);
+        run_here(&["ip", "netns", "attach", &name, &pid.to_string()])?.ok()?;
+        Ok(Self { name })
+    }
+
     /// Removes the namespace; its contents are removed with the last process that uses it
     pub(crate) fn delete(&self) -> Result<()> {
         run_here(&["ip", "netns", "del", &self.name])?.ok().map(drop)
@@ -259,6 +266,17 @@ fn sweep(prefix: &str) -> Result<()> {
     }
     empty?;
     cgroup::remove(prefix)
+}
+
+/// Returns a process in the network namespace that `readlink /proc/PID/ns/net` names
+pub(crate) fn process_in(link: &str) -> Result<i32> {
+    let is_there = |path: &Path| fs::read_link(path.join("ns/net")).is_ok_and(|it| it == Path::new(link));
+    let mut there = entries(Path::new("/proc"))?
+        .into_iter()
+        .filter(|(_name, path)| is_there(path));
+    there
+        .find_map(|(name, _path)| name.parse().ok())
+        .with_context(|| format!("no process is in {link}"))
 }
 
 /// Returns the processes in these network namespaces

@@ -281,6 +281,15 @@ impl Host {
         *self.0.inside.lock().unwrap_or_else(PoisonError::into_inner) = inside;
     }
 
+    /// Returns true if the host has its own mounts and processes
+    pub(crate) fn has_inside(&self) -> bool {
+        self.0
+            .inside
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .is_some()
+    }
+
     /// Returns the ends of links and networks
     pub fn legs(&self) -> Vec<Leg> {
         self.lock_legs().clone()

@@ -89,6 +89,7 @@ const ALL: &[Scenario] = &[
     crate::cni::interfaces::SCENARIO,
     crate::cni::published::SCENARIO,
     crate::cni::many::SCENARIO,
+    crate::kubernetes::replies::SCENARIO,
     crate::cni::containerd::SCENARIO,
     ports::SCENARIO,
     isolation::SCENARIO,
@@ -114,6 +115,13 @@ const ALL: &[Scenario] = &[
 
 /// Scenarios that take minutes; `cargo xtask test --all` includes them
 const SLOW: &[Scenario] = &[
+    crate::kubernetes::stock_kernel::SCENARIO,
+    crate::cni::callers::SCENARIO,
+    crate::kubernetes::helm::SCENARIO,
+    crate::kubernetes::nodes::REPLACED,
+    crate::kubernetes::nodes::WITHOUT_API,
+    crate::kubernetes::kills::SCENARIO,
+    crate::kubernetes::moved::SCENARIO,
     lossy_wire::BY_THE_SLEEVE,
     lossy_wire::SEALED_GIGABYTE,
     broadcast::IN_THE_LINE,
@@ -214,7 +222,8 @@ pub(crate) fn runs() -> impl Iterator<Item = Run> {
     };
     let by_one = |is_usual| if is_usual { When::Always } else { When::Named };
     // The longest first: parallel runs then end together.
-    with_docker(DOCKER_BY_BOTH, |_is_usual| When::Always)
+    plain(&[crate::kubernetes::first_steps::SCENARIO], When::Always)
+        .chain(with_docker(DOCKER_BY_BOTH, |_is_usual| When::Always))
         .chain(with_docker(DOCKER_BY_ONE, by_one))
         .chain(with_docker(DOCKER_NAMED, |_is_usual| When::Named))
         .chain(with_docker(DOCKER_NAMED_WHOLE, |_is_usual| When::NamedWhole))

@@ -22,6 +22,7 @@ mod hostile;
 mod interface;
 mod isolation;
 mod kernel_path;
+mod kubernetes;
 mod lab_itself;
 mod limits;
 mod list;

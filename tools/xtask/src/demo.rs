@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use anyhow::Result;
+use clap::ValueEnum;
 
 use crate::build::{self, Workspace};
 use crate::command::{quoted, run};
@@ -10,6 +11,29 @@ use crate::guest::{Guest, WHOLE_RUN};
 use crate::setup::setup_for_demo;
 use crate::stage::Stages;
 use crate::test::has_open_vswitch;
+
+/// Demonstration beside the usual one
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum Topic {
+    /// A real cluster of two nodes gets its network from the manifest
+    Kubernetes,
+}
+
+/// Runs the scenario in which a cluster gets its network, which tells each step
+pub(crate) fn kubernetes() -> Result<()> {
+    let workspace = Workspace::find()?;
+    let mut stages = Stages::default();
+    stages.run("setup", || {
+        setup_for_demo()?;
+        crate::kubernetes::download()
+    })?;
+    stages.run("build", build::all_programs)?;
+    stages.run("a cluster of two nodes", || {
+        run(Command::new(workspace.program("weave-lab")).args(["run", "--filter=kubernetes-first-steps"]))
+    })?;
+    stages.summary();
+    Ok(())
+}
 
 /// Installs requirements, builds, and runs the demonstration
 pub(crate) fn demo() -> Result<()> {

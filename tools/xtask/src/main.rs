@@ -23,12 +23,14 @@ mod apt;
 mod bench;
 mod bpf;
 mod build;
+mod cni_callers;
 mod command;
 mod demo;
 mod docs;
 mod fuzz;
 mod guest;
 mod installed;
+mod kubernetes;
 mod language;
 mod lint;
 mod newest;
@@ -61,7 +63,10 @@ struct Args {
 #[derive(Debug, Subcommand)]
 enum Task {
     /// Run three hosts with containers: on kernels with and without Open vSwitch, on each path, encrypted
-    Demo,
+    Demo {
+        /// Show something else
+        topic: Option<demo::Topic>,
+    },
     /// Run unit tests, then every scenario with real hosts
     #[command(after_help = TEST_EXAMPLES)]
     Test {
@@ -125,7 +130,10 @@ Examples:
 
 fn main() -> ExitCode {
     let done = match Args::parse().task {
-        Task::Demo => demo::demo(),
+        Task::Demo { topic: None } => demo::demo(),
+        Task::Demo {
+            topic: Some(demo::Topic::Kubernetes),
+        } => demo::kubernetes(),
         Task::Test { installed: true, .. } => installed::test(),
         Task::Test {
             scenarios,

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::apt::DEBIAN_KEYS;
 use crate::command::{is_installed, run, run_quietly};
-use crate::{guest, newest, package, previous, python, systems};
+use crate::{cni_callers, guest, kubernetes, newest, package, previous, python, systems};
 
 /// A requirement: the program or file that proves its presence, the package, and its purpose
 pub(crate) type Needed = (&'static str, &'static str, &'static str);
@@ -121,6 +121,16 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
     }
     if all || named.iter().any(|name| name.starts_with("beside")) {
         systems::managers()?;
+    }
+    if named.is_empty() || named.iter().any(|name| name.starts_with("kubernetes")) {
+        kubernetes::download()?;
+    }
+    let includes = |slow: &str| all || named.iter().any(|name| slow.contains(name.as_str()));
+    if includes("cni-callers") {
+        cni_callers::download()?;
+    }
+    if includes("kubernetes-stock-kernel") {
+        guest::KernelOf::Bookworm.fetch()?;
     }
     if named.is_empty() || named.iter().any(|name| name.starts_with("api")) {
         python::packages("schemathesis")?;

@@ -7,7 +7,6 @@
 
 mod client;
 mod release;
-mod service;
 
 use std::fs;
 use std::path::Path;
@@ -18,14 +17,12 @@ use nix::sys::signal::Signal;
 
 pub use self::client::{Client, clients};
 pub use self::release::Release;
-use self::service::Service;
-use crate::command::{Background, Finished, run_here};
-use crate::inside::Inside;
+use crate::command::{Finished, run_here};
+use crate::inside;
+use crate::service::Service;
 use crate::topology::Host;
 use crate::wait::{Look, wait_for, wait_until};
 use crate::weave::program;
-
-const SCRIPT: &str = include_str!("boot.sh");
 
 /// Program of the containers: busybox, and links to it
 pub const IMAGE: &str = "busybox";
@@ -82,28 +79,7 @@ impl Docker {
         fs::create_dir_all(&directory)?;
         make_image(&directory)?;
         fs::write(host.files().join(CONFIG), "{}")?;
-        let script = directory.join("boot.sh");
-        fs::write(&script, SCRIPT)?;
-        let mut command = host.namespace().tied_command("unshare");
-        command
-            .args(["--mount", "--propagation", "slave", "sh"])
-            .args([&script, &directory])
-            .arg(host.namespace().name());
-        let mut namespaces = Background::start(command)?;
-        wait_for("a host with mounts of its own", PATIENCE, || {
-            ensure!(namespaces.is_running()?, "{}", namespaces.complained());
-            ensure!(directory.join("booted").exists(), "{}", namespaces.complained());
-            Ok(Look::Done(()))
-        })?;
-        let (first, _took) = wait_for("its first process waits", PATIENCE, || {
-            let processes = host.namespace().processes()?;
-            let found = processes.iter().find(|process| process.name == "sleep");
-            Ok(match found {
-                Some(found) => Look::Done(parent_of(found.pid)?),
-                None => Look::NotYet(format!("{processes:?}")),
-            })
-        })?;
-        host.set_inside(Some(Inside::new(namespaces, first)));
+        inside::boot(host, &directory)?;
         Ok(Self {
             host: host.clone(),
             dockerd: None,
@@ -224,15 +200,6 @@ impl Docker {
         let service = self.agent.take().context("weave-docker does not run")?;
         service.end(signal, ENDING)
     }
-}
-
-fn parent_of(process: i32) -> Result<i32> {
-    let status = fs::read_to_string(format!("/proc/{process}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("PPid:"));
-    line.context("no PPid")?
-        .trim()
-        .parse()
-        .context("PPid is no number")
 }
 
 /// Builds an image without a registry

@@ -18,3 +18,4 @@ pub mod sha256sum;
 pub mod sockets;
 pub mod stream;
 pub mod transfer;
+pub mod translated;

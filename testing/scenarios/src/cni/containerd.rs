@@ -5,7 +5,7 @@ use lab::docker::Docker;
 use lab::topology::Lab;
 use lab::weave::{Launch, launch_mesh, usual_path};
 
-use super::{REFERENCE, host_ends};
+use super::{PRIVATE, REFERENCE, host_ends};
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -13,11 +13,6 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "after weavectl cni install, a container of ctr run --cni reaches one of Docker on another host by name",
     act,
 );
-
-/// Keeps the files of the runtimes from this machine
-const PRIVATE: &str = "cp -a /etc /run/etc; mount --bind /run/etc /etc; rm -rf /etc/cni
-for place in /opt /var/lib /usr/local; do mount -t tmpfs memory $place; done
-mkdir -p /opt/cni/bin /run/root; cp /bin/busybox /run/root/";
 
 /// The containerd of the host's Docker, whose cgroups may have no controllers
 const CTR: &str = "ctr --address /run/docker/containerd/containerd.sock run --cni --rm --cpu-shares=0 --rootfs /run/root c1 /busybox";

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use lab::requirement::Kernel;
-use lab::topology::{Container, Lab};
+use lab::topology::{Container, Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::{Launch, launch_mesh, usual_path};
 use serde_json::{Value, json};
@@ -69,11 +69,25 @@ fn act(lab: &mut Lab) -> Result<()> {
     let end = config["prevResult"]["interfaces"][0]["name"]
         .as_str()
         .context("no end on the host")?;
+    let limits = shape(here, &one, &config["prevResult"], end)?;
     host1.kill_weaved()?;
     restart()?;
     is_whole().context("weaved has restarted")?;
+    // Its first check has seen the limits.
+    wait_until("weaved has the limits", PATIENCE, || {
+        Ok(host1
+            .shell(&format!(
+                "grep -q bwp {}/weaved.redb",
+                host1.state_dir().display()
+            ))?
+            .status
+            .success())
+    })?;
     host1.namespace().ip(&["link", "delete", end])?;
     is_whole().context("its end on the host was deleted")?;
+    wait_until(&format!("the new end has {limits}"), PATIENCE, || {
+        Ok(limits_of(&host1, end)? == limits)
+    })?;
     one.namespace().ip(&["link", "set", "eth0", "down"])?;
     is_whole().context("it was down")?;
     one.namespace().ip(&["route", "delete", "default"])?;
@@ -120,6 +134,16 @@ fn act(lab: &mut Lab) -> Result<()> {
     );
     restart()?;
     here.ok("ADD", (&two, "mv1"), &ipam)?;
+    here.ok("ADD", (&two, "mv2"), &ipam)?;
+    let collect = |network: &str, valid: Value| {
+        let fields = json!({"type": "weave-ipam", "name": network, "cni.dev/valid-attachments": valid});
+        here.ok("GC", (&two, ""), &fields).map(drop)
+    };
+    collect("other", json!([]))?;
+    collect("weave", json!([{"containerID": two.name(), "ifname": "mv1"}]))?;
+    wait_until("GC has freed one address", PATIENCE, || {
+        Ok(host1.ipam()?.active == 1)
+    })?;
     here.ok("DEL", (&two, "mv1"), &ipam)?;
     wait_until("all addresses are free", PATIENCE, || {
         Ok(host1.ipam()?.active == 0)
@@ -196,4 +220,23 @@ fn refused(runtime: Runtime<'_>, container: &Container) -> Result<()> {
         "failed calls have changed {before:?} to {after:?}"
     );
     Ok(())
+}
+
+/// Runs the plugin `bandwidth` after ours; returns the limits that it has set
+fn shape(runtime: Runtime<'_>, container: &Container, result: &Value, end: &str) -> Result<String> {
+    let mut result = result.clone();
+    result["cniVersion"] = "1.0.0".into();
+    let rates = json!({"ingressRate": 8_000_000, "ingressBurst": 800_000, "egressRate": 16_000_000, "egressBurst": 800_000});
+    let chained = json!({"cniVersion": "1.0.0", "type": "bandwidth", "runtimeConfig": {"bandwidth": rates}, "prevResult": result});
+    runtime.ok("ADD", (container, "eth0"), &chained)?;
+    let limits = limits_of(runtime.host, end)?;
+    ensure!(
+        limits.contains("rate 8Mbit") && limits.contains("Redirect"),
+        "{limits}"
+    );
+    Ok(limits)
+}
+
+fn limits_of(host: &Host, end: &str) -> Result<String> {
+    host.sh(&format!("(tc qdisc show dev {end}; tc filter show dev {end} ingress) | grep -o -e 'rate .*' -e 'Egress Redirect[^)]*' | uniq"))
 }

@@ -1,5 +1,6 @@
 //! weave-cni, as runtimes call it.
 
+pub(crate) mod callers;
 pub(crate) mod containerd;
 pub(crate) mod interfaces;
 pub(crate) mod many;
@@ -21,6 +22,11 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Debian's reference plugins
 const REFERENCE: &str = "/usr/lib/cni";
+
+/// Keeps the files of the runtimes from this machine
+const PRIVATE: &str = "cp -a /etc /run/etc; mount --bind /run/etc /etc; rm -rf /etc/cni
+for place in /opt /var/lib /usr/local /run/netns; do mount -t tmpfs memory $place; done
+mkdir -p /opt/cni/bin /run/root; cp /bin/busybox /run/root/";
 
 /// Calls plugins on a host, as a runtime does
 #[derive(Debug, Clone, Copy)]

@@ -1,18 +1,14 @@
 //! Pods behind translated addresses: a Service with the rules of kube-proxy, and a port of the plugin `portmap`.
 
-use std::net::{TcpListener, TcpStream};
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::nft;
-use lab::namespace::Namespace;
+use lab::judge::translated::{sees, source};
 use lab::requirement::{Kernel, Skip};
 use lab::topology::Lab;
-use lab::wait::{Look, wait_for};
 use lab::weave::{Launch, launch_mesh, usual_path};
 use serde_json::json;
 
-use super::{PATIENCE, Runtime, address_of};
+use super::{Runtime, address_of};
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -74,28 +70,4 @@ fn act(lab: &mut Lab) -> Result<()> {
         result["interfaces"][0]["name"].as_str().unwrap_or_default(),
     ])?;
     work().context("weaved has restarted, and has repaired the interface")
-}
-
-/// Waits until a connection to this address arrives at a server with the expected source
-fn sees(client: &Namespace, address: &str, server: &Namespace, expected: &str) -> Result<()> {
-    let look = || {
-        let source = source(client, address, server)?;
-        ensure!(source == expected, "the server sees {source}, not {expected}");
-        Ok(Look::Done(()))
-    };
-    wait_for(&format!("{} reaches {address}", client.name()), PATIENCE, look).map(drop)
-}
-
-/// Connects to an address that leads to port 80 of a server; returns the source that the server sees
-fn source(client: &Namespace, address: &str, server: &Namespace) -> Result<String> {
-    let listener = server.enter(|| Ok(TcpListener::bind("0.0.0.0:80")?))?;
-    let _stream = client.enter(|| {
-        Ok(TcpStream::connect_timeout(
-            &address.parse()?,
-            Duration::from_secs(1),
-        )?)
-    })?;
-    listener.set_nonblocking(true)?;
-    let accept = || Ok(Look::Done(listener.accept()?.1.ip().to_string()));
-    Ok(wait_for("the server has the connection", PATIENCE, accept)?.0)
 }

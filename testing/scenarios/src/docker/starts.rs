@@ -195,7 +195,9 @@ fn check_container(docker: &Docker, after: After) -> Result<()> {
         );
         let servers = host["Dns"].as_array().map_or(&[][..], Vec::as_slice);
         // A container that was created with --net=none also has the server inside it.
-        let servers = servers.strip_suffix(&[Value::from("127.0.0.67")]).unwrap_or(servers);
+        let servers = servers
+            .strip_suffix(&[Value::from("127.0.0.67")])
+            .unwrap_or(servers);
         match after.dns {
             Dns::Kept => ensure!(
                 servers.len() == 1 && servers != [Value::from("9.9.9.9")],

@@ -9,6 +9,8 @@ use super::tree::Tree;
 #[derive(Debug)]
 pub(super) struct Package<'a> {
     pub(super) tree: &'a Tree,
+    /// Directory of all programs, also of those that only an image has
+    pub(super) programs: &'a Path,
     pub(super) version: &'a str,
     /// Time of the commit, in seconds of Unix time
     pub(super) epoch: &'a str,

@@ -1,7 +1,8 @@
-//! Container image of one layer with the programs, without a distribution.
+//! Container images of one layer with the programs, without a distribution.
 //!
-//! weaved configures the packet filter with `nft` and `iptables`, which have to suit the kernel. The image has links to
-//! those of the host, at `/proc/1/root`, so its containers need `--pid=host`.
+//! weaved configures the packet filter with `nft` and `iptables`, which have to suit the kernel. The image `weave` has
+//! links to those of the host, at `/proc/1/root`, so its containers need `--pid=host`. The image `weave-kube` brings
+//! its own, as a node may have none.
 //!
 //! The archive has the layout of the OCI image specification, and `manifest.json`, which older versions of Docker need.
 
@@ -51,19 +52,39 @@ impl Blob {
 }
 
 pub(super) fn build(package: &Package<'_>) -> Result<PathBuf> {
+    archive(package, "weave", "/usr/bin/weaved", |files| {
+        for program in PROGRAMS {
+            let place = Path::new("usr/bin").join(program);
+            copy(&package.tree.root.join(&place), &files.join(&place), 0o755)?;
+        }
+        fs::create_dir(files.join("etc")).context("cannot create a directory of the image")?;
+        for path in OF_HOST {
+            symlink(Path::new("/proc/1/root").join(path), files.join(path))
+                .with_context(|| format!("cannot link {path} of the host"))?;
+        }
+        Ok(())
+    })
+}
+
+pub(super) fn build_for_kubernetes(package: &Package<'_>) -> Result<PathBuf> {
+    let script = package.tree.packaging.join("kubernetes/image-files.sh");
+    archive(package, "weave-kube", "/usr/bin/weave-kube", |files| {
+        run_quietly(Command::new(&script).args([package.programs, files]))
+    })
+}
+
+/// Packs an image with the files that `fill` puts into a directory
+fn archive(
+    package: &Package<'_>,
+    repository: &str,
+    program: &str,
+    fill: impl FnOnce(&Path) -> Result<()>,
+) -> Result<PathBuf> {
     let root = package.output.join("image");
     remove_earlier(&root)?;
     fs::create_dir_all(root.join("blobs/sha256")).context("cannot create the directory for the image")?;
     let files = root.join("files");
-    for program in PROGRAMS {
-        let place = Path::new("usr/bin").join(program);
-        copy(&package.tree.root.join(&place), &files.join(&place), 0o755)?;
-    }
-    fs::create_dir(files.join("etc")).context("cannot create a directory of the image")?;
-    for path in OF_HOST {
-        symlink(Path::new("/proc/1/root").join(path), files.join(path))
-            .with_context(|| format!("cannot link {path} of the host"))?;
-    }
+    fill(&files)?;
     let layer = root.join("layer");
     let mut tar = package.archive();
     tar.arg("--file")
@@ -86,7 +107,7 @@ pub(super) fn build(package: &Package<'_>) -> Result<PathBuf> {
             "architecture": architecture,
             "os": "linux",
             "created": created.trim(),
-            "config": { "Entrypoint": ["/usr/bin/weaved"], "Env": ["PATH=/usr/bin:/usr/sbin:/bin:/sbin"] },
+            "config": { "Entrypoint": [program], "Env": ["PATH=/usr/bin:/usr/sbin:/bin:/sbin"] },
             "rootfs": { "type": "layers", "diff_ids": [format!("sha256:{}", layer.digest)] },
         }),
     )?;
@@ -99,7 +120,7 @@ pub(super) fn build(package: &Package<'_>) -> Result<PathBuf> {
             "layers": [layer.descriptor(LAYER)],
         }),
     )?;
-    let name = format!("weave:{}", package.version);
+    let name = format!("{repository}:{}", package.version);
     let mut listed = manifest.descriptor(MANIFEST);
     listed["annotations"] = json!({
         "io.containerd.image.name": format!("docker.io/library/{name}"),
@@ -114,9 +135,10 @@ pub(super) fn build(package: &Package<'_>) -> Result<PathBuf> {
     ] {
         fs::write(root.join(name), content.to_string()).with_context(|| format!("cannot write {name}"))?;
     }
-    let file = package
-        .output
-        .join(format!("weave-{}-image-{architecture}.tar", package.version));
+    let file = package.output.join(format!(
+        "{repository}-{}-image-{architecture}.tar",
+        package.version
+    ));
     let mut tar = package.archive();
     tar.arg("--file").arg(&file).arg("--directory").arg(&root);
     run_quietly(tar.args(["blobs", "index.json", "manifest.json", "oci-layout"]))?;

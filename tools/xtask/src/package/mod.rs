@@ -4,7 +4,7 @@
 //!  static programs ──► tree: usr/, etc/ ──┬──► dpkg-deb
 //!                                         ├──► rpmbuild
 //!                                         ├──► tar, with install.sh
-//!                                         └──► image for `docker load`
+//!                                         └──► images for `docker load` and Kubernetes
 //! ```
 //! The programs are statically linked, so they run on every distribution. Two builds of a commit give the same bytes:
 //! files have the time of the commit, and no path of the build machine is in them.
@@ -33,6 +33,8 @@ use crate::stage::Stages;
 const NEEDED: &[Needed] = &[
     ("dpkg-deb", "dpkg", "builds the .deb"),
     ("rpmbuild", "rpm", "builds the .rpm"),
+    ("nft", "nftables", "is a part of the image for Kubernetes"),
+    ("iptables-legacy", "iptables", "is another part"),
 ];
 
 /// Kind of package
@@ -46,6 +48,8 @@ pub(crate) enum Format {
     Tar,
     /// Container image for `docker load`
     Image,
+    /// Container image for the DaemonSet
+    Kubernetes,
 }
 
 /// Builds packages of these formats, or of all, in `target/package`
@@ -65,6 +69,7 @@ pub(crate) fn package(formats: &[Format]) -> Result<()> {
     })?;
     let package = Package {
         tree: &tree,
+        programs: &programs,
         version: workspace.version()?,
         epoch: epoch.trim(),
         output: &output_directory,
@@ -76,6 +81,7 @@ pub(crate) fn package(formats: &[Format]) -> Result<()> {
             Format::Rpm => (".rpm", rpm::build),
             Format::Tar => ("tarball", tarball::build),
             Format::Image => ("container image", image::build),
+            Format::Kubernetes => ("image for Kubernetes", image::build_for_kubernetes),
         };
         files.push(stages.run(name, || build(&package))?);
     }
@@ -116,6 +122,7 @@ pub(crate) fn static_build(root: &Path) -> Result<(Command, String)> {
         "--package=ctl",
         "--package=docker-agent",
         "--package=cni-plugin",
+        "--package=kube-agent",
     ]);
     command.env("RUSTFLAGS", flags);
     Ok((command, target))

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Gives a host its own processes, cgroups, mounts and /run, for a separate Docker.
+# Gives a host its own processes, cgroups, mounts and /run, for a separate Docker or kubelet.
 #
 # usage: boot.sh DIRECTORY CGROUP, in a separate mount namespace. Docker's files are in memory, which is
 # released with the last process; the end of the first process ends all others.

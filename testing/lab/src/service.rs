@@ -1,4 +1,4 @@
-//! A service on a host with Docker, stopped by a signal.
+//! A service on a host with its own processes, stopped by a signal.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,7 +17,7 @@ TMPDIR=/run/tmp exec setpriv --pdeathsig KILL -- \"$@\" >>\"$log\" 2>&1";
 
 /// A running service
 #[derive(Debug)]
-pub(super) struct Service {
+pub(crate) struct Service {
     host: Host,
     name: &'static str,
     process: Background,
@@ -25,7 +25,7 @@ pub(super) struct Service {
 
 impl Service {
     /// Starts the service; its output goes to a file of the host with the suffix `.log`
-    pub(super) fn start(host: &Host, name: &'static str, program: &Path, line: &[&str]) -> Result<Self> {
+    pub(crate) fn start(host: &Host, name: &'static str, program: &Path, line: &[&str]) -> Result<Self> {
         let mut command = host.command("sh");
         command
             .args(["-c", START, name])
@@ -42,13 +42,13 @@ impl Service {
     }
 
     /// Fails if the service has ended
-    pub(super) fn expect_running(&mut self) -> Result<()> {
+    pub(crate) fn expect_running(&mut self) -> Result<()> {
         ensure!(self.process.is_running()?, "{} has ended", self.name);
         Ok(())
     }
 
     /// Sends a signal to the service
-    pub(super) fn signal(&self, signal: Signal) -> Result<()> {
+    pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
         let mut command = self.host.command("sh");
         // By the id that it has among the host's processes.
         command.args(["-c", "kill -s \"$1\" \"$(cat \"/run/$0.pid\")\"", self.name]);
@@ -57,7 +57,7 @@ impl Service {
     }
 
     /// Sends a signal and waits for the end of the service
-    pub(super) fn end(self, signal: Signal, deadline: Duration) -> Result<()> {
+    pub(crate) fn end(self, signal: Signal, deadline: Duration) -> Result<()> {
         self.signal(signal)?;
         let finished = self.process.wait(deadline)?;
         let by_itself = signal != Signal::SIGTERM || finished.status.success();

@@ -1,0 +1,179 @@
+//! The Nodes of the cluster, reduced to what the network needs.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures_util::StreamExt as _;
+use k8s_openapi::api::core::v1;
+use kube::Api;
+use kube::runtime::{WatchStreamExt as _, watcher};
+use tokio::sync::watch;
+
+/// Number of Nodes up to which each is a target of all others, as weaved has a full mesh there anyway
+const FULL_MESH: usize = 32;
+
+/// Number of targets in a larger cluster; weaved keeps a connection to each, and finds the other peers by itself
+const TARGETS: usize = 4;
+
+/// Number of whole Node objects in memory at a time
+const PAGE: u32 = 50;
+
+/// Seconds after which a silent watch is replaced
+const WATCH_TIMEOUT: u32 = 90;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Node {
+    pub(crate) uid: String,
+    /// InternalIP, or else ExternalIP
+    pub(crate) address: Option<IpAddr>,
+    /// Its kubelet has stopped reporting
+    pub(crate) is_silent: bool,
+    /// Its condition NetworkUnavailable is False
+    pub(crate) has_network: bool,
+}
+
+/// Nodes by name
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Nodes(pub(crate) BTreeMap<String, Node>);
+
+impl Nodes {
+    /// Returns the addresses to which a Node connects: those that follow it in a ring of all names
+    pub(crate) fn targets(&self, own: &str) -> Vec<IpAddr> {
+        let later = self.0.iter().filter(|(name, _node)| name.as_str() > own);
+        let earlier = self.0.iter().filter(|(name, _node)| name.as_str() < own);
+        let mut others: Vec<&Node> = later.chain(earlier).map(|(_name, node)| node).collect();
+        others.sort_by_key(|node| node.is_silent);
+        let count = if self.0.len() > FULL_MESH {
+            TARGETS
+        } else {
+            FULL_MESH
+        };
+        // A Node that was renamed is listed twice for a while.
+        let own = self.0.get(own).and_then(|node| node.address);
+        let addresses = others.into_iter().filter_map(|node| node.address);
+        addresses
+            .filter(|address| Some(*address) != own)
+            .take(count)
+            .collect()
+    }
+
+    pub(crate) fn has_uid(&self, name: &str, uid: &str) -> bool {
+        self.0.get(name).is_some_and(|node| node.uid == uid)
+    }
+}
+
+/// Keeps the Nodes current; they stay as they are while the API server is away
+pub(crate) async fn follow(api: kube::Client, nodes: &watch::Sender<Option<Arc<Nodes>>>) -> Infallible {
+    let config = watcher::Config::default().labels("kubernetes.io/os!=windows");
+    let config = config.page_size(PAGE).timeout(WATCH_TIMEOUT);
+    let mut events = pin!(watcher(Api::<v1::Node>::all(api), config).default_backoff());
+    let (mut listed, mut is_failing) = (Nodes::default(), false);
+    loop {
+        let event = match events.next().await {
+            Some(Ok(event)) => event,
+            Some(Err(error)) => {
+                if !std::mem::replace(&mut is_failing, true) {
+                    let error = anyhow::Error::new(error);
+                    let cause = error.root_cause();
+                    log::warn!("cannot watch the Nodes ({cause}); trying again, and the network continues");
+                }
+                continue;
+            }
+            None => std::future::pending().await,
+        };
+        if !matches!(event, watcher::Event::Init) && std::mem::take(&mut is_failing) {
+            log::info!("watching the Nodes again");
+        }
+        match event {
+            watcher::Event::Init => listed.0.clear(),
+            watcher::Event::InitApply(node) => listed.0.extend([reduce(node)]),
+            watcher::Event::InitDone => drop(nodes.send_replace(Some(Arc::new(std::mem::take(&mut listed))))),
+            watcher::Event::Apply(node) => {
+                let (name, node) = reduce(node);
+                nodes.send_modify(|nodes| {
+                    drop(Arc::make_mut(nodes.get_or_insert_default()).0.insert(name, node))
+                });
+            }
+            watcher::Event::Delete(node) => {
+                let (name, _node) = reduce(node);
+                nodes.send_modify(|nodes| drop(Arc::make_mut(nodes.get_or_insert_default()).0.remove(&name)));
+            }
+        }
+    }
+}
+
+fn reduce(node: v1::Node) -> (String, Node) {
+    let status = node.status.unwrap_or_default();
+    let address = |kind: &str| {
+        let addresses = status.addresses.iter().flatten();
+        addresses
+            .filter(|it| it.type_ == kind)
+            .find_map(|it| it.address.parse().ok())
+    };
+    let has = |kind: &str, value: &str| {
+        let mut conditions = status.conditions.iter().flatten();
+        conditions.any(|it| it.type_ == kind && it.status == value)
+    };
+    let reduced = Node {
+        uid: node.metadata.uid.unwrap_or_default(),
+        address: address("InternalIP").or_else(|| address("ExternalIP")),
+        is_silent: has("Ready", "Unknown"),
+        has_network: has(crate::cluster::CONDITION, "False"),
+    };
+    (node.metadata.name.unwrap_or_default(), reduced)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// Returns the Nodes `n00`, `n01`, … with the uids `u0`, `u1`, …
+    pub(crate) fn cluster(count: u8) -> Nodes {
+        let node = |n| Node {
+            uid: format!("u{n}"),
+            address: Some([10, 0, 0, n].into()),
+            is_silent: false,
+            has_network: true,
+        };
+        Nodes((0..count).map(|n| (format!("n{n:02}"), node(n))).collect())
+    }
+
+    #[test]
+    fn small_cluster_is_a_full_mesh_and_a_large_one_a_ring() {
+        assert_eq!(cluster(1).targets("n00"), [] as [IpAddr; 0]);
+        assert_eq!(cluster(32).targets("n07").len(), 31);
+        assert_eq!(
+            cluster(33).targets("n30"),
+            [31, 32, 0, 1].map(|n| IpAddr::from([10, 0, 0, n]))
+        );
+    }
+
+    #[test]
+    fn ring_skips_nodes_that_are_lost() {
+        let mut nodes = cluster(40);
+        nodes
+            .0
+            .values_mut()
+            .take(38)
+            .skip(1)
+            .for_each(|node| node.is_silent = true);
+        assert_eq!(
+            nodes.targets("n00")[..2],
+            [38, 39].map(|n| IpAddr::from([10, 0, 0, n]))
+        );
+    }
+
+    #[test]
+    fn prefers_the_internal_address() {
+        let node = serde_json::json!({"metadata": {"name": "a", "uid": "1"}, "status": {"addresses": [
+            {"type": "Hostname", "address": "a"},
+            {"type": "ExternalIP", "address": "203.0.113.1"},
+            {"type": "InternalIP", "address": "10.0.0.1"},
+        ]}});
+        let (name, node) = reduce(serde_json::from_value(node).unwrap());
+        assert_eq!((name.as_str(), node.address), ("a", Some([10, 0, 0, 1].into())));
+    }
+}

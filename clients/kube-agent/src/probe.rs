@@ -1,0 +1,84 @@
+//! Probes of the pod. The agent writes its state to a file of its container, and a probe prints it.
+//!
+//! Two pods of a node share their ports during an update, so a probe by HTTP could get the answer of the other one.
+
+use std::fs;
+use std::io::Write as _;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use api::routes;
+use nix::time::{ClockId, clock_gettime};
+use serde::{Deserialize, Serialize};
+
+use crate::Agent;
+use crate::supervisor::Run;
+
+/// In memory and writable in every container, whatever its root file system is
+const FILE: &str = "/dev/weave-kube";
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Seconds without a new file after which the agent counts as hanging
+const STALE: i64 = 30;
+
+/// Success, or the reason for people
+pub(crate) type Verdict = Result<(), String>;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct State {
+    /// Seconds of the monotonic clock
+    written: i64,
+    pub(crate) ready: Verdict,
+    pub(crate) alive: Verdict,
+}
+
+/// Keeps the file current; ends only if it cannot
+pub(crate) async fn publish(agent: &Agent) -> Result<()> {
+    loop {
+        let run = *agent.run.borrow();
+        let alive = match run {
+            Run::Starting | Run::Lent => Ok(()),
+            Run::Running { .. } => agent
+                .weaved
+                .call(&routes::HEALTH)
+                .await
+                .map(drop)
+                .map_err(|error| error.to_string()),
+        };
+        let ready = alive.clone().and_then(|()| agent.readiness.borrow().clone());
+        let text = serde_json::to_vec(&State {
+            written: now()?,
+            ready,
+            alive,
+        })?;
+        let new = format!("{FILE}.new");
+        let replaced = fs::write(&new, text).and_then(|()| fs::rename(&new, FILE));
+        replaced.with_context(|| format!("cannot write {FILE}"))?;
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Answers a probe; kubelet puts the reason of a failure into an Event
+pub(crate) fn answer(verdict: fn(State) -> Verdict) -> ExitCode {
+    let state = fs::read(FILE)
+        .ok()
+        .and_then(|text| serde_json::from_slice::<State>(&text).ok());
+    let verdict = match state {
+        None => Err("weave-kube has not started".to_owned()),
+        Some(state) if now().is_ok_and(|now| now - state.written > STALE) => {
+            Err("weave-kube hangs".to_owned())
+        }
+        Some(state) => verdict(state),
+    };
+    let Err(reason) = verdict else {
+        return ExitCode::SUCCESS;
+    };
+    let _closed = writeln!(std::io::stderr(), "{reason}");
+    ExitCode::FAILURE
+}
+
+fn now() -> Result<i64> {
+    Ok(clock_gettime(ClockId::CLOCK_MONOTONIC)?.tv_sec())
+}

@@ -1,0 +1,139 @@
+---
+# Source: weave-net/templates/weave-net.yaml
+# The pod network. It does not enforce NetworkPolicy.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: weave-net
+  namespace: kube-system
+  labels: {name: weave-net}
+---
+# Source: weave-net/templates/weave-net.yaml
+# The peers that Nodes have been; the pods fill it.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: weave-net
+  namespace: kube-system
+  labels: {name: weave-net}
+---
+# Source: weave-net/templates/weave-net.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: weave-net
+  labels: {name: weave-net}
+rules:
+  - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
+  - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
+  - {apiGroups: [events.k8s.io], resources: [events], verbs: [create, patch]}
+---
+# Source: weave-net/templates/weave-net.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: weave-net
+  labels: {name: weave-net}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: weave-net}
+subjects:
+  - {kind: ServiceAccount, name: weave-net, namespace: kube-system}
+---
+# Source: weave-net/templates/weave-net.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: weave-net
+  namespace: kube-system
+  labels: {name: weave-net}
+rules:
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [weave-net], verbs: [get, patch]}
+---
+# Source: weave-net/templates/weave-net.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: weave-net
+  namespace: kube-system
+  labels: {name: weave-net}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net}
+subjects:
+  - {kind: ServiceAccount, name: weave-net, namespace: kube-system}
+---
+# Source: weave-net/templates/weave-net.yaml
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: weave-net
+  namespace: kube-system
+  labels: {name: weave-net}
+spec:
+  selector:
+    matchLabels: {name: weave-net}
+  minReadySeconds: 5
+  # The new pod of a node starts beside the old one, and takes over from it.
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate: {maxSurge: 10%, maxUnavailable: 0}
+  template:
+    metadata:
+      labels: {name: weave-net}
+    spec:
+      serviceAccountName: weave-net
+      priorityClassName: system-node-critical
+      hostNetwork: true
+      hostPID: false
+      # A Service named weave would set WEAVE_PORT.
+      enableServiceLinks: false
+      nodeSelector: {"kubernetes.io/os":"linux"}
+      tolerations:
+        - operator: Exists
+      containers:
+        - name: weave
+          image: "weave-kube:0.3.0"
+          imagePullPolicy: IfNotPresent
+          env:
+            - name: HOSTNAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: IPALLOC_RANGE
+              value: "10.32.0.0/12"
+            - name: WEAVE_PASSWORD
+              valueFrom:
+                secretKeyRef: {name: "weave-passwd", key: "weave-passwd", optional: true}
+          readinessProbe:
+            exec: {command: [weave-kube, ready]}
+            periodSeconds: 5
+            timeoutSeconds: 10
+          livenessProbe:
+            exec: {command: [weave-kube, alive]}
+            initialDelaySeconds: 30
+            periodSeconds: 20
+            timeoutSeconds: 10
+          resources: {"requests":{"cpu":"50m","memory":"64Mi"}}
+          securityContext:
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+              # SYS_ADMIN enters the namespaces of pods, NET_BROADCAST sees changes there, and DAC_OVERRIDE writes to
+              # directories of plugins that another user owns.
+              add: [NET_ADMIN, NET_RAW, NET_BROADCAST, SYS_ADMIN, DAC_OVERRIDE]
+            # The usual profiles forbid changes of sysctls and of the node's files.
+            appArmorProfile: {type: Unconfined}
+            seLinuxOptions: {type: spc_t}
+          volumeMounts:
+            - {name: state, mountPath: /var/lib/weave}
+            - {name: sockets, mountPath: /run/weave}
+            - {name: netns, mountPath: /run/netns, mountPropagation: HostToContainer}
+            - {name: cni-bin, mountPath: /host/opt/cni/bin}
+            - {name: cni-conf, mountPath: /host/etc/cni/net.d}
+            - {name: machine-id, mountPath: /etc/machine-id, readOnly: true}
+            - {name: xtables-lock, mountPath: /run/xtables.lock}
+            - {name: tun, mountPath: /dev/net/tun}
+      volumes:
+        - {name: state, hostPath: {path: /var/lib/weave, type: DirectoryOrCreate}}
+        - {name: sockets, hostPath: {path: /run/weave, type: DirectoryOrCreate}}
+        - {name: netns, hostPath: {path: /run/netns, type: DirectoryOrCreate}}
+        - {name: cni-bin, hostPath: {path: "/opt/cni/bin", type: DirectoryOrCreate}}
+        - {name: cni-conf, hostPath: {path: "/etc/cni/net.d", type: DirectoryOrCreate}}
+        - {name: machine-id, hostPath: {path: /etc/machine-id, type: FileOrCreate}}
+        - {name: xtables-lock, hostPath: {path: /run/xtables.lock, type: FileOrCreate}}
+        - {name: tun, hostPath: {path: /dev/net/tun, type: CharDevice}}

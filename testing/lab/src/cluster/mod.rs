@@ -1,0 +1,327 @@
+//! A real Kubernetes on hosts of the lab, without a network for its pods.
+//!
+//! ```text
+//!  outside ── control (etcd, API server, controllers, scheduler; the nodes' router) ──┬── node1 (containerd 1)
+//!                                                                                     └── node2 (containerd 2) …
+//! ```
+//! `cargo xtask` downloads the programs.
+
+mod guest;
+mod node;
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+
+use self::guest::Guest;
+pub use self::node::Proxy;
+use crate::command::{Finished, run};
+use crate::download::downloaded;
+use crate::inside;
+use crate::namespace::{Namespace, process_in};
+use crate::parallel::at_once;
+use crate::requirement::Skip;
+use crate::service::Service;
+use crate::topology::{ETHERNET, Host, Lab};
+use crate::wait::{Look, wait_for};
+use crate::weave::program;
+
+/// Time limit for a change of the cluster on a busy machine
+pub const PATIENCE: Duration = Duration::from_secs(180);
+
+/// Directory of the manifest and the chart
+pub const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/kubernetes");
+
+/// The cluster
+#[derive(Debug)]
+pub struct Cluster {
+    /// Host of the control plane
+    pub control: Host,
+    /// Host beyond the router, with no route to pods
+    pub outside: Host,
+    /// Hosts that are nodes, or can become nodes
+    pub nodes: Vec<Host>,
+    proxy: Proxy,
+    tools: PathBuf,
+    api_server: Option<Service>,
+    others: Vec<Service>,
+    guest: Option<Guest>,
+}
+
+/// A running pod
+#[derive(Debug, Clone)]
+pub struct Pod {
+    /// Its address
+    pub address: Ipv4Addr,
+    /// Its network namespace
+    pub namespace: Namespace,
+}
+
+impl Cluster {
+    /// Starts the control plane and `running` nodes; `spare` further hosts can [join](Self::boot) later
+    pub fn start(lab: &mut Lab, running: usize, spare: usize, proxy: Proxy) -> Result<Self> {
+        let tools =
+            downloaded("WEAVE_KUBERNETES", "kubernetes").filter(|tools| tools.join("bin/kubelet").exists());
+        let tools = tools
+            .ok_or_else(|| Skip("Kubernetes is not downloaded; cargo xtask test does it on x86-64".into()))?;
+        let nodes = (1..=running + spare).map(|number| lab.host(&format!("node{number}")));
+        let nodes = nodes.collect::<Result<Vec<_>>>()?;
+        let (control, outside) = (lab.router("control")?, lab.host("outside")?);
+        lab.segment(&nodes.iter().chain([&control]).collect::<Vec<_>>(), ETHERNET)?;
+        lab.link(&control, &outside, ETHERNET)?;
+        for host in nodes.iter().chain([&outside]) {
+            let router = control.address_for(host)?.to_string();
+            host.namespace()
+                .ip(&["route", "add", "default", "via", &router])?;
+        }
+        // An error from the router would look like a refusal by kube-proxy.
+        control
+            .namespace()
+            .ip(&["route", "add", "blackhole", "10.96.0.0/16"])?;
+        let directory = control.files().join("boot");
+        fs::create_dir_all(&directory)?;
+        inside::boot(&control, &directory)?;
+        let mut cluster = Self {
+            control,
+            outside,
+            nodes,
+            proxy,
+            tools,
+            api_server: None,
+            others: Vec::new(),
+            guest: None,
+        };
+        cluster.sh(include_str!("prepare.sh"))?;
+        let etcd = "--data-dir=/run/etcd --unsafe-no-fsync --listen-client-urls=http://127.0.0.1:2379 \
+                    --advertise-client-urls=http://127.0.0.1:2379";
+        cluster.others.push(cluster.serve("etcd", etcd)?);
+        cluster.start_api_server()?;
+        let common = "--kubeconfig=@/kubeconfig --leader-elect=false --secure-port=0";
+        let controllers = format!(
+            "{common} --root-ca-file=@/ca.crt --service-account-private-key-file=@/accounts.key \
+             --flex-volume-plugin-dir=/run/flex"
+        );
+        cluster
+            .others
+            .push(cluster.serve("kube-controller-manager", &controllers)?);
+        cluster.others.push(cluster.serve("kube-scheduler", common)?);
+        cluster.boot(&cluster.nodes[..running])?;
+        cluster.wait("kubectl get serviceaccount default")?;
+        Ok(cluster)
+    }
+
+    /// Boots these hosts as nodes, with the disks that they have had, and waits for their Node objects
+    pub fn boot(&self, hosts: &[Host]) -> Result<()> {
+        // By this thread: the end of another one would be theirs.
+        hosts.iter().try_for_each(node::power_on)?;
+        at_once(hosts, |host| {
+            node::start(self, host)?;
+            self.wait(&format!("kubectl get node {}", host.name()))
+        })
+        .map(drop)
+    }
+
+    /// Boots a spare host as a node in a virtual machine, and waits for its Node object
+    pub fn boot_guest(&mut self, host: &Host) -> Result<()> {
+        self.guest = Some(Guest::start(self, host)?);
+        self.wait(&format!("kubectl get node {}", host.name())).map(drop)
+    }
+
+    /// Runs a shell script on a host, also on the virtual machine; returns its output
+    pub fn on(&self, host: &Host, script: &str) -> Result<String> {
+        match self
+            .guest
+            .as_ref()
+            .filter(|guest| guest.host.name() == host.name())
+        {
+            Some(guest) => guest.sh(&self.control, script),
+            None => host.sh(script),
+        }
+    }
+
+    /// Starts the kube-proxy of a node again in this mode, and waits until it has replaced its rules
+    pub fn change_proxy(&self, node: &Host, mode: Proxy) -> Result<()> {
+        let mode = mode.name();
+        let change = format!(
+            "grep -qx {mode} /run/proxy-mode || {{ echo {mode} >/run/proxy-mode; kill $(cat /run/proxy.pid); }}"
+        );
+        self.on(node, &change)?;
+        let ask = format!(
+            "get() {{ curl --noproxy '*' --silent --fail http://127.0.0.1:10249/$1; }}; sleep 1
+             get proxyMode | grep -x {mode}
+             get metrics | grep '^kubeproxy_sync_proxy_rules_duration_seconds_count.*IPv4.* [1-9]'"
+        );
+        wait_for(&ask, self.patience(), || {
+            self.on(node, &format!("set -e; {ask}")).map(Look::Done)
+        })
+        .map(drop)
+    }
+
+    /// Cuts the power of a node
+    pub fn power_off(&self, host: &Host) -> Result<()> {
+        node::power_off(host)
+    }
+
+    /// Starts the API server, and waits until it is ready
+    pub fn start_api_server(&mut self) -> Result<()> {
+        let line = format!(
+            "--etcd-servers=http://127.0.0.1:2379 --advertise-address={} --service-cluster-ip-range=10.96.0.0/16 \
+             --tls-cert-file=@/api.crt --tls-private-key-file=@/api.key --token-auth-file=@/tokens.csv \
+             --authorization-mode=RBAC --service-account-key-file=@/accounts.key \
+             --service-account-signing-key-file=@/accounts.key --service-account-issuer=https://kubernetes.default.svc \
+             --allow-privileged --kubelet-preferred-address-types=InternalIP \
+             --feature-gates=SizeBasedListCostEstimate=false",
+            self.control.address()?
+        );
+        self.api_server = Some(self.serve("kube-apiserver", &line)?);
+        self.wait("kubectl get --raw /readyz").map(drop)
+    }
+
+    /// Kills the API server
+    pub fn kill_api_server(&mut self) -> Result<()> {
+        let server = self.api_server.take().context("the API server does not run")?;
+        server.end(Signal::SIGKILL, PATIENCE)
+    }
+
+    /// Runs a shell script of an administrator, who has kubectl, helm, and the variable `PACKAGING`
+    pub fn shell(&self, script: &str) -> Result<Finished> {
+        let (files, programs) = (self.control.files(), program("weave-kube")?);
+        let path = std::env::var("PATH").unwrap_or_default();
+        let mut command = self.control.command("env");
+        command.arg("--chdir").arg(files).args(["sh", "-e", "-c", script]);
+        command.env("PATH", format!("{}/bin:{path}", self.tools.display()));
+        command
+            .env("HOME", files)
+            .env("KUBECONFIG", files.join("kubeconfig"));
+        command
+            .env("API", self.control.address()?.to_string())
+            .env("PACKAGING", PACKAGING);
+        command.env("PROGRAMS", programs.parent().unwrap_or(files));
+        // The machine's proxy for downloads does not lead to the lab.
+        command.env("NO_PROXY", "*").env("no_proxy", "*");
+        run(command, self.patience())
+    }
+
+    /// Like [`Self::shell`], but fails unless the script succeeds; returns its output
+    pub fn sh(&self, script: &str) -> Result<String> {
+        self.shell(script)?.ok()
+    }
+
+    /// Repeats a script until it succeeds; returns its output
+    pub fn wait(&self, script: &str) -> Result<String> {
+        let look = || {
+            // Each kubectl takes the CPU from the cluster for a moment.
+            let output = self
+                .sh(script)
+                .inspect_err(|_not_yet| std::thread::sleep(Duration::from_millis(700)));
+            output.map(Look::Done)
+        };
+        Ok(wait_for(script, self.patience(), look)?.0)
+    }
+
+    /// Creates or changes the objects of this YAML
+    pub fn apply(&self, yaml: &str) -> Result<()> {
+        let file = self.control.files().join("objects.yaml");
+        fs::write(file, yaml)?;
+        self.sh("kubectl apply --filename objects.yaml").map(drop)
+    }
+
+    /// Creates or changes these objects
+    pub fn apply_all(&self, objects: &[Value]) -> Result<()> {
+        self.apply(&json!({"apiVersion": "v1", "kind": "List", "items": objects}).to_string())
+    }
+
+    /// Waits until each node has a ready pod of the newest DaemonSet, and no other
+    pub fn wait_for_network(&self) -> Result<()> {
+        self.sh("kubectl --namespace kube-system rollout status daemonset weave-net")
+            .map(drop)
+    }
+
+    /// Creates CoreDNS on the first node
+    pub fn add_dns(&self) -> Result<()> {
+        self.wait("kubectl --namespace kube-system get serviceaccount default")?;
+        self.apply(&include_str!("dns.yaml").replace("@TOOLS@", &self.tools.to_string_lossy()))
+    }
+
+    /// Waits until a pod runs, and returns it
+    pub fn pod(&self, name: &str) -> Result<Pod> {
+        let script = format!("kubectl exec {name} -- readlink /proc/self/ns/net");
+        let link = self.wait(&script)?;
+        let inode: String = link.chars().filter(char::is_ascii_digit).collect();
+        let namespace = self
+            .control
+            .namespace()
+            .adopt(&format!("{name}-{inode}"), process_in(link.trim())?)?;
+        let addresses = namespace.addresses("eth0")?;
+        let address = addresses.first().and_then(|address| address.split('/').next());
+        Ok(Pod {
+            address: address.context("the pod has no address")?.parse()?,
+            namespace,
+        })
+    }
+
+    /// Runs `weavectl` in the pod of a node; returns its output
+    pub fn ctl(&self, node: &Host, line: &str) -> Result<String> {
+        self.sh(&format!(
+            "kubectl --namespace kube-system exec {} -- weavectl {line}",
+            Self::pod_of(node)
+        ))
+    }
+
+    /// Returns the shell's words for the name of the DaemonSet's newest pod on a node
+    pub fn pod_of(node: &Host) -> String {
+        format!(
+            "$(kubectl --namespace kube-system get pods --selector name=weave-net --field-selector spec.nodeName={} \
+             --sort-by .metadata.creationTimestamp --output name | tail -1)",
+            node.name()
+        )
+    }
+
+    /// Returns the directory of the downloaded programs
+    pub fn tools(&self) -> &Path {
+        &self.tools
+    }
+
+    /// Starts a program of the control plane; `@` stands for the directory of the cluster's files
+    fn serve(&self, name: &'static str, line: &str) -> Result<Service> {
+        let line = line.replace('@', &self.control.files().to_string_lossy());
+        let line: Vec<&str> = line.split_whitespace().collect();
+        Service::start(&self.control, name, &self.tools.join("bin").join(name), &line)
+    }
+
+    const fn patience(&self) -> Duration {
+        match self.guest {
+            Some(_) => guest::PATIENCE,
+            None => PATIENCE,
+        }
+    }
+
+    fn files(&self) -> &Path {
+        self.control.files()
+    }
+}
+
+impl Drop for Cluster {
+    /// Keeps the logs of the DaemonSet's pods for the diagnosis
+    fn drop(&mut self) {
+        for node in &self.nodes {
+            node::keep_logs(node);
+        }
+    }
+}
+
+/// Returns a pod that sleeps on a node, with the label `app`
+pub fn sleeper(name: &str, node: &Host) -> Value {
+    json!({
+        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"app": name}},
+        "spec": {
+            "nodeSelector": {"kubernetes.io/hostname": node.name()}, "terminationGracePeriodSeconds": 1,
+            "containers": [{"name": "main", "image": "busybox:lab"}],
+        },
+    })
+}

@@ -1,0 +1,76 @@
+//! podman 5 and libcni 1.3, with the files of `weavectl cni install`.
+
+use anyhow::{Result, ensure};
+use lab::docker::Docker;
+use lab::download::downloaded;
+use lab::requirement::{Kernel, Skip};
+use lab::topology::{Host, Lab};
+use lab::wait::{Look, wait_for};
+use lab::weave::{Launch, launch_mesh, usual_path};
+
+use super::{PATIENCE, PRIVATE, host_ends};
+use crate::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "cni-callers",
+    "a container of podman and one of Docker on another host reach each other by name; libcni's GC and STATUS work",
+    act,
+)
+.on(Kernel::Plain);
+
+/// The cgroups of the lab may have no controllers, and its limits may be low
+const PODMAN: &str = r#"mkdir -p /etc/containers
+cat >/etc/containers/containers.conf <<END
+containers = {cgroups = "disabled", default_ulimits = []}
+engine = {cgroup_manager = "cgroupfs", events_logger = "file", runtime = "crun"}
+END
+echo 'storage = {driver = "vfs", runroot = "/run/containers", graphroot = "/var/lib/containers"}' >/etc/containers/storage.conf"#;
+
+fn act(lab: &mut Lab) -> Result<()> {
+    let tree = downloaded("WEAVE_CNI_CALLERS", "cni-callers/root").filter(|tree| tree.exists());
+    let tree = tree.ok_or_else(|| Skip("podman is not downloaded; cargo xtask test does it".into()))?;
+    let [host1, host2] = lab.hosts_on_segment(["host1", "host2"])?;
+    let [_unused, mut docker] = Docker::boot([&host1, &host2])?;
+    launch_mesh(&[&host1, &host2], &Launch::plain(), usual_path())?;
+    docker.start_agent(&[])?;
+    docker.proxied().sleeper("web", &[])?;
+    let tree = tree.display();
+    host1.sh(&format!(
+        "mount -t overlay -o lowerdir={tree}/usr:/usr newest /usr; {PRIVATE}; {PODMAN}"
+    ))?;
+    host1.ctl(&["cni", "install"])?;
+
+    print!("{}", host1.sh("podman --version")?);
+    host1.sh("podman run --detach --network weave --name c1 --rootfs /run/root /busybox sleep 1000")?;
+    let reaches = || {
+        host1.sh("podman exec c1 /busybox ping -c1 -W1 web")?;
+        docker
+            .direct()
+            .run(&["exec", "web", "ping", "-c1", "-W1", "c1"])?
+            .ok()
+            .map(Look::Done)
+    };
+    wait_for("the containers reach each other by name", PATIENCE, reaches)?;
+    libcni(&host1)?;
+    host1.sh("podman rm --force --time 0 c1")?;
+    ensure!(host_ends(&host1)?.is_empty(), "the container has left a device");
+
+    host1.sh("cni-caller status")?;
+    host1.kill_weaved()?;
+    let status = host1.shell("cni-caller status")?;
+    ensure!(
+        !status.status.success() && status.stderr.contains("not running"),
+        "{status}"
+    );
+    Ok(())
+}
+
+/// GC removes an interface that libcni has forgotten, and neither a valid one nor that of podman
+fn libcni(host: &Host) -> Result<()> {
+    host.sh("for name in kept forgotten; do ip netns add $name; cni-caller add $name; cni-caller check $name; done")?;
+    host.sh("rm /var/lib/cni/results/*forgotten*; cni-caller gc kept; cni-caller check kept")?;
+    let ends = host_ends(host)?;
+    ensure!(ends.len() == 2, "after GC the host has {ends:?}");
+    host.sh("cni-caller del kept; ip netns delete kept; ip netns delete forgotten")
+        .map(drop)
+}

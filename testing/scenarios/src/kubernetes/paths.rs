@@ -1,0 +1,204 @@
+//! The paths that Kubernetes promises, and the source address that each server sees.
+
+use std::net::Ipv4Addr;
+
+use anyhow::{Context as _, Result, ensure};
+use lab::cluster::{Cluster, PATIENCE, sleeper};
+use lab::command::Background;
+use lab::topology::Host;
+use lab::wait::{Look, wait_for};
+use serde_json::{Value, json};
+
+/// A web server in the current directory, which answers with the client's address and 1 MiB
+const SERVE: &str = r#"mkdir -p cgi-bin
+printf '%s\n' '#!/bin/sh' 'printf "Status: 200\r\n\r\n"; echo $REMOTE_ADDR; head -c 1048576 /dev/zero' >cgi-bin/source
+chmod +x cgi-bin/source
+exec busybox httpd -f -p 0.0.0.0:80"#;
+
+const CURL: &str = "curl --noproxy '*' --silent --show-error --fail --connect-timeout 3 --max-time 30";
+
+/// A pod or a host, as a client
+struct Place<'a> {
+    host: &'a Host,
+    /// Words before a command that runs there
+    prefix: String,
+    address: Ipv4Addr,
+}
+
+/// Pods `a` and `b` on one node, and `c` on another, with Services and ports of their nodes
+///
+/// Pod number N has the ClusterIP 10.96.0.N, the NodePort 300N, the NodePort 310N with the policy Local, and the
+/// hostPort 80N.
+pub(super) struct Paths<'a> {
+    cluster: &'a Cluster,
+    pods: [Place<'a>; 3],
+    _server_outside: Background,
+}
+
+impl<'a> Paths<'a> {
+    pub(super) fn create(cluster: &'a Cluster, nodes: [&'a Host; 2]) -> Result<Self> {
+        cluster.add_dns()?;
+        let empty = json!({"clusterIP": "10.96.0.99", "ports": [{"port": 80}]});
+        let mut objects = vec![service("empty", "none", empty)];
+        let pods = [("a", nodes[0], 21), ("b", nodes[0], 22), ("c", nodes[1], 23)];
+        for (name, node, number) in pods {
+            let mut pod = sleeper(name, node);
+            let container = &mut pod["spec"]["containers"][0];
+            container["command"] = json!(["sh", "-c", SERVE]);
+            container["ports"] = json!([{"containerPort": 80, "hostPort": 8000 + number}]);
+            let ports = |first: u16| json!([{"port": 80, "nodePort": first + number}]);
+            let usual =
+                json!({"type": "NodePort", "clusterIP": format!("10.96.0.{number}"), "ports": ports(30_000)});
+            let local = json!({"type": "NodePort", "externalTrafficPolicy": "Local", "ports": ports(31_000)});
+            objects.extend([
+                pod,
+                service(name, name, usual),
+                service(&format!("{name}-local"), name, local),
+            ]);
+        }
+        cluster.apply_all(&objects)?;
+        cluster.wait("kubectl wait pods a b c --for condition=Ready")?;
+        let [a, b, c] = pods.map(|(name, node, _number)| Place::of_pod(cluster, name, node));
+        let mut server = cluster.outside.namespace().tied_command("sh");
+        server.args(["-c", SERVE]).current_dir(cluster.outside.files());
+        Ok(Self {
+            cluster,
+            pods: [a?, b?, c?],
+            _server_outside: Background::start(server)?,
+        })
+    }
+
+    /// Tries all 22 paths
+    pub(super) fn check(&self) -> Result<()> {
+        let [a, b, c] = &self.pods;
+        let [node1, node2, outside] = [a.host, c.host, &self.cluster.outside].map(Place::of_host);
+        let (node1, node2, outside) = (&node1?, &node2?, &outside?);
+        let (gateway1, gateway2) = (self.gateway(a)?, self.gateway(c)?);
+        let service = |number| Ipv4Addr::new(10, 96, 0, number);
+        let (at_1, at_2) = (node1.address, node2.address);
+        for (what, client, (address, port), source) in [
+            ("pod to pod, same node", a, (b.address, 80), a.address),
+            ("pod to pod, other node", a, (c.address, 80), a.address),
+            ("pod to ClusterIP, same node", a, (service(22), 80), a.address),
+            ("pod to ClusterIP, other node", a, (service(23), 80), a.address),
+            ("pod to ClusterIP, the other way", c, (service(21), 80), c.address),
+            ("pod to its own ClusterIP", a, (service(21), 80), gateway1),
+            ("pod to the outside", a, (outside.address, 80), at_1),
+            ("node to pod, other node", node1, (c.address, 80), gateway1),
+            ("node to ClusterIP", node1, (service(23), 80), gateway1),
+            ("outside to NodePort, its pod", outside, (at_1, 30_021), gateway1),
+            (
+                "outside to NodePort, another pod",
+                outside,
+                (at_1, 30_023),
+                gateway1,
+            ),
+            (
+                "outside to NodePort, Local",
+                outside,
+                (at_1, 31_021),
+                outside.address,
+            ),
+            ("outside to hostPort", outside, (at_1, 8021), outside.address),
+            ("pod to NodePort, other node", a, (at_2, 30_023), gateway2),
+            // portmap masquerades clients of the server's subnet.
+            ("pod to hostPort, same node", a, (at_1, 8022), gateway1),
+            ("pod to hostPort, other node", a, (at_2, 8023), at_1),
+        ] {
+            let get = format!(
+                "{CURL} http://{address}:{port}/cgi-bin/source | {{ read -r source; echo $source $(wc -c); }}"
+            );
+            self.expect(client, &get, &format!("{source} 1048576\n"))
+                .context(what)?;
+            println!("{what}: 1 MiB, the server sees {source}");
+        }
+        // 7 is curl's status for a connection that is refused; a time limit has 28.
+        self.expect(
+            b,
+            &format!("{CURL} http://10.96.0.99 || echo status $?"),
+            "status 7\n",
+        )?;
+        for pod in [a, c] {
+            self.expect(
+                pod,
+                "dig +short @10.96.0.10 b.default.svc.cluster.local",
+                "10.96.0.22\n",
+            )?;
+        }
+        let authority = self.cluster.control.files().join("ca.crt");
+        self.expect(
+            a,
+            &format!("{CURL} --cacert {} https://10.96.0.1/livez", authority.display()),
+            "ok",
+        )?;
+        for node in [at_1, at_2] {
+            self.expect(
+                a,
+                &format!("{CURL} http://{node}:6782/metrics"),
+                "\nweave_connections",
+            )?;
+        }
+        println!(
+            "a Service without endpoints refuses; pods reach CoreDNS, the API server, and the metrics of nodes"
+        );
+        Ok(())
+    }
+
+    /// Repeats a command until its output has this text; kube-proxy may not have written its rules yet
+    fn expect(&self, place: &Place<'_>, command: &str, expected: &str) -> Result<()> {
+        let look = || {
+            let printed = self
+                .cluster
+                .on(place.host, &format!("{}{command}", place.prefix))?;
+            ensure!(printed.contains(expected), "it has printed {printed:?}");
+            Ok(Look::Done(()))
+        };
+        wait_for(
+            &format!("`{command}` at {} prints {expected:?}", place.address),
+            PATIENCE,
+            look,
+        )
+        .map(drop)
+    }
+
+    fn gateway(&self, pod: &Place<'_>) -> Result<Ipv4Addr> {
+        let route = self
+            .cluster
+            .on(pod.host, &format!("{}ip route show default", pod.prefix))?;
+        Ok(route
+            .split(' ')
+            .nth(2)
+            .context("the pod has no default route")?
+            .parse()?)
+    }
+}
+
+impl<'a> Place<'a> {
+    fn of_host(host: &'a Host) -> Result<Self> {
+        Ok(Self {
+            host,
+            prefix: String::new(),
+            address: host.address()?,
+        })
+    }
+
+    fn of_pod(cluster: &Cluster, name: &str, host: &'a Host) -> Result<Self> {
+        let address = cluster.sh(&format!(
+            "kubectl get pod {name} --output jsonpath={{.status.podIP}}"
+        ))?;
+        let search = format!(
+            "for file in /run/netns/cni-*; do ! nsenter --net=$file ip address | grep -q ' {address}/' || echo $file; done"
+        );
+        let prefix = format!("nsenter --net={} ", cluster.on(host, &search)?.trim());
+        Ok(Self {
+            host,
+            prefix,
+            address: address.parse()?,
+        })
+    }
+}
+
+fn service(name: &str, app: &str, mut spec: Value) -> Value {
+    spec["selector"] = json!({"app": app});
+    json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec})
+}

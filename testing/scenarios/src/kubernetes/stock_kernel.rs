@@ -1,0 +1,59 @@
+//! A node with the kernel that people have, and so with Open vSwitch.
+
+use anyhow::{Result, ensure};
+use lab::cluster::{Cluster, Proxy};
+use lab::requirement::Kernel;
+use lab::topology::Lab;
+
+use super::paths::Paths;
+use super::{LIMIT, update_under_pings};
+use crate::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "kubernetes-stock-kernel",
+    "a node with Open vSwitch in a virtual machine: all paths work in each mode of kube-proxy; an update loses no packet",
+    act,
+)
+.on(Kernel::Plain)
+.within(LIMIT.saturating_mul(4));
+
+/// Applies the manifest with rare probes: each takes an emulated processor seconds
+const INSTALL: &str = "sed -E 's/(periodSeconds|timeoutSeconds): .*/\\1: 60/' $PACKAGING/weave-net.yaml | kubectl apply --filename -";
+
+fn act(lab: &mut Lab) -> Result<()> {
+    let mut cluster = Cluster::start(lab, 1, 1, Proxy::Iptables)?;
+    let (plain, guest) = (cluster.nodes[0].clone(), cluster.nodes[1].clone());
+    cluster.boot_guest(&guest)?;
+    cluster.sh(INSTALL)?;
+    cluster.wait_for_network()?;
+    let paths = Paths::create(&cluster, [&guest, &plain])?;
+    for mode in [Proxy::Iptables, Proxy::Nftables, Proxy::Ipvs] {
+        println!("kube-proxy in the mode {mode:?}");
+        cluster.change_proxy(&guest, mode)?;
+        paths.check()?;
+    }
+    let served = cluster.on(&guest, "cat /proc/net/ip_vs_stats")?;
+    ensure!(
+        served
+            .lines()
+            .nth(2)
+            .and_then(|line| line.split_whitespace().next())
+            != Some("0"),
+        "IPVS is unused: {served}"
+    );
+    let flows = cluster.on(&guest, "ovs-dpctl dump-flows weave")?;
+    let is_used = |part| {
+        flows
+            .lines()
+            .any(|flow| flow.contains(part) && !flow.contains("packets:0,"))
+    };
+    ensure!(
+        is_used("ct_state(+rpl)") && is_used("set(tunnel("),
+        "the datapath has {flows}"
+    );
+
+    let far = cluster.sh("kubectl get pod a --output jsonpath={.status.podIP}")?;
+    let pings = update_under_pings(&cluster, &cluster.pod("c")?, far.parse()?)?.all_answered()?;
+    println!("a rolling update has lost 0 of {} pings", pings.sent);
+    Ok(())
+}
