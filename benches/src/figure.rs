@@ -58,6 +58,8 @@ pub enum Measure {
     Containers,
     /// A weaved beside many routes or containers
     Growth,
+    /// CNI calls and the agent for Kubernetes; with Open vSwitch, a Service
+    Pods,
 }
 
 impl Figure {
@@ -80,7 +82,7 @@ impl Figure {
 
 impl Measure {
     /// All, in order of execution
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Stream,
         Self::PacedStream,
         Self::Streams,
@@ -94,6 +96,7 @@ impl Measure {
         Self::Names,
         Self::Containers,
         Self::Growth,
+        Self::Pods,
     ];
 
     /// Returns the text for progress reports
@@ -112,6 +115,7 @@ impl Measure {
             Self::Names => "responses of a DNS server",
             Self::Containers => "starts of Docker containers",
             Self::Growth => "a weaved beside many routes or containers",
+            Self::Pods => "pods of Kubernetes",
         }
     }
 
@@ -131,6 +135,7 @@ impl Measure {
                 | Self::Names
                 | Self::Containers
                 | Self::Growth
+                | Self::Pods
         )
     }
 }

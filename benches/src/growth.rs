@@ -176,7 +176,7 @@ fn add_routes(host: &Host, numbers: Range<u32>) -> Result<()> {
 }
 
 /// Returns a network namespace that ends with the file; without IPv6, as Docker creates them
-fn new_namespace() -> Result<File> {
+pub(crate) fn new_namespace() -> Result<File> {
     let thread = std::thread::spawn(|| {
         unshare(CloneFlags::CLONE_NEWNET)?;
         let _kernel_has_none = fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1");

@@ -47,6 +47,7 @@ pub mod path;
 pub mod pieces;
 pub mod plan;
 pub mod plot;
+pub mod pods;
 pub mod report;
 pub mod run;
 pub mod scale;

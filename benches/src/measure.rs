@@ -58,7 +58,8 @@ impl Lengths {
             | Measure::Rest
             | Measure::Names
             | Measure::Containers
-            | Measure::Growth => Duration::ZERO,
+            | Measure::Growth
+            | Measure::Pods => Duration::ZERO,
         }
     }
 }
@@ -123,7 +124,8 @@ pub fn measure_path(measure: Measure, path: &Path, lengths: &Lengths) -> Result<
         | Measure::Rest
         | Measure::Names
         | Measure::Containers
-        | Measure::Growth => Vec::new(),
+        | Measure::Growth
+        | Measure::Pods => Vec::new(),
     };
     Ok(figures)
 }

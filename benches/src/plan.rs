@@ -50,7 +50,10 @@ impl Plan {
             measures: Measure::ALL
                 .into_iter()
                 .filter(|measure| {
-                    !matches!(measure, Measure::Streams | Measure::Containers | Measure::Growth)
+                    !matches!(
+                        measure,
+                        Measure::Streams | Measure::Containers | Measure::Growth | Measure::Pods
+                    )
                 })
                 .collect(),
             lengths: Lengths::QUICK,
@@ -127,6 +130,7 @@ impl Plan {
             if_wanted(Measure::Flood, true, FLOOD * setups),
             if_wanted(Measure::Setups, has_open_vswitch, SETUPS * setups),
             if_wanted(Measure::Growth, true, GROWTH),
+            if_wanted(Measure::Pods, true, PODS),
             if_wanted(Measure::Rest, true, self.idle.expected()),
             if_wanted(Measure::Names, true, names::expected(self.setups, self.names)),
             if_wanted(
@@ -154,3 +158,6 @@ const SETUPS: Duration = Duration::from_secs(7);
 
 /// Expected duration of the measurements with many routes and containers
 const GROWTH: Duration = Duration::from_secs(100);
+
+/// Expected duration of the measurements for Kubernetes
+const PODS: Duration = Duration::from_secs(150);

@@ -16,6 +16,7 @@ use crate::load::setups::{self, Setups};
 use crate::machine::Machine;
 use crate::names::{self, Names};
 use crate::path::Way;
+use crate::pods::Pods;
 use crate::scale::{self, Scale};
 use crate::series::Series;
 use crate::table::Table;
@@ -54,6 +55,9 @@ pub struct Report {
     /// A weaved beside many routes or containers, if measured
     #[serde(default)]
     pub growth: Option<Growth>,
+    /// Pods of Kubernetes, if measured
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pods: Option<Pods>,
     /// Networks of many hosts, if measured
     #[serde(default)]
     pub networks: Vec<Scale>,
@@ -69,12 +73,13 @@ pub(crate) enum Part {
     Idle,
     Names,
     Containers,
+    Pods,
     Growth,
     Networks,
 }
 
 /// All parts with their headings, in the order of the text
-pub(crate) const PARTS: [(Part, &str); 9] = [
+pub(crate) const PARTS: [(Part, &str); 10] = [
     (Part::Paths, "Paths"),
     (Part::Newcomers, "New containers"),
     (Part::Flood, "Floods"),
@@ -82,6 +87,7 @@ pub(crate) const PARTS: [(Part, &str); 9] = [
     (Part::Idle, "Idle"),
     (Part::Names, "DNS"),
     (Part::Containers, "Docker"),
+    (Part::Pods, "Kubernetes"),
     (Part::Growth, "Hosts with many routes or containers"),
     (Part::Networks, "Networks of many hosts"),
 ];
@@ -171,6 +177,7 @@ impl Report {
             Part::Containers => Release::ALL
                 .map(|docker| containers::table(docker, &self.containers))
                 .to_vec(),
+            Part::Pods => self.pods.as_ref()?.tables(),
             Part::Growth => vec![self.growth.as_ref().map(Growth::table)],
             Part::Networks => vec![self.networks.first().map(|_any| scale::table(&self.networks))],
         };
@@ -192,6 +199,7 @@ impl Report {
             Part::Idle => self.rest = None,
             Part::Names => (self.names, self.forwarding) = Default::default(),
             Part::Containers => self.containers.clear(),
+            Part::Pods => self.pods = None,
             Part::Growth => self.growth = None,
             Part::Networks => self.networks.clear(),
         }

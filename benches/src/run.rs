@@ -19,6 +19,7 @@ use crate::measure::{Lengths, measure_path};
 use crate::names;
 use crate::path::{Path, Way};
 use crate::plan::Plan;
+use crate::pods;
 use crate::report::{Report, Row};
 
 /// Executes a plan; reports progress to `log`
@@ -77,6 +78,13 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
         log(Measure::Growth.label());
         match growth::measure(&mut log) {
             Ok(growth) => report.growth = Some(growth),
+            Err(error) => log(&format!("  failed: {error:#}")),
+        }
+    }
+    if plan.wants(Measure::Pods) {
+        log(Measure::Pods.label());
+        match pods::measure(plan.rounds, report.has_open_vswitch, &mut log) {
+            Ok(pods) => report.pods = Some(pods),
             Err(error) => log(&format!("  failed: {error:#}")),
         }
     }

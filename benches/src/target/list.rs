@@ -140,6 +140,31 @@ fn others() -> impl Iterator<Item = Target> {
             (Native, AtMost(100.0), " ms"),
             |report| starts(report, Release::Newest),
         ),
+        target(
+            "CNI ADD, relative to bridge and host-local",
+            (Native, AtMost(1.0), "×"),
+            |report| Some(by_round(&report.pods.as_ref()?.adds, |it| it.alone)),
+        ),
+        target(
+            "100 CNI ADDs at once, relative to bridge and host-local",
+            (Native, AtMost(1.0), "×"),
+            |report| Some(by_round(&report.pods.as_ref()?.adds, |it| it.together)),
+        ),
+        target(
+            "pod to Service, cost of 64 B and back, relative to routed VXLAN",
+            (OpenVswitch, AtMost(1.1), "×"),
+            |report| Some(by_round(&report.pods.as_ref()?.services, |it| it.exchange)),
+        ),
+        target(
+            "pod to Service, cost of 60 kB and back, relative to routed VXLAN",
+            (OpenVswitch, AtMost(1.1), "×"),
+            |report| Some(by_round(&report.pods.as_ref()?.services, |it| it.stream)),
+        ),
+        target(
+            "weave-kube with 1,000 Nodes, peak resident memory",
+            (Native, AtMost(25.0), " MB"),
+            |report| one(report.pods.as_ref()?.agent_mb?),
+        ),
         // The guest counts CPU time in steps that are as long as the work.
         target(
             "CPU time of a route change with 50,000 foreign routes, relative to 10",
@@ -173,6 +198,14 @@ fn others() -> impl Iterator<Item = Target> {
 
 fn one(value: f64) -> Option<Series> {
     Some([value].into_iter().collect())
+}
+
+/// Returns the ratio of the first to the second in each round
+fn by_round<T>(rounds: &[[T; 2]], value: fn(&T) -> f64) -> Series {
+    rounds
+        .iter()
+        .map(|[ours, theirs]| value(ours) / value(theirs))
+        .collect()
 }
 
 fn idle_cpu(report: &Report) -> Option<Series> {

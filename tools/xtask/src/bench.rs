@@ -14,7 +14,7 @@ use crate::guest::Guest;
 use crate::setup::{Needed, setup_with};
 use crate::stage::Stages;
 use crate::test::{self, has_open_vswitch};
-use crate::{package, previous};
+use crate::{kubernetes, package, previous};
 
 /// Selection and thoroughness of the measurements
 #[derive(Debug, clap::Args)]
@@ -119,7 +119,7 @@ const QUICK_IN_GUEST: [&str; 3] = ["kernel-vxlan", "fastdp", "fastdp-relay"];
 /// not depend on Open vSwitch, or take many minutes there
 const MEASURES_IN_GUEST: [&str; 2] = [
     "stream,packets,round-trips,first,newcomers,flood,setups",
-    "paced-stream,streams,idle",
+    "paced-stream,streams,idle,pods",
 ];
 
 const BORINGTUN: &str = "boringtun";
@@ -149,6 +149,10 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
         return run(&mut publish);
     }
     stages.run("setup", || setup_with(PACKAGES))?;
+    let is_whole = args.measure.is_empty() && !args.quick && args.scale.is_none();
+    if is_whole || args.measure.iter().any(|measure| measure == "pods") {
+        stages.run("Kubernetes", kubernetes::download)?;
+    }
     let programs = match &args.programs {
         Some(directory) => std::path::absolute(directory)?,
         None => stages.run("static programs", || package::static_programs(&workspace))?,

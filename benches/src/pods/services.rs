@@ -1,0 +1,173 @@
+//! From a pod to a Service on another node: Open vSwitch, and routed VXLAN as flannel sets it up.
+//!
+//! Both have the same rules, those of kube-proxy for one Service. One thread is both ends, so the time is the cost.
+
+use std::io::{Read as _, Write as _};
+use std::net::{TcpStream, UdpSocket};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use lab::judge::translated::{PORT, connect};
+use lab::topology::{Container, ETHERNET, Host, Lab};
+use lab::weave::{Launch, launch_mesh};
+use model::PathKind;
+use serde::{Deserialize, Serialize};
+
+use crate::series::Series;
+use crate::table::{Line, Table};
+
+const SERVICE: &str = "10.96.0.1:80";
+
+/// The rules of each node; pod number N has the address 10.32.N.2, and the second one is the server
+const RULES: &str = "iptables-legacy-restore <<END
+*nat
+:SERVICES - [0:0]
+-A PREROUTING -j SERVICES
+-A SERVICES -d 10.96.0.1 -j DNAT --to-destination 10.32.2.2
+-A POSTROUTING -m mark --mark 0x4000/0x4000 -j MASQUERADE
+COMMIT
+*filter
+-A FORWARD -m conntrack --ctstate INVALID -j DROP
+-A FORWARD -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
+COMMIT
+END
+echo 1 >/proc/sys/net/ipv4/ip_forward";
+
+/// Number of short turns of each path in a round, and the duration of one
+const TURNS: usize = 15;
+const TURN: Duration = Duration::from_millis(50);
+
+/// Bytes of a write to the stream
+const WRITE: usize = 60_000;
+
+/// Costs of one path, in µs
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Costs {
+    /// A datagram of 64 bytes, and its reply
+    pub exchange: f64,
+    /// 60 kB over TCP, in each direction
+    pub stream: f64,
+}
+
+/// The sockets of the client and of the server
+struct Ends {
+    udp: [UdpSocket; 2],
+    tcp: [TcpStream; 2],
+}
+
+pub(super) fn measure(lab: &mut Lab, rounds: u16) -> Result<Vec<[Costs; 2]>> {
+    let mut paths = [ends(lab, "o", weave)?, ends(lab, "r", routed)?];
+    let mut round = || {
+        let mut samples = <[[Series; 2]; 2]>::default();
+        for _turn in 0..TURNS {
+            for (ends, [exchange, stream]) in paths.iter_mut().zip(&mut samples) {
+                exchange.push(time(|| ends.exchange())?);
+                stream.push(time(|| ends.stream())?);
+            }
+        }
+        let median = |series: Series| series.median().unwrap_or_default();
+        let medians = samples.map(|both| both.map(median));
+        Ok(medians.map(|[exchange, stream]| Costs { exchange, stream }))
+    };
+    (0..rounds).map(|_round| round()).collect()
+}
+
+fn ends(lab: &mut Lab, tag: &str, join: fn(&[Host; 2], &[Container; 2]) -> Result<()>) -> Result<Ends> {
+    let nodes = lab.hosts([format!("{tag}1").as_str(), format!("{tag}2").as_str()])?;
+    lab.link(&nodes[0], &nodes[1], ETHERNET)?;
+    let pods = [
+        lab.container(&format!("{tag}c1"))?,
+        lab.container(&format!("{tag}c2"))?,
+    ];
+    join(&nodes, &pods)?;
+    for (number, (node, pod)) in (1..).zip(nodes.iter().zip(&pods)) {
+        node.sh(RULES)?;
+        pod.namespace()
+            .ip(&["route", "add", "default", "via", &format!("10.32.{number}.1")])?;
+    }
+    let [client, server] = pods.each_ref().map(Container::namespace);
+    lab::judge::translated::sees(client, SERVICE, server, "10.32.1.2")?;
+    let tcp = <[TcpStream; 2]>::from(connect(client, SERVICE, server)?);
+    let udp = [
+        client.enter(|| Ok(UdpSocket::bind(("0.0.0.0", PORT))?))?,
+        server.enter(|| Ok(UdpSocket::bind(("0.0.0.0", PORT))?))?,
+    ];
+    udp[0].connect(SERVICE)?;
+    udp[1].connect(("10.32.1.2", PORT))?;
+    for (udp, tcp) in udp.iter().zip(&tcp) {
+        udp.set_read_timeout(Some(Duration::from_secs(5)))?;
+        tcp.set_nodelay(true)?;
+    }
+    Ok(Ends { udp, tcp })
+}
+
+fn weave(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
+    let launch = Launch::plain().flag("--kubernetes").flag("--ipalloc-range=none");
+    launch_mesh(&nodes.each_ref(), &launch, PathKind::Fastdp)?;
+    for (number, (node, pod)) in (1..).zip(nodes.iter().zip(pods)) {
+        node.ctl(&["expose", &format!("10.32.{number}.1/12"), "--without-masquerade"])?;
+        node.attach(pod, &[&format!("10.32.{number}.2/12")])?;
+    }
+    Ok(())
+}
+
+fn routed(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
+    for (own, other) in [(1, 2), (2, 1)] {
+        let (local, remote) = (nodes[own - 1].address()?, nodes[other - 1].address()?);
+        let pod = pods[own - 1].namespace().name();
+        nodes[own - 1].sh(&format!(
+            "set -e
+            ip link add tunnel up mtu 1450 address 02:00:00:00:00:0{own} type vxlan id 1 dstport 8472 local {local} nolearning
+            ip route add 10.32.{other}.0/24 via 10.32.{other}.0 dev tunnel onlink
+            ip neighbor add 10.32.{other}.0 lladdr 02:00:00:00:00:0{other} dev tunnel
+            bridge fdb add 02:00:00:00:00:0{other} dev tunnel dst {remote}
+            ip link add pods up mtu 1450 type bridge
+            [ ! -e /proc/sys/net/bridge ] || echo 1 >/proc/sys/net/bridge/bridge-nf-call-iptables
+            ip address add 10.32.{own}.1/24 dev pods
+            ip link add pod up mtu 1450 master pods type veth peer name eth0 mtu 1450 netns {pod}
+            ip -netns {pod} address add 10.32.{own}.2/24 dev eth0
+            ip -netns {pod} link set eth0 up"
+        ))?;
+    }
+    Ok(())
+}
+
+impl Ends {
+    fn exchange(&self) -> std::io::Result<()> {
+        let mut datagram = [0; 64];
+        for (from, to) in [(0, 1), (1, 0)] {
+            self.udp[from].send(&datagram)?;
+            self.udp[to].recv(&mut datagram)?;
+        }
+        Ok(())
+    }
+
+    fn stream(&mut self) -> std::io::Result<()> {
+        let mut bytes = vec![0; WRITE];
+        for (from, to) in [(0, 1), (1, 0)] {
+            self.tcp[from].write_all(&bytes)?;
+            self.tcp[to].read_exact(&mut bytes)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the mean time of a step during one turn, in µs
+fn time(mut step: impl FnMut() -> std::io::Result<()>) -> Result<f64> {
+    let (begun, mut steps) = (Instant::now(), 0_u32);
+    while begun.elapsed() < TURN {
+        (0..10).try_for_each(|_step| step())?;
+        steps += 10;
+    }
+    Ok(begun.elapsed().as_secs_f64() * 1e6 / f64::from(steps))
+}
+
+pub(super) fn table(rounds: &[[Costs; 2]]) -> Option<Table> {
+    let lines: &[Line<[Costs; 2]>] = &[
+        ("Open vSwitch, 64 B and back, µs", |it| it[0].exchange),
+        ("routed VXLAN, 64 B and back, µs", |it| it[1].exchange),
+        ("Open vSwitch, 60 kB and back, µs", |it| it[0].stream),
+        ("routed VXLAN, 60 kB and back, µs", |it| it[1].stream),
+    ];
+    Table::of_rounds("pod to Service", rounds, lines)
+}
