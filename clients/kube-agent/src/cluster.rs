@@ -1,4 +1,4 @@
-//! What the cluster learns from this node: its peer, its condition, and Events. One node also reclaims addresses.
+//! Reports to the cluster: the peer of this node, its condition, and Events. One node also reclaims addresses.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -36,7 +36,7 @@ const NOTE_LIMIT: usize = 1024;
 /// Maximum number of Events for problems in one round
 const EVENTS_LIMIT: usize = 16;
 
-/// What need not be done again until it changes
+/// Work that need not be done again until its input changes
 #[derive(Debug, Default)]
 struct Done {
     registered: Option<Entry>,

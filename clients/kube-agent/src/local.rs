@@ -1,4 +1,4 @@
-//! What pods of this node need: peers, a gateway, and the files for the runtime. Nothing here waits for the API server.
+//! Peers, a gateway, and the files for the runtime, for the pods of this node. Nothing here waits for the API server.
 
 use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
@@ -18,7 +18,7 @@ const CNI_DIRECTORIES: [&str; 2] = ["/host/opt/cni/bin", "/host/etc/cni/net.d"];
 const SOON: Duration = Duration::from_millis(500);
 const LATER: Duration = Duration::from_secs(3);
 
-/// What one run of weaved has got
+/// Settings that one run of weaved has got
 #[derive(Debug, Default)]
 struct Done {
     pid: u32,

@@ -51,7 +51,7 @@ enum Probe {
     Alive,
 }
 
-/// What the tasks share
+/// State that the tasks share
 #[derive(Debug)]
 struct Agent {
     settings: Settings,

@@ -1,4 +1,4 @@
-//! Which pod of a node runs weaved, while a rolling update has two.
+//! The turn to run weaved, while a rolling update has two pods on a node.
 //!
 //! ```text
 //!  new pod:  locks WISH ── waits for TURN ──────────► unlocks WISH, runs weaved

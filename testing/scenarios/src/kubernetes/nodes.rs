@@ -129,8 +129,8 @@ fn without_api(lab: &mut Lab) -> Result<()> {
     cluster.start_api_server()?;
 
     // A problem of weaved becomes an Event.
-    node1.sh("weavectl attach added 10.99.0.1/24")?;
-    node2.sh("ip netns add twin; weavectl attach twin 10.99.0.1/24")?;
+    node1.sh("weavectl attach 10.99.0.1/24 added")?;
+    node2.sh("ip netns add twin; weavectl attach 10.99.0.1/24 twin")?;
     cluster.wait("kubectl get events --field-selector reason=WeaveProblem | grep 10.99.0.1")?;
     Ok(())
 }
