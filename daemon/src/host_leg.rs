@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use ipnetwork::{IpNetwork, Ipv4Network};
 use link::{LinkEvent, Links, NetlinkError};
 use model::{IfName, Mac};
-use netfilter::masquerade::Masquerade;
+use netfilter::masquerade::{Masquerade, Translator};
 use netfilter::tables::Tables;
 use serde::{Deserialize, Serialize};
 use service::repairs::Repairs;
@@ -55,8 +55,7 @@ struct Inner {
     /// Addresses of the DNS server, which include the exposed ones
     listen_addresses: ListenAddresses,
     repairs: Repairs,
-    /// Replies from one container to another pass the packet filter
-    sees_replies: bool,
+    translator: Translator,
     /// Locked while an address is found or made that serves as a gateway
     gateway: Mutex<()>,
     /// Locked during a change
@@ -84,7 +83,7 @@ impl HostLeg {
         range: Option<Ipv4Network>,
         listen_addresses: ListenAddresses,
         repairs: Repairs,
-        sees_replies: bool,
+        translator: Translator,
     ) -> anyhow::Result<Self> {
         let kept: Vec<Exposure> = store.value(Slot::EXPOSURES)?.unwrap_or_default();
         let name = store.value(Slot::EXPOSED_NAME)?;
@@ -100,7 +99,7 @@ impl HostLeg {
             range,
             listen_addresses,
             repairs,
-            sees_replies,
+            translator,
             gateway: Mutex::default(),
             state: Mutex::new(State {
                 exposures: exposures.collect(),
@@ -417,7 +416,7 @@ impl Inner {
         let masqueraded = exposures.values().filter(|exposure| exposure.masquerade);
         let rules = Masquerade {
             publishes: to.has(ExposeScope::Published),
-            sees_replies: self.sees_replies,
+            host: self.translator,
             inside: exposures
                 .keys()
                 .copied()

@@ -106,7 +106,8 @@ pub struct WeavedOptions {
     /// The same as --fastdp=off
     #[arg(long, env = "WEAVE_NO_FASTDP", value_parser = FalseyValueParser::new())]
     pub no_fastdp: bool,
-    /// This host is a Kubernetes node: clients of Services keep their addresses, and pods reach --metrics-address
+    /// This host is a Kubernetes node: clients of Services keep their addresses, masquerading picks random ports, and
+    /// pods reach --metrics-address
     #[arg(long)]
     pub kubernetes: bool,
     /// MTU of container interfaces [default: MTU of the underlay minus the encapsulation overhead]

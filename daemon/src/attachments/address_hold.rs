@@ -88,6 +88,11 @@ impl Attachments {
     pub(super) async fn end(&self, record: &Record) {
         let (network, id) = (&self.0.network, record.id.key());
         network.forget_names(&id).await;
+        if record.pod.is_some() {
+            for address in ipv4_addresses(&record.addresses) {
+                let _weaved_stops = self.0.ended.send(address);
+            }
+        }
         if self.0.hold.is_zero() {
             return network.release(&id, None).await;
         }

@@ -18,6 +18,7 @@ mod locks;
 mod naming;
 mod record;
 mod repair;
+mod stale_connections;
 mod subnets;
 #[cfg(test)]
 mod tests;
@@ -79,6 +80,8 @@ struct Inner {
     awaited: Vec<AwaitedAddress>,
     dns_clients: DnsClients,
     dns_changes: inside_dns::Changes,
+    /// Takes the addresses of pods that have ended
+    ended: tokio::sync::mpsc::UnboundedSender<std::net::Ipv4Addr>,
 }
 
 impl Attachments {
@@ -150,6 +153,7 @@ impl Attachments {
             awaited,
             dns_clients: DnsClients::default(),
             dns_changes: inside_dns::Changes::new(),
+            ended: stale_connections::start(),
         }));
         for (id, number) in timers {
             attachments.release_after_hold(id, number);

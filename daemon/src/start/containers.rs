@@ -83,7 +83,10 @@ impl Containers {
             range,
             listen_addresses.clone(),
             repairs.clone(),
-            datapath.capabilities().passes_netfilter || options.kubernetes,
+            netfilter::masquerade::Translator {
+                sees_replies: datapath.capabilities().passes_netfilter || options.kubernetes,
+                random_ports: options.kubernetes,
+            },
         )
         .await?;
         let side = container_side::read(links, &options.datapath, range).await?;

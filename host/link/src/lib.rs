@@ -44,6 +44,7 @@ mod announce;
 pub mod arp;
 mod attach;
 mod cache;
+mod conntrack;
 mod environment;
 mod error;
 mod ioctl;
@@ -58,6 +59,7 @@ mod namespaces;
 mod neighbor_table;
 mod netns;
 mod nexthops;
+mod nfnetlink;
 mod nft_table;
 mod packet;
 mod rtnl;
@@ -85,6 +87,7 @@ pub use attach::{
     UndoStep, Warning, are_pair,
 };
 pub use cache::overlap;
+pub use conntrack::forget_datagrams;
 pub use environment::take_variable;
 pub use error::{EnsureError, NetlinkError, OpenError};
 pub use kernel_drops::{KernelDrop, KernelDrops};

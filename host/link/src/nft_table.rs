@@ -4,29 +4,24 @@ use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 
-use nix::errno::Errno;
-use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NlasIterator};
-use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
+use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_DUMP, NlasIterator};
 
-use crate::messages::{HEADER, Messages, attribute};
-use crate::rulesets::{DATAGRAM, NFGENMSG, NFTA_CHAIN_NAME, NFTA_TABLE, of_nftables};
+use crate::messages::attribute;
+use crate::nfnetlink::{Nfnetlink, encode};
+use crate::rulesets::{NFTA_CHAIN_NAME, NFTA_TABLE, of_nftables};
 
 /// A table in the calling thread's network namespace, which need not exist
 #[derive(Debug)]
 pub struct NftTable<'a> {
-    socket: Socket,
-    family: u8,
+    socket: Nfnetlink,
     name: &'a str,
 }
 
 impl<'a> NftTable<'a> {
     /// Opens a socket for the table; `family` is one of the constants `NFPROTO_*`
     pub fn open(family: u8, name: &'a str) -> io::Result<Self> {
-        let socket = Socket::new(NETLINK_NETFILTER)?;
-        // The kernel writes each reply during the call that sends the request or reads the previous part.
-        socket.set_non_blocking(true)?;
-        Ok(Self { socket, family, name })
+        let socket = Nfnetlink::open(family)?;
+        Ok(Self { socket, name })
     }
 
     /// Returns a number that changes with the table, its rules, these chains, and the elements of these sets; none
@@ -75,51 +70,17 @@ impl<'a> NftTable<'a> {
 
     /// Returns the attributes of each reply; there is none if the subject does not exist
     fn get(&self, kind: u16, flags: u16, attributes: &[u8]) -> io::Result<Vec<Vec<u8>>> {
-        let payload = [
-            &[self.family, 0, 0, 0],
-            &text(NFTA_TABLE, self.name)[..],
-            attributes,
-        ]
-        .concat();
-        let request = [
-            &((HEADER + payload.len()) as u32).to_ne_bytes()[..],
-            &of_nftables(kind).to_ne_bytes(),
-            &(NLM_F_REQUEST | flags).to_ne_bytes(),
-            // Sequence number and port
-            &[0; 8],
-            &payload,
-        ];
-        self.socket.send(&request.concat(), 0)?;
-        let (mut datagram, mut replies) = (Vec::with_capacity(DATAGRAM), Vec::new());
-        loop {
-            datagram.clear();
-            self.socket.recv(&mut datagram, 0)?;
-            for message in Messages::of(&datagram).map_while(Result::ok) {
-                let Some((head, attributes)) = message.payload().split_first_chunk::<NFGENMSG>() else {
-                    return Err(io::ErrorKind::InvalidData.into());
-                };
-                if ![NLMSG_DONE, NLMSG_ERROR].contains(&message.kind) {
-                    replies.push(attributes.to_vec());
-                    continue;
-                }
-                return match i32::from_ne_bytes(*head).saturating_neg() {
-                    code if code == 0 || code == Errno::ENOENT as i32 => Ok(replies),
-                    code => Err(io::Error::from_raw_os_error(code)),
-                };
-            }
-        }
+        let attributes = [&text(NFTA_TABLE, self.name)[..], attributes].concat();
+        let mut replies = Vec::new();
+        self.socket.ask(of_nftables(kind), flags, &attributes, |reply| {
+            replies.push(reply.to_vec())
+        })?;
+        Ok(replies)
     }
 }
 
 fn text(kind: u16, text: &str) -> Vec<u8> {
     encode(kind, &[text.as_bytes(), &[0]].concat())
-}
-
-fn encode(kind: u16, value: &[u8]) -> Vec<u8> {
-    let length = 4 + value.len();
-    let mut bytes = [&(length as u16).to_ne_bytes(), &kind.to_ne_bytes(), value].concat();
-    bytes.resize(length.next_multiple_of(4), 0);
-    bytes
 }
 
 // linux/netfilter/nf_tables.h

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use api::{ApiError, ErrorKind};
 use ipnetwork::IpNetwork;
 use model::IfName;
+use nftables::stmt::{NAT, NATFlag};
 use nftables::types::{NfChainType, NfHook};
 
 use crate::subprocess::SubprocessError;
@@ -27,14 +28,23 @@ pub struct Masquerade {
     pub masqueraded: BTreeSet<IpNetwork>,
     /// Connections that other rules translate to containers keep their source
     pub publishes: bool,
-    /// Replies from one container to another pass this host's packet filter, which reverts such a translation
+    /// Properties of the host
+    pub host: Translator,
+}
+
+/// Properties of the host that translates
+#[derive(Debug, Clone, Copy)]
+pub struct Translator {
+    /// Replies from one container to another pass its packet filter, which reverts a translation of other rules
     pub sees_replies: bool,
+    /// Connections to the outside get random source ports, so that two which start at once do not take the same one
+    pub random_ports: bool,
 }
 
 impl Masquerade {
     /// Writes the rules, or removes them if nothing is masqueraded; after a failure, `tables` keeps trying
     pub async fn apply(&self, tables: &Tables) -> Result<(), ApiError> {
-        let table = (!self.masqueraded.is_empty() || (self.publishes && !self.sees_replies))
+        let table = (!self.masqueraded.is_empty() || (self.publishes && !self.host.sees_replies))
             .then(|| self.table(tables.device()));
         let outcome = tables.set_table(Purpose::Masquerade, table).await;
         outcome.map_err(|error| explain(&error))
@@ -45,9 +55,15 @@ impl Masquerade {
         let to = |name| is(Ip::V4.daddr(), set(name));
         let multicast = is(Ip::V4.daddr(), prefix("224.0.0.0", 4));
         let inward = [is(OIFNAME, rule::device(device)), rule::is_translated()];
+        let random = || NAT {
+            addr: None,
+            family: None,
+            port: None,
+            flags: Some([NATFlag::FullyRandom].into()),
+        };
         let mut rules = Vec::new();
         if self.publishes {
-            if !self.sees_replies {
+            if !self.host.sees_replies {
                 // The reply has to come back to this host.
                 rules.push([&inward[..], &[from("inside"), Statement::Masquerade(None)]].concat());
             }
@@ -66,7 +82,7 @@ impl Masquerade {
             vec![
                 is_not(OIFNAME, rule::device(device)),
                 from("masqueraded"),
-                Statement::Masquerade(None),
+                Statement::Masquerade(self.host.random_ports.then(random)),
             ],
             vec![
                 is(OIFNAME, rule::device(device)),

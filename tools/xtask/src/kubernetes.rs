@@ -25,6 +25,7 @@ const NEEDED: &[Needed] = &[
     ("busybox", "busybox-static", "image of these containers"),
     ("iptables-legacy", "iptables", "writes the rules of kube-proxy"),
     ("ipset", "ipset", "does that in the mode ipvs"),
+    ("conntrack", "conntrack", "lists the connections of a node"),
     ("openssl", "openssl", "creates the keys of a cluster"),
     ("strip", "binutils", "makes the image of weave-kube smaller"),
 ];

@@ -15,7 +15,10 @@ fn masquerade(inside: &[&str], masqueraded: &[&str]) -> Masquerade {
         inside: parse(inside),
         masqueraded: parse(masqueraded),
         publishes: false,
-        sees_replies: true,
+        host: crate::masquerade::Translator {
+            sees_replies: true,
+            random_ports: false,
+        },
     }
 }
 

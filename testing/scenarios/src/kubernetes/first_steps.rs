@@ -1,10 +1,14 @@
 //! The life of the manifest on a cluster, as its page tells it. This is also the demonstration.
 
+use std::net::UdpSocket;
+
 use anyhow::{Result, ensure};
-use lab::cluster::{Cluster, Proxy};
+use lab::cluster::{Cluster, PATIENCE, Pod, Proxy};
 use lab::judge::ping::Ping;
+use lab::namespace::Namespace;
 use lab::requirement::Kernel;
 use lab::topology::Lab;
+use lab::wait::wait_until;
 
 use super::paths::Paths;
 use super::{INSTALL, LIMIT, install, update_under_pings, wait_for_old_pods};
@@ -20,6 +24,8 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 
 const UNINSTALL: &str = "kubectl --namespace kube-system set env daemonset/weave-net UNINSTALL=true
 kubectl --namespace kube-system rollout status daemonset weave-net";
+
+const TRACKED: &str = "conntrack --dump --proto udp";
 
 fn act(lab: &mut Lab) -> Result<()> {
     println!("starting Kubernetes with two nodes");
@@ -64,10 +70,14 @@ fn act(lab: &mut Lab) -> Result<()> {
     ))?;
     nodes[0].sh("curl --noproxy '*' --silent --fail http://127.0.0.1:6784/status")?;
 
-    let pings = update_under_pings(&cluster, &a, c.address)?.all_answered()?;
+    let pings = update_under_pings(&cluster, &a, &c)?.all_answered()?;
     println!("a rolling update has lost 0 of {} pings", pings.sent);
 
+    let translated = send_datagram(&cluster, &a)?;
     cluster.sh("kubectl delete pods --all; kubectl --namespace kube-system delete pod coredns")?;
+    wait_until("the node forgets the pod's datagram", PATIENCE, || {
+        Ok(!nodes[0].sh(TRACKED)?.contains(&translated))
+    })?;
     cluster.sh(UNINSTALL)?;
     wait_for_old_pods(&cluster)?;
     cluster.sh("kubectl delete --filename $PACKAGING/weave-net.yaml")?;
@@ -85,4 +95,27 @@ fn act(lab: &mut Lab) -> Result<()> {
     }
     println!("the removal has left nothing");
     Ok(())
+}
+
+/// Sends a datagram to the outside, which the node tracks for an hour; returns a part of its entry
+fn send_datagram(cluster: &Cluster, pod: &Pod) -> Result<String> {
+    let node = &cluster.nodes[0];
+    node.namespace()
+        .sysctl("netfilter/nf_conntrack_udp_timeout", "3600")?;
+    let bind = |namespace: &Namespace, port| namespace.enter(|| Ok(UdpSocket::bind(("0.0.0.0", port))?));
+    let server = bind(cluster.outside.namespace(), 999)?;
+    server.set_read_timeout(Some(PATIENCE))?;
+    let mut ports = Vec::new();
+    // One random port may be the client's own.
+    for port in [999, 998] {
+        bind(&pod.namespace, port)?.send_to(b"?", (cluster.outside.address()?, 999))?;
+        ports.push(server.recv_from(&mut [0])?.1.port());
+    }
+    ensure!(ports != [999, 998], "the source ports are not random");
+    let entry = "sport=999 dport=999".to_owned();
+    ensure!(
+        node.sh(TRACKED)?.contains(&entry),
+        "the node does not track the datagram"
+    );
+    Ok(entry)
 }

@@ -54,7 +54,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     );
     drop(capture);
 
-    let pings = update_under_pings(&cluster, &a, c.address)?;
+    let pings = update_under_pings(&cluster, &a, &c)?;
     println!(
         "an update has lost {} of {} pings, longest gap {:?}",
         pings.lost(),

@@ -1,9 +1,11 @@
 //! The stages of the datapath for Services, with rules like those of kube-proxy.
 
 use std::io::{Read as _, Write as _};
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use lab::judge::ping::Ping;
 use lab::judge::translated::{connect, sees, udp_source};
 use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
@@ -78,6 +80,18 @@ fn act(lab: &mut Lab) -> Result<()> {
         listed.contains("reply=true"),
         "weaved does not know its own flows: {listed}"
     );
+
+    let ping = Ping::to(Ipv4Addr::new(10, 96, 0, 2)).every(Duration::from_millis(10));
+    let pinging = ping.start(client)?;
+    pinging.wait_answers(10, PATIENCE)?;
+    host1.stop()?;
+    host1.launch(&node)?;
+    host1.wait_path(&host2, PathKind::Fastdp, PATIENCE)?;
+    pinging.wait_answers(300, PATIENCE)?;
+    pinging
+        .finish()?
+        .all_answered()
+        .context("weaved has been replaced")?;
 
     let (mut near, mut far) = connect(client, &servers[1].0, servers[1].1.namespace())?;
     let mut goes_on = || far.write_all(b"?").and_then(|()| near.read_exact(&mut [0]));

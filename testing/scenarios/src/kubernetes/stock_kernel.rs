@@ -6,12 +6,12 @@ use lab::requirement::Kernel;
 use lab::topology::Lab;
 
 use super::paths::Paths;
-use super::{LIMIT, update_under_pings};
+use super::{LIMIT, update};
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "kubernetes-stock-kernel",
-    "a node with Open vSwitch in a virtual machine: all paths work in each mode of kube-proxy; an update loses no packet",
+    "a node with Open vSwitch in a virtual machine: all paths work in each mode of kube-proxy, and after an update",
     act,
 )
 .on(Kernel::Plain)
@@ -52,8 +52,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         "the datapath has {flows}"
     );
 
-    let far = cluster.sh("kubectl get pod a --output jsonpath={.status.podIP}")?;
-    let pings = update_under_pings(&cluster, &cluster.pod("c")?, far.parse()?)?.all_answered()?;
-    println!("a rolling update has lost 0 of {} pings", pings.sent);
-    Ok(())
+    // An emulated processor misses heartbeats, so `replies-through-the-host` counts the packets that a restart loses.
+    update(&cluster)?;
+    paths.check()
 }
