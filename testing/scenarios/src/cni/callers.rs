@@ -41,7 +41,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     host1.ctl(&["cni", "install"])?;
 
     print!("{}", host1.sh("podman --version")?);
-    host1.sh("podman run --detach --network weave --name c1 --rootfs /run/root /busybox sleep 1000")?;
+    host1.sh("podman run --detach --cap-add NET_RAW --network weave --name c1 --rootfs /run/root /busybox sleep 1000")?;
     let reaches = || {
         host1.sh("podman exec c1 /busybox ping -c1 -W1 web")?;
         docker

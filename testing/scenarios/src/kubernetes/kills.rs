@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use api::IpamStatus;
-use lab::cluster::{Cluster, PATIENCE, Proxy, sleeper};
+use lab::cluster::{Cluster, PATIENCE, Pod, Proxy, sleeper};
 use lab::judge::stream::Noise;
 use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
@@ -55,15 +55,15 @@ fn act(lab: &mut Lab) -> Result<()> {
     }
     println!("{hits} of {ROUNDS} kills have hit during a call of the plugin");
     ensure!(hits > ROUNDS / 2, "too few kills have hit");
-    all_fits(&cluster, node)?;
+    let witness = cluster.pod("witness")?;
+    all_fits(&cluster, node, &witness)?;
     cluster.power_off(node)?;
     cluster.boot(std::slice::from_ref(node))?;
-    all_fits(&cluster, node)
+    all_fits(&cluster, node, &witness)
 }
 
 /// Waits until the six pods of a node answer at different addresses, and nothing else has an address or a device
-fn all_fits(cluster: &Cluster, node: &Host) -> Result<()> {
-    let witness = cluster.pod("witness")?;
+fn all_fits(cluster: &Cluster, node: &Host, witness: &Pod) -> Result<()> {
     let look = || {
         let listed = cluster.sh("kubectl get pods --output jsonpath={.items[*].status.podIP}")?;
         let addresses: BTreeSet<&str> = listed.split_whitespace().collect();
