@@ -9,7 +9,7 @@ use gossip::{Channel, Event, Topology};
 use model::PeerName;
 
 use crate::command::Command;
-use crate::neighbors::PathParams;
+use crate::neighbors::{Absence, PathParams};
 use crate::offer;
 use crate::outputs::SLEEVE_KEYS;
 use crate::persisted::Persist;
@@ -54,7 +54,12 @@ impl ControlPlane {
                     self.describe(peer),
                     self.config.restart_grace
                 );
-                self.neighbors.hold(peer, restarts, now);
+                let absence = match (restarts, self.mesh.is_held_in_silence(peer)) {
+                    (true, _) => Absence::Restart,
+                    (false, true) => Absence::Silence,
+                    (false, false) => Absence::Closed,
+                };
+                self.neighbors.hold(peer, absence, now);
                 self.stop_replication(peer);
             }
             Event::NeighborDown { peer, reason } => {

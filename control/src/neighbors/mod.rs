@@ -81,6 +81,17 @@ pub(crate) enum Output {
     KernelForwards(PeerName),
 }
 
+/// Way in which the connection to a held neighbor ended
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Absence {
+    /// The neighbor has announced a restart
+    Restart,
+    /// Closed without an announcement
+    Closed,
+    /// Timed out
+    Silence,
+}
+
 /// A neighbor that may use fastdp, independent of the path in use
 #[derive(Debug, Clone)]
 pub struct Fastdp {
@@ -158,8 +169,8 @@ impl Neighbors {
     }
 
     /// Handles the loss of contact with a neighbor that may return; the path stays in use
-    pub(crate) fn hold(&mut self, peer: PeerName, restarts: bool, now: Instant) {
-        self.with(peer, now, |neighbor, _rng| neighbor.hold(restarts, now));
+    pub(crate) fn hold(&mut self, peer: PeerName, absence: Absence, now: Instant) {
+        self.with(peer, now, |neighbor, _rng| neighbor.hold(absence, now));
     }
 
     /// Removes a neighbor

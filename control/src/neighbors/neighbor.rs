@@ -24,7 +24,7 @@ use super::params::{PathParams, Protection};
 use super::probes::Probes;
 use super::settings::Settings;
 use super::traffic::{BusyPaths, Load};
-use super::{Fastdp, Output, Path, View};
+use super::{Absence, Fastdp, Output, Path, View};
 use crate::session::{Ends, Session};
 
 /// Time for which a reconnected neighbor keeps its old path, while probes measure both paths again
@@ -146,12 +146,16 @@ impl Neighbor {
     }
 
     /// Handles the end of a connection that may return
-    pub(super) fn hold(&mut self, restarts: bool, now: Instant) {
+    pub(super) fn hold(&mut self, absence: Absence, now: Instant) {
         self.held_since = Some(now);
+        // The connection of a dead host can time out just before its paths, whose loss then ends the hold.
+        if absence == Absence::Silence && !self.echoes.are_returned(now) {
+            return;
+        }
         self.chooser.hold();
         self.release_at = None;
         self.probes.freeze();
-        if restarts {
+        if absence == Absence::Restart {
             // The sleeve's threads keep the frames until the neighbor offers a key.
             self.session.remove_sealer();
         }

@@ -99,8 +99,8 @@ impl End {
     }
 }
 
-/// Returns the first of two ends after some seconds
-fn settled(remote: Capabilities, protection: Protection) -> End {
+/// Returns the first of two ends after some seconds, and the time
+fn settled(remote: Capabilities, protection: Protection) -> (End, Instant) {
     let start = Instant::now();
     let mut one = End::new(1, 2, remote, protection, start);
     let mut other = End::new(2, 1, remote, protection, start);
@@ -112,12 +112,26 @@ fn settled(remote: Capabilities, protection: Protection) -> End {
         one.send(1, &mut other, now);
         other.send(2, &mut one, now);
     }
-    one
+    (one, start + Duration::from_secs(3))
+}
+
+#[test]
+fn loses_the_path_of_a_held_neighbor_only_after_silence() {
+    for absence in [Absence::Restart, Absence::Closed, Absence::Silence] {
+        let (mut end, held) = settled(Capabilities::DATAPATH, Protection::Clear);
+        end.neighbors.hold(name(2), absence, held);
+        for step in 0..300 {
+            end.neighbors
+                .handle_timeout(held + Duration::from_millis(10) * step);
+        }
+        let is_lost = end.neighbors.path(name(2)).is_none();
+        assert_eq!(is_lost, absence == Absence::Silence, "{absence:?}");
+    }
 }
 
 #[test]
 fn proves_and_selects_the_kernel_path() {
-    let end = settled(Capabilities::DATAPATH, Protection::Clear);
+    let (end, _now) = settled(Capabilities::DATAPATH, Protection::Clear);
     let path = Path::Fastdp {
         udp_port: 6784,
         local: address(1).ip(),
@@ -145,7 +159,7 @@ fn selects_the_sleeve_if_the_parameters_allow_no_tunnel() {
             false,
         ),
     ] {
-        let end = settled(remote, protection);
+        let (end, _now) = settled(remote, protection);
         let view = end.neighbors.view(name(2)).unwrap();
         assert_eq!(
             (view.path, view.reason_id),

@@ -4,6 +4,7 @@ use model::PeerName;
 
 use super::Mesh;
 use crate::config::Held;
+use crate::neighbors::State;
 
 impl Mesh {
     /// Returns the neighbors with a data path, for [`Config::held`](crate::Config::held) of the next start
@@ -25,6 +26,12 @@ impl Mesh {
             .iter()
             .filter(|(_, neighbor)| neighbor.state.conn().is_none());
         held.map(|(peer, _)| peer).collect()
+    }
+
+    /// Returns true if a neighbor is held after silence, so that the loss of its path removes it
+    pub fn is_held_in_silence(&self, peer: PeerName) -> bool {
+        let neighbor = self.neighbors.any(peer);
+        neighbor.is_some_and(|neighbor| matches!(neighbor.state, State::Held { silent: true, .. }))
     }
 
     /// Leaves it to the neighbors from before the restart to connect again; they stay held meanwhile
