@@ -25,6 +25,10 @@ const DEADLINE: Duration = Duration::from_secs(30);
 
 const PROMPT: &str = "$";
 
+/// Hides the namespaces of other scenarios, with which a list may not fit on the screen
+const OWN_NAMES: &str = r#"cd /run/netns; mount -t tmpfs memory /run/netns
+for name in "$0"*; do touch "/run/netns/$name"; done; cd; exec "$@""#;
+
 /// An interactive shell without the settings of this machine
 struct Shell {
     line: &'static [&'static str],
@@ -140,7 +144,7 @@ fn act(lab: &mut Lab) -> Result<()> {
             missing.push(*name);
             continue;
         }
-        let terminal = start(shell, &host1, &generated.join("share"))?;
+        let terminal = start(shell, &host1, &generated.join("share"), scope)?;
         let web = web.namespace().name();
         for case in CASES {
             let real = |text: &str| {
@@ -165,8 +169,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     Ok(())
 }
 
-/// Starts a shell on a host with the completion scripts of this directory
-fn start(shell: &Shell, host: &Host, share: &Path) -> Result<Terminal> {
+/// Starts a shell on a host with the completion scripts of this directory, and the namespaces of this scope
+fn start(shell: &Shell, host: &Host, share: &Path, scope: &str) -> Result<Terminal> {
     let home = host.files().join(shell.line.first().context("no shell")?);
     let (file, settings) = shell.settings;
     let file = home.join(file);
@@ -184,7 +188,8 @@ fn start(shell: &Shell, host: &Host, share: &Path) -> Result<Terminal> {
     let environment = environment
         .each_ref()
         .map(|(name, value)| (*name, value.as_str()));
-    Terminal::start(host, &home, &environment, shell.line)
+    let line = [&["unshare", "--mount", "sh", "-c", OWN_NAMES, scope], shell.line].concat();
+    Terminal::start(host, &home, &environment, &line)
 }
 
 /// Types a line, presses the tab key, and waits for the result
