@@ -117,7 +117,8 @@ impl Attachments {
             record.write(&store).later();
             records.insert(record.id.clone(), record);
         }
-        for record in records.values() {
+        for record in records.values_mut() {
+            record.find_again(&links).await;
             record.write_label(&links).await;
             if let Err(error) = datapath.add_port(&record.host_if).await {
                 log::error!("container {} is cut off: {}", record.id, error.message);

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use ipnetwork::IpNetwork;
-use link::{NetnsId, NetnsRef};
+use link::{Links, NetnsId, NetnsRef};
 use model::{ContainerId, IfName, Mac};
 use serde::{Deserialize, Serialize};
 use store::{Store, Written};
@@ -68,7 +68,7 @@ pub(super) struct Record {
     /// A bridge may send frames back to the container
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) hairpin: bool,
-    /// Token bucket of the end on the host, as it was last seen; see [`link::Shaping`]
+    /// Token bucket of the end on the host, as it was first seen; see [`link::Shaping`]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) bucket: Option<Vec<u8>>,
     /// Device that limits the frames of the container, as it was last seen
@@ -171,6 +171,16 @@ impl Record {
             carrier_losses: None,
             restored: Vec::new(),
         });
+    }
+
+    /// Notes the location of an interface of the previous run, so that it is restored even before its first check
+    pub(super) async fn find_again(&mut self, links: &Links) {
+        if let Some(path) = self.netns.clone()
+            && let Ok(netns) = NetnsRef::Path(path).open()
+            && let Ok(Some(index)) = links.veth_to(&self.host_if, &netns).await
+        {
+            self.locate(netns.id(), index);
+        }
     }
 
     /// Returns true if the interface was last seen in this namespace

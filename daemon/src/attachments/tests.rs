@@ -264,8 +264,8 @@ fn finds_containers_of_a_runtime_after_a_loss_of_the_state() {
             listed.len() == 1 && listed[0].ends_with(" 10.1.0.1/24"),
             "{listed:?}"
         );
-        let error = host.attach("one", &["10.1.0.1/24"]).await.unwrap_err();
-        assert_eq!(error.kind, ErrorKind::Conflict, "it has that");
+        let again = host.attach("one", &["10.1.0.1/24"]).await.unwrap();
+        assert_eq!(again.container.as_str(), "web", "it is the same interface");
         host.leave("web").await;
         assert!(!host.is_attached("one"));
         process.kill().unwrap();
@@ -302,6 +302,20 @@ fn removes_a_container_that_ended() {
         assert_eq!(host.listed(), [""; 0]);
         let kept = host.store.attachments::<Record>().unwrap();
         assert_eq!(kept, [], "the record is removed");
+    });
+}
+
+#[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
+fn restores_an_interface_that_is_deleted_before_its_first_check() {
+    on_a_host(|links| async move {
+        let host = Host::with_containers(links, &["one"]).await;
+        host.attach("one", &["10.1.0.1/24"]).await.unwrap();
+        let host = Host::open(host.close()).await;
+        sh("ip -n one link delete ethwe");
+        host.device_removed(&host_end("one")).await;
+        assert_eq!(host.listed(), ["one 10.1.0.1/24"]);
+        assert!(sh("ip -n one -o address show dev ethwe").contains("10.1.0.1/24"));
     });
 }
 

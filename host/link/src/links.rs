@@ -369,6 +369,15 @@ impl Links {
             .await
     }
 
+    /// Returns the index of a veth device whose other end is in this namespace
+    pub async fn veth_to(&self, name: &IfName, netns: &Netns) -> Result<Option<u32>, NetlinkError> {
+        let Some(device) = self.bare_link(name).await? else {
+            return Ok(None);
+        };
+        let number = self.netns_number(netns).await?;
+        Ok((number.is_some() && device.peer_netns == number).then_some(device.index))
+    }
+
     /// Returns the kernel's id of another namespace in this one, if it has any
     pub(crate) async fn netns_number(&self, other: &Netns) -> Result<Option<i32>, NetlinkError> {
         let fd = u32::try_from(other.as_fd().as_raw_fd()).expect("an open descriptor is not negative");
