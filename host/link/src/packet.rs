@@ -25,7 +25,7 @@ use crate::socket_option::{get_option, set_option};
 /// `AF_PACKET` socket of one device, for a thread that may block
 #[derive(Debug)]
 pub struct PacketSocket {
-    fd: OwnedFd,
+    fd: Descriptor,
 }
 
 impl PacketSocket {
@@ -40,7 +40,7 @@ impl PacketSocket {
         set_option(&fd, libc::SOL_PACKET, PACKET_QDISC_BYPASS, &1_i32)?;
         let index = nix::net::if_::if_nametoindex(name.as_str())?;
         bind(&fd, index, ethertype)?;
-        Ok(Self { fd })
+        Ok(Self { fd: fd.into() })
     }
 
     /// Waits for a frame; returns its length, without the part that does not fit into the buffer
@@ -63,9 +63,15 @@ impl AsFd for PacketSocket {
 }
 
 /// Descriptor of a packet socket that another thread closes: the kernel waits for an RCU grace period then, which would
-/// delay heartbeats
+/// delay heartbeats and the start of a container
 #[derive(Debug)]
 struct Descriptor(ManuallyDrop<OwnedFd>);
+
+impl From<OwnedFd> for Descriptor {
+    fn from(fd: OwnedFd) -> Self {
+        Self(ManuallyDrop::new(fd))
+    }
+}
 
 impl Deref for Descriptor {
     type Target = OwnedFd;
@@ -109,9 +115,7 @@ impl FrameReader {
         let _optional = set_option(&fd, libc::SOL_PACKET, PACKET_IGNORE_OUTGOING, &1_i32);
         bind(&fd, index, libc::ETH_P_ALL as u16)?;
         // SAFETY: the descriptor stays open until it is dropped with the `AsyncFd`.
-        let fd = unsafe {
-            AsyncFd::register_with_interest(Descriptor(ManuallyDrop::new(fd)), Interest::READABLE)
-        }?;
+        let fd = unsafe { AsyncFd::register_with_interest(Descriptor::from(fd), Interest::READABLE) }?;
         Ok(Self(fd))
     }
 
@@ -147,9 +151,7 @@ impl OversizeSocket {
         set_receive_buffer(&fd, OVERSIZE_QUEUE)?;
         bind(&fd, index, libc::ETH_P_ALL as u16)?;
         // SAFETY: the descriptor stays open until it is dropped with the `AsyncFd`.
-        let fd = unsafe {
-            AsyncFd::register_with_interest(Descriptor(ManuallyDrop::new(fd)), Interest::READABLE)
-        }?;
+        let fd = unsafe { AsyncFd::register_with_interest(Descriptor::from(fd), Interest::READABLE) }?;
         Ok(Self(fd))
     }
 

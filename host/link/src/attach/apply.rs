@@ -106,6 +106,7 @@ impl AttachPlan {
             host: links,
             inside: Links::open_in(&netns).await?,
             netns: &netns,
+            indexes: [None; 2],
             created: false,
             added: Vec::new(),
             warnings: Vec::new(),
@@ -143,6 +144,8 @@ struct Execution<'a> {
     host: &'a Links,
     inside: Links,
     netns: &'a Netns,
+    /// Indexes of the ends on the host and in the container, once a step has needed them
+    indexes: [Option<u32>; 2],
     created: bool,
     added: Vec<IpNetwork>,
     warnings: Vec<Warning>,
@@ -160,32 +163,14 @@ impl Execution<'_> {
             Step::SetHostMtu(mtu) => self.set_mtu(End::Host, mtu).await?,
             Step::SetSysctls => self.set_sysctls().await?,
             Step::SetMaster(master) => self.set_master(master).await?,
-            Step::HostUp => {
-                let host = self.end(End::Host).await?;
-                self.host
-                    .set(LinkUnspec::new_with_index(host.index).up().build())
-                    .await?;
-                self.record(UndoStep::Down {
-                    end: End::Host,
-                    index: host.index,
-                });
-            }
+            Step::HostUp => self.set_up(End::Host).await?,
             Step::AddAddress(address) => self.add_address(address).await?,
-            Step::ContainerUp => {
-                let container = self.end(End::Container).await?;
-                self.inside
-                    .set(LinkUnspec::new_with_index(container.index).up().build())
-                    .await?;
-                self.record(UndoStep::Down {
-                    end: End::Container,
-                    index: container.index,
-                });
-            }
+            Step::ContainerUp => self.set_up(End::Container).await?,
             Step::AddMulticastRoute => self.add_multicast_route().await?,
             // Requests add routes only to a new pair, whose deletion undoes them.
             Step::AddRoute(route) | Step::RestoreRoute(route) => {
-                let container = self.end(End::Container).await?;
-                match self.inside.add_route(container.index, route).await {
+                let index = self.index(End::Container).await?;
+                match self.inside.add_route(index, route).await {
                     Ok(true) => {}
                     Err(error) if step == Step::AddRoute(route) => return Err(error.into()),
                     Ok(false) | Err(_) => self.warnings.push(Warning::NoRoute(route)),
@@ -218,10 +203,17 @@ impl Execution<'_> {
             .mtu(mtu)
             .set_info_data(InfoData::Veth(InfoVeth::Peer(peer.build())));
         self.host.create(pair.build()).await?;
-        let index = self.host.index(&attach.host_if).await?;
-        let index = index.ok_or_else(|| NetlinkError::NoDevice(attach.host_if.to_string()))?;
+        let index = self.index(End::Host).await?;
         self.record(UndoStep::DeletePair(index));
         self.created = true;
+        Ok(())
+    }
+
+    async fn set_up(&mut self, end: End) -> Result<(), NetlinkError> {
+        let index = self.index(end).await?;
+        let message = LinkUnspec::new_with_index(index).up();
+        self.place(end).0.set(message.build()).await?;
+        self.record(UndoStep::Down { end, index });
         Ok(())
     }
 
@@ -258,29 +250,26 @@ impl Execution<'_> {
     }
 
     async fn add_address(&mut self, address: IpNetwork) -> Result<(), StepError> {
-        let container = self.end(End::Container).await?;
+        let index = self.index(End::Container).await?;
         if address.is_ipv6() {
             // IPv6 may be disabled on a pair that was attached without IPv6 addresses.
-            let ipv6_on = vec![sysctl::ipv6_on(&container.name)];
+            let ipv6_on = vec![sysctl::ipv6_on(&self.attach.container_if)];
             let warnings = self.inside.write_sysctls(ipv6_on).await?.warnings;
             self.warnings.extend(warnings.into_iter().map(Warning::Sysctl));
         }
-        if self.inside.add_address_at(container.index, address).await? {
+        if self.inside.add_address_at(index, address).await? {
             self.added.push(address);
-            self.record(UndoStep::RemoveAddress {
-                index: container.index,
-                address,
-            });
+            self.record(UndoStep::RemoveAddress { index, address });
         }
         Ok(())
     }
 
     async fn add_multicast_route(&mut self) -> Result<(), NetlinkError> {
-        let container = self.end(End::Container).await?;
-        let message = RouteNetlinkMessage::NewRoute(multicast_route(container.index));
+        let index = self.index(End::Container).await?;
+        let message = RouteNetlinkMessage::NewRoute(multicast_route(index));
         let flags = NLM_F_CREATE | NLM_F_EXCL;
         if self.inside.rtnl.change(message, flags).await.unless_exists()? {
-            self.record(UndoStep::RemoveMulticastRoute(container.index));
+            self.record(UndoStep::RemoveMulticastRoute(index));
         } else {
             self.warnings.push(Warning::OtherMulticastRoute);
         }
@@ -296,6 +285,15 @@ impl Execution<'_> {
 
     async fn ends(&self) -> Result<(LinkState, LinkState), NetlinkError> {
         Ok((self.end(End::Host).await?, self.end(End::Container).await?))
+    }
+
+    async fn index(&mut self, end: End) -> Result<u32, NetlinkError> {
+        let (links, name) = self.place(end);
+        let index = match self.indexes[end as usize] {
+            Some(index) => index,
+            None => links.existing(name).await?,
+        };
+        Ok(*self.indexes[end as usize].insert(index))
     }
 
     async fn end(&self, end: End) -> Result<LinkState, NetlinkError> {

@@ -103,7 +103,7 @@ impl OffloadSocket {
         set_option(&receiver, libc::SOL_PACKET, PACKET_IGNORE_OUTGOING, &1_i32)?;
         bind(&receiver, 0, libc::ETH_P_ALL as u16)?;
         Ok(Self {
-            sender: PacketSocket { fd: sender },
+            sender: PacketSocket { fd: sender.into() },
             receiver,
         })
     }
