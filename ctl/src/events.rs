@@ -160,7 +160,7 @@ fn add_containers(all: &mut Snapshot, containers: &[Attachment]) {
     all.extend(containers.iter().map(|container| {
         let state = State {
             addresses: container.addresses.clone(),
-            names: [container.pod.as_slice(), &container.names].concat(),
+            names: container.all_names(),
             ..State::from("attached")
         };
         (("container", container.container.to_string()), state)

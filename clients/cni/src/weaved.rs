@@ -72,13 +72,9 @@ impl Weaved {
             return Ok(());
         }
         let ipam = self.get(&routes::IPAM).map_err(unavailable)?;
-        if ipam.state.allocates() {
-            return Ok(());
-        }
-        let why = ipam.why.unwrap_or_else(|| ipam.state.to_string());
-        Err(Code::Unavailable.because(format!(
-            "weaved allocates no addresses: {why}; see weavectl status ipam"
-        )))
+        ipam.refusal().map_or(Ok(()), |refusal| {
+            Err(Code::Unavailable.because(format!("{refusal}; see weavectl status ipam")))
+        })
     }
 
     /// Creates an interface; leaves none after a failure

@@ -109,13 +109,7 @@ fn targets(agent: &Agent) -> Option<Vec<Target>> {
 }
 
 fn allocates(ipam: &IpamStatus) -> Result<()> {
-    if ipam.state.allocates() {
-        return Ok(());
-    }
-    bail!(
-        "weaved allocates no addresses: {}",
-        ipam.why.clone().unwrap_or_else(|| ipam.state.to_string())
-    )
+    ipam.refusal().map_or(Ok(()), |refusal| bail!(refusal))
 }
 
 async fn expose(agent: &Agent) -> Result<()> {

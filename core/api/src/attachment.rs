@@ -132,6 +132,11 @@ impl Attachment {
         name.map_or_else(|| short_id(self.container.as_str()), String::as_str)
     }
 
+    /// Returns its pod and its DNS names
+    pub fn all_names(&self) -> Vec<String> {
+        [self.pod.as_slice(), &self.names].concat()
+    }
+
     /// Returns true for its id or pod, for 12 or more first characters of a long id, and for any form of its namespace
     pub fn is_called(&self, name: &str) -> bool {
         let id = self.container.as_str();

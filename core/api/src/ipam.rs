@@ -96,6 +96,12 @@ pub struct SubnetRequest {
 }
 
 impl IpamStatus {
+    /// Returns the reason for which no request for an address has a chance, for people
+    pub fn refusal(&self) -> Option<String> {
+        let why = || self.why.clone().unwrap_or_else(|| self.state.to_string());
+        (!self.state.allocates()).then(|| format!("weaved allocates no addresses: {}", why()))
+    }
+
     /// Returns the hosts that own addresses and are not reachable
     pub fn unreachable(&self) -> impl Iterator<Item = &PeerRef> {
         // A host that lost its state is listed twice until it has taken over its earlier addresses.

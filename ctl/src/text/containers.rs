@@ -48,7 +48,7 @@ impl Display for Containers<'_> {
         for ContainerRow { container, .. } in rows {
             let addresses: Vec<String> = container.addresses.iter().map(ToString::to_string).collect();
             table.row([
-                clean(&[container.pod.as_slice(), &container.names].concat().join(",")),
+                clean(&container.all_names().join(",")),
                 match is_wide {
                     true => container.container.to_string(),
                     false => short_id(container.container.as_str()).to_owned(),

@@ -246,7 +246,7 @@ impl Attachments {
                     record.id
                 );
             }
-        } else if let Ok(found) = links.shaping(location.host_index).await {
+        } else if let Ok(found) = links.shaping(location.host_index, record.bucket.as_deref()).await {
             (record.bucket, record.redirect) = (found.bucket, found.redirect);
         }
     }

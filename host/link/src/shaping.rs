@@ -33,17 +33,20 @@ pub struct Shaping {
 }
 
 impl Links {
-    /// Returns the limits of the device with this index
-    pub async fn shaping(&self, index: u32) -> Result<Shaping, NetlinkError> {
+    /// Returns the limits of the device with this index; a `known` token bucket is not read again
+    pub async fn shaping(&self, index: u32, known: Option<&[u8]>) -> Result<Shaping, NetlinkError> {
         let mut shaping = Shaping::default();
         // The kernel lists the queues of all devices at once, so ask only if there is one.
         let is_bucket = |attribute: &LinkAttribute| matches!(attribute, LinkAttribute::Qdisc(kind) if kind == TOKEN_BUCKET);
         if self.link_attributes(index).await?.iter().any(is_bucket) {
-            let queues = self
-                .rtnl
-                .dump(RouteNetlinkMessage::GetQueueDiscipline(TcMessage::default()))
-                .await?;
-            shaping.bucket = queues.iter().find_map(|queue| bucket(queue, index));
+            shaping.bucket = match known {
+                Some(known) => Some(known.to_vec()),
+                None => {
+                    let all = RouteNetlinkMessage::GetQueueDiscipline(TcMessage::default());
+                    let queues = self.rtnl.dump(all).await?;
+                    queues.iter().find_map(|queue| bucket(queue, index))
+                }
+            };
         }
         let filters = self
             .rtnl
