@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::Cluster;
-use crate::configuration::Configuration;
+use crate::configuration::{Configuration, is_quorum};
 use crate::decision::{Removal, Value};
 use crate::election::proposal::{is_absent, is_expired};
 use crate::electorate::Electorate;
@@ -35,7 +35,7 @@ pub(super) fn is_admissible(cluster: &Cluster, value: &Value, electorate: &Elect
     }
 }
 
-/// Returns true if all new voters may vote, and at most one of the others is replaced although it is not removed
+/// Returns true if the new voters may vote, and at most one of the others is replaced although it is not removed
 fn are_next_voters(
     cluster: &Cluster,
     configuration: &Configuration,
@@ -48,10 +48,15 @@ fn are_next_voters(
     };
     let replaced = configuration.voters.difference(&next);
     let replaced: Vec<Owner> = replaced.filter(|owner| !is_removed(owner)).copied().collect();
+    // A proposer cannot take back its acceptance if a new voter has been removed since; the next decision drops it.
+    let is_outvoted = |owner: &Owner| {
+        let others = next.iter().filter(|other| may_vote(cluster, **other));
+        cluster.removed().contains(*owner) && is_quorum(&next, &others.copied().collect())
+    };
     let mut new = next.difference(&configuration.voters);
     next.len() == voters.len()
         && next.len() <= cluster.config().voters
-        && new.all(|owner| may_vote(cluster, *owner))
+        && new.all(|owner| may_vote(cluster, *owner) || is_outvoted(owner))
         && replaced.len() <= 1
         && replaced
             .iter()
