@@ -70,7 +70,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     ))?;
     nodes[0].sh("curl --noproxy '*' --silent --fail http://127.0.0.1:6784/status")?;
 
-    let pings = update_under_pings(&cluster, &a, &c)?.all_answered()?;
+    let pings = update_under_pings(&cluster, &a, c.address)?.all_answered()?;
     println!("a rolling update has lost 0 of {} pings", pings.sent);
 
     let translated = send_datagram(&cluster, &a)?;

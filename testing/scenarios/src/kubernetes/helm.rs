@@ -54,7 +54,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     );
     drop(capture);
 
-    let pings = update_under_pings(&cluster, &a, &c)?;
+    let pings = update_under_pings(&cluster, &a, c.address)?;
     println!(
         "an update has lost {} of {} pings, longest gap {:?}",
         pings.lost(),

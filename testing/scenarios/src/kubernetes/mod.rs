@@ -9,6 +9,7 @@ mod paths;
 pub(crate) mod replies;
 pub(crate) mod stock_kernel;
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -26,20 +27,15 @@ fn install(cluster: &Cluster) -> Result<()> {
     cluster.wait_for_network()
 }
 
-/// Replaces the pods of the DaemonSet
-fn update(cluster: &Cluster) -> Result<()> {
-    cluster.sh("kubectl --namespace kube-system rollout restart daemonset weave-net")?;
-    cluster.wait_for_network()?;
-    wait_for_old_pods(cluster)
-}
-
-/// Does that while one pod pings another every 10 ms
-fn update_under_pings(cluster: &Cluster, from: &Pod, to: &Pod) -> Result<Pings> {
-    let pinging = Ping::to(to.address)
+/// Replaces the pods of the DaemonSet, while one pod pings another every 10 ms
+fn update_under_pings(cluster: &Cluster, from: &Pod, to: Ipv4Addr) -> Result<Pings> {
+    let pinging = Ping::to(to)
         .every(Duration::from_millis(10))
         .start(&from.namespace)?;
     pinging.wait_answers(10, lab::cluster::PATIENCE)?;
-    update(cluster)?;
+    cluster.sh("kubectl --namespace kube-system rollout restart daemonset weave-net")?;
+    cluster.wait_for_network()?;
+    wait_for_old_pods(cluster)?;
     pinging.finish()
 }
 

@@ -6,24 +6,27 @@ use lab::requirement::Kernel;
 use lab::topology::Lab;
 
 use super::paths::Paths;
-use super::{LIMIT, update};
+use super::{LIMIT, update_under_pings};
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "kubernetes-stock-kernel",
-    "a node with Open vSwitch in a virtual machine: all paths work in each mode of kube-proxy, and after an update",
+    "a node with Open vSwitch in a virtual machine: all paths work in each mode of kube-proxy; an update loses no packet",
     act,
 )
 .on(Kernel::Plain)
 .within(LIMIT.saturating_mul(4));
 
-/// Applies the manifest with rare probes: each takes an emulated processor seconds
-const INSTALL: &str = "sed -E 's/(periodSeconds|timeoutSeconds): .*/\\1: 60/' $PACKAGING/weave-net.yaml | kubectl apply --filename -";
+/// Applies the manifest with slow timers: a probe or a start of weaved takes an emulated processor many seconds
+const INSTALL: &str = "helm template weave-net $PACKAGING/chart --namespace kube-system \
+    --set env.WEAVE_HEARTBEAT_INTERVAL=3s --set env.WEAVE_RESTART_GRACE=60s \
+    | sed -E 's/(periodSeconds|timeoutSeconds): .*/\\1: 60/' | kubectl apply --filename -";
 
 fn act(lab: &mut Lab) -> Result<()> {
     let mut cluster = Cluster::start(lab, 1, 1, Proxy::Iptables)?;
     let (plain, guest) = (cluster.nodes[0].clone(), cluster.nodes[1].clone());
     cluster.boot_guest(&guest)?;
+    cluster.on(&guest, "iptables --policy FORWARD DROP")?;
     cluster.sh(INSTALL)?;
     cluster.wait_for_network()?;
     let paths = Paths::create(&cluster, [&guest, &plain])?;
@@ -52,7 +55,11 @@ fn act(lab: &mut Lab) -> Result<()> {
         "the datapath has {flows}"
     );
 
-    // An emulated processor misses heartbeats, so `replies-through-the-host` counts the packets that a restart loses.
-    update(&cluster)?;
+    let flows = cluster.ctl(&guest, "flows dump")?;
+    ensure!(flows.contains("(default/a)"), "no flow names its pod: {flows}");
+
+    let far = cluster.sh("kubectl get pod a --output jsonpath={.status.podIP}")?;
+    let pings = update_under_pings(&cluster, &cluster.pod("c")?, far.parse()?)?.all_answered()?;
+    println!("a rolling update has lost 0 of {} pings", pings.sent);
     paths.check()
 }
