@@ -9,6 +9,7 @@
 
 mod address_pool;
 mod attachments;
+mod big_tcp;
 mod client_disconnect;
 mod container_side;
 mod credentials;

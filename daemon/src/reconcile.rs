@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::address_pool;
 use crate::attachments::{Attachments, Scope};
+use crate::big_tcp::PacketSizer;
 use crate::host_leg::HostLeg;
 use crate::transient::{RETRY, is_transient};
 
@@ -37,6 +38,7 @@ pub(crate) struct Reconciler {
     pub(crate) sleeve: Sleeve,
     pub(crate) attachments: Attachments,
     pub(crate) host_leg: HostLeg,
+    pub(crate) packet_sizer: PacketSizer,
     pub(crate) tap: IfName,
     /// Range of the address allocation
     pub(crate) range: Option<Ipv4Network>,
@@ -63,6 +65,7 @@ impl Reconciler {
         let mut last_audited = -1;
         loop {
             let is_done = self.check(&scope, is_complete).await;
+            self.packet_sizer.devices_checked();
             // Ends with the next complete check, or with the end of a burst of changes.
             let mut deadline = next_complete;
             if is_done {

@@ -65,6 +65,29 @@ pub struct StatusReport {
     /// Size of the copies of other hosts' names; absent from a version that does not report it
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub names: Option<NamesFill>,
+    /// Packets above 64 KiB
+    #[serde(default)]
+    pub big_tcp: BigTcp,
+}
+
+/// Packets above 64 KiB on this host
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BigTcp {
+    /// Largest packet of containers before segmentation, in bytes; absent if BIG TCP is off
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<u32>,
+    /// Devices whose settings alone keep it off
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub small: Vec<SmallDevice>,
+}
+
+/// A device of the underlay that could take packets above 64 KiB
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SmallDevice {
+    /// Name of the device
+    pub device: IfName,
+    /// Largest size that it could have, in bytes
+    pub possible: u32,
 }
 
 /// The mesh as this host sees it

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use api::{Datapath, DropReason, PacketFilter, PasswordState, PeerRef, ProblemKind, StatusReport};
+use api::{BigTcp, Datapath, DropReason, PacketFilter, PasswordState, PeerRef, ProblemKind, StatusReport};
 use options::{DEFAULT_RANGE, LOCAL_DNS};
 
 use super::facts::device;
@@ -22,6 +22,9 @@ const RECENT: u64 = 600;
 
 /// Number of MAC addresses that the sleeve remembers
 const STATIONS: u64 = 16 << 10;
+
+/// Recommended size for BIG TCP, in bytes
+const BIG_PACKET: u32 = 3 << 16;
 
 /// Share of a table above which it may be full soon, in percent
 const FULL: u64 = 90;
@@ -44,6 +47,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
             dns(facts, status),
             password(status),
         ]);
+        checks.extend(big_tcp(&status.big_tcp));
         checks.extend(leases(status));
         checks.extend(facts.resolvers.iter().map(resolver));
         checks.extend(repairs(status));
@@ -205,6 +209,29 @@ fn packet_filter(status: &StatusReport) -> Check {
             Check::ok(id, "the rules of weaved are in place")
         }
     }
+}
+
+fn big_tcp(state: &BigTcp) -> Option<Check> {
+    if let Some(size) = state.size {
+        return Some(Check::ok(
+            "big_tcp",
+            format!("containers send packets of up to {size} bytes"),
+        ));
+    }
+    let size = state
+        .small
+        .iter()
+        .map(|small| small.possible)
+        .min()?
+        .min(BIG_PACKET);
+    let commands = state.small.iter().map(|small| {
+        let sizes = ["gso", "gro", "gso_ipv4", "gro_ipv4"].map(|kind| format!("{kind}_max_size {size}"));
+        format!("ip link set {} {}", small.device, sizes.join(" "))
+    });
+    let commands = commands.collect::<Vec<_>>().join("; ");
+    let text =
+        format!("the underlay could take packets above 64 KiB, which makes streams faster: {commands}");
+    Some(Check::skipped("big_tcp", text))
 }
 
 fn upcalls(status: &StatusReport) -> Check {

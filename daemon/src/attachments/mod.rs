@@ -16,6 +16,7 @@ mod interface;
 mod label;
 mod locks;
 mod naming;
+mod packet_size;
 mod record;
 mod repair;
 mod stale_connections;

@@ -40,6 +40,7 @@ use self::dns::Dns;
 use self::resources::Resources;
 pub(crate) use self::resources::TAP;
 pub(crate) use self::run::Daemon;
+use crate::big_tcp::PacketSizer;
 use crate::driver::connections::Connections;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::{Control, INPUT_QUEUE, Queues, REQUEST_QUEUE, unix_ms};
@@ -121,6 +122,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         store: Arc::clone(&resources.store),
         docker_problems: DockerProblems::new(&args.socket.socket),
         kernel_share: std::sync::Mutex::default(),
+        packet_sizer: PacketSizer::new(resources.has_password),
         started: now,
     });
     let app = App {

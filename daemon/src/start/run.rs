@@ -153,6 +153,12 @@ impl Daemon {
             ));
         }
         tasks.spawn(host_leg.watch(stop.clone()));
+        let sizes = reconciler.packet_sizer.clone().run(
+            self.links.clone(),
+            reconciler.datapath.clone(),
+            attachments.clone(),
+        );
+        tasks.spawn(stop.clone().run_until_cancelled_owned(sizes));
         tasks.spawn(reconciler.run(stop.clone()));
         if let Some(dns) = self.dns {
             dns.spawn(&tasks.0, &self.links, stop);
@@ -176,6 +182,7 @@ impl Daemon {
             sleeve: self.control.sleeve.clone(),
             attachments: self.containers.attachments.clone(),
             host_leg: self.containers.host_leg.clone(),
+            packet_sizer: self.app.reporter.packet_sizer.clone(),
             tap: self.tap.clone(),
             range: self.containers.range,
             dns_address: self.dns.as_ref().and_then(Dns::given_address),

@@ -28,6 +28,7 @@ use tokio::sync::watch;
 pub(crate) use self::docker_problems::DockerProblems;
 pub(crate) use self::switch_audit::port_fault;
 use crate::attachments::Attachments;
+use crate::big_tcp::PacketSizer;
 use crate::dns_addresses::ListenAddresses;
 use crate::dns_server::View;
 use crate::driver::control_client::ControlClient;
@@ -59,6 +60,7 @@ pub(crate) struct Reporter {
     pub(crate) store: Arc<Store>,
     pub(crate) docker_problems: DockerProblems,
     pub(crate) kernel_share: Mutex<KernelShare>,
+    pub(crate) packet_sizer: PacketSizer,
     pub(crate) started: Instant,
 }
 
@@ -92,6 +94,7 @@ impl Reporter {
                 .as_ref()
                 .map(|dns| self.dns_status(dns, control.name_count)),
             names: Some(control.names),
+            big_tcp: self.packet_sizer.status(),
             host: Some(self.host_status()),
             repairs: self.repairs.counts(),
             latest_repairs: self.repairs.latest(),

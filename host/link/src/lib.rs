@@ -62,6 +62,7 @@ mod nexthops;
 mod nfnetlink;
 mod nft_table;
 mod packet;
+mod packet_sizes;
 mod rtnl;
 mod rule_trace;
 mod rulesets;
@@ -103,6 +104,7 @@ pub use nft_table::NftTable;
 pub use packet::{
     FrameReader, MarkReader, MarkedFrame, OffloadSocket, OversizeSocket, PacketSocket, TunnelReader,
 };
+pub use packet_sizes::PacketSizes;
 pub use rule_trace::{RuleTrace, TracedDrop};
 pub use rulesets::RulesetWatch;
 pub use shaping::Shaping;

@@ -430,6 +430,17 @@ impl Links {
         self.rtnl.run(|socket| socket.link(request)).await
     }
 
+    pub(crate) async fn link_attributes(&self, index: u32) -> Result<Vec<LinkAttribute>, NetlinkError> {
+        let mut request = LinkMessage::default();
+        request.header.index = index;
+        let RouteNetlinkMessage::NewLink(link) =
+            self.rtnl.fetch(RouteNetlinkMessage::GetLink(request)).await?
+        else {
+            return Ok(Vec::new());
+        };
+        Ok(link.attributes)
+    }
+
     async fn cache(&self) -> Result<&Arc<Cache>, OpenError> {
         let open = || async {
             self.netns

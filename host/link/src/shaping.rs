@@ -5,7 +5,7 @@
 use model::IfName;
 use rtnetlink::packet_core::{DefaultNla, NLM_F_CREATE, NLM_F_EXCL, Nla as _};
 use rtnetlink::packet_route::RouteNetlinkMessage;
-use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
+use rtnetlink::packet_route::link::LinkAttribute;
 use rtnetlink::packet_route::tc::{
     TcActionAttribute, TcActionMirrorOption, TcActionOption, TcAttribute, TcFilterU32, TcFilterU32Option,
     TcHandle, TcMessage, TcMirrorActionType, TcOption, TcU32Key, TcU32Selector, TcU32SelectorFlags,
@@ -96,17 +96,6 @@ impl Links {
                 .unless_exists()?;
         }
         Ok(())
-    }
-
-    async fn link_attributes(&self, index: u32) -> Result<Vec<LinkAttribute>, NetlinkError> {
-        let mut request = LinkMessage::default();
-        request.header.index = index;
-        let RouteNetlinkMessage::NewLink(link) =
-            self.rtnl.fetch(RouteNetlinkMessage::GetLink(request)).await?
-        else {
-            return Ok(Vec::new());
-        };
-        Ok(link.attributes)
     }
 }
 

@@ -51,6 +51,14 @@ pub struct LinkState {
     pub addresses: Vec<IpNetwork>,
 }
 
+impl LinkState {
+    /// Returns true if the device has an IPv6 address that is not link-local
+    pub fn has_global_ipv6(&self) -> bool {
+        let is_global = |address: &IpNetwork| address.is_ipv6() && !is_link_local(address);
+        self.addresses.iter().any(is_global)
+    }
+}
+
 /// Type of a device, from `IFLA_INFO_KIND`
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LinkKind {

@@ -96,6 +96,15 @@ pub fn ipv6_on(device: &IfName) -> Sysctl {
     }
 }
 
+/// Returns the sysctl that makes IPv4 sockets look up their routes again, and so the limits of their devices
+pub fn flush_routes() -> Sysctl {
+    Sysctl {
+        path: PathBuf::from(format!("{IPV4}/route/flush")),
+        value: "1",
+        ipv6: false,
+    }
+}
+
 fn no_router_advertisements(device: &IfName) -> Sysctl {
     Sysctl {
         path: PathBuf::from(format!("{IPV6}/conf/{device}/accept_ra")),

@@ -31,6 +31,35 @@ impl Links {
         let routes = self.routes_overlapping(&[]).await?;
         Ok(is_ipv6_only(&links, &routes, exclude))
     }
+
+    /// Returns all devices that may lead to other hosts
+    pub async fn outward(&self, exclude: &[IfName]) -> Result<Vec<LinkState>, NetlinkError> {
+        let links = self.devices().await?;
+        let routes = self.routes_overlapping(&[]).await?;
+        Ok(outward(&links, &routes, exclude).cloned().collect())
+    }
+}
+
+/// Bridges of containers and virtual machines have addresses too, but neither a default route nor a card
+fn outward<'a>(
+    links: &'a [LinkState],
+    routes: &'a [RouteState],
+    exclude: &'a [IfName],
+) -> impl Iterator<Item = &'a LinkState> {
+    let has_uplink = |bridge: &LinkState| {
+        let is_default = |route: &RouteState| route.is_default() && route.devices.contains(&bridge.index);
+        let mut ports = links.iter().filter(|port| port.master == Some(bridge.index));
+        routes.iter().any(is_default)
+            || ports.any(|port| !matches!(port.kind, LinkKind::Veth | LinkKind::Tun))
+    };
+    links.iter().filter(move |link| {
+        let has_address = link.addresses.iter().any(is_global_ipv4) || link.has_global_ipv6();
+        link.up
+            && has_address
+            && link.kind != LinkKind::Loopback
+            && !exclude.contains(&link.name)
+            && (link.kind != LinkKind::Bridge || has_uplink(link))
+    })
 }
 
 fn is_ipv6_only(links: &[LinkState], routes: &[RouteState], exclude: &[IfName]) -> bool {
@@ -167,6 +196,34 @@ mod tests {
         };
         assert!(with("169.254.3.4/16") && !with("192.0.2.1/24"));
         assert!(!is_ipv6_only(&[link(2, "eth0", 1500, "fe80::1/64")], &[], &[]));
+    }
+
+    #[test]
+    fn only_bridges_with_an_uplink_lead_outward() {
+        let bridge = |index, name| LinkState {
+            kind: LinkKind::Bridge,
+            ..link(index, name, 1500, "192.0.2.1/24")
+        };
+        let port = |index, master, kind| LinkState {
+            master: Some(master),
+            kind,
+            ..link(index, "port", 1500, "fe80::1/64")
+        };
+        let links = [
+            link(1, "lo", 65536, "192.0.2.9/32"),
+            link(2, "six", 1500, "fd00::1/64"),
+            link(3, "weave", 1500, "10.32.0.1/12"),
+            bridge(4, "docker0"),
+            port(5, 4, LinkKind::Veth),
+            bridge(6, "carded"),
+            port(7, 6, LinkKind::Physical),
+            bridge(8, "routed"),
+        ];
+        let (routes, own) = ([default(8, 0)], ["weave".parse().unwrap()]);
+        let found: Vec<&str> = outward(&links, &routes, &own)
+            .map(|link| link.name.as_str())
+            .collect();
+        assert_eq!(found, ["six", "carded", "routed"]);
     }
 
     fn link(index: u32, name: &str, mtu: u32, address: &str) -> LinkState {

@@ -170,6 +170,15 @@ impl Namespace {
         })
     }
 
+    /// Sets the sizes of BIG TCP on a device, which the `ip` of Debian 12 cannot do for IPv4
+    pub fn set_packet_size(&self, device: &str, size: u32) -> Result<()> {
+        let links = self.enter(|| Ok(link::Links::open()?))?;
+        let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+        let index = runtime.block_on(links.index(&device.parse()?))?;
+        let index = index.with_context(|| format!("{} has no {device}", self.name))?;
+        Ok(runtime.block_on(links.set_packet_size(index, size))?)
+    }
+
     /// Returns the processes in the namespace
     pub fn processes(&self) -> Result<Vec<Process>> {
         processes_in(&[self.path()])

@@ -40,6 +40,7 @@ const ALL: &[Scenario] = &[
     kernel_path::SOURCES,
     kernel_path::OFFLOADS,
     kernel_path::BACK_ENDS,
+    kernel_path::big_tcp::SCENARIO,
     bridge::ALL_HOSTS,
     bridge::ONE_HOST,
     bridge::MIXED,
