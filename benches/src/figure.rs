@@ -22,6 +22,10 @@ pub enum Figure {
     RoundTrip,
     /// 99th percentile of the round-trip time
     SlowRoundTrip,
+    /// Time of a datagram of 64 bytes and its reply, with both ends in one thread
+    Exchange,
+    /// Time of one such datagram among many
+    PacketCost,
     /// Time of the first packet between two known stations, and its reply
     FirstPacket,
     /// Time of the first packet between two unknown stations, ARP included, and its reply
@@ -41,6 +45,8 @@ pub enum Measure {
     Packets,
     /// Round trips
     RoundTrips,
+    /// Round trips and small datagrams, with both ends in one thread
+    OneThread,
     /// First packets
     First,
     /// First pings of newly attached containers
@@ -74,6 +80,8 @@ impl Figure {
             Self::PacedCpu => "fixed rate, CPU s/GB",
             Self::RoundTrip => "round trip p50, µs",
             Self::SlowRoundTrip => "round trip p99, µs",
+            Self::Exchange => "64 B and back, µs",
+            Self::PacketCost => "one of many 64 B packets, µs",
             Self::FirstPacket => "first packet, ms",
             Self::FirstPing => "first with ARP, ms",
         }
@@ -82,12 +90,13 @@ impl Figure {
 
 impl Measure {
     /// All, in order of execution
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Stream,
         Self::PacedStream,
         Self::Streams,
         Self::Packets,
         Self::RoundTrips,
+        Self::OneThread,
         Self::First,
         Self::Newcomers,
         Self::Flood,
@@ -107,6 +116,7 @@ impl Measure {
             Self::Streams => "eight TCP streams",
             Self::Packets => "small packets",
             Self::RoundTrips => "round trips",
+            Self::OneThread => "both ends in one thread",
             Self::First => "first packets",
             Self::Setups => "flow setups",
             Self::Newcomers => "first pings of newly attached containers",
@@ -121,7 +131,10 @@ impl Measure {
 
     /// Returns true if the result depends on the CPU time that other programs leave
     pub const fn needs_control(self) -> bool {
-        matches!(self, Self::Stream | Self::Streams | Self::Packets)
+        matches!(
+            self,
+            Self::Stream | Self::Streams | Self::Packets | Self::OneThread
+        )
     }
 
     /// Returns true if it is measured for every path

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use lab::command::run_here;
 use lab::requirement::is_guest;
 use lab::weave::program;
 use serde::{Deserialize, Serialize};
+
+use crate::path::rival;
 
 /// The machine, its kernel, and the versions of involved programs
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -43,7 +45,9 @@ impl Machine {
         let cpuinfo = read("/proc/cpuinfo");
         let time = SystemTime::now().duration_since(UNIX_EPOCH);
         let weaved = program("weaved").unwrap_or_default();
-        let programs = [weaved.as_path()].into_iter().chain(PROGRAMS.map(Path::new));
+        let rivals = ["wireguard-go", "nebula"].map(|name| rival(name).unwrap_or_default());
+        let measured = rivals.iter().chain([&weaved]).map(PathBuf::as_path);
+        let programs = measured.chain(PROGRAMS.map(Path::new));
         Self {
             kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
             is_guest: is_guest(),
@@ -82,7 +86,7 @@ impl fmt::Display for Machine {
 }
 
 /// Programs with recorded versions
-const PROGRAMS: [&str; 4] = ["iperf3", "wireguard-go", "ovs-dpctl", "rustc"];
+const PROGRAMS: [&str; 3] = ["iperf3", "ovs-dpctl", "rustc"];
 
 /// Returns the name of a program, and the first line of its `--version`
 fn version(program: &Path) -> Option<(String, String)> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 
 use crate::figure::{Figure, Measure};
-use crate::load::{first, packets, round_trips, streams};
+use crate::load::{first, one_thread, packets, round_trips, streams};
 use crate::path::Path;
 
 /// Durations of the measurements
@@ -48,7 +48,7 @@ impl Lengths {
                 self.stream + Duration::from_millis(600)
             }
             Measure::Packets => self.packets + Duration::from_millis(500),
-            Measure::RoundTrips => self.round_trips + Duration::from_millis(200),
+            Measure::RoundTrips | Measure::OneThread => self.round_trips + Duration::from_millis(200),
             Measure::First => {
                 Duration::from_millis(50) * self.pairs + Duration::from_millis(300) * self.pings
             }
@@ -71,6 +71,21 @@ fn paced_gigabits() -> u8 {
         Ok(cpus) if cpus.get() > 1 => 3,
         _ => 1,
     }
+}
+
+/// Runs one measurement of these paths; returns the figures of each
+pub(crate) fn measure_paths(
+    measure: Measure,
+    paths: &[&Path],
+    lengths: &Lengths,
+) -> Vec<Result<Vec<(Figure, f64)>>> {
+    if measure == Measure::OneThread {
+        return one_thread::measure(paths, lengths.round_trips);
+    }
+    paths
+        .iter()
+        .map(|path| measure_path(measure, path, lengths))
+        .collect()
 }
 
 /// Runs one measurement
@@ -107,6 +122,7 @@ pub fn measure_path(measure: Measure, path: &Path, lengths: &Lengths) -> Result<
                 (Figure::SlowRoundTrip, percentile(99)?),
             ]
         }
+        Measure::OneThread => one_thread::measure(&[path], lengths.round_trips).remove(0)?,
         Measure::First => {
             let mut figures = Vec::new();
             if path.is_ethernet {

@@ -15,7 +15,7 @@ use crate::load::flood::{self, Flood};
 use crate::load::setups::{self, Setups};
 use crate::machine::Machine;
 use crate::names::{self, Names};
-use crate::path::Way;
+use crate::path::{Conditions, Way};
 use crate::pods::Pods;
 use crate::scale::{self, Scale};
 use crate::series::Series;
@@ -99,12 +99,15 @@ pub struct Row {
     pub way: Way,
     /// Samples of each quantity, one per round
     pub figures: BTreeMap<Figure, Series>,
+    /// Settings of its hosts
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conditions: Option<Conditions>,
     /// Reason for missing samples
     pub missing: Option<String>,
 }
 
 /// Tables of the paths, with their columns
-const TABLES: [(&str, &[Figure]); 3] = [
+const TABLES: [(&str, &[Figure]); 4] = [
     (
         "throughput",
         &[Figure::OneStream, Figure::EightStreams, Figure::SmallPackets],
@@ -118,6 +121,7 @@ const TABLES: [(&str, &[Figure]); 3] = [
             Figure::FirstPing,
         ],
     ),
+    ("both ends in one thread", &[Figure::Exchange, Figure::PacketCost]),
     (
         "cost of one stream",
         &[Figure::PacedCpu, Figure::DaemonCpu, Figure::MachineCpu],
@@ -165,7 +169,10 @@ impl Report {
     /// Returns a part in Markdown, if it is measured
     pub(crate) fn text(&self, part: Part) -> Option<String> {
         let tables = match part {
-            Part::Paths => TABLES.map(|(name, figures)| self.paths(name, figures)).to_vec(),
+            Part::Paths => {
+                let tables = TABLES.map(|(name, figures)| self.paths(name, figures));
+                tables.into_iter().chain([self.conditions()]).collect()
+            }
             Part::Newcomers => vec![self.newcomers()],
             Part::Flood => vec![flood::table(&self.floods)],
             Part::Setups => vec![setups::table(&self.setups)],
@@ -219,6 +226,20 @@ impl Report {
         (!figures.is_empty()).then_some(table)
     }
 
+    fn conditions(&self) -> Option<Table> {
+        let mut table = Table::new(["conditions", "br_netfilter", "conntrack", "rmem_max", "wmem_max"]);
+        let rows = self
+            .ways
+            .iter()
+            .filter_map(|row| Some((row.way, row.conditions?)));
+        for (way, it) in rows.clone() {
+            let switches = [it.br_netfilter, it.conntrack].map(|is_on| if is_on { "on" } else { "off" });
+            let words = [way.label()].into_iter().chain(switches).map(str::to_owned);
+            table.row(words.chain([it.rmem_max, it.wmem_max].map(|limit| limit.to_string())));
+        }
+        (rows.count() > 0).then_some(table)
+    }
+
     fn newcomers(&self) -> Option<Table> {
         let pairs = self.newcomers.count();
         let mut table = Table::new(["newly attached containers", &format!("{pairs} pairs")]);
@@ -257,6 +278,7 @@ pub(crate) mod tests {
         let row = |(way, samples): &(Way, [f64; 3])| Row {
             way: *way,
             figures: BTreeMap::from([(Figure::OneStream, samples.iter().copied().collect())]),
+            conditions: None,
             missing: None,
         };
         Report {
@@ -276,6 +298,7 @@ pub(crate) mod tests {
         report.ways.push(Row {
             way: Way::Fastdp,
             figures: BTreeMap::new(),
+            conditions: None,
             missing: Some("no Open vSwitch".to_owned()),
         });
         let expected = "\

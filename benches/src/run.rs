@@ -15,9 +15,9 @@ use crate::growth;
 use crate::idle;
 use crate::load::setups;
 use crate::load::{flood, newcomers};
-use crate::measure::{Lengths, measure_path};
+use crate::measure::{Lengths, measure_paths};
 use crate::names;
-use crate::path::{Path, Way};
+use crate::path::{Path, Tally, Way};
 use crate::plan::Plan;
 use crate::pods;
 use crate::report::{Report, Row};
@@ -129,35 +129,70 @@ fn ways(plan: &Plan, tail: Duration, log: &mut impl FnMut(&str)) -> Result<Vec<R
             if round % 2 == 0 {
                 turn.reverse();
             }
-            for way in turn {
-                way.measure(*measure, round, &plan.lengths, log);
-            }
+            measure_ways(turn, *measure, round, &plan.lengths, log);
             progress.done += plan.lengths.of(*measure);
         }
     }
     Ok(ways.into_iter().map(|way| way.row).collect())
 }
 
+/// Runs one measurement of all paths that have it, and keeps the figures of those whose counters agree
+fn measure_ways(
+    ways: Vec<&mut Open>,
+    measure: Measure,
+    round: u16,
+    lengths: &Lengths,
+    log: &mut impl FnMut(&str),
+) {
+    let ways = ways
+        .into_iter()
+        .filter_map(|way| Some((way.path_for(measure)?, way)));
+    let (paths, ways): (Vec<Rc<Path>>, Vec<&mut Open>) = ways.unzip();
+    let paths: Vec<&Path> = paths.iter().map(Rc::as_ref).collect();
+    let tallies = paths
+        .iter()
+        .zip(&ways)
+        .map(|(path, way)| match measure == Measure::First {
+            // First packets are few, and those of ARP may take another way.
+            true => Ok(None),
+            false => Tally::start(path, way.row.way),
+        });
+    let tallies: Vec<_> = tallies.collect();
+    let results = measure_paths(measure, &paths, lengths);
+    for ((way, tally), result) in ways.into_iter().zip(tallies).zip(results) {
+        let verified = result.and_then(|figures| tally?.map_or(Ok(()), Tally::verify).map(|()| figures));
+        way.record(measure, round, verified, log);
+    }
+}
+
 impl Open {
-    fn measure(&mut self, measure: Measure, round: u16, lengths: &Lengths, log: &mut impl FnMut(&str)) {
+    fn path_for(&self, measure: Measure) -> Option<Rc<Path>> {
         let is_excluded = self.row.way == Way::Control && !measure.needs_control();
-        let path = self.path.as_ref().filter(|_path| !is_excluded);
-        let Some(path) = path.filter(|_path| !self.failed.contains(&measure)) else {
-            return;
-        };
+        self.path
+            .clone()
+            .filter(|_path| !is_excluded && !self.failed.contains(&measure))
+    }
+
+    fn record(
+        &mut self,
+        measure: Measure,
+        round: u16,
+        result: Result<Vec<(Figure, f64)>>,
+        log: &mut impl FnMut(&str),
+    ) {
         let label = self.row.way.label();
-        match measure_path(measure, path, lengths) {
+        match result {
             Ok(figures) => {
                 let said = |(figure, value): &(Figure, f64)| format!("{} {value:.3}", figure.label());
                 let line: Vec<String> = figures.iter().map(said).collect();
-                log(&format!("  {label:<22} {}", line.join("; ")));
+                log(&format!("  {label:<32} {}", line.join("; ")));
                 for (figure, value) in figures {
                     self.row.figures.entry(figure).or_default().push(value);
                 }
             }
             Err(error) => {
                 let why = format!("{} failed in round {round}: {error:#}", measure.label());
-                log(&format!("  {label:<22} {why}"));
+                log(&format!("  {label:<32} {why}"));
                 self.failed.insert(measure);
                 self.row.missing.get_or_insert(why);
             }
@@ -185,6 +220,7 @@ fn open(
         row: Row {
             way,
             figures: BTreeMap::new(),
+            conditions: path.as_ref().and_then(|path| path.conditions()),
             missing,
         },
         path,

@@ -7,6 +7,7 @@ pub(crate) mod batch;
 pub mod first;
 pub mod flood;
 pub mod newcomers;
+pub mod one_thread;
 pub mod packets;
 pub mod round_trips;
 pub mod setups;

@@ -1,6 +1,9 @@
 //! Paths for frames between two hosts; each path has its own hosts.
 
+mod conditions;
 mod kernel;
+mod nebula;
+mod tunnels;
 mod weave;
 mod wireguard;
 
@@ -11,10 +14,15 @@ use anyhow::{Context as _, Result};
 use lab::judge::ping::Ping;
 use lab::namespace::Namespace;
 use lab::requirement::Kernel;
-use lab::topology::{Container, ETHERNET, Lab};
+use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::weave::Launch;
 use model::PathKind;
 use serde::{Deserialize, Serialize};
+
+pub use self::conditions::Conditions;
+pub(crate) use self::conditions::Tally;
+pub(crate) use self::kernel::route_as_flannel;
+pub(crate) use self::tunnels::rival;
 
 /// A kind of path
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
@@ -24,7 +32,15 @@ pub enum Way {
     Underlay,
     /// The kernel's VXLAN device on a bridge: the cost of a container network without weaved
     KernelVxlan,
-    /// The same path again: the difference shows the effect of other load on the machine
+    /// The same, on hosts that track connections
+    KernelVxlanConntrack,
+    /// The same without that, with BIG TCP on all devices
+    KernelVxlanBig,
+    /// Routes through the kernel's VXLAN device, as flannel sets them up
+    RoutedVxlan,
+    /// The same, on hosts that track connections
+    RoutedVxlanConntrack,
+    /// The kernel's VXLAN device on a bridge again: the difference shows the effect of other load on the machine
     Control,
     /// weaved with Open vSwitch
     Fastdp,
@@ -34,14 +50,20 @@ pub enum Way {
     FastdpRelay,
     /// weaved with VXLAN devices on a bridge
     FastdpBridge,
+    /// The same, on hosts that track connections
+    FastdpBridgeConntrack,
+    /// The same without that, on an underlay with BIG TCP
+    FastdpBridgeBig,
     /// weaved with Open vSwitch on one host, and VXLAN devices on a bridge on the other
     FastdpMixed,
     /// weaved without a path through the kernel, unencrypted
     SleeveClear,
     /// weaved with a password
     SleeveEncrypted,
-    /// WireGuard in user space, from Debian
+    /// WireGuard in user space, the newest in Debian
     WireguardGo,
+    /// Nebula, the newest in Debian
+    Nebula,
     /// WireGuard in user space, in Rust; measured only if its program is given
     Boringtun,
 }
@@ -63,23 +85,32 @@ pub struct Path {
     pub resolving: Vec<Namespace>,
     /// Processes of the path
     pub daemons: Vec<i32>,
+    /// Host of the sender, if the path is a [`Way`]
+    host: Option<Host>,
     /// Processes that end with this path
-    _tunnels: Vec<wireguard::Tunnel>,
+    _tunnels: Vec<tunnels::Tunnel>,
 }
 
 impl Way {
     /// All, starting with the references
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 19] = [
         Self::Underlay,
         Self::KernelVxlan,
+        Self::KernelVxlanConntrack,
+        Self::KernelVxlanBig,
+        Self::RoutedVxlan,
+        Self::RoutedVxlanConntrack,
         Self::Fastdp,
         Self::FastdpZeroCsum,
         Self::FastdpRelay,
         Self::FastdpBridge,
+        Self::FastdpBridgeConntrack,
+        Self::FastdpBridgeBig,
         Self::FastdpMixed,
         Self::SleeveClear,
         Self::SleeveEncrypted,
         Self::WireguardGo,
+        Self::Nebula,
         Self::Boringtun,
         Self::Control,
     ];
@@ -89,6 +120,13 @@ impl Way {
         match self {
             Self::Underlay => "underlay",
             Self::KernelVxlan => "kernel VXLAN + bridge",
+            Self::KernelVxlanConntrack => "kernel VXLAN + bridge, conntrack",
+            Self::KernelVxlanBig => "kernel VXLAN + bridge, BIG TCP",
+            Self::RoutedVxlan => "routed VXLAN",
+            Self::RoutedVxlanConntrack => "routed VXLAN, conntrack",
+            Self::FastdpBridgeConntrack => "fastdp, by a bridge, conntrack",
+            Self::FastdpBridgeBig => "fastdp, by a bridge, BIG TCP",
+            Self::Nebula => "nebula",
             Self::Control => "control: the same again",
             Self::Fastdp => "fastdp",
             Self::FastdpZeroCsum => "fastdp, outer checksum zero",
@@ -107,8 +145,19 @@ impl Way {
         self.needs_open_vswitch()
             || matches!(
                 self,
-                Self::FastdpBridge | Self::SleeveClear | Self::SleeveEncrypted
+                Self::FastdpBridge
+                    | Self::FastdpBridgeConntrack
+                    | Self::FastdpBridgeBig
+                    | Self::SleeveClear
+                    | Self::SleeveEncrypted
             )
+    }
+
+    const fn is_in_user_space(self) -> bool {
+        matches!(
+            self,
+            Self::SleeveClear | Self::SleeveEncrypted | Self::WireguardGo | Self::Nebula | Self::Boringtun
+        )
     }
 
     const fn needs_open_vswitch(self) -> bool {
@@ -138,30 +187,63 @@ impl Way {
         if self == Self::FastdpRelay {
             return weave::relayed(lab, tag, PathKind::Fastdp);
         }
-        let [near, far] = lab.hosts([format!("{tag}1").as_str(), format!("{tag}2").as_str()])?;
-        lab.link(&near, &far, ETHERNET)?;
-        let mut weave = |launch: &Launch, by| weave::direct(lab, tag, &[&near, &far], launch, by);
-        match self {
-            Self::Underlay => kernel::underlay(&near, &far),
-            Self::KernelVxlan | Self::Control => kernel::vxlan(lab, tag, &near, &far),
-            Self::Fastdp | Self::FastdpRelay => weave(&Launch::plain(), PathKind::Fastdp),
-            Self::FastdpZeroCsum => weave(&Launch::plain().flag("--vxlan-csum=off"), PathKind::Fastdp),
-            Self::FastdpBridge => weave(&Launch::plain().flag("--fastdp=bridge"), PathKind::Fastdp),
-            Self::FastdpMixed => weave::mixed(lab, tag, &[&near, &far]),
-            Self::SleeveClear => weave(&Launch::plain().flag("--fastdp=off"), PathKind::Sleeve),
-            Self::SleeveEncrypted => weave(&Launch::plain().password(PASSWORD), PathKind::Sleeve),
-            Self::WireguardGo => wireguard::routed(lab, tag, &near, &far, "wireguard-go".as_ref()),
-            Self::Boringtun => {
-                let program = boringtun.context("no program given")?;
-                wireguard::routed(lab, tag, &near, &far, program)
+        let hosts = lab.hosts([format!("{tag}1").as_str(), format!("{tag}2").as_str()])?;
+        let both @ [near, far] = hosts.each_ref();
+        lab.link(near, far, ETHERNET)?;
+        for host in both {
+            if matches!(
+                self,
+                Self::KernelVxlanConntrack | Self::RoutedVxlanConntrack | Self::FastdpBridgeConntrack
+            ) {
+                kernel::track_connections(host)?;
+            } else if matches!(self, Self::KernelVxlanBig | Self::FastdpBridgeBig) {
+                host.namespace().set_packet_size("eth0", kernel::BIG_PACKET)?;
             }
         }
+        let mut weave = |launch: &Launch, by| weave::direct(lab, tag, &both, launch, by);
+        let path = match self {
+            Self::Underlay => kernel::underlay(near, far),
+            Self::KernelVxlan | Self::KernelVxlanConntrack | Self::KernelVxlanBig | Self::Control => {
+                kernel::vxlan(lab, tag, near, far)
+            }
+            Self::RoutedVxlan | Self::RoutedVxlanConntrack => kernel::routed(lab, tag, &hosts),
+            Self::Fastdp | Self::FastdpRelay => weave(&Launch::plain(), PathKind::Fastdp),
+            Self::FastdpZeroCsum => weave(&Launch::plain().flag("--vxlan-csum=off"), PathKind::Fastdp),
+            Self::FastdpBridge | Self::FastdpBridgeConntrack | Self::FastdpBridgeBig => {
+                weave(&Launch::plain().flag("--fastdp=bridge"), PathKind::Fastdp)
+            }
+            Self::FastdpMixed => weave::mixed(lab, tag, &both),
+            Self::SleeveClear => weave(&Launch::plain().flag("--fastdp=off"), PathKind::Sleeve),
+            Self::SleeveEncrypted => weave(&Launch::plain().password(PASSWORD), PathKind::Sleeve),
+            Self::WireguardGo => {
+                tunnels::routed(lab, tag, both, wireguard::start(both, &rival("wireguard-go")?)?)
+            }
+            Self::Nebula => tunnels::routed(lab, tag, both, nebula::start(both)?),
+            Self::Boringtun => {
+                let program = boringtun.context("no program given")?;
+                tunnels::routed(lab, tag, both, wireguard::start(both, program)?)
+            }
+        }?;
+        if self == Self::KernelVxlanBig {
+            kernel::raise_packets(&hosts, &path)?;
+        } else if self == Self::FastdpBridgeBig {
+            weave::wait_for_big_tcp(&path)?;
+        }
+        let host = Some(near.clone());
+        Ok(Path { host, ..path })
     }
 
     const fn tag(self) -> &'static str {
         match self {
             Self::Underlay => "u",
             Self::KernelVxlan => "k",
+            Self::KernelVxlanConntrack => "kt",
+            Self::KernelVxlanBig => "kb",
+            Self::RoutedVxlan => "l",
+            Self::RoutedVxlanConntrack => "lt",
+            Self::FastdpBridgeConntrack => "vt",
+            Self::FastdpBridgeBig => "vb",
+            Self::Nebula => "n",
             Self::Control => "c",
             Self::Fastdp => "f",
             Self::FastdpZeroCsum => "z",
@@ -173,6 +255,15 @@ impl Way {
             Self::WireguardGo => "g",
             Self::Boringtun => "b",
         }
+    }
+}
+
+impl Path {
+    /// Returns the path if these hosts route it to a receiver with this address
+    fn routed(mut self, hosts: [&Host; 2], address: Ipv4Addr) -> Self {
+        (self.address, self.is_ethernet) = (address, false);
+        self.resolving.extend(hosts.map(|host| host.namespace().clone()));
+        self
     }
 }
 
@@ -193,6 +284,7 @@ fn between(near: &Namespace, far: &Namespace, device: &str) -> Path {
         is_ethernet: true,
         resolving: vec![near.clone(), far.clone()],
         daemons: vec![],
+        host: None,
         _tunnels: vec![],
     }
 }

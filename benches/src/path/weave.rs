@@ -1,11 +1,15 @@
 //! Paths of weaved.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use lab::site;
 use lab::topology::{Container, Host, Lab};
+use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING, launch_mesh};
 use model::PathKind;
 
+use super::kernel::BIG_PACKET;
 use super::{FAR, NEAR, Path, between, containers};
 
 /// Connects two containers, one on each host
@@ -48,6 +52,7 @@ pub(super) fn relayed(lab: &mut Lab, tag: &str, by: PathKind) -> Result<Path> {
         site::in_a_line(lab, names.each_ref().map(String::as_str), &Launch::plain(), by)?;
     Ok(Path {
         daemons: weaveds(&[&near.host, &middle.host, &far.host])?,
+        host: Some(near.host.clone()),
         ..Path::between(&near, &far)?
     })
 }
@@ -65,6 +70,18 @@ impl Path {
             )
         })
     }
+}
+
+/// Waits until weaved has given both containers the large packets of the underlay
+pub(super) fn wait_for_big_tcp(path: &Path) -> Result<()> {
+    for container in [&path.from, &path.to] {
+        wait_until(
+            "the container has BIG TCP, which needs Linux 7.3",
+            Duration::from_secs(5),
+            || Ok(container.ip_json(&["link", "show", &path.device])?[0]["gso_max_size"] == BIG_PACKET),
+        )?;
+    }
+    Ok(())
 }
 
 fn weaveds(hosts: &[&Host]) -> Result<Vec<i32>> {

@@ -13,6 +13,7 @@ use lab::weave::{Launch, launch_mesh};
 use model::PathKind;
 use serde::{Deserialize, Serialize};
 
+use crate::path::route_as_flannel;
 use crate::series::Series;
 use crate::table::{Line, Table};
 
@@ -56,7 +57,7 @@ struct Ends {
 }
 
 pub(super) fn measure(lab: &mut Lab, rounds: u16) -> Result<Vec<[Costs; 2]>> {
-    let mut paths = [ends(lab, "o", weave)?, ends(lab, "r", routed)?];
+    let mut paths = [ends(lab, "o", weave)?, ends(lab, "r", route_as_flannel)?];
     let mut round = || {
         let mut samples = <[[Series; 2]; 2]>::default();
         for _turn in 0..TURNS {
@@ -107,27 +108,6 @@ fn weave(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
     for (number, (node, pod)) in (1..).zip(nodes.iter().zip(pods)) {
         node.ctl(&["expose", &format!("10.32.{number}.1/12"), "--without-masquerade"])?;
         node.attach(pod, &[&format!("10.32.{number}.2/12")])?;
-    }
-    Ok(())
-}
-
-fn routed(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
-    for (own, other) in [(1, 2), (2, 1)] {
-        let (local, remote) = (nodes[own - 1].address()?, nodes[other - 1].address()?);
-        let pod = pods[own - 1].namespace().name();
-        nodes[own - 1].sh(&format!(
-            "set -e
-            ip link add tunnel up mtu 1450 address 02:00:00:00:00:0{own} type vxlan id 1 dstport 8472 local {local} nolearning
-            ip route add 10.32.{other}.0/24 via 10.32.{other}.0 dev tunnel onlink
-            ip neighbor add 10.32.{other}.0 lladdr 02:00:00:00:00:0{other} dev tunnel
-            bridge fdb add 02:00:00:00:00:0{other} dev tunnel dst {remote}
-            ip link add pods up mtu 1450 type bridge
-            [ ! -e /proc/sys/net/bridge ] || echo 1 >/proc/sys/net/bridge/bridge-nf-call-iptables
-            ip address add 10.32.{own}.1/24 dev pods
-            ip link add pod up mtu 1450 master pods type veth peer name eth0 mtu 1450 netns {pod}
-            ip -netns {pod} address add 10.32.{own}.2/24 dev eth0
-            ip -netns {pod} link set eth0 up"
-        ))?;
     }
     Ok(())
 }

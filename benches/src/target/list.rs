@@ -7,12 +7,16 @@ use super::Place::{Everywhere, Native, OpenVswitch};
 use super::{Source, Target};
 use crate::containers::Starts;
 use crate::figure::Figure::{
-    self, FirstPacket, FirstPing, OneStream, PacedCpu, RoundTrip, SlowRoundTrip, SmallPackets,
+    self, Exchange, FirstPacket, FirstPing, OneStream, PacedCpu, PacketCost, RoundTrip, SlowRoundTrip,
+    SmallPackets,
 };
 use crate::load::flood::Flood;
 use crate::load::setups::Setups;
 use crate::names::Names;
-use crate::path::Way::{self, Fastdp, FastdpBridge, KernelVxlan, SleeveClear, SleeveEncrypted, WireguardGo};
+use crate::path::Way::{
+    self, Fastdp, FastdpBridge, FastdpBridgeBig, FastdpBridgeConntrack, KernelVxlan, Nebula,
+    RoutedVxlanConntrack, SleeveClear, SleeveEncrypted, WireguardGo,
+};
 use crate::report::Report;
 use crate::series::Series;
 
@@ -27,6 +31,25 @@ fn ratios() -> impl Iterator<Item = Target> {
         (Fastdp, KernelVxlan, PacedCpu, AtMost(1.03), None),
         (Fastdp, KernelVxlan, RoundTrip, AtMost(1.03), None),
         (Fastdp, KernelVxlan, SmallPackets, AtLeast(1.0), Some(1.15)),
+        (Fastdp, KernelVxlan, Exchange, AtMost(0.97), None),
+        (Fastdp, KernelVxlan, PacketCost, AtMost(0.97), None),
+        (Fastdp, KernelVxlan, FirstPing, AtMost(1.5), None),
+        (FastdpBridgeBig, KernelVxlan, OneStream, AtLeast(1.4), None),
+        (
+            FastdpBridgeConntrack,
+            RoutedVxlanConntrack,
+            Exchange,
+            AtMost(0.8),
+            None,
+        ),
+        (
+            FastdpBridgeConntrack,
+            RoutedVxlanConntrack,
+            PacketCost,
+            AtMost(0.85),
+            None,
+        ),
+        (FastdpBridge, KernelVxlan, Exchange, AtMost(0.95), None),
         (FastdpBridge, KernelVxlan, OneStream, AtLeast(0.97), None),
         (FastdpBridge, KernelVxlan, PacedCpu, AtMost(1.03), None),
         (FastdpBridge, KernelVxlan, RoundTrip, AtMost(1.03), None),
@@ -38,6 +61,10 @@ fn ratios() -> impl Iterator<Item = Target> {
         (SleeveClear, KernelVxlan, SlowRoundTrip, AtMost(3.0), None),
         (SleeveEncrypted, KernelVxlan, RoundTrip, AtMost(1.8), None),
         (SleeveEncrypted, KernelVxlan, SlowRoundTrip, AtMost(3.0), None),
+        (SleeveEncrypted, WireguardGo, OneStream, AtLeast(4.0), None),
+        (SleeveEncrypted, Nebula, OneStream, AtLeast(4.0), None),
+        (SleeveEncrypted, WireguardGo, RoundTrip, AtMost(0.6), None),
+        (SleeveEncrypted, Nebula, RoundTrip, AtMost(0.6), None),
         (SleeveClear, WireguardGo, SmallPackets, AtLeast(3.0), Some(5.0)),
         (
             SleeveEncrypted,

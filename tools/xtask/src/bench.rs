@@ -14,7 +14,7 @@ use crate::guest::Guest;
 use crate::setup::{Needed, setup_with};
 use crate::stage::Stages;
 use crate::test::{self, has_open_vswitch};
-use crate::{kubernetes, package, previous};
+use crate::{kubernetes, newest, package, previous};
 
 /// Selection and thoroughness of the measurements
 #[derive(Debug, clap::Args)]
@@ -98,17 +98,24 @@ enum On {
 }
 
 /// The paths of `weave-bench`
-const WAYS: [(&str, On); 11] = [
+const WAYS: [(&str, On); 18] = [
     ("underlay", On::Native),
     ("kernel-vxlan", On::Both),
+    ("kernel-vxlan-conntrack", On::Native),
+    ("kernel-vxlan-big", On::Native),
+    ("routed-vxlan", On::Native),
+    ("routed-vxlan-conntrack", On::Native),
     ("fastdp", On::Guest),
     ("fastdp-zero-csum", On::Guest),
     ("fastdp-relay", On::Guest),
     ("fastdp-mixed", On::Guest),
     ("fastdp-bridge", On::Native),
+    ("fastdp-bridge-conntrack", On::Native),
+    ("fastdp-bridge-big", On::Native),
     ("sleeve-clear", On::Native),
     ("sleeve-encrypted", On::Native),
     ("wireguard-go", On::Native),
+    ("nebula", On::Native),
     (BORINGTUN, On::Native),
 ];
 
@@ -118,20 +125,13 @@ const QUICK_IN_GUEST: [&str; 3] = ["kernel-vxlan", "fastdp", "fastdp-relay"];
 /// Measurements in the guest if both kernels are used, in a quick run and in addition in a full one; the others do
 /// not depend on Open vSwitch, or take many minutes there
 const MEASURES_IN_GUEST: [&str; 2] = [
-    "stream,packets,round-trips,first,newcomers,flood,setups",
+    "stream,packets,round-trips,one-thread,first,newcomers,flood,setups",
     "paced-stream,streams,idle,pods",
 ];
 
 const BORINGTUN: &str = "boringtun";
 
-const PACKAGES: &[Needed] = &[
-    (
-        "wireguard-go",
-        "wireguard-go",
-        "WireGuard in user space, for comparison",
-    ),
-    ("wg", "wireguard-tools", "configures it"),
-];
+const PACKAGES: &[Needed] = &[("wg", "wireguard-tools", "configures WireGuard, for comparison")];
 
 const PIECES_PACKAGES: &[Needed] = &[("valgrind", "valgrind", "counts instructions")];
 
@@ -168,6 +168,7 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
     let driver = Driver {
         bench,
         programs,
+        rivals: stages.run("the newest rivals", newest::rivals)?,
         files: workspace.directory("bench")?,
     };
     let runs = match &args.scale {
@@ -201,6 +202,7 @@ fn build_driver(workspace: &Workspace) -> Result<PathBuf> {
 struct Driver {
     bench: PathBuf,
     programs: PathBuf,
+    rivals: PathBuf,
     files: PathBuf,
 }
 
@@ -269,6 +271,7 @@ impl Driver {
     fn run(&self, kernel: Kernel, words: &[String], args: &Args) -> Result<()> {
         let mut line = vec![
             format!("WEAVE_BIN_DIR={}", self.programs.display()),
+            format!("WEAVE_RIVALS={}", self.rivals.display()),
             format!("WEAVE_RELEASES={}", self.releases().display()),
             self.bench.display().to_string(),
         ];

@@ -1,9 +1,9 @@
-//! The newest Docker in Debian, installed beside that of this machine's release in a separate directory for the lab.
+//! The newest programs in Debian, in directories of their own: Docker for the lab, and the rivals of the benchmark.
 //!
 //! containerd and runc are those of this machine.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 
@@ -28,16 +28,26 @@ pub(crate) fn docker() -> Result<()> {
         "downloading the newest Docker for the lab to {}",
         directory.display()
     );
-    if let Err(error) = fetch(&directory) {
+    if let Err(error) = fetch(&directory, &PACKAGES) {
         println!("  not available, scenarios with it will be skipped: {error:#}");
     }
     Ok(())
 }
 
-fn fetch(directory: &Path) -> Result<()> {
+/// Downloads and unpacks the rivals, unless they exist; returns the directory of their programs
+pub(crate) fn rivals() -> Result<PathBuf> {
+    let directory = Workspace::find()?.directory("rivals-newest")?;
+    let programs = directory.join("root/usr/bin");
+    if !programs.is_dir() {
+        fetch(&directory, &["wireguard-go", "nebula"])?;
+    }
+    Ok(programs)
+}
+
+fn fetch(directory: &Path, packages: &[&str; 2]) -> Result<()> {
     let apt = Apt::open(directory, Archive::Debian, &[SUITE])?;
     let unpacked = apt.path("root");
-    apt.unpack(&PACKAGES.map(str::to_owned), &unpacked)?;
+    apt.unpack(&packages.map(str::to_owned), &unpacked)?;
     let _absent = fs::remove_dir_all(directory.join("root"));
     // This name exists only after a complete download.
     fs::rename(unpacked, directory.join("root")).context("cannot rename the unpacked package")
