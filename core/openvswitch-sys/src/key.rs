@@ -23,7 +23,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use model::Mac;
 
 use crate::attr::{AttrWriter, Attrs};
-use crate::stage::{Stage, read_delivery, write_header};
+use crate::stage::{Stage, read_delivery, write_delivery, write_header};
 use crate::uapi::*;
 
 /// Number of a vport in its datapath
@@ -201,13 +201,8 @@ impl FlowKey {
             Stage::Only => {}
             Stage::First(_) => w.put(OVS_KEY_ATTR_RECIRC_ID, &side.of([0; 4])),
             Stage::Delivery { is_reply } => {
-                let state = if is_reply || side == Side::Mask {
-                    OVS_CS_F_REPLY_DIR
-                } else {
-                    0
-                };
-                w.put(OVS_KEY_ATTR_RECIRC_ID, &side.of(self.in_port.0.to_ne_bytes()));
-                w.put_u32(OVS_KEY_ATTR_CT_STATE, state);
+                let port = PortNo(u32::from_ne_bytes(side.of(self.in_port.0.to_ne_bytes())));
+                write_delivery(w, port, is_reply || side == Side::Mask);
                 return w.put(OVS_KEY_ATTR_ETHERNET, &[0; 12]);
             }
         }

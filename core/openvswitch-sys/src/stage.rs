@@ -44,6 +44,15 @@ pub(crate) fn read_delivery(key: Attrs<'_>) -> Option<(PortNo, bool)> {
     Some((PortNo(port), state & OVS_CS_F_REPLY_DIR != 0))
 }
 
+/// Appends the attributes that [`read_delivery`] reads
+pub(crate) fn write_delivery(w: &mut AttrWriter<'_>, port: PortNo, is_reply: bool) {
+    w.put_u32(OVS_KEY_ATTR_RECIRC_ID, port.0);
+    w.put_u32(
+        OVS_KEY_ATTR_CT_STATE,
+        if is_reply { OVS_CS_F_REPLY_DIR } else { 0 },
+    );
+}
+
 /// Appends the empty header that the kernel demands in a key with this Ethernet type
 pub(crate) fn write_header(w: &mut AttrWriter<'_>, ethertype: u16) {
     match ethertype {

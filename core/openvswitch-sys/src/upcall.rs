@@ -5,7 +5,7 @@ use model::Mac;
 use crate::attr::{AttrWriter, Attrs};
 use crate::key::{FlowKey, ParsedKey, PortNo, TunnelKey, Vlans};
 use crate::netlink::{DecodeError, Generic};
-use crate::stage::{Stage, read_delivery};
+use crate::stage::{Stage, read_delivery, write_delivery};
 use crate::uapi::*;
 
 /// Packet from the datapath
@@ -80,8 +80,11 @@ impl UpcallKey {
     /// Encodes the known attributes of the packet's key
     pub fn encode(&self) -> Vec<u8> {
         let mut buf = vec![];
-        self.flow_key()
-            .write_packet_key(&mut AttrWriter::new(&mut buf), self.ethertype);
+        let mut w = AttrWriter::new(&mut buf);
+        if let Some((port, is_reply)) = self.delivery {
+            write_delivery(&mut w, port, is_reply);
+        }
+        self.flow_key().write_packet_key(&mut w, self.ethertype);
         buf
     }
 
@@ -181,9 +184,10 @@ mod tests {
         fn upcalls_round_trip(
             dp: i32, packet: Vec<u8>, key in samples::flow_key(), miss: bool, userdata: Option<Vec<u8>>,
             hash: Option<u64>, ethertype in proptest::option::of(0x600..0x8000u16),
+            delivery in proptest::option::of(((1..u32::MAX).prop_map(PortNo), any::<bool>())),
         ) {
             let FlowKey { in_port, src, dst, tunnel, vlans, stage: _ } = key;
-            let parsed = UpcallKey { in_port, src, dst, tunnel, vlans, ethertype, delivery: None };
+            let parsed = UpcallKey { in_port, src, dst, tunnel, vlans, ethertype, delivery };
             let raw_key = parsed.encode();
             let upcall = Upcall {
                 command: if miss { UpcallCommand::Miss } else { UpcallCommand::Action },
