@@ -54,8 +54,7 @@ pub struct LinkState {
 impl LinkState {
     /// Returns true if the device has an IPv6 address that is not link-local
     pub fn has_global_ipv6(&self) -> bool {
-        let is_global = |address: &IpNetwork| address.is_ipv6() && !is_link_local(address);
-        self.addresses.iter().any(is_global)
+        self.addresses.iter().any(is_global_ipv6)
     }
 }
 
@@ -253,6 +252,10 @@ pub(crate) fn ip(address: &RouteAddress) -> Option<IpAddr> {
         RouteAddress::Inet6(ip) => Some(IpAddr::V6(*ip)),
         _ => None,
     }
+}
+
+pub(crate) fn is_global_ipv6(address: &IpNetwork) -> bool {
+    address.is_ipv6() && !is_link_local(address)
 }
 
 /// Returns true for link-local IPv6 addresses, which the kernel assigns by itself

@@ -7,7 +7,7 @@ use model::{IfName, Underlay};
 
 use crate::error::NetlinkError;
 use crate::links::Links;
-use crate::state::{LinkKind, LinkState, RouteState, is_link_local};
+use crate::state::{LinkKind, LinkState, RouteState, is_global_ipv6};
 
 impl Links {
     /// Returns the current underlay; `exclude` names the overlay devices of this host
@@ -70,9 +70,7 @@ fn is_ipv6_only(links: &[LinkState], routes: &[RouteState], exclude: &[IfName]) 
         })
     };
     let mut defaults = routes.iter().filter(|route| route.is_default());
-    !has(is_global_ipv4)
-        && !defaults.any(|route| route.destination.is_ipv4())
-        && has(|address| address.is_ipv6() && !is_link_local(address))
+    !has(is_global_ipv4) && !defaults.any(|route| route.destination.is_ipv4()) && has(is_global_ipv6)
 }
 
 fn underlay_mtu(links: &[LinkState], routes: &[RouteState], exclude: &[IfName]) -> Option<u16> {
