@@ -9,6 +9,9 @@ use model::IfName;
 
 use crate::container_side::ContainerSide;
 
+/// Name of the devices on which packets of containers arrive
+pub(super) const CONTAINER_DEVICES: &str = "container-devices";
+
 /// State of the host that determines the rules
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct HostState<'a> {
@@ -135,7 +138,7 @@ pub(super) fn input_clauses(host: &HostState<'_>) -> [Clause; 4] {
     let side = host.container_side;
     [
         (
-            Each::Ingress("container-devices", side.devices().cloned().collect()),
+            Each::Ingress(CONTAINER_DEVICES, side.devices().cloned().collect()),
             Verdict::Drop,
         ),
         (Each::To("addresses", side.addresses.clone()), Verdict::Drop),
@@ -201,7 +204,7 @@ pub(super) fn forward_clauses(host: &HostState<'_>, bridged: bool) -> Vec<Clause
         // First, because these are most packets, and each evaluated rule delays them.
         clauses.push(Clause(Each::Once, between_containers(host)));
     }
-    let leaving = Each::Leaving("container-devices", side.devices().cloned().collect());
+    let leaving = Each::Leaving(CONTAINER_DEVICES, side.devices().cloned().collect());
     clauses.push(Clause(leaving, Rule::new(Traffic::Ports, Verdict::Drop)));
     let Some(exposed) = host.exposed else {
         clauses.push(from_bridges);

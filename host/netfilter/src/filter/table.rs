@@ -2,7 +2,7 @@
 
 use model::IfName;
 use nftables::expr::{NamedExpression, SetItem};
-use nftables::stmt::Operator;
+use nftables::stmt::{JumpTarget, Operator};
 use nftables::types::{NfChainType, NfHook};
 use nix::net::if_::if_nametoindex;
 
@@ -10,13 +10,15 @@ use super::policy::{self, Clause, Device, Each, HostState, Traffic, Verdict};
 use super::ports::{DOMAIN_PORT, Ports};
 use super::{TunnelGuard, TunnelSources};
 use crate::tables::rule::{
-    self, ACCEPT, DROP, Expression, IIF, IIFNAME, Ip, OIF, OIFNAME, Rule, compare, concat, ct, dport, field,
-    is, is_not, number, set, text,
+    self, ACCEPT, DROP, Expression, IIF, IIFNAME, Ip, OIF, OIFNAME, Rule, Statement, compare, concat, ct,
+    dport, field, is, is_not, number, set, text,
 };
-use crate::tables::{Set, Table};
+use crate::tables::{Chain, Set, Table};
 
 /// Priority before the rules of others, which may accept packets that this table drops
 const PRIORITY: i32 = -10;
+/// Chain for packets to the ports of weaved
+const PORTS_CHAIN: &str = "ports";
 /// Set with the input and output devices of packets that stay on their device
 const SAME_DEVICE: &str = "same-device";
 
@@ -28,15 +30,42 @@ pub(super) fn of(
     tunnels: Option<(&TunnelGuard, &TunnelSources)>,
 ) -> Table {
     let mut table = Table::default();
-    let guard = tunnels.map(|(guard, sources)| guard.add_to(&mut table, ports.vxlan, sources));
+    let mut input = Vec::new();
+    let mut unproved = Vec::new();
+    if let Some((guard, sources)) = tunnels {
+        let (from_neighbors, others) = guard.add_to(&mut table, ports.vxlan, sources);
+        // First, because these are most packets. Containers could send from the address of a neighbor.
+        let devices: Vec<IfName> = host.container_side.devices().cloned().collect();
+        let named = is_not(IIFNAME, set(policy::CONTAINER_DEVICES));
+        let outside: Rule = unnamed(&devices)
+            .map(|index| is_not(IIF, index))
+            .chain([named])
+            .collect();
+        input.extend(from_neighbors.map(|[port, lookup]| [&[port][..], &outside, &[lookup]].concat()));
+        unproved.push(others);
+    }
+    // Other packets to this host meet only these tests of the port.
+    let jump = Statement::Jump(JumpTarget {
+        target: PORTS_CHAIN.into(),
+    });
+    input.extend(
+        traffic(Traffic::HostPorts, ports)
+            .into_iter()
+            .map(|port| [port, vec![jump.clone()]].concat()),
+    );
     let mut rules = |clause| rules(&mut table, clause, ports);
-    let [by_device, by_address @ ..] = policy::input_clauses(host).map(&mut rules);
-    // Containers could send from the address of a neighbor.
-    let input = [by_device, guard.unwrap_or_default(), by_address.concat()].concat();
+    let [by_device, by_address @ ..] = policy::input_clauses(host).map(|Clause(each, rule)| {
+        let traffic = Traffic::All;
+        rules(Clause(each, policy::Rule { traffic, ..rule }))
+    });
+    let to_ports = [by_device, unproved, by_address.concat()].concat();
     let forward = policy::forward_clauses(host, is_bridge)
         .into_iter()
         .flat_map(rules);
     let forward: Vec<Rule> = forward.collect();
+    table
+        .chains
+        .insert(PORTS_CHAIN.to_owned(), Chain::regular(to_ports));
     table
         .with_chain(NfChainType::Filter, NfHook::Input, PRIORITY, input)
         .with_chain(NfChainType::Filter, NfHook::Forward, PRIORITY, forward)

@@ -80,10 +80,15 @@ impl TunnelGuard {
         self.accepted.subscribe()
     }
 
-    /// Returns the rules for packets to this host, and adds all that they refer to
+    /// Returns the rules that accept packets of neighbors, and the one that drops the rest; adds all that they refer to
     ///
     /// Each address has a chain: nft has sets of addresses with raw fields only from version 1.0.3, and not in JSON.
-    pub(super) fn add_to(&self, table: &mut Table, port: u16, sources: &TunnelSources) -> Vec<Rule> {
+    pub(super) fn add_to(
+        &self,
+        table: &mut Table,
+        port: u16,
+        sources: &TunnelSources,
+    ) -> ([[Statement; 2]; 2], Rule) {
         let identifiers = by_address(sources);
         // In the syntax of nft, a name has no colon.
         let chain = |address: &IpAddr| format!("{SOURCE_CHAIN}{address}").replace(':', "_");
@@ -93,21 +98,19 @@ impl TunnelGuard {
                 .chains
                 .insert(chain(address), Chain::regular(accepts.collect()));
         }
-        let mut rules = Vec::new();
-        for ip in Ip::ALL {
+        let accepts = Ip::ALL.map(|ip| {
             let name = ip.set_name("sources");
             let (key, data) = (ip.saddr(), set(&name));
-            rules.push(vec![
-                dport("udp", port),
-                Statement::VerdictMap(VerdictMap { key, data }),
-            ]);
             let chains = identifiers.keys().map(|address| (*address, chain(address)));
             table.sets.insert(name, Set::jumps(ip, chains));
-        }
+            [
+                dport("udp", port),
+                Statement::VerdictMap(VerdictMap { key, data }),
+            ]
+        });
         let count = Statement::Counter(stmt::Counter::Named(self.dropped.name.into()));
-        rules.push(vec![dport("udp", port), count, DROP]);
         table.counters.push(self.dropped.clone());
-        rules
+        (accepts, vec![dport("udp", port), count, DROP])
     }
 }
 

@@ -47,10 +47,11 @@ impl Purpose {
 
     pub(super) fn place(self, device: &IfName) -> Place {
         Place {
-            family: if self == Self::Masquerade {
-                NfFamily::IP
-            } else {
-                NfFamily::INet
+            family: match self {
+                Self::Masquerade => NfFamily::IP,
+                // Each chain costs time for all packets of its family.
+                Self::Ipv6 => NfFamily::IP6,
+                Self::Filter | Self::NoNat | Self::NoTrack | Self::Trace => NfFamily::INet,
             },
             name: self.table(device),
         }
@@ -76,6 +77,8 @@ impl Place {
     pub(super) fn open(&self) -> io::Result<NftTable<'_>> {
         let family = if self.family == NfFamily::IP {
             libc::NFPROTO_IPV4
+        } else if self.family == NfFamily::IP6 {
+            libc::NFPROTO_IPV6
         } else {
             libc::NFPROTO_INET
         };

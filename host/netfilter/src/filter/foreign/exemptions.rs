@@ -1,6 +1,6 @@
 //! Tables of nftables that exist because of the rules of others.
 
-use std::net::Ipv6Addr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use model::{IfName, Mac};
 use nftables::expr::{BinaryOperation, FibFlag, MetaKey};
@@ -12,8 +12,8 @@ use super::probe::STATION;
 use crate::nft;
 use crate::subprocess::SubprocessError;
 use crate::tables::rule::{
-    self, Expression, IIFNAME, Ip, OIFNAME, Statement, ct, dport, fib_type, field, is, is_not, meta, number,
-    prefix, text,
+    self, ACCEPT, Expression, IIFNAME, Ip, OIFNAME, Statement, ct, dport, fib_type, field, is, is_not, meta,
+    number, prefix, text,
 };
 use crate::tables::{Purpose, Set, Table};
 
@@ -64,15 +64,17 @@ pub(super) fn no_nat(device: &IfName, mac: Mac) -> Table {
 }
 
 /// Returns rules that keep this host's VXLAN packets out of the connection table: each flow has another source port
-pub(super) fn no_track(port: u16) -> Table {
-    let local = is(fib_type(FibFlag::Daddr), text("local"));
+///
+/// Packets to the addresses in `own` are spared the lookup of a route.
+pub(super) fn no_track(port: u16, own: &[IpAddr]) -> Table {
+    let to = |address: &IpAddr| is(Ip::of(*address).daddr(), text(address));
+    let local = own
+        .iter()
+        .map(to)
+        .chain([is(fib_type(FibFlag::Daddr), text("local"))]);
+    let arriving = local.map(|local| vec![dport("udp", port), local, Statement::Notrack, ACCEPT]);
     Table::default()
-        .with_chain(
-            Filter,
-            Prerouting,
-            RAW,
-            [vec![dport("udp", port), local, Statement::Notrack]],
-        )
+        .with_chain(Filter, Prerouting, RAW, arriving.collect::<Vec<_>>())
         .with_chain(
             Filter,
             Output,
@@ -113,7 +115,7 @@ pub(super) fn ipv6_use(device: &IfName) -> Table {
 /// Returns the addresses that the rules of [`ipv6_use`] recorded
 pub(super) async fn ipv6_sources(device: &IfName) -> Result<Vec<Ipv6Addr>, SubprocessError> {
     let table = Purpose::Ipv6.table(device);
-    let listing = nft::run(&["list", "set", "inet", &table, "sources"], "").await?;
+    let listing = nft::run(&["list", "set", "ip6", &table, "sources"], "").await?;
     Ok(listing
         .split_whitespace()
         .filter_map(|word| word.trim_end_matches(',').parse().ok())
@@ -152,8 +154,8 @@ mod tests {
                 ),
                 (
                     Purpose::NoTrack,
-                    no_track(6784),
-                    "udp dport 6784 fib daddr type local notrack",
+                    no_track(6784, &["192.0.2.1".parse().unwrap()]),
+                    "192.0.2.1 notrack accept\n\t\tudp dport 6784 fib daddr type local notrack",
                 ),
                 (
                     Purpose::Ipv6,
@@ -167,12 +169,12 @@ mod tests {
                 ),
             ] {
                 tables.set_table(purpose, Some(table)).await.unwrap();
-                let listing = sh(&format!("nft list table inet {}", purpose.table(&device)));
+                let listing = sh("nft list ruleset");
                 assert!(listing.contains(rule), "{listing}");
             }
             sh("ip link add v0 up type veth peer v1; ip link set v1 up; ip address add fd00::1/64 dev v0 nodad
                 for _ in $(seq 50); do
-                    nft list set inet lo-ipv6 sources | grep -q fd00 && break; ping -c1 -W0.1 fd00::2 || true
+                    nft list set ip6 lo-ipv6 sources | grep -q fd00 && break; ping -c1 -W0.1 fd00::2 || true
                 done");
             let sources = ipv6_sources(&device).await.unwrap();
             assert!(sources.contains(&"fd00::1".parse().unwrap()), "{sources:?}");

@@ -38,6 +38,8 @@ const BURST_DELAY: Duration = Duration::from_millis(150);
 const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
 /// Delay after a failure
 const RETRY: Duration = Duration::from_secs(15);
+/// Number of addresses that are compared faster than a route is looked up
+const OWN_ADDRESSES: usize = 4;
 /// Bytes of rules that surveys read in a second on average, so that their cost does not grow with the rules
 const SURVEY_RATE: f64 = 20_000.0;
 
@@ -180,7 +182,16 @@ impl ForeignRules {
         } else {
             Ok(None)
         };
-        let no_track = (survey.tracks && !survey.needs_tracking).then(|| exemptions::no_track(*vxlan));
+        let mut no_track = None;
+        if survey.tracks && !survey.needs_tracking {
+            let outward = links
+                .outward(std::slice::from_ref(device))
+                .await
+                .unwrap_or_default();
+            let own = outward.iter().flat_map(|device| device.addresses.first());
+            let own: Vec<_> = own.take(OWN_ADDRESSES).map(IpNetwork::ip).collect();
+            no_track = Some(exemptions::no_track(*vxlan, &own));
+        }
         let ipv6 = self.is_at_risk(Family::V6).then(|| exemptions::ipv6_use(device));
         // The table stays as it is while the bridge cannot be read.
         let no_nat = no_nat.ok().map(|table| (Purpose::NoNat, table));

@@ -85,14 +85,15 @@ fn writes_each_rule_in_its_order() {
             r#"iifname != "weave" oifname "weave" drop"#,
             r#"iifname "weave" oifname != "weave" accept"#,
             "hook input priority filter - 10",
-            "tcp dport 6782 iifname @container-devices drop",
-            "tcp dport 6783 iifname @container-devices drop",
-            "udp dport { 6783, 6784 } iifname @container-devices drop",
-            "udp dport 6784 ip saddr vmap @sources4",
+            "udp dport 6784 iifname != @container-devices ip saddr vmap @sources4",
+            "tcp dport 6782 jump ports",
+            "tcp dport 6783 jump ports",
+            "udp dport { 6783, 6784 } jump ports",
+            "chain ports { iifname @container-devices drop",
             r#"udp dport 6784 counter name "unproved" drop"#,
-            "tcp dport 6783 ip daddr @addresses4 drop",
-            "tcp dport 6783 ip saddr @excluded4 accept",
-            "tcp dport 6783 ip6 saddr @networks6 drop",
+            "ip daddr @addresses4 drop",
+            "ip saddr @excluded4 accept",
+            "ip6 saddr @networks6 drop",
         ] {
             (_, rest) = rest
                 .split_once(part)
@@ -180,7 +181,8 @@ fn bridge_with_the_name_of_a_set_has_its_rules() {
         host.write(&[]).await;
         let listing = listing();
         for rule in [
-            r#"tcp dport 6783 iif "@web" drop"#,
+            r#"chain ports { iif "@web" drop"#,
+            r#"udp dport 6784 iif != "@web" iifname != @container-devices"#,
             r#"tcp dport 6783 iif "@web" oif != "@web" drop"#,
             r#"oifname "weave" iif "@web" drop"#,
         ] {
