@@ -31,6 +31,7 @@ impl ControlPlane {
             } => {
                 let mut params = offer::path_params(&hello, &beat_key, local, remote, encrypted);
                 params.is_on_demand = self.mesh.is_on_demand(peer);
+                params.partial_checksums = self.mesh.takes_partial_checksums(peer);
                 if self.mesh.is_carried(peer) {
                     params.ends.remote = remote;
                     // Before the keys, without which the peer sends nothing here.

@@ -60,5 +60,6 @@ pub(crate) fn path_params(
             Protection::Clear
         },
         is_on_demand: false,
+        partial_checksums: false,
     }
 }

@@ -7,7 +7,7 @@
 //! - follow each other without a gap in sequence number and IPv4 identification,
 //! - agree in every other header field: TTL, ECN, DF, flow label, acknowledgment, window, flags, options,
 //! - have equal lengths, except for a shorter last one; PSH and FIN end the frame as well,
-//! - have valid checksums, because the result is marked "not yet computed" and the kernel then trusts it.
+//! - have valid or partial checksums, because the result is marked "not yet computed" and the kernel then trusts it.
 //!
 //! All other frames pass through unchanged. The order within a flow is preserved, the order of flows is not.
 //!
@@ -62,24 +62,34 @@ impl Coalescer {
     ///
     /// Each call of `write` receives the slices of one `writev` to the TAP. No frame is held back for the
     /// next batch. Ranges outside `arena` are skipped.
-    pub fn coalesce(&mut self, arena: &[u8], frames: &[Received], mut write: impl FnMut(&[IoSlice<'_>])) {
-        for Received { frame: range, tags } in frames {
+    pub fn coalesce(&mut self, arena: &[u8], frames: &[Received], write: impl FnMut(&[IoSlice<'_>])) {
+        self.coalesce_partial(arena, frames.iter().map(|frame| (frame, false)), write);
+    }
+
+    /// Like [`coalesce`](Self::coalesce), for frames that come with whether their checksums are partial
+    pub fn coalesce_partial<'a>(
+        &mut self,
+        arena: &[u8],
+        frames: impl Iterator<Item = (&'a Received, bool)>,
+        mut write: impl FnMut(&[IoSlice<'_>]),
+    ) {
+        for (Received { frame: range, tags }, is_partial) in frames {
             let Some(frame) = arena.get(range.clone()) else {
                 continue;
             };
-            let candidate = match Candidate::classify(frame) {
+            let candidate = match Candidate::classify(frame, is_partial) {
                 Class::Segment(candidate) if candidate.protocol == IPPROTO_TCP || self.udp => candidate,
                 Class::Segment(candidate) | Class::Alone(candidate) => {
                     if let Some(at) = self.find(arena, frame, &candidate, tags) {
                         self.flush(at, arena, &mut write);
                     }
-                    pass(frame, tags, &mut write);
+                    pass(frame, tags, &candidate, &mut write);
                     continue;
                 }
                 Class::Other => {
                     // A fragment or an unknown header may belong to any flow.
                     self.flush_all(arena, &mut write);
-                    pass(frame, tags, &mut write);
+                    pass(frame, tags, &Candidate::NONE, &mut write);
                     continue;
                 }
             };
@@ -101,7 +111,7 @@ impl Coalescer {
                 self.flush(0, arena, &mut write);
             }
             if candidate.ends {
-                pass(frame, tags, &mut write);
+                pass(frame, tags, &candidate, &mut write);
             } else if let Some(slot) = self.slots.get_mut(self.open) {
                 slot.start(range.clone(), *tags, &candidate);
                 self.open = self.open.saturating_add(1);
@@ -136,14 +146,23 @@ impl Coalescer {
     }
 }
 
-/// Writes an unmodified frame with an empty vnet header and inserts `tags`
-fn pass(frame: &[u8], tags: &Tags, write: &mut impl FnMut(&[IoSlice<'_>])) {
+/// Returns the header of a frame with a partial checksum, for a sender that completes it
+pub fn partial_checksum(frame: &[u8]) -> VnetHeader {
+    match Candidate::classify(frame, true) {
+        Class::Segment(candidate) | Class::Alone(candidate) => candidate.vnet(0),
+        Class::Other => VnetHeader::default(),
+    }
+}
+
+/// Writes an unmodified frame and inserts `tags`
+fn pass(frame: &[u8], tags: &Tags, candidate: &Candidate, write: &mut impl FnMut(&[IoSlice<'_>])) {
     let tags = tags.as_bytes();
+    let vnet = candidate.vnet(tags.len()).emit();
     let Some((addresses, rest)) = frame.split_at_checked(ADDRESSES).filter(|_| !tags.is_empty()) else {
-        return write(&[IoSlice::new(&NO_OFFLOAD), IoSlice::new(frame)]);
+        return write(&[IoSlice::new(&vnet), IoSlice::new(frame)]);
     };
     let mut head = [0; VnetHeader::LEN + ADDRESSES + 2 * TAG];
-    let parts = NO_OFFLOAD.iter().chain(addresses).chain(tags);
+    let parts = vnet.iter().chain(addresses).chain(tags);
     for (to, from) in head.iter_mut().zip(parts) {
         *to = *from;
     }
@@ -152,6 +171,3 @@ fn pass(frame: &[u8], tags: &Tags, write: &mut impl FnMut(&[IoSlice<'_>])) {
         .unwrap_or_default();
     write(&[IoSlice::new(head), IoSlice::new(rest)]);
 }
-
-/// Vnet header without offloads
-const NO_OFFLOAD: [u8; VnetHeader::LEN] = [0; VnetHeader::LEN];

@@ -179,13 +179,17 @@ pub enum HeaderError {
 /// Sealed header before the frame
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InnerHeader {
-    /// Reserved for the switch; passed on unchanged
+    /// [`PARTIAL_CHECKSUM`](Self::PARTIAL_CHECKSUM), or 0
     pub flags: u8,
     /// Source and destination peer
     pub vni: Vni,
 }
 
 impl InnerHeader {
+    /// The frame's TCP or UDP checksum covers only the pseudo header; valid only in a sealed datagram, whose tag
+    /// protects the frame better
+    pub const PARTIAL_CHECKSUM: u8 = 0x01;
+
     pub(crate) fn parse(bytes: [u8; INNER_LEN]) -> Self {
         let [flags, a, b, c] = bytes;
         Self {

@@ -163,6 +163,16 @@ impl<'a> Segmenter<'a> {
         self.shrunk
     }
 
+    /// Leaves out the payloads from the checksums of segments; returns false if this frame does not allow that
+    ///
+    /// Datagrams then need [`InnerHeader::PARTIAL_CHECKSUM`](crate::datagram::InnerHeader::PARTIAL_CHECKSUM).
+    pub fn leave_checksums_partial(&mut self) -> bool {
+        match &mut self.finish {
+            Finish::Gso(gso) => gso.leave_partial(),
+            Finish::Whole | Finish::Checksum { .. } => false,
+        }
+    }
+
     /// Returns the number of remaining segments
     pub fn left(&self) -> usize {
         self.left

@@ -32,6 +32,9 @@ pub(crate) const WITH_HEARTBEATS: u8 = 7;
 /// First protocol version with direct paths on demand
 pub(crate) const WITH_DIRECT_PATHS: u8 = 8;
 
+/// First protocol version whose sleeve accepts partial checksums in sealed frames
+pub(crate) const WITH_PARTIAL_CHECKSUMS: u8 = 8;
+
 /// Supported protocol versions
 pub(crate) const VERSIONS: Versions = Versions {
     min: VERSION,

@@ -54,6 +54,7 @@ impl End {
             },
             protection,
             is_on_demand: false,
+            partial_checksums: true,
         };
         let peer = PeerRef {
             name: name(other),

@@ -3,6 +3,8 @@
 use path::checksum;
 use path::headers::{IPPROTO_TCP, IPPROTO_UDP, IPV4, Network, TCP, UDP, Version, ipv4, long, tcp, udp, word};
 
+use crate::vnet::VnetHeader;
+
 /// Classification of a received frame
 pub(super) enum Class {
     /// Segment with payload and valid checksums, which can be joined
@@ -28,6 +30,8 @@ pub(super) struct Candidate {
     pub(super) sequence: u32,
     /// Set if the segment must be the last of a frame, because of PSH or FIN
     pub(super) ends: bool,
+    /// The transport checksum covers only the pseudo header
+    pub(super) is_partial: bool,
 }
 
 impl Candidate {
@@ -44,16 +48,35 @@ impl Candidate {
         identification: 0,
         sequence: 0,
         ends: false,
+        is_partial: false,
     };
 
-    pub(super) fn classify(frame: &[u8]) -> Class {
-        let Some((candidate, joinable)) = Self::read(frame) else {
+    pub(super) fn classify(frame: &[u8], is_partial: bool) -> Class {
+        let Some((mut candidate, joinable)) = Self::read(frame) else {
             return Class::Other;
         };
+        candidate.is_partial = is_partial;
         if joinable && candidate.checksums_are_valid(frame) {
             Class::Segment(candidate)
         } else {
             Class::Alone(candidate)
+        }
+    }
+
+    /// Returns the header with which the frame passes alone, after this number of bytes were inserted
+    pub(super) fn vnet(&self, inserted: usize) -> VnetHeader {
+        if !self.is_partial {
+            return VnetHeader::default();
+        }
+        VnetHeader {
+            flags: VnetHeader::NEEDS_CSUM,
+            csum_start: self.l4.wrapping_add(inserted) as u16,
+            csum_offset: if self.protocol == IPPROTO_TCP {
+                tcp::CHECKSUM
+            } else {
+                udp::CHECKSUM
+            } as u16,
+            ..VnetHeader::default()
         }
     }
 
@@ -112,6 +135,7 @@ impl Candidate {
             identification,
             sequence,
             ends,
+            is_partial: false,
         };
         Some((candidate, joinable && len != 0))
     }
@@ -125,14 +149,16 @@ impl Candidate {
         ) else {
             return false;
         };
-        let total = pseudo
-            .wrapping_add(checksum::sum(transport).into())
-            .wrapping_add(transport.len() as u64);
+        let total = || {
+            pseudo
+                .wrapping_add(checksum::sum(transport).into())
+                .wrapping_add(transport.len() as u64)
+        };
         let ip_is_valid = match network.version {
             Version::V4 => checksum::sum(ip) == 0xffff && word(ip, ipv4::CHECKSUM) != Some(NEGATIVE_ZERO),
             Version::V6 => true,
         };
-        ip_is_valid && checksum::fold(total) == 0xffff
+        ip_is_valid && (self.is_partial || checksum::fold(total()) == 0xffff)
     }
 }
 

@@ -112,7 +112,7 @@ impl Slot {
             return;
         };
         if self.more.is_empty() {
-            return super::pass(first, &self.tags, write);
+            return super::pass(first, &self.tags, &self.candidate, write);
         }
         let mut head = [0; MAX_HEAD];
         let Some((head, payload)) = self.head(first, &mut head) else {

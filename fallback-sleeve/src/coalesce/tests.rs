@@ -8,8 +8,19 @@ use crate::packets::{ACK, CWR, ECE, FIN, PSH, SYN, Spec, any_spec};
 use crate::segment::Segmenter;
 use path::vlan::PeerTags;
 
+const NO_OFFLOAD: [u8; VnetHeader::LEN] = [0; VnetHeader::LEN];
+
 /// Returns the frames that the coalescer writes
 fn join(coalescer: &mut Coalescer, frames: &[Vec<u8>], tags: Tags) -> Vec<Vec<u8>> {
+    join_partial(coalescer, frames, tags, false)
+}
+
+fn join_partial(
+    coalescer: &mut Coalescer,
+    frames: &[Vec<u8>],
+    tags: Tags,
+    are_partial: bool,
+) -> Vec<Vec<u8>> {
     let mut arena = vec![0xdd; 7];
     let mut received = Vec::new();
     for frame in frames {
@@ -22,7 +33,8 @@ fn join(coalescer: &mut Coalescer, frames: &[Vec<u8>], tags: Tags) -> Vec<Vec<u8
         arena.extend_from_slice(&[0xdd; 36]);
     }
     let mut written = Vec::new();
-    coalescer.coalesce(&arena, &received, |pieces| {
+    let received = received.iter().map(|frame| (frame, are_partial));
+    coalescer.coalesce_partial(&arena, received, |pieces| {
         written.push(pieces.iter().flat_map(|piece| piece.iter().copied()).collect());
     });
     written
@@ -31,7 +43,12 @@ fn join(coalescer: &mut Coalescer, frames: &[Vec<u8>], tags: Tags) -> Vec<Vec<u8
 /// Segments a written frame like the kernel, with the segmenter of this crate
 fn segment(written: &[u8]) -> Vec<Vec<u8>> {
     let (vnet, frame) = VnetHeader::split(written).unwrap();
-    let mut segmenter = Segmenter::new(vnet, frame, 0, u16::MAX, Room { head: 0, tail: 0 }).unwrap();
+    fill(Segmenter::new(vnet, frame, 0, u16::MAX, NO_ROOM).unwrap())
+}
+
+const NO_ROOM: Room = Room { head: 0, tail: 0 };
+
+fn fill(mut segmenter: Segmenter<'_>) -> Vec<Vec<u8>> {
     let mut out = vec![0; 65_600];
     let mut frames = Vec::new();
     while let Some(segments) = segmenter.fill(&mut out).unwrap() {
@@ -273,6 +290,32 @@ proptest! {
         let summed_as_zero = spec.tcp && segments.iter().any(|s| s.frame()[s.l4() + 16..][..2] == [0xff; 2]);
         prop_assume!(!summed_as_zero);
         prop_assert_eq!(written.len(), 1);
+    }
+
+    #[test]
+    fn partial_checksums_become_the_right_ones_whether_joined_alone_or_relayed(
+        spec in any_spec(any::<bool>(), 8_000),
+        size in 600..1400u16,
+    ) {
+        let (vnet, frame) = spec.offloaded(size);
+        let segmenter = || Segmenter::new(vnet, &frame, 0, u16::MAX, NO_ROOM).unwrap();
+        let (whole, mut partial) = (fill(segmenter()), segmenter());
+        prop_assume!(partial.leave_checksums_partial());
+        let partial = fill(partial);
+        // For TCP, both forms of zero are right.
+        let is_zero = |frame: &Vec<u8>| spec.tcp && frame[spec.l4() + 16..][..2] == [0; 2];
+        prop_assume!(!whole.iter().any(is_zero));
+
+        let joined = join_partial(&mut Coalescer::new(true), &partial, Tags::NONE, true);
+        prop_assert_eq!(&joined.iter().flat_map(|written| segment(written)).collect::<Vec<_>>(), &whole);
+        let tags = Tags::from(PeerTags::One("7".parse().unwrap()));
+        for (partial, whole) in partial.chunks(1).zip(whole.chunks(1)) {
+            let alone = join_partial(&mut Coalescer::new(true), partial, tags, true);
+            let (vnet, tagged) = VnetHeader::split(&alone[0]).unwrap();
+            prop_assert_eq!(fill(Segmenter::new(vnet, tagged, 1, u16::MAX, NO_ROOM).unwrap()), whole);
+            let relayed = Segmenter::new(partial_checksum(&partial[0]), &partial[0], 0, u16::MAX, NO_ROOM);
+            prop_assert_eq!(fill(relayed.unwrap()), whole);
+        }
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use path::checksum;
 use path::headers::{
-    IPPROTO_TCP, IPPROTO_UDP, IPV6, Network, TCP, UDP, Version, ipv4, ipv6, long, put_long, put_word, tcp,
-    udp, word,
+    IPPROTO_TCP, IPPROTO_UDP, IPV4, IPV6, Network, TCP, UDP, Version, ipv4, ipv6, long, put_long, put_word,
+    tcp, udp, word,
 };
 
 /// Segmentation that the kernel requests
@@ -28,6 +28,10 @@ pub(super) struct Gso {
     ip_sum: u64,
     /// Sum of transport header and pseudo header without the fields that differ between segments
     transport_sum: u64,
+    /// Sum of the pseudo header without the length; none if the headers have options or extensions
+    plain_pseudo: Option<u64>,
+    /// Checksums cover only the pseudo header
+    is_partial: bool,
     transport: Transport,
 }
 
@@ -124,8 +128,17 @@ impl Gso {
             identification,
             ip_sum: u64::from(checksum::sum(head.get(l3..fixed_end)?)),
             transport_sum: pseudo.wrapping_add(checksum::sum(head.get(l4..payload)?).into()),
+            plain_pseudo: (plain && (version == Version::V6 || l4 == l3.wrapping_add(IPV4)))
+                .then_some(pseudo),
+            is_partial: false,
             transport,
         })
+    }
+
+    /// Leaves the transport checksums partial, if a receiver can find them
+    pub(super) fn leave_partial(&mut self) -> bool {
+        self.is_partial = self.plain_pseudo.is_some();
+        self.is_partial
     }
 
     /// Returns the offset of the payload
@@ -154,7 +167,12 @@ impl Gso {
             }
         }
         let length = frame.len().wrapping_sub(l4) as u16;
-        let payload = checksum::sum(frame.get(self.payload..).unwrap_or_default());
+        let partial = self.plain_pseudo.filter(|_| self.is_partial);
+        let partial = partial.map(|pseudo| checksum::fold(pseudo.wrapping_add(length.into())));
+        let payload = match partial {
+            Some(_) => 0,
+            None => checksum::sum(frame.get(self.payload..).unwrap_or_default()),
+        };
         let sum = self
             .transport_sum
             .wrapping_add(payload.into())
@@ -176,16 +194,14 @@ impl Gso {
                     .wrapping_add(offset_flags.into());
                 put_long(frame, l4.wrapping_add(tcp::SEQUENCE), sequence);
                 put_word(frame, l4.wrapping_add(tcp::OFFSET_FLAGS), offset_flags);
-                put_word(frame, l4.wrapping_add(tcp::CHECKSUM), checksum::complement(sum));
+                let sum = partial.unwrap_or_else(|| checksum::complement(sum));
+                put_word(frame, l4.wrapping_add(tcp::CHECKSUM), sum);
             }
             Transport::Udp => {
                 let sum = sum.wrapping_add(length.into());
                 put_word(frame, l4.wrapping_add(udp::LENGTH), length);
-                put_word(
-                    frame,
-                    l4.wrapping_add(udp::CHECKSUM),
-                    checksum::complement_nonzero(sum),
-                );
+                let sum = partial.unwrap_or_else(|| checksum::complement_nonzero(sum));
+                put_word(frame, l4.wrapping_add(udp::CHECKSUM), sum);
             }
         }
     }

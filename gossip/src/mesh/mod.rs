@@ -335,6 +335,15 @@ impl Mesh {
         self.report_failures();
     }
 
+    /// Returns true if the sleeve of a connected neighbor accepts partial checksums in sealed frames
+    pub fn takes_partial_checksums(&self, peer: PeerName) -> bool {
+        let connection = self
+            .neighbors
+            .conn(peer)
+            .and_then(|conn| self.connections.get(&conn));
+        connection.is_some_and(|it| it.newest_version >= crate::prologue::WITH_PARTIAL_CHECKSUMS)
+    }
+
     /// Reports if there is a data path to a neighbor; routes use only neighbors with one
     ///
     /// A returning neighbor ([`Event::NeighborUp`] with `resumed`) keeps the last report. After a restart of

@@ -46,6 +46,9 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
             again.extend(segments);
         }
     });
+    // A neighbor may call any checksum partial.
+    let partial = received.iter().map(|frame| (frame, true));
+    Coalescer::new(udp).coalesce_partial(&arena, partial, |pieces| assert!(pieces.len() >= 2));
     frames.sort();
     again.sort();
     assert_eq!(frames, again);

@@ -116,6 +116,7 @@ const ALL: &[Scenario] = &[
 
 /// Scenarios that take minutes; `cargo xtask test --all` includes them
 const SLOW: &[Scenario] = &[
+    upgrade::ENCRYPTED,
     crate::kubernetes::stock_kernel::SCENARIO,
     crate::cni::callers::SCENARIO,
     crate::kubernetes::helm::SCENARIO,

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::judge::iperf;
+use lab::judge::netstat::Netstat;
+use lab::judge::{iperf, stream};
 use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
@@ -17,6 +18,13 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "upgrade",
     "three hosts are upgraded from the version before, and one is downgraded again: traffic continues",
     upgrade,
+)
+.on(Kernel::Any);
+
+pub(crate) const ENCRYPTED: Scenario = Scenario::new(
+    "upgrade-encrypted",
+    "encrypted streams pass intact between two hosts of this version, and through one of them to the version before",
+    encrypted,
 )
 .on(Kernel::Any);
 
@@ -70,6 +78,40 @@ fn upgrade(lab: &mut Lab) -> Result<()> {
         (Version::This, Version::Previous),
     )?;
     witness.takes(PathKind::Fastdp)
+}
+
+/// Only this version leaves inner checksums partial, so the relay has to complete them
+fn encrypted(lab: &mut Lab) -> Result<()> {
+    let sites = on_one_network(lab, ["new", "relay", "old"], ETHERNET)?;
+    let launch = Launch::plain().password("correct horse battery staple");
+    let launch = launch
+        .flag("--no-discovery")
+        .flag("--ipalloc-range=")
+        .peer(sites[1].host.address()?);
+    for (site, version) in sites
+        .iter()
+        .zip([Version::This, Version::This, Version::Previous])
+    {
+        site.host.launch(&launch.clone().version(version))?;
+        let attach = ["attach", &site.cidr(), site.container.namespace().name()];
+        site.host.weavectl_of(version, &attach)?.ok()?;
+    }
+    for (from, to) in sites
+        .iter()
+        .flat_map(|from| others(from, &sites).map(move |to| (from, to)))
+    {
+        from.witness(to)?;
+        let (near, far) = (from.container.namespace(), to.container.namespace());
+        stream::tcp(near, far, to.address, (1, 4 << 20), MEETING)?;
+        let damaged = Netstat::of(far)?.count("TcpInCsumErrors")?;
+        ensure!(
+            damaged == 0,
+            "{damaged} wrong checksums from {} to {}",
+            from.host,
+            to.host
+        );
+    }
+    Ok(())
 }
 
 /// Waits until a host has paths to all others

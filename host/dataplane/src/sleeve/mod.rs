@@ -14,6 +14,7 @@ mod counters;
 mod dry_run;
 mod held;
 mod outgoing;
+mod polling;
 mod receive;
 mod shared;
 mod socket;

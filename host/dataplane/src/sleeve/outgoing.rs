@@ -154,6 +154,14 @@ impl Outgoing {
     /// Appends the segments of a frame to the batch, and sends full batches
     fn append(&mut self, vni: Vni, session: &Arc<Session>, sealer: &Sealer, mut segmenter: Segmenter<'_>) {
         let most = self.wire.socket.max_segments().clamp(1, Segmenter::MAX_SEGMENTS);
+        let is_partial = sealer.suite().is_sealed()
+            && session.takes_partial_checksums()
+            && segmenter.leave_checksums_partial();
+        let flags = if is_partial {
+            InnerHeader::PARTIAL_CHECKSUM
+        } else {
+            0
+        };
         while segmenter.left() > 0 {
             let stride = segmenter.stride();
             if !self.batch.accepts(session, stride, segmenter.left()) {
@@ -180,7 +188,7 @@ impl Outgoing {
                 self.flush();
                 continue;
             };
-            let inner = InnerHeader { flags: 0, vni };
+            let inner = InnerHeader { flags, vni };
             let filled = room.get_mut(..segments.len).unwrap_or_default();
             if sealer
                 .seal_batch(Kind::Data, inner, filled, segments.stride)

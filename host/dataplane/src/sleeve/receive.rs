@@ -10,9 +10,9 @@ use std::time::Instant;
 
 use control::Session;
 use control::SleeveHeartbeat;
-use fallback_sleeve::coalesce::{Coalescer, Received};
-use fallback_sleeve::datagram::{Header, Kind, SessionId};
-use fallback_sleeve::{Opened, Opener, Reassembler, Reassemblers, VnetHeader};
+use fallback_sleeve::coalesce::{Coalescer, Received, partial_checksum};
+use fallback_sleeve::datagram::{Header, InnerHeader, Kind, SessionId};
+use fallback_sleeve::{Opened, Opener, Reassembler, Reassemblers};
 use model::Vni;
 use nix::poll::PollTimeout;
 use overlay::Inject;
@@ -21,6 +21,7 @@ use quinn_udp::RecvMeta;
 
 use super::counters::Drop;
 use super::outgoing::{Outgoing, Wire};
+use super::polling::Polling;
 use super::transmit::addresses;
 use crate::Event;
 
@@ -45,7 +46,11 @@ pub(super) enum SessionChange {
 pub(super) fn run(wire: &Wire, changes: &Receiver<SessionChange>, memory: usize) {
     let mut receiver = ReceiveThread::new(wire.clone(), wire.shared.tap.uso, memory);
     let mut metas = [RecvMeta::default(); BATCH];
-    while wire.shared.wait(wire.socket.as_fd(), receiver.timeout()) {
+    let mut polling = Polling::new();
+    while wire
+        .shared
+        .wait(wire.socket.as_fd(), receiver.timeout(), &mut polling)
+    {
         for _ in 0..BURST {
             while let Ok(change) = changes.try_recv() {
                 receiver.change(change);
@@ -75,7 +80,8 @@ struct ReceiveThread {
     outgoing: Outgoing,
     coalescer: Coalescer,
     arena: Vec<u8>,
-    frames: Vec<Received>,
+    /// Frames for the TAP, each with whether its checksum is partial
+    frames: Vec<(Received, bool)>,
     /// Time of the batch, for the MAC table
     tick: u32,
 }
@@ -168,8 +174,9 @@ impl ReceiveThread {
         }
         self.outgoing.flush();
         let shared = &self.wire.shared;
+        let frames = self.frames.iter().map(|(frame, is_partial)| (frame, *is_partial));
         self.coalescer
-            .coalesce(&self.arena, &self.frames, |slices| shared.write(slices));
+            .coalesce_partial(&self.arena, frames, |slices| shared.write(slices));
         Ok(count)
     }
 
@@ -183,8 +190,10 @@ impl ReceiveThread {
         }
         match opened.kind {
             Kind::Data => {
-                if let Some(tags) = self.forward(opened.vni, &session, Frame::InArena(body.clone())) {
-                    self.frames.push(Received { frame: body, tags });
+                let is_partial = opened.flags & InnerHeader::PARTIAL_CHECKSUM != 0;
+                let frame = Frame::InArena(body.clone(), is_partial);
+                if let Some(tags) = self.forward(opened.vni, &session, frame) {
+                    self.frames.push((Received { frame: body, tags }, is_partial));
                 }
             }
             Kind::Fragment => self.fragment(id, opened.vni, &session, body, now),
@@ -238,7 +247,13 @@ impl ReceiveThread {
                 drops.count(Drop::Unproved);
                 None
             }
-            Ok(opened) => Some((header.session, opened, Arc::clone(session))),
+            Ok(mut opened) => {
+                // Without a tag, only the checksum shows damage on the way.
+                if !opener.suite().is_sealed() {
+                    opened.flags &= !InnerHeader::PARTIAL_CHECKSUM;
+                }
+                Some((header.session, opened, Arc::clone(session)))
+            }
             Err(error) => {
                 log::debug!("datagram of {}: {error}", session.peer);
                 drops.count(Drop::Refused);
@@ -265,9 +280,9 @@ impl ReceiveThread {
 
     /// Forwards a frame to other peers; returns the tags to write it to the TAP with if it is also for this host
     fn forward(&mut self, vni: Vni, session: &Session, frame: Frame<'_>) -> Option<Tags> {
-        let frame = match &frame {
-            Frame::InArena(range) => self.arena.get(range.clone()).unwrap_or_default(),
-            Frame::Own(frame) => frame,
+        let (frame, is_partial) = match frame {
+            Frame::InArena(range, is_partial) => (self.arena.get(range).unwrap_or_default(), is_partial),
+            Frame::Own(frame) => (frame, false),
         };
         let Some((dst, src)) = addresses(frame) else {
             self.wire.shared.drops.count(Drop::Malformed);
@@ -283,7 +298,8 @@ impl ReceiveThread {
             dst,
             self.tick,
             |vni, next| {
-                outgoing.send(vni, next, VnetHeader::default(), frame, 0);
+                let vnet = is_partial.then(|| partial_checksum(frame));
+                outgoing.send(vni, next, vnet.unwrap_or_default(), frame, 0);
             },
         );
         match injected {
@@ -304,7 +320,8 @@ impl ReceiveThread {
 }
 
 enum Frame<'a> {
-    InArena(Range<usize>),
+    /// With whether its checksum is partial
+    InArena(Range<usize>, bool),
     Own(&'a [u8]),
 }
 

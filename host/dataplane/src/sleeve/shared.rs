@@ -17,6 +17,7 @@ use path::vlan::Tags;
 use tokio::sync::mpsc;
 
 use super::counters::{Drop, Drops};
+use super::polling::Polling;
 use super::socket::UdpSocket;
 use crate::Event;
 use crate::strays::Strays;
@@ -52,13 +53,19 @@ pub(super) struct Shared {
 
 impl Shared {
     /// Waits until `fd` is readable, at most for `limit`; returns false once the sleeve has to stop
-    pub(super) fn wait(&self, fd: BorrowedFd<'_>, limit: PollTimeout) -> bool {
+    pub(super) fn wait(&self, fd: BorrowedFd<'_>, limit: PollTimeout, polling: &mut Polling) -> bool {
         // The event is never read, so it wakes every thread.
         let mut fds = [
             PollFd::new(fd, PollFlags::POLLIN),
             PollFd::new(self.stop.as_fd(), PollFlags::POLLIN),
         ];
-        let _interrupted = poll(&mut fds, limit);
+        let look = || {
+            std::thread::yield_now();
+            poll(&mut fds, PollTimeout::ZERO) != Ok(0)
+        };
+        if !polling.poll(Instant::now, look) {
+            let _interrupted = poll(&mut fds, limit);
+        }
         !self.stopping.load(Ordering::SeqCst)
     }
 

@@ -13,6 +13,7 @@ use path::vlan::PeerTags;
 
 use super::counters::Drop;
 use super::outgoing::{Outgoing, Wire};
+use super::polling::Polling;
 use super::shared::Shared;
 use crate::Event;
 
@@ -33,7 +34,12 @@ pub(super) fn run(wire: &Wire, number: usize) {
     if !shared.wait_reads() {
         return;
     }
-    while shared.wait(queue.as_fd(), outgoing.retry().unwrap_or(PollTimeout::NONE)) {
+    let mut polling = Polling::new();
+    while shared.wait(
+        queue.as_fd(),
+        outgoing.retry().unwrap_or(PollTimeout::NONE),
+        &mut polling,
+    ) {
         let tick = shared.tick(Instant::now());
         for frame in 0..BURST {
             match queue.read(&mut buffer) {

@@ -3,7 +3,6 @@ use std::net::UdpSocket;
 
 use api::DropReason;
 use control::Ends;
-use fallback_sleeve::datagram::InnerHeader;
 use fallback_sleeve::fragment::FragmentHeader;
 use fallback_sleeve::{Sealer, Suite};
 use model::{PathKind, ShortId};
