@@ -65,6 +65,6 @@ pub use request::{ControlStatus, IpamRequest, MeshRequest, NamesRequest, Request
 pub use routes::TopologyRoutes;
 pub use session::{Ends, Session, Traffic};
 pub use status::{
-    CounterSample, FlowDump, KernelShare, MacLocation, PathAudit, TrafficMeter, TunnelCounters, flow_entries,
-    mac_entries,
+    AcceleratedFlow, Card, CounterSample, FlowDump, KernelShare, MacLocation, PathAudit, SpeedFacts,
+    TrafficMeter, TunnelCounters, flow_entries, mac_entries,
 };

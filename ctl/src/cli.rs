@@ -30,6 +30,7 @@ use crate::launch::{ConfigArgs, LaunchArgs};
 use crate::logs::LogsArgs;
 use crate::names::{LookupArgs, NameArgs};
 use crate::password::PasswordCommand;
+use crate::perf::PerfArgs;
 use crate::ping::PingArgs;
 use crate::print::Format;
 use crate::report::ReportArgs;
@@ -86,6 +87,9 @@ pub(crate) enum Command {
     /// Measure the round trip and the loss on each path to another host
     #[command(after_help = crate::examples::PING)]
     Ping(PingArgs),
+    /// Measure the speed to another host beside that of the underlay, and name what limits it
+    #[command(after_help = crate::examples::PERF)]
+    Perf(PerfArgs),
     /// Print changes of peers, paths, containers and problems as they happen
     #[command(after_help = EVENTS)]
     Events(EventsArgs),

@@ -127,6 +127,18 @@ EXIT STATUS:
   0  no check failed
   3  at least one check failed";
 
+pub(crate) const PERF: &str = "\
+Sends one TCP stream in each direction between temporary containers, then between the hosts. The streams fill the link.
+
+EXAMPLES:
+  weavectl perf host2
+  weavectl perf host2 --time 10 --format json
+
+EXIT STATUS:
+  0  the speed between containers was measured
+  1  no stream passes, or one of the hosts is in another measurement
+  4  no such host";
+
 pub(crate) const PING: &str = "\
 Sends heartbeats over fastdp and over the sleeve, whichever of them carries the frames. It needs no container.
 

@@ -45,6 +45,7 @@ mod names;
 mod net_devices;
 mod netns;
 mod password;
+mod perf;
 mod ping;
 mod print;
 mod process;
@@ -115,6 +116,7 @@ fn run(cli: Cli) -> Result<()> {
         Command::Dashboard(args) => dashboard::dashboard(&args, &cli.socket.socket),
         Command::Logs(args) => logs::logs(&args, &cli.socket.socket),
         Command::Check(args) => check::check(&args, &Daemon::new(&cli.socket.socket)?),
+        Command::Perf(args) => perf::perf(&args, &daemon()?),
         Command::Ping(args) => ping::ping(&args, &daemon()?),
         Command::Why(args) => why::why(&args, &daemon()?),
         Command::Status(args) => status::status(&args, &daemon()?),

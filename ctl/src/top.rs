@@ -128,7 +128,7 @@ fn counters(daemon: &Daemon, remote: &mut RemoteNames) -> Result<Counters> {
             add("container", container.title().to_owned(), *counters);
         }
     }
-    // Only Open vSwitch counts the packets of each pair.
+    // A bridge counts only the packets of its accelerator's flows.
     let flows = daemon.call(&routes::FLOWS)?;
     remote.look_up(&flows, daemon);
     let local: BTreeMap<Mac, &str> = containers

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use api::{Flow, FlowAction, MacEntry, Tunnel};
+use api::{Flow, FlowAction, FlowConnection, MacEntry, Tunnel};
 use model::{IfName, Mac, ShortId, Vni, unspecified_like};
 use openvswitch_sys::{Action, FlowMatch, PortNo, Stage};
 
@@ -17,6 +17,8 @@ pub struct FlowDump {
     pub flows: Vec<openvswitch_sys::Flow>,
     /// VXLAN devices of a bridge
     pub tunnels: Vec<TunnelCounters>,
+    /// Flows of a bridge's accelerator
+    pub accelerated: Vec<AcceleratedFlow>,
     /// Names of the ports
     pub ports: BTreeMap<PortNo, String>,
     /// Time of the dump, on the clock of [`openvswitch_sys::Flow::used`]
@@ -40,6 +42,21 @@ pub struct TunnelCounters {
     pub received: (u64, u64),
     /// Packets and bytes sent
     pub sent: (u64, u64),
+}
+
+/// A flow that skips the bridge
+#[derive(Debug)]
+pub struct AcceleratedFlow {
+    /// Ports by which its frames arrive and leave
+    pub ports: [IfName; 2],
+    /// Ethernet source and destination
+    pub macs: [Mac; 2],
+    /// Its packets
+    pub connection: FlowConnection,
+    /// Packets and bytes
+    pub counted: (u64, u64),
+    /// Time of a recent frame, on the clock of [`FlowDump::monotonic_ms`]
+    pub used: Option<u64>,
 }
 
 /// Location of a MAC address
@@ -83,7 +100,28 @@ pub fn flow_entries(dump: &FlowDump, directory: &Directory) -> Vec<Flow> {
         .tunnels
         .iter()
         .flat_map(|tunnel| view_tunnel(tunnel, directory));
-    dump.flows.iter().map(view).chain(by_tunnels).collect()
+    let accelerated = dump.accelerated.iter().map(|flow| view_accelerated(flow, now));
+    let all = dump.flows.iter().map(view).chain(by_tunnels);
+    all.chain(accelerated).collect()
+}
+
+fn view_accelerated(flow: &AcceleratedFlow, now: u64) -> Flow {
+    let ([from, to], [src, dst], (packets, bytes)) = (&flow.ports, flow.macs, flow.counted);
+    Flow {
+        ufid: format!("{from}-{src}-{dst}-{}", flow.connection),
+        in_port: from.to_string(),
+        src: Some(src),
+        dst: Some(dst),
+        tunnel: None,
+        tags: Vec::new(),
+        ethertype: None,
+        is_reply: None,
+        connection: Some(flow.connection),
+        actions: vec![FlowAction::Output { port: to.to_string() }],
+        packets,
+        bytes,
+        used_ms_ago: flow.used.map(|used| now.saturating_sub(used)),
+    }
 }
 
 /// Returns what a VXLAN device does, as two flows
@@ -109,6 +147,7 @@ fn view_tunnel(counters: &TunnelCounters, directory: &Directory) -> [Flow; 2] {
         tags: Vec::new(),
         ethertype: None,
         is_reply: None,
+        connection: None,
         actions,
         packets,
         bytes,
@@ -140,6 +179,7 @@ fn view_flow(flow: &openvswitch_sys::Flow, ports: &Ports, directory: &Directory)
         tags: Vec::new(),
         ethertype: None,
         is_reply: None,
+        connection: None,
         actions: actions(&flow.actions, ports, directory),
         packets: flow.stats.packets,
         bytes: flow.stats.bytes,

@@ -10,6 +10,7 @@ mod meter;
 mod names;
 mod path_audit;
 mod relays;
+mod speed_limits;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -24,11 +25,12 @@ use model::PathKind;
 
 use self::allocation::address_problems;
 pub(crate) use self::allocation::{ipam, name_entry, other_range, wait_reason};
-pub use self::flows::{FlowDump, MacLocation, TunnelCounters, flow_entries, mac_entries};
+pub use self::flows::{AcceleratedFlow, FlowDump, MacLocation, TunnelCounters, flow_entries, mac_entries};
 pub use self::kernel_share::KernelShare;
 pub use self::meter::{CounterSample, TrafficMeter};
 pub use self::path_audit::PathAudit;
 pub(crate) use self::relays::relay_causes;
+pub use self::speed_limits::{Card, SpeedFacts};
 use crate::directory::Directory;
 use crate::plane::ControlPlane;
 use crate::request::ControlStatus;

@@ -1,7 +1,7 @@
 //! Flows of the kernel's datapath, with names instead of numbers.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use model::{Mac, NickName, PeerName, ShortId, Vni};
 use schemars::JsonSchema;
@@ -33,6 +33,9 @@ pub struct Flow {
     /// connections that the host knows, or all other packets
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_reply: Option<bool>,
+    /// For a flow of a bridge's accelerator: the packets that it matches
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connection: Option<FlowConnection>,
     /// Actions on matching frames; an empty list drops them
     pub actions: Vec<FlowAction>,
     /// Packets that matched
@@ -42,6 +45,38 @@ pub struct Flow {
     /// Time since the last packet, in milliseconds; absent if there was none
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used_ms_ago: Option<u64>,
+}
+
+/// One direction of a connection
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FlowConnection {
+    /// Its protocol
+    pub protocol: FlowProtocol,
+    /// Address and port of the sender
+    pub source: SocketAddr,
+    /// Address and port of the receiver
+    pub destination: SocketAddr,
+}
+
+/// Prints as `tcp(10.32.0.1:40000->10.40.0.1:80)`
+impl fmt::Display for FlowConnection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let protocol = match self.protocol {
+            FlowProtocol::Tcp => "tcp",
+            FlowProtocol::Udp => "udp",
+        };
+        write!(f, "{protocol}({}->{})", self.source, self.destination)
+    }
+}
+
+/// Protocol of a connection
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FlowProtocol {
+    /// TCP
+    Tcp,
+    /// UDP
+    Udp,
 }
 
 /// A VXLAN tunnel, with the peers encoded in its network identifier

@@ -13,9 +13,9 @@ use crate::{
     ContainerRequest, DetachRequest, Detached, DockerCalls, Endpoint, EndpointRequest, ExposeRequest,
     Exposed, Flow, ForgetRequest, Health, Hidden, HideRequest, Interface, InterfaceRef, InterfaceRequest,
     IpamStatus, JoinRequest, LookupRequest, MacEntry, NameEntry, NameRequest, NetworksRequest, OffloadTest,
-    PasswordChanged, PasswordRequest, Peer, PeerKey, PeerQuery, PeerStatus, PeersPage, Ping, PingRequest,
-    RemovePeersRequest, RemovedPeer, RenameRequest, Report, ReserveRequest, StatusReport, Stopping,
-    SubnetRequest, Trace, TraceRequest, UnicastRoute,
+    PasswordChanged, PasswordRequest, Peer, PeerKey, PeerQuery, PeerStatus, PeersPage, Perf, PerfRequest,
+    Ping, PingRequest, RemovePeersRequest, RemovedPeer, RenameRequest, Report, ReserveRequest, StatusReport,
+    Stopping, SubnetRequest, Trace, TraceRequest, UnicastRoute,
 };
 use model::Target;
 
@@ -91,6 +91,8 @@ routes! {
     TEST_OFFLOADS: POST "/v1/peers/test-offloads", PeerQuery => OffloadTest;
     /// Measures the round trip and the loss on each path to a neighbor, for at most 12 s
     PING: GET "/v1/peers/ping", PingRequest => Ping;
+    /// Measures the speed to another host beside that of the underlay, for at most a minute
+    PERF: POST "/v1/peers/perf", PerfRequest => Perf;
     /// Next hop to each peer
     ROUTES: GET "/v1/routes", () => Vec<UnicastRoute>;
     /// Keys of all peer names that this host knows, beginning with its own

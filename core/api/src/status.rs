@@ -68,6 +68,36 @@ pub struct StatusReport {
     /// Packets above 64 KiB
     #[serde(default)]
     pub big_tcp: BigTcp,
+    /// The accelerator of a bridge; absent with Open vSwitch
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accelerator: Option<AcceleratorStatus>,
+}
+
+/// The BPF programs that let busy flows skip the bridge
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AcceleratorStatus {
+    /// Its state
+    pub state: AcceleratorState,
+    /// Reason why it is not available, for people
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// Number of ports that are busy enough to have the programs
+    pub ports: usize,
+    /// Number of flows; a connection has one for each direction
+    pub flows: usize,
+}
+
+/// State of the accelerator
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum AcceleratorState {
+    /// Busy ports get the programs
+    On,
+    /// Turned off by `--accelerator=off`
+    #[default]
+    Off,
+    /// The kernel does not take the programs
+    Unavailable,
 }
 
 /// Packets above 64 KiB on this host

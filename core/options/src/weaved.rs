@@ -119,6 +119,9 @@ pub struct WeavedOptions {
     /// UDP checksum of VXLAN packets over IPv4; packets over IPv6 always have one
     #[arg(long, value_name = "STATE", value_enum, default_value_t = OnOff::On)]
     pub vxlan_csum: OnOff,
+    /// BPF programs that let busy connections skip the bridge, on a host without Open vSwitch
+    #[arg(long, value_name = "STATE", value_enum, default_value_t = OnOff::On)]
+    pub accelerator: OnOff,
     /// Number of sleeve send threads, and of receive threads, 1 to 64 [default: half the number of CPUs, 4 at most]
     #[arg(long, value_name = "COUNT", value_parser = from_to(1, 64))]
     pub sleeve_threads: Option<u16>,

@@ -2,7 +2,10 @@
 
 use std::net::SocketAddr;
 
-use api::{BigTcp, Datapath, DropReason, PacketFilter, PasswordState, PeerRef, ProblemKind, StatusReport};
+use api::{
+    AcceleratorState, AcceleratorStatus, BigTcp, Datapath, DropReason, PacketFilter, PasswordState, PeerRef,
+    ProblemKind, StatusReport,
+};
 use options::{DEFAULT_RANGE, LOCAL_DNS};
 
 use super::facts::device;
@@ -47,6 +50,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
             dns(facts, status),
             password(status),
         ]);
+        checks.extend(status.accelerator.as_ref().map(accelerator));
         checks.extend(big_tcp(&status.big_tcp));
         checks.extend(leases(status));
         checks.extend(facts.resolvers.iter().map(resolver));
@@ -207,6 +211,24 @@ fn packet_filter(status: &StatusReport) -> Check {
         ),
         (None, PacketFilter::Nftables | PacketFilter::Iptables) => {
             Check::ok(id, "the rules of weaved are in place")
+        }
+    }
+}
+
+fn accelerator(status: &AcceleratorStatus) -> Check {
+    let (id, AcceleratorStatus { ports, flows, .. }) = ("accelerator", status);
+    match status.state {
+        AcceleratorState::On => Check::ok(
+            id,
+            format!("busy flows skip the bridge: {flows} now, on {ports} ports"),
+        ),
+        AcceleratorState::Off => Check::skipped(id, "turned off by --accelerator=off"),
+        AcceleratorState::Unavailable => {
+            let reason = status.reason.as_deref().unwrap_or_default();
+            Check::skipped(
+                id,
+                format!("all frames pass the bridge, which is slower: {reason}"),
+            )
         }
     }
 }

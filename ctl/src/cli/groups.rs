@@ -35,7 +35,7 @@ pub(crate) const GROUPS: [(&str, &[&str]); 7] = [
     ),
     (
         "Troubleshooting commands",
-        &["check", "why", "ping", "flows", "report"],
+        &["check", "why", "ping", "perf", "flows", "report"],
     ),
     ("Other commands", &["version", "completion"]),
 ];

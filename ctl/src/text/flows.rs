@@ -59,6 +59,9 @@ fn line(f: &mut fmt::Formatter<'_>, flow: &Flow, names: &Names<'_>) -> fmt::Resu
     if let Some(ethertype) = flow.ethertype {
         write!(f, " type={ethertype:#06x}")?;
     }
+    if let Some(connection) = &flow.connection {
+        write!(f, " {connection}")?;
+    }
     write!(f, " actions={}", Actions(&flow.actions, names))?;
     write!(f, " packets={} bytes={}", flow.packets, flow.bytes)?;
     match flow.used_ms_ago {

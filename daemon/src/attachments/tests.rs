@@ -407,6 +407,7 @@ impl Host {
             vxlan_port: 6784,
             clear_neighbors: true,
             csum: true,
+            accelerator: true,
             overlay_mtu: 1400,
             returns_replies: false,
         };

@@ -108,9 +108,11 @@ fn device_removed(attachments: &Attachments, name: &IfName, repairs: &Repairs) {
 fn concerns_underlay(event: &LinkEvent, own: &[IfName]) -> bool {
     let is_underlay = |name: &IfName| {
         let kernels = ["ovs-system", "vxlan_sys_"];
-        let ours = kernels
-            .iter()
-            .chain(&[link::HOST_END_PREFIX, link::PENDING_END_PREFIX]);
+        let ours = kernels.iter().chain(&[
+            link::HOST_END_PREFIX,
+            link::PENDING_END_PREFIX,
+            crate::trace::PERF_PORT,
+        ]);
         !own.contains(name) && !ours.into_iter().any(|prefix| name.as_str().starts_with(prefix))
     };
     match event {

@@ -108,6 +108,7 @@ fn router(app: App) -> Router {
         PEER_CONTAINERS => |app, query| app.tracer.peer_containers(query).await,
         TEST_OFFLOADS => |app, query| app.tracer.test_offloads(query).await,
         TRACE => |app, request| app.tracer.trace(request).await,
+        PERF => |app, request| app.tracer.perf(request).await,
         PING => |app, request| app.ping(request).await,
 
         PEERS => |app, page| app.control.peers(page).await,

@@ -49,7 +49,7 @@ use crate::latency::Latencies;
 use crate::routes::app::App;
 use crate::shutdown::Shutdown;
 use crate::status::{DockerProblems, Reporter};
-use crate::trace::Tracer;
+use crate::trace::{PerfGate, Tracer};
 
 /// Binds, opens and restores everything that weaved needs
 pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Result<Daemon> {
@@ -132,7 +132,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         host_leg: containers.host_leg.clone(),
         rules_in_force: packet_filter.in_force(),
         store: Arc::clone(&resources.store),
-        tracer: Arc::new(Tracer::new(&reporter)),
+        tracer: Arc::new(Tracer::new(&reporter, PerfGate::new(options.port))),
         reporter,
         kernel_drops: Arc::default(),
         latencies: Latencies::default(),
@@ -221,6 +221,7 @@ fn datapath_config(options: &WeavedOptions, resources: &Resources, config: &Cont
         vxlan_port: options.port + 1,
         clear_neighbors: !resources.has_password || !options.trusted_subnets.0.is_empty(),
         csum: options.vxlan_csum == OnOff::On,
+        accelerator: options.accelerator == OnOff::On,
         overlay_mtu: config.overlay_mtu,
         returns_replies: options.kubernetes,
     }

@@ -99,6 +99,7 @@ impl Daemon {
         tasks.spawn(control_task::accept(
             self.listeners.control,
             port_guard.clone(),
+            self.app.tracer.perf_gate(),
             self.inputs.clone(),
             stop.clone(),
         ));

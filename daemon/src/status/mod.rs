@@ -94,6 +94,7 @@ impl Reporter {
                 .as_ref()
                 .map(|dns| self.dns_status(dns, control.name_count)),
             names: Some(control.names),
+            accelerator: self.datapath.accelerator(),
             big_tcp: self.packet_sizer.status(),
             host: Some(self.host_status()),
             repairs: self.repairs.counts(),

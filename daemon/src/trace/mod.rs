@@ -7,13 +7,15 @@
 //!                           └─► each host on the way: decide for the frame that the previous host sends
 //! ```
 //! Hosts ask each other over the control connections ([`control::ControlPlane::answer`]). A host accepts queries of
-//! every member of the network; they change nothing, and a probe goes only to addresses in the container's subnets.
+//! every member of the network; they change no setting, and a probe goes only to addresses in the container's
+//! subnets.
 
 mod container_pages;
 mod decide;
 mod examine;
 mod locate;
 mod offloads;
+mod perf;
 mod probe;
 mod rules;
 mod settings;
@@ -37,6 +39,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::decide::{DecisionQuery, Origin};
 use self::locate::Found;
+use self::perf::{Measurements, PerfQuery};
+pub(crate) use self::perf::{PERF_PORT, PerfGate};
 use self::settings::SettingsQuery;
 use self::watch::Watches;
 use crate::driver::control_task::Input;
@@ -73,6 +77,10 @@ enum Query {
     ContainersAfter { after: Option<ContainerId> },
     /// Test offloads with the host that has this address: [`control::OffloadProbe::outcome`]
     Offloads { mark: u32, station: Mac },
+    /// Serve a measurement of speed: the control port
+    BeginPerf(PerfQuery),
+    /// End it: [`control::Card`], if it is known
+    EndPerf(PerfQuery),
     /// Describe yourself: [`PeerStatus`]
     Status,
     /// Return the packets that the kernel dropped since a watch began: list of [`TraceDrop`]
@@ -97,6 +105,7 @@ pub(crate) struct Tracer {
     reporter: Arc<Reporter>,
     /// Frames of probes
     watches: Watches,
+    measurements: Measurements,
 }
 
 /// Answers the queries of other hosts until `stop`
@@ -124,10 +133,11 @@ pub(crate) async fn serve(
 
 impl Tracer {
     /// Returns a tracer for the host of this reporter
-    pub(crate) fn new(reporter: &Arc<Reporter>) -> Self {
+    pub(crate) fn new(reporter: &Arc<Reporter>, gate: PerfGate) -> Self {
         Self {
             reporter: Arc::clone(reporter),
             watches: Watches::default(),
+            measurements: Measurements::new(gate),
         }
     }
 
@@ -358,6 +368,8 @@ impl Tracer {
                 to_json(all.map(|all| container_pages::page(all, after.as_ref())))
             }
             Ok(Query::Offloads { mark, station }) => to_json(self.probe_offloads(mark, Some(station)).await),
+            Ok(Query::BeginPerf(query)) => to_json(self.begin_perf(query).await),
+            Ok(Query::EndPerf(query)) => to_json(Ok(self.end_perf(query).await)),
             Ok(Query::Status) => to_json(self.reporter.peer_status().await),
             Ok(Query::Probe(query)) => to_json(self.probe(query).await),
             Ok(Query::Sightings { mark }) => to_json::<Vec<Sighting>>(Ok(self.watches.take(mark))),

@@ -92,6 +92,11 @@ pub trait Backend: Debug + Display + Send + Sync {
     /// Returns the type and statistics of the switch, and the number of drops by reason
     fn status(&self) -> Reply<'_, (api::Datapath, BTreeMap<DropReason, u64>)>;
 
+    /// Returns the state of the accelerator, if the back end has one
+    fn accelerator(&self) -> Option<api::AcceleratorStatus> {
+        None
+    }
+
     /// Returns the flows or tunnels with which the kernel forwards
     fn flows(&self) -> Reply<'_, FlowDump>;
 

@@ -32,6 +32,8 @@ pub struct DatapathConfig {
     pub clear_neighbors: bool,
     /// True for a checksum in outer UDP headers
     pub csum: bool,
+    /// Busy flows may skip a bridge
+    pub accelerator: bool,
     /// MTU of containers
     pub overlay_mtu: u16,
     /// Replies in connections that the host has translated return through the host; on a bridge, br_netfilter does it

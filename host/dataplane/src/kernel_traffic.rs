@@ -1,4 +1,4 @@
-//! Frames that the kernel's VXLAN devices have sent, from `/proc/net/dev`.
+//! Frames that the kernel's devices have carried, from `/proc/net/dev`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -29,34 +29,53 @@ impl TrafficTimer {
 
 /// Returns the number of frames that all VXLAN devices of weaved have sent; none without such a device
 pub fn sent_frames() -> Option<u64> {
-    sent_by_tunnels(&fs::read_to_string(DEVICES_FILE).ok()?)
+    DeviceCounters::read().sent_by_tunnels()
 }
 
-/// Returns the number of frames that each VXLAN device has sent, by the key that `key_of` makes of its name
-pub(crate) fn sent_by_device<K: Ord>(key_of: impl Fn(&str) -> Option<K>) -> BTreeMap<K, u64> {
-    let devices = fs::read_to_string(DEVICES_FILE).unwrap_or_default();
-    let with_key = |(name, sent)| Some((key_of(name)?, sent));
-    tunnels(&devices).filter_map(with_key).collect()
-}
+/// One reading of the counters of all devices
+#[derive(Debug)]
+pub(crate) struct DeviceCounters(String);
 
-/// Returns the sum over all VXLAN devices of weaved; none without such a device
-fn sent_by_tunnels(devices: &str) -> Option<u64> {
-    tunnels(devices).map(|(_, sent)| sent).reduce(u64::wrapping_add)
-}
+impl DeviceCounters {
+    pub(crate) fn read() -> Self {
+        Self(fs::read_to_string(DEVICES_FILE).unwrap_or_default())
+    }
 
-/// Returns the name of each VXLAN device of weaved, and the number of frames that it has sent
-fn tunnels(devices: &str) -> impl Iterator<Item = (&str, u64)> {
-    devices.lines().filter_map(|line| {
-        let (name, counters) = line.trim_start().split_once(':')?;
-        let sent = is_tunnel(name).then(|| counters.split_whitespace().nth(SENT_FRAMES))??;
-        Some((name, sent.parse().ok()?))
-    })
+    /// Returns the number of frames that each VXLAN device has sent, by the key that `key_of` makes of its name
+    pub(crate) fn sent_by_device<K: Ord>(&self, key_of: impl Fn(&str) -> Option<K>) -> BTreeMap<K, u64> {
+        let with_key = |(name, sent)| Some((key_of(name)?, sent));
+        self.tunnels().filter_map(with_key).collect()
+    }
+
+    /// Returns the name of each device, and the number of its frames in both directions
+    pub(crate) fn frames(&self) -> impl Iterator<Item = (&str, u64)> {
+        let both = |(name, received, sent): (_, u64, _)| (name, received.wrapping_add(sent));
+        self.devices().map(both)
+    }
+
+    /// Returns the sum over all VXLAN devices of weaved; none without such a device
+    fn sent_by_tunnels(&self) -> Option<u64> {
+        self.tunnels().map(|(_, sent)| sent).reduce(u64::wrapping_add)
+    }
+
+    /// Returns the name of each VXLAN device of weaved, and the number of frames that it has sent
+    fn tunnels(&self) -> impl Iterator<Item = (&str, u64)> {
+        let devices = self.devices().map(|(name, _received, sent)| (name, sent));
+        devices.filter(|(name, _sent)| is_tunnel(name))
+    }
+
+    /// Returns the name of each device, and the numbers of its received and sent frames
+    fn devices(&self) -> impl Iterator<Item = (&str, u64, u64)> {
+        self.0.lines().filter_map(|line| {
+            let (name, counters) = line.trim_start().split_once(':')?;
+            // Each direction has eight columns, of which the second counts frames.
+            let mut frames = counters.split_whitespace().skip(1).step_by(8);
+            Some((name, frames.next()?.parse().ok()?, frames.next()?.parse().ok()?))
+        })
+    }
 }
 
 const DEVICES_FILE: &str = "/proc/self/net/dev";
-
-/// Position after the eight columns for received packets, and the sent bytes
-const SENT_FRAMES: usize = 9;
 
 #[cfg(test)]
 mod tests {
@@ -73,7 +92,14 @@ vxw000000000002:     100       1    0    0    0     0          0         0      
 
     #[test]
     fn sums_sent_frames_of_tunnels() {
-        assert_eq!(sent_by_tunnels(DEVICES), Some(4));
-        assert_eq!(sent_by_tunnels(&DEVICES[..DEVICES.find("vxlan").unwrap()]), None);
+        let sent = |devices: &str| DeviceCounters(devices.to_owned()).sent_by_tunnels();
+        assert_eq!(sent(DEVICES), Some(4));
+        assert_eq!(sent(&DEVICES[..DEVICES.find("vxlan").unwrap()]), None);
+    }
+
+    #[test]
+    fn sums_both_directions_of_a_device() {
+        let counters = DeviceCounters(DEVICES.to_owned());
+        assert_eq!(counters.frames().nth(1), Some(("eth0", 17_000)));
     }
 }

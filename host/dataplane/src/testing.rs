@@ -73,6 +73,7 @@ pub(crate) fn config() -> DatapathConfig {
         vxlan_port: OWN_PORT,
         clear_neighbors: true,
         csum: true,
+        accelerator: true,
         overlay_mtu: 1400,
         returns_replies: false,
     }

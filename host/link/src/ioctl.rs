@@ -85,7 +85,7 @@ pub(crate) fn tun_device_netns(file: BorrowedFd<'_>) -> Result<OwnedFd, Errno> {
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
-fn interface_request(name: &IfName) -> libc::ifreq {
+pub(crate) fn interface_request(name: &IfName) -> libc::ifreq {
     let mut ifr_name = [0; libc::IFNAMSIZ];
     for (to, from) in ifr_name.iter_mut().zip(name.as_str().bytes()) {
         *to = from as libc::c_char;

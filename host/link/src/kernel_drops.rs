@@ -10,12 +10,14 @@ mod btf;
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::{fs, io, iter};
+use std::{fs, io};
 
 use aya::maps::{HashMap, MapData};
 use aya::programs::RawTracePoint;
 use aya::programs::raw_trace_point::RawTracePointLink;
 use aya::{Btf, EbpfLoader, Endianness};
+
+use crate::bpf::{returning_memory, to_io_error};
 
 const TYPES: &str = "/sys/kernel/btf/vmlinux";
 
@@ -114,36 +116,6 @@ fn load(types: &[u8]) -> Result<(Counts, RawTracePointLink), Box<dyn Error>> {
     let link = program.take_link(link)?;
     let counts = object.take_map("drops").ok_or("the object has no map")?;
     Ok((counts.try_into()?, link))
-}
-
-/// Returns the error of the system call behind an error of aya, because callers decide by its number
-fn to_io_error(error: &(dyn Error + 'static)) -> io::Error {
-    log::debug!("cannot count dropped packets: {error}");
-    let mut causes = iter::successors(Some(error), |&error| error.source());
-    match causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.raw_os_error()) {
-        Some(number) => io::Error::from_raw_os_error(number),
-        None => io::ErrorKind::Unsupported.into(),
-    }
-}
-
-/// Runs `work`, and returns the memory that it has freed to the kernel
-///
-/// musl does so by itself. glibc would keep tens of megabytes: after it has freed one large block, it raises its limits
-/// for the size of free memory, unless the process has set one.
-#[allow(unsafe_code)]
-fn returning_memory<T>(work: impl FnOnce() -> T) -> T {
-    // SAFETY: the call takes the allocator's lock, and sets a limit to its initial value.
-    #[cfg(target_env = "gnu")]
-    unsafe {
-        libc::mallopt(libc::M_MMAP_THRESHOLD, 128 << 10)
-    };
-    let result = work();
-    // SAFETY: the call takes the allocator's locks, and touches only free memory.
-    #[cfg(target_env = "gnu")]
-    unsafe {
-        libc::malloc_trim(0)
-    };
-    result
 }
 
 #[cfg(test)]

@@ -39,14 +39,18 @@
 //! # }
 //! ```
 
+mod accelerator;
 mod alias;
 mod announce;
 pub mod arp;
 mod attach;
+mod bpf;
 mod cache;
 mod conntrack;
 mod environment;
 mod error;
+mod features;
+mod ingress_filters;
 mod ioctl;
 mod kernel_drops;
 mod kernel_mtu;
@@ -74,6 +78,7 @@ mod state;
 pub mod sysctl;
 mod tables;
 pub mod tap;
+mod tcp_progress;
 mod tunnels;
 mod underlay;
 mod watch;
@@ -81,6 +86,7 @@ mod watch;
 #[cfg(test)]
 mod testing;
 
+pub use accelerator::{AcceleratedPort, Accelerator, BusyFlows, FlowKey, FlowState};
 pub use announce::{AnnounceError, announce};
 pub use attach::{
     AnnounceAttachedError, Attach, AttachError, AttachPlan, Attached, CreatedPair, Detach, DetachError,
@@ -88,9 +94,11 @@ pub use attach::{
     UndoStep, Warning, are_pair,
 };
 pub use cache::overlap;
-pub use conntrack::forget_datagrams;
+pub use conntrack::{Connection, Conntrack, Transport, forget_datagrams};
 pub use environment::take_variable;
 pub use error::{EnsureError, NetlinkError, OpenError};
+pub use features::{Feature, features};
+pub use ingress_filters::FilterWatch;
 pub use kernel_drops::{KernelDrop, KernelDrops};
 pub use kernel_mtu::kernel_mtu;
 pub use links::Links;
@@ -112,5 +120,6 @@ pub use socket_buffers::{set_receive_buffer, set_send_buffer, socket_drops};
 pub use source_policy::SourcePolicy;
 pub use state::{LinkKind, LinkState, RouteState};
 pub use tap::{Tap, TapError, TapOptions};
+pub use tcp_progress::TcpProgress;
 pub use tunnels::{BridgeStation, Counter, Tunnel, TunnelState, TunnelUse};
 pub use watch::{LinkEvent, Watch};

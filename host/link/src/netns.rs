@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
-use nix::sched::{CloneFlags, setns};
+use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::statfs::{FsType, fstatfs};
 
 use crate::ioctl;
@@ -119,6 +119,12 @@ impl Netns {
     /// Opens the namespace of the calling thread
     pub fn current() -> Result<Self, NetnsError> {
         NetnsRef::Path(PathBuf::from(THREAD_NETNS)).open()
+    }
+
+    /// Moves the calling thread into a new namespace, and opens that
+    pub fn create() -> io::Result<Self> {
+        unshare(CloneFlags::CLONE_NEWNET)?;
+        Self::of_file(File::open(THREAD_NETNS)?)
     }
 
     /// Wraps an open namespace file

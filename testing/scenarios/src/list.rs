@@ -6,9 +6,9 @@ use crate::scenario::{Run, Scenario, When};
 use crate::{
     addresses, api_description, bad_input, bridge, broadcast, clock_jump, completion, cut, dashboard, direct,
     disk, docker, expose, faults, hostile, interface, isolation, kernel_path, lab_itself, lossy_wire,
-    metrics, mtu, names, nat, old_name, password, ports, prometheus, relay_chain, repairs, reset, restart,
-    shortages, signals, sparse_mesh, stays_in_kernel, stranger, systemd, three_hosts, traffic, trust,
-    underlay, upcalls, upgrade, waits, why,
+    metrics, mtu, names, nat, old_name, password, perf, ports, prometheus, relay_chain, repairs, reset,
+    restart, shortages, signals, sparse_mesh, stays_in_kernel, stranger, systemd, three_hosts, traffic,
+    trust, underlay, upcalls, upgrade, waits, why,
 };
 
 /// Scenarios of a normal run, in the order of execution
@@ -41,6 +41,7 @@ const ALL: &[Scenario] = &[
     kernel_path::OFFLOADS,
     kernel_path::BACK_ENDS,
     kernel_path::big_tcp::SCENARIO,
+    kernel_path::accelerator::DIFFERENCES,
     bridge::ALL_HOSTS,
     bridge::ONE_HOST,
     bridge::MIXED,
@@ -116,7 +117,9 @@ const ALL: &[Scenario] = &[
 
 /// Scenarios that take minutes; `cargo xtask test --all` includes them
 const SLOW: &[Scenario] = &[
+    kernel_path::accelerator::CONNTRACK,
     upgrade::ENCRYPTED,
+    perf::SCENARIO,
     crate::kubernetes::stock_kernel::SCENARIO,
     crate::cni::callers::SCENARIO,
     crate::kubernetes::helm::SCENARIO,

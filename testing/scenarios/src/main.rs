@@ -33,6 +33,7 @@ mod names;
 mod nat;
 mod old_name;
 mod password;
+mod perf;
 mod ports;
 mod prometheus;
 mod relay_chain;

@@ -32,6 +32,7 @@ fn shows_flows_with_names_of_peers_and_ports() {
     let tag = openvswitch_sys::Tag { tpid: 0x8100, vid: 7 };
     let dump = FlowDump {
         tunnels: Vec::new(),
+        accelerated: Vec::new(),
         flows: vec![
             flow(
                 FlowKey {

@@ -160,6 +160,7 @@ fn prints_every_option_as_an_argument() {
         "--stop-grace=10m",
         "--trusted-subnets=10.1.0.0/16,10.2.0.0/16",
         "--vxlan-csum=off",
+        "--accelerator=off",
         "host1",
         "[fd00::1]:7000",
     ];

@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Input;
 use crate::port_guard::PortGuard;
+use crate::trace::PerfGate;
 
 /// Pause of the control port before it accepts again after the process ran out of descriptors
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
@@ -18,6 +19,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) async fn accept(
     listener: TcpListener,
     port_guard: PortGuard,
+    perf_gate: PerfGate,
     inputs: mpsc::Sender<Input>,
     stop: CancellationToken,
 ) {
@@ -32,6 +34,9 @@ pub(crate) async fn accept(
                 if !port_guard.accepts(local, remote, Instant::now()) {
                     continue;
                 }
+                let Some(stream) = perf_gate.pass(stream).await else {
+                    continue;
+                };
                 if inputs.send(Input::Accepted { stream }).await.is_err() {
                     return;
                 }

@@ -10,6 +10,7 @@
 //! The kernel learns the stations, and [`steering`] keeps them on the chosen path. It forwards no frame from one
 //! neighbor to another; the sleeve does that.
 
+mod accelerator;
 mod dry_run;
 mod echoes;
 mod faults;
@@ -38,6 +39,7 @@ use service::repairs::Repairs;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
+use self::accelerator::Accelerator;
 use self::faults::{FaultReporter, Faults};
 use self::heartbeats::HeartbeatSender;
 pub(crate) use self::neighbors::PREFIX;
@@ -51,6 +53,7 @@ use crate::Event;
 use crate::backend::{Backend, Change, RETRY, Reply, internal, port_refused};
 use crate::config::Context;
 use crate::dry_run::{Frame, SwitchDecision};
+use crate::kernel_traffic::DeviceCounters;
 
 /// Pause after a correction of stray stations, in which the bridge learns new ones and other reports add up
 const STEER_DELAY: Duration = Duration::from_millis(20);
@@ -62,6 +65,7 @@ pub(crate) struct Bridge {
     context: Arc<Context>,
     /// None if fastdp is disabled, or not possible on this host
     kernel_paths: Option<KernelPaths>,
+    accelerator: Accelerator,
 }
 
 /// VXLAN devices of the bridge
@@ -107,6 +111,7 @@ impl Bridge {
             fastdp,
             context: Arc::clone(context),
             kernel_paths: None,
+            accelerator: Accelerator::start(context),
         };
         if fastdp != FastdpHere::Bridge || !config.clear_neighbors {
             remove_tunnels(links).await?;
@@ -193,6 +198,15 @@ impl Bridge {
             None => Ok(FlowDump::default()),
         }
     }
+
+    /// Returns the tunnels and the accelerator's flows
+    async fn dump(&self) -> anyhow::Result<FlowDump> {
+        Ok(FlowDump {
+            accelerated: self.accelerator.flows().await?,
+            monotonic_ms: odp::monotonic_ms(),
+            ..self.tunnel_counters().await?
+        })
+    }
 }
 
 impl fmt::Display for Bridge {
@@ -220,7 +234,7 @@ impl Backend for Bridge {
     fn sent_frames(&self) -> control::KernelFrames {
         let mut frames = control::KernelFrames::default();
         if let Some(shared) = self.shared() {
-            frames.by_neighbor = crate::kernel_traffic::sent_by_device(neighbors::peer_of_device);
+            frames.by_neighbor = DeviceCounters::read().sent_by_device(neighbors::peer_of_device);
             shared.own_frames.subtract_echoes(&mut frames.by_neighbor);
         }
         frames
@@ -310,8 +324,12 @@ impl Backend for Bridge {
         Box::pin(async { Ok((datapath, self.drops())) })
     }
 
+    fn accelerator(&self) -> Option<api::AcceleratorStatus> {
+        Some(self.accelerator.status())
+    }
+
     fn flows(&self) -> Reply<'_, FlowDump> {
-        Box::pin(async { self.tunnel_counters().await.map_err(internal) })
+        Box::pin(async { self.dump().await.map_err(internal) })
     }
 
     fn macs(&self) -> Reply<'_, Vec<MacLocation>> {
@@ -350,6 +368,7 @@ impl Backend for Bridge {
     }
 
     fn stop(&self) {
+        self.accelerator.stop();
         if let Some(paths) = &self.kernel_paths {
             paths.tasks.iter().for_each(AbortHandle::abort);
         }

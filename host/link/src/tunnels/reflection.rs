@@ -58,10 +58,7 @@ fn qdisc(index: u32) -> TcMessage {
 
 fn filter(index: u32, mac: Mac, ethertype: u16) -> TcMessage {
     let mut filter = TcMessage::with_index(index.cast_signed());
-    filter.header.parent = TcHandle {
-        minor: TcHandle::MIN_INGRESS,
-        ..TcHandle::INGRESS
-    };
+    filter.header.parent = crate::ingress_filters::PARENT;
     filter.header.handle = FIRST_NODE.into();
     filter.header.info = PRIORITY << 16 | u32::from(ethertype.to_be());
     let options = [

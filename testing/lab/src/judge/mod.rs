@@ -2,6 +2,7 @@
 //! `sha256sum`, `dig`, `nft`), and generators of traffic over plain sockets, which compare payloads byte for byte.
 
 pub mod capture;
+pub mod chatter;
 pub mod conversation;
 pub mod cpu;
 pub mod datagrams;

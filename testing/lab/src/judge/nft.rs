@@ -32,6 +32,15 @@ pub fn table(namespace: &Namespace, name: &str) -> Result<Option<String>> {
     Ok(Some(blocks.join("\n")))
 }
 
+/// Returns the packets of a named counter in a table, such as `ip weave`
+pub fn packets(namespace: &Namespace, table: &str, counter: &str) -> Result<u64> {
+    let listed = namespace.output(&["nft", "--json", "list", "counter", table, counter])?;
+    let listed: serde_json::Value = serde_json::from_str(&listed)?;
+    listed["nftables"][1]["counter"]["packets"]
+        .as_u64()
+        .context("no counter")
+}
+
 /// Executes a script as one transaction
 pub fn apply(namespace: &Namespace, script: &str) -> Result<()> {
     namespace.output(&["nft", script]).map(drop)

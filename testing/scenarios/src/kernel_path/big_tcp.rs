@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use lab::judge::{iperf, nft};
 use lab::ordinary;
 use lab::requirement::{Kernel, Skip};
@@ -11,7 +11,6 @@ use lab::topology::Lab;
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::MEETING;
 use model::PathKind::Fastdp;
-use serde_json::Value;
 
 use crate::scenario::Scenario;
 
@@ -94,13 +93,7 @@ fn wait_check(site: &Site, text: &str) -> Result<()> {
 
 /// Waits for a sample of full packets that has some above 64 KiB, or none
 fn has_large_packets(site: &Site, is_wanted: bool) -> Result<()> {
-    let count = |counter: &str| {
-        let line = ["nft", "--json", "list", "counter", "ip", "sizes", counter];
-        let listed: Value = serde_json::from_str(&site.container.namespace().output(&line)?)?;
-        listed["nftables"][1]["counter"]["packets"]
-            .as_u64()
-            .context("no counter")
-    };
+    let count = |counter| nft::packets(site.container.namespace(), "ip sizes", counter);
     wait_for(&format!("large packets: {is_wanted}"), PATIENCE, || {
         let (large, full) = (count("large")?, count("full")?);
         wait_until("the stream goes on", MEETING, || {

@@ -1,5 +1,6 @@
 //! Traffic stays in the kernel, only neighbors send to it, and anything else is reported.
 
+pub(crate) mod accelerator;
 pub(crate) mod big_tcp;
 mod reports;
 mod sources;

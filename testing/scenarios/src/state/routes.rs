@@ -34,11 +34,12 @@ struct Stage {
 }
 
 /// Routes with the method POST that leave nothing to compare
-fn without_rows() -> [&'static str; 7] {
+fn without_rows() -> [&'static str; 8] {
     [
         routes::LOOKUP.path,
         routes::TRACE.path,
         routes::TEST_OFFLOADS.path,
+        routes::PERF.path,
         // The hold of an address does not outlast weaved, and the creation of the endpoint allocates it again.
         routes::PREPARE_ENDPOINT.path,
         // Counters start from zero in each run.

@@ -96,6 +96,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             tunnels: Vec::new(),
             flows,
             ports,
+            accelerated: Vec::new(),
             monotonic_ms: monotonic_ms(),
         })
     }
