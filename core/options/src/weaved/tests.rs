@@ -123,6 +123,7 @@ fn prints_every_option_as_an_argument() {
         "--log-format=json",
         "--log-level=debug",
         "--socket=/run/x.sock",
+        "--accelerator=off",
         "--conn-limit=3",
         "--datapath=weave2",
         "--dns-allow=192.0.2.0/24,fd00::/8",
@@ -160,7 +161,6 @@ fn prints_every_option_as_an_argument() {
         "--stop-grace=10m",
         "--trusted-subnets=10.1.0.0/16,10.2.0.0/16",
         "--vxlan-csum=off",
-        "--accelerator=off",
         "host1",
         "[fd00::1]:7000",
     ];
