@@ -102,6 +102,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
     ("cni", "its examples write to /opt and /etc: see cni-containerd"),
     ("why", "its examples name containers that do not exist: see why"),
+    ("perf", "its examples name a host that does not exist: see perf"),
     (
         "ping",
         "its examples name a host that does not exist: see fault-ports-closed-one-way",
