@@ -131,9 +131,19 @@ impl Tunnels {
 
     /// Tells the sleeve which devices get flooded frames
     fn publish_floods(&self) {
-        let devices = self.devices.values();
+        self.publish_floods_of(self.devices.values());
+    }
+
+    fn publish_floods_of<'a>(&self, devices: impl Iterator<Item = &'a Device>) {
         let flooded = devices.filter(|device| device.port == Some(TunnelUse::Send));
         self.flooded.set(flooded.map(|device| device.receive.source()));
+    }
+
+    /// Has the sleeve send the flooded frames of a device that is about to change
+    ///
+    /// The kernel's reply can wait for a busy thread, while the bridge already floods all frames for the neighbor.
+    fn hand_floods_to_sleeve(&self, index: u32) {
+        self.publish_floods_of(self.devices.values().filter(|device| device.index != index));
     }
 
     /// Returns the index of each device by which the bridge sends, by the neighbor
@@ -345,11 +355,14 @@ impl Tunnels {
             }
             owner.keeps_path &= !wanted.has_path;
             if !owner.keeps_path && device.port != wanted.port {
-                self.links
-                    .use_tunnel(device.index, bridge, device.port, wanted.port)
-                    .await?;
-                device.port = wanted.port;
+                let (index, before) = (device.index, device.port);
+                self.hand_floods_to_sleeve(index);
+                let changed = self.links.use_tunnel(index, bridge, before, wanted.port).await;
+                if let (Ok(()), Some(device)) = (&changed, self.devices.get_mut(name)) {
+                    device.port = wanted.port;
+                }
                 self.publish_floods();
+                changed?;
             }
         }
         Ok(())
@@ -357,7 +370,9 @@ impl Tunnels {
 
     async fn delete(&mut self, name: &IfName) -> anyhow::Result<()> {
         if let Some(device) = self.devices.get(name) {
-            self.links.delete_index(device.index).await?;
+            self.hand_floods_to_sleeve(device.index);
+            let deleted = self.links.delete_index(device.index).await;
+            deleted.inspect_err(|_error| self.publish_floods())?;
             self.own_frames.forget(device.index);
             self.devices.remove(name);
             self.publish_floods();
