@@ -8,16 +8,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use api::DropReason;
 use dns::{MAX_ENTRIES, Names};
-use gossip::Channel;
 use gossip::hostile::Forged;
+use gossip::{Channel, PeerRecord};
 use lab::member::{Member, invented, unix_ms};
 use lab::site::{Site, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, PORT, usual_path};
-use model::{Domain, PeerName};
-use rand::SeedableRng as _;
+use model::{Domain, PeerName, ShortId};
 use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 use replica::hostile::summary_request;
 use replica::{Exchange, Identity};
 
@@ -42,7 +42,29 @@ const ANSWER: Duration = Duration::from_secs(1);
 /// Duration of an attack without an end of its own
 const LASTS: Duration = Duration::from_secs(3);
 
-type Attack = fn(&mut Member, &Host, &mut StdRng) -> Result<()>;
+type Attack = fn(&mut Member, &Target<'_>, &mut StdRng) -> Result<()>;
+
+/// The attacked host, and the short ids of the honest hosts
+struct Target<'a> {
+    host: &'a Host,
+    short_ids: [ShortId; 2],
+}
+
+impl Target<'_> {
+    /// Invents a peer without a claim on the id of an honest host, whose change costs packets by design
+    fn invent(
+        &self,
+        identity: &Identity,
+        neighbors: impl IntoIterator<Item = PeerName>,
+        rng: &mut StdRng,
+    ) -> Result<PeerRecord> {
+        let mut record = invented(identity, neighbors, rng)?;
+        while self.short_ids.contains(&record.short_id) {
+            record.short_id = ShortId::truncated(rng.random());
+        }
+        Ok(record)
+    }
+}
 
 const ATTACKS: [(&str, Attack); 8] = [
     ("asking for all records", wants),
@@ -74,13 +96,17 @@ fn act(lab: &mut Lab) -> Result<()> {
     };
     wait_until("both names are known", Duration::from_secs(10), known)?;
     let to = SocketAddr::from((site1.host.address_for(&stranger)?, PORT));
+    let target = Target {
+        host: &site1.host,
+        short_ids: [site1.host.short_id()?, site2.host.short_id()?],
+    };
     let mut rng = StdRng::seed_from_u64(7);
     for (number, (name, attack)) in ATTACKS.into_iter().enumerate() {
         let member = Member::join(stranger.namespace(), to, u64::try_from(number)? + 1)
             .with_context(|| format!("before {name}"))?;
         under(name, &sites, || {
             let mut member = member;
-            attack(&mut member, &site1.host, &mut rng)?;
+            attack(&mut member, &target, &mut rng)?;
             member.run_for(Duration::from_secs(1));
             Ok(member.ended().map(str::to_owned))
         })
@@ -176,7 +202,7 @@ fn time_of_answer(host: &Host) -> Result<Duration> {
     Ok(begun.elapsed())
 }
 
-fn wants(member: &mut Member, _: &Host, rng: &mut StdRng) -> Result<()> {
+fn wants(member: &mut Member, _: &Target<'_>, rng: &mut StdRng) -> Result<()> {
     let mut all: Vec<PeerName> = (0..4096).map(|_| Identity::generate(rng).peer_name()).collect();
     all.sort_unstable();
     all.dedup();
@@ -192,7 +218,7 @@ fn wants(member: &mut Member, _: &Host, rng: &mut StdRng) -> Result<()> {
     Ok(())
 }
 
-fn repeated_wants(member: &mut Member, _: &Host, _: &mut StdRng) -> Result<()> {
+fn repeated_wants(member: &mut Member, _: &Target<'_>, _: &mut StdRng) -> Result<()> {
     let own = member.identity.peer_name();
     member.forge(Forged::Want(vec![own; 4096]));
     member.run_for(LASTS);
@@ -200,13 +226,13 @@ fn repeated_wants(member: &mut Member, _: &Host, _: &mut StdRng) -> Result<()> {
     Ok(())
 }
 
-fn invented_peers(member: &mut Member, _: &Host, rng: &mut StdRng) -> Result<()> {
+fn invented_peers(member: &mut Member, target: &Target<'_>, rng: &mut StdRng) -> Result<()> {
     let own = member.identity.peer_name();
     for _ in 0..8 {
         let identities = (0..512).map(|_| Identity::generate(rng)).collect::<Vec<_>>();
         let records = identities
             .into_iter()
-            .map(|identity| Ok((invented(&identity, [own], rng)?, identity)));
+            .map(|identity| Ok((target.invent(&identity, [own], rng)?, identity)));
         member.forge(Forged::Records(records.collect::<Result<_>>()?));
         member.run_for(Duration::from_millis(100));
     }
@@ -214,14 +240,17 @@ fn invented_peers(member: &mut Member, _: &Host, rng: &mut StdRng) -> Result<()>
     Ok(())
 }
 
-fn invented_links(member: &mut Member, _: &Host, rng: &mut StdRng) -> Result<()> {
+fn invented_links(member: &mut Member, target: &Target<'_>, rng: &mut StdRng) -> Result<()> {
     let identities: Vec<Identity> = (0..2000).map(|_| Identity::generate(rng)).collect();
     let names: Vec<PeerName> = identities.iter().map(Identity::peer_name).collect();
     // As many as fit into a message.
     for some in identities.chunks(10).take(30) {
-        let records = some
-            .iter()
-            .map(|identity| Ok((invented(identity, names.iter().copied(), rng)?, identity.clone())));
+        let records = some.iter().map(|identity| {
+            Ok((
+                target.invent(identity, names.iter().copied(), rng)?,
+                identity.clone(),
+            ))
+        });
         member.forge(Forged::Records(records.collect::<Result<_>>()?));
         member.run_for(Duration::from_millis(20));
     }
@@ -229,7 +258,7 @@ fn invented_links(member: &mut Member, _: &Host, rng: &mut StdRng) -> Result<()>
     Ok(())
 }
 
-fn bans(member: &mut Member, _: &Host, rng: &mut StdRng) -> Result<()> {
+fn bans(member: &mut Member, _: &Target<'_>, rng: &mut StdRng) -> Result<()> {
     let now_ms = unix_ms();
     for _ in 0..64 {
         let by = Identity::generate(rng);
@@ -242,13 +271,13 @@ fn bans(member: &mut Member, _: &Host, rng: &mut StdRng) -> Result<()> {
 }
 
 /// Names of 40 invented peers that claim the member as their neighbor
-fn names(member: &mut Member, target: &Host, rng: &mut StdRng) -> Result<()> {
+fn names(member: &mut Member, target: &Target<'_>, rng: &mut StdRng) -> Result<()> {
     let own = member.identity.peer_name();
     let identities: Vec<Identity> = (0..40).map(|_| Identity::generate(rng)).collect();
-    let mut of_own = invented(&member.identity, identities.iter().map(Identity::peer_name), rng)?;
+    let mut of_own = target.invent(&member.identity, identities.iter().map(Identity::peer_name), rng)?;
     let records = identities
         .iter()
-        .map(|identity| Ok((invented(identity, [own], rng)?, identity.clone())));
+        .map(|identity| Ok((target.invent(identity, [own], rng)?, identity.clone())));
     let records: Vec<_> = records.collect::<Result<_>>()?;
     for (number, identity) in identities.iter().enumerate() {
         // Every other peer has one name with all addresses.
@@ -257,7 +286,7 @@ fn names(member: &mut Member, target: &Host, rng: &mut StdRng) -> Result<()> {
         // Names are accepted only of reachable peers, and the member's own mesh may contradict its record.
         wait_until("an invented peer is reachable", Duration::from_secs(30), || {
             let origin = identity.peer_name();
-            let is_reachable = target.peers()?.iter().any(|peer| peer.name == origin);
+            let is_reachable = target.host.peers()?.iter().any(|peer| peer.name == origin);
             if !is_reachable {
                 of_own.version += 1 << 32;
                 let of_own = (of_own.clone(), member.identity.clone());
@@ -306,7 +335,7 @@ fn only_one(_: usize) -> String {
 }
 
 /// Adds names, and then sends small queries with all names in the response
-fn questions(member: &mut Member, _: &Host, _: &mut StdRng) -> Result<()> {
+fn questions(member: &mut Member, _: &Target<'_>, _: &mut StdRng) -> Result<()> {
     let own = member.identity.peer_name();
     for bytes in of_names(own, &member.identity.clone(), 10_000, each_its_own)? {
         member.send(NAMES, bytes);
@@ -323,7 +352,7 @@ fn questions(member: &mut Member, _: &Host, _: &mut StdRng) -> Result<()> {
     Ok(())
 }
 
-fn noise(member: &mut Member, _: &Host, _: &mut StdRng) -> Result<()> {
+fn noise(member: &mut Member, _: &Target<'_>, _: &mut StdRng) -> Result<()> {
     let begun = Instant::now();
     while begun.elapsed() < LASTS && member.ended().is_none() {
         for channel in [ADDRESSES, NAMES] {
