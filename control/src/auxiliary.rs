@@ -1,4 +1,4 @@
-//! Replicated state that is not stored, and that most networks do not need: neighbors exchange it only once it exists.
+//! Replicated state that most networks do not need: neighbors exchange it only once it exists.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -6,16 +6,18 @@ use std::time::Instant;
 use gossip::{Channel, Topology};
 use ipam::{Holders, Relay};
 use model::PeerName;
+use policy::Shared;
 use rand::rngs::StdRng;
 use replica::{Keys, Malformed};
 
 use crate::config::ControlConfig;
-use crate::replicated::{ADDRESSES, HOLDERS, Replicated};
+use crate::replicated::{ADDRESSES, HOLDERS, POLICIES, Replicated};
 
-/// The lists of addresses outside the allocation, and the allocation of others on a host without one
+/// The lists of addresses outside the allocation, network policies, and the allocation of others on a host without one
 #[derive(Debug)]
 pub(crate) struct Auxiliary {
     pub(crate) holders: Replicated<Holders>,
+    pub(crate) policies: Replicated<Shared>,
     relay: Option<Replicated<Relay>>,
 }
 
@@ -28,17 +30,21 @@ impl Auxiliary {
             .then(|| Relay::new(name, config.identity.clone(), unix_ms, rng));
         Self {
             holders: Replicated::silent(holders, name, HOLDERS),
+            policies: Replicated::silent(Shared::new(name, config.identity.clone()), name, POLICIES),
             relay: relay.map(|relay| Replicated::silent(relay, name, ADDRESSES)),
         }
     }
 
     /// Returns true if one of the states uses the channel
     pub(crate) fn is_on(&self, channel: Channel) -> bool {
-        self.holders.is_on(channel) || self.relay.as_ref().is_some_and(|relay| relay.is_on(channel))
+        self.holders.is_on(channel)
+            || self.policies.is_on(channel)
+            || self.relay.as_ref().is_some_and(|relay| relay.is_on(channel))
     }
 
     pub(crate) fn up(&mut self, neighbor: PeerName, now: Instant) {
         self.holders.up(neighbor, now);
+        self.policies.up(neighbor, now);
         if let Some(relay) = &mut self.relay {
             relay.up(neighbor, now);
         }
@@ -46,6 +52,7 @@ impl Auxiliary {
 
     pub(crate) fn down(&mut self, neighbor: PeerName) {
         self.holders.down(neighbor);
+        self.policies.down(neighbor);
         if let Some(relay) = &mut self.relay {
             relay.down(neighbor);
             relay.state.down(neighbor);
@@ -54,6 +61,7 @@ impl Auxiliary {
 
     pub(crate) fn doubt(&mut self, neighbor: PeerName, now: Instant) {
         self.holders.doubt(neighbor, now);
+        self.policies.doubt(neighbor, now);
         if let Some(relay) = &mut self.relay {
             relay.doubt(neighbor, now);
         }
@@ -61,6 +69,7 @@ impl Auxiliary {
 
     pub(crate) fn reachable(&mut self, peers: &BTreeSet<PeerName>, now: Instant) {
         self.holders.state.reachable(peers);
+        self.policies.state.set_reachable(peers, now);
         if let Some(relay) = &mut self.relay {
             relay.state.reachable(peers, now);
         }
@@ -79,6 +88,10 @@ impl Auxiliary {
         topology: &Topology,
         now: Instant,
     ) -> Result<(), Malformed> {
+        if self.policies.is_on(channel) {
+            self.policies.speak(now);
+            return self.policies.handle_message(from, bytes, keys, topology, now);
+        }
         let Some(relay) = self.relay.as_mut().filter(|relay| relay.is_on(channel)) else {
             // Some host has a list, which this one may lack.
             self.holders.speak(now);
@@ -102,18 +115,30 @@ impl Auxiliary {
             self.holders.doubt_all(now);
         }
         self.holders.flood();
-        self.holders.poll_send().or_else(|| {
-            let relay = self.relay.as_mut()?;
-            if relay.state.take_sync_request() {
-                relay.doubt_all(now);
-            }
-            relay.flood();
-            relay.poll_send()
-        })
+        if !self.policies.state.is_empty() {
+            self.policies.speak(now);
+        }
+        if self.policies.state.take_sync_request() {
+            self.policies.doubt_all(now);
+        }
+        self.policies.flood();
+        self.holders
+            .poll_send()
+            .or_else(|| self.policies.poll_send())
+            .or_else(|| {
+                let relay = self.relay.as_mut()?;
+                if relay.state.take_sync_request() {
+                    relay.doubt_all(now);
+                }
+                relay.flood();
+                relay.poll_send()
+            })
     }
 
     pub(crate) fn handle_timeout(&mut self, now: Instant) {
         self.holders.handle_timeout(now);
+        self.policies.state.handle_timeout(now);
+        self.policies.handle_timeout(now);
         if let Some(relay) = &mut self.relay {
             relay.state.handle_timeout(now);
             relay.handle_timeout(now);
@@ -123,12 +148,19 @@ impl Auxiliary {
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let of_relay = self.relay.iter();
         let of_relay = of_relay.flat_map(|relay| [relay.poll_timeout(), relay.state.poll_timeout()]);
-        of_relay.chain([self.holders.poll_timeout()]).flatten().min()
+        let others = [
+            self.holders.poll_timeout(),
+            self.policies.poll_timeout(),
+            self.policies.state.poll_timeout(),
+        ];
+        of_relay.chain(others).flatten().min()
     }
 
     /// Returns the number of malformed messages
     pub(crate) fn malformed(&self) -> u64 {
         let of_relay = self.relay.as_ref().map_or(0, Replicated::malformed);
-        of_relay.saturating_add(self.holders.malformed())
+        of_relay
+            .saturating_add(self.holders.malformed())
+            .saturating_add(self.policies.malformed())
     }
 }

@@ -93,6 +93,8 @@ pub enum Command {
     Answer(QueryId, Vec<u8>),
     /// DNS server: replace the zone
     PublishZone(Zone),
+    /// Store the replicated policies, and put them into force
+    PublishPolicies(policy::Snapshot),
 }
 
 /// A heartbeat to send through the kernel's datapath

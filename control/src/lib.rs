@@ -61,7 +61,9 @@ pub use offload_probe::OffloadProbe;
 pub use persisted::{Persist, Persisted};
 pub use plane::{ControlPlane, PasswordStatus, Randomness};
 pub use queries::{MAX_ANSWER, QueryId};
-pub use request::{ControlStatus, IpamRequest, MeshRequest, NamesRequest, Request, RequestId, Response};
+pub use request::{
+    ControlStatus, IpamRequest, MeshRequest, NamesRequest, PolicyRequest, Request, RequestId, Response,
+};
 pub use routes::TopologyRoutes;
 pub use session::{Ends, Session, Traffic};
 pub use status::{

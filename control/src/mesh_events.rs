@@ -15,6 +15,7 @@ use crate::outputs::SLEEVE_KEYS;
 use crate::persisted::Persist;
 use crate::plane::ControlPlane;
 use crate::queries::QUERIES;
+use crate::replicated::POLICIES;
 
 impl ControlPlane {
     pub(crate) fn handle_mesh_event(&mut self, event: Event, now: Instant) {
@@ -138,7 +139,12 @@ impl ControlPlane {
             let result = self
                 .auxiliary
                 .handle_message(from, bytes, &self.mesh.keys(), topology, now);
-            self.close_if_malformed(peer, "addresses", result, now);
+            let subject = if channel == POLICIES {
+                "policies"
+            } else {
+                "addresses"
+            };
+            self.close_if_malformed(peer, subject, result, now);
         } else if channel == QUERIES {
             let result = self.handle_query_message(bytes, now);
             self.close_if_malformed(peer, "another host", result, now);

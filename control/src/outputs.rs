@@ -94,6 +94,9 @@ impl ControlPlane {
             self.commands.push_back(Command::PublishZone(zone));
             return true;
         }
+        if self.publish_policies() {
+            return true;
+        }
         let addresses = self.durability.take_message();
         let message = addresses.map(|message| (message.peer, message.channel, message.bytes));
         let message = message.or_else(|| self.names.poll_send());

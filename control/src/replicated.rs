@@ -16,6 +16,9 @@ pub(crate) const NAMES: Channel = Channel(3);
 /// Gossip channel for the lists of addresses outside the allocation
 pub(crate) const HOLDERS: Channel = Channel(6);
 
+/// Gossip channel for network policies, and for the labels that they read
+pub(crate) const POLICIES: Channel = Channel(7);
+
 /// A replicated state with its exchange between neighbors
 #[derive(Debug)]
 pub(crate) struct Replicated<R> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
@@ -30,6 +31,14 @@ pub enum Request {
     Ipam(IpamRequest),
     /// A request about names of containers
     Names(NamesRequest),
+    /// A request about network policies
+    Policies(PolicyRequest),
+}
+
+impl From<PolicyRequest> for Request {
+    fn from(request: PolicyRequest) -> Self {
+        Self::Policies(request)
+    }
 }
 
 impl From<MeshRequest> for Request {
@@ -167,6 +176,15 @@ pub enum NamesRequest {
     Lookup(String),
 }
 
+/// A request about network policies
+#[derive(Debug)]
+pub enum PolicyRequest {
+    /// Creates, replaces or deletes policies: [`Response::PoliciesChanged`]
+    Change(Vec<api::PolicyChange>),
+    /// Sets or withdraws the report of this host: [`Response::Reported`]
+    Report(Option<policy::HostReport>),
+}
+
 /// The response to a [`Request`]
 #[derive(Debug)]
 pub enum Response {
@@ -219,6 +237,10 @@ pub enum Response {
     ContainerNames(Option<Vec<(String, Ipv4Addr)>>),
     /// Addresses of a name
     Addresses(Vec<Ipv4Addr>),
+    /// Effect and record of each change
+    PoliciesChanged(Vec<(api::PolicyOutcome, Arc<policy::Record>)>),
+    /// Record of this host's report, if it has ever had one
+    Reported(Option<Arc<policy::Record>>),
 }
 
 /// Status of the control plane

@@ -3,6 +3,7 @@
 mod bans;
 mod ipam;
 mod names;
+mod policies;
 mod queries;
 
 use std::time::Instant;
@@ -26,6 +27,10 @@ impl ControlPlane {
             Request::Ipam(request) => self.handle_ipam_request(id, request, now),
             Request::Names(request) => {
                 let result = self.handle_names_request(request);
+                self.reply(id, result);
+            }
+            Request::Policies(request) => {
+                let result = self.handle_policy_request(request);
                 self.reply(id, result);
             }
         }

@@ -147,6 +147,12 @@ pub(crate) enum Command {
     /// Look up a DNS name
     #[command(after_help = DNS_LOOKUP)]
     DnsLookup(LookupArgs),
+    /// Limit which containers reach each other, with the NetworkPolicy of Kubernetes
+    #[command(after_help = crate::examples::POLICY)]
+    Policy {
+        #[command(subcommand)]
+        command: crate::policy::PolicyCommand,
+    },
     /// Set up containerd and podman to use the network
     #[command(after_help = crate::examples::CNI)]
     Cni {

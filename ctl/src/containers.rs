@@ -46,6 +46,9 @@ pub(crate) struct AttachArgs {
     /// Additional entry in /etc/hosts; repeatable
     #[arg(long = "add-host", value_name = "NAME:ADDRESS", value_parser = host)]
     pub(crate) hosts: Vec<(String, IpAddr)>,
+    /// Label for network policies, in addition to those of a Docker container; repeatable
+    #[arg(long = "label", short, value_name = "KEY=VALUE", value_parser = crate::policy::label)]
+    pub(crate) labels: Vec<(String, String)>,
     /// Accept an address of a network that this host reaches through another device
     #[arg(long)]
     pub(crate) force: bool,
@@ -135,6 +138,7 @@ pub(crate) fn attach_one(args: &AttachArgs, daemon: &Daemon) -> Result<Vec<IpNet
         id,
         force: args.force,
     };
+    send_labels(args, found.as_ref(), &request, daemon)?;
     let attached = daemon
         .with_timeout(ADDRESS_TIMEOUT)?
         .call_with_progress(&routes::ATTACH, &request)
@@ -146,6 +150,33 @@ pub(crate) fn attach_one(args: &AttachArgs, daemon: &Daemon) -> Result<Vec<IpNet
         docker_container::configure_files(args, &found, &attached.addresses, dns.as_ref());
     }
     Ok(attached.granted)
+}
+
+/// Sends the labels ahead of the interface, so that policies apply from its first frame on
+fn send_labels(
+    args: &AttachArgs,
+    found: Option<&DockerContainer>,
+    to: &AttachRequest,
+    daemon: &Daemon,
+) -> Result<()> {
+    let mut labels = found.map(|found| found.labels.clone()).unwrap_or_default();
+    labels.extend(args.labels.iter().cloned());
+    if labels.is_empty() {
+        return Ok(());
+    }
+    let request = api::LabelRequest {
+        container: to
+            .id
+            .as_ref()
+            .map_or_else(|| to.container.clone(), |id| ContainerSpec::Name(id.to_string())),
+        labels,
+        ahead: true,
+    };
+    match daemon.call_with(&routes::SET_LABELS, &request) {
+        // An older weaved has no policies.
+        Err(error) if error.is_not_found() && args.labels.is_empty() => Ok(()),
+        sent => Ok(sent?),
+    }
 }
 
 /// Adds to an error that neither Docker nor `ip netns` has a container of this name

@@ -9,7 +9,9 @@ use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
-use api::{Attachment, Connection, PathReason, PeerRef, StatusReport, UnicastRoute, routes};
+use api::{
+    Attachment, Connection, Denial, PathReason, PeerRef, PolicyVerdict, StatusReport, UnicastRoute, routes,
+};
 use clap::Args;
 use ipnetwork::IpNetwork;
 use model::PathKind;
@@ -58,6 +60,9 @@ struct State {
     addresses: Vec<IpNetwork>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     names: Vec<String>,
+    /// Verdict of the policies on a forbidden connection
+    #[serde(skip_serializing_if = "Option::is_none")]
+    verdict: Option<PolicyVerdict>,
 }
 
 impl From<&'static str> for State {
@@ -80,6 +85,10 @@ impl fmt::Display for State {
             .iter()
             .try_for_each(|reason| write!(f, " ({reason})"))?;
         self.names.iter().try_for_each(|name| write!(f, ", {name}"))?;
+        let reasons = self.verdict.iter().flat_map(PolicyVerdict::reasons);
+        reasons
+            .filter(|(_, allows)| !allows)
+            .try_for_each(|(reason, _)| write!(f, "; {reason}"))?;
         self.addresses
             .iter()
             .try_for_each(|address| write!(f, ", {address}"))
@@ -91,12 +100,19 @@ type Snapshot = BTreeMap<(&'static str, String), State>;
 
 pub(crate) fn events(args: &EventsArgs, daemon: &Daemon) -> Result<()> {
     let mut before = snapshot(daemon)?;
+    let mut last_denial = 0;
+    denials(daemon, &mut last_denial);
     loop {
         thread::sleep(INTERVAL);
         // The stream continues across a restart of weaved.
         let after =
             snapshot(daemon).unwrap_or_else(|_no_response| with_weaved(before.clone(), "unreachable"));
-        for event in changes(&before, &after, unix_ms()) {
+        for event in [
+            changes(&before, &after, unix_ms()),
+            denials(daemon, &mut last_denial),
+        ]
+        .concat()
+        {
             let line = print::item(&event, args.format, || {
                 format!(
                     "{} {} {}: {}",
@@ -121,6 +137,32 @@ fn snapshot(daemon: &Daemon) -> Result<Snapshot> {
     add_containers(&mut all, &daemon.call(&routes::CONTAINERS)?);
     add_problems(&mut all, &daemon.call(&routes::STATUS)?);
     Ok(with_weaved(all, "running"))
+}
+
+/// Returns the connections that policies have forbidden after `last`, which becomes the time of the latest
+fn denials(daemon: &Daemon, last: &mut u64) -> Vec<Event> {
+    let mut denials = daemon.call(&routes::DENIALS).unwrap_or_default();
+    denials.retain(|denial| denial.unix_ms > *last);
+    *last = denials.last().map_or(*last, |latest| latest.unix_ms);
+    let event = |Denial {
+                     unix_ms,
+                     dropped,
+                     verdict,
+                 }| Event {
+        unix_ms,
+        kind: "policy",
+        subject: format!(
+            "{} -> {} {}",
+            verdict.egress.name,
+            verdict.ingress.name,
+            verdict.attempt.service()
+        ),
+        state: State {
+            verdict: Some(verdict),
+            ..State::from(if dropped { "dropped" } else { "audited" })
+        },
+    };
+    denials.into_iter().map(event).collect()
 }
 
 fn with_weaved(mut all: Snapshot, state: &'static str) -> Snapshot {

@@ -47,6 +47,15 @@ EXAMPLES:
   weavectl cni install --bin-dir /usr/lib/cni   for the containerd of Debian under Kubernetes
   weavectl cni uninstall";
 
+pub(crate) const POLICY: &str = "\
+Policies select containers by their labels, on all hosts. Pods have the policies of their API server instead.
+
+EXAMPLES:
+  weavectl policy apply -f shop.yaml
+  weavectl policy list
+  weavectl policy label c1 app=web         for a container whose runtime has no labels
+  weavectl policy delete database";
+
 pub(crate) const STOP: &str = "\
 Traffic between the containers of this host continues. Traffic with other hosts depends on the path, which \
 weavectl status connections shows:

@@ -43,14 +43,7 @@ fn is_wrong_usage(error: &anyhow::Error) -> bool {
 
 /// Returns true if an object in the command does not exist
 pub(crate) fn is_not_found(error: &anyhow::Error) -> bool {
-    if error.is::<NotFound>() {
-        return true;
-    }
-    match error.downcast_ref::<ClientError>() {
-        Some(ClientError::Refused(refusal)) => refusal.kind == ErrorKind::NotFound,
-        Some(ClientError::Status { status, .. }) => status.as_u16() == 404,
-        Some(_) | None => false,
-    }
+    error.is::<NotFound>() || error.downcast_ref().is_some_and(ClientError::is_not_found)
 }
 
 /// Prints an error of the command line in one line, or the requested help; returns the exit status

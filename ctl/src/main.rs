@@ -47,6 +47,7 @@ mod netns;
 mod password;
 mod perf;
 mod ping;
+mod policy;
 mod print;
 mod process;
 mod report;
@@ -134,6 +135,7 @@ fn run(cli: Cli) -> Result<()> {
             command: IpamCommand::Prime,
         } => ipam::prime(&daemon()?),
         Command::Cni { command } => cni::run(&command, &cli.socket.socket),
+        Command::Policy { command } => policy::run(command, &daemon()?),
         Command::Rmpeer(args) => ipam::rmpeer(&args, &daemon()?),
         Command::Genkey => password::genkey(),
         Command::Password { command } => password::password(&command, &daemon()?),

@@ -22,6 +22,7 @@ mod latency;
 mod link_changes;
 mod neighbor_tables;
 mod own_addresses;
+mod policies;
 mod port_guard;
 mod privileges;
 mod reconcile;

@@ -82,6 +82,8 @@ pub enum PacketKey<'a> {
     InPort(PortNo),
     /// Brought by an upcall: [`Upcall::raw_key`]
     Raw(&'a [u8]),
+    /// The same for a packet that conntrack has reassembled, which leaves in fragments of at most this length
+    Reassembled(&'a [u8], u16),
 }
 
 /// Results of a batch of flows and packets, each in the order of the request

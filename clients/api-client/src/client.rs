@@ -291,6 +291,12 @@ impl ClientError {
         matches!(self, Self::Exchange(error) if !error.is_parse()) || matches!(self, Self::Body(_))
     }
 
+    /// Returns true if weaved lacks the object or the route
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, Self::Refused(refusal) if refusal.kind == api::ErrorKind::NotFound)
+            || matches!(self, Self::Status { status, .. } if status.as_u16() == 404)
+    }
+
     fn unconnected(socket: &Path, error: io::Error) -> Self {
         let socket = socket.to_owned();
         if error.kind() == io::ErrorKind::NotFound {

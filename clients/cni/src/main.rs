@@ -19,6 +19,7 @@ mod addresses;
 mod delegate;
 mod host;
 mod interfaces;
+mod labels;
 mod loopback;
 mod podman;
 mod weaved;
@@ -47,6 +48,9 @@ fn main() -> ExitCode {
         (_, [command @ ("create" | "setup" | "teardown" | "info"), rest @ ..]) => {
             podman::run(command, rest).map_err(|failure| json!({"error": failure.message}))
         }
+        (_, [labels::COMMAND, container, socket]) => labels::send(container, socket)
+            .map(|()| None)
+            .map_err(|failure| json!({"error": failure.message})),
         (Some(command), _) => {
             let name = Path::new(program).file_name().and_then(|name| name.to_str());
             let mut version = Version::NEWEST;

@@ -41,6 +41,7 @@ pub(crate) fn run(command: &str, arguments: &[&str]) -> Reply {
         tear_down(&call, netns, &weaved);
         return Err(Code::Other.because(format!("cannot publish ports: {failure}")));
     }
+    crate::labels::send_later(&request.container, &weaved);
     Ok(Some(netavark::status(&added)))
 }
 

@@ -86,6 +86,7 @@ impl World {
             | Command::Persist(_)
             | Command::Reply(..)
             | Command::ReplyWhenPersisted(..)
+            | Command::PublishPolicies(_)
             | Command::PublishZone(_) => self.hosts[host].execute(command, self.now - self.start),
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::{Flow, FlowAction, FlowConnection, MacEntry, Tunnel};
 use model::{IfName, Mac, ShortId, Vni, unspecified_like};
-use openvswitch_sys::{Action, FlowMatch, PortNo, Stage};
+use openvswitch_sys::{Action, Check, FlowMatch, PortNo, Stage};
 
 use crate::directory::Directory;
 
@@ -117,6 +117,7 @@ fn view_accelerated(flow: &AcceleratedFlow, now: u64) -> Flow {
         ethertype: None,
         is_reply: None,
         connection: Some(flow.connection),
+        checked: None,
         actions: vec![FlowAction::Output { port: to.to_string() }],
         packets,
         bytes,
@@ -148,6 +149,7 @@ fn view_tunnel(counters: &TunnelCounters, directory: &Directory) -> [Flow; 2] {
         ethertype: None,
         is_reply: None,
         connection: None,
+        checked: None,
         actions,
         packets,
         bytes,
@@ -180,6 +182,7 @@ fn view_flow(flow: &openvswitch_sys::Flow, ports: &Ports, directory: &Directory)
         ethertype: None,
         is_reply: None,
         connection: None,
+        checked: None,
         actions: actions(&flow.actions, ports, directory),
         packets: flow.stats.packets,
         bytes: flow.stats.bytes,
@@ -190,6 +193,7 @@ fn view_flow(flow: &openvswitch_sys::Flow, ports: &Ports, directory: &Directory)
         match key.stage {
             Stage::Only => {}
             Stage::First(ethertype) => view.ethertype = Some(ethertype),
+            Stage::Checked(check) => view.checked = Some(check.to_string()),
             Stage::Delivery { is_reply } => {
                 view.is_reply = Some(is_reply);
                 return view;
@@ -230,6 +234,8 @@ fn actions(list: &[Action], ports: &Ports, directory: &Directory) -> Vec<FlowAct
             less_equal: actions(less_equal, ports, directory),
         },
         Action::Conntrack => FlowAction::Conntrack,
+        Action::Commit => FlowAction::Commit,
+        Action::Recirculate(Check::SOURCE | Check::CONNECTION) => FlowAction::CheckPolicy,
         Action::Recirculate(to) => FlowAction::Recirculate {
             port: port(PortNo(*to), ports),
         },

@@ -45,6 +45,8 @@ impl CounterSample<Ufid> {
             stats: flow.stats,
             from: key
                 .tunnel
+                // The first flow has counted these frames.
+                .filter(|_tunnel| !matches!(key.stage, openvswitch_sys::Stage::Checked(_)))
                 .and_then(|tunnel| neighbor(tunnel.src, vni(tunnel.id).source())),
             to: to.collect(),
         })

@@ -36,6 +36,9 @@ pub struct Flow {
     /// For a flow of a bridge's accelerator: the packets that it matches
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connection: Option<FlowConnection>,
+    /// For a flow after `check_policy`: the further fields that it matches, for people
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checked: Option<String>,
     /// Actions on matching frames; an empty list drops them
     pub actions: Vec<FlowAction>,
     /// Packets that matched
@@ -180,6 +183,10 @@ pub enum FlowAction {
     },
     /// Look for the packet's connection in the host's conntrack table
     Conntrack,
+    /// Add the packet's connection to the host's conntrack table
+    Commit,
+    /// Look up the packet again among the flows that check it against network policies
+    CheckPolicy,
     /// Continue with one of the two flows that deliver to a port
     Recirculate {
         /// Name of the port, or `port N` for a removed port

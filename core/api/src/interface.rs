@@ -57,6 +57,12 @@ pub struct InterfaceRequest {
     /// The pod of Kubernetes that it is, as `NAMESPACE/NAME` of at most [`POD_LIMIT`] bytes
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<String>,
+    /// The uid of that pod, of at most [`POD_LIMIT`] bytes
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_uid: Option<String>,
+    /// The labels of the container follow; until then, it counts as selected by every policy
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_labels: bool,
 }
 
 /// A route through an interface

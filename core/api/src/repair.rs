@@ -139,6 +139,8 @@ pub enum ProblemKind {
     Port,
     /// The port for metrics was not available at the start
     Metrics,
+    /// Network policies are not in force as they were written
+    Policy,
     /// weave-docker was launched but does not run or respond; detected by weavectl
     WeaveDocker,
     /// weave-docker runs, but Docker is not reachable; detected by weavectl
@@ -150,7 +152,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// Every kind that weaved reports
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Switch,
         Self::Tap,
         Self::Container,
@@ -170,6 +172,7 @@ impl ProblemKind {
         Self::DnsDomain,
         Self::Port,
         Self::Metrics,
+        Self::Policy,
     ];
 
     /// Returns true for a problem between hosts or with a setting of all hosts, which a restart of this host does not
@@ -194,7 +197,12 @@ impl ProblemKind {
         !self.is_with_peers()
             && !matches!(
                 self,
-                Self::Firewall | Self::TableFull | Self::KernelPath | Self::WrongPath | Self::Port
+                Self::Firewall
+                    | Self::TableFull
+                    | Self::KernelPath
+                    | Self::WrongPath
+                    | Self::Port
+                    | Self::Policy
             )
     }
 
@@ -220,6 +228,7 @@ impl ProblemKind {
             Self::DnsDomain => "dns_domain",
             Self::Port => "port",
             Self::Metrics => "metrics",
+            Self::Policy => "policy",
             Self::Docker => "docker",
             Self::WeaveDocker => "weave_docker",
             Self::Unknown => "unknown",

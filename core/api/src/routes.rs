@@ -17,6 +17,10 @@ use crate::{
     Ping, PingRequest, RemovePeersRequest, RemovedPeer, RenameRequest, Report, ReserveRequest, StatusReport,
     Stopping, SubnetRequest, Trace, TraceRequest, UnicastRoute,
 };
+use crate::{
+    ClusterUpdate, Denial, LabelRequest, ListedPolicy, PoliciesChanged, PoliciesRequest, PolicyVerdict,
+    VerdictRequest,
+};
 use model::Target;
 
 /// HTTP method and path of a request, with the types of its body and of the response
@@ -167,6 +171,18 @@ routes! {
     RENAME: POST "/v1/names/rename", RenameRequest => ();
     /// Looks up the addresses of a name
     LOOKUP: POST "/v1/names/lookup", LookupRequest => Vec<Ipv4Addr>;
+    /// Replaces the labels by which policies select a container
+    SET_LABELS: POST "/v1/containers/labels", LabelRequest => ();
+    /// Network policies that this host knows
+    POLICIES: GET "/v1/policies", () => Vec<ListedPolicy>;
+    /// Creates, replaces and deletes policies; returns when they are stored, and in force on the hosts that answer
+    CHANGE_POLICIES: POST "/v1/policies/change", PoliciesRequest => PoliciesChanged;
+    /// Takes the policies, namespaces and pods of Kubernetes; returns when they are stored and in force
+    UPDATE_CLUSTER: POST "/v1/policies/cluster", ClusterUpdate => ();
+    /// Verdict of the policies on a connection, with its reasons
+    POLICY_VERDICT: GET "/v1/policies/verdict", VerdictRequest => PolicyVerdict;
+    /// The latest connections that policies have forbidden on this host, at a limited rate
+    DENIALS: GET "/v1/policies/denials", () => Vec<Denial>;
     /// Follows frames from one container to another, and sends a probe
     TRACE: POST "/v1/trace", TraceRequest => Trace;
     /// Adds response times of calls between Docker and weave-docker to the metrics

@@ -71,6 +71,9 @@ pub struct StatusReport {
     /// The accelerator of a bridge; absent with Open vSwitch
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accelerator: Option<AcceleratorStatus>,
+    /// Network policies; absent from a version without them
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy: Option<crate::PolicyStatus>,
 }
 
 /// The BPF programs that let busy flows skip the bridge

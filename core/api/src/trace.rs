@@ -49,6 +49,9 @@ pub struct Trace {
     /// Causes of the failure, the most probable first
     #[serde(default)]
     pub causes: Vec<TraceCause>,
+    /// Verdict of the policies on the TCP connection, or else on the echo; absent if there are none
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy: Option<crate::PolicyVerdict>,
 }
 
 /// One of the two containers
@@ -427,6 +430,8 @@ pub enum TraceCauseKind {
     PortBlocked,
     /// TCP passes, but ICMP echoes do not
     EchoIgnored,
+    /// A network policy forbids the packets
+    Policy,
     /// Kind unknown to this version
     #[serde(other)]
     Unknown,

@@ -315,7 +315,9 @@ impl Config {
             hairpin: self.hairpin_mode != Some(false),
             multicast_route: false,
             names: name.into_iter().chain(aliases).collect(),
+            pod_uid: argument(variables, "K8S_POD_UID").filter(|_uid| pod.is_some()),
             pod,
+            awaits_labels: false,
         })
     }
 }

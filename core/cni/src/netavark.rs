@@ -179,6 +179,8 @@ impl Call {
                 .collect(),
             gateway: true,
             pod: None,
+            pod_uid: None,
+            awaits_labels: true,
             hairpin: !self.port_mappings.is_empty(),
             multicast_route: true,
             names: names.cloned().collect(),

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use model::{Mac, unspecified_like};
 
 use crate::attr::{Attr, AttrWriter, Attrs};
+use crate::check::DIRECT_MARK;
 use crate::key::{PortNo, Tag, ethernet, write_destination, write_source};
 use crate::uapi::*;
 
@@ -40,6 +41,8 @@ pub enum Action {
     },
     /// Look for the packet's connection in the host's conntrack table, without adding it
     Conntrack,
+    /// Add the packet's connection to the host's conntrack table, with [`DIRECT_MARK`]
+    Commit,
     /// Look up the packet again, with this id and the state of its connection in its key
     Recirculate(u32),
     /// Set the destination MAC address
@@ -116,6 +119,10 @@ impl Action {
                 });
             }),
             Self::Conntrack => w.nest(OVS_ACTION_ATTR_CT, |_w| {}),
+            Self::Commit => w.nest(OVS_ACTION_ATTR_CT, |w| {
+                w.put_flag(OVS_CT_ATTR_COMMIT);
+                w.put(OVS_CT_ATTR_MARK, MASKED_MARK.as_flattened());
+            }),
             Self::Recirculate(id) => w.put_u32(OVS_ACTION_ATTR_RECIRC, *id),
             Self::SetDestination(mac) => w.nest(OVS_ACTION_ATTR_SET_MASKED, |w| {
                 w.put(OVS_KEY_ATTR_ETHERNET, masked_destination(*mac).as_flattened());
@@ -249,7 +256,14 @@ fn decode(attr: Attr<'_>, depth: usize) -> Option<Action> {
         OVS_ACTION_ATTR_CT => {
             // A kernel with zones lists the default one.
             let is_default = |a: Attr<'_>| a.kind == OVS_CT_ATTR_ZONE && a.value == [0, 0];
-            attr.nested().all(is_default).then_some(Action::Conntrack)
+            let others = attr.nested().filter(|a| !is_default(*a));
+            match others.map(|a| (a.kind, a.value)).collect::<Vec<_>>()[..] {
+                [] => Some(Action::Conntrack),
+                [(OVS_CT_ATTR_COMMIT, []), (OVS_CT_ATTR_MARK, mark)] => {
+                    (mark == MASKED_MARK.as_flattened()).then_some(Action::Commit)
+                }
+                _ => None,
+            }
         }
         OVS_ACTION_ATTR_RECIRC => Some(Action::Recirculate(u32::from_ne_bytes(
             attr.value.try_into().ok()?,
@@ -268,6 +282,8 @@ fn masked_destination(mac: Mac) -> [[u8; 12]; 2] {
     [ethernet(Mac::ZERO, mac), ethernet(Mac::ZERO, Mac::BROADCAST)]
 }
 
+/// Value and mask that set only our bit of a connection's mark
+const MASKED_MARK: [[u8; 4]; 2] = [DIRECT_MARK.to_ne_bytes(); 2];
 /// Usual time to live of an outer header
 const TTL: u8 = 64;
 /// Maximum depth of decoded lists; the kernel allows 16 levels of nested actions

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use crate::action::{Action, SetTunnel};
+use crate::check::DIRECT_MARK;
 use crate::key::{FlowKey, PortNo, Tag, Ufid, Vlans};
 use crate::stage::Stage;
 use crate::uapi::ETH_P_8021Q;
@@ -31,6 +32,7 @@ impl fmt::Display for FlowKey {
         match self.stage {
             Stage::Only => {}
             Stage::First(ethertype) => write!(f, "recirc_id(0),eth_type({ethertype:#06x}),")?,
+            Stage::Checked(check) => write!(f, "recirc_id({:#x}),{check},", check.id())?,
             Stage::Delivery { is_reply } => {
                 let sign = if is_reply { '+' } else { '-' };
                 return write!(f, "recirc_id({:#x}),ct_state({sign}rpl)", self.in_port.0);
@@ -107,6 +109,7 @@ impl fmt::Display for Action {
                 ActionList(less_equal)
             ),
             Self::Conntrack => f.write_str("ct"),
+            Self::Commit => write!(f, "ct(commit,mark={DIRECT_MARK:#x}/{DIRECT_MARK:#x})"),
             Self::Recirculate(id) => write!(f, "recirc({id:#x})"),
             Self::SetDestination(mac) => write!(f, "set(eth(dst={mac}))"),
             Self::Other(kind, value) => {

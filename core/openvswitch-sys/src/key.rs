@@ -23,6 +23,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use model::Mac;
 
 use crate::attr::{AttrWriter, Attrs};
+use crate::check::Check;
 use crate::stage::{Stage, read_delivery, write_delivery, write_header};
 use crate::uapi::*;
 
@@ -113,16 +114,20 @@ pub struct FlowKey {
 
 /// Selects the attribute list to write
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Side {
+pub(crate) enum Side {
     Key,
     Mask,
 }
 
 impl Side {
-    fn of<const N: usize>(self, value: [u8; N]) -> [u8; N] {
+    pub(crate) fn of<const N: usize>(self, value: [u8; N]) -> [u8; N] {
+        self.pick(value, [0xff; N])
+    }
+
+    pub(crate) fn pick<T>(self, value: T, mask: T) -> T {
         match self {
             Self::Key => value,
-            Self::Mask => [0xff; N],
+            Self::Mask => mask,
         }
     }
 
@@ -185,7 +190,10 @@ impl FlowKey {
         let parsed = ParsedKey::read(key);
         let key = match (mask.u32(OVS_KEY_ATTR_RECIRC_ID), read_delivery(key)) {
             (None | Some(0), _) => parsed.flow_key(Stage::Only)?,
-            (Some(_), None) => parsed.flow_key(Stage::First(parsed.ethertype?))?,
+            (Some(_), None) => match Check::read(key, Some(mask)) {
+                Some(check) => parsed.flow_key(Stage::Checked(check))?,
+                None => parsed.flow_key(Stage::First(parsed.ethertype?))?,
+            },
             (Some(_), Some((port, is_reply))) => Self::delivery(port, is_reply),
         };
         masks_exactly(&key, mask).then_some(key)
@@ -200,6 +208,7 @@ impl FlowKey {
         match self.stage {
             Stage::Only => {}
             Stage::First(_) => w.put(OVS_KEY_ATTR_RECIRC_ID, &side.of([0; 4])),
+            Stage::Checked(check) => check.write_metadata(w, side),
             Stage::Delivery { is_reply } => {
                 let port = PortNo(u32::from_ne_bytes(side.of(self.in_port.0.to_ne_bytes())));
                 write_delivery(w, port, is_reply || side == Side::Mask);
@@ -219,9 +228,11 @@ impl FlowKey {
         }
         w.put(OVS_KEY_ATTR_ETHERNET, &side.of(ethernet(self.src, self.dst)));
         let payload = |w: &mut AttrWriter<'_>| {
-            if let Stage::First(ethertype) = self.stage {
+            if let Some(ethertype) = self.stage.ethertype() {
                 w.put(OVS_KEY_ATTR_ETHERTYPE, &side.of(ethertype.to_be_bytes()));
-                if side == Side::Key {
+                if let Stage::Checked(check) = self.stage {
+                    check.write_headers(w, side);
+                } else if side == Side::Key {
                     write_header(w, ethertype);
                 }
             } else if let Some(ethertype) = ethertype {
@@ -338,6 +349,13 @@ fn read_tag(attrs: Attrs<'_>) -> (Option<Tag>, Attrs<'_>) {
         ))
     };
     read().map_or((None, attrs), |(tag, rest)| (Some(tag), rest))
+}
+
+/// Returns the attributes of a key or a mask that are under its tags
+pub(crate) fn under_tags(attrs: Attrs<'_>) -> Attrs<'_> {
+    (0..2).fold(attrs, |outer, _tag| {
+        outer.nested(OVS_KEY_ATTR_ENCAP).unwrap_or(outer)
+    })
 }
 
 fn ethertype(attrs: Attrs<'_>) -> Option<u16> {

@@ -8,6 +8,7 @@
 //! | [`netlink`] | message framing, acknowledgments, lookup of families |
 //! | [`key`] | [`FlowKey`], the only form of flow key that this project installs, with its mask |
 //! | [`stage`] | [`Stage`], the place of a flow before or after conntrack |
+//! | [`check`] | [`Check`], the further fields of a flow for network policies |
 //! | [`action`] | [`Action`] lists |
 //! | [`datapath`], [`vport`], [`flow`], [`upcall`] | messages of the four families |
 //!
@@ -39,6 +40,7 @@
 
 pub mod action;
 pub mod attr;
+pub mod check;
 pub mod datapath;
 mod display;
 pub mod flow;
@@ -53,6 +55,7 @@ pub mod vport;
 
 pub use action::{Action, SetTunnel};
 pub use attr::{Attr, AttrWriter, Attrs, TooLong};
+pub use check::{Check, PortPrefix, Tracked};
 pub use datapath::{Datapath, DatapathStats, UserFeatures};
 pub use display::ActionList;
 pub use flow::{Flow, FlowMatch, FlowStats};

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 
 use crate::action::{Action, SetTunnel};
 use crate::attr::AttrWriter;
+use crate::check::{Check, PortPrefix, Tracked};
 use crate::key::{FlowKey, PortNo, Tag, TunnelKey, Vlans};
 use crate::stage::Stage;
 use crate::uapi::*;
@@ -68,7 +69,38 @@ pub(crate) fn staged_key() -> impl Strategy<Value = FlowKey> {
     prop_oneof![
         flow_key(),
         (flow_key(), ethertype.prop_map(Stage::First)).prop_map(|(key, stage)| FlowKey { stage, ..key }),
-        (1..u32::MAX, any::<bool>()).prop_map(|(port, is_reply)| FlowKey::delivery(PortNo(port), is_reply)),
+        (flow_key(), check().prop_map(Stage::Checked)).prop_map(|(key, stage)| FlowKey { stage, ..key }),
+        (1..Check::SOURCE, any::<bool>())
+            .prop_map(|(port, is_reply)| FlowKey::delivery(PortNo(port), is_reply)),
+    ]
+}
+
+fn check() -> impl Strategy<Value = Check> {
+    let port = || (any::<u16>(), 0..=16_u8).prop_map(|(port, bits)| PortPrefix::new(port, bits));
+    let protocol = proptest::sample::select(&[1_u8, 6, 17, 47, 132]);
+    let tracked = (
+        any::<([[u8; 4]; 2], u32, bool, bool)>(),
+        protocol,
+        [port(), port()],
+    );
+    let tracked = tracked.prop_map(
+        |((addresses, state, is_direct, lacks_syn), protocol, ports)| Tracked {
+            addresses: addresses.map(Into::into),
+            protocol,
+            ports: if [1, 47].contains(&protocol) {
+                Default::default()
+            } else {
+                ports
+            },
+            state: state & 0x1d,
+            is_direct,
+            is_midstream: lacks_syn && protocol == 6 && state & 1 == 1,
+        },
+    );
+    prop_oneof![
+        any::<([u8; 6], [u8; 4])>().prop_map(|(mac, address)| Check::Arp(Mac::new(mac), address.into())),
+        any::<[u8; 4]>().prop_map(|address| Check::Source(address.into())),
+        tracked.prop_map(Check::Connection),
     ]
 }
 
@@ -91,7 +123,7 @@ pub(crate) fn action() -> impl Strategy<Value = Action> {
         set,
         tag().prop_map(Action::PushVlan),
         Just(Action::PopVlan),
-        Just(Action::Conntrack),
+        prop_oneof![Just(Action::Conntrack), Just(Action::Commit)],
         any::<u32>().prop_map(Action::Recirculate),
         mac().prop_map(Action::SetDestination),
         any::<(u32, u64)>().prop_map(|(pid, cookie)| Action::Userspace { pid, cookie }),

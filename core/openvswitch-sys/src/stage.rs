@@ -8,6 +8,7 @@
 //! also matches recirculated packets.
 
 use crate::attr::{AttrWriter, Attrs};
+use crate::check::Check;
 use crate::key::PortNo;
 use crate::uapi::*;
 
@@ -24,22 +25,35 @@ pub enum Stage {
         /// The packets are replies in a connection that the host knows
         is_reply: bool,
     },
+    /// The second flow of packets that network policies apply to
+    Checked(Check),
 }
 
 impl Stage {
+    /// Returns the Ethernet type under the tags, if the stage matches it
+    pub const fn ethertype(self) -> Option<u16> {
+        match self {
+            Self::First(ethertype) => Some(ethertype),
+            Self::Checked(check) => Some(check.ethertype()),
+            Self::Only | Self::Delivery { .. } => None,
+        }
+    }
+
     /// Returns false if the kernel has no flow for this stage: for 802.2 frames, and those that end within a tag
     pub const fn fits_a_flow(self) -> bool {
         match self {
             Self::First(ETH_P_8021Q | ETH_P_8021AD) => false,
             Self::First(ethertype) => ethertype >= ETH_P_802_3_MIN,
-            Self::Only | Self::Delivery { .. } => true,
+            Self::Only | Self::Delivery { .. } | Self::Checked(_) => true,
         }
     }
 }
 
 /// Returns the port to which a recirculated packet is on its way, and whether it is a reply
 pub(crate) fn read_delivery(key: Attrs<'_>) -> Option<(PortNo, bool)> {
-    let port = key.u32(OVS_KEY_ATTR_RECIRC_ID).filter(|id| *id != 0)?;
+    let port = key
+        .u32(OVS_KEY_ATTR_RECIRC_ID)
+        .filter(|id| (1..Check::SOURCE).contains(id))?;
     let state = key.u32(OVS_KEY_ATTR_CT_STATE).unwrap_or_default();
     Some((PortNo(port), state & OVS_CS_F_REPLY_DIR != 0))
 }

@@ -171,9 +171,14 @@ pub const OVS_ACTION_ATTR_CHECK_PKT_LEN: u16 = 21;
 pub const OVS_ACTION_ATTR_ADD_MPLS: u16 = 22;
 pub const OVS_ACTION_ATTR_DEC_TTL: u16 = 23;
 
-// `enum ovs_ct_attr`, and a bit of `OVS_KEY_ATTR_CT_STATE`
+// `enum ovs_ct_attr`, and bits of `OVS_KEY_ATTR_CT_STATE`
+pub const OVS_CT_ATTR_COMMIT: u16 = 1;
 pub const OVS_CT_ATTR_ZONE: u16 = 2;
+pub const OVS_CT_ATTR_MARK: u16 = 3;
+pub const OVS_CS_F_NEW: u32 = 0x01;
+pub const OVS_CS_F_RELATED: u32 = 0x04;
 pub const OVS_CS_F_REPLY_DIR: u32 = 0x08;
+pub const OVS_CS_F_INVALID: u32 = 0x10;
 
 // `enum ovs_userspace_attr`
 pub const OVS_USERSPACE_ATTR_PID: u16 = 1;

@@ -184,7 +184,7 @@ mod tests {
         fn upcalls_round_trip(
             dp: i32, packet: Vec<u8>, key in samples::flow_key(), miss: bool, userdata: Option<Vec<u8>>,
             hash: Option<u64>, ethertype in proptest::option::of(0x600..0x8000u16),
-            delivery in proptest::option::of(((1..u32::MAX).prop_map(PortNo), any::<bool>())),
+            delivery in proptest::option::of(((1..crate::Check::SOURCE).prop_map(PortNo), any::<bool>())),
         ) {
             let FlowKey { in_port, src, dst, tunnel, vlans, stage: _ } = key;
             let parsed = UpcallKey { in_port, src, dst, tunnel, vlans, ethertype, delivery };

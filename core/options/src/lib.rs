@@ -60,4 +60,6 @@ pub use startup::{KEPT_FLAGS, KEPT_PASSWORD, LAUNCH_RECORD, OtherPasswords, Sour
 pub use subnets::Subnets;
 pub use text::decode;
 pub use to_args::{PEERS, ToArgsError, Values, to_args, values};
-pub use weaved::{DEFAULT_PORT, DnsOptions, Fastdp, IpallocOptions, Mesh, OnOff, WeavedArgs, WeavedOptions};
+pub use weaved::{
+    DEFAULT_PORT, DnsOptions, Fastdp, IpallocOptions, Mesh, NetworkPolicy, OnOff, WeavedArgs, WeavedOptions,
+};

@@ -110,6 +110,12 @@ pub struct WeavedOptions {
     /// pods reach --metrics-address
     #[arg(long)]
     pub kubernetes: bool,
+    /// Treatment of network policies on this host
+    #[arg(long, value_name = "MODE", value_enum, default_value_t = NetworkPolicy::Enforce)]
+    pub network_policy: NetworkPolicy,
+    /// Address and port for the metric of Weave Net's policy controller, such as 0.0.0.0:6781 [default: none]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = with_port)]
+    pub policy_metrics_address: Option<SocketAddr>,
     /// MTU of container interfaces [default: MTU of the underlay minus the encapsulation overhead]
     #[arg(long, value_name = "BYTES", env = "WEAVE_MTU", value_parser = from_to(576, 65535))]
     pub mtu: Option<u16>,
@@ -246,6 +252,18 @@ pub enum Fastdp {
     /// Linux bridge with a VXLAN device for each neighbor
     Bridge,
     /// None: all traffic uses the sleeve
+    Off,
+}
+
+/// Treatment of network policies
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum NetworkPolicy {
+    /// Drop what they forbid
+    Enforce,
+    /// Report what they forbid, and drop nothing
+    Audit,
+    /// Ignore them
     Off,
 }
 

@@ -50,6 +50,6 @@ pub use forwarding::{Forwarding, Inject, Mode, Neighbor};
 pub use mac_table::{LearnResult, MacTable, Station};
 pub use routes::{Carries, Path, Routes, Tunnel};
 pub use switch::{
-    Admission, Command, Config, Counters, Decision, DryRun, DryRunInput, ECHO, Event, Oversize, Place,
-    PortRole, SeenFlow, Switch, SwitchOutput, Verdict,
+    Admission, Command, Config, Counters, Decision, DryRun, DryRunInput, ECHO, Event, Guards, Oversize,
+    Place, PortRole, Refusals, SeenFlow, Switch, SwitchOutput, Verdict,
 };

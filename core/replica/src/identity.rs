@@ -21,6 +21,8 @@ pub enum Purpose {
     Addresses,
     /// DNS names of a peer
     Names,
+    /// Network policies, and the report of a host about them
+    Policies,
 }
 
 impl Purpose {
@@ -33,6 +35,7 @@ impl Purpose {
             Self::Ban => b"weaved ban\0",
             Self::Addresses => b"weaved addresses\0",
             Self::Names => b"weaved names\0",
+            Self::Policies => b"weaved policies\0",
         }
     }
 }

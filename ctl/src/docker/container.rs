@@ -32,6 +32,8 @@ pub(crate) struct DockerContainer {
     pub(crate) ids: Vec<ContainerId>,
     /// Its name in Docker
     name: String,
+    /// Its labels
+    pub(crate) labels: api::Labels,
     /// Its files for name resolution
     pub(crate) files: Files,
 }
@@ -228,6 +230,7 @@ struct State {
 struct Config {
     hostname: String,
     domainname: String,
+    labels: Option<api::Labels>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -274,6 +277,7 @@ impl Inspected {
             spec: ContainerSpec::Path(format!("/proc/{}/ns/net", self.state.pid)),
             ids,
             name: self.name,
+            labels: self.config.labels.unwrap_or_default(),
             files: Files {
                 hosts: self.hosts_path,
                 resolv_conf: self.resolv_conf_path,

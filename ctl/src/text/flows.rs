@@ -62,6 +62,9 @@ fn line(f: &mut fmt::Formatter<'_>, flow: &Flow, names: &Names<'_>) -> fmt::Resu
     if let Some(connection) = &flow.connection {
         write!(f, " {connection}")?;
     }
+    if let Some(checked) = &flow.checked {
+        write!(f, " {}", clean(checked))?;
+    }
     write!(f, " actions={}", Actions(&flow.actions, names))?;
     write!(f, " packets={} bytes={}", flow.packets, flow.bytes)?;
     match flow.used_ms_ago {
@@ -132,6 +135,8 @@ impl Display for Actions<'_> {
                     write!(f, "check_pkt_len({max},gt({greater}),le({less_equal}))")?;
                 }
                 FlowAction::Conntrack => f.write_str("ct")?,
+                FlowAction::Commit => f.write_str("ct(commit)")?,
+                FlowAction::CheckPolicy => f.write_str("check_policy")?,
                 FlowAction::Recirculate { port } => write!(f, "recirc({})", Port(port, self.1))?,
                 FlowAction::SetDestination { mac } => write!(f, "set_dst({mac})")?,
                 FlowAction::Other { attribute } => write!(f, "action({attribute})")?,

@@ -5,7 +5,7 @@ use std::fmt::{self, Display};
 
 use api::{
     ConnectionCounts, ConnectionState, Datapath, DirectPaths, Dispatch, DropReason, IpamStatus, MeshKind,
-    PacketFilter, PasswordState, PeerCounts, Protocol, Security, StatusReport,
+    PacketFilter, PasswordState, PeerCounts, PolicyMode, Protocol, Security, StatusReport,
 };
 
 use super::some_of;
@@ -165,6 +165,19 @@ impl Display for Status<'_> {
             if !host.exposed.is_empty() {
                 field(f, "ExposedTo", &host.exposed_to)?;
             }
+        }
+        if let Some(policy) = status.policy.as_ref().filter(|policy| policy.policies > 0) {
+            let mode = match policy.mode {
+                PolicyMode::Enforce => "enforced",
+                PolicyMode::Audit => "only audited",
+                PolicyMode::Off => "ignored",
+            };
+            writeln!(f)?;
+            field(f, "Service", "policy")?;
+            field(f, "Policies", format_args!("{}, {mode}", policy.policies))?;
+            field(f, "Isolated", counted(policy.isolated, "interface"))?;
+            field(f, "Denied", counted(policy.denied, "packet"))?;
+            field(f, "Forged", counted(policy.forged, "frame"))?;
         }
         if let Some(store) = &status.store {
             writeln!(f)?;

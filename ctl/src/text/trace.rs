@@ -54,6 +54,9 @@ impl Display for Trace<'_> {
                 None => {}
             }
         }
+        if let Some(verdict) = &trace.policy {
+            write!(f, "\n{}", super::Verdict(verdict))?;
+        }
         decisions(f, &trace.hosts)?;
         let echo = |name, echo: &Option<Echo>| echo.as_ref().map(|echo| format!("{name} {}", outcome(echo)));
         let port = trace.probe.tcp.map(|state| {

@@ -58,6 +58,7 @@ impl Attachments {
             addresses: allocation.addresses.to_vec(),
             chosen: allocation.chosen.clone(),
             name: request.name,
+            awaits_labels: true,
             ..Record::new(id.clone())
         };
         let spec = record.spec();
@@ -116,6 +117,9 @@ impl Attachments {
         // After an error, the runtime removes the endpoint.
         let stored = written.wait().await;
         stored.map_err(|error| done_but(&done, "it counts as not started", error))?;
+        if record.mac != waiting.mac {
+            self.admit(&record).await?;
+        }
         change.announce(&record, &record.addresses).await;
         let _dropped = served.await;
         log::info!("{done}");

@@ -22,8 +22,16 @@ impl Attachments {
     pub(crate) async fn check_request(&self, request: &InterfaceRequest) -> Result<link::NetnsId, ApiError> {
         let netns = NetnsRef::Path(request.netns.clone().into()).open_container(self.0.links.netns().id());
         let netns = netns.map_err(|error| netns_error(&error))?;
-        if request.pod.as_ref().is_some_and(|pod| pod.len() > api::POD_LIMIT) {
-            let text = format!("the name of the pod has more than {} bytes", api::POD_LIMIT);
+        if request
+            .pod
+            .iter()
+            .chain(&request.pod_uid)
+            .any(|pod| pod.len() > api::POD_LIMIT)
+        {
+            let text = format!(
+                "the name or uid of the pod has more than {} bytes",
+                api::POD_LIMIT
+            );
             return Err(ApiError::new(ErrorKind::BadInput, text));
         }
         self.refuse_routed(&request.addresses).await?;
@@ -62,6 +70,8 @@ impl Attachments {
             multicast_route: request.multicast_route,
             network: Some(request.network),
             pod: request.pod,
+            pod_uid: request.pod_uid,
+            awaits_labels: request.awaits_labels,
             routes: request.routes,
             hairpin: request.hairpin,
             ..Record::new(id.clone())

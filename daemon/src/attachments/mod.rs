@@ -14,6 +14,7 @@ mod error;
 mod inside_dns;
 mod interface;
 mod label;
+mod labels;
 mod locks;
 mod naming;
 mod packet_size;
@@ -81,6 +82,8 @@ struct Inner {
     awaited: Vec<AwaitedAddress>,
     dns_clients: DnsClients,
     dns_changes: inside_dns::Changes,
+    labels_ahead: tokio::sync::Mutex<labels::Ahead>,
+    policies: std::sync::OnceLock<crate::policies::Policies>,
     /// Takes the addresses of pods that have ended
     ended: tokio::sync::mpsc::UnboundedSender<std::net::Ipv4Addr>,
 }
@@ -155,6 +158,8 @@ impl Attachments {
             awaited,
             dns_clients: DnsClients::default(),
             dns_changes: inside_dns::Changes::new(),
+            labels_ahead: tokio::sync::Mutex::default(),
+            policies: std::sync::OnceLock::new(),
             ended: stale_connections::start(),
         }));
         for (id, number) in timers {
@@ -288,6 +293,7 @@ impl Attachments {
             .collect();
         let _addresses = inner.locks.lock(keys).await;
         refuse_taken(&self.records(), &record.id, &spec.addresses)?;
+        self.prepare_policies(record).await;
         let change = self.ensure(record, spec, Purpose::Request).await?;
         record.write_label(&inner.links).await;
         if let Err(error) = record.write(&inner.store).wait().await {
@@ -298,7 +304,15 @@ impl Attachments {
             self.undo(record, change).await;
             return Err(store_error(error));
         }
+        let before = self.record(&record.id);
         self.publish(record);
+        if let Err(error) = self.admit(record).await {
+            before
+                .map_or_else(|| self.remove(record), |before| self.update(&before))
+                .later();
+            self.undo(record, change).await;
+            return Err(error);
+        }
         change.announce(record, change.added()).await;
         Ok(())
     }
@@ -400,6 +414,7 @@ impl Attachments {
     /// Shows a record to readers
     fn publish(&self, record: &Record) {
         Arc::make_mut(&mut self.lock_records()).insert(record.id.clone(), record.clone());
+        self.report_to_policies();
     }
 
     /// Stores a record, and shows it to readers before it is on disk
@@ -415,6 +430,7 @@ impl Attachments {
         let written = record.erase(&self.0.store);
         Arc::make_mut(&mut self.lock_records()).remove(&record.id);
         self.report_to_dns(record);
+        self.report_to_policies();
         written
     }
 

@@ -62,6 +62,15 @@ pub(super) struct Record {
     /// Namespace and name of the pod that the container is
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) pod: Option<String>,
+    /// The uid of that pod
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) pod_uid: Option<String>,
+    /// Labels of a container that is no pod
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) labels: api::Labels,
+    /// Its runtime has yet to tell them
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) awaits_labels: bool,
     /// Routes through the interface, as they were requested or last seen
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) routes: Vec<api::InterfaceRoute>,
@@ -144,6 +153,9 @@ impl Record {
             dns_server: None,
             network: None,
             pod: None,
+            pod_uid: None,
+            labels: api::Labels::new(),
+            awaits_labels: false,
             routes: Vec::new(),
             hairpin: false,
             bucket: None,

@@ -410,6 +410,7 @@ impl Host {
             accelerator: true,
             overlay_mtu: 1400,
             returns_replies: false,
+            awaits_policies: false,
         };
         let routes = TopologyRoutes::new(topology(), Arc::default());
         let opened = Datapath::open(

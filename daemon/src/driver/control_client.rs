@@ -11,7 +11,8 @@ use api::{
     OwnershipChange, PasswordChanged, Peer, PeerKey, PeersPage,
 };
 use control::{
-    ControlStatus, Directory, IpamRequest, MeshRequest, NamesRequest, Request, RequestId, Response,
+    ControlStatus, Directory, IpamRequest, MeshRequest, NamesRequest, PolicyRequest, Request, RequestId,
+    Response,
 };
 use ipnetwork::{IpNetwork, Ipv4Network};
 use model::{ContainerId, PeerName, Target};
@@ -393,6 +394,28 @@ impl ControlClient {
     /// Sends a query to another host, and returns its answer
     pub(crate) async fn ask(&self, peer: PeerName, query: Vec<u8>) -> Result<Vec<u8>, ApiError> {
         expect!(self.call(MeshRequest::Ask(peer, query)).await?, Response::Answer)
+    }
+
+    /// Changes policies; returns the effect and the record of each change
+    pub(crate) async fn change_policies(
+        &self,
+        changes: Vec<api::PolicyChange>,
+    ) -> Result<Vec<(api::PolicyOutcome, Arc<policy::Record>)>, ApiError> {
+        expect!(
+            self.call(PolicyRequest::Change(changes)).await?,
+            Response::PoliciesChanged
+        )
+    }
+
+    /// Sets or withdraws the report of this host about its containers; returns its record
+    pub(crate) async fn report_policies(
+        &self,
+        report: Option<policy::HostReport>,
+    ) -> Result<Option<Arc<policy::Record>>, ApiError> {
+        expect!(
+            self.call(PolicyRequest::Report(report)).await?,
+            Response::Reported
+        )
     }
 
     /// Sends a ping of a series on each path to a neighbor

@@ -67,6 +67,8 @@ pub(crate) struct Control {
     pub(crate) queries: mpsc::Sender<(QueryId, Vec<u8>)>,
     /// Zone of the DNS server
     pub(crate) zone: watch::Sender<Zone>,
+    /// Replicated policies
+    pub(crate) policies: watch::Sender<policy::Snapshot>,
     pub(crate) queues: Queues<Input, Event>,
     pub(crate) inputs_sender: mpsc::Sender<Input>,
     pub(crate) traffic_timer: TrafficTimer,
@@ -294,6 +296,7 @@ impl Control {
                     log::debug!("too many queries of other hosts; one is not answered");
                 }
             }
+            Command::PublishPolicies(snapshot) => drop(self.policies.send_replace(snapshot)),
             Command::PublishZone(zone) => drop(self.zone.send_replace(zone)),
         }
     }

@@ -321,12 +321,14 @@ impl App {
         let (connections, kernel_share) = self.reporter.connections_and_share().await?;
         let dns = self.reporter.dns.as_ref().map(View::counters);
         let drops = self.kernel_drops.get().map(kernel_drops::read);
-        Ok(metrics::registry(
+        let mut registry = metrics::registry(
             &status,
             (&connections, kernel_share),
             dns,
             &drops.unwrap_or_default(),
             &self.latencies,
-        ))
+        );
+        metrics::register_blocked(&mut registry, &self.reporter.policies);
+        Ok(registry)
     }
 }

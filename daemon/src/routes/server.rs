@@ -143,6 +143,13 @@ fn router(app: App) -> Router {
         SET_NETWORKS => |app, request| app.control.set_networks(request.networks).await,
         RELEASE_ADDRESS => |app, request| app.release_address(request).await,
 
+        SET_LABELS => |app, request| app.attachments.set_labels(request).await,
+        POLICIES => |app, ()| Ok(app.reporter.policies.list()),
+        CHANGE_POLICIES => |app, request| app.reporter.policies.change(request).await,
+        UPDATE_CLUSTER => |app, update| app.reporter.policies.update_cluster(update).await,
+        POLICY_VERDICT => |app, request| app.tracer.verdict(request).await,
+        DENIALS => |app, ()| Ok(app.reporter.policies.denials()),
+
         NAMES => |app, ()| app.names().await,
         ADD_NAMES => |app, request| app.add_names(request).await,
         REMOVE_NAMES => |app, request| app.remove_names(request).await,

@@ -26,6 +26,8 @@ pub(super) struct Listeners {
     pub(super) sleeve_threads: u16,
     /// Port for Prometheus
     pub(super) metrics: Option<Listener>,
+    /// Port for the metric of Weave Net's policy controller
+    pub(super) policy_metrics: Option<Listener>,
     /// Ports for Weave Net's API: for reading, and for all requests
     pub(super) weave_net: [Option<Listener>; 2],
     /// Reason for which this host runs without one of these ports
@@ -67,6 +69,16 @@ impl Listeners {
             bind("status-addr", status_addr).await?,
             bind("http-addr", options.http_addr).await?,
         ];
+        let mut policy_metrics = None;
+        if let Some(address) = options.policy_metrics_address {
+            // Each node has this port by default, and must not lose its network to another program there.
+            match Listener::bind("policy-metrics-address", address).await {
+                Ok(listener) => policy_metrics = Some(listener.open_to_containers(options.kubernetes)),
+                Err(error) => {
+                    no_metrics = Some(format!("{error:#}; restart weaved once the address is available"))
+                }
+            }
+        }
         let sleeve_threads = sleeve_threads(options.sleeve_threads);
         let sleeve =
             UdpSocket::bind(address, sleeve_threads).map_err(|error| cannot_bind("UDP", address, error))?;
@@ -76,6 +88,7 @@ impl Listeners {
             sleeve,
             sleeve_threads,
             metrics,
+            policy_metrics,
             weave_net,
             no_metrics,
         })

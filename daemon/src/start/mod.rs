@@ -22,12 +22,13 @@ use std::time::Instant;
 
 use ::dns::Zone;
 use anyhow::Context as _;
-use api::ProblemKind;
+use api::{PolicyMode, ProblemKind};
 use control::{ControlConfig, ControlPlane, Randomness};
 use dataplane::{Datapath, DatapathConfig, Kernel, Sleeve, TrafficTimer};
 use gossip::Entropy;
 use model::Uid;
-use options::{OnOff, WeavedArgs, WeavedOptions};
+use netfilter::network_policy::PolicyTables;
+use options::{NetworkPolicy, OnOff, WeavedArgs, WeavedOptions};
 use overlay::FastdpHere;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::{StdRng, SysRng};
@@ -46,6 +47,7 @@ use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::{Control, INPUT_QUEUE, Queues, REQUEST_QUEUE, unix_ms};
 use crate::kernel_drops;
 use crate::latency::Latencies;
+use crate::policies::{self, Policies};
 use crate::routes::app::App;
 use crate::shutdown::Shutdown;
 use crate::status::{DockerProblems, Reporter};
@@ -65,7 +67,12 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     }
 
     let (inputs, input_queue) = mpsc::channel(INPUT_QUEUE);
-    let config = datapath_config(options, &resources, plane.config());
+    let mut stored_policies = policies::Stored::read(&resources.store)?;
+    let config = DatapathConfig {
+        awaits_policies: options.network_policy == NetworkPolicy::Enforce && stored_policies.has_policies(),
+        ..datapath_config(options, &resources, plane.config())
+    };
+    plane.restore_policies(std::mem::take(&mut stored_policies.records), now);
     let no_kernel_path = kernel.failure().filter(|_cause| config.clear_neighbors);
     let (heartbeats, heartbeat_queue) = mpsc::channel(INPUT_QUEUE);
     let (datapath, port) =
@@ -105,7 +112,26 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     );
     resources.store.put(Slot::SERVED, &served).later();
 
+    let (snapshot, snapshots) = watch::channel(policy::Snapshot::default());
+    let parts = policies::Parts {
+        mode: match options.network_policy {
+            NetworkPolicy::Enforce => PolicyMode::Enforce,
+            NetworkPolicy::Audit => PolicyMode::Audit,
+            NetworkPolicy::Off => PolicyMode::Off,
+        },
+        name: plane.config().name,
+        store: Arc::clone(&resources.store),
+        control: client.clone(),
+        datapath: datapath.clone(),
+        tables: PolicyTables::new(containers.tables.clone()),
+        repairs: containers.repairs.clone(),
+        snapshots,
+    };
+    let policies = Policies::new(parts, stored_policies);
+    containers.attachments.guard_by(policies.clone());
+
     let reporter = Arc::new(Reporter {
+        policies,
         control: client.clone(),
         attachments: containers.attachments.clone(),
         host_leg: containers.host_leg.clone(),
@@ -163,6 +189,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         keys: resources.network.keys,
         queries,
         zone,
+        policies: snapshot,
         queues: Queues::new(request_queue, heartbeat_queue, input_queue),
         inputs_sender: inputs.clone(),
         traffic_timer: TrafficTimer::default(),
@@ -224,5 +251,6 @@ fn datapath_config(options: &WeavedOptions, resources: &Resources, config: &Cont
         accelerator: options.accelerator == OnOff::On,
         overlay_mtu: config.overlay_mtu,
         returns_replies: options.kubernetes,
+        awaits_policies: false,
     }
 }

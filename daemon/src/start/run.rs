@@ -127,6 +127,8 @@ impl Daemon {
             .foreign_rules(self.links.clone())
             .run(addresses);
         tasks.spawn(stop.clone().run_until_cancelled_owned(foreign_rules));
+        let policies = self.app.reporter.policies.clone().run(attachments.clone());
+        tasks.spawn(stop.clone().run_until_cancelled_owned(policies));
         let overflows = neighbor_tables::watch(repairs.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(overflows));
         let restored = restored::complete(self.app.clone());
@@ -136,7 +138,8 @@ impl Daemon {
         tasks.spawn(self.server.serve(self.app.clone(), stop.clone()));
         let [status, http] = self.listeners.weave_net;
         type Routes = fn() -> axum::Router<App>;
-        let ports: [(_, Routes, _); 3] = [
+        let ports: [(_, Routes, _); 4] = [
+            (self.listeners.policy_metrics, metrics::policy_routes, READING),
             (self.listeners.metrics, metrics::routes, READING),
             (status, || weave_net::routes(false), READING),
             (http, || weave_net::routes(true), CHANGING),

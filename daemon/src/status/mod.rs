@@ -34,6 +34,7 @@ use crate::dns_server::View;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::unix_ms;
 use crate::host_leg::{HostLeg, host_container};
+use crate::policies::Policies;
 use crate::port_guard::PortGuard;
 
 /// Maximum number of direct paths on demand, and of relayed peers, in the answer to another host, which has 63 KiB
@@ -44,6 +45,7 @@ const MAX_REPORTED: usize = 64;
 pub(crate) struct Reporter {
     pub(crate) control: ControlClient,
     pub(crate) attachments: Attachments,
+    pub(crate) policies: Policies,
     pub(crate) host_leg: HostLeg,
     /// The DNS server, if it is enabled
     pub(crate) dns: Option<View>,
@@ -95,6 +97,7 @@ impl Reporter {
                 .map(|dns| self.dns_status(dns, control.name_count)),
             names: Some(control.names),
             accelerator: self.datapath.accelerator(),
+            policy: Some(self.policies.status().await),
             big_tcp: self.packet_sizer.status(),
             host: Some(self.host_status()),
             repairs: self.repairs.counts(),

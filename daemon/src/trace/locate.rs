@@ -25,6 +25,10 @@ pub(super) struct Found {
 }
 
 impl Found {
+    pub(super) const fn address(&self) -> Ipv4Addr {
+        self.end.address
+    }
+
     /// Returns both containers with addresses in the same subnet, if they have such
     pub(super) fn pair(from: Self, to: Self) -> (TraceEnd, TraceEnd) {
         let own = |found: &Self| -> Vec<Ipv4Network> {
@@ -52,7 +56,7 @@ impl Tracer {
         tokio::try_join!(self.find(&request.from), self.find(&request.to))
     }
 
-    async fn find(&self, text: &str) -> Result<Found, ApiError> {
+    pub(super) async fn find(&self, text: &str) -> Result<Found, ApiError> {
         if let Some(found) = self.locate(text).await?.into_iter().next() {
             return Ok(found);
         }

@@ -16,6 +16,7 @@ mod examine;
 mod locate;
 mod offloads;
 mod perf;
+mod policies;
 mod probe;
 mod rules;
 mod settings;
@@ -41,6 +42,7 @@ use self::decide::{DecisionQuery, Origin};
 use self::locate::Found;
 use self::perf::{Measurements, PerfQuery};
 pub(crate) use self::perf::{PERF_PORT, PerfGate};
+pub(crate) use self::policies::await_query;
 use self::settings::SettingsQuery;
 use self::watch::Watches;
 use crate::driver::control_task::Input;
@@ -81,6 +83,8 @@ enum Query {
     BeginPerf(PerfQuery),
     /// End it: [`control::Card`], if it is known
     EndPerf(PerfQuery),
+    /// Answer once a record about policies is in force: the reason if it is not, or null
+    AwaitPolicies(crate::policies::AwaitQuery),
     /// Describe yourself: [`PeerStatus`]
     Status,
     /// Return the packets that the kernel dropped since a watch began: list of [`TraceDrop`]
@@ -239,6 +243,7 @@ impl Tracer {
             tcp_port: request.tcp_port,
             delivered,
             causes: Vec::new(),
+            policy: None,
         };
         self.add_decisions(&mut trace).await;
         if is_lost {
@@ -246,6 +251,7 @@ impl Tracer {
             trace.to_settings = self.settings_of(&trace, &trace.to, &trace.from).await;
         }
         trace.causes = control::trace_causes(&trace);
+        self.add_policies(&mut trace);
         Ok(trace)
     }
 
@@ -370,6 +376,7 @@ impl Tracer {
             Ok(Query::Offloads { mark, station }) => to_json(self.probe_offloads(mark, Some(station)).await),
             Ok(Query::BeginPerf(query)) => to_json(self.begin_perf(query).await),
             Ok(Query::EndPerf(query)) => to_json(Ok(self.end_perf(query).await)),
+            Ok(Query::AwaitPolicies(query)) => to_json(self.reporter.policies.await_record(query).await),
             Ok(Query::Status) => to_json(self.reporter.peer_status().await),
             Ok(Query::Probe(query)) => to_json(self.probe(query).await),
             Ok(Query::Sightings { mark }) => to_json::<Vec<Sighting>>(Ok(self.watches.take(mark))),

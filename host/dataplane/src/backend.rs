@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::{ApiError, DropReason, ErrorKind, Traffic};
@@ -31,6 +32,26 @@ pub enum Change {
     SleeveFloods(bool),
     /// Updates or deletes the flows and tunnels of an earlier run, once all its neighbors are connected again
     Reconcile,
+}
+
+/// Network policies for a switch that judges frames by itself
+#[derive(Debug, Clone, Default)]
+pub struct Enforcement {
+    /// The rules
+    pub plan: Arc<policy::Plan>,
+    /// The host cannot judge packets, so isolated containers exchange none with it
+    pub closes_host: bool,
+    /// Takes forbidden connections, at a limited rate
+    pub denials: Option<tokio::sync::mpsc::Sender<api::Attempt>>,
+}
+
+/// Numbers of the packets that a switch has refused for policies
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Refused {
+    /// Packets of forbidden connections
+    pub denied: u64,
+    /// Frames with a foreign source
+    pub forged: u64,
 }
 
 /// Future reply to a request, whose error is for clients of the API
@@ -95,6 +116,16 @@ pub trait Backend: Debug + Display + Send + Sync {
     /// Returns the state of the accelerator, if the back end has one
     fn accelerator(&self) -> Option<api::AcceleratorStatus> {
         None
+    }
+
+    /// Puts policies into force, or removes them; a switch whose frames pass netfilter leaves them to its rules
+    fn set_policies(&self, _enforcement: Option<Enforcement>) -> Reply<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Returns the numbers of the packets that it has refused for policies
+    fn refused(&self) -> Reply<'_, Refused> {
+        Box::pin(async { Ok(Refused::default()) })
     }
 
     /// Returns the flows or tunnels with which the kernel forwards

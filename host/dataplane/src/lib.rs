@@ -31,7 +31,7 @@ mod switch_drops;
 #[cfg(test)]
 mod testing;
 
-pub use self::backend::{Backend, Change, Reply};
+pub use self::backend::{Backend, Change, Enforcement, Refused, Reply};
 pub use self::cipher::fastest_cipher;
 pub use self::config::DatapathConfig;
 pub use self::datapath::{Datapath, Devices, Kernel, VXLAN_PREFIXES, is_tunnel, remove};

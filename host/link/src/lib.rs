@@ -66,6 +66,7 @@ mod nexthops;
 mod nfnetlink;
 mod nft_table;
 mod packet;
+mod packet_log;
 mod packet_sizes;
 mod rtnl;
 mod rule_trace;
@@ -108,10 +109,11 @@ pub use names::{HOST_END_PREFIX, PENDING_END_PREFIX, host_end, pending_end};
 pub use namespaces::{NamespaceChange, NamespacesWatch};
 pub use neighbor_table::NeighborTable;
 pub use netns::{EnterError, Netns, NetnsError, NetnsId, NetnsRef};
-pub use nft_table::NftTable;
+pub use nft_table::{NftLock, NftTable};
 pub use packet::{
     FrameReader, MarkReader, MarkedFrame, OffloadSocket, OversizeSocket, PacketSocket, TunnelReader,
 };
+pub use packet_log::PacketLog;
 pub use packet_sizes::PacketSizes;
 pub use rule_trace::{RuleTrace, TracedDrop};
 pub use rulesets::RulesetWatch;

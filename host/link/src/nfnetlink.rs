@@ -3,12 +3,16 @@
 use std::io;
 
 use nix::errno::Errno;
-use rtnetlink::packet_core::{NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR};
+use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR};
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 use crate::messages::{HEADER, Messages};
-use crate::rulesets::{DATAGRAM, NFGENMSG};
+use crate::rulesets::{DATAGRAM, NFGENMSG, NFNL_SUBSYS_NFTABLES};
+
+// linux/netfilter/nfnetlink.h
+const NFNL_MSG_BATCH_BEGIN: u16 = 16;
+const NFNL_MSG_BATCH_END: u16 = 17;
 
 /// A socket in the network namespace of the thread that has opened it
 #[derive(Debug)]
@@ -32,18 +36,26 @@ impl Nfnetlink {
         kind: u16,
         flags: u16,
         attributes: &[u8],
-        mut reply: impl FnMut(&[u8]),
+        reply: impl FnMut(&[u8]),
     ) -> io::Result<()> {
-        let payload = [&[self.family, 0, 0, 0], attributes].concat();
-        let request = [
-            &((HEADER + payload.len()) as u32).to_ne_bytes()[..],
-            &kind.to_ne_bytes(),
-            &(NLM_F_REQUEST | flags).to_ne_bytes(),
-            // Sequence number and port
-            &[0; 8],
-            &payload,
-        ];
-        self.socket.send(&request.concat(), 0)?;
+        self.exchange(&request(kind, flags, (self.family, 0), attributes), reply)
+    }
+
+    /// Sends requests to nftables as one transaction; each is a kind and its attributes
+    pub(crate) fn transact(&self, requests: &[(u16, &[u8])]) -> io::Result<()> {
+        let edge = |kind| request(kind, 0, (0, NFNL_SUBSYS_NFTABLES), &[]);
+        let mut batch = edge(NFNL_MSG_BATCH_BEGIN);
+        for (number, (kind, attributes)) in (1..).zip(requests) {
+            // Errors come unasked, and before it.
+            let flags = if number == requests.len() { NLM_F_ACK } else { 0 };
+            batch.extend(request(*kind, flags, (self.family, 0), attributes));
+        }
+        batch.extend(edge(NFNL_MSG_BATCH_END));
+        self.exchange(&batch, |_reply| {})
+    }
+
+    fn exchange(&self, request: &[u8], mut reply: impl FnMut(&[u8])) -> io::Result<()> {
+        self.socket.send(request, 0)?;
         let mut datagram = Vec::with_capacity(DATAGRAM);
         loop {
             datagram.clear();
@@ -63,6 +75,20 @@ impl Nfnetlink {
             }
         }
     }
+}
+
+/// Returns the bytes of a request about a family, and a resource such as a group
+pub(crate) fn request(kind: u16, flags: u16, (family, resource): (u8, u16), attributes: &[u8]) -> Vec<u8> {
+    let payload = [&[family, 0], &resource.to_be_bytes(), attributes].concat();
+    let request = [
+        &((HEADER + payload.len()) as u32).to_ne_bytes()[..],
+        &kind.to_ne_bytes(),
+        &(NLM_F_REQUEST | flags).to_ne_bytes(),
+        // Sequence number and port
+        &[0; 8],
+        &payload,
+    ];
+    request.concat()
 }
 
 /// Returns the bytes of an attribute

@@ -205,7 +205,7 @@ pub(crate) const fn of_nftables(message: u16) -> u16 {
 }
 
 /// linux/netfilter/nfnetlink.h
-const NFNL_SUBSYS_NFTABLES: u16 = 10;
+pub(crate) const NFNL_SUBSYS_NFTABLES: u16 = 10;
 /// `sizeof(struct nfgenmsg)`
 pub(crate) const NFGENMSG: usize = 4;
 // `enum nf_tables_msg_types` of linux/netfilter/nf_tables.h

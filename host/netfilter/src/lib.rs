@@ -3,7 +3,8 @@
 //! ```text
 //!  ContainerSide ─► filter ──────────┬─► Tables ─► nft
 //!  rules of others ─► ForeignRules ──┤      ▲
-//!  exposed addresses ─► masquerade ──┘      └─ changes and counters, over netlink
+//!  exposed addresses ─► masquerade ──┤      └─ changes and counters, over netlink
+//!  policy::Plan ─► network_policy ───┘
 //! ```
 //!
 //! The modules on the left decide what a table contains. Only [`tables::Tables`] writes, watches and repairs it.
@@ -12,6 +13,7 @@
 pub mod container_side;
 pub mod filter;
 pub mod masquerade;
+pub mod network_policy;
 mod nft;
 pub mod redirect;
 mod rule_changes;

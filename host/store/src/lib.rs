@@ -283,9 +283,10 @@ impl Store {
     /// Writes a value that no version can read, for tests; `name` is that of a slot or of a part of the allocation
     #[doc(hidden)]
     pub fn damage(&self, name: &str) {
+        let maps = [Slot::OUTSIDE_NAMES, Slot::POLICIES, Slot::CLUSTER];
         let key = match name.strip_prefix("ipam ") {
             Some(part) => Key::Part(part.to_owned()),
-            None if name == Slot::OUTSIDE_NAMES.name() => Key::Value(format!("{name}/{{")),
+            None if maps.iter().any(|slot| slot.name() == name) => Key::Value(format!("{name}/{{")),
             None => Key::Value(name.to_owned()),
         };
         self.change([(key, Some(bytes(b"{".to_vec())))]).later();

@@ -1,4 +1,4 @@
-//! Sets that may be large: each element is the end of a key, so that a change writes only the difference.
+//! Sets and maps that may be large: each element is the end of a key, so that a change writes only the difference.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +9,34 @@ use super::image::{Key, bytes};
 use super::{Slot, Store, StoreError, Written};
 
 impl Store {
+    /// Returns the keys and values of a map, and parses each only when its turn comes
+    pub fn map<T: DeserializeOwned>(
+        &self,
+        slot: Slot,
+    ) -> impl Iterator<Item = Result<(String, T), StoreError>> {
+        let entries = self.entries(|key| element(slot, key).is_some());
+        entries.into_iter().map(move |(key, value)| {
+            let name = element(slot, &key).unwrap_or_default();
+            Ok((name.to_owned(), self.parse(&key, &value)?))
+        })
+    }
+
+    /// Sets and removes entries of a map, in one transaction
+    pub fn put_entries<T: Serialize>(&self, slot: Slot, entries: &[(String, Option<T>)]) -> Written {
+        let change = |(name, value): &(String, Option<T>)| {
+            let value = value.as_ref().map(serde_json::to_vec).transpose()?;
+            Ok((Key::Value(format!("{}/{name}", slot.name())), value.map(bytes)))
+        };
+        match entries
+            .iter()
+            .map(change)
+            .collect::<Result<Vec<_>, serde_json::Error>>()
+        {
+            Ok(changes) => self.change(changes),
+            Err(error) => self.unwritable(&error),
+        }
+    }
+
     /// Returns the elements of a set
     pub fn set<T: DeserializeOwned>(&self, slot: Slot) -> Result<Vec<T>, StoreError> {
         let entries = self.entries(|key| element(slot, key).is_some());

@@ -74,6 +74,12 @@ impl Slot {
     pub const SERVED: Self = Self("served");
     /// `Vec<(Ipv4Network, Option<String>)>`: subnets of Docker's networks, each with the name for which it was chosen
     pub const NETWORKS: Self = Self("networks");
+    /// Map of `policy::Record`: policies of the network, and the reports of hosts about their containers
+    pub const POLICIES: Self = Self("policy");
+    /// Map of `ClusterObject`: policies, namespaces and pods of Kubernetes
+    pub const CLUSTER: Self = Self("cluster");
+    /// `u64`: a time at which these were current, in milliseconds of Unix time
+    pub const CLUSTER_CURRENT: Self = Self("cluster-current");
     /// `Restored`: the file is a restored backup, and no other host has been met since
     pub const RESTORED: Self = Self("restored");
     /// `Origin`: time of the last transaction, and the file that it was written to

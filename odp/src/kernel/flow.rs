@@ -29,6 +29,10 @@ impl Odp {
                 w.put(OVS_PACKET_ATTR_PACKET, packet.packet);
                 match packet.key {
                     PacketKey::Raw(key) => w.put(OVS_PACKET_ATTR_KEY, key),
+                    PacketKey::Reassembled(key, length) => {
+                        w.put(OVS_PACKET_ATTR_KEY, key);
+                        w.put_u16(OVS_PACKET_ATTR_MRU, length);
+                    }
                     PacketKey::InPort(port) => {
                         w.nest(OVS_PACKET_ATTR_KEY, |w| w.put_u32(OVS_KEY_ATTR_IN_PORT, port.0));
                     }

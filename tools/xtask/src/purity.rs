@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use crate::command::{cargo, output};
 
 /// Crates without I/O
-const PURE: [&str; 15] = [
+const PURE: [&str; 16] = [
     "openvswitch-sys",
     "model",
     "api",
@@ -16,6 +16,7 @@ const PURE: [&str; 15] = [
     "overlay",
     "dns",
     "ipam",
+    "policy",
     "docker",
     "cni",
     "control",

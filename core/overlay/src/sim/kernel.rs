@@ -98,7 +98,11 @@ fn run(actions: &[Action], frame: &mut Frame, tunnel: &mut Option<SetTunnel>, ou
                 let list = if frame.len > *max { greater } else { less_equal };
                 run(list, &mut frame.clone(), &mut tunnel.clone(), out);
             }
-            Action::Conntrack | Action::Recirculate(_) | Action::SetDestination(_) | Action::Other(..) => {
+            Action::Conntrack
+            | Action::Commit
+            | Action::Recirculate(_)
+            | Action::SetDestination(_)
+            | Action::Other(..) => {
                 panic!("unknown action {action}")
             }
         }

@@ -56,6 +56,7 @@ impl Switch {
             self.flows.remove(&ufid);
         }
         self.delete_idle(now);
+        self.delete_denials();
         self.install_all_deliveries(now);
     }
 
@@ -239,6 +240,7 @@ fn redirect(actions: &mut [Action], to: u32) -> bool {
             | Action::PushVlan(_)
             | Action::PopVlan
             | Action::Conntrack
+            | Action::Commit
             | Action::Recirculate(_)
             | Action::SetDestination(_)
             | Action::Other(..) => {}

@@ -108,6 +108,9 @@ impl Switch {
         if role.is_local() {
             self.install_deliveries(port, now);
             self.join_adopted_floods(port, now);
+            if self.state.guards.is_some() {
+                self.review_adopted(|key| key.dst.is_group(), now);
+            }
             self.reconsider_floods(now);
         } else {
             self.find_tap();
@@ -163,7 +166,7 @@ impl Switch {
     ///
     /// The announcement of each container leaves a flow with an output for each other one. With many ports, flows
     /// without a known second frame are deleted instead, or each change would cost the square of the ports.
-    fn reconsider_floods(&mut self, now: Instant) {
+    pub(super) fn reconsider_floods(&mut self, now: Instant) {
         const MANY_PORTS: usize = 64;
         for ufid in self.flows.flooding() {
             let is_unused = self

@@ -19,13 +19,15 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use api::Attempt;
 use model::{Mac, PeerName, ShortId, Vni};
 use openvswitch_sys::uapi::{ETH_P_8021AD, ETH_P_8021Q};
-use openvswitch_sys::{Action, FlowKey, PortNo, Stage, Tag, Vlans};
+use openvswitch_sys::{Action, Check, FlowKey, PortNo, Stage, Tag, Vlans};
 
 use super::actions::{Copies, PeerTag, TunnelCopy};
 use super::cookie::Cookie;
 use super::echo::is_echo;
+use super::gate::{Gate, Guards};
 use super::limit::Source;
 use super::macs::{Macs, Place};
 use super::port_role::PortRole;
@@ -46,6 +48,10 @@ pub struct Decision {
     pub reason: Option<DropReason>,
     /// Dependencies beside stations and ports
     pub(super) depends: Depends,
+    /// Connection that the policies forbid
+    pub(super) denial: Option<Attempt>,
+    /// The source is not that of the sender
+    pub(super) is_forged: bool,
 }
 
 /// Part of the topology that a decision depends on
@@ -67,16 +73,26 @@ pub(super) enum Target {
 }
 
 impl Decision {
-    pub(super) const fn drop(reason: DropReason, cacheable: bool) -> Self {
+    /// Returns a decision that depends only on stations and ports
+    pub(super) const fn here(actions: Vec<Action>, cacheable: bool) -> Self {
         Self {
-            actions: vec![],
+            actions,
             further: vec![],
             cacheable,
-            reason: Some(reason),
+            reason: None,
             depends: Depends {
                 source: None,
                 target: Target::Here,
             },
+            denial: None,
+            is_forged: false,
+        }
+    }
+
+    pub(super) fn drop(reason: DropReason, cacheable: bool) -> Self {
+        Self {
+            reason: Some(reason),
+            ..Self::here(vec![], cacheable)
         }
     }
 }
@@ -98,6 +114,8 @@ pub(super) struct State {
     pub(super) returns_replies: bool,
     /// MAC address of the host's own port
     pub(super) host_mac: Option<Mac>,
+    /// None if the network has no policies
+    pub(super) guards: Option<Guards>,
 }
 
 /// Origin of the frames of a key
@@ -212,7 +230,7 @@ impl State {
         if is_echo(key) {
             return self.echo(key);
         }
-        let (from, copies, outcome) = match self.copies(key) {
+        let (from, mut copies, outcome) = match self.copies(key) {
             Ok(found) => found,
             Err(reason) => return Decision::drop(reason, false),
         };
@@ -224,21 +242,58 @@ impl State {
             cacheable,
             reason,
         } = outcome;
-        let mut lists = copies.lists().into_iter();
+        let reason = reason.or_else(|| copies.is_empty().then_some(DropReason::Nobody));
+        let (gate, denial) = match from.relay.is_some() || copies.is_empty() {
+            true => (Gate::Pass, None),
+            false => self.gate(key, &mut copies.local),
+        };
+        let mut lists = self.lists(key, &copies, gate).into_iter();
         let mut actions = lists.next().unwrap_or_default();
         if target == Target::Here {
             self.ask_conntrack(key, &mut actions);
         }
         let further: Vec<_> = lists.collect();
+        let is_lasting = !matches!(gate, Gate::Forged | Gate::Stale) && self.is_staged_right(key);
         Decision {
-            cacheable: cacheable && is_source_current && further.is_empty() && self.is_staged_right(key),
-            reason: reason.or_else(|| copies.is_empty().then_some(DropReason::Nobody)),
+            cacheable: cacheable && is_source_current && further.is_empty() && is_lasting,
+            reason,
             depends: Depends {
                 source: (from.input_path != InputPath::Port).then_some(from.source),
                 target,
             },
             actions,
             further,
+            denial,
+            is_forged: gate == Gate::Forged,
+        }
+    }
+
+    /// Returns the action lists for copies that take this way
+    fn lists(&self, key: &FlowKey, copies: &Copies, gate: Gate) -> Vec<Vec<Action>> {
+        let pops = || vec![Action::PopVlan; copies.pops];
+        let is_local = |ports: &[PortNo]| ports.contains(&PortNo::LOCAL);
+        match gate {
+            // Only the host judges such a packet, so it is never flooded.
+            Gate::Pass
+                if self.guards.is_some() && Some(key.dst) == self.host_mac && is_local(&copies.local) =>
+            {
+                vec![[pops(), vec![Action::Output(PortNo::LOCAL)]].concat()]
+            }
+            Gate::Pass => copies.lists(),
+            Gate::Commit if !copies.is_empty() => {
+                let mut lists = copies.lists();
+                lists
+                    .iter_mut()
+                    .take(1)
+                    .for_each(|first| first.insert(0, Action::Commit));
+                lists
+            }
+            Gate::Recirculate(Check::CONNECTION) => {
+                vec![vec![Action::Conntrack, Action::Recirculate(Check::CONNECTION)]]
+            }
+            Gate::Recirculate(id) => vec![vec![Action::Recirculate(id)]],
+            Gate::Return => Vec::from_iter(self.to_host().map(|actions| [pops(), actions].concat())),
+            Gate::Commit | Gate::Drop | Gate::Forged | Gate::Stale => Vec::new(),
         }
     }
 
@@ -389,7 +444,7 @@ impl State {
 }
 
 /// Returns the number of peer tags of a frame on the TAP; a second tag under an 802.1Q tag belongs to a container
-const fn peer_tags(vlans: Vlans) -> usize {
+pub(super) const fn peer_tags(vlans: Vlans) -> usize {
     match vlans {
         Vlans::One(outer) | Vlans::Two(outer, _) if outer.tpid == ETH_P_8021Q => 1,
         Vlans::Two(outer, inner) if outer.tpid == ETH_P_8021AD && inner.tpid == ETH_P_8021Q => 2,

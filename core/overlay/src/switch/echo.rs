@@ -45,14 +45,11 @@ impl State {
         }
         let back = SetTunnel::unfragmented(tunnel.id, tunnel.dst, tunnel.src, true);
         Decision {
-            actions: vec![Action::SetTunnel(back), Action::Output(key.in_port)],
-            further: vec![],
-            cacheable: true,
-            reason: None,
             depends: Depends {
                 source: Some(vni.source()),
                 target: Target::Here,
             },
+            ..Decision::here(vec![Action::SetTunnel(back), Action::Output(key.in_port)], true)
         }
     }
 }

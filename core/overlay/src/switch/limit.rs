@@ -19,6 +19,8 @@ pub(super) enum Source {
     UnknownMacs(Place),
     /// Frames to multicast groups without a flow
     Groups(Place),
+    /// Reports of packets that policies forbid
+    Denials(Place),
     /// Frames too long for their path
     Oversize(Place),
     /// All flows installed before their first frame
@@ -57,7 +59,7 @@ impl Limits {
 
     const fn of(&self, source: Source) -> Rate {
         match source {
-            Source::UnknownMacs(_) | Source::Groups(_) => self.unknown_macs,
+            Source::UnknownMacs(_) | Source::Groups(_) | Source::Denials(_) => self.unknown_macs,
             Source::Preinstalled => self.preinstalls,
             Source::MovedFlow => self.moved_flows,
             Source::At(_) | Source::Invalid(_) | Source::Oversize(_) => self.misses,

@@ -31,9 +31,11 @@ mod decide;
 mod dry_run;
 mod echo;
 mod flows;
+mod gate;
 mod limit;
 mod macs;
 mod oversize;
+mod policies;
 mod port_role;
 mod preinstall;
 mod proved;
@@ -45,8 +47,10 @@ pub use adopt::SeenFlow;
 pub use decide::Decision;
 pub use dry_run::{DryRun, DryRunInput};
 pub use echo::ECHO;
+pub use gate::Guards;
 pub use macs::Place;
 pub use oversize::Oversize;
+pub use policies::Refusals;
 pub use port_role::PortRole;
 pub use proved::Admission;
 
@@ -137,6 +141,18 @@ pub struct Verdict {
     pub dropped: Option<DropReason>,
 }
 
+impl Verdict {
+    /// Returns the reply that installs no flow
+    const fn once(actions: Vec<Action>) -> Self {
+        Self {
+            actions,
+            further: vec![],
+            install: None,
+            dropped: None,
+        }
+    }
+}
+
 /// Output of the switch; the order matters
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SwitchOutput {
@@ -218,6 +234,7 @@ pub struct Switch {
     next_sweep: Instant,
     outputs: VecDeque<SwitchOutput>,
     counters: Counters,
+    refusals: Refusals,
 }
 
 impl Switch {
@@ -238,6 +255,7 @@ impl Switch {
                 oversize_pid: config.oversize_pid,
                 returns_replies: config.returns_replies,
                 host_mac: None,
+                guards: None,
             },
             shared,
             start: now,
@@ -254,6 +272,7 @@ impl Switch {
             next_sweep: later(now, SWEEP),
             outputs: VecDeque::new(),
             counters: Counters::default(),
+            refusals: Refusals::default(),
         }
     }
 
@@ -285,6 +304,10 @@ impl Switch {
             Ok(ingress) => ingress,
             Err(reason) => return self.refuse(reason),
         };
+        // Before the switch learns the source.
+        if self.state.has_forged_frame(&key) {
+            return self.forged(&key, now);
+        }
         if ingress.relay.is_none() {
             let is_source_unknown = self.state.macs.place(key.src) != Some(ingress.place);
             let is_destination_unknown = !key.dst.is_group() && self.state.macs.place(key.dst).is_none();
@@ -300,12 +323,7 @@ impl Switch {
         let ufid = key.ufid();
         if let Some(flow) = self.flows.get(&ufid).filter(|flow| flow.adopted) {
             // The frame was queued before the flow existed.
-            return Verdict {
-                actions: flow.actions.clone(),
-                further: vec![],
-                install: None,
-                dropped: None,
-            };
+            return Verdict::once(flow.actions.clone());
         }
         let decision = self.state.decide(&key);
         // Containers can send to millions of groups without any capability, and each would need a flow on every
@@ -430,7 +448,8 @@ impl Switch {
             return;
         }
         let decision = self.state.decide(&flow.key);
-        if !decision.cacheable {
+        // The next packet of a connection that has just been forbidden is reported.
+        if !decision.cacheable || decision.denial.is_some() {
             self.delete(ufid);
             return;
         }

@@ -16,7 +16,7 @@ use model::Mac;
 use openvswitch_sys::uapi::{ETH_P_8021Q, ETH_P_ARP, ETH_P_IP};
 use openvswitch_sys::{Action, FlowKey, PortNo, Stage, Vlans};
 
-use super::decide::{Decision, Depends, State, Target};
+use super::decide::{Decision, State};
 use super::echo::is_echo;
 use super::{Command, Place, PortRole, Switch, SwitchOutput, Verdict};
 use crate::DropReason;
@@ -36,6 +36,9 @@ impl Switch {
             self.reconsider(&ufid, now);
         }
         self.install_all_deliveries(now);
+        if self.state.guards.is_some() {
+            self.reconsider_all(now);
+        }
     }
 
     /// Installs the missing delivery flows of all ports
@@ -82,34 +85,39 @@ impl State {
     ///
     /// It does not depend on the location of a station, so a flow keeps its key when one moves.
     pub(super) fn staged(&self, key: FlowKey, ethertype: u16) -> FlowKey {
-        let may_be_recirculated = self.returns_replies
-            && !key.dst.is_group()
-            && !is_echo(&key)
-            && match (self.ports.get(&key.in_port), key.vlans) {
-                (Some(PortRole::Container | PortRole::Vxlan), Vlans::None) => true,
-                (Some(PortRole::Tap), Vlans::One(_)) => true,
-                (Some(PortRole::Tap), Vlans::Two(outer, _)) => outer.tpid != ETH_P_8021Q,
-                (Some(_) | None, _) => false,
-            };
-        let stage = match may_be_recirculated {
+        let is_staged = self.may_be_returned(&key) || self.guards.is_some() && !is_echo(&key);
+        let stage = match is_staged {
             true => Stage::First(ethertype),
             false => Stage::Only,
         };
         FlowKey { stage, ..key }
     }
 
+    /// Returns true if replies among the frames of a key have to go to the host
+    fn may_be_returned(&self, key: &FlowKey) -> bool {
+        self.returns_replies
+            && !key.dst.is_group()
+            && !is_echo(key)
+            && match (self.ports.get(&key.in_port), key.vlans) {
+                (Some(PortRole::Container | PortRole::Vxlan), Vlans::None) => true,
+                (Some(PortRole::Tap), Vlans::One(_)) => true,
+                (Some(PortRole::Tap), Vlans::Two(outer, _)) => outer.tpid != ETH_P_8021Q,
+                (Some(_) | None, _) => false,
+            }
+    }
+
     /// Returns false for a key that the kernel refuses, or of a run with another setting
     pub(super) fn is_staged_right(&self, key: &FlowKey) -> bool {
-        let ethertype = match key.stage {
-            Stage::First(ethertype) => ethertype,
-            Stage::Only | Stage::Delivery { .. } => ETH_P_IP,
-        };
-        key.stage.fits_a_flow() && self.staged(*key, ethertype) == *key
+        if let Stage::Checked(_) = key.stage {
+            return self.guards.is_some() && self.widest(*key) == *key;
+        }
+        key.stage.fits_a_flow() && self.staged(*key, key.stage.ethertype().unwrap_or(ETH_P_IP)) == *key
     }
 
     /// Replaces the output of an IPv4 packet to a container with the way through conntrack
     pub(super) fn ask_conntrack(&self, key: &FlowKey, actions: &mut Vec<Action>) {
         if key.stage == Stage::First(ETH_P_IP)
+            && self.may_be_returned(key)
             && let Some(&Action::Output(port)) = actions.last()
             && self.ports.get(&port) == Some(&PortRole::Container)
         {
@@ -123,21 +131,22 @@ impl State {
         if self.ports.get(&port) != Some(&PortRole::Container) {
             return Decision::drop(DropReason::UnknownPort, false);
         }
-        let actions = match (is_reply, self.host_mac) {
-            (false, _) => vec![Action::Output(port)],
-            (true, Some(mac)) => vec![Action::SetDestination(mac), Action::Output(PortNo::LOCAL)],
-            (true, None) => return Decision::drop(DropReason::UnknownPort, false),
+        let actions = match is_reply {
+            false => Some(vec![Action::Output(port)]),
+            true => self.to_host(),
         };
-        Decision {
-            actions,
-            further: vec![],
-            cacheable: self.returns_replies,
-            reason: None,
-            depends: Depends {
-                source: None,
-                target: Target::Here,
-            },
+        match actions {
+            Some(actions) => Decision::here(actions, self.returns_replies),
+            None => Decision::drop(DropReason::UnknownPort, false),
         }
+    }
+
+    /// Returns the actions for a reply that returns through the host, once its MAC address is known
+    pub(super) fn to_host(&self) -> Option<Vec<Action>> {
+        Some(vec![
+            Action::SetDestination(self.host_mac?),
+            Action::Output(PortNo::LOCAL),
+        ])
     }
 }
 

@@ -26,6 +26,16 @@ pub(crate) fn routes() -> Router<App> {
         .route("/healthz", get(health))
 }
 
+/// Returns the route of Weave Net's policy controller
+pub(crate) fn policy_routes() -> Router<App> {
+    let blocked = async |State(app): State<App>| {
+        let mut registry = Registry::default();
+        super::register_blocked(&mut registry, &app.reporter.policies);
+        encode(&registry, false).map_err(|_unwritable| StatusCode::INTERNAL_SERVER_ERROR)
+    };
+    Router::new().route("/metrics", get(blocked))
+}
+
 /// Responds in the format that the client prefers: OpenMetrics 1.0, or Prometheus' text format 0.0.4
 async fn metrics(State(app): State<App>, headers: HeaderMap) -> Response {
     let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());

@@ -3,6 +3,7 @@
 mod families;
 mod former;
 mod handlers;
+mod policies;
 mod process;
 mod relays;
 
@@ -19,7 +20,8 @@ use model::PathKind;
 use prometheus_client::registry::Registry;
 
 use self::families::Families;
-pub(crate) use self::handlers::routes;
+pub(crate) use self::handlers::{policy_routes, routes};
+pub(crate) use self::policies::register_blocked;
 use crate::dns_server::Counters;
 use crate::kernel_drops::Place;
 use crate::latency::Latencies;
@@ -48,6 +50,10 @@ pub(crate) fn registry(
         addresses(&mut families, ipam);
     }
     names(&mut families, status, dns);
+    status
+        .policy
+        .iter()
+        .for_each(|status| policies::add(&mut families, status));
     former::add(&mut families, status, connections, dns);
     let mut registry = Registry::default();
     registry.register_collector(Box::new(families));

@@ -56,6 +56,7 @@ fn host() -> (StatusReport, Vec<Connection>) {
         "dns": {
             "domain": "weave.local.", "listening": [], "upstream": [], "ttl": 1, "entries": 5,
         },
+        "policy": { "mode": "enforce", "policies": 2, "isolated": 1, "denied": 3, "forged": 4 },
         "store": { "state": "ok", "path": "/s/weaved.redb" },
         "problems": [{ "kind": "tap", "subject": "weave-sleeve", "message": "no" }],
         "names": { "origins": 1, "entries": 1, "bytes": 100, "max_bytes": 1000, "waiting_bytes": 0 },

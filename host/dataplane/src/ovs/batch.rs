@@ -40,6 +40,7 @@ struct Packet {
 enum Key {
     InPort(PortNo),
     Raw(Range<usize>),
+    Reassembled(Range<usize>, u16),
 }
 
 impl Batch {
@@ -69,6 +70,12 @@ impl Packets {
         self.push_with(upcall.packet, key, actions, upcall.hash);
     }
 
+    /// Appends the packet of an upcall that has to leave in fragments
+    pub(super) fn push_reassembled(&mut self, upcall: &Upcall<'_>, mtu: u16, actions: &[Action]) {
+        let key = Key::Reassembled(append(&mut self.bytes, upcall.raw_key), mtu);
+        self.push_with(upcall.packet, key, actions, upcall.hash);
+    }
+
     fn push_with(&mut self, bytes: &[u8], key: Key, actions: &[Action], hash: Option<u64>) {
         self.packets.push(Packet {
             bytes: append(&mut self.bytes, bytes),
@@ -86,6 +93,7 @@ impl Packets {
             key: match &packet.key {
                 Key::InPort(port) => PacketKey::InPort(*port),
                 Key::Raw(range) => PacketKey::Raw(bytes(range)),
+                Key::Reassembled(range, mtu) => PacketKey::Reassembled(bytes(range), *mtu),
             },
             actions: self.actions.get(packet.actions.clone()).unwrap_or_default(),
             hash: packet.hash,

@@ -33,7 +33,7 @@ use tokio::sync::oneshot;
 
 use self::messages::{Message, Signals};
 pub(crate) use self::worker::{VXLAN_PREFIX, vxlan};
-use crate::backend::{Backend, Change, Reply, internal, port_refused};
+use crate::backend::{Backend, Change, Enforcement, Refused, Reply, internal, port_refused};
 use crate::config::Context;
 use crate::dry_run::{Frame, SwitchDecision};
 
@@ -200,9 +200,7 @@ impl Backend for OpenVSwitch {
         Box::pin(async move {
             let switch = Some(self.context.switch());
             for device in devices {
-                if self.context.config.returns_replies
-                    && let Some(mac) = device.mac.filter(|_mac| Some(device.index) == switch)
-                {
+                if let Some(mac) = device.mac.filter(|_mac| Some(device.index) == switch) {
                     let set = self.request(move |worker, now| {
                         worker.set_host_mac(mac, now);
                         Ok(())
@@ -238,6 +236,17 @@ impl Backend for OpenVSwitch {
             };
             Ok((datapath, drops))
         })
+    }
+
+    fn set_policies(&self, enforcement: Option<Enforcement>) -> Reply<'_, ()> {
+        self.request(|worker, now| {
+            worker.set_policies(enforcement, now);
+            Ok(())
+        })
+    }
+
+    fn refused(&self) -> Reply<'_, Refused> {
+        self.request(|worker, now| Ok(worker.refused(now)))
     }
 
     fn flows(&self) -> Reply<'_, FlowDump> {

@@ -7,7 +7,7 @@ use control::{
     Fastdp, HEARTBEAT_ETHERTYPE, HeartbeatDrop, HeartbeatFilter, IncomingHeartbeat, TopologyRoutes,
 };
 use model::{Mac, PeerName, ShortId, Vni};
-use openvswitch_sys::{TunnelKey, Upcall, UpcallCommand};
+use openvswitch_sys::{Attrs, Check, TunnelKey, Upcall, UpcallCommand, Vlans};
 use overlay::{Routes as _, Switch};
 use path::headers::ETHERNET;
 use path::heartbeat::Heartbeat;
@@ -26,6 +26,7 @@ pub(super) struct UpcallHandler<'a> {
     pub(super) control: &'a mpsc::Sender<Event>,
     pub(super) batch: &'a mut Batch,
     pub(super) counters: &'a mut Counters,
+    pub(super) mtu: u16,
     pub(super) now: Instant,
 }
 
@@ -93,7 +94,19 @@ impl UpcallHandler<'_> {
     }
 
     fn miss(&mut self, upcall: &Upcall<'_>) {
-        let verdict = self.switch.miss(&upcall.key, self.now);
+        let check = Check::of_packet(Attrs::new(upcall.raw_key));
+        let verdict = match check {
+            Some(check) => self.switch.checked_miss(&upcall.key, check, self.now),
+            None => self.switch.miss(&upcall.key, self.now),
+        };
+        // The kernel segments a packet before an upcall, so only conntrack makes one this long.
+        let is_tracked = matches!(check, Some(Check::Connection(_))) || upcall.key.delivery.is_some();
+        let tags = match upcall.key.vlans {
+            Vlans::None => 0,
+            Vlans::One(_) => 4,
+            Vlans::Two(..) => 8,
+        };
+        let is_reassembled = is_tracked && upcall.packet.len() > ETHERNET + tags + usize::from(self.mtu);
         self.batch.append_outputs(self.switch);
         if let Some(reason) = verdict.dropped {
             log::trace!("{:?}: {reason}", upcall.key);
@@ -102,7 +115,10 @@ impl UpcallHandler<'_> {
             .chain(&verdict.further)
             .filter(|list| !list.is_empty())
         {
-            self.batch.packets.push_upcall(upcall, actions);
+            match is_reassembled {
+                true => self.batch.packets.push_reassembled(upcall, self.mtu, actions),
+                false => self.batch.packets.push_upcall(upcall, actions),
+            }
         }
         if let Some(key) = verdict.install {
             self.batch.flows.push(FlowChange::Put(key, verdict.actions));

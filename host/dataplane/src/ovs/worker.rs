@@ -6,6 +6,7 @@
 mod dry_run;
 mod event_loop;
 mod flows;
+mod policies;
 mod ports;
 mod relayed;
 mod status;
@@ -30,7 +31,7 @@ use super::messages::Message;
 use super::moderation::Moderation;
 use super::tunnels::Tunnels;
 use crate::Event;
-use crate::backend::Change;
+use crate::backend::{Change, Enforcement};
 use crate::config::{DatapathConfig, Tables};
 use crate::switch_drops::SwitchDrops;
 
@@ -74,6 +75,9 @@ pub(super) struct Worker<D, U> {
     traffic: TrafficMeter<Ufid>,
     next_traffic_read: Instant,
     relayed_read_at: Instant,
+    policies: policies::Policies,
+    /// Longest IP packet that containers of this host send
+    mtu: u16,
 }
 
 impl<D: Dpif, U: Upcalls> Worker<D, U> {
@@ -122,7 +126,10 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             traffic: TrafficMeter::default(),
             next_traffic_read: now,
             relayed_read_at: now,
+            policies: policies::Policies::default(),
+            mtu: config.overlay_mtu,
         };
+        worker.policies.enforcement = config.awaits_policies.then(Enforcement::default);
         worker
             .read_ports(now)
             .context("cannot read the datapath's ports")?;
@@ -252,6 +259,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             }
         }
         self.report_relayed(now);
+        self.report_denials();
         self.switch.handle_timeout(now);
         self.take_outputs();
     }

@@ -1,7 +1,8 @@
 //! The content of a table.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
 use model::IfName;
@@ -37,6 +38,8 @@ pub(crate) struct Set {
     pub(super) key: SetTypeValue<'static>,
     pub(super) kind: SetKind,
     pub(super) elements: Vec<Expression>,
+    /// Further elements, which may be too many to copy or compare at each change
+    pub(super) members: Option<Arc<BTreeSet<Ipv4Addr>>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,16 +68,21 @@ impl Table {
         priority: i32,
         rules: impl Into<Vec<Rule>>,
     ) -> Self {
-        let chain = Chain {
-            base: Some((kind, hook, priority)),
-            rules: rules.into(),
-        };
+        let chain = Chain::base(kind, hook, priority, rules.into());
         self.chains.insert(format!("{hook:?}").to_lowercase(), chain);
         self
     }
 }
 
 impl Chain {
+    /// Returns a chain on a hook
+    pub(crate) const fn base(kind: NfChainType, hook: NfHook, priority: i32, rules: Vec<Rule>) -> Self {
+        Self {
+            base: Some((kind, hook, priority)),
+            rules,
+        }
+    }
+
     /// Returns a chain that only jumps lead to
     pub(crate) const fn regular(rules: Vec<Rule>) -> Self {
         Self { base: None, rules }
@@ -87,6 +95,7 @@ impl Set {
             key: SetTypeValue::Single(key),
             kind,
             elements: elements.collect(),
+            members: None,
         }
     }
 
@@ -118,28 +127,50 @@ impl Set {
 
     /// Returns a set in which each name of a device is paired with itself
     pub(crate) fn device_pairs(devices: &[IfName]) -> Self {
-        let pairs = names(devices).map(|name| rule::concat([name.clone(), name]));
+        Self::pairs(SetType::Ifname, names(devices))
+    }
+
+    /// Returns a set in which each IPv4 address is paired with itself
+    pub(crate) fn address_pairs(addresses: &BTreeSet<IpAddr>) -> Self {
+        Self::pairs(SetType::Ipv4Addr, addresses.iter().map(rule::text))
+    }
+
+    fn pairs(key: SetType, values: impl Iterator<Item = Expression>) -> Self {
+        let pairs = values.map(|value| rule::concat([value.clone(), value]));
         Self {
-            key: SetTypeValue::Concatenated(vec![SetType::Ifname; 2].into()),
-            kind: SetKind::Values,
-            elements: pairs.collect(),
+            key: SetTypeValue::Concatenated(vec![key; 2].into()),
+            ..Self::new(key, SetKind::Values, pairs)
+        }
+    }
+
+    /// Returns a set of IPv4 addresses without copying them
+    pub(crate) fn shared(addresses: &Arc<BTreeSet<Ipv4Addr>>) -> Self {
+        Self {
+            members: Some(Arc::clone(addresses)),
+            ..Self::new(SetType::Ipv4Addr, SetKind::Values, [].into_iter())
         }
     }
 
     /// Returns a map from the addresses of one IP version to the chains to jump to
     pub(crate) fn jumps(ip: Ip, chains: impl Iterator<Item = (IpAddr, String)>) -> Self {
         let chains = chains.filter(|(address, _chain)| Ip::of(*address) == ip);
-        let jumps = chains.map(|(address, chain)| {
-            let jump = Verdict::Jump(JumpTarget { target: chain.into() });
-            Expression::List(vec![rule::text(address), Expression::Verdict(jump)])
-        });
-        Self::new(ip.set_type(), SetKind::Verdicts, jumps)
+        Self::new(ip.set_type(), SetKind::Verdicts, chains.map(jump))
+    }
+
+    /// Returns a map from the names of containers' devices to the chains to jump to
+    pub(crate) fn device_jumps<'a>(chains: impl Iterator<Item = (&'a str, String)>) -> Self {
+        Self::new(SetType::Ifname, SetKind::Verdicts, chains.map(jump))
     }
 
     /// Returns a set in which rules record up to `size` addresses for some seconds
     pub(crate) fn recent(ip: Ip, size: u32, seconds: u32) -> Self {
         Self::new(ip.set_type(), SetKind::Recent { size, seconds }, [].into_iter())
     }
+}
+
+fn jump((key, chain): (impl std::fmt::Display, String)) -> Expression {
+    let jump = Verdict::Jump(JumpTarget { target: chain.into() });
+    Expression::List(vec![rule::text(key), Expression::Verdict(jump)])
 }
 
 /// Returns the names that JSON can express; another would fail the whole table

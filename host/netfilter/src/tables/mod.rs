@@ -10,6 +10,7 @@ mod place;
 pub(crate) mod rule;
 #[cfg(test)]
 mod tests;
+mod write;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub(crate) use self::content::{Chain, Set, Table};
 pub(crate) use self::counter::Counter;
 use self::place::Place;
 pub(crate) use self::place::Purpose;
+use self::write::{Written, write};
 use crate::nft;
 use crate::rule_changes::RuleChanges;
 use crate::subprocess::SubprocessError;
@@ -59,13 +61,6 @@ struct State {
     outcome: Option<Outcome>,
 }
 
-/// A table in the kernel; the default is its absence
-#[derive(Debug, Default)]
-struct Written {
-    table: Option<Arc<Table>>,
-    fingerprint: Option<u64>,
-}
-
 impl Tables {
     /// Returns the owner of the tables that are named after this device; it leaves each alone until it is set
     pub fn new(device: IfName, repairs: Repairs) -> Self {
@@ -89,7 +84,10 @@ impl Tables {
             };
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
-                () = changes.changed() => tokio::time::sleep(BURST_DELAY).await,
+                () = changes.changed() => {
+                    self.repair_each(&Purpose::URGENT).await;
+                    tokio::time::sleep(BURST_DELAY).await;
+                }
                 _always_ok = failures.changed() => {}
             }
             changes.forget();
@@ -104,6 +102,11 @@ impl Tables {
     /// Returns a receiver that is notified when a table begins or ceases to fail
     pub(crate) fn failures(&self) -> watch::Receiver<()> {
         self.failures.subscribe()
+    }
+
+    /// Has the users of [`Self::failures`] look at the host again
+    pub(crate) fn notify(&self) {
+        self.failures.send_replace(());
     }
 
     /// Sets the content of a table, or removes the table
@@ -126,15 +129,19 @@ impl Tables {
         let state = states.entry(purpose).or_default();
         let may_exist = state.written.as_ref().is_none_or(|last| last.table.is_some());
         if may_exist && !state.is_settled() {
-            state.written = write(&purpose.place(&self.device), state.written.as_ref(), None).await?;
+            write(&purpose.place(&self.device), &mut state.written, None).await?;
         }
         Ok(())
     }
 
     /// Writes the tables that differ from the wanted ones; returns false if that has to be repeated
     pub(crate) async fn repair(&self) -> bool {
+        self.repair_each(&Purpose::ALL).await
+    }
+
+    async fn repair_each(&self, purposes: &[Purpose]) -> bool {
         let mut is_complete = true;
-        for purpose in Purpose::ALL {
+        for &purpose in purposes {
             if let Some(state) = self.states.lock().await.get_mut(&purpose) {
                 is_complete &= self.reconcile(purpose, state).await.is_ok() && state.is_settled();
             }
@@ -145,10 +152,10 @@ impl Tables {
     async fn reconcile(&self, purpose: Purpose, state: &mut State) -> Outcome {
         let place = purpose.place(&self.device);
         let had_failed = matches!(state.outcome.take(), Some(Err(_)));
-        if let Some(Written { table, fingerprint }) = &state.written
-            && place
-                .fingerprint(table.as_deref())
-                .is_ok_and(|found| found != *fingerprint)
+        if state
+            .written
+            .as_ref()
+            .is_some_and(|last| last.was_changed(&place))
         {
             state.written = None;
             let subject = format_args!("nftables table {}", place.name);
@@ -157,8 +164,8 @@ impl Tables {
         }
         let mut outcome = Ok(());
         if !state.is_settled() {
-            let written = write(&place, state.written.as_ref(), state.wanted.clone()).await;
-            outcome = written.map(|written| state.written = written).map_err(Arc::new);
+            let written = write(&place, &mut state.written, state.wanted.clone()).await;
+            outcome = written.map_err(Arc::new);
         }
         if let Err(error) = &outcome {
             let is_news = !had_failed && purpose == Purpose::Masquerade;
@@ -189,52 +196,6 @@ impl State {
     }
 }
 
-/// Writes or removes a table; returns none if another program may have changed it at the same time
-async fn write(
-    place: &Place,
-    last: Option<&Written>,
-    table: Option<Arc<Table>>,
-) -> Result<Option<Written>, SubprocessError> {
-    let previous = last.and_then(|last| last.table.as_deref());
-    // A kernel without nftables has no table.
-    if table.is_none() && previous.is_none() && !matches!(place.fingerprint(None), Ok(Some(_))) {
-        return Ok(Some(Written::default()));
-    }
-    let watch = RulesetWatch::of_table(&place.name);
-    let applied = match table.as_deref() {
-        Some(table) => update(place, previous, table).await,
-        None => nft::apply(&place.removal()).await,
-    };
-    match applied {
-        // A host without the program can do nothing about the table of an earlier run.
-        Err(error) if error.is_missing() && table.is_none() && last.is_none() => {}
-        applied => applied?,
-    }
-    let fingerprint = place.fingerprint(table.as_deref());
-    // The report of a flush may be lost among those of the many rules that follow it.
-    let is_gone = table.is_some() && matches!(fingerprint, Ok(None));
-    let has_raced = is_gone || watch.is_ok_and(|mut watch| watch.transactions() > 1);
-    // After an error, the next check that succeeds writes the table again.
-    let fingerprint = fingerprint.unwrap_or_default();
-    Ok((!has_raced).then_some(Written { table, fingerprint }))
-}
-
-/// Writes the difference from the previous content, or else the whole table
-async fn update(place: &Place, previous: Option<&Table>, table: &Table) -> Result<(), SubprocessError> {
-    if let Some(changes) = previous.and_then(|previous| place.changes(previous, table)) {
-        match nft::apply(&changes).await {
-            Err(SubprocessError::Refused(error)) => log::debug!("replacing {}: {error}", place.name),
-            applied => return applied,
-        }
-    }
-    // The new counters begin at zero.
-    let sample = || table.counters.iter().for_each(|counter| counter.sample(place));
-    sample();
-    nft::apply(&place.replacement(table)).await?;
-    sample();
-    Ok(())
-}
-
 /// Fails unless `nft` exists, and the kernel has tables for IPv4 and IPv6
 pub async fn probe() -> Result<(), SubprocessError> {
     // One transaction, so the table never exists for others.
@@ -245,7 +206,7 @@ pub async fn probe() -> Result<(), SubprocessError> {
 pub(crate) async fn remove(device: &IfName) -> Result<(), SubprocessError> {
     let mut removed = Ok(());
     for purpose in Purpose::ALL {
-        removed = removed.and(write(&purpose.place(device), None, None).await.map(drop));
+        removed = removed.and(write(&purpose.place(device), &mut None, None).await);
     }
     removed
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::io;
+use std::sync::Arc;
 
 use link::NftTable;
 use model::IfName;
@@ -10,11 +11,13 @@ use nftables::types::{NfChainPolicy, NfFamily};
 use serde_json::json;
 
 use super::content::{Chain, Set, SetKind, Table};
-use super::rule::{Expression, Rule};
+use super::rule::{self, Expression, Rule};
 
 /// Purpose of a table; each is separate, since a kernel may lack its modules
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Purpose {
+    Policy,
+    Ports,
     Filter,
     Masquerade,
     NoNat,
@@ -24,7 +27,9 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
-    pub(super) const ALL: [Self; 6] = [
+    pub(super) const ALL: [Self; 8] = [
+        Self::Policy,
+        Self::Ports,
         Self::Filter,
         Self::Masquerade,
         Self::NoNat,
@@ -33,10 +38,15 @@ impl Purpose {
         Self::Trace,
     ];
 
+    /// Tables without which containers are open
+    pub(super) const URGENT: [Self; 2] = [Self::Policy, Self::Ports];
+
     /// Returns the name of the table
     pub(crate) fn table(self, device: &IfName) -> String {
         let suffix = match self {
             Self::Filter | Self::Masquerade => "",
+            Self::Policy => "-policy",
+            Self::Ports => "-ports",
             Self::NoNat => "-nonat",
             Self::NoTrack => "-notrack",
             Self::Ipv6 => "-ipv6",
@@ -48,12 +58,14 @@ impl Purpose {
     pub(super) fn place(self, device: &IfName) -> Place {
         Place {
             family: match self {
-                Self::Masquerade => NfFamily::IP,
+                Self::Masquerade | Self::Policy => NfFamily::IP,
+                Self::Ports => NfFamily::Bridge,
                 // Each chain costs time for all packets of its family.
                 Self::Ipv6 => NfFamily::IP6,
                 Self::Filter | Self::NoNat | Self::NoTrack | Self::Trace => NfFamily::INet,
             },
             name: self.table(device),
+            is_locked: Self::URGENT.contains(&self),
         }
     }
 }
@@ -63,6 +75,8 @@ impl Purpose {
 pub(super) struct Place {
     family: NfFamily,
     pub(super) name: String,
+    /// Other programs should be unable to change or flush it
+    pub(super) is_locked: bool,
 }
 
 impl Place {
@@ -71,6 +85,16 @@ impl Place {
         Self {
             family: NfFamily::INet,
             name: "weave-probe".to_owned(),
+            is_locked: false,
+        }
+    }
+
+    /// Returns the place of the copy that is in force while a locked table is replaced
+    pub(super) fn spare(&self) -> Self {
+        Self {
+            family: self.family,
+            name: format!("{}-next", self.name),
+            is_locked: false,
         }
     }
 
@@ -79,6 +103,8 @@ impl Place {
             libc::NFPROTO_IPV4
         } else if self.family == NfFamily::IP6 {
             libc::NFPROTO_IPV6
+        } else if self.family == NfFamily::Bridge {
+            libc::NFPROTO_BRIDGE
         } else {
             libc::NFPROTO_INET
         };
@@ -102,6 +128,14 @@ impl Place {
 
     /// Returns the commands that replace the table, if it exists
     pub(super) fn replacement<'a>(&'a self, new: &'a Table) -> Vec<NfCmd<'a>> {
+        let mut commands = self.removal();
+        commands.push(NfCmd::Add(self.table()));
+        commands.extend(self.filling(new));
+        commands
+    }
+
+    /// Returns the commands that fill the empty table
+    pub(super) fn filling<'a>(&'a self, new: &'a Table) -> Vec<NfCmd<'a>> {
         let counters = new.counters.iter().map(|counter| {
             NfListObject::Counter(schema::Counter {
                 family: self.family,
@@ -120,14 +154,7 @@ impl Place {
                 ..Default::default()
             })
         });
-        let mut commands = self.removal();
-        commands.extend(
-            [self.table()]
-                .into_iter()
-                .chain(counters)
-                .chain(quotas)
-                .map(NfCmd::Add),
-        );
+        let mut commands: Vec<_> = counters.chain(quotas).map(NfCmd::Add).collect();
         commands.extend(self.additions(&Table::default(), new));
         commands
     }
@@ -139,14 +166,15 @@ impl Place {
         }
         let mut commands = self.additions(old, new);
         // Last, because the kernel refuses to remove what a rule or an element refers to.
-        for (name, chain) in old
-            .chains
-            .iter()
-            .filter(|(name, _)| !new.chains.contains_key(*name))
-        {
-            commands.push(NfCmd::Flush(FlushObject::Chain(self.chain(name, chain))));
-            commands.push(NfCmd::Delete(NfListObject::Chain(self.chain(name, chain))));
-        }
+        let gone = || {
+            old.chains
+                .iter()
+                .filter(|(name, _)| !new.chains.contains_key(*name))
+        };
+        commands
+            .extend(gone().map(|(name, chain)| NfCmd::Flush(FlushObject::Chain(self.chain(name, chain)))));
+        commands
+            .extend(gone().map(|(name, chain)| NfCmd::Delete(NfListObject::Chain(self.chain(name, chain)))));
         let sets = old.sets.iter().filter(|(name, _)| !new.sets.contains_key(*name));
         commands.extend(sets.map(|(name, set)| NfCmd::Delete(NfListObject::Set(self.set(name, set)))));
         Some(commands)
@@ -166,6 +194,8 @@ impl Place {
                     contents.extend(self.elements(name, &set.elements, &[]).map(NfCmd::Add));
                 }
                 Some(old) => {
+                    contents.extend(self.members(name, old, set).map(NfCmd::Delete));
+                    contents.extend(self.members(name, set, old).map(NfCmd::Add));
                     contents.extend(
                         self.elements(name, &old.elements, &set.elements)
                             .map(NfCmd::Delete),
@@ -174,6 +204,10 @@ impl Place {
                 }
                 None => {
                     declarations.push(NfCmd::Add(self.set_or_map(name, set)));
+                    contents.extend(
+                        self.members(name, set, &Set::shared(&Arc::default()))
+                            .map(NfCmd::Add),
+                    );
                     contents.extend(self.elements(name, &set.elements, &[]).map(NfCmd::Add));
                 }
             }
@@ -265,7 +299,16 @@ impl Place {
         let elements = elements
             .iter()
             .filter(|element| !except.contains(&json!(element)));
-        let elements: Vec<Expression> = elements.cloned().collect();
+        self.list(set, elements.cloned().collect())
+    }
+
+    /// Returns the shared addresses of a set that another one lacks, if there are any
+    fn members<'a>(&'a self, name: &'a str, set: &Set, except: &Set) -> Option<NfListObject<'a>> {
+        let members = set.members.as_ref()?.difference(except.members.as_ref()?);
+        self.list(name, members.map(rule::text).collect())
+    }
+
+    fn list<'a>(&'a self, set: &'a str, elements: Vec<Expression>) -> Option<NfListObject<'a>> {
         (!elements.is_empty()).then(|| {
             NfListObject::Element(schema::Element {
                 family: self.family,

@@ -5,10 +5,11 @@ use std::net::IpAddr;
 
 use model::IfName;
 use nftables::expr::{
-    CT, CTDir, Fib, FibFlag, FibResult, Meta, MetaKey, NamedExpression, Payload, PayloadField, Prefix,
+    CT, CTDir, Fib, FibFlag, FibResult, Meta, MetaKey, NamedExpression, Payload, PayloadField, Prefix, Range,
+    SetItem,
 };
 use nftables::schema::SetType;
-use nftables::stmt::{Match, Operator};
+use nftables::stmt::{JumpTarget, Match, Operator, VerdictMap};
 
 pub(crate) type Expression = nftables::expr::Expression<'static>;
 pub(crate) type Statement = nftables::stmt::Statement<'static>;
@@ -100,11 +101,48 @@ pub(crate) fn ct(key: &'static str) -> Expression {
 
 /// Returns the IPv4 address that the client of a connection has asked for
 pub(crate) fn original_daddr() -> Expression {
+    ct_tuple(CTDir::Original, "ip daddr")
+}
+
+/// Returns a field of one of the two tuples of a connection
+pub(crate) fn ct_tuple(direction: CTDir, key: &'static str) -> Expression {
     Expression::Named(NamedExpression::CT(CT {
-        key: "ip daddr".into(),
+        key: key.into(),
         family: None,
-        dir: Some(CTDir::Original),
+        dir: Some(direction),
     }))
+}
+
+pub(crate) fn jump(chain: String) -> Statement {
+    Statement::Jump(JumpTarget { target: chain.into() })
+}
+
+pub(crate) fn goto(chain: &'static str) -> Statement {
+    Statement::Goto(JumpTarget { target: chain.into() })
+}
+
+/// Returns the verdict that a named map has for a key
+pub(crate) fn vmap(key: Expression, map: &str) -> Statement {
+    Statement::VerdictMap(VerdictMap { key, data: set(map) })
+}
+
+pub(crate) fn count(counter: &super::Counter) -> Statement {
+    Statement::Counter(nftables::stmt::Counter::Named(counter.name.into()))
+}
+
+/// Returns a set without a name
+pub(crate) fn any_of(values: impl IntoIterator<Item = Expression>) -> Expression {
+    Expression::Named(NamedExpression::Set(
+        values.into_iter().map(SetItem::Element).collect(),
+    ))
+}
+
+/// Returns a range, or its only value
+pub(crate) fn range(first: Expression, last: Expression) -> Expression {
+    match first == last {
+        true => first,
+        false => Expression::Range(Range { range: [first, last] }.into()),
+    }
 }
 
 /// Returns the type of the route to the source or to the destination

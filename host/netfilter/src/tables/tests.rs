@@ -93,3 +93,35 @@ fn repairs_each_change_by_others_and_nothing_else() {
         assert_eq!(listing(), "");
     });
 }
+
+#[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
+fn a_table_for_policies_outlasts_flushes_and_its_owner() {
+    on_a_host(|_links| async {
+        let start = || Tables::new("weave".parse().unwrap(), Repairs::default());
+        let table = |chain: &str| {
+            let mut table = Table::default();
+            table.chains.insert(chain.to_owned(), Chain::regular(Vec::new()));
+            Some(table)
+        };
+        let chains =
+            || sh("nft list ruleset | awk '/table|chain/ { printf \"%s \", $1 == \"table\" ? $3 : $2 }'");
+        // A saved ruleset, and the copy of an interrupted replacement
+        sh("nft 'add table ip weave-policy; add table ip weave-policy-next'");
+        for run in 0..2 {
+            let tables = start();
+            for chain in [format!("a{run}"), format!("b{run}")] {
+                tables.set_table(Purpose::Policy, table(&chain)).await.unwrap();
+                assert_eq!(chains().trim(), format!("weave-policy {chain}"));
+                let can_lock = listing().contains("flags owner");
+                sh("nft flush ruleset");
+                assert_eq!(chains().contains(&chain), can_lock);
+                assert!(tables.repair().await);
+            }
+            drop(tables);
+            assert_eq!(chains().trim(), format!("weave-policy b{run}"));
+        }
+        remove(start().device()).await.unwrap();
+        assert_eq!(listing(), "");
+    });
+}

@@ -63,6 +63,7 @@ fn cookies(actions: &[A]) -> Vec<u64> {
         | A::PopVlan
         | A::Userspace { .. }
         | A::Conntrack
+        | A::Commit
         | A::Recirculate(_)
         | A::SetDestination(_)
         | A::Other(..) => None,
@@ -75,6 +76,7 @@ fn cookies(actions: &[A]) -> Vec<u64> {
         | A::PopVlan
         | A::CheckPktLen { .. }
         | A::Conntrack
+        | A::Commit
         | A::Recirculate(_)
         | A::SetDestination(_)
         | A::Other(..) => None,

@@ -175,6 +175,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             control: &self.control,
             batch: &mut self.batch,
             counters: &mut self.counters,
+            mtu: self.mtu,
             now,
         };
         match socket.recv_batch(&mut self.buffer, |upcall| handler.handle(&upcall)) {

@@ -85,6 +85,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
 
     fn port_added(&mut self, port: PortNo, name: String, role: PortRole, now: Instant) {
         self.ports.insert(port, (name, role));
+        self.update_guards(now);
         self.switch.port_added(port, role, now);
     }
 

@@ -32,7 +32,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
     }
 
     /// Reads the counters of all flows, unless they were read a moment ago
-    fn read_traffic(&mut self, now: Instant) {
+    pub(super) fn read_traffic(&mut self, now: Instant) {
         if now < self.next_traffic_read {
             return;
         }
@@ -45,6 +45,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
 
     /// Adds the counters of a complete dump to the totals
     pub(super) fn record_traffic(&mut self, flows: &[Flow]) {
+        self.policies.record(flows);
         let (routes, fastdp) = (&self.routes, &self.fastdp);
         // Neighbors behind NAT share an address, and the VNI of a relayed frame does not name the neighbor.
         let neighbor = |address, id| {

@@ -1,0 +1,256 @@
+//! The objects of the API server, and the world that they make together with the reports of hosts.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use api::{ClusterObject, Labels, PolicyName, PolicyOrigin};
+
+use crate::host::{HostReport, Identity};
+use crate::spec::Policy;
+use crate::world::{Policies, Workload, World};
+
+/// The objects of a cluster; outside Kubernetes there are none
+#[derive(Debug, Default)]
+pub struct Cluster {
+    policies: Arc<Policies>,
+    namespaces: Arc<BTreeMap<String, Labels>>,
+    /// By `NAMESPACE/NAME`
+    pods: BTreeMap<String, Pod>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Pod {
+    uid: String,
+    address: Option<Ipv4Addr>,
+    workload: Arc<Workload>,
+}
+
+impl Cluster {
+    /// Sets or removes the object with a key of [`api::ClusterUpdate`]; returns true if that is a change
+    pub fn set(&mut self, key: &str, object: Option<ClusterObject>) -> bool {
+        let (kind, path) = key.split_once('/').unwrap_or_default();
+        let (namespace, name) = path.split_once('/').unwrap_or_default();
+        let policy_name = || PolicyName {
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        };
+        match (kind, object) {
+            ("policy", Some(ClusterObject::Policy { spec, fault })) => {
+                let mut policy = Policy::new(&spec);
+                policy.fault = policy.fault.or(fault);
+                replace(&mut self.policies, policy_name(), Some(Arc::new(policy)))
+            }
+            ("namespace", Some(ClusterObject::Namespace { labels })) => {
+                replace(&mut self.namespaces, path.to_owned(), Some(labels))
+            }
+            (
+                "pod",
+                Some(ClusterObject::Pod {
+                    uid,
+                    labels,
+                    ports,
+                    address,
+                }),
+            ) => {
+                let workload = Arc::new(Workload {
+                    labels: Some(labels),
+                    ports,
+                    ..unknown_pod(path)
+                });
+                let before = self.pods.insert(
+                    path.to_owned(),
+                    Pod {
+                        uid,
+                        address,
+                        workload,
+                    },
+                );
+                before.as_ref() != self.pods.get(path)
+            }
+            ("policy", None) => replace(&mut self.policies, policy_name(), None),
+            ("namespace", None) => replace(&mut self.namespaces, path.to_owned(), None),
+            ("pod", None) => self.pods.remove(path).is_some(),
+            (_unknown, _) => false,
+        }
+    }
+
+    /// Returns the keys of all objects
+    pub fn keys(&self) -> impl Iterator<Item = String> {
+        let policies = self.policies.keys().map(|name| format!("policy/{name}"));
+        let namespaces = self.namespaces.keys().map(|name| format!("namespace/{name}"));
+        policies
+            .chain(namespaces)
+            .chain(self.pods.keys().map(|name| format!("pod/{name}")))
+    }
+
+    /// Returns true if it has a policy
+    pub fn has_policies(&self) -> bool {
+        !self.policies.is_empty()
+    }
+
+    /// Returns true for a pod that is not known yet, in a namespace with a policy
+    pub fn awaits(&self, identity: &Identity) -> bool {
+        let workload = self.workload(identity);
+        workload.origin == PolicyOrigin::Kubernetes
+            && workload.labels.is_none()
+            && self
+                .policies
+                .keys()
+                .any(|name| name.namespace == workload.namespace)
+    }
+
+    /// Returns the workload that an identity of this host stands for
+    pub fn workload(&self, identity: &Identity) -> Arc<Workload> {
+        match identity {
+            Identity::Container { container, labels } => {
+                Arc::new(Workload::of_container(container, labels.as_ref(), None))
+            }
+            Identity::Pod { pod, uid } => {
+                let known = self
+                    .pods
+                    .get(pod)
+                    .filter(|known| uid.as_ref().is_none_or(|uid| *uid == known.uid));
+                known.map_or_else(|| Arc::new(unknown_pod(pod)), |known| Arc::clone(&known.workload))
+            }
+        }
+    }
+
+    /// Returns the world; a report about an address takes precedence over the API server, and over earlier reports
+    pub fn world<'a>(
+        &self,
+        of_network: Arc<Policies>,
+        reports: impl IntoIterator<Item = &'a HostReport>,
+    ) -> World {
+        let listed = self.pods.values();
+        let mut workloads: Vec<_> = listed
+            .filter_map(|pod| Some((pod.address?, Arc::clone(&pod.workload))))
+            .collect();
+        for report in reports {
+            let keys = report.keys.clone().map(Arc::new);
+            for claim in &report.claims {
+                let workload = match &claim.identity {
+                    Identity::Container { container, labels } => {
+                        Arc::new(Workload::of_container(container, labels.as_ref(), keys.clone()))
+                    }
+                    pod @ Identity::Pod { .. } => self.workload(pod),
+                };
+                workloads.extend(
+                    claim
+                        .addresses
+                        .iter()
+                        .map(|address| (*address, Arc::clone(&workload))),
+                );
+            }
+        }
+        // The sort is stable, and the first of equal addresses stays.
+        workloads.reverse();
+        workloads.sort_by_key(|(address, _workload)| *address);
+        workloads.dedup_by_key(|(address, _workload)| *address);
+        World {
+            of_cluster: Arc::clone(&self.policies),
+            of_network,
+            namespaces: Arc::clone(&self.namespaces),
+            workloads: workloads.into_iter().collect(),
+        }
+    }
+}
+
+fn unknown_pod(path: &str) -> Workload {
+    Workload {
+        origin: PolicyOrigin::Kubernetes,
+        namespace: path.split('/').next().unwrap_or_default().to_owned(),
+        name: path.to_owned(),
+        labels: None,
+        known_keys: None,
+        ports: Vec::new(),
+    }
+}
+
+/// Sets or removes a value, and copies a shared map only for a change; returns true for one
+fn replace<K: Ord + Clone, V: PartialEq + Clone>(
+    map: &mut Arc<BTreeMap<K, V>>,
+    key: K,
+    value: Option<V>,
+) -> bool {
+    let is_change = map.get(&key) != value.as_ref();
+    match value {
+        Some(value) if is_change => drop(Arc::make_mut(map).insert(key, value)),
+        None if is_change => drop(Arc::make_mut(map).remove(&key)),
+        Some(_) | None => {}
+    }
+    is_change
+}
+
+#[cfg(test)]
+mod tests {
+    use api::{Attempt, Ruling};
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Returns a cluster in which only `shop/web` at .1 reaches `shop/db` at .2
+    fn cluster() -> Cluster {
+        let app = |name| json!({"matchLabels": {"app": name}});
+        let pod = |name, n| json!({"pod": {"uid": name, "labels": {"app": name}, "address": format!("10.0.0.{n}")}});
+        let spec = json!({"podSelector": app("db"), "ingress": [{"from": [{"podSelector": app("web")}]}]});
+        let mut cluster = Cluster::default();
+        for (key, object) in [
+            ("policy/shop/db", json!({"policy": {"spec": spec}})),
+            ("pod/shop/web", pod("web", 1)),
+            ("pod/shop/db", pod("db", 2)),
+        ] {
+            let object: Option<ClusterObject> = serde_json::from_value(object).unwrap();
+            assert!(cluster.set(key, object.clone()) && !cluster.set(key, object));
+        }
+        cluster
+    }
+
+    fn ingress(claims: Value, (from, to): (u8, u8)) -> Ruling {
+        let report: HostReport = serde_json::from_value(json!({"claims": claims})).unwrap();
+        let [from, to] = [from, to].map(|n| Ipv4Addr::new(10, 0, 0, n));
+        let attempt = Attempt {
+            from,
+            to,
+            protocol: 6,
+            port: 80,
+        };
+        cluster()
+            .world(Arc::default(), [&report])
+            .judge(attempt)
+            .ingress
+            .ruling
+    }
+
+    #[test]
+    fn reused_address_inherits_nothing_from_an_outdated_pod() {
+        assert!(ingress(json!([]), (1, 2)).allows());
+        for claim in [
+            json!({"addresses": ["10.0.0.1"], "pod": "shop/other"}),
+            json!({"addresses": ["10.0.0.1"], "pod": "shop/web", "uid": "its successor"}),
+            json!({"addresses": ["10.0.0.1"], "container": "c", "labels": {"app": "web", "works.weave.namespace": "shop"}}),
+        ] {
+            assert!(!ingress(json!([claim]), (1, 2)).allows(), "{claim}");
+        }
+    }
+
+    #[test]
+    fn new_address_counts_before_the_api_server_has_it() {
+        assert!(
+            ingress(
+                json!([{"addresses": ["10.0.0.9"], "pod": "shop/web", "uid": "web"}]),
+                (9, 2)
+            )
+            .allows()
+        );
+    }
+
+    #[test]
+    fn unknown_pod_is_isolated_only_if_its_namespace_has_a_policy() {
+        let to = |pod| ingress(json!([{"addresses": ["10.0.0.9"], "pod": pod}]), (1, 9));
+        assert_eq!(
+            [to("shop/new"), to("other/new")],
+            [Ruling::Unlabeled, Ruling::Open]
+        );
+    }
+}

@@ -1,0 +1,110 @@
+//! The report of a host about its containers: the others need not wait until an API server knows their addresses.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use api::{Labels, PolicyOrigin};
+use serde::{Deserialize, Serialize};
+
+use crate::selector::{KEY_LIMIT, VALUE_LIMIT};
+use crate::world::{Policies, Workload};
+
+/// The label that gives a container another namespace than `default`
+pub const NAMESPACE_LABEL: &str = "works.weave.namespace";
+
+/// The containers of a host, and whether it enforces policies
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostReport {
+    /// Reason for which it does not enforce them
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fault: Option<String>,
+    /// Policies isolate one of its containers, so it has to know the containers of others
+    pub isolates: bool,
+    /// The keys of labels that it reports; none for all
+    pub keys: Option<BTreeSet<String>>,
+    /// Its interfaces
+    pub claims: Vec<Claim>,
+}
+
+/// An interface
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    /// Its IPv4 addresses
+    pub addresses: Vec<Ipv4Addr>,
+    /// Its owner
+    #[serde(flatten)]
+    pub identity: Identity,
+}
+
+/// Owner of an interface
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Identity {
+    /// A pod, whose labels the API server has
+    Pod {
+        /// `NAMESPACE/NAME`
+        pod: String,
+        /// Distinguishes it from other pods that have had this name
+        uid: Option<String>,
+    },
+    /// Another container
+    Container {
+        /// Its name for people
+        container: String,
+        /// None until its runtime has told them
+        labels: Option<Labels>,
+    },
+}
+
+impl HostReport {
+    /// Returns a report with only those labels that these policies read
+    pub fn new(mut claims: Vec<Claim>, policies: &Policies) -> Self {
+        let keys = policies.values().flat_map(|policy| policy.spec.keys());
+        let keys: BTreeSet<String> = keys.cloned().collect();
+        for claim in &mut claims {
+            if let Identity::Container {
+                labels: Some(labels), ..
+            } = &mut claim.identity
+            {
+                labels.retain(|key, _value| keys.contains(key) || key == NAMESPACE_LABEL);
+            }
+        }
+        Self {
+            keys: Some(keys),
+            claims,
+            ..Self::default()
+        }
+    }
+}
+
+impl Workload {
+    pub(crate) fn of_container(
+        name: &str,
+        labels: Option<&Labels>,
+        keys: Option<Arc<BTreeSet<String>>>,
+    ) -> Self {
+        let namespace = labels.map_or("", |labels| {
+            let named = labels.get(NAMESPACE_LABEL).filter(|name| !name.is_empty());
+            named.map_or("default", String::as_str)
+        });
+        Self {
+            origin: PolicyOrigin::Network,
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+            labels: labels.cloned(),
+            known_keys: keys,
+            ports: Vec::new(),
+        }
+    }
+}
+
+/// Returns labels of a bounded size, which each selector treats like the given ones
+pub fn selectable(mut labels: Labels) -> Labels {
+    labels.retain(|key, _value| key.len() <= KEY_LIMIT);
+    for value in labels.values_mut() {
+        value.truncate(value.ceil_char_boundary(VALUE_LIMIT + 1));
+    }
+    labels
+}

@@ -1,0 +1,29 @@
+//! NetworkPolicy of networking.k8s.io/v1, for pods and for other containers.
+//!
+//! ```text
+//!  API server ─► Cluster ─┐               ┌─► World::judge     the specification, and its reasons
+//!  gossip ─────► Shared ──┼─► World ──────┤
+//!  this host ──► Claim ───┘               └─► Compiler ─► Plan ─┬─ its sets and rules, for nftables
+//!                                                               └─ flow::judge, for Open vSwitch
+//! ```
+//! Not here: the kernel, the disk and the API server. The crate has no I/O and no clock.
+#![forbid(unsafe_code)]
+
+mod cluster;
+mod compile;
+pub mod file;
+pub mod flow;
+mod host;
+mod plan;
+mod selector;
+mod shared;
+mod spec;
+mod world;
+
+pub use cluster::Cluster;
+pub use compile::{Compiler, Endpoint};
+pub use host::{Claim, HostReport, Identity, NAMESPACE_LABEL, selectable};
+pub use plan::{Allow, Guard, Kind, Members, Peers, Plan, PortRange};
+pub use shared::{Record, Shared, Snapshot, Subject};
+pub use spec::{Direction, Policy, Spec, check_name};
+pub use world::{Policies, Workload, World};

@@ -1,0 +1,120 @@
+//! Problems with policies, for the status.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use api::{PolicyMode, ProblemKind};
+
+use super::records::Records;
+use super::{Policies, lock};
+
+/// Time for a state that usually passes at once
+const PATIENCE: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(super) struct Problems {
+    /// Subjects of the last update, each with the time since which it has had a problem
+    since: BTreeMap<String, Instant>,
+}
+
+impl Problems {
+    /// Replaces the problems; `unreported` is the reason for which other hosts lack the report of this one
+    pub(super) async fn update(
+        &mut self,
+        policies: &Policies,
+        records: &Records,
+        unreported: Option<String>,
+    ) {
+        let (parts, in_force) = (&policies.0.parts, policies.in_force());
+        let mut found: Vec<(String, String, Duration)> = Vec::new();
+        let mut add = |subject: &str, message, patience| found.push((subject.to_owned(), message, patience));
+        if let Some(message) = in_force
+            .fault
+            .as_ref()
+            .map(|fault| fault.message.clone())
+            .or(unreported)
+        {
+            add("policies", message, Duration::ZERO);
+        }
+        if in_force.snapshot.is_full {
+            let text = "they exceed the limits of this host, which has refused some; delete policies";
+            add("policies of other hosts", text.to_owned(), Duration::ZERO);
+        }
+        for (name, policy) in in_force.world.of_network.iter() {
+            if let Some(fault) = &policy.fault {
+                let text =
+                    format!("this weaved cannot read it, so it allows nothing here: {fault}; upgrade weaved");
+                add(&format!("policy {name}"), text, Duration::ZERO);
+            }
+        }
+        if let Some(since) = outdated_since(policies) {
+            let text = format!("it is away; pods have the policies and labels of {since}");
+            add("API server", text, Duration::ZERO);
+        }
+        let guards = in_force
+            .plan
+            .iter()
+            .filter(|plan| !plan.audits)
+            .flat_map(|plan| plan.guards.values());
+        for guard in guards.filter(|guard| guard.is_isolated()) {
+            let workload = guard
+                .addresses
+                .first()
+                .and_then(|it| in_force.world.workloads.get(it));
+            if let Some(unlabeled) = workload.filter(|workload| workload.labels.is_none()) {
+                let text = "it is isolated until its runtime or API server tells its labels; \
+                            a container can get them by weavectl policy label";
+                add(&unlabeled.name, text.to_owned(), PATIENCE);
+            }
+        }
+        let is_needed = !in_force.world.of_network.is_empty() && parts.mode != PolicyMode::Off;
+        let mut failing = Vec::new();
+        for peer in in_force
+            .snapshot
+            .reachable
+            .iter()
+            .filter(|peer| is_needed && **peer != parts.name)
+        {
+            match records.reports.get(peer).map(|report| report.fault.as_deref()) {
+                Some(None) => {}
+                Some(Some(fault)) => {
+                    failing.push((*peer, &fault[..fault.floor_char_boundary(512)], Duration::ZERO))
+                }
+                None => failing.push((*peer, "its weaved is too old; upgrade it", PATIENCE)),
+            }
+        }
+        if !failing.is_empty()
+            && let Ok(directory) = parts.control.directory().await
+        {
+            for (peer, cause, patience) in failing {
+                add(
+                    &directory.peer(peer).to_string(),
+                    format!("it does not enforce policies: {cause}"),
+                    patience,
+                );
+            }
+        }
+        let before = std::mem::take(&mut self.since);
+        for (subject, message, patience) in found {
+            let since = before.get(&subject).copied().unwrap_or_else(Instant::now);
+            if since.elapsed() >= patience {
+                parts
+                    .repairs
+                    .set_problem(ProblemKind::Policy, &subject, Some(message));
+            }
+            self.since.insert(subject, since);
+        }
+        for solved in before.keys().filter(|subject| !self.since.contains_key(*subject)) {
+            parts.repairs.set_problem(ProblemKind::Policy, solved, None);
+        }
+    }
+}
+
+/// Returns the time of the cluster's objects, if they have policies and may be outdated
+fn outdated_since(policies: &Policies) -> Option<jiff::Timestamp> {
+    let cluster = lock(&policies.0.cluster);
+    let unix_ms = cluster
+        .current_unix_ms
+        .filter(|_| cluster.is_away() && cluster.objects.has_policies())?;
+    jiff::Timestamp::from_second(i64::try_from(unix_ms / 1000).ok()?).ok()
+}

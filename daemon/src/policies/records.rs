@@ -1,0 +1,71 @@
+//! The replicated records, read and stored once for each version.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::PeerName;
+use policy::{HostReport, Policies, Policy, Record, Snapshot, Subject};
+use store::{Slot, Store};
+
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    known: BTreeMap<Subject, Arc<Record>>,
+    pub(super) policies: Arc<Policies>,
+    pub(super) reports: BTreeMap<PeerName, Arc<HostReport>>,
+    is_started: bool,
+}
+
+impl Records {
+    /// Follows the changes since the last snapshot
+    pub(super) fn update(&mut self, snapshot: &Snapshot, store: &Store) {
+        let before = std::mem::replace(&mut self.known, snapshot.records.clone());
+        let gone = before
+            .keys()
+            .filter(|subject| !snapshot.records.contains_key(subject));
+        let new = snapshot
+            .records
+            .iter()
+            .filter(|(subject, record)| before.get(subject) != Some(record));
+        let changes = gone
+            .map(|subject| (subject, None))
+            .chain(new.map(|(subject, it)| (subject, Some(&**it))));
+        let mut entries = Vec::new();
+        for (subject, record) in changes {
+            let body = record
+                .map(|record| record.body.as_str())
+                .filter(|body| !body.is_empty());
+            let key = match subject {
+                Subject::Policy(name) => {
+                    let policy =
+                        body.map(|body| Policy::new(&serde_json::from_str(body).unwrap_or_default()));
+                    set(Arc::make_mut(&mut self.policies), name, policy);
+                    name.to_string()
+                }
+                Subject::Host(peer) => {
+                    set(
+                        &mut self.reports,
+                        peer,
+                        body.and_then(|body| serde_json::from_str(body).ok()),
+                    );
+                    peer.to_string()
+                }
+            };
+            entries.push((key, record));
+        }
+        if !std::mem::replace(&mut self.is_started, true) && !entries.is_empty() {
+            // Most of the first snapshot comes from the disk.
+            let stored: BTreeMap<_, Record> = store.map(Slot::POLICIES).flatten().collect();
+            entries.retain(|(key, record)| stored.get(key) != *record);
+        }
+        if !entries.is_empty() {
+            store.put_entries(Slot::POLICIES, &entries).later();
+        }
+    }
+}
+
+fn set<K: Ord + Clone, V>(map: &mut BTreeMap<K, Arc<V>>, key: &K, value: Option<V>) {
+    match value {
+        Some(value) => map.insert(key.clone(), Arc::new(value)),
+        None => map.remove(key),
+    };
+}

@@ -1,0 +1,162 @@
+//! Requests about policies: of the API, and of other hosts.
+
+use std::time::Duration;
+
+use api::{
+    ApiError, Attempt, ErrorKind, ListedPolicy, PoliciesChanged, PoliciesRequest, PolicyMode, PolicyOrigin,
+    PolicyVerdict,
+};
+use futures_util::{StreamExt as _, stream};
+use model::PeerName;
+use policy::{Direction, Record, Subject};
+use serde::{Deserialize, Serialize};
+
+use super::{InForce, Policies};
+use crate::driver::control_task::durable;
+
+/// Time for which a change waits for the other hosts
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Number of hosts that are asked at a time
+const AT_ONCE: usize = 32;
+
+/// Asks a host to answer once a record is in force there, with the reason if it does not enforce policies
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct AwaitQuery {
+    subject: Subject,
+    version: u64,
+}
+
+impl Policies {
+    /// Returns all policies
+    pub(crate) fn list(&self) -> Vec<ListedPolicy> {
+        let world = &self.in_force().world;
+        let of = |origin| {
+            let all = world.policies(origin).iter().zip(world.count_selected(origin));
+            all.map(move |((name, policy), selected)| ListedPolicy {
+                origin,
+                policy: name.clone(),
+                spec: policy.spec.to_json(),
+                selector: policy.spec.selector(),
+                ingress: policy.spec.isolates(Direction::Ingress),
+                egress: policy.spec.isolates(Direction::Egress),
+                selected,
+                fault: policy.fault.clone(),
+            })
+        };
+        of(PolicyOrigin::Kubernetes)
+            .chain(of(PolicyOrigin::Network))
+            .collect()
+    }
+
+    /// Returns the verdict on a connection
+    pub(crate) fn verdict(&self, attempt: Attempt) -> PolicyVerdict {
+        self.in_force().world.judge(attempt)
+    }
+
+    /// Returns true if the network has a policy
+    pub(crate) fn exist(&self) -> bool {
+        self.in_force().world.policy_count() > 0
+    }
+
+    /// Changes policies; returns when they are stored, and in force on the hosts that answer
+    pub(crate) async fn change(&self, request: PoliciesRequest) -> Result<PoliciesChanged, ApiError> {
+        let parts = &self.0.parts;
+        let (outcomes, records): (Vec<_>, Vec<_>) = parts
+            .control
+            .change_policies(request.changes)
+            .await?
+            .into_iter()
+            .unzip();
+        let in_force = self.round().await;
+        durable(parts.store.written()).await.map_err(|error| {
+            ApiError::new(
+                error.kind,
+                format!(
+                    "the policies were changed, but a restart may undo it: {}",
+                    error.message
+                ),
+            )
+        })?;
+        let others = in_force
+            .snapshot
+            .reachable
+            .iter()
+            .filter(|peer| **peer != parts.name);
+        let others: Vec<PeerName> = others.copied().collect();
+        let mut faults = Vec::from_iter(self.fault(&in_force).map(|fault| (parts.name, fault)));
+        // Records are sent in the order of their subjects.
+        if let Some(last) = records.iter().max_by_key(|record| &record.subject) {
+            faults.extend(self.await_hosts(&others, last, CHANGE_TIMEOUT).await);
+        }
+        let directory = parts.control.directory().await?;
+        let warning = |(peer, fault)| format!("{}: {fault}", directory.peer(peer).nickname);
+        Ok(PoliciesChanged {
+            outcomes,
+            warnings: faults.into_iter().map(warning).collect(),
+        })
+    }
+
+    /// Answers the query of another host
+    pub(crate) async fn await_record(&self, query: AwaitQuery) -> Result<Option<String>, ApiError> {
+        let has_it = |it: &InForce| {
+            it.snapshot
+                .records
+                .get(&query.subject)
+                .is_some_and(|it| it.version >= query.version)
+        };
+        let in_force = tokio::time::timeout(CHANGE_TIMEOUT, self.wait(has_it)).await;
+        let in_force =
+            in_force.map_err(|_elapsed| ApiError::new(ErrorKind::NotReady, "the change has not arrived"))?;
+        Ok(self.fault(&in_force))
+    }
+
+    /// Waits until a record is in force on other hosts; returns those where it is not, each with the reason
+    pub(super) async fn await_hosts(
+        &self,
+        hosts: &[PeerName],
+        record: &Record,
+        limit: Duration,
+    ) -> Vec<(PeerName, String)> {
+        let query = crate::trace::await_query(AwaitQuery {
+            subject: record.subject.clone(),
+            version: record.version,
+        });
+        let deadline = tokio::time::Instant::now() + limit;
+        let ask = |peer: PeerName| {
+            let (control, query) = (self.0.parts.control.clone(), query.clone());
+            async move {
+                let answer = tokio::time::timeout_at(deadline, control.ask(peer, query)).await;
+                let answer = answer.ok().and_then(Result::ok);
+                let answer = answer
+                    .and_then(|json| serde_json::from_slice::<Result<Option<String>, ApiError>>(&json).ok());
+                let fault = match answer {
+                    Some(Ok(fault)) => fault,
+                    Some(Err(error)) if error.kind == ErrorKind::BadInput => {
+                        Some("its weaved is too old to enforce policies; upgrade it".to_owned())
+                    }
+                    Some(Err(_)) | None => Some("it has not confirmed the change in time".to_owned()),
+                };
+                fault.map(|fault| (peer, fault))
+            }
+        };
+        let answers: Vec<_> = stream::iter(hosts.to_vec())
+            .map(ask)
+            .buffered(AT_ONCE)
+            .collect()
+            .await;
+        answers.into_iter().flatten().collect()
+    }
+
+    fn fault(&self, in_force: &InForce) -> Option<String> {
+        let mode = match self.0.parts.mode {
+            _ if in_force.world.policy_count() == 0 => return None,
+            PolicyMode::Enforce => return in_force.fault.as_ref().map(|fault| fault.message.clone()),
+            PolicyMode::Audit => "audit",
+            PolicyMode::Off => "off",
+        };
+        Some(format!(
+            "it drops nothing, because it runs with --network-policy={mode}"
+        ))
+    }
+}
