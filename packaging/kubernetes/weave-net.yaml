@@ -1,6 +1,6 @@
 ---
 # Source: weave-net/templates/weave-net.yaml
-# The pod network. It does not enforce NetworkPolicy.
+# The pod network, which also enforces NetworkPolicy.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -25,6 +25,8 @@ metadata:
   labels: {name: weave-net}
 rules:
   - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
+  - {apiGroups: [""], resources: [namespaces, pods], verbs: [list, watch]}
+  - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [get, list, watch]}
   - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
   - {apiGroups: [events.k8s.io], resources: [events], verbs: [create, patch]}
 ---

@@ -52,12 +52,17 @@ struct Cluster<'a> {
     done: Done,
 }
 
-pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Infallible {
+/// Returns the writer of this node's Events
+pub(crate) fn recorder(agent: &Agent, api: &kube::Client) -> Recorder {
     let reporter = Reporter {
         controller: "weave.works/weave-kube".to_owned(),
         instance: Some(agent.settings.node.chars().take(128).collect()),
     };
-    let recorder = Recorder::new(api.clone(), reporter);
+    Recorder::new(api.clone(), reporter)
+}
+
+pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Infallible {
+    let recorder = recorder(agent, &api);
     let mut cluster = Cluster {
         agent,
         api,

@@ -1,6 +1,7 @@
 //! Peers, a gateway, and the files for the runtime, for the pods of this node. Nothing here waits for the API server.
 
 use std::convert::Infallible;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -87,6 +88,12 @@ async fn set_up(agent: &Agent, expected: Option<usize>, done: &mut Done) -> Resu
             .await
             .context("the node has no address on the network")?;
         done.is_exposed = true;
+    }
+    if !agent.has_sent_policies.load(Ordering::Relaxed) {
+        // An earlier run has stored the policies, or else the first pods would be open.
+        let status = weaved.call(&routes::STATUS).await?.policy;
+        let has_stored = status.is_some_and(|status| status.current_unix_ms.is_some());
+        ensure!(has_stored, "waiting for the API server's list of NetworkPolicies");
     }
     // Another program may add the plugin portmap later, or remove our files.
     let changes = || CNI_DIRECTORIES.map(|path| std::fs::metadata(path).and_then(|it| it.modified()).ok());

@@ -5,12 +5,14 @@
 //!       ▲                 └─► cluster ── control API ───┘
 //!       └── registry, condition, Events ──┘
 //! ```
-//! Only `nodes` and `cluster` wait for the API server, so pods start and stop while it is away.
+//! `policies` passes NetworkPolicy to weaved. Only it, `nodes` and `cluster` wait for the API server, so pods start
+//! and stop while it is away.
 #![forbid(unsafe_code)]
 
 mod cluster;
 mod local;
 mod nodes;
+mod policies;
 mod probe;
 mod registry;
 mod settings;
@@ -20,6 +22,7 @@ mod uninstall;
 
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand};
@@ -60,6 +63,8 @@ struct Agent {
     nodes: watch::Sender<Option<Arc<Nodes>>>,
     run: watch::Sender<Run>,
     readiness: watch::Sender<Verdict>,
+    /// weaved has had the policies of the cluster, or knows that there are none
+    has_sent_policies: AtomicBool,
 }
 
 fn main() -> ExitCode {
@@ -85,6 +90,7 @@ async fn run() -> Result<()> {
         nodes: watch::Sender::new(None),
         run: watch::Sender::new(Run::Starting),
         readiness: watch::Sender::new(Err("weave-kube starts".to_owned())),
+        has_sent_policies: AtomicBool::new(false),
     };
     if agent.settings.uninstalls {
         return tokio::select! {
@@ -97,6 +103,7 @@ async fn run() -> Result<()> {
         failed = probe::publish(&agent) => failed,
         never = nodes::follow(api.clone(), &agent.nodes) => match never {},
         never = local::run(&agent) => match never {},
+        never = policies::run(&agent, api.clone()) => match never {},
         never = cluster::run(&agent, api) => match never {},
     }
 }

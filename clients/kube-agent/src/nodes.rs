@@ -22,7 +22,7 @@ const TARGETS: usize = 4;
 const PAGE: u32 = 50;
 
 /// Seconds after which a silent watch is replaced
-const WATCH_TIMEOUT: u32 = 90;
+pub(crate) const WATCH_TIMEOUT: u32 = 90;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Node {

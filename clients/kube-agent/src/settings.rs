@@ -14,16 +14,21 @@ const RENAMED: [(&str, &str); 3] = [
 ];
 
 /// Values of weaved's variables in a pod that lacks them
-const DEFAULTS: [(&str, &str); 4] = [
+const DEFAULTS: [(&str, &str); 5] = [
     ("WEAVE_KUBERNETES", "1"),
     ("WEAVE_NO_DNS", "1"),
     ("WEAVE_METRICS_ADDR", "0.0.0.0:6782"),
+    ("WEAVE_POLICY_METRICS_ADDRESS", "0.0.0.0:6781"),
     ("WEAVE_STATUS_ADDR", "127.0.0.1:6784"),
 ];
 
 /// Variables of Weave Net, the value that has no effect here (none for all), and the reason
 const IGNORED: [(&str, Option<&str>, &str); 4] = [
-    ("EXPECT_NPC", Some("1"), "nothing enforces NetworkPolicy"),
+    (
+        "EXPECT_NPC",
+        Some("0"),
+        "policies are enforced unless WEAVE_NETWORK_POLICY is off",
+    ),
     ("NO_MASQ_LOCAL", Some("0"), "clients keep their addresses"),
     ("HAIRPIN_MODE", Some("false"), "pods reach their own Services"),
     (
@@ -178,10 +183,10 @@ mod tests {
 
     #[test]
     fn names_variables_that_are_wrong_or_have_no_effect() {
-        let (_, warnings) = read(&[("EXPECT_NPC", "1")]).unwrap();
+        let (_, warnings) = read(&[("EXPECT_NPC", "0")]).unwrap();
         assert_eq!(
             warnings,
-            ["EXPECT_NPC=1 has no effect: nothing enforces NetworkPolicy"]
+            ["EXPECT_NPC=0 has no effect: policies are enforced unless WEAVE_NETWORK_POLICY is off"]
         );
         for name in ["WEAVE_EXPOSE_IP", "EXPOSE_TO", "KUBE_PEERS", "UNINSTALL"] {
             let error = read(&[(name, "a:b:c")]).unwrap_err().to_string();
