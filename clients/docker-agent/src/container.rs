@@ -27,6 +27,8 @@ struct Config {
     hostname: String,
     #[serde(deserialize_with = "or_empty")]
     domainname: String,
+    #[serde(deserialize_with = "or_empty")]
+    labels: api::Labels,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -47,6 +49,11 @@ impl Container {
     /// Returns Docker's name of the container
     pub(crate) fn name(&self) -> &str {
         self.name.trim_start_matches('/')
+    }
+
+    /// Returns its labels
+    pub(crate) const fn labels(&self) -> &api::Labels {
+        &self.config.labels
     }
 
     /// Returns the same container with an earlier name

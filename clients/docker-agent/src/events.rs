@@ -200,11 +200,9 @@ impl DockerWatcher {
         }
     }
 
-    /// Adds the DNS names of a container that joined a network
+    /// Adds the labels and DNS names of a container that joined a network
     async fn on_container_connected(&self, id: &str, network: &str) -> Result<(), DockerError> {
-        let Some(domain) = self.names_domain().await else {
-            return Ok(());
-        };
+        let domain = self.names_domain().await;
         let Some(container) = self.container(id).await? else {
             return Ok(());
         };
@@ -215,15 +213,28 @@ impl DockerWatcher {
                 // The endpoint is from before the start of this program.
                 None => key(connected, &self.networks().await?),
             };
-            if let Some(key) = key {
+            let Some(key) = key else { continue };
+            self.send_labels(&key, &container).await;
+            if let Some(domain) = &domain {
                 // The driver options contain the name that the proxy chose, unless Docker renamed the container since.
                 if !connected.is_by_proxy() || names::is_renamed(&container, connected) {
-                    self.update_name(&key, &container, connected, &domain).await;
+                    self.update_name(&key, &container, connected, domain).await;
                 }
-                self.add_aliases(&key, id, connected, &domain).await;
+                self.add_aliases(&key, id, connected, domain).await;
             }
         }
         Ok(())
+    }
+
+    async fn send_labels(&self, key: &ContainerId, container: &Container) {
+        if let Err(error) = crate::labels::send(&self.weaved, key, container, false).await {
+            self.repeat_if_away(&error);
+            log::warn!(
+                "policies lack the labels of {}: {}",
+                container.name(),
+                user_message(&error)
+            );
+        }
     }
 
     /// Inspects a container; returns nothing if it does not exist
@@ -299,6 +310,7 @@ impl DockerWatcher {
                     continue;
                 }
                 self.store(connected, &key);
+                self.send_labels(&key, &container).await;
                 self.serve_internal(&container, connected, &key).await;
                 if !container.netns().is_empty() && self.cache.network(&connected.network_id).has_multicast {
                     self.cache

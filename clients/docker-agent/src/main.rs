@@ -20,6 +20,7 @@ mod container;
 mod dockerd;
 mod endpoint_cache;
 mod events;
+mod labels;
 mod listen;
 mod network;
 mod plugin;

@@ -41,6 +41,7 @@ fn docker(path: &str) -> Value {
         ]),
         "/containers/json" => json!([{"Id": "c1"}, {"Id": "c2"}]),
         "/containers/c1/json" => json!({
+            "Config": {"Labels": {"app": "web"}},
             "Name": "/a1", "NetworkSettings": {"Networks": {
                 "bridge": {"NetworkID": "n0", "EndpointID": "e0", "DriverOpts": null},
                 "weave": {"NetworkID": "n1", "EndpointID": "e1", "DriverOpts": {"works.weave.container": "c1"}},
@@ -96,6 +97,9 @@ async fn loads_existing_containers_and_releases_removed_one() {
     ] {
         assert_eq!(next_name(&mut weaved).await, expected);
     }
+    while let Ok((path, _labels)) = weaved.try_recv() {
+        assert_eq!(path, routes::SET_LABELS.path);
+    }
     watcher
         .on_event(&event("container", "destroy", "c1", &[]), &mut None)
         .await;
@@ -142,6 +146,9 @@ async fn names_container_that_joined_without_the_proxy() {
             .on_event(&event("network", "connect", network, &attributes), &mut None)
             .await;
     }
+    let (path, request) = weaved.try_recv().unwrap();
+    assert_eq!(path, routes::SET_LABELS.path);
+    assert_eq!(request["labels"], json!({"app": "web"}));
     for expected in [
         ["rename", "endpoint:0123456789ab", "a2.weave.local"],
         ["rename", "address:10.3.0.2", "a2.weave.local"],
@@ -206,9 +213,14 @@ async fn renames_container_unless_client_chose_the_name() {
     assert_eq!(watcher.cache.renamed(&"c4".parse().unwrap()), None);
 }
 
-/// Returns action, container and name of the next request to weaved
+/// Returns action, container and name of the next request to weaved that is not about labels
 async fn next_name(weaved: &mut mpsc::UnboundedReceiver<(String, Value)>) -> [String; 3] {
-    let (path, request) = in_time("request to weaved", weaved.recv()).await.unwrap();
+    let (path, request) = loop {
+        let next = in_time("request to weaved", weaved.recv()).await.unwrap();
+        if next.0 != routes::SET_LABELS.path {
+            break next;
+        }
+    };
     let action = path.strip_prefix("/v1/names/").unwrap().to_owned();
     let text = |name: &str| request[name].as_str().unwrap().to_owned();
     [action, text("container"), text("name")]

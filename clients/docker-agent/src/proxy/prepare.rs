@@ -2,32 +2,40 @@
 //! all other starts.
 
 use api::{EndpointRequest, routes};
+use api_client::ClientError;
 use docker::connected::Connected;
 
 use super::shared::Shared;
 use crate::addresses::specs;
 use crate::container::Container;
 use crate::dockerd::percent_encoded;
+use crate::labels;
 use crate::weaved::{is_temporary, with_address_timeout};
 
-/// Waits for the addresses of a container that the proxy has connected
+/// Sends the labels of a container that the proxy has connected, and waits for its addresses
 ///
 /// Errors are left to the driver: clients of `docker run --rm` wait until Docker removes the container.
 pub(super) async fn prepare(shared: &Shared, container: &str) {
     let weaved = shared.policies.weaved();
-    if weaved.call(&routes::IPAM).await.is_err() {
-        return;
-    }
-    let Ok(container) = Container::inspect(&shared.docker, &percent_encoded(container)).await else {
+    let allocates = match weaved.call(&routes::IPAM).await {
+        Err(error) if !matches!(error, ClientError::Refused(_)) => return,
+        ipam => ipam.is_ok(),
+    };
+    let Ok(inspected) = Container::inspect(&shared.docker, &percent_encoded(container)).await else {
         return;
     };
-    let stopped = container
+    let stopped = inspected
         .connected()
         .filter(|connected| connected.endpoint_id.is_empty());
     for (id, addresses) in stopped.filter_map(Connected::request_of_proxy) {
         let (Ok(container), Ok(addresses)) = (id.parse(), specs(addresses)) else {
             continue;
         };
+        // Otherwise they follow after the start.
+        let _isolated_meanwhile = labels::send(weaved, &container, &inspected, true).await;
+        if !allocates {
+            continue;
+        }
         let request = EndpointRequest {
             container,
             addresses,
