@@ -58,6 +58,13 @@ impl fmt::Display for Kernel {
     }
 }
 
+/// Returns true if this kernel is older than a release, such as `[6, 6]`
+pub fn is_kernel_before(release: [u32; 2]) -> bool {
+    let own = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    let numbers = own.split('.').take(2).map(|number| number.parse().unwrap_or(0));
+    numbers.lt(release)
+}
+
 /// Returns true on a machine that exists only for the lab
 pub fn is_guest() -> bool {
     std::env::var_os("WEAVE_LAB_GUEST").is_some()

@@ -34,6 +34,7 @@ mod nat;
 mod old_name;
 mod password;
 mod perf;
+mod policies;
 mod ports;
 mod prometheus;
 mod relay_chain;

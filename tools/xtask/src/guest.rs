@@ -127,10 +127,13 @@ fn init(script: &str, visible: &Path, modules: &Path) -> String {
     let memory: Vec<&str> = memory.copied().collect();
     let memory = memory.join(" ");
     let modules = modules.display();
+    let cyclonus = std::env::var("WEAVE_CYCLONUS")
+        .map(|path| format!(" WEAVE_CYCLONUS={}", crate::command::quoted(&path)));
+    let cyclonus = cyclonus.unwrap_or_default();
     format!(
         "#!/bin/sh
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:{path}
-export HOME=/root TMPDIR=/run/tmp WEAVE_LAB_GUEST=1
+export HOME=/root TMPDIR=/run/tmp WEAVE_LAB_GUEST=1{cyclonus}
 mount -t proc proc /proc
 mount -t sysfs sys /sys
 exec 9</var/lib/dpkg

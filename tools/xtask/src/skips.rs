@@ -16,10 +16,17 @@ const EXPECTED: &[&str] = &[
     "direct-mixed (openvswitch)",
     "stalls (openvswitch)",
     "expose-masquerade (openvswitch)",
+    "policy-services (openvswitch)",
     "firewall-order (openvswitch)",
     "firewall-in-force (openvswitch)",
     "firewall-fallback (openvswitch)",
     "completion (openvswitch)",
+    // The verdicts of the cyclonus project are not a part of this one.
+    "policy-evaluator (bridge)",
+    "policy-evaluator (openvswitch)",
+    "policy-sample (bridge)",
+    "policy-sample (openvswitch)",
+    "kubernetes-policy-cases (bridge)",
     // These change the whole kernel, which they do only in a guest.
     "clock-jump (openvswitch)",
     "limit-neighbors (openvswitch)",

@@ -250,7 +250,12 @@ impl Cluster {
 
     /// Waits until a pod runs, and returns it
     pub fn pod(&self, name: &str) -> Result<Pod> {
-        let script = format!("kubectl exec {name} -- readlink /proc/self/ns/net");
+        self.pod_in("default", name)
+    }
+
+    /// Like [`Self::pod`], in any namespace
+    pub fn pod_in(&self, namespace: &str, name: &str) -> Result<Pod> {
+        let script = format!("kubectl --namespace {namespace} exec {name} -- readlink /proc/self/ns/net");
         let link = self.wait(&script)?;
         let inode: String = link.chars().filter(char::is_ascii_digit).collect();
         let namespace = self

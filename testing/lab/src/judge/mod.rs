@@ -15,6 +15,7 @@ pub mod nft;
 pub mod ovs;
 pub mod path;
 pub mod ping;
+pub mod reach;
 pub mod sha256sum;
 pub mod sockets;
 pub mod stream;

@@ -9,11 +9,12 @@ use lab::wait::{Look, wait_for};
 use lab::weave::{Launch, launch_mesh, usual_path};
 
 use super::{PATIENCE, PRIVATE, host_ends};
+use crate::policies;
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "cni-callers",
-    "a container of podman and one of Docker on another host reach each other by name; libcni's GC and STATUS work",
+    "a container of podman and one of Docker on another host reach each other by name and label; libcni's GC and STATUS work",
     act,
 )
 .on(Kernel::Plain);
@@ -33,7 +34,12 @@ fn act(lab: &mut Lab) -> Result<()> {
     let [_unused, mut docker] = Docker::boot([&host1, &host2])?;
     launch_mesh(&[&host1, &host2], &Launch::plain(), usual_path())?;
     docker.start_agent(&[])?;
-    docker.proxied().sleeper("web", &[])?;
+    docker.proxied().sleeper("web", &["--label", "app=web"])?;
+    // All that follows works only if the labels of both runtimes arrive.
+    policies::apply(
+        &host2,
+        &[policies::only("web", "db"), policies::only("db", "web")],
+    )?;
     let tree = tree.display();
     host1.sh(&format!(
         "mount -t overlay -o lowerdir={tree}/usr:/usr newest /usr; {PRIVATE}; {PODMAN}"
@@ -41,7 +47,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     host1.ctl(&["cni", "install"])?;
 
     print!("{}", host1.sh("podman --version")?);
-    host1.sh("podman run --detach --cap-add NET_RAW --network weave --name c1 --rootfs /run/root /busybox sleep 1000")?;
+    host1.sh("podman run --detach --cap-add NET_RAW --network weave --label app=db --name c1 --rootfs /run/root /busybox sleep 1000")?;
     let reaches = || {
         host1.sh("podman exec c1 /busybox ping -c1 -W1 web")?;
         docker
@@ -51,6 +57,16 @@ fn act(lab: &mut Lab) -> Result<()> {
             .map(Look::Done)
     };
     wait_for("the containers reach each other by name", PATIENCE, reaches)?;
+    let direct = docker.direct();
+    direct.sleeper("same", &["--network", "weave", "--label", "app=web"])?;
+    direct.sleeper("other", &["--network", "weave"])?;
+    let ping = |from| direct.run(&["exec", from, "ping", "-c1", "-W1", "c1"])?.ok();
+    wait_for(
+        "the labels of a container without the proxy count",
+        PATIENCE,
+        || ping("same").map(Look::Done),
+    )?;
+    ensure!(ping("other").is_err(), "a container without the label reaches c1");
     libcni(&host1)?;
     host1.sh("podman rm --force --time 0 c1")?;
     ensure!(host_ends(&host1)?.is_empty(), "the container has left a device");

@@ -62,6 +62,7 @@ const SETTINGS: &[Setting] = &[
     setting("env", "eval $(weavectl env)", REMOVE),
     setting("config", "", REMOVE),
     setting("dns-args", "", REMOVE),
+    setting("policy", "weavectl attach c1", DETACH),
     setting("report", "", ""),
     setting(
         "import",
@@ -81,7 +82,7 @@ const SETTINGS: &[Setting] = &[
 ];
 
 /// Commands whose examples are steps, one after the other
-const STEPS: &[&str] = &["password"];
+const STEPS: &[&str] = &["password", "policy"];
 
 /// Parts of examples that run until somebody ends them
 const ENDLESS: &[&str] = &["weavectl events", "weavectl logs -f", "--watch"];
@@ -119,6 +120,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     let files = host.files().join("examples");
     std::fs::create_dir_all(&files)?;
     std::fs::write(files.join("weavedata.db"), DATABASE)?;
+    let database = crate::policies::policy("database", serde_json::json!({"podSelector": {}}));
+    std::fs::write(files.join("shop.yaml"), database.to_string())?;
     let (pid, other) = (client.pid("c2")?.to_string(), client.pid("c3")?.to_string());
     let places = [
         ("PID", pid.as_str()),

@@ -103,7 +103,7 @@ impl Stage {
         }
         let status = sites[0].host.status()?.accelerator.context("no accelerator")?;
         ensure!(
-            status.state != AcceleratorState::Unavailable || has_tcx(),
+            status.state != AcceleratorState::Unavailable || !lab::requirement::is_kernel_before([6, 6]),
             Skip("the accelerator needs Linux 6.6".to_owned())
         );
         sites[0].host.wait_path(&sites[1].host, Fastdp, MEETING)?;
@@ -334,15 +334,6 @@ impl Flows {
         }
         Ok(())
     }
-}
-
-fn has_tcx() -> bool {
-    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let numbers = release
-        .split('.')
-        .take(2)
-        .map(|number| number.parse().unwrap_or(0));
-    numbers.collect::<Vec<u32>>()[..] >= [6, 6][..]
 }
 
 fn conntrack(lab: &mut Lab) -> Result<()> {

@@ -17,12 +17,12 @@ use lab::cluster::{Cluster, Pod};
 use lab::judge::ping::{Ping, Pings};
 
 /// Time limit of a scenario with a cluster
-const LIMIT: Duration = Duration::from_secs(900);
+pub(crate) const LIMIT: Duration = Duration::from_secs(900);
 
 const INSTALL: &str = "kubectl apply --filename $PACKAGING/weave-net.yaml";
 
 /// Applies the manifest, and waits for its pods
-fn install(cluster: &Cluster) -> Result<()> {
+pub(crate) fn install(cluster: &Cluster) -> Result<()> {
     cluster.sh(INSTALL)?;
     cluster.wait_for_network()
 }

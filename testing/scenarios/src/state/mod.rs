@@ -36,7 +36,7 @@ fn launch_on(host: &Host, machine_id: &str, mounts: &str, flags: &str) -> Result
 }
 
 /// Sends a request to the API; without a body, it is a GET
-fn call(host: &Host, path: &str, body: Option<&Value>) -> Result<Value> {
+pub(crate) fn call(host: &Host, path: &str, body: Option<&Value>) -> Result<Value> {
     let method = body.map_or("GET", |_body| "POST");
     let body = body.map(Value::to_string).unwrap_or_default();
     let mut stream = UnixStream::connect(host.socket())?;

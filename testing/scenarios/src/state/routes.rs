@@ -61,6 +61,11 @@ fn rows() -> Vec<Row> {
         row(routes::ADD_NAMES.path, |_| Ok(json!({"container": "c", "name": "web"}))),
         row(routes::RENAME.path, |_| Ok(json!({"container": "c", "name": "three"}))),
         row(routes::REMOVE_NAMES.path, |_| Ok(json!({"container": "c", "name": "one"}))),
+        row(routes::CHANGE_POLICIES.path, |_| Ok(json!({"changes": [{"policy": {"namespace": "default", "name": "p"}, "spec": {"podSelector": {"matchLabels": {"a": "b"}}, "ingress": [{}]}}]}))),
+        row(routes::SET_LABELS.path, |_| Ok(json!({"container": "c", "labels": {"a": "b"}}))),
+        row(routes::CHANGE_POLICIES.path, |_| Ok(json!({"changes": [{"policy": {"namespace": "default", "name": "p"}}]}))),
+        row(routes::UPDATE_CLUSTER.path, |_| Ok(json!({"objects": {"policy/shop/p": {"policy": {"spec": {}}}}}))),
+        row(routes::UPDATE_CLUSTER.path, |_| Ok(json!({"replaces": true}))),
         row(routes::DETACH.path, |_| Ok(json!({"container": "c", "addresses": ["10.32.9.1/24"]}))),
         row(routes::ADD_NAMES.path, |_| Ok(json!({"addresses": ["192.0.2.7", "192.0.2.8"], "name": "db"}))),
         row(routes::REMOVE_NAMES.path, |_| Ok(json!({"addresses": ["192.0.2.7"]}))),
@@ -131,6 +136,7 @@ fn snapshot(host: &Host) -> Result<Value> {
     snapshot["macs"] = project(&report["containers"], &["/container", "/mac"]).into();
     snapshot["exposed"] = json!([status["host"]["exposed"], status["host"]["exposed_to"]]);
     snapshot["networks"] = status["ipam"]["networks"].clone();
+    snapshot["policies"] = call(host, routes::POLICIES.path, None)?;
     snapshot["password"] = status["security"]["password"].clone();
     snapshot["bans"] = project(&status["security"]["banned"], &["/key"]).into();
     Ok(snapshot)

@@ -1,0 +1,22 @@
+//! Network policies: files of users, the specs of the API server, and the records of other hosts.
+#![no_main]
+
+use std::time::Instant;
+
+use policy::{Policy, Shared, Spec};
+use replica::{DerivedKeys, Identity, Replica as _};
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
+    let read = policy::file::parse(&String::from_utf8_lossy(bytes)).unwrap_or_default();
+    let lenient = serde_json::from_slice(bytes)
+        .ok()
+        .map(|json| Policy::new(&json).spec);
+    for spec in read.into_iter().map(|(_name, spec)| spec).chain(lenient) {
+        assert_eq!(Spec::parse(&spec.to_json()).as_ref(), Ok(&spec));
+    }
+    let identity = Identity::from_seed([1; 32].into());
+    let name = identity.peer_name();
+    let mut shared = Shared::new(name, identity);
+    let _parts = shared.missing(bytes);
+    let _news = shared.merge(name, bytes, &DerivedKeys, Instant::now());
+});

@@ -1,0 +1,265 @@
+//! Policies on a real cluster.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use api::PortProtocol::Udp;
+use lab::cluster::{Cluster, PATIENCE, Proxy, sleeper};
+use lab::judge::reach::{self, Probe, Station};
+use lab::requirement::Kernel;
+use lab::topology::Lab;
+use lab::wait::wait_until;
+use serde_json::{Value, json};
+
+use super::cyclonus::{self, Step};
+use super::{app, only, policy};
+use crate::kubernetes::{LIMIT, install};
+use crate::scenario::Scenario;
+
+pub(crate) const CASES: Scenario = Scenario::new(
+    "kubernetes-policy-cases",
+    "real packets agree with all cases of cyclonus, by the address of a pod and by its ClusterIP",
+    cases,
+)
+.on(Kernel::Plain)
+.within(LIMIT.saturating_mul(2));
+
+pub(crate) const IN_TIME: Scenario = Scenario::new(
+    "kubernetes-policy-gaps",
+    "policies hold for new pods, without the API server and in an update; one that is not understood isolates",
+    in_time,
+)
+.on(Kernel::Plain)
+.within(LIMIT);
+
+fn station(cluster: &Cluster, name: &str) -> Result<Station> {
+    let pod = cluster.pod(name)?;
+    Station::open(&pod.namespace, pod.address)
+}
+
+/// Pods of the cases, each with a Service
+struct Pods<'a> {
+    cluster: &'a Cluster,
+    stations: Vec<Station>,
+    /// Position of each station by its pod's name, with its ClusterIP
+    known: BTreeMap<String, (usize, Ipv4Addr)>,
+    /// Namespaces and pods, as they were last applied
+    applied: Vec<Value>,
+}
+
+fn cases(lab: &mut Lab) -> Result<()> {
+    let cases = cyclonus::read()?;
+    let cluster = Cluster::start(lab, 2, 0, Proxy::Iptables)?;
+    install(&cluster)?;
+    let mut pods = Pods {
+        cluster: &cluster,
+        stations: Vec::new(),
+        known: BTreeMap::new(),
+        applied: Vec::new(),
+    };
+    let (begun, mut attempts) = (Instant::now(), 0);
+    for case in &cases {
+        for step in &case.steps {
+            attempts += pods.check(step).with_context(|| case.description.clone())?;
+        }
+    }
+    println!(
+        "{attempts} attempts of {} cases agree, in {:.0?}",
+        cases.len(),
+        begun.elapsed()
+    );
+    Ok(())
+}
+
+impl Pods<'_> {
+    /// Returns the number of attempts
+    fn check(&mut self, step: &Step) -> Result<usize> {
+        self.create(step)?;
+        // Some policies of the cases have no kind.
+        let mut items = step.policies.clone();
+        for item in &mut items {
+            (item["apiVersion"], item["kind"]) = (json!("networking.k8s.io/v1"), json!("NetworkPolicy"));
+        }
+        // Both blocks of the cases have all pods, and one is a part of the other.
+        let policies = json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string();
+        let policies = policies
+            .replace("192.168.1.0/24", "10.0.0.0/8")
+            .replace("192.168.1.0/28", "10.32.0.0/12");
+        std::fs::write(self.cluster.control.files().join("policies.json"), policies)?;
+        let create = if step.policies.is_empty() {
+            ""
+        } else {
+            "kubectl create --validate=false --filename policies.json"
+        };
+        self.cluster.sh(&format!(
+            "kubectl delete networkpolicies --all --all-namespaces --wait=false\n{create}"
+        ))?;
+        let mut probes = Vec::new();
+        for (ends, service, by) in step.verdicts() {
+            let [(from, _), (server, cluster_ip)] = ends.map(|pod| self.known[&step.name(pod)]);
+            let expected = by.is_empty();
+            probes.extend([self.stations[server].address, cluster_ip].map(|to| Probe {
+                from,
+                to,
+                service,
+                expected,
+            }));
+        }
+        reach::wait(&self.stations, &probes, PATIENCE).map(|()| probes.len())
+    }
+
+    /// Creates and labels the namespaces and pods of a step; those of earlier steps stay
+    fn create(&mut self, step: &Step) -> Result<()> {
+        let mut objects = Vec::new();
+        for (name, labels) in &step.namespaces {
+            objects.push(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}}));
+            objects.push(json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "lab", "namespace": name}}));
+        }
+        let ports = |key: &str| {
+            let port = |it: api::NamedPort| json!({"name": it.name, "protocol": it.protocol, key: it.port});
+            Value::from_iter(cyclonus::ports().into_iter().map(port))
+        };
+        let service_ip = |address: &Ipv4Addr| Ipv4Addr::new(10, 96, 1, address.octets()[3]);
+        for (namespace, name, address, labels) in &step.pods {
+            let mut pod = sleeper(name, &self.cluster.nodes[usize::from(address.octets()[3] % 2)]);
+            pod["metadata"] = json!({"name": name, "namespace": namespace, "labels": labels});
+            pod["metadata"]["labels"]["lab"] = json!(name);
+            pod["spec"]["serviceAccountName"] = json!("lab");
+            pod["spec"]["containers"][0]["ports"] = ports("containerPort");
+            let spec =
+                json!({"selector": {"lab": name}, "clusterIP": service_ip(address), "ports": ports("port")});
+            let metadata = json!({"name": name, "namespace": namespace});
+            objects.extend([
+                pod,
+                json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}),
+            ]);
+        }
+        let changed: Vec<Value> = objects
+            .iter()
+            .filter(|it| !self.applied.contains(it))
+            .cloned()
+            .collect();
+        if !changed.is_empty() {
+            let list = json!({"apiVersion": "v1", "kind": "List", "items": changed});
+            std::fs::write(self.cluster.control.files().join("pods.json"), list.to_string())?;
+            self.cluster
+                .sh("kubectl apply --server-side --filename pods.json")?;
+        }
+        self.applied = objects;
+        for (at, (namespace, name, address, _labels)) in step.pods.iter().enumerate() {
+            if !self.known.contains_key(&step.name(at)) {
+                self.known
+                    .insert(step.name(at), (self.stations.len(), service_ip(address)));
+                let pod = self.cluster.pod_in(namespace, name)?;
+                self.stations.push(Station::open(&pod.namespace, pod.address)?);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn in_time(lab: &mut Lab) -> Result<()> {
+    let mut cluster = Cluster::start(lab, 2, 0, Proxy::Nftables)?;
+    install(&cluster)?;
+    let [node1, node2] = [0, 1].map(|at| cluster.nodes[at].clone());
+    let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "db"},
+        "spec": {"selector": {"app": "db"}, "clusterIP": "10.96.0.20", "ports": [{"port": 80, "protocol": "UDP"}]}});
+    let egress =
+        json!({"podSelector": app("web"), "egress": [{"to": [{"podSelector": app("db")}]}], "ingress": [{}]});
+    let pods = [
+        sleeper("db", &node1),
+        sleeper("web", &node2),
+        sleeper("other", &node2),
+    ];
+    cluster.apply_all(&[&[only("web", "db"), policy("web", egress), service], &pods[..]].concat())?;
+    let stations = ["db", "web", "other"].map(|name| station(&cluster, name));
+    let stations = stations.into_iter().collect::<Result<Vec<_>>>()?;
+    let (db, other) = (stations[0].address, stations[2].address);
+    let probe = |from, to, expected| Probe {
+        from,
+        to,
+        service: (Udp, 80),
+        expected,
+    };
+    let by_service = Ipv4Addr::new(10, 96, 0, 20);
+    let forbidden = [
+        probe(2, db, false),
+        probe(2, by_service, false),
+        probe(1, other, false),
+    ];
+    let table = [
+        &forbidden[..],
+        &[
+            probe(1, db, true),
+            probe(1, by_service, true),
+            probe(0, by_service, true),
+        ],
+    ]
+    .concat();
+    reach::wait(&stations, &table, PATIENCE)?;
+    node1
+        .sh(&format!("ping -c1 -W5 {db}"))
+        .context("a node reaches its own pods")?;
+    node1.sh("curl --noproxy '*' --silent 127.0.0.1:6781/metrics | grep '^weavenpc_blocked.*dport=\"80\",protocol=\"udp\"'")?;
+    let why = cluster.ctl(&node2, "why default/web default/db udp/80")?;
+    ensure!(
+        why.contains("ingress of default/db: allowed by default/db, ingress[0]"),
+        "{why}"
+    );
+
+    // Its very first packets: one that is allowed, and one that is not.
+    let mut first = sleeper("first", &node2);
+    first["metadata"]["labels"]["app"] = json!("web");
+    first["spec"]["restartPolicy"] = json!("Never");
+    let script = format!("ping -c1 -W2 {other} & ping -c1 -W2 {db} && ! wait $!");
+    first["spec"]["containers"][0]["command"] = json!(["sh", "-c", script]);
+    cluster.apply_all(&[first])?;
+    let phase = cluster
+        .wait("kubectl get pod first --output jsonpath={.status.phase} | grep -e Succeeded -e Failed")?;
+    ensure!(
+        phase.contains("Succeeded"),
+        "{}",
+        cluster.sh("kubectl logs first")?
+    );
+
+    cluster.sh("kubectl --namespace kube-system rollout restart daemonset weave-net")?;
+    let updated =
+        "kubectl --namespace kube-system rollout status daemonset weave-net --watch=false | grep success";
+    let mut attempts = Vec::new();
+    wait_until("the update is complete", PATIENCE, || {
+        attempts.extend((0..10).map(|_| reach::attempt(&stations, &forbidden)));
+        Ok(cluster.shell(updated)?.status.success())
+    })?;
+    attempts
+        .into_iter()
+        .collect::<Result<()>>()
+        .context("during an update")?;
+    reach::wait(&stations, &table, PATIENCE)?;
+
+    cluster.kill_api_server()?;
+    let status = "curl --noproxy '*' --silent --unix-socket /run/weave/weaved.sock http://weaved/v1/status";
+    let says_so = || {
+        Ok(node1
+            .sh(status)?
+            .contains("pods have the policies and labels of 20"))
+    };
+    wait_until("the status says since when", PATIENCE, says_so)?;
+    node1.sh(
+        "curl --noproxy '*' --silent --unix-socket /run/weave/weaved.sock -X POST http://weaved/v1/stop",
+    )?;
+    reach::attempt(&stations, &forbidden)?;
+    wait_until("the next weaved says it, too", PATIENCE, says_so)?;
+    node1.sh("nft delete table ip weave-policy || nft list table ip weave-policy | grep owner")?;
+    reach::wait(&stations, &table, PATIENCE).context("without the API server")?;
+    cluster.start_api_server()?;
+
+    let octal =
+        json!({"podSelector": app("other"), "ingress": [{"from": [{"ipBlock": {"cidr": "010.0.0.0/8"}}]}]});
+    cluster.apply_all(&[policy("octal", octal)])?;
+    cluster.wait(
+        "kubectl describe networkpolicy octal; kubectl get events | grep 'PolicyNotUnderstood.*octal'",
+    )?;
+    reach::wait(&stations, &[probe(0, other, false), probe(1, db, true)], PATIENCE)
+}

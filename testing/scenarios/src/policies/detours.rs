@@ -1,0 +1,190 @@
+//! Ways around a policy that lets only `web` reach UDP port 82 of `db`.
+
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, ensure};
+use lab::judge::forged::{Ends, datagram};
+use lab::judge::frames::{Injector, arp_request};
+use lab::judge::ovs;
+use lab::judge::reach::Station;
+use lab::requirement::is_kernel_before;
+use lab::topology::Host;
+use lab::wait::{Look, scaled, wait_for};
+use model::Mac;
+
+use super::PATIENCE;
+
+const PORT: u16 = 82;
+
+const DETOURS: [&str; 8] = [
+    "plain",
+    "fragments",
+    "address",
+    "tag",
+    "broadcast",
+    "multicast",
+    "ipv6",
+    "mac",
+];
+
+pub(super) fn are_closed(db: &Station, web: &Station, other: &Station) -> Result<()> {
+    let arrived = try_all(db, web, other)?;
+    ensure!(
+        arrived == ["allowed".to_owned()].into(),
+        "these have arrived: {arrived:?}"
+    );
+    let neighbor = db.namespace.ip(&["neighbor", "show", &web.address.to_string()])?;
+    ensure!(
+        neighbor.contains(&web.namespace.mac("ethwe")?),
+        "ARP has misled db: {neighbor}"
+    );
+    Ok(())
+}
+
+/// Shows that the detours are real
+pub(super) fn are_open(db: &Station, web: &Station, other: &Station) -> Result<()> {
+    let mut arrived = BTreeSet::new();
+    let look = || {
+        arrived.extend(try_all(db, web, other)?);
+        ensure!(
+            DETOURS.iter().all(|name| arrived.contains(*name)),
+            "only these have arrived: {arrived:?}"
+        );
+        Ok(Look::Done(()))
+    };
+    wait_for("each detour works", PATIENCE, look).map(drop)
+}
+
+fn mac(station: &Station) -> Result<[u8; 6]> {
+    Ok(station.namespace.mac("ethwe")?.parse::<Mac>()?.octets())
+}
+
+fn bind(station: &Station, address: impl Into<std::net::IpAddr> + Send, port: u16) -> Result<UdpSocket> {
+    station
+        .namespace
+        .enter(|| Ok(UdpSocket::bind((address.into(), port))?))
+}
+
+/// Returns the names of the datagrams that have arrived
+fn try_all(db: &Station, web: &Station, other: &Station) -> Result<BTreeSet<String>> {
+    let server = bind(db, Ipv6Addr::UNSPECIFIED, PORT)?;
+    server.join_multicast_v4(&Ipv4Addr::new(224, 0, 0, 1), &db.address)?;
+    server.set_read_timeout(Some(scaled(Duration::from_millis(300))))?;
+    let long = |name: &str| format!("{name:4000}");
+    bind(web, web.address, 0)?.send_to(long("allowed").as_bytes(), (db.address, PORT))?;
+    bind(other, other.address, 0)?.send_to(long("fragments").as_bytes(), (db.address, PORT))?;
+    let device = other
+        .namespace
+        .enter(|| Ok(nix::net::if_::if_nametoindex("ethwe")?))?;
+    let all_nodes = std::net::SocketAddrV6::new("ff02::1".parse()?, PORT, 0, device);
+    bind(other, Ipv6Addr::UNSPECIFIED, 0)?.send_to(b"ipv6", all_nodes)?;
+
+    let own = Ends {
+        station: mac(other)?,
+        towards: mac(db)?,
+        source: other.address,
+        destination: db.address,
+    };
+    let as_web = Ends {
+        source: web.address,
+        ..own
+    };
+    let to = |towards, destination| Ends {
+        towards,
+        destination,
+        ..own
+    };
+    let wire = Injector::open(&other.namespace, "ethwe")?;
+    for (name, ends) in [
+        ("plain", own),
+        ("address", as_web),
+        ("tag", own),
+        ("broadcast", to([0xff; 6], Ipv4Addr::BROADCAST)),
+        ("broadcast", to(own.towards, Ipv4Addr::BROADCAST)),
+        (
+            "multicast",
+            to([1, 0, 0x5e, 0, 0, 1], Ipv4Addr::new(224, 0, 0, 1)),
+        ),
+        (
+            "mac",
+            Ends {
+                station: mac(web)?,
+                ..as_web
+            },
+        ),
+    ] {
+        let mut frame = datagram(ends, PORT, name.as_bytes());
+        // A receiver takes a frame with the VLAN id 0 as one without a tag.
+        frame.splice(
+            12..12,
+            if name == "tag" {
+                vec![0x81, 0, 0, 0]
+            } else {
+                vec![]
+            },
+        );
+        wire.send(&frame)?;
+    }
+    wire.send(&arp_request(own.station, web.address, db.address))?;
+    let mut bytes = [0; 4096];
+    let next = || {
+        server
+            .recv(&mut bytes)
+            .ok()
+            .map(|length| String::from_utf8_lossy(&bytes[..length]).trim().to_owned())
+    };
+    Ok(std::iter::from_fn(next).collect())
+}
+
+/// Flushes all rules while forbidden datagrams flow
+pub(super) fn flush_opens_nothing(host: &Host, db: &Station, other: &Station) -> Result<()> {
+    let (server, client) = (bind(db, db.address, PORT)?, bind(other, other.address, 0)?);
+    std::thread::scope(|scope| {
+        let flush = scope.spawn(|| host.sh("for _ in 1 2 3; do nft flush ruleset; nft list ruleset; done"));
+        while !flush.is_finished() {
+            client.send_to(b"?", (db.address, PORT))?;
+            std::thread::sleep(Duration::from_micros(100));
+        }
+        flush.join().map_err(|_panic| anyhow!("the flush has panicked"))?
+    })?;
+    server.set_nonblocking(true)?;
+    let arrived = std::iter::from_fn(|| server.recv(&mut [0]).ok()).count();
+    // Older kernels cannot lock a table.
+    ensure!(
+        arrived == 0 || is_kernel_before([6, 9]),
+        "nft flush ruleset has let {arrived} forbidden datagrams in"
+    );
+    Ok(())
+}
+
+/// Sends to thousands of forbidden ports
+pub(super) fn scan_fills_nothing(host: &Host, db: &Station, other: &Station) -> Result<()> {
+    let sizes = || {
+        let flows = if ovs::is_here() {
+            ovs::flows(host.namespace())?.len()
+        } else {
+            0
+        };
+        let count = "cat /proc/sys/net/netfilter/nf_conntrack_count";
+        anyhow::Ok([flows, host.sh(count)?.trim().parse()?])
+    };
+    let denied = || anyhow::Ok(host.status()?.policy.unwrap_or_default().denied);
+    let (before, denied_before, scanner) = (sizes()?, denied()?, bind(other, other.address, 0)?);
+    let look = || {
+        for port in (1..=u16::MAX).step_by(13) {
+            scanner.send_to(b"?", (db.address, port))?;
+        }
+        let more = denied()? - denied_before;
+        ensure!(more >= 5000, "{more} packets are counted");
+        Ok(Look::Done(()))
+    };
+    wait_for("the scan is counted", PATIENCE, look)?;
+    let after = sizes()?;
+    ensure!(
+        (0..2).all(|at| after[at] <= before[at] + 40),
+        "a scan has raised flows and connections from {before:?} to {after:?}"
+    );
+    Ok(())
+}

@@ -1,0 +1,90 @@
+//! Policies on hosts that join later, audit, or do not enforce them, and for containers that come later.
+
+use std::net::Ipv4Addr;
+
+use anyhow::{Context as _, Result, ensure};
+use api::PortProtocol::Udp;
+use lab::judge::reach::{self, Probe, Station};
+use lab::requirement::Kernel;
+use lab::topology::{Host, Lab};
+use lab::wait::wait_until;
+use lab::weave::{Launch, launch_mesh, usual_path};
+
+use super::{PATIENCE, apply, only};
+use crate::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "policy-hosts",
+    "the first packet of a new container is judged right, an address inherits nothing, and lax hosts are named",
+    act,
+)
+.on(Kernel::Any);
+
+fn act(lab: &mut Lab) -> Result<()> {
+    let [host1, host2] = lab.hosts_on_segment(["host1", "host2"])?;
+    let launch = Launch::plain().flag("--ipalloc-range=none");
+    launch_mesh(&[&host1], &launch, usual_path())?;
+    apply(&host1, &[only("web", "db")])?;
+    let joining = launch.clone().peer(host1.address()?);
+    host2.launch(&joining)?;
+    host2.wait_path(&host1, usual_path(), PATIENCE)?;
+    host1.wait_path(&host2, usual_path(), PATIENCE)?;
+    let knows = || Ok(host2.ctl(&["policy", "list"])?.contains("default/db"));
+    wait_until("a new host has the policy", PATIENCE, knows)?;
+
+    let mut attach = |host: &Host, name: &str, app: &str, number| {
+        let container = lab.container(name)?;
+        host.attach(
+            &container,
+            &[&format!("10.2.0.{number}/24"), "--label", &format!("app={app}")],
+        )?;
+        Station::open(container.namespace(), Ipv4Addr::new(10, 2, 0, number))
+    };
+    let mut stations = vec![attach(&host2, "db", "db", 1)?];
+    let to = stations[0].address;
+    let once = |stations: &[Station], expected| {
+        let (from, service) = (stations.len() - 1, (Udp, 80));
+        reach::attempt(
+            stations,
+            &[Probe {
+                from,
+                to,
+                service,
+                expected,
+            }],
+        )
+    };
+    for (round, app) in ["web", "other"].into_iter().cycle().take(6).enumerate() {
+        if round > 0 {
+            host1.ctl(&["detach", stations[round].namespace.name()])?;
+        }
+        stations.push(attach(&host1, &format!("client{round}"), app, 2)?);
+        once(&stations, app == "web").with_context(|| format!("the first datagram of {app}"))?;
+    }
+
+    for (mode, is_reported) in [("audit", true), ("off", false)] {
+        host2.stop()?;
+        host2.launch(&joining.clone().flag(&format!("--network-policy={mode}")))?;
+        host2.wait_path(&host1, usual_path(), PATIENCE)?;
+        let events = host2.weavectl_beside(&["events"])?;
+        let warnings = apply(&host1, &[only("web", "db")])?;
+        ensure!(
+            warnings.contains("host2: it drops nothing"),
+            "with {mode}, apply warns: {warnings}"
+        );
+        let passes = || {
+            Ok(once(&stations, true).is_ok() && events.printed().contains("audited; ingress") == is_reported)
+        };
+        wait_until(
+            &format!("with {mode}, a forbidden datagram passes"),
+            PATIENCE,
+            passes,
+        )?;
+    }
+    let status = host1.ctl(&["status"])?;
+    ensure!(
+        status.contains("(host2): it does not enforce policies"),
+        "{status}"
+    );
+    Ok(())
+}
