@@ -66,6 +66,8 @@ pub enum Measure {
     Growth,
     /// CNI calls and the agent for Kubernetes; with Open vSwitch, a Service
     Pods,
+    /// Network policies in a cluster of many pods; only without Open vSwitch
+    Policies,
 }
 
 impl Figure {
@@ -90,7 +92,7 @@ impl Figure {
 
 impl Measure {
     /// All, in order of execution
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Stream,
         Self::PacedStream,
         Self::Streams,
@@ -106,6 +108,7 @@ impl Measure {
         Self::Containers,
         Self::Growth,
         Self::Pods,
+        Self::Policies,
     ];
 
     /// Returns the text for progress reports
@@ -126,6 +129,7 @@ impl Measure {
             Self::Containers => "starts of Docker containers",
             Self::Growth => "a weaved beside many routes or containers",
             Self::Pods => "pods of Kubernetes",
+            Self::Policies => "network policies",
         }
     }
 
@@ -149,6 +153,7 @@ impl Measure {
                 | Self::Containers
                 | Self::Growth
                 | Self::Pods
+                | Self::Policies
         )
     }
 }

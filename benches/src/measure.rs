@@ -59,7 +59,8 @@ impl Lengths {
             | Measure::Names
             | Measure::Containers
             | Measure::Growth
-            | Measure::Pods => Duration::ZERO,
+            | Measure::Pods
+            | Measure::Policies => Duration::ZERO,
         }
     }
 }
@@ -141,7 +142,8 @@ pub fn measure_path(measure: Measure, path: &Path, lengths: &Lengths) -> Result<
         | Measure::Names
         | Measure::Containers
         | Measure::Growth
-        | Measure::Pods => Vec::new(),
+        | Measure::Pods
+        | Measure::Policies => Vec::new(),
     };
     Ok(figures)
 }

@@ -52,7 +52,11 @@ impl Plan {
                 .filter(|measure| {
                     !matches!(
                         measure,
-                        Measure::Streams | Measure::Containers | Measure::Growth | Measure::Pods
+                        Measure::Streams
+                            | Measure::Containers
+                            | Measure::Growth
+                            | Measure::Pods
+                            | Measure::Policies
                     )
                 })
                 .collect(),
@@ -131,6 +135,7 @@ impl Plan {
             if_wanted(Measure::Setups, has_open_vswitch, SETUPS * setups),
             if_wanted(Measure::Growth, true, GROWTH),
             if_wanted(Measure::Pods, true, PODS),
+            if_wanted(Measure::Policies, !has_open_vswitch, 2 * PODS),
             if_wanted(Measure::Rest, true, self.idle.expected()),
             if_wanted(Measure::Names, true, names::expected(self.setups, self.names)),
             if_wanted(

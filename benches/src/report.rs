@@ -16,7 +16,7 @@ use crate::load::setups::{self, Setups};
 use crate::machine::Machine;
 use crate::names::{self, Names};
 use crate::path::{Conditions, Way};
-use crate::pods::Pods;
+use crate::pods::{Pods, Policies};
 use crate::scale::{self, Scale};
 use crate::series::Series;
 use crate::table::Table;
@@ -58,6 +58,9 @@ pub struct Report {
     /// Pods of Kubernetes, if measured
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pods: Option<Pods>,
+    /// Network policies, if measured
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policies: Option<Policies>,
     /// Networks of many hosts, if measured
     #[serde(default)]
     pub networks: Vec<Scale>,
@@ -74,12 +77,13 @@ pub(crate) enum Part {
     Names,
     Containers,
     Pods,
+    Policies,
     Growth,
     Networks,
 }
 
 /// All parts with their headings, in the order of the text
-pub(crate) const PARTS: [(Part, &str); 10] = [
+pub(crate) const PARTS: [(Part, &str); 11] = [
     (Part::Paths, "Paths"),
     (Part::Newcomers, "New containers"),
     (Part::Flood, "Floods"),
@@ -88,6 +92,7 @@ pub(crate) const PARTS: [(Part, &str); 10] = [
     (Part::Names, "DNS"),
     (Part::Containers, "Docker"),
     (Part::Pods, "Kubernetes"),
+    (Part::Policies, "Network policies"),
     (Part::Growth, "Hosts with many routes or containers"),
     (Part::Networks, "Networks of many hosts"),
 ];
@@ -185,6 +190,7 @@ impl Report {
                 .map(|docker| containers::table(docker, &self.containers))
                 .to_vec(),
             Part::Pods => self.pods.as_ref()?.tables(),
+            Part::Policies => vec![self.policies.as_ref().map(Policies::table)],
             Part::Growth => vec![self.growth.as_ref().map(Growth::table)],
             Part::Networks => vec![self.networks.first().map(|_any| scale::table(&self.networks))],
         };
@@ -207,6 +213,7 @@ impl Report {
             Part::Names => (self.names, self.forwarding) = Default::default(),
             Part::Containers => self.containers.clear(),
             Part::Pods => self.pods = None,
+            Part::Policies => self.policies = None,
             Part::Growth => self.growth = None,
             Part::Networks => self.networks.clear(),
         }

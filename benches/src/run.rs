@@ -88,6 +88,13 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
             Err(error) => log(&format!("  failed: {error:#}")),
         }
     }
+    if plan.wants(Measure::Policies) && !report.has_open_vswitch {
+        log(Measure::Policies.label());
+        match pods::policies::measure(&mut Lab::new()?) {
+            Ok(policies) => report.policies = Some(policies),
+            Err(error) => log(&format!("  failed: {error:#}")),
+        }
+    }
     Ok(report)
 }
 

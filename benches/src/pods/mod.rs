@@ -2,6 +2,7 @@
 
 mod adds;
 mod agent;
+pub(crate) mod policies;
 mod services;
 
 use anyhow::Result;
@@ -9,6 +10,7 @@ use lab::topology::Lab;
 use serde::{Deserialize, Serialize};
 
 pub use self::adds::Adds;
+pub use self::policies::Policies;
 pub use self::services::Costs;
 use crate::table::Table;
 

@@ -133,7 +133,7 @@ impl Ends {
 }
 
 /// Returns the mean time of a step during one turn, in µs
-fn time(mut step: impl FnMut() -> std::io::Result<()>) -> Result<f64> {
+pub(super) fn time(mut step: impl FnMut() -> std::io::Result<()>) -> Result<f64> {
     let (begun, mut steps) = (Instant::now(), 0_u32);
     while begun.elapsed() < TURN {
         (0..10).try_for_each(|_step| step())?;

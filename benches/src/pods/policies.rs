@@ -1,0 +1,283 @@
+//! The costs of 1,000 network policies in a real cluster of two nodes, most of whose pods exist only as objects.
+//!
+//! The states of the cluster follow each other, so each time is relative to the same work on a pod's loopback device.
+
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use lab::cluster::{Cluster, PATIENCE, Pod, Proxy, sleeper};
+use lab::parallel::at_once;
+use lab::topology::Lab;
+use lab::wait::wait_until;
+use nix::sys::socket::{setsockopt, sockopt};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::services::time;
+use crate::series::Series;
+use crate::table::Table;
+
+const POLICIES: usize = 1000;
+/// Number of them that select both real pods; each other one selects ten pods on paper
+const SELECTING: usize = 10;
+const PODS: [usize; 2] = [100, 10_000];
+const TURNS: usize = 41;
+const POD_PATH: &str = "/api/v1/namespaces/default/pods";
+
+/// The results
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Policies {
+    /// Time of 60 kB in each direction of a connection, relative to that without policies
+    pub stream: f64,
+    /// The same for a new connection
+    pub connection: f64,
+    /// Time from the request that changes a label to the first datagram that it allows, in ms; with 100 and 10,000 pods
+    pub label_ms: [f64; 2],
+    /// Peak resident memory of weave-kube and of weaved, in MB
+    pub memory_mb: [f64; 2],
+}
+
+/// The socket of `kubectl proxy`, which takes requests faster than kubectl makes them
+struct Api(PathBuf);
+
+impl Api {
+    fn send(&self, method: &str, path: &str, body: &Value) -> Result<()> {
+        let (mut stream, body, mut reply) = (UnixStream::connect(&self.0)?, body.to_string(), String::new());
+        let kind = if method == "PATCH" {
+            "merge-patch+json"
+        } else {
+            "json"
+        };
+        let head = format!(
+            "Host: localhost\r\nContent-Type: application/{kind}\r\nContent-Length: {}",
+            body.len()
+        );
+        stream.write_all(format!("{method} {path} HTTP/1.0\r\n{head}\r\n\r\n{body}").as_bytes())?;
+        stream.read_to_string(&mut reply)?;
+        ensure!(reply.starts_with("HTTP/1.0 20"), "{method} {path}: {reply}");
+        Ok(())
+    }
+
+    fn add_pods(&self, numbers: std::ops::Range<usize>) -> Result<()> {
+        let add = |n: usize| {
+            let labels = json!({"app": format!("a{}", n % POLICIES), "tier": (["front", "back"][n % 2]), "team": "shop"});
+            let containers =
+                json!([{"name": "main", "image": "none", "ports": [{"name": "http", "containerPort": 80}]}]);
+            let spec = json!({"nodeName": "paper", "tolerations": [{"operator": "Exists"}], "containers": containers});
+            self.send(
+                "POST",
+                POD_PATH,
+                &json!({"metadata": {"name": format!("p{n}"), "labels": labels}, "spec": spec}),
+            )?;
+            let address = format!("10.47.{}.{}", 100 + n / 250, 1 + n % 250);
+            self.send(
+                "PATCH",
+                &format!("{POD_PATH}/p{n}/status"),
+                &json!({"status": {"podIP": address}}),
+            )
+        };
+        at_once(&[0, 1, 2, 3], |first| {
+            numbers.clone().skip(*first).step_by(4).try_for_each(add)
+        })
+        .map(drop)
+    }
+
+    /// The last of the policies for the real pods allows their traffic, by a selector with half of all pods
+    fn add_policy(&self, n: usize) -> Result<()> {
+        let label = |key: &str, value: &str| json!({"matchLabels": {key: value}});
+        let (own, peer, ports) = match n + 1 {
+            SELECTING => (label("real", "yes"), label("tier", "front"), json!([])),
+            ..SELECTING => (
+                label("real", "yes"),
+                label("app", &format!("a{n}")),
+                json!([{"port": 80}]),
+            ),
+            next => (
+                label("app", &format!("a{n}")),
+                label("app", &format!("a{next}")),
+                json!([{"port": "http"}]),
+            ),
+        };
+        let rules = |side: &str| json!([{side: [{"podSelector": peer}], "ports": ports}]);
+        let spec = json!({"podSelector": own, "ingress": rules("from"), "egress": rules("to")});
+        let policy = json!({"metadata": {"name": format!("p{n:04}")}, "spec": spec});
+        self.send(
+            "POST",
+            "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies",
+            &policy,
+        )
+    }
+}
+
+pub(crate) fn measure(lab: &mut Lab) -> Result<Policies> {
+    let cluster = Cluster::start(lab, 2, 0, Proxy::Iptables)?;
+    cluster.sh("kubectl apply --filename $PACKAGING/weave-net.yaml")?;
+    cluster.wait_for_network()?;
+    let real = |name, node: usize| {
+        let mut pod = sleeper(name, &cluster.nodes[node]);
+        pod["metadata"]["labels"] = json!({"real": "yes", "tier": "front"});
+        pod
+    };
+    let paper = json!({"name": "paper", "labels": {"kubernetes.io/os": "windows"}});
+    cluster.apply_all(&[
+        real("client", 0),
+        real("server", 1),
+        json!({"apiVersion": "v1", "kind": "Node", "metadata": paper}),
+    ])?;
+    let (client, server) = (cluster.pod("client")?, cluster.pod("server")?);
+    let api = Api(cluster.control.files().join("proxy.sock"));
+    cluster.sh("kubectl proxy --unix-socket proxy.sock >/dev/null 2>&1 &")?;
+    cluster.wait("test -S proxy.sock")?;
+
+    let without = costs(&client, &server)?;
+    api.add_pods(0..PODS[0])?;
+    (0..POLICIES).try_for_each(|n| api.add_policy(n))?;
+    let few = label_ms(&api, &client, &server)?;
+    api.add_pods(PODS[0]..PODS[1])?;
+    let set_has_all = format!(
+        "[ $(nft list table ip weave-policy | grep -o '10[.]47[.]' | wc -l) -ge {} ]",
+        PODS[1] / 2
+    );
+    wait_until("the kernel has the pods", PATIENCE, || {
+        Ok(cluster.nodes[1].shell(&set_has_all)?.status.success())
+    })?;
+    let (many, with) = (label_ms(&api, &client, &server)?, costs(&client, &server)?);
+    let peak = |program: &str| {
+        let status = format!("/proc/$(pgrep --oldest --exact {program})/status");
+        let kilobytes = cluster.nodes[1].sh(&format!("awk '/^VmHWM/ {{ print $2 }}' {status}"))?;
+        anyhow::Ok(kilobytes.trim().parse::<f64>()? * 1024.0 / 1e6)
+    };
+    // One pod has seen them come, and the next one reads and lists them.
+    let watching = [peak("weave-kube")?, peak("weaved")?];
+    cluster.sh("kubectl --namespace kube-system delete pods --selector name=weave-net")?;
+    cluster.wait_for_network()?;
+    label_ms(&api, &client, &server)?;
+    Ok(Policies {
+        stream: with[0] / without[0],
+        connection: with[1] / without[1],
+        label_ms: [few, many],
+        memory_mb: [
+            watching[0].max(peak("weave-kube")?),
+            watching[1].max(peak("weaved")?),
+        ],
+    })
+}
+
+/// Returns the times of a stream and of a new connection, each relative to that on loopback
+fn costs(client: &Pod, server: &Pod) -> Result<[f64; 2]> {
+    let listen = |pod: &Pod, address| pod.namespace.enter(|| Ok(TcpListener::bind((address, 0))?));
+    let listeners = [
+        listen(server, server.address)?,
+        listen(client, Ipv4Addr::LOCALHOST)?,
+    ];
+    client.namespace.enter(|| {
+        let connect = |listener: &TcpListener| {
+            let near = TcpStream::connect(listener.local_addr()?)?;
+            // A reset frees the port at once.
+            setsockopt(
+                &near,
+                sockopt::Linger,
+                &nix::libc::linger {
+                    l_onoff: 1,
+                    l_linger: 0,
+                },
+            )?;
+            std::io::Result::Ok([near, listener.accept()?.0])
+        };
+        let (streams, mut bytes) = (
+            [connect(&listeners[0])?, connect(&listeners[1])?],
+            vec![0; 60_000],
+        );
+        streams
+            .iter()
+            .flatten()
+            .try_for_each(|end| end.set_nodelay(true))?;
+        let mut exchange = |[near, far]: &[TcpStream; 2]| {
+            let mut ways = [(near, far), (far, near)].into_iter();
+            ways.try_for_each(|(mut from, mut to)| {
+                from.write_all(&bytes).and_then(|()| to.read_exact(&mut bytes))
+            })
+        };
+        let mut ratios = <[Series; 2]>::default();
+        for _turn in 0..TURNS {
+            ratios[0].push(time(|| exchange(&streams[0]))? / time(|| exchange(&streams[1]))?);
+            ratios[1].push(
+                time(|| connect(&listeners[0]).map(drop))? / time(|| connect(&listeners[1]).map(drop))?,
+            );
+        }
+        Ok(ratios.map(|series| series.median().unwrap_or_default()))
+    })
+}
+
+/// Returns the median time until a label of the client takes effect on the node of the server
+fn label_ms(api: &Api, client: &Pod, server: &Pod) -> Result<f64> {
+    let bind = |pod: &Pod| pod.namespace.enter(|| Ok(UdpSocket::bind((pod.address, 0))?));
+    let (near, far) = (bind(client)?, bind(server)?);
+    far.set_read_timeout(Some(Duration::from_millis(1)))?;
+    let passes = || {
+        anyhow::Ok(
+            near.send_to(b"?", far.local_addr()?)
+                .and_then(|_| far.recv(&mut [0]))
+                .is_ok(),
+        )
+    };
+    let label = |tier| {
+        api.send(
+            "PATCH",
+            &format!("{POD_PATH}/client"),
+            &json!({"metadata": {"labels": {"tier": tier}}}),
+        )
+    };
+    let mut times = Series::default();
+    for _turn in 0..15 {
+        label("none")?;
+        // Also for the check that weaved makes after each change of its tables.
+        wait_until("the client is shut out", PATIENCE, || {
+            Ok((0..100).all(|_| passes().is_ok_and(|it| !it)))
+        })?;
+        let begun = Instant::now();
+        label("front")?;
+        while !passes()? {
+            ensure!(begun.elapsed() < PATIENCE, "the label has no effect");
+        }
+        times.push(begun.elapsed().as_secs_f64() * 1e3);
+    }
+    Ok(times.median().unwrap_or_default())
+}
+
+impl Policies {
+    pub(crate) fn table(&self) -> Table {
+        let ([few, many], [agent, weaved]) = (self.label_ms, self.memory_mb);
+        let mut table = Table::new(["1,000 policies and 10,000 pods, on a bridge", "median", "target"]);
+        for (label, value, target) in [
+            (
+                "time of a stream, relative to no policies",
+                format!("{:.2}", self.stream),
+                "≤ 1.03",
+            ),
+            (
+                "time of a new connection, relative to no policies",
+                format!("{:.2}", self.connection),
+                "≤ 1.2",
+            ),
+            ("a changed label, ms", format!("{many:.1}"), "–"),
+            (
+                "the same, relative to 100 pods",
+                format!("{:.2}", many / few),
+                "≤ 2",
+            ),
+            (
+                "peak memory of weave-kube and weaved, MB",
+                format!("{agent:.1} + {weaved:.1}"),
+                "≤ 80",
+            ),
+        ] {
+            table.row([label.to_owned(), value, target.to_owned()]);
+        }
+        table
+    }
+}
