@@ -89,6 +89,15 @@ impl Policies {
         if let Some(last) = records.iter().max_by_key(|record| &record.subject) {
             faults.extend(self.await_hosts(&others, last, CHANGE_TIMEOUT).await);
         }
+        for subject in in_force.snapshot.records.keys() {
+            if let Subject::Host(peer) = subject
+                && *peer != parts.name
+                && !in_force.snapshot.reachable.contains(peer)
+            {
+                let fault = "it is not reachable, and keeps its policies until it returns";
+                faults.push((*peer, fault.to_owned()));
+            }
+        }
         let directory = parts.control.directory().await?;
         let warning = |(peer, fault)| format!("{}: {fault}", directory.peer(peer).nickname);
         Ok(PoliciesChanged {

@@ -86,5 +86,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         status.contains("(host2): it does not enforce policies"),
         "{status}"
     );
-    Ok(())
+    host2.stop()?;
+    let warns = || Ok(apply(&host1, &[only("web", "db")])?.contains("host2: it is not reachable"));
+    wait_until("apply names the absent host", PATIENCE, warns).map(drop)
 }
