@@ -25,7 +25,7 @@ const POLICIES: usize = 1000;
 /// Number of them that select both real pods; each other one selects ten pods on paper
 const SELECTING: usize = 10;
 const PODS: [usize; 2] = [100, 10_000];
-const TURNS: usize = 41;
+const TURNS: usize = 151;
 const POD_PATH: &str = "/api/v1/namespaces/default/pods";
 
 /// The results

@@ -5,7 +5,7 @@
 //! Source       RECIRC_ID SOURCE        IPV4{source}
 //! Connection   RECIRC_ID CONNECTION    CT_STATE  CT_MARK  IPV4{addresses, protocol}  ports by prefix  SYN
 //! ```
-//! Such a flow also has all fields of the packet's first flow, so its actions can send the packet anywhere.
+//! A checking flow also has all fields of the packet's first flow, so its actions can send the packet anywhere.
 
 use std::fmt;
 use std::net::Ipv4Addr;

@@ -203,7 +203,11 @@ mod tests {
             ),
             (rule(&format!("ports:\n{many}")), "more than 256 KiB", 5),
             (HEAD.replace("NetworkPolicy", "Pod"), "unknown variant `Pod`", 2),
-            (HEAD.replace("name:", "namspace:"), "unknown field `namspace`", 3),
+            (
+                HEAD.replace("name:", "name_space:"),
+                "unknown field `name_space`",
+                3,
+            ),
             (HEAD.replace("db", "DB") + "  {}", "lowercase letters", 1),
             (format!("{HEAD}  {{}}\n---\n{HEAD}  {{}}"), "occurs twice", 9),
             (format!("{HEAD}\tingress: []"), "cannot start any token", 5),

@@ -45,7 +45,7 @@ pub struct Allow {
 pub enum Peers {
     /// Ranges with their first and last address, ascending and apart
     Ranges(Vec<(Ipv4Addr, Ipv4Addr)>),
-    /// Those of the workloads that a selector selects
+    /// Addresses of the workloads that a selector selects
     Set(Members),
 }
 

@@ -41,7 +41,7 @@ struct Staged {
 impl ClusterState {
     pub(super) fn read(store: &Store) -> Result<Self, StoreError> {
         let mut objects = Cluster::default();
-        for entry in store.map::<ClusterObject>(Slot::CLUSTER) {
+        for entry in store.map_entries::<ClusterObject>(Slot::CLUSTER) {
             let (key, object) = entry?;
             objects.set(&key, Some(object));
         }

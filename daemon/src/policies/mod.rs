@@ -98,7 +98,7 @@ pub(crate) struct Stored {
 impl Stored {
     pub(crate) fn read(store: &Store) -> Result<Self, StoreError> {
         let records = store
-            .map(Slot::POLICIES)
+            .map_entries(Slot::POLICIES)
             .map(|entry| entry.map(|(_key, record)| record));
         Ok(Self {
             cluster: ClusterState::read(store)?,

@@ -54,7 +54,7 @@ impl Records {
         }
         if !std::mem::replace(&mut self.is_started, true) && !entries.is_empty() {
             // Most of the first snapshot comes from the disk.
-            let stored: BTreeMap<_, Record> = store.map(Slot::POLICIES).flatten().collect();
+            let stored: BTreeMap<_, Record> = store.map_entries(Slot::POLICIES).flatten().collect();
             entries.retain(|(key, record)| stored.get(key) != *record);
         }
         if !entries.is_empty() {

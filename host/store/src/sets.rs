@@ -10,7 +10,7 @@ use super::{Slot, Store, StoreError, Written};
 
 impl Store {
     /// Returns the keys and values of a map, and parses each only when its turn comes
-    pub fn map<T: DeserializeOwned>(
+    pub fn map_entries<T: DeserializeOwned>(
         &self,
         slot: Slot,
     ) -> impl Iterator<Item = Result<(String, T), StoreError>> {

@@ -18,7 +18,7 @@ pub(super) struct Written {
 }
 
 impl Written {
-    /// Returns true if another program has changed the table; the sets of a locked one, which may be large, are not read
+    /// Returns true if another program has changed the table; a locked one, which may be large, is not read
     pub(super) fn was_changed(&self, place: &Place) -> bool {
         let differs = |found| found != self.fingerprint;
         self.lock.is_none() && place.fingerprint(self.table.as_deref()).is_ok_and(differs)
