@@ -60,7 +60,13 @@ fn act(lab: &mut Lab) -> Result<()> {
     let direct = docker.direct();
     direct.sleeper("same", &["--network", "weave", "--label", "app=web"])?;
     direct.sleeper("other", &["--network", "weave"])?;
-    let ping = |from| direct.run(&["exec", from, "ping", "-c1", "-W1", "c1"])?.ok();
+    // Only the proxy sets the search domain.
+    let address = host1.ctl(&["dns-lookup", "c1"])?;
+    let ping = |from| {
+        direct
+            .run(&["exec", from, "ping", "-c1", "-W1", address.trim()])?
+            .ok()
+    };
     wait_for(
         "the labels of a container without the proxy count",
         PATIENCE,

@@ -86,7 +86,8 @@ fn act(lab: &mut Lab) -> Result<()> {
         status.contains("(host2): it does not enforce policies"),
         "{status}"
     );
-    host2.stop()?;
+    let leg = host2.leg_towards(&host1)?;
+    host2.namespace().ip(&["link", "set", &leg.device, "down"])?;
     let warns = || Ok(apply(&host1, &[only("web", "db")])?.contains("host2: it is not reachable"));
     wait_until("apply names the absent host", PATIENCE, warns).map(drop)
 }
