@@ -162,7 +162,7 @@ pub(super) fn flush_opens_nothing(host: &Host, db: &Station, other: &Station) ->
 /// Sends to thousands of forbidden ports
 pub(super) fn scan_fills_nothing(host: &Host, db: &Station, other: &Station) -> Result<()> {
     let sizes = || {
-        let flows = if ovs::is_here() {
+        let flows = if lab::backend::is_openvswitch() {
             ovs::flows(host.namespace())?.len()
         } else {
             0

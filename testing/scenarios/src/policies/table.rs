@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use api::PortProtocol::{self, Sctp, Tcp, Udp};
-use lab::judge::ovs;
 use lab::judge::reach::{self, PORTS, Probe, Station};
 use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
@@ -165,7 +164,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 
 fn pays_nothing(host: &Host) -> Result<()> {
     let mut found = host.sh("nft list tables")?;
-    if ovs::is_here() {
+    if lab::backend::is_openvswitch() {
         found += &host.sh("ovs-dpctl dump-flows weave")?;
     }
     let parts = ["weave-policy", "weave-ports", "recirc("];
