@@ -64,6 +64,7 @@ mod neighbor_table;
 mod netns;
 mod nexthops;
 mod nfnetlink;
+mod nft_batch;
 mod nft_table;
 mod packet;
 mod packet_log;
@@ -109,7 +110,8 @@ pub use names::{HOST_END_PREFIX, PENDING_END_PREFIX, host_end, pending_end};
 pub use namespaces::{NamespaceChange, NamespacesWatch};
 pub use neighbor_table::NeighborTable;
 pub use netns::{EnterError, Netns, NetnsError, NetnsId, NetnsRef};
-pub use nft_table::{NftLock, NftTable};
+pub use nft_batch::{NftAttributes, NftBatch, NftOwner};
+pub use nft_table::NftTable;
 pub use packet::{
     FrameReader, MarkReader, MarkedFrame, OffloadSocket, OversizeSocket, PacketSocket, TunnelReader,
 };

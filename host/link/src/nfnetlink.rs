@@ -3,12 +3,13 @@
 use std::io;
 
 use nix::errno::Errno;
-use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR};
+use rtnetlink::packet_core::{NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR};
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 use crate::messages::{HEADER, Messages};
 use crate::rulesets::{DATAGRAM, NFGENMSG, NFNL_SUBSYS_NFTABLES};
+use crate::socket_buffers::set_send_buffer;
 
 // linux/netfilter/nfnetlink.h
 const NFNL_MSG_BATCH_BEGIN: u16 = 16;
@@ -36,26 +37,10 @@ impl Nfnetlink {
         kind: u16,
         flags: u16,
         attributes: &[u8],
-        reply: impl FnMut(&[u8]),
+        mut reply: impl FnMut(&[u8]),
     ) -> io::Result<()> {
-        self.exchange(&request(kind, flags, (self.family, 0), attributes), reply)
-    }
-
-    /// Sends requests to nftables as one transaction; each is a kind and its attributes
-    pub(crate) fn transact(&self, requests: &[(u16, &[u8])]) -> io::Result<()> {
-        let edge = |kind| request(kind, 0, (0, NFNL_SUBSYS_NFTABLES), &[]);
-        let mut batch = edge(NFNL_MSG_BATCH_BEGIN);
-        for (number, (kind, attributes)) in (1..).zip(requests) {
-            // Errors come unasked, and before it.
-            let flags = if number == requests.len() { NLM_F_ACK } else { 0 };
-            batch.extend(request(*kind, flags, (self.family, 0), attributes));
-        }
-        batch.extend(edge(NFNL_MSG_BATCH_END));
-        self.exchange(&batch, |_reply| {})
-    }
-
-    fn exchange(&self, request: &[u8], mut reply: impl FnMut(&[u8])) -> io::Result<()> {
-        self.socket.send(request, 0)?;
+        self.socket
+            .send(&request(kind, flags, (self.family, 0), attributes), 0)?;
         let mut datagram = Vec::with_capacity(DATAGRAM);
         loop {
             datagram.clear();
@@ -73,6 +58,33 @@ impl Nfnetlink {
                     code => Err(io::Error::from_raw_os_error(code)),
                 };
             }
+        }
+    }
+
+    /// Sends requests to nftables as one transaction
+    pub(crate) fn transact(&self, requests: &[u8]) -> io::Result<()> {
+        if requests.is_empty() {
+            return Ok(());
+        }
+        let edge = |kind| request(kind, 0, (0, NFNL_SUBSYS_NFTABLES), &[]);
+        let batch = [&edge(NFNL_MSG_BATCH_BEGIN), requests, &edge(NFNL_MSG_BATCH_END)].concat();
+        set_send_buffer(&self.socket, batch.len().max(DATAGRAM))?;
+        self.socket.send(&batch, 0)?;
+        // The only replies are errors. None may be left for the next transaction.
+        let mut outcome = Ok(());
+        let mut datagram = Vec::with_capacity(HEADER + 4);
+        loop {
+            datagram.clear();
+            let error = match self.socket.recv(&mut datagram, 0) {
+                Ok(_length) => match datagram.get(HEADER..).and_then(<[u8]>::first_chunk) {
+                    Some(code) => io::Error::from_raw_os_error(i32::from_ne_bytes(*code).saturating_neg()),
+                    None => io::ErrorKind::InvalidData.into(),
+                },
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return outcome,
+                Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => error,
+                Err(error) => return Err(error),
+            };
+            outcome = outcome.and(Err(error));
         }
     }
 }

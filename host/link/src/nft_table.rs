@@ -1,4 +1,4 @@
-//! Reads and locks a table of nftables over netlink, which takes microseconds and no process.
+//! Reads a table of nftables over netlink, which takes microseconds and no process.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -15,12 +15,6 @@ use crate::rulesets::{NFTA_CHAIN_NAME, NFTA_TABLE, of_nftables};
 pub struct NftTable<'a> {
     socket: Nfnetlink,
     name: &'a str,
-}
-
-/// Ownership of a table: until it is dropped, `nft flush ruleset` skips the table, and no program can change it
-#[derive(Debug)]
-pub struct NftLock {
-    _owner: Nfnetlink,
 }
 
 impl<'a> NftTable<'a> {
@@ -74,49 +68,6 @@ impl<'a> NftTable<'a> {
         }))
     }
 
-    /// Replaces the table with an empty one that can be locked; fails before Linux 6.9
-    ///
-    /// `nft` can fill and delete such a table, but its command `add table` fails for it.
-    pub fn renew_lockable(self) -> io::Result<()> {
-        let name = text(NFTA_TABLE, self.name);
-        self.socket.transact(&[
-            (of_nftables(NFT_MSG_NEWTABLE), &name),
-            (of_nftables(NFT_MSG_DELTABLE), &name),
-            (
-                of_nftables(NFT_MSG_NEWTABLE),
-                &self.with_flags(NFT_TABLE_F_PERSIST),
-            ),
-        ])
-    }
-
-    /// Locks a table from [`Self::renew_lockable`], which outlasts the lock and this process
-    pub fn lock(self) -> io::Result<NftLock> {
-        let table = self.with_flags(NFT_TABLE_F_PERSIST | NFT_TABLE_F_OWNER);
-        self.socket.transact(&[(of_nftables(NFT_MSG_NEWTABLE), &table)])?;
-        Ok(NftLock { _owner: self.socket })
-    }
-
-    /// Returns true unless the table exists and has a chain, a set or an object
-    pub fn is_empty(&self) -> io::Result<bool> {
-        let table = self.get(NFT_MSG_GETTABLE, NLM_F_ACK, &[])?;
-        let parts = table.first().and_then(|table| attribute(table, NFTA_TABLE_USE));
-        Ok(parts.is_none_or(|count| count == [0; 4]))
-    }
-
-    /// Removes the table, if it exists
-    pub fn remove(self) -> io::Result<()> {
-        self.socket
-            .transact(&[(of_nftables(NFT_MSG_DELTABLE), &text(NFTA_TABLE, self.name))])
-    }
-
-    fn with_flags(&self, flags: u32) -> Vec<u8> {
-        [
-            text(NFTA_TABLE, self.name),
-            encode(NFTA_TABLE_FLAGS, &flags.to_be_bytes()),
-        ]
-        .concat()
-    }
-
     /// Returns the attributes of each reply; there is none if the subject does not exist
     fn get(&self, kind: u16, flags: u16, attributes: &[u8]) -> io::Result<Vec<Vec<u8>>> {
         let attributes = [&text(NFTA_TABLE, self.name)[..], attributes].concat();
@@ -133,17 +84,11 @@ fn text(kind: u16, text: &str) -> Vec<u8> {
 }
 
 // linux/netfilter/nf_tables.h
-const NFT_MSG_NEWTABLE: u16 = 0;
 const NFT_MSG_GETTABLE: u16 = 1;
-const NFT_MSG_DELTABLE: u16 = 2;
 const NFT_MSG_GETCHAIN: u16 = 4;
 const NFT_MSG_GETRULE: u16 = 7;
 const NFT_MSG_GETSETELEM: u16 = 13;
 const NFT_MSG_GETOBJ: u16 = 19;
-const NFTA_TABLE_FLAGS: u16 = 2;
-const NFTA_TABLE_USE: u16 = 3;
-const NFT_TABLE_F_OWNER: u32 = 2;
-const NFT_TABLE_F_PERSIST: u32 = 4;
 const NFTA_SET_ELEM_LIST_SET: u16 = 2;
 const NFTA_SET_ELEM_LIST_ELEMENTS: u16 = 3;
 const NFTA_OBJ_NAME: u16 = 2;

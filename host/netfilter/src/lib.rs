@@ -1,7 +1,7 @@
 //! The packet filter of the host: the tables of weaved, and the rules of other programs.
 //!
 //! ```text
-//!  ContainerSide ─► filter ──────────┬─► Tables ─► nft
+//!  ContainerSide ─► filter ──────────┬─► Tables ─► nft; netlink for the locked ones
 //!  rules of others ─► ForeignRules ──┤      ▲
 //!  exposed addresses ─► masquerade ──┤      └─ changes and counters, over netlink
 //!  policy::Plan ─► network_policy ───┘

@@ -9,8 +9,9 @@
 //! ```
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
+use api::PortProtocol;
 use nftables::expr::{BinaryOperation, CTDir, FibFlag, MetaKey};
 use nftables::stmt::{Limit, Log, Operator};
 use nftables::types::{NfChainType, NfHook};
@@ -19,8 +20,8 @@ use policy::{Allow, Direction, Peers, Plan, PortRange};
 
 use super::denials::GROUP;
 use crate::tables::rule::{
-    ACCEPT, DROP, Expression, Ip, Rule, Statement, any_of, compare, concat, count, ct, ct_tuple, fib_type,
-    field, goto, is, jump, meta, number, range, set, text, vmap,
+    ACCEPT, DROP, Expression, Ip, Rule, Statement, compare, concat, count, ct, ct_tuple, fib_type, field,
+    goto, is, jump, meta, number, range, set, text, vmap,
 };
 use crate::tables::{Chain, Counter, Set, Table};
 
@@ -79,6 +80,7 @@ pub(super) fn table(plan: &Plan, denied: &Counter) -> Table {
         .collect();
     let mut table = Table {
         counters: vec![denied.clone()],
+        only_reports: plan.audits,
         ..Table::default()
     }
     .with_set("isolated", Set::addresses(Ip::V4, &isolated))
@@ -132,6 +134,7 @@ fn unseen_servers() -> [Rule; 2] {
     [Ip::V4.saddr(), Ip::V4.daddr()].map(|address| {
         vec![
             is_new(),
+            is(meta(MetaKey::L4proto), number(PortProtocol::Tcp as u8)),
             is(Expression::BinaryOperation(syn.clone().into()), number(0_u8)),
             // The crate nftables writes its operator LT as `>`.
             compare(
@@ -237,17 +240,23 @@ fn add_rules(table: &mut Table, allows: &[Allow], direction: Direction, view: Vi
 
 /// Adds a chain that is named after its rules, so that other chains can change without it
 fn add_chain(table: &mut Table, stem: &str, rules: Vec<Rule>) -> String {
-    let hash = blake3::hash(&serde_json::to_vec(&rules).unwrap_or_default());
-    let name = format!("{stem}-{}", &hash.to_hex()[..20]);
+    let name = format!("{stem}-{}", digest(serde_json::to_vec(&rules)));
     table.chains.insert(name.clone(), Chain::regular(rules));
     name
 }
 
+fn digest(json: serde_json::Result<Vec<u8>>) -> String {
+    blake3::hash(&json.unwrap_or_default()).to_hex()[..20].to_owned()
+}
+
 fn addresses(table: &mut Table, peers: &Peers) -> Expression {
-    let span = |(first, last): &(Ipv4Addr, Ipv4Addr)| range(text(first), text(last));
     match peers {
-        Peers::Ranges(ranges) if ranges.len() == 1 => span(&ranges[0]),
-        Peers::Ranges(ranges) => any_of(ranges.iter().map(span)),
+        Peers::Ranges(ranges) if ranges.len() == 1 => range(text(ranges[0].0), text(ranges[0].1)),
+        Peers::Ranges(ranges) => {
+            let name = format!("blocks-{}", digest(serde_json::to_vec(ranges)));
+            table.sets.insert(name.clone(), Set::ranges(ranges));
+            set(&name)
+        }
         Peers::Set(members) => {
             let name = format!("peers-{}", members.name);
             table.sets.insert(name.clone(), Set::shared(&members.addresses));

@@ -7,12 +7,18 @@ use nftables::types::{NfChainType, NfHook};
 use policy::{Guard, Plan};
 
 use crate::tables::rule::{
-    ACCEPT, DROP, Expression, IIFNAME, Ip, OIFNAME, Rule, any_of, count, field, is, is_not, text, vmap,
+    ACCEPT, DROP, Expression, IIFNAME, Ip, OIFNAME, Rule, count, field, is, is_not, number, text, vmap,
 };
 use crate::tables::{Chain, Counter, Set, Table};
 
 /// Priority before br_netfilter, and so before conntrack
 const PRIORITY: i32 = -300;
+
+/// Types of frames
+const IPV4: u16 = 0x0800;
+const ARP: u16 = 0x0806;
+const TAG: u16 = 0x8100;
+const OUTER_TAG: u16 = 0x88a8;
 
 pub(super) fn table(plan: &Plan, closes: bool, forged: &Counter) -> Table {
     let mut table = Table {
@@ -69,14 +75,14 @@ fn sent(guard: &Guard, forged: &Counter) -> Vec<Rule> {
     let mut rules = vec![vec![is_not(field("ether", "saddr"), mac()), count(), DROP]];
     if guard.egress.is_some() {
         rules.push(vec![
-            is(ether_type(), text("ip")),
+            is(ether_type(), number(IPV4)),
             is(group_bit(), text(GROUP)),
             DROP,
         ]);
     }
     for address in &guard.addresses {
         rules.push(vec![
-            is(ether_type(), text("ip")),
+            is(ether_type(), number(IPV4)),
             is(Ip::V4.saddr(), text(address)),
             ACCEPT,
         ]);
@@ -87,16 +93,15 @@ fn sent(guard: &Guard, forged: &Counter) -> Vec<Rule> {
             is(field("arp", "saddr ether"), mac()),
             is(field("arp", "saddr ip"), text(address)),
         ];
-        rules.push([&[is(ether_type(), text("arp"))], &sender[..], &[ACCEPT]].concat());
+        rules.push([&[is(ether_type(), number(ARP))], &sender[..], &[ACCEPT]].concat());
     }
-    let checked = any_of(["ip", "arp", "0x8100", "0x88a8"].map(text));
-    rules.push(vec![is(ether_type(), checked), count(), DROP]);
+    rules.extend([IPV4, ARP, TAG, OUTER_TAG].map(|kind| vec![is(ether_type(), number(kind)), count(), DROP]));
     rules.push(vec![if guard.is_isolated() { DROP } else { ACCEPT }]);
     rules
 }
 
 fn received(guard: &Guard) -> Vec<Rule> {
-    let is_ip = || is(ether_type(), text("ip"));
+    let is_ip = || is(ether_type(), number(IPV4));
     let to_own = |address| {
         vec![
             is(field("ether", "daddr"), text(guard.mac)),
@@ -111,12 +116,12 @@ fn received(guard: &Guard) -> Vec<Rule> {
         is_not(field("ether", "daddr"), text(guard.mac)),
         DROP,
     ]);
-    rules.push(vec![is(ether_type(), text("arp")), ACCEPT]);
+    rules.push(vec![is(ether_type(), number(ARP)), ACCEPT]);
     if guard.ingress.is_none() {
         rules.push(vec![is_ip(), is(group_bit(), text(GROUP)), ACCEPT]);
     }
     if !guard.is_isolated() {
-        rules.push(vec![is_not(ether_type(), text("ip")), ACCEPT]);
+        rules.push(vec![is_not(ether_type(), number(IPV4)), ACCEPT]);
     }
     rules.push(vec![DROP]);
     rules

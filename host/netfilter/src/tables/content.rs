@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
 use model::IfName;
-use nftables::expr::Verdict;
+use nftables::expr::{Range, Verdict};
 use nftables::schema::{SetType, SetTypeValue};
 use nftables::stmt::JumpTarget;
 use nftables::types::{NfChainType, NfHook};
@@ -22,6 +22,8 @@ pub(crate) struct Table {
     pub(crate) counters: Vec<Counter>,
     /// Quotas that match after this number of bytes
     pub(crate) quotas: BTreeMap<&'static str, u32>,
+    /// It drops nothing, and a copy would report each packet again
+    pub(crate) only_reports: bool,
 }
 
 /// A chain, which accepts packets that no rule decides about
@@ -118,6 +120,19 @@ impl Set {
             .iter()
             .map(|network| rule::prefix(network.network(), network.prefix()));
         Self::new(ip.set_type(), SetKind::Intervals, prefixes)
+    }
+
+    /// Returns a set of ranges of IPv4 addresses, each with its first and last one; they are ascending and apart
+    pub(crate) fn ranges(ranges: &[(Ipv4Addr, Ipv4Addr)]) -> Self {
+        let range = |(first, last): &_| {
+            Expression::Range(
+                Range {
+                    range: [first, last].map(rule::text),
+                }
+                .into(),
+            )
+        };
+        Self::new(SetType::Ipv4Addr, SetKind::Intervals, ranges.iter().map(range))
     }
 
     /// Returns a set of names of devices

@@ -6,6 +6,8 @@
 
 mod content;
 mod counter;
+mod lock;
+mod netlink;
 mod place;
 pub(crate) mod rule;
 #[cfg(test)]
@@ -24,6 +26,7 @@ use tokio::sync::{Mutex, watch};
 
 pub(crate) use self::content::{Chain, Set, Table};
 pub(crate) use self::counter::Counter;
+use self::lock::Lock;
 use self::place::Place;
 pub(crate) use self::place::Purpose;
 use self::write::{Written, write};
@@ -59,6 +62,8 @@ struct State {
     written: Option<Written>,
     /// None before the end of the first attempt for the wanted content
     outcome: Option<Outcome>,
+    /// None before the first write of a locked table
+    lock: Option<Lock>,
 }
 
 impl Tables {
@@ -129,7 +134,13 @@ impl Tables {
         let state = states.entry(purpose).or_default();
         let may_exist = state.written.as_ref().is_none_or(|last| last.table.is_some());
         if may_exist && !state.is_settled() {
-            write(&purpose.place(&self.device), &mut state.written, None).await?;
+            write(
+                &purpose.place(&self.device),
+                &mut state.written,
+                &mut state.lock,
+                None,
+            )
+            .await?;
         }
         Ok(())
     }
@@ -164,7 +175,7 @@ impl Tables {
         }
         let mut outcome = Ok(());
         if !state.is_settled() {
-            let written = write(&place, &mut state.written, state.wanted.clone()).await;
+            let written = write(&place, &mut state.written, &mut state.lock, state.wanted.clone()).await;
             outcome = written.map_err(Arc::new);
         }
         if let Err(error) = &outcome {
@@ -206,7 +217,7 @@ pub async fn probe() -> Result<(), SubprocessError> {
 pub(crate) async fn remove(device: &IfName) -> Result<(), SubprocessError> {
     let mut removed = Ok(());
     for purpose in Purpose::ALL {
-        removed = removed.and(write(&purpose.place(device), &mut None, None).await);
+        removed = removed.and(write(&purpose.place(device), &mut None, &mut None, None).await);
     }
     removed
 }

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
 
-use link::NftTable;
+use link::{NftBatch, NftTable};
 use model::IfName;
 use nftables::schema::{self, FlushObject, NfCmd, NfListObject, SetFlag};
 use nftables::types::{NfChainPolicy, NfFamily};
@@ -89,16 +89,24 @@ impl Place {
         }
     }
 
-    /// Returns the place of the copy that is in force while a locked table is replaced
-    pub(super) fn spare(&self) -> Self {
+    /// Returns the place of the copy of a locked table
+    pub(super) fn copy(&self) -> Self {
         Self {
             family: self.family,
-            name: format!("{}-next", self.name),
-            is_locked: false,
+            name: format!("{}-copy", self.name),
+            is_locked: true,
         }
     }
 
     pub(super) fn open(&self) -> io::Result<NftTable<'_>> {
+        NftTable::open(self.protocol(), &self.name)
+    }
+
+    pub(super) fn batch(&self) -> NftBatch {
+        NftBatch::new(self.protocol())
+    }
+
+    fn protocol(&self) -> u8 {
         let family = if self.family == NfFamily::IP {
             libc::NFPROTO_IPV4
         } else if self.family == NfFamily::IP6 {
@@ -108,7 +116,7 @@ impl Place {
         } else {
             libc::NFPROTO_INET
         };
-        NftTable::open(family as u8, &self.name)
+        family as u8
     }
 
     /// Returns the fingerprint of the kernel's table, which should have this content; none if it does not exist

@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use model::IfName;
 use nftables::expr::{
     CT, CTDir, Fib, FibFlag, FibResult, Meta, MetaKey, NamedExpression, Payload, PayloadField, Prefix, Range,
-    SetItem,
 };
 use nftables::schema::SetType;
 use nftables::stmt::{JumpTarget, Match, Operator, VerdictMap};
@@ -128,13 +127,6 @@ pub(crate) fn vmap(key: Expression, map: &str) -> Statement {
 
 pub(crate) fn count(counter: &super::Counter) -> Statement {
     Statement::Counter(nftables::stmt::Counter::Named(counter.name.into()))
-}
-
-/// Returns a set without a name
-pub(crate) fn any_of(values: impl IntoIterator<Item = Expression>) -> Expression {
-    Expression::Named(NamedExpression::Set(
-        values.into_iter().map(SetItem::Element).collect(),
-    ))
 }
 
 /// Returns a range, or its only value

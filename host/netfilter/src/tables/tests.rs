@@ -1,8 +1,16 @@
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
+use api::PortProtocol::{Sctp, Tcp, Udp};
 use ipnetwork::IpNetwork;
+use model::Mac;
+use policy::{Allow, Guard, Members, Peers, Plan, PortRange};
 use testkit::{on_a_host, sh};
 
+use super::netlink::{OWNER, PERSIST};
 use super::*;
 use crate::masquerade::Masquerade;
+use crate::network_policy::PolicyTables;
 
 fn masquerade(inside: &[&str], masqueraded: &[&str]) -> Masquerade {
     let parse = |texts: &[&str]| {
@@ -94,34 +102,154 @@ fn repairs_each_change_by_others_and_nothing_else() {
     });
 }
 
+fn one_chain(name: &str) -> Option<Table> {
+    let mut table = Table::default();
+    table.chains.insert(name.to_owned(), Chain::regular(Vec::new()));
+    Some(table)
+}
+
 #[test]
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn a_table_for_policies_outlasts_flushes_and_its_owner() {
     on_a_host(|_links| async {
         let start = || Tables::new("weave".parse().unwrap(), Repairs::default());
-        let table = |chain: &str| {
-            let mut table = Table::default();
-            table.chains.insert(chain.to_owned(), Chain::regular(Vec::new()));
-            Some(table)
+        let chains = || {
+            let names =
+                sh("nft list ruleset | awk '/table|chain/ { print $1 == \"table\" ? $3 : $2 }' | sort -u");
+            Vec::from_iter(names.lines()).join(" ")
         };
-        let chains =
-            || sh("nft list ruleset | awk '/table|chain/ { printf \"%s \", $1 == \"table\" ? $3 : $2 }'");
-        // A saved ruleset, and the copy of an interrupted replacement
-        sh("nft 'add table ip weave-policy; add table ip weave-policy-next'");
-        for run in 0..2 {
+        // A saved ruleset
+        sh("nft add table ip weave-policy");
+        // The later runs are like those before Linux 6.9, and before 5.13.
+        for (run, flags) in [&[OWNER | PERSIST, OWNER][..], &[OWNER], &[]]
+            .into_iter()
+            .enumerate()
+        {
             let tables = start();
+            let lock = Lock::with_first_of(flags, &Purpose::Policy.place(tables.device()))
+                .await
+                .unwrap();
+            let is_held = lock.holds_table();
+            tables
+                .states
+                .lock()
+                .await
+                .entry(Purpose::Policy)
+                .or_default()
+                .lock = Some(lock);
             for chain in [format!("a{run}"), format!("b{run}")] {
-                tables.set_table(Purpose::Policy, table(&chain)).await.unwrap();
-                assert_eq!(chains().trim(), format!("weave-policy {chain}"));
-                let can_lock = listing().contains("flags owner");
+                tables
+                    .set_table(Purpose::Policy, one_chain(&chain))
+                    .await
+                    .unwrap();
+                let (whole, is_locked) = (chains(), listing().contains("flags owner"));
+                let copy = if is_locked && !is_held {
+                    " weave-policy-copy"
+                } else {
+                    ""
+                };
+                assert_eq!(whole, format!("{chain} weave-policy{copy}"));
                 sh("nft flush ruleset");
-                assert_eq!(chains().contains(&chain), can_lock);
+                assert_eq!(chains().contains(&chain), is_locked);
                 assert!(tables.repair().await);
+                assert_eq!(chains(), whole);
             }
             drop(tables);
-            assert_eq!(chains().trim(), format!("weave-policy b{run}"));
+            assert_eq!(chains(), format!("b{run} weave-policy"));
         }
         remove(start().device()).await.unwrap();
         assert_eq!(listing(), "");
+    });
+}
+
+/// Returns a plan with each kind of rule; the number changes its sets, chains and ports
+fn plan(number: u8, audits: bool) -> Plan {
+    let address = |text: &str| text.parse::<Ipv4Addr>().unwrap();
+    let members = Peers::Set(Members {
+        name: format!("{:x}", number / 2),
+        addresses: Arc::new(
+            (0..40_000)
+                .step_by(7 + usize::from(number))
+                .map(Ipv4Addr::from_bits)
+                .collect(),
+        ),
+    });
+    let blocks = [
+        ("0.0.0.0", "9.255.255.255"),
+        ("10.0.0.7", "10.0.0.7"),
+        ("11.0.0.3", "255.255.255.255"),
+    ];
+    let blocks = |count: u8| {
+        let some = blocks.iter().skip(count.into());
+        Peers::Ranges(
+            some.map(|(first, last)| (address(first), address(last)))
+                .collect(),
+        )
+    };
+    let ports = [(Tcp, 80, 80), (Udp, 81, 300), (Sctp, 0, u16::MAX), (Sctp, 9, 9)];
+    let ports = ports.map(|(protocol, first, last)| PortRange {
+        protocol,
+        first,
+        last,
+    });
+    let allow = |peers: &[Peers], ports: &[PortRange]| Allow {
+        peers: (!peers.is_empty()).then(|| peers.into()),
+        ports: (!ports.is_empty()).then(|| ports.into()),
+    };
+    let rules = vec![
+        allow(&[members.clone(), blocks(number % 2)], &ports),
+        allow(&[blocks(2)], &ports[..1]),
+        allow(&[members], &[]),
+        allow(&[], &ports[1..2]),
+    ];
+    let guard = |at: u8| Guard {
+        mac: Mac::new([2, 0, 0, 0, 0, at]),
+        addresses: vec![Ipv4Addr::new(10, 2, 0, at), Ipv4Addr::new(10, 3, 0, at)],
+        ingress: (at & 1 == 1).then(|| rules.clone()),
+        egress: (at & 2 == 2).then(|| rules.clone()),
+    };
+    let guards = (number..number + 4).map(|at| (format!("vethwepl{at}"), Arc::new(guard(at))));
+    Plan {
+        guards: guards.collect(),
+        audits,
+    }
+}
+
+#[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
+fn locked_tables_are_those_that_nft_would_write() {
+    on_a_host(|_links| async {
+        let tables = Tables::new("weave".parse().unwrap(), Repairs::default());
+        let policies = PolicyTables::new(tables.clone());
+        let mut handles = Vec::new();
+        for number in 0..4 {
+            let plan = plan(number, number == 3);
+            policies.set_connections(Some(&plan)).await.unwrap();
+            policies.set_ports(Some(&plan), number == 2).await.unwrap();
+            handles.push(sh("nft --handle list ruleset | grep 'table ip weave-policy '"));
+            for (purpose, state) in tables.states.lock().await.iter() {
+                let Some(table) = &state.wanted else { continue };
+                let [own, other] = ["weave", "other"].map(|it| purpose.place(&it.parse().unwrap()));
+                nft::apply(&other.replacement(table)).await.unwrap();
+                let family = if *purpose == Purpose::Ports {
+                    "bridge"
+                } else {
+                    "ip"
+                };
+                // Chains and sets are listed in the order of their creation.
+                let [own, other] = [own, other].map(|place| {
+                    let text = sh(&format!(
+                        "nft list table {family} {} | sed '1d; $d; /flags owner/d'",
+                        place.name
+                    ));
+                    let parts = text.split("\n\n").map(|part| part.trim().to_owned());
+                    BTreeSet::from_iter(parts)
+                });
+                let differences = Vec::from_iter(own.symmetric_difference(&other));
+                assert!(own.len() > 5 && differences.is_empty(), "{differences:#?}");
+            }
+        }
+        handles.dedup();
+        assert_eq!(handles.len(), 1, "a change has replaced the table");
     });
 }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use link::{NftLock, NftTable, RulesetWatch};
+use link::RulesetWatch;
 
 use super::content::Table;
+use super::lock::Lock;
 use super::place::Place;
 use crate::nft;
 use crate::subprocess::SubprocessError;
@@ -14,14 +15,15 @@ use crate::subprocess::SubprocessError;
 pub(super) struct Written {
     pub(super) table: Option<Arc<Table>>,
     fingerprint: Option<u64>,
-    lock: Option<NftLock>,
+    /// No other program can change it
+    is_held: bool,
 }
 
 impl Written {
     /// Returns true if another program has changed the table; a locked one, which may be large, is not read
     pub(super) fn was_changed(&self, place: &Place) -> bool {
         let differs = |found| found != self.fingerprint;
-        self.lock.is_none() && place.fingerprint(self.table.as_deref()).is_ok_and(differs)
+        !self.is_held && place.fingerprint(self.table.as_deref()).is_ok_and(differs)
     }
 }
 
@@ -29,54 +31,48 @@ impl Written {
 pub(super) async fn write(
     place: &Place,
     last: &mut Option<Written>,
+    lock: &mut Option<Lock>,
     table: Option<Arc<Table>>,
 ) -> Result<(), SubprocessError> {
     let previous = last.as_ref().and_then(|last| last.table.clone());
-    // The lock also keeps `nft` out.
-    last.take_if(|last| last.lock.is_some());
+    // A kernel without nftables has no table.
+    let exists = || previous.is_some() || matches!(place.fingerprint(None), Ok(Some(_)));
+    if table.is_none() && lock.is_none() && !exists() {
+        *last = Some(Written::default());
+        return Ok(());
+    }
+    if place.is_locked && lock.is_none() {
+        *lock = Some(Lock::open(place).await.map_err(refused)?);
+    }
     let Some(table) = table else {
-        remove(place, previous.is_some(), last.is_none()).await?;
+        remove(place, lock, last.is_none()).await?;
         *last = Some(Written::default());
         return Ok(());
     };
-    let watch = RulesetWatch::of_table(&place.name);
-    let own = update(place, previous.as_deref(), &table).await?;
-    let lock = place.is_locked.then(|| place.open().and_then(NftTable::lock));
-    let lock = lock.and_then(Result::ok);
-    let own = own + usize::from(lock.is_some());
-    let fingerprint = match lock {
-        Some(_) => Ok(None),
-        None => place.fingerprint(Some(&table)),
-    };
-    // The report of a flush may be lost among those of the many rules that follow it. A lock creates a missing table.
-    let is_gone = match lock {
-        Some(_) => place
-            .open()
-            .and_then(|table| table.is_empty())
-            .unwrap_or_default(),
-        None => matches!(fingerprint, Ok(None)),
-    };
-    let has_raced = is_gone || watch.is_ok_and(|mut watch| watch.transactions() > own);
+    let is_held = lock.as_ref().is_some_and(Lock::holds_table);
+    let watch = (!is_held).then(|| RulesetWatch::of_table(&place.name));
+    update(place, lock, previous.as_deref(), &table).await?;
+    let fingerprint = (!is_held).then(|| place.fingerprint(Some(&table)));
+    // The report of a flush may be lost among those of the many rules that follow it.
+    let has_raced = matches!(fingerprint, Some(Ok(None)))
+        || watch.is_some_and(|watch| watch.is_ok_and(|mut watch| watch.transactions() > 1));
     *last = (!has_raced).then(|| Written {
         table: Some(table),
         // After an error, the next check that succeeds writes the table again.
-        fingerprint: fingerprint.unwrap_or_default(),
-        lock,
+        fingerprint: fingerprint.and_then(Result::unwrap_or_default),
+        is_held,
     });
     Ok(())
 }
 
-async fn remove(place: &Place, is_written: bool, is_of_earlier_run: bool) -> Result<(), SubprocessError> {
-    // A kernel without nftables has no table.
-    let exists = |place: &Place| matches!(place.fingerprint(None), Ok(Some(_)));
-    if place.is_locked {
-        let spare = place.spare();
-        let mut found = [place, &spare].into_iter().filter(|place| exists(place));
-        return found
-            .try_for_each(|place| place.open()?.remove())
-            .map_err(refused);
-    }
-    if !is_written && !exists(place) {
+async fn remove(
+    place: &Place,
+    lock: &mut Option<Lock>,
+    is_of_earlier_run: bool,
+) -> Result<(), SubprocessError> {
+    if let Some(held) = lock {
+        held.remove(place).await.map_err(refused)?;
+        *lock = None;
         return Ok(());
     }
     match nft::apply(&place.removal()).await {
@@ -86,38 +82,32 @@ async fn remove(place: &Place, is_written: bool, is_of_earlier_run: bool) -> Res
     }
 }
 
-/// Writes the difference from the previous content, or else the whole table; returns the number of its transactions
-async fn update(place: &Place, previous: Option<&Table>, table: &Table) -> Result<usize, SubprocessError> {
+/// Writes the difference from the previous content, or else the whole table
+async fn update(
+    place: &Place,
+    lock: &mut Option<Lock>,
+    previous: Option<&Table>,
+    table: &Arc<Table>,
+) -> Result<(), SubprocessError> {
     if let Some(changes) = previous.and_then(|previous| place.changes(previous, table)) {
-        match nft::apply(&changes).await {
+        let applied = match lock {
+            Some(lock) => lock.change(place, &changes, table).await.map_err(refused),
+            None => nft::apply(&changes).await,
+        };
+        match applied {
             Err(SubprocessError::Refused(error)) => log::debug!("replacing {}: {error}", place.name),
-            applied => return applied.map(|()| 1),
+            applied => return applied,
         }
     }
     // The new counters begin at zero.
     let sample = || table.counters.iter().for_each(|counter| counter.sample(place));
     sample();
-    let transactions = match place.is_locked {
-        true => replace_lockable(place, table).await?,
-        false => nft::apply(&place.replacement(table)).await.map(|()| 1)?,
-    };
+    match lock {
+        Some(lock) => lock.replace(place, table).await.map_err(refused)?,
+        None => nft::apply(&place.replacement(table)).await?,
+    }
     sample();
-    Ok(transactions)
-}
-
-/// Replaces a table in steps, since `nft` before 1.1 cannot create a lockable one; a copy is in force in between
-async fn replace_lockable(place: &Place, table: &Table) -> Result<usize, SubprocessError> {
-    let spare = place.spare();
-    nft::apply(&spare.replacement(table)).await?;
-    let (mut commands, transactions) = match place.open().and_then(NftTable::renew_lockable) {
-        Ok(()) => (place.filling(table), 2),
-        Err(error) => {
-            log::debug!("cannot lock the nftables table {}: {error}", place.name);
-            (place.replacement(table), 1)
-        }
-    };
-    commands.extend(spare.removal());
-    nft::apply(&commands).await.map(|()| transactions)
+    Ok(())
 }
 
 fn refused(error: std::io::Error) -> SubprocessError {

@@ -138,11 +138,30 @@ fn try_all(db: &Station, web: &Station, other: &Station) -> Result<BTreeSet<Stri
     Ok(std::iter::from_fn(next).collect())
 }
 
-/// Flushes all rules while forbidden datagrams flow
-pub(super) fn flush_opens_nothing(host: &Host, db: &Station, other: &Station) -> Result<()> {
+/// Flushes all rules while forbidden datagrams flow, and while weaved changes its tables
+pub(super) fn flush_opens_nothing(host: &Host, db: &Station, web: &Station, other: &Station) -> Result<()> {
     let (server, client) = (bind(db, db.address, PORT)?, bind(other, other.address, 0)?);
+    let relabel = |app| {
+        host.ctl(&["policy", "label", web.namespace.name(), app])
+            .map(drop)
+    };
     std::thread::scope(|scope| {
-        let flush = scope.spawn(|| host.sh("for _ in 1 2 3; do nft flush ruleset; nft list ruleset; done"));
+        let flush = scope.spawn(|| {
+            let changes = scope.spawn(|| {
+                ["app=former", "app=web"]
+                    .repeat(5)
+                    .into_iter()
+                    .try_for_each(relabel)
+            });
+            loop {
+                host.sh("for _ in 1 2 3; do nft flush ruleset; done; nft list ruleset")?;
+                if changes.is_finished() {
+                    return changes
+                        .join()
+                        .map_err(|_panic| anyhow!("the changes have panicked"))?;
+                }
+            }
+        });
         while !flush.is_finished() {
             client.send_to(b"?", (db.address, PORT))?;
             std::thread::sleep(Duration::from_micros(100));
@@ -153,7 +172,7 @@ pub(super) fn flush_opens_nothing(host: &Host, db: &Station, other: &Station) ->
     let arrived = std::iter::from_fn(|| server.recv(&mut [0]).ok()).count();
     // Older kernels cannot lock a table.
     ensure!(
-        arrived == 0 || is_kernel_before([6, 9]),
+        arrived == 0 || is_kernel_before([5, 13]),
         "nft flush ruleset has let {arrived} forbidden datagrams in"
     );
     Ok(())

@@ -148,7 +148,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     reach::attempt(&stations, &forbidden).context("after a restart")?;
     reach::wait(&stations, &table, PATIENCE)?;
     ensure!(passes(&mut kept)?, "a restart has ended an allowed connection");
-    detours::flush_opens_nothing(host1, db, other)?;
+    detours::flush_opens_nothing(host1, db, web, other)?;
     reach::wait(&stations, &table, PATIENCE).context("after nft flush ruleset")?;
 
     host2.ctl(&["policy", "label", far.namespace.name(), "app=former"])?;
