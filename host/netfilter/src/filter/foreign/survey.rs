@@ -75,8 +75,9 @@ impl Survey {
             match line.split_whitespace().collect::<Vec<_>>()[..] {
                 ["table", _family, name, ..] => table = name,
                 ["chain", name, ..] => chain = name,
-                _ if table.starts_with(&prefix) => {}
-                _ if table == device.as_str() => self.tracks |= line.contains("ct state"),
+                ref words if table == device.as_str() || table.starts_with(&prefix) => {
+                    self.tracks |= words.contains(&"ct") || words.contains(&"masquerade");
+                }
                 _ => self.add_line(chain, line, vxlan),
             }
         }
@@ -155,10 +156,13 @@ mod tests {
     }
 
     #[test]
-    fn own_rules_are_no_reason_for_exemptions() {
+    fn own_rules_count_only_as_users_of_conntrack() {
         let mut survey = Survey::default();
         let ruleset = "table inet weave {\ndrop\n}\ntable inet weave-nonat {\ntype nat hook prerouting\n}";
         survey.add_nftables(ruleset, &"weave".parse().unwrap(), 6784);
         assert!(!survey.drops && !survey.translates && !survey.tracks);
+        let ruleset = "table ip weave-policy {\nct state new drop\n}";
+        survey.add_nftables(ruleset, &"weave".parse().unwrap(), 6784);
+        assert!(!survey.drops && !survey.needs_tracking && survey.tracks);
     }
 }
