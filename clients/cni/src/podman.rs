@@ -34,6 +34,7 @@ pub(crate) fn run(command: &str, arguments: &[&str]) -> Reply {
     }
     let request = call.request(netns, weaved.default_subnet(call.needs_default_subnet())?)?;
     host::forward();
+    crate::labels::send_ahead(&request.container, &weaved);
     let added = weaved.add(&request)?;
     let mut result = Outcome::default();
     result.add(&added, netns, &Outcome::default());

@@ -99,6 +99,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     tasks.spawn(stop.clone().run_until_cancelled_owned(reporting));
     let driver = Driver::new(
         weaved,
+        docker.clone(),
         Arc::clone(&cache),
         DriverSettings {
             multicast: !options.no_multicast_route,

@@ -173,6 +173,8 @@ routes! {
     LOOKUP: POST "/v1/names/lookup", LookupRequest => Vec<Ipv4Addr>;
     /// Replaces the labels by which policies select a container
     SET_LABELS: POST "/v1/containers/labels", LabelRequest => ();
+    /// True while policies select containers by their labels, which a runtime should then send before a start
+    NEEDS_LABELS: GET "/v1/policies/needs-labels", () => bool;
     /// Network policies that this host knows
     POLICIES: GET "/v1/policies", () => Vec<ListedPolicy>;
     /// Creates, replaces and deletes policies; returns when they are stored, and in force on the hosts that answer

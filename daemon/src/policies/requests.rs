@@ -59,6 +59,11 @@ impl Policies {
         self.in_force().world.policy_count() > 0
     }
 
+    /// Returns true if a policy may select containers that are no pods
+    pub(crate) fn need_labels(&self) -> bool {
+        !self.in_force().world.of_network.is_empty()
+    }
+
     /// Changes policies; returns when they are stored, and in force on the hosts that answer
     pub(crate) async fn change(&self, request: PoliciesRequest) -> Result<PoliciesChanged, ApiError> {
         let parts = &self.0.parts;

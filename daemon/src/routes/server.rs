@@ -144,6 +144,7 @@ fn router(app: App) -> Router {
         RELEASE_ADDRESS => |app, request| app.release_address(request).await,
 
         SET_LABELS => |app, request| app.attachments.set_labels(request).await,
+        NEEDS_LABELS => |app, ()| Ok(app.reporter.policies.need_labels()),
         POLICIES => |app, ()| Ok(app.reporter.policies.list()),
         CHANGE_POLICIES => |app, request| app.reporter.policies.change(request).await,
         UPDATE_CLUSTER => |app, update| app.reporter.policies.update_cluster(update).await,

@@ -21,6 +21,7 @@ use super::pending_joins::PendingJoins;
 use super::{ipam_error, network_error, reply};
 use crate::addresses::specs;
 use crate::body::{Body, error_line};
+use crate::dockerd::Dockerd;
 use crate::endpoint_cache::{Endpoint, EndpointCache, NetworkTraits};
 use crate::weaved::{is_temporary, user_message, with_address_timeout};
 
@@ -39,6 +40,7 @@ pub(crate) struct DriverSettings {
 #[derive(Debug)]
 pub(crate) struct Driver {
     pub(super) weaved: Client,
+    docker: Dockerd,
     cache: Arc<EndpointCache>,
     settings: DriverSettings,
     pending_joins: Arc<PendingJoins>,
@@ -87,6 +89,7 @@ impl Driver {
     /// Returns a driver that uses this weaved
     pub(crate) fn new(
         weaved: Client,
+        docker: Dockerd,
         cache: Arc<EndpointCache>,
         settings: DriverSettings,
         tasks: TaskTracker,
@@ -94,6 +97,7 @@ impl Driver {
     ) -> Self {
         Self {
             weaved,
+            docker,
             cache,
             settings,
             pending_joins: Arc::default(),
@@ -111,7 +115,7 @@ impl Driver {
             Call::CreateNetwork => self.create_network(body),
             Call::DeleteNetwork => self.delete_network(body),
             Call::CreateEndpoint => self.create_endpoint(body).await,
-            Call::Join => self.join(body),
+            Call::Join => self.join(body).await,
             Call::Leave => Ok(reply(&Done {})),
             Call::DeleteEndpoint => self.delete_endpoint(body).await,
             Call::EndpointOperInfo => self.endpoint_info(body).await,
@@ -215,7 +219,7 @@ impl Driver {
         }))
     }
 
-    fn join(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
+    async fn join(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: Join = parse_request(body)?;
         let Some(endpoint) = self.cache.get(&call.endpoint_id) else {
             return Err(CallError::Unknown(call.endpoint_id));
@@ -223,6 +227,9 @@ impl Driver {
         let Some(interface) = endpoint.interface else {
             return Err(CallError::Unknown(call.endpoint_id));
         };
+        if !endpoint.by_proxy {
+            crate::labels::send_before_start(&self.weaved, &self.docker, &endpoint.container, &call).await;
+        }
         let hosts = self
             .cache
             .hosts_path(&endpoint.container)

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::DockerHost;
 use docker::plugin::Call;
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
@@ -13,6 +14,7 @@ use tokio_util::task::TaskTracker;
 
 use super::Driver;
 use crate::body::read_all;
+use crate::dockerd::Dockerd;
 use crate::endpoint_cache::EndpointCache;
 use crate::testing::{in_time, mock_server};
 
@@ -26,6 +28,7 @@ impl Setup {
         let directory = tempdir().unwrap();
         let driver = Driver::new(
             crate::weaved::client(&directory.path().join("weaved.sock")),
+            Dockerd::new(DockerHost::Unix(directory.path().join("docker.sock"))),
             Arc::new(EndpointCache::default()),
             super::DriverSettings {
                 multicast: true,

@@ -1,7 +1,8 @@
 //! podman 5 and libcni 1.3, with the files of `weavectl cni install`.
 
 use anyhow::{Result, ensure};
-use lab::docker::Docker;
+use lab::command::Finished;
+use lab::docker::{Docker, IMAGE};
 use lab::download::downloaded;
 use lab::requirement::{Kernel, Skip};
 use lab::topology::{Host, Lab};
@@ -58,21 +59,35 @@ fn act(lab: &mut Lab) -> Result<()> {
     };
     wait_for("the containers reach each other by name", PATIENCE, reaches)?;
     let direct = docker.direct();
-    direct.sleeper("same", &["--network", "weave", "--label", "app=web"])?;
-    direct.sleeper("other", &["--network", "weave"])?;
     // Only the proxy sets the search domain.
-    let address = host1.ctl(&["dns-lookup", "c1"])?;
-    let ping = |from| {
-        direct
-            .run(&["exec", from, "ping", "-c1", "-W1", address.trim()])?
-            .ok()
-    };
-    wait_for(
-        "the labels of a container without the proxy count",
-        PATIENCE,
-        || ping("same").map(Look::Done),
-    )?;
-    ensure!(ping("other").is_err(), "a container without the label reaches c1");
+    let [web, c1] = ["web", "c1"].map(|name| host1.ctl(&["dns-lookup", name]));
+    let (web, c1) = (web?, c1?);
+    for (app, passes) in [("web", true), ("other", false)].repeat(2) {
+        let label = format!("--label=app={app}");
+        let ping = direct.run(&[
+            "run",
+            "--rm",
+            "--network=weave",
+            &label,
+            IMAGE,
+            "ping",
+            "-c1",
+            "-W2",
+            c1.trim(),
+        ])?;
+        ensure!(
+            has_reply(&ping)? == passes,
+            "the first packet of Docker's {app}: {ping}"
+        );
+        let ping = host1.shell(&format!(
+            "podman run --rm --cap-add NET_RAW --network weave --label app={} --rootfs /run/root /busybox ping -c1 -W2 {web}",
+            app.replace("web", "db")
+        ))?;
+        ensure!(
+            has_reply(&ping)? == passes,
+            "the first packet of podman's {app}: {ping}"
+        );
+    }
     libcni(&host1)?;
     host1.sh("podman rm --force --time 0 c1")?;
     ensure!(host_ends(&host1)?.is_empty(), "the container has left a device");
@@ -85,6 +100,11 @@ fn act(lab: &mut Lab) -> Result<()> {
         "{status}"
     );
     Ok(())
+}
+
+fn has_reply(ping: &Finished) -> Result<bool> {
+    ensure!(ping.stdout.contains("1 packets transmitted"), "{ping}");
+    Ok(ping.status.success())
 }
 
 /// GC removes an interface that libcni has forgotten, and neither a valid one nor that of podman
