@@ -101,6 +101,7 @@ impl Attachments {
             }
             (record.labels, record.awaits_labels) = (labels.clone(), false);
             let written = self.update(&record);
+            record.write_label(&self.0.links).await;
             drop(guard);
             let (admitted, stored) = tokio::join!(self.admit(&record), written.wait());
             admitted?;

@@ -62,6 +62,17 @@ fn act(lab: &mut Lab) -> Result<()> {
         once(&stations, app == "web").with_context(|| format!("the first datagram of {app}"))?;
     }
 
+    host2.kill_weaved()?;
+    std::fs::remove_dir_all(host2.state_dir())?;
+    host2.launch(&joining)?;
+    wait_until("a host without its state has the policy", PATIENCE, knows)?;
+    stations.push(attach(&host1, "trusted", "web", 3)?);
+    wait_until("db is reachable after the loss", PATIENCE, || {
+        Ok(once(&stations, true).is_ok())
+    })?;
+    stations.pop();
+    once(&stations, false).context("after a lost state")?;
+
     for (mode, is_reported) in [("audit", true), ("off", false)] {
         host2.stop()?;
         host2.launch(&joining.clone().flag(&format!("--network-policy={mode}")))?;
