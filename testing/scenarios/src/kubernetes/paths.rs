@@ -9,6 +9,8 @@ use lab::topology::Host;
 use lab::wait::{Look, wait_for};
 use serde_json::{Value, json};
 
+use crate::policies::{app, policy};
+
 /// A web server in the current directory, which answers with the client's address and 1 MiB
 const SERVE: &str = r#"mkdir -p cgi-bin
 printf '%s\n' '#!/bin/sh' 'printf "Status: 200\r\n\r\n"; echo $REMOTE_ADDR; head -c 1048576 /dev/zero' >cgi-bin/source
@@ -142,6 +144,42 @@ impl<'a> Paths<'a> {
             "a Service without endpoints refuses; pods reach CoreDNS, the API server, and the metrics of nodes"
         );
         Ok(())
+    }
+
+    /// Lets only `a` and `c` talk, tries direct paths and Services, and removes the policies
+    pub(super) fn check_policies(&self) -> Result<()> {
+        let [a, b, c] = &self.pods;
+        let outside = &Place::of_host(&self.cluster.outside)?;
+        let at_1 = a.host.address()?;
+        let service = |number| (Ipv4Addr::new(10, 96, 0, number), 80);
+        let only = |own: &str, peer: &str| {
+            let peers = json!([{"podSelector": app(peer)}]);
+            let spec =
+                json!({"podSelector": app(own), "ingress": [{"from": peers}], "egress": [{"to": peers}]});
+            policy(own, spec)
+        };
+        self.cluster.apply_all(&[only("a", "c"), only("c", "a")])?;
+        // 28 is curl's status after its time limit. The allowed paths come last, when the policies are in force.
+        for (what, client, (address, port), status) in [
+            ("into a pod, same node", b, (a.address, 80), 28),
+            ("into a pod by its ClusterIP, same node", b, service(21), 28),
+            ("into a pod by its ClusterIP, other node", b, service(23), 28),
+            ("into a pod by its NodePort", outside, (at_1, 30_021), 28),
+            ("into a pod by its NodePort, Local", outside, (at_1, 31_021), 28),
+            ("out of a pod to a ClusterIP", a, service(22), 28),
+            ("out of a pod to the outside", a, (outside.address, 80), 28),
+            ("allowed pod", a, (c.address, 80), 0),
+            ("allowed ClusterIP", a, service(23), 0),
+            ("allowed ClusterIP, the other way", c, service(21), 0),
+            ("its own ClusterIP", a, service(21), 0),
+        ] {
+            let get =
+                format!("{CURL} --output /dev/null http://{address}:{port}/cgi-bin/source; echo status $?");
+            self.expect(client, &get, &format!("status {status}\n"))
+                .with_context(|| format!("with policies, {what}"))?;
+        }
+        println!("policies judge pods, ClusterIPs and NodePorts by their real ends");
+        self.cluster.sh("kubectl delete networkpolicies --all").map(drop)
     }
 
     /// Repeats a command until its output has this text; kube-proxy may not have written its rules yet

@@ -11,7 +11,7 @@ use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "kubernetes-stock-kernel",
-    "a node with Open vSwitch in a virtual machine: all paths work in each mode of kube-proxy; an update loses no packet",
+    "a node with Open vSwitch in a virtual machine: paths and policies work in each mode of kube-proxy; updates lose nothing",
     act,
 )
 .on(Kernel::Plain)
@@ -34,6 +34,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         println!("kube-proxy in the mode {mode:?}");
         cluster.change_proxy(&guest, mode)?;
         paths.check()?;
+        paths.check_policies()?;
     }
     let served = cluster.on(&guest, "cat /proc/net/ip_vs_stats")?;
     ensure!(

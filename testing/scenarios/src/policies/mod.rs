@@ -23,7 +23,7 @@ pub(crate) fn policy(name: &str, spec: Value) -> Value {
     policy
 }
 
-fn app(name: &str) -> Value {
+pub(crate) fn app(name: &str) -> Value {
     json!({"matchLabels": {"app": name}})
 }
 
