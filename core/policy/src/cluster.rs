@@ -1,11 +1,12 @@
 //! The objects of the API server, and the world that they make together with the reports of hosts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use api::{ClusterObject, Labels, PolicyName, PolicyOrigin};
 
+use crate::holders::Holders;
 use crate::host::{HostReport, Identity};
 use crate::spec::Policy;
 use crate::world::{Policies, Workload, World};
@@ -17,6 +18,10 @@ pub struct Cluster {
     namespaces: Arc<BTreeMap<String, Labels>>,
     /// By `NAMESPACE/NAME`
     pods: BTreeMap<String, Pod>,
+    /// The pods with an address; of several with the same one, the last by name
+    listed: Holders,
+    /// The others of these
+    hidden: BTreeSet<(Ipv4Addr, String)>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -58,21 +63,45 @@ impl Cluster {
                     ports,
                     ..unknown_pod(path)
                 });
-                let before = self.pods.insert(
-                    path.to_owned(),
-                    Pod {
+                self.set_pod(
+                    path,
+                    Some(Pod {
                         uid,
                         address,
                         workload,
-                    },
-                );
-                before.as_ref() != self.pods.get(path)
+                    }),
+                )
             }
             ("policy", None) => replace(&mut self.policies, policy_name(), None),
             ("namespace", None) => replace(&mut self.namespaces, path.to_owned(), None),
-            ("pod", None) => self.pods.remove(path).is_some(),
+            ("pod", None) => self.set_pod(path, None),
             (_unknown, _) => false,
         }
+    }
+
+    fn set_pod(&mut self, path: &str, pod: Option<Pod>) -> bool {
+        if self.pods.get(path) == pod.as_ref() {
+            return false;
+        }
+        if let Some(address) = self.pods.remove(path).and_then(|before| before.address)
+            && !self.hidden.remove(&(address, path.to_owned()))
+        {
+            let others = (address, String::new())..(address, path.to_owned());
+            let next = self.hidden.range(others).next_back().cloned();
+            let next = next.and_then(|next| self.pods.get(&self.hidden.take(&next)?.1));
+            self.listed.set(address, next.map(|next| &next.workload));
+        }
+        let Some(pod) = pod else { return true };
+        if let Some(address) = pod.address {
+            let rival = self.listed.get(&address).map(|rival| rival.name.clone());
+            if rival.as_deref().is_none_or(|rival| rival < path) {
+                self.listed.set(address, Some(&pod.workload));
+            }
+            self.hidden
+                .extend(rival.map(|rival| (address, rival.min(path.to_owned()))));
+        }
+        self.pods.insert(path.to_owned(), pod);
+        true
     }
 
     /// Returns the keys of all objects
@@ -122,10 +151,7 @@ impl Cluster {
         of_network: Arc<Policies>,
         reports: impl IntoIterator<Item = &'a HostReport>,
     ) -> World {
-        let listed = self.pods.values();
-        let mut workloads: Vec<_> = listed
-            .filter_map(|pod| Some((pod.address?, Arc::clone(&pod.workload))))
-            .collect();
+        let mut workloads = self.listed.clone();
         for report in reports {
             let keys = report.keys.clone().map(Arc::new);
             for claim in &report.claims {
@@ -135,23 +161,16 @@ impl Cluster {
                     }
                     pod @ Identity::Pod { .. } => self.workload(pod),
                 };
-                workloads.extend(
-                    claim
-                        .addresses
-                        .iter()
-                        .map(|address| (*address, Arc::clone(&workload))),
-                );
+                for address in &claim.addresses {
+                    workloads.set(*address, Some(&workload));
+                }
             }
         }
-        // The sort is stable, and the first of equal addresses stays.
-        workloads.reverse();
-        workloads.sort_by_key(|(address, _workload)| *address);
-        workloads.dedup_by_key(|(address, _workload)| *address);
         World {
             of_cluster: Arc::clone(&self.policies),
             of_network,
             namespaces: Arc::clone(&self.namespaces),
-            workloads: workloads.into_iter().collect(),
+            workloads,
         }
     }
 }
@@ -231,6 +250,26 @@ mod tests {
             json!({"addresses": ["10.0.0.1"], "container": "c", "labels": {"app": "web", "works.weave.namespace": "shop"}}),
         ] {
             assert!(!ingress(json!([claim]), (1, 2)).allows(), "{claim}");
+        }
+    }
+
+    #[test]
+    fn address_of_several_pods_passes_to_those_that_remain() {
+        for order in [["a", "b", "c"], ["c", "a", "b"], ["b", "c", "a"], ["c", "b", "a"]] {
+            let mut cluster = Cluster::default();
+            let pod = json!({"pod": {"uid": "", "labels": {}, "address": "10.0.0.1"}});
+            for name in order {
+                cluster.set(
+                    &format!("pod/x/{name}"),
+                    serde_json::from_value(pod.clone()).unwrap(),
+                );
+            }
+            for gone in 0..=order.len() {
+                let world = cluster.world(Arc::default(), []);
+                let holders = Vec::from_iter(world.workloads.iter().map(|(_, it)| &it.name[2..]));
+                assert_eq!(holders, Vec::from_iter(order[gone..].iter().copied().max()));
+                cluster.set(&format!("pod/x/{}", order[gone % order.len()]), None);
+            }
         }
     }
 

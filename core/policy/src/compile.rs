@@ -86,21 +86,16 @@ impl Compiler {
     }
 }
 
-fn changed_addresses(before: &World, after: &World) -> Vec<Ipv4Addr> {
-    let has_same_namespaces = before.namespaces == after.namespaces;
-    let mut changed = Vec::new();
-    let mut old = before.workloads.iter().peekable();
-    for (address, workload) in &after.workloads {
-        changed
-            .extend(std::iter::from_fn(|| old.next_if(|(gone, _)| *gone < address)).map(|(gone, _)| *gone));
-        let labels = |world: &World| world.namespaces.get(&workload.namespace).cloned();
-        let is_same = old
-            .next_if(|(same, _)| *same == address)
-            .is_some_and(|(_, it)| it == workload)
-            && (has_same_namespaces || labels(before) == labels(after));
-        changed.extend((!is_same).then_some(*address));
+fn changed_addresses(before: &World, after: &World) -> BTreeSet<Ipv4Addr> {
+    let mut changed = before.workloads.differences(&after.workloads);
+    if before.namespaces != after.namespaces {
+        let has_changed = |namespace| before.namespaces.get(namespace) != after.namespaces.get(namespace);
+        let moved = after
+            .workloads
+            .iter()
+            .filter(|(_, it)| has_changed(&it.namespace));
+        changed.extend(moved.map(|(address, _workload)| *address));
     }
-    changed.extend(old.map(|(gone, _)| *gone));
     changed
 }
 
@@ -131,7 +126,7 @@ impl Selection {
         let mut selected = Selected::new();
         // Rules for a selector exist while it has no members, so that the first one changes only the set.
         selected.extend(self.port.is_none().then(|| (0, self.empty(0))));
-        for (address, workload) in &world.workloads {
+        for (address, workload) in world.workloads.iter() {
             if let Some(key) = self.key_of(world, *address, workload) {
                 self.insert(&mut selected, key, *address);
             }

@@ -13,6 +13,7 @@ mod cluster;
 mod compile;
 pub mod file;
 pub mod flow;
+mod holders;
 mod host;
 mod plan;
 mod selector;
@@ -22,6 +23,7 @@ mod world;
 
 pub use cluster::Cluster;
 pub use compile::{Compiler, Endpoint};
+pub use holders::Holders;
 pub use host::{Claim, HostReport, Identity, NAMESPACE_LABEL, selectable};
 pub use plan::{Allow, Guard, Kind, Members, Peers, Plan, PortRange};
 pub use shared::{Record, Shared, Snapshot, Subject};

@@ -8,6 +8,7 @@ use api::{
     Attempt, EndVerdict, Labels, NamedPort, PolicyName, PolicyOrigin, PolicyVerdict, PortProtocol, Ruling,
 };
 
+use crate::holders::Holders;
 use crate::selector::Selector;
 use crate::spec::{Direction, Peer, Policy, Port, Rule};
 
@@ -44,7 +45,7 @@ pub struct World {
     /// Labels of the cluster's namespaces; the others have only their name
     pub namespaces: Arc<BTreeMap<String, Labels>>,
     /// Holders of addresses
-    pub workloads: BTreeMap<Ipv4Addr, Arc<Workload>>,
+    pub workloads: Holders,
 }
 
 impl Workload {
@@ -81,7 +82,7 @@ impl World {
     /// Returns the number of addresses that each policy of one source selects, in the order of their names
     pub fn count_selected(&self, origin: PolicyOrigin) -> Vec<usize> {
         let mut by_namespace: BTreeMap<&str, Vec<&Workload>> = BTreeMap::new();
-        for workload in self.workloads.values().filter(|it| it.origin == origin) {
+        for (_address, workload) in self.workloads.iter().filter(|(_, it)| it.origin == origin) {
             by_namespace
                 .entry(&workload.namespace)
                 .or_default()
@@ -103,7 +104,9 @@ impl World {
             let ruling = workload.filter(|_| own != peer);
             EndVerdict {
                 name: workload.map_or_else(|| own.to_string(), |it| it.name.clone()),
-                ruling: ruling.map_or(Ruling::Open, |it| self.ruling(it, direction, peer, attempt)),
+                ruling: ruling.map_or(Ruling::Open, |it| {
+                    self.ruling(it, self.isolating(it, direction), (direction, peer), attempt)
+                }),
             }
         };
         let egress = end(Direction::Egress, attempt.from, attempt.to);
@@ -116,9 +119,33 @@ impl World {
         }
     }
 
-    fn ruling(&self, own: &Workload, direction: Direction, peer: Ipv4Addr, attempt: Attempt) -> Ruling {
+    /// Returns a test for connections that their server refuses; it looks for the policies of each server once
+    pub fn refusals(&self) -> impl FnMut(Attempt) -> bool {
+        let mut isolating: BTreeMap<Ipv4Addr, Vec<_>> = BTreeMap::new();
+        move |attempt| {
+            let server = self
+                .workloads
+                .get(&attempt.to)
+                .filter(|_| attempt.from != attempt.to);
+            server.is_some_and(|server| {
+                let find = || self.isolating(server, Direction::Ingress).collect();
+                let policies = isolating.entry(attempt.to).or_insert_with(find).iter().copied();
+                !self
+                    .ruling(server, policies, (Direction::Ingress, attempt.from), attempt)
+                    .allows()
+            })
+        }
+    }
+
+    fn ruling<'a>(
+        &self,
+        own: &Workload,
+        isolating: impl Iterator<Item = (&'a PolicyName, &'a Arc<Policy>)>,
+        (direction, peer): (Direction, Ipv4Addr),
+        attempt: Attempt,
+    ) -> Ruling {
         let mut policies = Vec::new();
-        for (name, policy) in self.isolating(own, direction) {
+        for (name, policy) in isolating {
             if own.labels.is_none() {
                 return Ruling::Unlabeled;
             }

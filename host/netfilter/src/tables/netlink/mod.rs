@@ -2,6 +2,11 @@
 //!
 //! The bare numbers are attributes of linux/netfilter/nf_tables.h, in the order of the enum that a comment names.
 
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the rest of the language is refused"
+)]
+
 mod statement;
 
 use std::io;
