@@ -73,7 +73,7 @@ impl Policies {
                 self.record_denial(attempt);
             }
         };
-        tokio::join!(enforcer.run(), read, record);
+        tokio::join!(enforcer.run(), read, record, self.remove_leftovers());
     }
 }
 

@@ -9,6 +9,7 @@
 mod cluster;
 mod denials;
 mod enforcer;
+mod leftovers;
 mod problems;
 mod records;
 mod requests;

@@ -40,7 +40,7 @@ impl Conntrack {
     /// Opens the table
     pub fn open() -> io::Result<Self> {
         let open = |family| Nfnetlink::open(family as u8);
-        let sockets = match setting("netfilter/nf_conntrack_count") {
+        let sockets = match tracked_connections() {
             0 => None,
             _ => Some([open(libc::NFPROTO_IPV4)?, open(libc::NFPROTO_IPV6)?]),
         };
@@ -99,9 +99,8 @@ impl Connection {
 
 /// Returns true for an entry without NAT or a helper, which with TCP is established
 fn is_plain(entry: &[u8]) -> bool {
-    let status = attribute(entry, CTA_STATUS).and_then(|status| status.try_into().ok());
     let tcp = attribute(entry, CTA_PROTOINFO).and_then(|info| attribute(info, CTA_PROTOINFO_TCP));
-    status.is_some_and(|status| u32::from_be_bytes(status) & IPS_NAT_MASK_OR_SEQ_ADJUST == 0)
+    status(entry).is_some_and(|status| status & IPS_NAT_MASK_OR_SEQ_ADJUST == 0)
         && attribute(entry, CTA_HELP).is_none()
         && tcp.is_none_or(|tcp| attribute(tcp, CTA_PROTOINFO_TCP_STATE) == Some(&[TCP_CONNTRACK_ESTABLISHED]))
 }
@@ -127,33 +126,86 @@ fn setting(name: &str) -> u32 {
     text.trim().parse().unwrap_or_default()
 }
 
+/// Returns the number of entries in the calling thread's network namespace
+pub fn tracked_connections() -> u32 {
+    setting("netfilter/nf_conntrack_count")
+}
+
+/// The first packet of a connection as it has left the host, after NAT
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FirstPacket {
+    /// Its source
+    pub from: Ipv4Addr,
+    /// Its destination
+    pub to: Ipv4Addr,
+    /// Number of its protocol
+    pub protocol: u8,
+    /// Its destination port; 0 if the protocol has none
+    pub port: u16,
+}
+
 /// Removes the entries for UDP from or to these addresses, in the calling thread's network namespace
 ///
 /// It blocks for one pass over the table. Such an entry has no end: each datagram of a client renews it.
 pub fn forget_datagrams(addresses: &BTreeSet<Ipv4Addr>) -> io::Result<()> {
-    let socket = Nfnetlink::open(libc::NFPROTO_IPV4 as u8)?;
-    let mut requests = Vec::new();
-    socket.ask(CT_GET, NLM_F_DUMP, &[], |entry| {
-        requests.extend(removal(entry, addresses))
-    })?;
-    let remove = |request: &Vec<u8>| socket.ask(CT_DELETE, NLM_F_ACK, request, |_none| {});
-    requests.iter().try_for_each(remove)
+    let is_stale = |entry: &[u8]| {
+        let sent = first_packet(entry)?;
+        let client = address(attribute(entry, CTA_TUPLE_ORIG)?, CTA_IP_V4_SRC)?;
+        let has_end = addresses.contains(&client) || addresses.contains(&sent.to);
+        Some(has_end && sent.protocol == Transport::Udp as u8)
+    };
+    forget(&[], is_stale).map(drop)
 }
 
-/// Returns the attributes that name this entry, if it is to be removed; without any, the kernel would remove all
-fn removal(entry: &[u8], addresses: &BTreeSet<Ipv4Addr>) -> Option<Vec<u8>> {
-    let (original, reply) = (
-        attribute(entry, CTA_TUPLE_ORIG)?,
-        attribute(entry, CTA_TUPLE_REPLY)?,
-    );
-    let protocol = attribute(attribute(original, CTA_TUPLE_PROTO)?, CTA_PROTO_NUM)?;
-    let source = |tuple| <[u8; 4]>::try_from(attribute(attribute(tuple, CTA_TUPLE_IP)?, CTA_IP_V4_SRC)?).ok();
-    let mut ends = [original, reply].into_iter().filter_map(source);
-    // Other zones belong to other programs.
-    let is_stale = protocol == [libc::IPPROTO_UDP as u8]
-        && attribute(entry, CTA_ZONE).is_none()
-        && ends.any(|end| addresses.contains(&end.into()));
-    is_stale.then(|| encode(CTA_TUPLE_ORIG | NLA_F_NESTED, original))
+/// Removes chosen entries that have had no reply, like [`forget_datagrams`]; returns their number
+pub fn forget_unanswered(mut is_chosen: impl FnMut(FirstPacket) -> bool) -> io::Result<u32> {
+    // Kernels before 5.15 ignore the filter.
+    let filter = [(CTA_STATUS, 0), (CTA_STATUS_MASK, IPS_SEEN_REPLY)];
+    let filter = filter.map(|(kind, bits)| encode(kind, &bits.to_be_bytes()));
+    forget(&filter.concat(), |entry| {
+        Some(status(entry)? & IPS_SEEN_REPLY == 0 && is_chosen(first_packet(entry)?))
+    })
+}
+
+fn forget(filter: &[u8], mut is_chosen: impl FnMut(&[u8]) -> Option<bool>) -> io::Result<u32> {
+    let socket = Nfnetlink::open(libc::NFPROTO_IPV4 as u8)?;
+    let mut requests = Vec::new();
+    socket.ask(CT_GET, NLM_F_DUMP, filter, |entry| {
+        // Other zones belong to other programs. Without a tuple, the kernel would remove all entries.
+        if attribute(entry, CTA_ZONE).is_none() && is_chosen(entry) == Some(true) {
+            let tuple = attribute(entry, CTA_TUPLE_ORIG);
+            requests.extend(tuple.map(|tuple| encode(CTA_TUPLE_ORIG | NLA_F_NESTED, tuple)));
+        }
+    })?;
+    let remove = |request: &Vec<u8>| socket.ask(CT_DELETE, NLM_F_ACK, request, |_none| {});
+    requests
+        .iter()
+        .try_for_each(remove)
+        .map(|()| requests.len() as u32)
+}
+
+fn first_packet(entry: &[u8]) -> Option<FirstPacket> {
+    let reply = attribute(entry, CTA_TUPLE_REPLY)?;
+    let transport = attribute(reply, CTA_TUPLE_PROTO)?;
+    let port = attribute(transport, CTA_PROTO_SRC_PORT).and_then(|port| port.try_into().ok());
+    Some(FirstPacket {
+        from: address(reply, CTA_IP_V4_SRC + 1)?,
+        to: address(reply, CTA_IP_V4_SRC)?,
+        protocol: *attribute(transport, CTA_PROTO_NUM)?.first()?,
+        port: port.map_or(0, u16::from_be_bytes),
+    })
+}
+
+fn address(tuple: &[u8], kind: u16) -> Option<Ipv4Addr> {
+    let address = attribute(attribute(tuple, CTA_TUPLE_IP)?, kind)?;
+    <[u8; 4]>::try_from(address).ok().map(Ipv4Addr::from)
+}
+
+fn status(entry: &[u8]) -> Option<u32> {
+    attribute(entry, CTA_STATUS)?
+        .try_into()
+        .ok()
+        .map(u32::from_be_bytes)
 }
 
 // linux/netfilter/nfnetlink_conntrack.h; a type of message begins with its subsystem
@@ -167,6 +219,7 @@ const CTA_PROTOINFO: u16 = 4;
 const CTA_HELP: u16 = 5;
 const CTA_TIMEOUT: u16 = 7;
 const CTA_ZONE: u16 = 18;
+const CTA_STATUS_MASK: u16 = 26;
 const CTA_TUPLE_IP: u16 = 1;
 const CTA_TUPLE_PROTO: u16 = 2;
 const CTA_IP_V4_SRC: u16 = 1;
@@ -180,6 +233,7 @@ const CTA_PROTOINFO_TCP_STATE: u16 = 1;
 const CTA_PROTOINFO_TCP_FLAGS: [u16; 2] = [4, 5];
 
 // linux/netfilter/nf_conntrack_common.h and nf_conntrack_tcp.h
+const IPS_SEEN_REPLY: u32 = 0x02;
 const IPS_NAT_MASK_OR_SEQ_ADJUST: u32 = 0x70;
 const TCP_CONNTRACK_ESTABLISHED: u8 = 3;
 const IP_CT_TCP_FLAG_BE_LIBERAL: u8 = 0x08;

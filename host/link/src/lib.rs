@@ -96,7 +96,9 @@ pub use attach::{
     UndoStep, Warning, are_pair,
 };
 pub use cache::overlap;
-pub use conntrack::{Connection, Conntrack, Transport, forget_datagrams};
+pub use conntrack::{
+    Connection, Conntrack, FirstPacket, Transport, forget_datagrams, forget_unanswered, tracked_connections,
+};
 pub use environment::take_variable;
 pub use error::{EnsureError, NetlinkError, OpenError};
 pub use features::{Feature, features};

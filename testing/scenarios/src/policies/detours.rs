@@ -11,7 +11,7 @@ use lab::judge::ovs;
 use lab::judge::reach::Station;
 use lab::requirement::is_kernel_before;
 use lab::topology::Host;
-use lab::wait::{Look, scaled, wait_for};
+use lab::wait::{Look, scaled, wait_for, wait_until};
 use model::Mac;
 
 use super::PATIENCE;
@@ -30,6 +30,15 @@ const DETOURS: [&str; 8] = [
 ];
 
 pub(super) fn are_closed(db: &Station, web: &Station, other: &Station) -> Result<()> {
+    let has_ipv6 = |it: &Station| {
+        Ok(it
+            .namespace
+            .ip(&["-6", "address", "show", "tentative"])?
+            .is_empty())
+    };
+    for station in [db, other] {
+        wait_until("a link-local address is usable", PATIENCE, || has_ipv6(station))?;
+    }
     let arrived = try_all(db, web, other)?;
     ensure!(
         arrived == ["allowed".to_owned()].into(),
@@ -186,8 +195,7 @@ pub(super) fn scan_fills_nothing(host: &Host, db: &Station, other: &Station) -> 
         } else {
             0
         };
-        let count = "cat /proc/sys/net/netfilter/nf_conntrack_count";
-        anyhow::Ok([flows, host.sh(count)?.trim().parse()?])
+        anyhow::Ok([flows, tracked(host)?])
     };
     let denied = || anyhow::Ok(host.status()?.policy.unwrap_or_default().denied);
     let (before, denied_before, scanner) = (sizes()?, denied()?, bind(other, other.address, 0)?);
@@ -206,4 +214,49 @@ pub(super) fn scan_fills_nothing(host: &Host, db: &Station, other: &Station) -> 
         "a scan has raised flows and connections from {before:?} to {after:?}"
     );
     Ok(())
+}
+
+/// Scans from another host, which lets the datagrams out and tracks them; an allowed one without a reply stays there
+pub(super) fn scan_leaves_nothing(host: &Host, db: &Station, web: &Station, job: &Station) -> Result<()> {
+    // No entry may just expire.
+    host.namespace()
+        .sysctl("netfilter/nf_conntrack_udp_timeout", "3600")?;
+    let (_silent, client) = (bind(db, db.address, PORT)?, bind(web, web.address, 0)?);
+    client.send_to(b"?", (db.address, PORT))?;
+    let (before, scanner, mut highest) = (tracked(host)?, bind(job, job.address, 0)?, 0);
+    let ports: Vec<u16> = (1..=u16::MAX).step_by(3).collect();
+    for part in ports.chunks(1000) {
+        for port in part {
+            scanner.send_to(b"?", (db.address, *port))?;
+        }
+        highest = highest.max(tracked(host)?);
+    }
+    println!(
+        "{} attempts have raised the entries of conntrack from {before} to at most {highest}",
+        ports.len()
+    );
+    ensure!(highest > before, "the host has not tracked the scan");
+    let look = || {
+        let left = tracked(host)?;
+        ensure!(
+            left <= before + 600,
+            "{left} entries are left, such as {}",
+            host.sh("conntrack --dump | tail")?
+        );
+        Ok(Look::Done(()))
+    };
+    wait_for("the scan has left conntrack", PATIENCE, look)?;
+    let from = client.local_addr()?.port();
+    host.sh(&format!(
+        "conntrack --get --proto udp --src {} --dst {} --sport {from} --dport {PORT}",
+        web.address, db.address
+    ))
+    .map(drop)
+}
+
+fn tracked(host: &Host) -> Result<usize> {
+    Ok(host
+        .sh("cat /proc/sys/net/netfilter/nf_conntrack_count")?
+        .trim()
+        .parse()?)
 }

@@ -121,7 +121,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     reach::wait(&stations, &open, PATIENCE)?;
     pays_nothing(host1)?;
 
-    let [db, web, other, far, ..] = &stations[..] else {
+    let [db, web, other, far, job, ..] = &stations[..] else {
         unreachable!()
     };
     let listener = db.namespace.enter(|| Ok(TcpListener::bind((db.address, 90))?))?;
@@ -140,6 +140,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     detours::are_closed(db, web, other).context("with policies")?;
     explains(host1, host2)?;
     detours::scan_fills_nothing(host1, db, other)?;
+    detours::scan_leaves_nothing(host2, db, far, job)?;
 
     host1.kill_weaved()?;
     let forbidden: Vec<Probe> = table.iter().filter(|probe| !probe.expected).copied().collect();

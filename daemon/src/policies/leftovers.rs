@@ -1,0 +1,71 @@
+//! Removes the entries of conntrack that attempts leave on the host of their client, if the server's host drops them.
+//!
+//! Nothing answers such an attempt, so a port scan would keep an entry for each port for up to two minutes.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use api::Attempt;
+use link::{FirstPacket, forget_unanswered, tracked_connections};
+
+use super::{InForce, Policies};
+
+/// Interval at which the entries are counted
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// Number of additional entries that are worth a pass over the table; with many entries, an eighth of them
+const GROWTH: u32 = 500;
+
+/// Pause after a pass that has removed little, as a multiple of its duration
+const REST: u32 = 20;
+
+impl Policies {
+    /// Follows the size of the table while policies are enforced; never returns
+    pub(super) async fn remove_leftovers(&self) {
+        let mut lowest = u32::MAX;
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let is_enforced = |it: &InForce| it.plan.as_ref().is_some_and(|plan| !plan.audits);
+            let in_force = self.wait(is_enforced).await;
+            let count = tracked_connections();
+            lowest = lowest.min(count);
+            if count - lowest < GROWTH.max(lowest / 8) {
+                continue;
+            }
+            let begun = Instant::now();
+            let pass = tokio::task::spawn_blocking(move || forget_refused(&in_force)).await;
+            let removed = pass.map_err(Into::into).flatten().unwrap_or_else(|error| {
+                log::debug!("cannot remove forbidden attempts from conntrack: {error}");
+                0
+            });
+            // Those that have come during the pass count as growth.
+            lowest = count.saturating_sub(removed);
+            if removed < GROWTH / 2 {
+                tokio::time::sleep(begun.elapsed() * REST).await;
+            }
+        }
+    }
+}
+
+fn forget_refused(in_force: &InForce) -> std::io::Result<u32> {
+    let guards = in_force.plan.iter().flat_map(|plan| plan.guards.values());
+    // This host drops attempts at these before they get an entry, and may reach them itself.
+    let own: BTreeSet<_> = guards.flat_map(|guard| &guard.addresses).collect();
+    let mut refuses = in_force.world.refusals();
+    forget_unanswered(
+        |FirstPacket {
+             from,
+             to,
+             protocol,
+             port,
+         }| {
+            !own.contains(&to)
+                && refuses(Attempt {
+                    from,
+                    to,
+                    protocol,
+                    port,
+                })
+        },
+    )
+}
