@@ -36,7 +36,7 @@ pub struct Guard {
 pub struct Allow {
     /// None for all addresses
     pub peers: Option<Vec<Peers>>,
-    /// None for all protocols
+    /// Ascending; none for all protocols
     pub ports: Option<Vec<PortRange>>,
 }
 

@@ -4,15 +4,15 @@
 //! connections, and the server is the real one: after DNAT and after IPVS, whose packets skip the hook `forward`.
 //!
 //! ```text
-//!  input, egress ── client ─► chain of its rules ─┬─► accept
-//!  ingress ──────── server ─► chain of its rules ─┴─► deny
+//!  input, postrouting ── client ─► chain of its rules ─┬─► return
+//!  postrouting ───────── server ─► chain of its rules ─┴─► deny
 //! ```
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use api::PortProtocol;
-use nftables::expr::{BinaryOperation, CTDir, FibFlag, MetaKey};
+use nftables::expr::{CTDir, FibFlag, MetaKey};
 use nftables::stmt::{Limit, Log, Operator};
 use nftables::types::{NfChainType, NfHook};
 use policy::flow::FIRST_EPHEMERAL_PORT;
@@ -20,8 +20,8 @@ use policy::{Allow, Direction, Peers, Plan, PortRange};
 
 use super::denials::GROUP;
 use crate::tables::rule::{
-    ACCEPT, DROP, Expression, Ip, Rule, Statement, compare, concat, count, ct, ct_tuple, fib_type, field,
-    goto, is, jump, meta, number, range, set, text, vmap,
+    ACCEPT, DROP, Expression, Ip, RETURN, Rule, Statement, compare, concat, count, ct, ct_tuple, fib_type,
+    field, goto, is, is_not, masked, meta, number, range, set, text, vmap,
 };
 use crate::tables::{Chain, Counter, Set, Table};
 
@@ -58,33 +58,26 @@ impl View {
         })
     }
 
-    /// Matches one range: nft cannot read its own listing of a set of conntrack's ports
-    fn has_port(self, ports: PortRange) -> Rule {
-        let (protocol, port) = match self {
+    /// Returns the protocol, and the port of the server
+    fn service(self, protocol: PortProtocol) -> (Expression, Expression) {
+        match self {
             Self::Conntrack => (ct("protocol"), ct_tuple(CTDir::Reply, "proto-src")),
-            Self::Headers => (meta(MetaKey::L4proto), field(ports.protocol.id(), "dport")),
-        };
-        let mut rule = vec![is(protocol, number(ports.protocol as u8))];
-        if (ports.first, ports.last) != (0, u16::MAX) {
-            rule.push(is(port, range(number(ports.first), number(ports.last))));
+            Self::Headers => (meta(MetaKey::L4proto), field(protocol.id(), "dport")),
         }
-        rule
     }
 }
 
 pub(super) fn table(plan: &Plan, denied: &Counter) -> Table {
     let isolated = plan.guards.values().filter(|guard| guard.is_isolated());
-    let isolated: BTreeSet<IpAddr> = isolated
-        .flat_map(|it| &it.addresses)
-        .map(|it| (*it).into())
-        .collect();
+    let isolated: BTreeSet<Ipv4Addr> = isolated.flat_map(|it| &it.addresses).copied().collect();
+    let addresses = isolated.iter().copied().map(IpAddr::V4).collect();
     let mut table = Table {
         counters: vec![denied.clone()],
         only_reports: plan.audits,
         ..Table::default()
     }
-    .with_set("isolated", Set::addresses(Ip::V4, &isolated))
-    .with_set("itself", Set::address_pairs(&isolated));
+    .with_set("isolated", Set::addresses(Ip::V4, &addresses))
+    .with_set("itself", Set::address_pairs(&addresses));
     table.chains.insert("deny".to_owned(), deny(plan, denied));
     let mut entry = |direction| {
         let [tracked, other] =
@@ -92,28 +85,39 @@ pub(super) fn table(plan: &Plan, denied: &Counter) -> Table {
         [vec![tracked], vec![is_untracked(), other]]
     };
     let (egress, ingress) = (entry(Direction::Egress), entry(Direction::Ingress));
-    let first = if plan.audits {
-        Vec::new()
-    } else {
-        unseen_servers().into()
-    };
-    let bases = [
-        ("input", NfHook::Input, AFTER_IPVS, egress.to_vec()),
-        (
-            "egress",
+    let unseen = unseen_servers().into_iter().filter(|_rule| !plan.audits);
+    let input = [unconcerned(&isolated, [Ip::V4.saddr()])]
+        .into_iter()
+        .chain(egress.clone());
+    let postrouting = [unconcerned(&isolated, [Ip::V4.saddr(), Ip::V4.daddr()])].into_iter();
+    let postrouting = postrouting.chain(unseen).chain(egress).chain(ingress);
+    table
+        .with_chain(
+            NfChainType::Filter,
+            NfHook::Input,
+            AFTER_IPVS,
+            Vec::from_iter(input),
+        )
+        .with_chain(
+            NfChainType::Filter,
             NfHook::Postrouting,
             BEFORE_SNAT,
-            [first, egress.into()].concat(),
-        ),
-        ("ingress", NfHook::Postrouting, BEFORE_SNAT + 1, ingress.into()),
-    ];
-    for (name, hook, priority, rules) in bases {
-        table.chains.insert(
-            name.to_owned(),
-            Chain::base(NfChainType::Filter, hook, priority, rules),
-        );
-    }
-    table
+            Vec::from_iter(postrouting),
+        )
+}
+
+/// Returns a rule that spares the packets of tunnels all lookups: they are untracked, and have other addresses
+///
+/// Frames that the accelerator carries meet no other rule of policies.
+fn unconcerned(isolated: &BTreeSet<Ipv4Addr>, ends: impl IntoIterator<Item = Expression>) -> Rule {
+    let [first, last] = [isolated.first(), isolated.last()].map(|it| it.map_or(0, |it| it.to_bits()));
+    let mask = !u32::MAX.unbounded_shr((first ^ last).leading_zeros());
+    let [network, mask] = [first & mask, mask].map(|bits| text(Ipv4Addr::from_bits(bits)));
+    let outside = ends
+        .into_iter()
+        .map(|end| is_not(masked(end, mask.clone()), network.clone()));
+    let untracked = compare(ct("state"), Operator::IN, text("untracked"));
+    [untracked].into_iter().chain(outside).chain([ACCEPT]).collect()
 }
 
 fn is_untracked() -> Statement {
@@ -130,12 +134,11 @@ fn is_new() -> Statement {
 
 /// Returns rules that keep a connection which is older than conntrack from entering it with the server as its client
 fn unseen_servers() -> [Rule; 2] {
-    let syn = BinaryOperation::AND(field("tcp", "flags"), text("syn"));
     [Ip::V4.saddr(), Ip::V4.daddr()].map(|address| {
         vec![
             is_new(),
             is(meta(MetaKey::L4proto), number(PortProtocol::Tcp as u8)),
-            is(Expression::BinaryOperation(syn.clone().into()), number(0_u8)),
+            is(masked(field("tcp", "flags"), text("syn")), number(0_u8)),
             // The crate nftables writes its operator LT as `>`.
             compare(
                 field("tcp", "sport"),
@@ -204,45 +207,69 @@ fn add_map(table: &mut Table, plan: &Plan, direction: Direction, view: View) -> 
 fn add_rules(table: &mut Table, allows: &[Allow], direction: Direction, view: View) -> String {
     let mut rules = Vec::new();
     for allow in allows {
-        let mut peers: Vec<Rule> = match &allow.peers {
-            None => vec![vec![ACCEPT]],
-            Some(peers) => {
-                let rule = |peers| vec![is(view.peer(direction), addresses(table, peers)), ACCEPT];
-                peers.iter().map(rule).collect()
-            }
-        };
-        let Some(ports) = &allow.ports else {
-            rules.extend(peers);
-            continue;
-        };
-        if peers.len() > 1 && ports.len() > 1 {
-            peers = vec![vec![jump(add_chain(table, "peers", peers))]];
-        }
-        for ports in ports {
+        let mut peer = |peers| Some(is(view.peer(direction), addresses(table, peers)));
+        let peers = allow
+            .peers
+            .as_ref()
+            .map_or(vec![None], |all| all.iter().map(&mut peer).collect());
+        let services = allow.ports.as_ref().map_or_else(
+            || vec![vec![]],
+            |ports| {
+                let tests = PortProtocol::ALL.map(|protocol| has_port(table, view, protocol, ports));
+                tests.into_iter().flatten().collect()
+            },
+        );
+        for service in services {
             rules.extend(
                 peers
                     .iter()
-                    .map(|peers| [view.has_port(*ports), peers.clone()].concat()),
+                    .map(|peer| [&service, peer.as_slice(), &[RETURN]].concat()),
             );
         }
     }
     // A container reaches itself through a Service, and its host reaches it for health checks.
     rules.push(vec![
         is(concat([view.own(direction), view.peer(direction)]), set("itself")),
-        ACCEPT,
+        RETURN,
     ]);
     if direction == Direction::Ingress {
-        rules.push(vec![is(fib_type(FibFlag::Saddr), text("local")), ACCEPT]);
+        rules.push(vec![is(fib_type(FibFlag::Saddr), text("local")), RETURN]);
     }
     rules.push(vec![goto("deny")]);
-    add_chain(table, &format!("{direction:?}").to_lowercase(), rules)
-}
-
-/// Adds a chain that is named after its rules, so that other chains can change without it
-fn add_chain(table: &mut Table, stem: &str, rules: Vec<Rule>) -> String {
-    let name = format!("{stem}-{}", digest(serde_json::to_vec(&rules)));
+    // It is named after its rules, so that other chains can change without it.
+    let name = format!("{direction:?}-{}", digest(serde_json::to_vec(&rules))).to_lowercase();
     table.chains.insert(name.clone(), Chain::regular(rules));
     name
+}
+
+/// Matches those of the ascending ports that have this protocol, if there are any
+fn has_port(table: &mut Table, view: View, protocol: PortProtocol, ports: &[PortRange]) -> Option<Rule> {
+    let ports = ports.iter().filter(|it| it.protocol == protocol);
+    let mut ranges: Vec<(u16, u16)> = ports.map(|it| (it.first, it.last)).collect();
+    ranges.dedup_by(|next, kept| {
+        let touches = next.0.saturating_sub(1) <= kept.1;
+        if touches {
+            kept.1 = kept.1.max(next.1);
+        }
+        touches
+    });
+    let ports = match ranges[..] {
+        [] => return None,
+        [(0, u16::MAX)] => None,
+        [(first, last)] => Some(range(number(first), number(last))),
+        // nft cannot read its own listing of such a set without a name.
+        [_, _, ..] => {
+            let name = format!("ports-{}", digest(serde_json::to_vec(&ranges)));
+            table.sets.insert(name.clone(), Set::ports(&ranges));
+            Some(set(&name))
+        }
+    };
+    let (has, port) = view.service(protocol);
+    let tests = [
+        Some(is(has, number(protocol as u8))),
+        ports.map(|ports| is(port, ports)),
+    ];
+    Some(tests.into_iter().flatten().collect())
 }
 
 fn digest(json: serde_json::Result<Vec<u8>>) -> String {

@@ -2,12 +2,12 @@
 
 use std::net::Ipv4Addr;
 
-use nftables::expr::BinaryOperation;
 use nftables::types::{NfChainType, NfHook};
 use policy::{Guard, Plan};
 
 use crate::tables::rule::{
-    ACCEPT, DROP, Expression, IIFNAME, Ip, OIFNAME, Rule, count, field, is, is_not, number, text, vmap,
+    ACCEPT, DROP, Expression, IIFNAME, Ip, OIFNAME, Rule, count, field, is, is_not, masked, number, text,
+    vmap,
 };
 use crate::tables::{Chain, Counter, Set, Table};
 
@@ -130,7 +130,7 @@ fn received(guard: &Guard) -> Vec<Rule> {
 const GROUP: &str = "01:00:00:00:00:00";
 
 fn group_bit() -> Expression {
-    Expression::BinaryOperation(BinaryOperation::AND(field("ether", "daddr"), text(GROUP)).into())
+    masked(field("ether", "daddr"), text(GROUP))
 }
 
 /// Returns the type of the outermost header, which is that of a tag if there is one

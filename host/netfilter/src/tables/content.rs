@@ -135,6 +135,19 @@ impl Set {
         Self::new(SetType::Ipv4Addr, SetKind::Intervals, ranges.iter().map(range))
     }
 
+    /// Returns the same for ports
+    pub(crate) fn ports(ranges: &[(u16, u16)]) -> Self {
+        let range = |&(first, last): &(u16, u16)| {
+            Expression::Range(
+                Range {
+                    range: [first, last].map(rule::number),
+                }
+                .into(),
+            )
+        };
+        Self::new(SetType::InetService, SetKind::Intervals, ranges.iter().map(range))
+    }
+
     /// Returns a set of names of devices
     pub(crate) fn devices(devices: &[IfName]) -> Self {
         Self::new(SetType::Ifname, SetKind::Values, names(devices))

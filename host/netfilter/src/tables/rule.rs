@@ -5,7 +5,8 @@ use std::net::IpAddr;
 
 use model::IfName;
 use nftables::expr::{
-    CT, CTDir, Fib, FibFlag, FibResult, Meta, MetaKey, NamedExpression, Payload, PayloadField, Prefix, Range,
+    BinaryOperation, CT, CTDir, Fib, FibFlag, FibResult, Meta, MetaKey, NamedExpression, Payload,
+    PayloadField, Prefix, Range,
 };
 use nftables::schema::SetType;
 use nftables::stmt::{JumpTarget, Match, Operator, VerdictMap};
@@ -16,6 +17,7 @@ pub(crate) type Rule = Vec<Statement>;
 
 pub(crate) const ACCEPT: Statement = Statement::Accept(None);
 pub(crate) const DROP: Statement = Statement::Drop(None);
+pub(crate) const RETURN: Statement = Statement::Return(None);
 pub(crate) const IIF: Expression = meta(MetaKey::Iif);
 pub(crate) const OIF: Expression = meta(MetaKey::Oif);
 pub(crate) const IIFNAME: Expression = meta(MetaKey::Iifname);
@@ -112,8 +114,8 @@ pub(crate) fn ct_tuple(direction: CTDir, key: &'static str) -> Expression {
     }))
 }
 
-pub(crate) fn jump(chain: String) -> Statement {
-    Statement::Jump(JumpTarget { target: chain.into() })
+pub(crate) fn masked(value: Expression, mask: Expression) -> Expression {
+    Expression::BinaryOperation(BinaryOperation::AND(value, mask).into())
 }
 
 pub(crate) fn goto(chain: &'static str) -> Statement {

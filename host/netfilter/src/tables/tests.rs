@@ -186,7 +186,16 @@ fn plan(number: u8, audits: bool) -> Plan {
                 .collect(),
         )
     };
-    let ports = [(Tcp, 80, 80), (Udp, 81, 300), (Sctp, 0, u16::MAX), (Sctp, 9, 9)];
+    let ports = [
+        (Tcp, 80, 80),
+        (Udp, 81, 255),
+        (Udp, 90, 99),
+        (Udp, 300, 300),
+        (Udp, 301, 302),
+        (Udp, 400, u16::MAX),
+        (Sctp, 0, u16::MAX),
+        (Sctp, 9, 9),
+    ];
     let ports = ports.map(|(protocol, first, last)| PortRange {
         protocol,
         first,
@@ -249,6 +258,13 @@ fn locked_tables_are_those_that_nft_would_write() {
                 assert!(own.len() > 5 && differences.is_empty(), "{differences:#?}");
             }
         }
+        assert!(
+            listing().contains("{ 81-255, 300-302, 400-65535 }"),
+            "{}",
+            listing()
+        );
+        // A host may load a saved ruleset at its next boot.
+        sh("nft list ruleset | unshare --net nft --file -");
         handles.dedup();
         assert_eq!(handles.len(), 1, "a change has replaced the table");
     });

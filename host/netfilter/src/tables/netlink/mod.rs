@@ -122,9 +122,11 @@ fn chain(chain: &schema::Chain<'_>) -> Option<NftAttributes> {
 /// Only `nft list` reads the type and the user data, which here is the byte order of the key.
 fn set(name: NftAttributes, key: &SetTypeValue<'_>, flags: i32) -> Option<NftAttributes> {
     const ADDRESS: i32 = 7;
+    const PORT: i32 = 13;
     const DEVICE: i32 = 41;
     let (kind, length, order) = match key {
         SetTypeValue::Single(SetType::Ipv4Addr) => (ADDRESS, 4, 2_u32),
+        SetTypeValue::Single(SetType::InetService) => (PORT, 2, 2),
         SetTypeValue::Single(SetType::Ifname) => (DEVICE, libc::IFNAMSIZ as i32, 1),
         SetTypeValue::Concatenated(parts) if **parts == [SetType::Ipv4Addr; 2] => {
             (ADDRESS << 6 | ADDRESS, 8, 0)
@@ -152,15 +154,14 @@ fn add_element(list: NftAttributes, element: &Expression<'_>) -> Option<NftAttri
         }
         Expression::Range(range) => {
             let list = list.nest(1, keyed(&key(&range.range[0])?));
-            let last = u32::from_be_bytes(key(&range.range[1])?.try_into().ok()?);
-            // A range ends before the next element, or with the last address.
-            match last.checked_add(1) {
-                Some(end) => list.nest(
-                    1,
-                    keyed(&end.to_be_bytes()).number(3, libc::NFT_SET_ELEM_INTERVAL_END),
-                ),
-                None => list,
-            }
+            // A range ends before the next element, or with the highest key.
+            let mut end = key(&range.range[1])?;
+            let Some(at) = end.iter().rposition(|byte| *byte < u8::MAX) else {
+                return Some(list);
+            };
+            end[at] += 1;
+            end[at + 1..].fill(0);
+            list.nest(1, keyed(&end).number(3, libc::NFT_SET_ELEM_INTERVAL_END))
         }
         other => list.nest(1, keyed(&key(other)?)),
     })
@@ -172,6 +173,7 @@ fn key(key: &Expression<'_>) -> Option<Vec<u8>> {
             Ok(address) => Some(address.octets().into()),
             Err(_no_address) => device(text),
         },
+        Expression::Number(port) => Some(u16::try_from(*port).ok()?.to_be_bytes().into()),
         Expression::Named(NamedExpression::Concat(parts)) => {
             Some(parts.iter().map(self::key).collect::<Option<Vec<_>>>()?.concat())
         }

@@ -52,7 +52,7 @@ impl Program {
             Statement::Match(test) => return self.test(test),
             Statement::Accept(_) => end(libc::NF_ACCEPT, None),
             Statement::Drop(_) => end(libc::NF_DROP, None),
-            Statement::Jump(to) => end(libc::NFT_JUMP, Some(&to.target)),
+            Statement::Return(_) => end(libc::NFT_RETURN, None),
             Statement::Goto(to) => end(libc::NFT_GOTO, Some(&to.target)),
             Statement::VerdictMap(map) => {
                 self.load(&map.key, NFT_REG_1)?;
