@@ -66,7 +66,7 @@ pub enum Measure {
     Growth,
     /// CNI calls and the agent for Kubernetes; with Open vSwitch, a Service
     Pods,
-    /// Network policies in a cluster of many pods; only without Open vSwitch
+    /// Network policies in a cluster of many pods; with Open vSwitch, between two containers
     Policies,
 }
 

@@ -135,7 +135,11 @@ impl Plan {
             if_wanted(Measure::Setups, has_open_vswitch, SETUPS * setups),
             if_wanted(Measure::Growth, true, GROWTH),
             if_wanted(Measure::Pods, true, PODS),
-            if_wanted(Measure::Policies, !has_open_vswitch, 2 * PODS),
+            if_wanted(
+                Measure::Policies,
+                true,
+                if has_open_vswitch { PODS } else { 2 * PODS },
+            ),
             if_wanted(Measure::Rest, true, self.idle.expected()),
             if_wanted(Measure::Names, true, names::expected(self.setups, self.names)),
             if_wanted(

@@ -16,7 +16,7 @@ use crate::load::setups::{self, Setups};
 use crate::machine::Machine;
 use crate::names::{self, Names};
 use crate::path::{Conditions, Way};
-use crate::pods::{Pods, Policies};
+use crate::pods::{Pods, Policies, PolicyCosts};
 use crate::scale::{self, Scale};
 use crate::series::Series;
 use crate::table::Table;
@@ -61,6 +61,9 @@ pub struct Report {
     /// Network policies, if measured
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policies: Option<Policies>,
+    /// The same with Open vSwitch
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub switch_policies: Option<PolicyCosts>,
     /// Networks of many hosts, if measured
     #[serde(default)]
     pub networks: Vec<Scale>,
@@ -190,7 +193,11 @@ impl Report {
                 .map(|docker| containers::table(docker, &self.containers))
                 .to_vec(),
             Part::Pods => self.pods.as_ref()?.tables(),
-            Part::Policies => vec![self.policies.as_ref().map(Policies::table)],
+            Part::Policies => vec![
+                self.policies.as_ref().map(Policies::table),
+                self.switch_policies
+                    .map(|it| it.table("10 policies for both pods, with Open vSwitch")),
+            ],
             Part::Growth => vec![self.growth.as_ref().map(Growth::table)],
             Part::Networks => vec![self.networks.first().map(|_any| scale::table(&self.networks))],
         };
@@ -213,7 +220,7 @@ impl Report {
             Part::Names => (self.names, self.forwarding) = Default::default(),
             Part::Containers => self.containers.clear(),
             Part::Pods => self.pods = None,
-            Part::Policies => self.policies = None,
+            Part::Policies => (self.policies, self.switch_policies) = (None, None),
             Part::Growth => self.growth = None,
             Part::Networks => self.networks.clear(),
         }

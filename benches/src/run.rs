@@ -88,12 +88,14 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
             Err(error) => log(&format!("  failed: {error:#}")),
         }
     }
-    if plan.wants(Measure::Policies) && !report.has_open_vswitch {
+    if plan.wants(Measure::Policies) {
         log(Measure::Policies.label());
-        match pods::policies::measure(&mut Lab::new()?) {
-            Ok(policies) => report.policies = Some(policies),
-            Err(error) => log(&format!("  failed: {error:#}")),
-        }
+        let lab = &mut Lab::new()?;
+        let measured = match report.has_open_vswitch {
+            true => pods::policy_costs::on_open_vswitch(lab).map(|it| report.switch_policies = Some(it)),
+            false => pods::policies::measure(lab).map(|it| report.policies = Some(it)),
+        };
+        measured.unwrap_or_else(|error| log(&format!("  failed: {error:#}")));
     }
     Ok(report)
 }

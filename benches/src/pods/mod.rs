@@ -3,6 +3,7 @@
 mod adds;
 mod agent;
 pub(crate) mod policies;
+pub(crate) mod policy_costs;
 mod services;
 
 use anyhow::Result;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::adds::Adds;
 pub use self::policies::Policies;
+pub use self::policy_costs::PolicyCosts;
 pub use self::services::Costs;
 use crate::table::Table;
 

@@ -3,7 +3,7 @@
 //! The states of the cluster follow each other, so each time is relative to the same work on a pod's loopback device.
 
 use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, UdpSocket};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -13,28 +13,24 @@ use lab::cluster::{Cluster, PATIENCE, Pod, Proxy, sleeper};
 use lab::parallel::at_once;
 use lab::topology::Lab;
 use lab::wait::wait_until;
-use nix::sys::socket::{setsockopt, sockopt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::services::time;
+use super::policy_costs::{PolicyCosts, compare, policy};
 use crate::series::Series;
 use crate::table::Table;
 
 const POLICIES: usize = 1000;
-/// Number of them that select both real pods; each other one selects ten pods on paper
-const SELECTING: usize = 10;
 const PODS: [usize; 2] = [100, 10_000];
-const TURNS: usize = 151;
 const POD_PATH: &str = "/api/v1/namespaces/default/pods";
+const POLICY_PATH: &str = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies";
 
 /// The results
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Policies {
-    /// Time of 60 kB in each direction of a connection, relative to that without policies
-    pub stream: f64,
-    /// The same for a new connection
-    pub connection: f64,
+    /// Relative to the cluster without policies
+    #[serde(flatten)]
+    pub costs: PolicyCosts,
     /// Time from the request that changes a label to the first datagram that it allows, in ms; with 100 and 10,000 pods
     pub label_ms: [f64; 2],
     /// Peak resident memory of weave-kube and of weaved, in MB
@@ -85,32 +81,6 @@ impl Api {
         })
         .map(drop)
     }
-
-    /// The last of the policies for the real pods allows their traffic, by a selector with half of all pods
-    fn add_policy(&self, n: usize) -> Result<()> {
-        let label = |key: &str, value: &str| json!({"matchLabels": {key: value}});
-        let (own, peer, ports) = match n + 1 {
-            SELECTING => (label("real", "yes"), label("tier", "front"), json!([])),
-            ..SELECTING => (
-                label("real", "yes"),
-                label("app", &format!("a{n}")),
-                json!([{"port": 80}]),
-            ),
-            next => (
-                label("app", &format!("a{n}")),
-                label("app", &format!("a{next}")),
-                json!([{"port": "http"}]),
-            ),
-        };
-        let rules = |side: &str| json!([{side: [{"podSelector": peer}], "ports": ports}]);
-        let spec = json!({"podSelector": own, "ingress": rules("from"), "egress": rules("to")});
-        let policy = json!({"metadata": {"name": format!("p{n:04}")}, "spec": spec});
-        self.send(
-            "POST",
-            "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies",
-            &policy,
-        )
-    }
 }
 
 pub(crate) fn measure(lab: &mut Lab) -> Result<Policies> {
@@ -135,7 +105,7 @@ pub(crate) fn measure(lab: &mut Lab) -> Result<Policies> {
 
     let without = costs(&client, &server)?;
     api.add_pods(0..PODS[0])?;
-    (0..POLICIES).try_for_each(|n| api.add_policy(n))?;
+    (0..POLICIES).try_for_each(|n| api.send("POST", POLICY_PATH, &policy(n)))?;
     let few = label_ms(&api, &client, &server)?;
     api.add_pods(PODS[0]..PODS[1])?;
     let set_has_all = format!(
@@ -157,8 +127,10 @@ pub(crate) fn measure(lab: &mut Lab) -> Result<Policies> {
     cluster.wait_for_network()?;
     label_ms(&api, &client, &server)?;
     Ok(Policies {
-        stream: with[0] / without[0],
-        connection: with[1] / without[1],
+        costs: PolicyCosts {
+            stream: with.stream / without.stream,
+            connection: with.connection / without.connection,
+        },
         label_ms: [few, many],
         memory_mb: [
             watching[0].max(peak("weave-kube")?),
@@ -167,50 +139,13 @@ pub(crate) fn measure(lab: &mut Lab) -> Result<Policies> {
     })
 }
 
-/// Returns the times of a stream and of a new connection, each relative to that on loopback
-fn costs(client: &Pod, server: &Pod) -> Result<[f64; 2]> {
-    let listen = |pod: &Pod, address| pod.namespace.enter(|| Ok(TcpListener::bind((address, 0))?));
-    let listeners = [
-        listen(server, server.address)?,
-        listen(client, Ipv4Addr::LOCALHOST)?,
-    ];
-    client.namespace.enter(|| {
-        let connect = |listener: &TcpListener| {
-            let near = TcpStream::connect(listener.local_addr()?)?;
-            // A reset frees the port at once.
-            setsockopt(
-                &near,
-                sockopt::Linger,
-                &nix::libc::linger {
-                    l_onoff: 1,
-                    l_linger: 0,
-                },
-            )?;
-            std::io::Result::Ok([near, listener.accept()?.0])
-        };
-        let (streams, mut bytes) = (
-            [connect(&listeners[0])?, connect(&listeners[1])?],
-            vec![0; 60_000],
-        );
-        streams
-            .iter()
-            .flatten()
-            .try_for_each(|end| end.set_nodelay(true))?;
-        let mut exchange = |[near, far]: &[TcpStream; 2]| {
-            let mut ways = [(near, far), (far, near)].into_iter();
-            ways.try_for_each(|(mut from, mut to)| {
-                from.write_all(&bytes).and_then(|()| to.read_exact(&mut bytes))
-            })
-        };
-        let mut ratios = <[Series; 2]>::default();
-        for _turn in 0..TURNS {
-            ratios[0].push(time(|| exchange(&streams[0]))? / time(|| exchange(&streams[1]))?);
-            ratios[1].push(
-                time(|| connect(&listeners[0]).map(drop))? / time(|| connect(&listeners[1]).map(drop))?,
-            );
-        }
-        Ok(ratios.map(|series| series.median().unwrap_or_default()))
-    })
+/// Returns the times relative to those on loopback
+fn costs(client: &Pod, server: &Pod) -> Result<PolicyCosts> {
+    let client = &client.namespace;
+    compare([
+        (client, &server.namespace, server.address),
+        (client, client, Ipv4Addr::LOCALHOST),
+    ])
 }
 
 /// Returns the median time until a label of the client takes effect on the node of the server
@@ -252,18 +187,8 @@ fn label_ms(api: &Api, client: &Pod, server: &Pod) -> Result<f64> {
 impl Policies {
     pub(crate) fn table(&self) -> Table {
         let ([few, many], [agent, weaved]) = (self.label_ms, self.memory_mb);
-        let mut table = Table::new(["1,000 policies and 10,000 pods, on a bridge", "median", "target"]);
+        let mut table = self.costs.table("1,000 policies and 10,000 pods, on a bridge");
         for (label, value, target) in [
-            (
-                "time of a stream, relative to no policies",
-                format!("{:.2}", self.stream),
-                "≤ 1.03",
-            ),
-            (
-                "time of a new connection, relative to no policies",
-                format!("{:.2}", self.connection),
-                "≤ 1.2",
-            ),
             ("a changed label, ms", format!("{many:.1}"), "–"),
             (
                 "the same, relative to 100 pods",

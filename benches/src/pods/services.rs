@@ -3,7 +3,7 @@
 //! Both have the same rules, those of kube-proxy for one Service. One thread is both ends, so the time is the cost.
 
 use std::io::{Read as _, Write as _};
-use std::net::{TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -18,6 +18,7 @@ use crate::series::Series;
 use crate::table::{Line, Table};
 
 const SERVICE: &str = "10.96.0.1:80";
+pub(super) const SERVER: Ipv4Addr = Ipv4Addr::new(10, 32, 2, 2);
 
 /// The rules of each node; pod number N has the address 10.32.N.2, and the second one is the server
 const RULES: &str = "iptables-legacy-restore <<END
@@ -73,7 +74,10 @@ pub(super) fn measure(lab: &mut Lab, rounds: u16) -> Result<Vec<[Costs; 2]>> {
     (0..rounds).map(|_round| round()).collect()
 }
 
-fn ends(lab: &mut Lab, tag: &str, join: fn(&[Host; 2], &[Container; 2]) -> Result<()>) -> Result<Ends> {
+type Join = fn(&[Host; 2], &[Container; 2]) -> Result<()>;
+
+/// Returns two nodes with the rules, and their pods
+pub(super) fn network(lab: &mut Lab, tag: &str, join: Join) -> Result<([Host; 2], [Container; 2])> {
     let nodes = lab.hosts([format!("{tag}1").as_str(), format!("{tag}2").as_str()])?;
     lab.link(&nodes[0], &nodes[1], ETHERNET)?;
     let pods = [
@@ -86,6 +90,11 @@ fn ends(lab: &mut Lab, tag: &str, join: fn(&[Host; 2], &[Container; 2]) -> Resul
         pod.namespace()
             .ip(&["route", "add", "default", "via", &format!("10.32.{number}.1")])?;
     }
+    Ok((nodes, pods))
+}
+
+fn ends(lab: &mut Lab, tag: &str, join: Join) -> Result<Ends> {
+    let (_nodes, pods) = network(lab, tag, join)?;
     let [client, server] = pods.each_ref().map(Container::namespace);
     lab::judge::translated::sees(client, SERVICE, server, "10.32.1.2")?;
     let tcp = <[TcpStream; 2]>::from(connect(client, SERVICE, server)?);
@@ -102,7 +111,7 @@ fn ends(lab: &mut Lab, tag: &str, join: fn(&[Host; 2], &[Container; 2]) -> Resul
     Ok(Ends { udp, tcp })
 }
 
-fn weave(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
+pub(super) fn weave(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
     let launch = Launch::plain().flag("--kubernetes").flag("--ipalloc-range=none");
     launch_mesh(&nodes.each_ref(), &launch, PathKind::Fastdp)?;
     for (number, (node, pod)) in (1..).zip(nodes.iter().zip(pods)) {

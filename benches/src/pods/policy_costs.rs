@@ -1,0 +1,127 @@
+//! The cost of network policies for each packet: the policies of a pair of pods, and the times of two paths.
+
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+
+use anyhow::Result;
+use lab::namespace::Namespace;
+use lab::topology::Lab;
+use nix::sys::socket::{setsockopt, sockopt};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::services::{self, time};
+use crate::series::Series;
+use crate::table::Table;
+
+/// Number of the policies that select both real pods; each other one selects ten pods on paper
+const SELECTING: usize = 10;
+const TURNS: usize = 151;
+
+/// Times of a path, relative to those of another
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct PolicyCosts {
+    /// 60 kB in each direction of a connection
+    pub stream: f64,
+    /// A new connection
+    pub connection: f64,
+}
+
+/// A client, a server, and the address of that
+pub(super) type Path<'a> = (&'a Namespace, &'a Namespace, Ipv4Addr);
+
+/// Returns a policy; the last one for the real pods allows their traffic, by a selector with half of all pods
+pub(super) fn policy(n: usize) -> Value {
+    let label = |key: &str, value: &str| json!({"matchLabels": {key: value}});
+    let app = |n: usize| label("app", &format!("a{n}"));
+    let (own, peer, ports) = match n + 1 {
+        SELECTING => (label("real", "yes"), label("tier", "front"), json!([])),
+        ..SELECTING => (label("real", "yes"), app(n), json!([{"port": 80}])),
+        next => (app(n), app(next), json!([{"port": "http"}])),
+    };
+    let rules = |side: &str| json!([{side: [{"podSelector": peer}], "ports": ports}]);
+    json!({
+        "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": format!("p{n:04}")},
+        "spec": {"podSelector": own, "ingress": rules("from"), "egress": rules("to")},
+    })
+}
+
+/// Compares two networks with Open vSwitch, of which one has the policies; other pods would add no flow
+pub(crate) fn on_open_vswitch(lab: &mut Lab) -> Result<PolicyCosts> {
+    let (nodes, with) = services::network(lab, "p", services::weave)?;
+    let (_nodes, without) = services::network(lab, "n", services::weave)?;
+    for (node, pod) in nodes.iter().zip(&with) {
+        node.ctl(&[
+            "policy",
+            "label",
+            pod.namespace().name(),
+            "real=yes",
+            "tier=front",
+        ])?;
+    }
+    let file = nodes[0].files().join("policies.yaml");
+    std::fs::write(
+        &file,
+        String::from_iter((0..SELECTING).map(|n| format!("---\n{}\n", policy(n)))),
+    )?;
+    nodes[0].ctl(&["policy", "apply", "-f", &file.to_string_lossy()])?;
+    compare(
+        [&with, &without].map(|[client, server]| (client.namespace(), server.namespace(), services::SERVER)),
+    )
+}
+
+/// Returns the times of the first path, relative to those of the second; they take turns
+pub(super) fn compare(paths: [Path<'_>; 2]) -> Result<PolicyCosts> {
+    let [first, second] =
+        paths.map(|(_client, server, address)| server.enter(|| Ok(TcpListener::bind((address, 0))?)));
+    let ends = [(paths[0].0, first?), (paths[1].0, second?)];
+    let [first, second] = ends
+        .each_ref()
+        .map(|(client, listener)| client.enter(|| Ok(connect(listener)?)));
+    let (streams, mut bytes) = ([first?, second?], vec![0; 60_000]);
+    streams
+        .iter()
+        .flatten()
+        .try_for_each(|end| end.set_nodelay(true))?;
+    let mut exchange = |[near, far]: &[TcpStream; 2]| {
+        let mut ways = [(near, far), (far, near)].into_iter();
+        ways.try_for_each(|(mut from, mut to)| {
+            from.write_all(&bytes).and_then(|()| to.read_exact(&mut bytes))
+        })
+    };
+    let open = |(client, listener): &(&Namespace, TcpListener)| {
+        client.enter(|| time(|| connect(listener).map(drop)))
+    };
+    let mut ratios = <[Series; 2]>::default();
+    for _turn in 0..TURNS {
+        ratios[0].push(time(|| exchange(&streams[0]))? / time(|| exchange(&streams[1]))?);
+        ratios[1].push(open(&ends[0])? / open(&ends[1])?);
+    }
+    let [stream, connection] = ratios.map(|series| series.median().unwrap_or_default());
+    Ok(PolicyCosts { stream, connection })
+}
+
+fn connect(listener: &TcpListener) -> std::io::Result<[TcpStream; 2]> {
+    let near = TcpStream::connect(listener.local_addr()?)?;
+    // A reset frees the port at once.
+    let reset = nix::libc::linger {
+        l_onoff: 1,
+        l_linger: 0,
+    };
+    setsockopt(&near, sockopt::Linger, &reset)?;
+    Ok([near, listener.accept()?.0])
+}
+
+impl PolicyCosts {
+    pub(crate) fn table(self, title: &str) -> Table {
+        let mut table = Table::new([title, "median", "target"]);
+        for (what, ratio, target) in [
+            ("a stream", self.stream, "≤ 1.03"),
+            ("a new connection", self.connection, "≤ 1.2"),
+        ] {
+            let label = format!("time of {what}, relative to no policies");
+            table.row([label, format!("{ratio:.3}"), target.to_owned()]);
+        }
+        table
+    }
+}
