@@ -205,7 +205,7 @@ impl Enforcer {
         let (tables, is_bridge) = (&parts.tables, parts.datapath.capabilities().passes_netfilter);
         let isolates = plan.is_some_and(|plan| plan.isolated() > 0);
         let written = tables.set_connections(plan.map(Arc::as_ref)).await;
-        let mut cause = written.err().map(refusal);
+        let mut cause = written.err();
         self.filters_bridges = is_bridge && isolates;
         if self.filters_bridges
             && let Err(error) = tables.filter_bridges().await
@@ -231,7 +231,7 @@ impl Enforcer {
         let audits = plan?.audits;
         let fault = |is_grave, message| Some(Fault { message, is_grave });
         match (ports, flows, cause) {
-            (Err(error), _, _) => fault(true, format!("this host cannot enforce them: {}", refusal(error))),
+            (Err(error), _, _) => fault(true, format!("this host cannot enforce them: {error}")),
             (_, Err(error), _) => fault(true, format!("this host cannot enforce them: {}", error.message)),
             (_, _, Some(cause)) if audits => fault(false, format!("the audit is incomplete: {cause}")),
             (_, _, Some(cause)) if is_bridge => {
@@ -266,8 +266,4 @@ impl Enforcer {
         }
         self.reported.as_ref()?.1.clone()
     }
-}
-
-fn refusal(error: impl std::fmt::Display) -> String {
-    format!("the kernel refuses the rules: {error}; install its modules of nftables")
 }

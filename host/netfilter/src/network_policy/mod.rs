@@ -38,18 +38,26 @@ impl PolicyTables {
     }
 
     /// Sets the rules for connections; without an isolated container there are none
-    pub async fn set_connections(&self, plan: Option<&Plan>) -> Result<(), Arc<SubprocessError>> {
+    ///
+    /// An error has its cause and its remedy.
+    pub async fn set_connections(&self, plan: Option<&Plan>) -> Result<(), String> {
         let plan = plan.filter(|plan| plan.isolated() > 0);
         let table = plan.map(|plan| connections::table(plan, &self.denied));
-        self.tables.set_table(Purpose::Policy, table).await
+        self.tables
+            .set_table(Purpose::Policy, table)
+            .await
+            .map_err(explain)
     }
 
     /// Sets the rules for the ports of a bridge; `closes` cuts isolated containers off
-    pub async fn set_ports(&self, plan: Option<&Plan>, closes: bool) -> Result<(), Arc<SubprocessError>> {
+    pub async fn set_ports(&self, plan: Option<&Plan>, closes: bool) -> Result<(), String> {
         let table = plan
             .filter(|plan| !plan.audits)
             .map(|plan| ports::table(plan, closes, &self.forged));
-        self.tables.set_table(Purpose::Ports, table).await
+        self.tables
+            .set_table(Purpose::Ports, table)
+            .await
+            .map_err(explain)
     }
 
     /// Has the frames of bridges pass the rules for connections
@@ -88,4 +96,13 @@ impl PolicyTables {
             self.forged.packets(Purpose::Ports, device),
         )
     }
+}
+
+fn explain(error: Arc<SubprocessError>) -> String {
+    let cause = if let SubprocessError::Refused(cause) = &*error {
+        cause.clone()
+    } else {
+        error.to_string()
+    };
+    format!("the kernel refuses the table: {cause}; install its modules for nftables")
 }
