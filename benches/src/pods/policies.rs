@@ -152,13 +152,12 @@ fn costs(client: &Pod, server: &Pod) -> Result<PolicyCosts> {
 fn label_ms(api: &Api, client: &Pod, server: &Pod) -> Result<f64> {
     let bind = |pod: &Pod| pod.namespace.enter(|| Ok(UdpSocket::bind((pod.address, 0))?));
     let (near, far) = (bind(client)?, bind(server)?);
-    far.set_read_timeout(Some(Duration::from_millis(1)))?;
+    far.set_nonblocking(true)?;
+    // A timeout of the socket would count in ticks of the kernel.
     let passes = || {
-        anyhow::Ok(
-            near.send_to(b"?", far.local_addr()?)
-                .and_then(|_| far.recv(&mut [0]))
-                .is_ok(),
-        )
+        near.send_to(b"?", far.local_addr()?)?;
+        std::thread::sleep(Duration::from_micros(100));
+        anyhow::Ok(far.recv(&mut [0]).is_ok())
     };
     let label = |tier| {
         api.send(
@@ -172,7 +171,7 @@ fn label_ms(api: &Api, client: &Pod, server: &Pod) -> Result<f64> {
         label("none")?;
         // Also for the check that weaved makes after each change of its tables.
         wait_until("the client is shut out", PATIENCE, || {
-            Ok((0..100).all(|_| passes().is_ok_and(|it| !it)))
+            Ok((0..2000).all(|_| passes().is_ok_and(|it| !it)))
         })?;
         let begun = Instant::now();
         label("front")?;
