@@ -91,11 +91,13 @@ pub fn parse(text: &str) -> Result<Vec<(PolicyName, Spec)>, String> {
     let mut policies = Vec::new();
     for document in yaml_serde::Deserializer::from_str(text) {
         let document = Option::<Document>::deserialize(document).map_err(|error| {
-            let text = error.to_string();
             // The parser leaves out the very first position.
-            match text.contains(" at line ") {
-                true => text,
-                false => format!("{text} at line {}", error.location().map_or(1, |at| at.line())),
+            match error
+                .location()
+                .is_none_or(|at| (at.line(), at.column()) == (1, 1))
+            {
+                true => format!("{error} at line 1"),
+                false => error.to_string(),
             }
         })?;
         document.into_iter().for_each(|it| it.collect(&mut policies));
