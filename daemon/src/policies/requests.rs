@@ -17,6 +17,9 @@ use crate::driver::control_task::durable;
 /// Time for which a change waits for the other hosts
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Time after which a host is asked again; it ignores queries above a rate
+const REPEAT: Duration = Duration::from_secs(1);
+
 /// Number of hosts that are asked at a time
 const AT_ONCE: usize = 32;
 
@@ -140,7 +143,16 @@ impl Policies {
         let ask = |peer: PeerName| {
             let (control, query) = (self.0.parts.control.clone(), query.clone());
             async move {
-                let answer = tokio::time::timeout_at(deadline, control.ask(peer, query)).await;
+                let ask_until_answered = async {
+                    loop {
+                        if let Ok(answer) =
+                            tokio::time::timeout(REPEAT, control.ask(peer, query.clone())).await
+                        {
+                            return answer;
+                        }
+                    }
+                };
+                let answer = tokio::time::timeout_at(deadline, ask_until_answered).await;
                 let answer = answer.ok().and_then(Result::ok);
                 let answer = answer
                     .and_then(|json| serde_json::from_slice::<Result<Option<String>, ApiError>>(&json).ok());
