@@ -15,7 +15,7 @@ use super::Counter;
 use super::rule::{self, Expression, Ip, Rule};
 
 /// Sets, chains and objects, by name
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Table {
     pub(crate) sets: BTreeMap<String, Set>,
     pub(crate) chains: BTreeMap<String, Chain>,
@@ -27,7 +27,7 @@ pub(crate) struct Table {
 }
 
 /// A chain, which accepts packets that no rule decides about
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Chain {
     /// Type, hook and priority; none for the target of a jump
     pub(super) base: Option<(NfChainType, NfHook, i32)>,
@@ -35,7 +35,7 @@ pub(crate) struct Chain {
 }
 
 /// A named set or map
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Set {
     pub(super) key: SetTypeValue<'static>,
     pub(super) kind: SetKind,
@@ -60,6 +60,30 @@ impl Table {
     pub(crate) fn with_set(mut self, name: &str, set: Set) -> Self {
         self.sets.insert(name.to_owned(), set);
         self
+    }
+
+    /// Returns true if it has the same counters and quotas, so that it can become the other without a replacement
+    pub(super) fn has_objects_of(&self, other: &Self) -> bool {
+        (&self.counters, &self.quotas) == (&other.counters, &other.quotas)
+    }
+
+    /// Returns it with the sets and chains that only the next content has, if that has a new chain
+    ///
+    /// A packet keeps the generation of rules that it has met first, but finds the newest elements of maps. So a map
+    /// could lead it to a chain of the same transaction, which is empty for it.
+    pub(super) fn prepared_for(&self, next: &Self) -> Option<Self> {
+        let is_new =
+            |(name, chain): &(&String, &Chain)| chain.base.is_none() && !self.chains.contains_key(*name);
+        let mut chains = next.chains.iter().filter(is_new).peekable();
+        chains.peek()?;
+        let mut prepared = self.clone();
+        prepared
+            .chains
+            .extend(chains.map(|(name, chain)| (name.clone(), chain.clone())));
+        for (name, set) in &next.sets {
+            prepared.sets.entry(name.clone()).or_insert_with(|| set.clone());
+        }
+        Some(prepared)
     }
 
     /// Adds a base chain, which has the name of its hook

@@ -10,7 +10,6 @@ use std::io;
 use std::sync::Arc;
 
 use link::{NftBatch, NftOwner};
-use nftables::schema::NfCmd;
 
 use super::content::Table;
 use super::netlink::{self, OWNER, PERSIST};
@@ -62,17 +61,23 @@ impl Lock {
         self.flags & PERSIST != 0
     }
 
-    /// Runs the commands after which the table has this content
+    /// Writes the difference from the previous content; returns the number of transactions
     pub(super) async fn change(
         &mut self,
         place: &Place,
-        changes: &[NfCmd<'_>],
+        previous: &Table,
         table: &Arc<Table>,
-    ) -> io::Result<()> {
-        let mut batch = place.batch();
-        netlink::push(&mut batch, changes)?;
-        self.commit_with_copy(batch, place, self.keeps_copy(table).then_some(table))
-            .await
+    ) -> io::Result<usize> {
+        let prepared = previous.prepared_for(table).map(Arc::new);
+        let mut previous = previous;
+        for next in prepared.iter().chain([table]) {
+            let mut batch = place.batch();
+            push(&mut batch, (place, self.own_flags()), Some(previous), next)?;
+            self.commit_with_copy(batch, place, self.keeps_copy(table).then_some(next))
+                .await?;
+            previous = next;
+        }
+        Ok(prepared.iter().len() + 1)
     }
 
     /// Writes the whole table
@@ -82,8 +87,7 @@ impl Lock {
         let copy = (self.flags != 0 && !table.only_reports).then_some(table);
         self.commit_with_copy(place.batch(), place, copy).await?;
         let mut batch = place.batch();
-        let flags = if self.holds_table() { self.flags } else { 0 };
-        push(&mut batch, (place, flags), None, table)?;
+        push(&mut batch, (place, self.own_flags()), None, table)?;
         self.commit(batch).await?;
         self.commit_with_copy(place.batch(), place, self.keeps_copy(table).then_some(table))
             .await
@@ -94,6 +98,10 @@ impl Lock {
         let mut batch = place.batch();
         netlink::remove(&mut batch, &place.name);
         self.commit_with_copy(batch, place, None).await
+    }
+
+    const fn own_flags(&self) -> i32 {
+        if self.holds_table() { self.flags } else { 0 }
     }
 
     fn keeps_copy(&self, table: &Table) -> bool {
@@ -130,7 +138,8 @@ fn push(
     previous: Option<&Table>,
     table: &Table,
 ) -> io::Result<()> {
-    let changes = previous.and_then(|previous| place.changes(previous, table));
+    let previous = previous.filter(|previous| previous.has_objects_of(table));
+    let changes = previous.map(|previous| place.changes(previous, table));
     let commands = changes.unwrap_or_else(|| {
         netlink::renew(batch, &place.name, flags);
         place.filling(table)

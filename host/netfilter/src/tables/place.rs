@@ -167,11 +167,8 @@ impl Place {
         commands
     }
 
-    /// Returns the commands that touch only what differs; none if that needs a new table
-    pub(super) fn changes<'a>(&'a self, old: &'a Table, new: &'a Table) -> Option<Vec<NfCmd<'a>>> {
-        if (&old.counters, &old.quotas) != (&new.counters, &new.quotas) {
-            return None;
-        }
+    /// Returns the commands that touch only the sets and chains that differ
+    pub(super) fn changes<'a>(&'a self, old: &'a Table, new: &'a Table) -> Vec<NfCmd<'a>> {
         let mut commands = self.additions(old, new);
         // Last, because the kernel refuses to remove what a rule or an element refers to.
         let gone = || {
@@ -185,7 +182,7 @@ impl Place {
             .extend(gone().map(|(name, chain)| NfCmd::Delete(NfListObject::Chain(self.chain(name, chain)))));
         let sets = old.sets.iter().filter(|(name, _)| !new.sets.contains_key(*name));
         commands.extend(sets.map(|(name, set)| NfCmd::Delete(NfListObject::Set(self.set(name, set)))));
-        Some(commands)
+        commands
     }
 
     /// Returns the commands after which the sets and chains of `new` have their content

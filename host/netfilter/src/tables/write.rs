@@ -51,11 +51,11 @@ pub(super) async fn write(
     };
     let is_held = lock.as_ref().is_some_and(Lock::holds_table);
     let watch = (!is_held).then(|| RulesetWatch::of_table(&place.name));
-    update(place, lock, previous.as_deref(), &table).await?;
+    let own = update(place, lock, previous.as_deref(), &table).await?;
     let fingerprint = (!is_held).then(|| place.fingerprint(Some(&table)));
     // The report of a flush may be lost among those of the many rules that follow it.
     let has_raced = matches!(fingerprint, Some(Ok(None)))
-        || watch.is_some_and(|watch| watch.is_ok_and(|mut watch| watch.transactions() > 1));
+        || watch.is_some_and(|watch| watch.is_ok_and(|mut watch| watch.transactions() > own));
     *last = (!has_raced).then(|| Written {
         table: Some(table),
         // After an error, the next check that succeeds writes the table again.
@@ -82,17 +82,17 @@ async fn remove(
     }
 }
 
-/// Writes the difference from the previous content, or else the whole table
+/// Writes the difference from the previous content, or else the whole table; returns the number of its transactions
 async fn update(
     place: &Place,
     lock: &mut Option<Lock>,
     previous: Option<&Table>,
     table: &Arc<Table>,
-) -> Result<(), SubprocessError> {
-    if let Some(changes) = previous.and_then(|previous| place.changes(previous, table)) {
+) -> Result<usize, SubprocessError> {
+    if let Some(previous) = previous.filter(|previous| previous.has_objects_of(table)) {
         let applied = match lock {
-            Some(lock) => lock.change(place, &changes, table).await.map_err(refused),
-            None => nft::apply(&changes).await,
+            Some(lock) => lock.change(place, previous, table).await.map_err(refused),
+            None => nft::apply(&place.changes(previous, table)).await.map(|()| 1),
         };
         match applied {
             Err(SubprocessError::Refused(error)) => log::debug!("replacing {}: {error}", place.name),
@@ -107,7 +107,7 @@ async fn update(
         None => nft::apply(&place.replacement(table)).await?,
     }
     sample();
-    Ok(())
+    Ok(1)
 }
 
 fn refused(error: std::io::Error) -> SubprocessError {

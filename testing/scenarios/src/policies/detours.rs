@@ -13,8 +13,9 @@ use lab::requirement::is_kernel_before;
 use lab::topology::Host;
 use lab::wait::{Look, scaled, wait_for, wait_until};
 use model::Mac;
+use serde_json::json;
 
-use super::PATIENCE;
+use super::{PATIENCE, app, apply, policy};
 
 const PORT: u16 = 82;
 
@@ -147,15 +148,44 @@ fn try_all(db: &Station, web: &Station, other: &Station) -> Result<BTreeSet<Stri
     Ok(std::iter::from_fn(next).collect())
 }
 
-/// Flushes all rules while forbidden datagrams flow, and while weaved changes its tables
-pub(super) fn flush_opens_nothing(host: &Host, db: &Station, web: &Station, other: &Station) -> Result<()> {
+/// Returns the number of forbidden datagrams that have arrived during some work, at the highest rate of one thread
+fn leaked(db: &Station, other: &Station, work: impl FnOnce() -> Result<()> + Send) -> Result<usize> {
     let (server, client) = (bind(db, db.address, PORT)?, bind(other, other.address, 0)?);
+    std::thread::scope(|scope| {
+        let work = scope.spawn(work);
+        while !work.is_finished() {
+            client.send_to(b"?", (db.address, PORT))?;
+        }
+        work.join().map_err(|_panic| anyhow!("the work has panicked"))?
+    })?;
+    server.set_nonblocking(true)?;
+    Ok(std::iter::from_fn(|| server.recv(&mut [0]).ok()).count())
+}
+
+/// Replaces the rules of `db` many times; each change is confirmed by all hosts
+pub(super) fn changes_open_nothing(host: &Host, db: &Station, other: &Station) -> Result<()> {
+    let change = |port: u16| {
+        let spec = json!({"podSelector": app("db"), "ingress": [{"ports": [{"port": port}]}]});
+        let warnings = apply(host, &[policy("db", spec)])?;
+        ensure!(!warnings.contains("not confirmed"), "{warnings}");
+        Ok(())
+    };
+    let arrived = leaked(db, other, || (1000..1250).try_for_each(change))?;
+    ensure!(
+        arrived == 0,
+        "changes of a policy have let {arrived} forbidden datagrams in"
+    );
+    Ok(())
+}
+
+/// Flushes all rules, also while weaved changes its tables
+pub(super) fn flush_opens_nothing(host: &Host, db: &Station, web: &Station, other: &Station) -> Result<()> {
     let relabel = |app| {
         host.ctl(&["policy", "label", web.namespace.name(), app])
             .map(drop)
     };
-    std::thread::scope(|scope| {
-        let flush = scope.spawn(|| {
+    let arrived = leaked(db, other, || {
+        std::thread::scope(|scope| {
             let changes = scope.spawn(|| {
                 ["app=former", "app=web"]
                     .repeat(5)
@@ -170,15 +200,8 @@ pub(super) fn flush_opens_nothing(host: &Host, db: &Station, web: &Station, othe
                         .map_err(|_panic| anyhow!("the changes have panicked"))?;
                 }
             }
-        });
-        while !flush.is_finished() {
-            client.send_to(b"?", (db.address, PORT))?;
-            std::thread::sleep(Duration::from_micros(100));
-        }
-        flush.join().map_err(|_panic| anyhow!("the flush has panicked"))?
+        })
     })?;
-    server.set_nonblocking(true)?;
-    let arrived = std::iter::from_fn(|| server.recv(&mut [0]).ok()).count();
     // Older kernels cannot lock a table.
     ensure!(
         arrived == 0 || is_kernel_before([5, 13]),

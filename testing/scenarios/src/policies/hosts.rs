@@ -10,7 +10,7 @@ use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::{Launch, launch_mesh, usual_path};
 
-use super::{PATIENCE, apply, only};
+use super::{PATIENCE, apply, detours, only};
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -61,6 +61,10 @@ fn act(lab: &mut Lab) -> Result<()> {
         stations.push(attach(&host1, &format!("client{round}"), app, 2)?);
         once(&stations, app == "web").with_context(|| format!("the first datagram of {app}"))?;
     }
+
+    let near = attach(&host2, "near", "other", 4)?;
+    detours::changes_open_nothing(&host2, &stations[0], &near)?;
+    apply(&host1, &[only("web", "db")])?;
 
     host2.kill_weaved()?;
     std::fs::remove_dir_all(host2.state_dir())?;
