@@ -173,8 +173,9 @@ impl<'a> Paths<'a> {
             ("allowed ClusterIP, the other way", c, service(21), 0),
             ("its own ClusterIP", a, service(21), 0),
         ] {
-            let get =
-                format!("{CURL} --output /dev/null http://{address}:{port}/cgi-bin/source; echo status $?");
+            let get = format!(
+                "{CURL} --output /dev/null http://{address}:{port}/cgi-bin/source && echo status 0 || echo status $?"
+            );
             self.expect(client, &get, &format!("status {status}\n"))
                 .with_context(|| format!("with policies, {what}"))?;
         }
