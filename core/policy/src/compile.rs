@@ -9,7 +9,7 @@ use ipnetwork::IpNetwork;
 use model::Mac;
 use serde::Serialize;
 
-use crate::plan::{Allow, Guard, Members, Peers, Plan, PortRange};
+use crate::plan::{Allow, Guard, Members, Peers, Plan, PortRange, merge_ranges};
 use crate::spec::{Block, Cidr, Direction, Peer, Rule};
 use crate::world::{Workload, World};
 
@@ -269,14 +269,7 @@ fn ranges<'a>(blocks: impl Iterator<Item = &'a Block>) -> Vec<(Ipv4Addr, Ipv4Add
             start = start.max(gap_end);
         }
     }
-    parts.sort_unstable();
-    parts.dedup_by(|next, kept| {
-        let touches = next.0 <= kept.1;
-        if touches {
-            kept.1 = kept.1.max(next.1);
-        }
-        touches
-    });
+    merge_ranges(&mut parts);
     let address = |bits: u64| Ipv4Addr::from_bits(bits as u32);
     parts
         .into_iter()

@@ -25,7 +25,7 @@ pub use cluster::Cluster;
 pub use compile::{Compiler, Endpoint};
 pub use holders::Holders;
 pub use host::{Claim, HostReport, Identity, NAMESPACE_LABEL, selectable};
-pub use plan::{Allow, Guard, Kind, Members, Peers, Plan, PortRange};
+pub use plan::{Allow, Guard, Kind, Members, Peers, Plan, PortRange, merge_ranges};
 pub use shared::{Record, Shared, Snapshot, Subject};
 pub use spec::{Direction, Policy, Spec, check_name};
 pub use world::{Policies, Workload, World};

@@ -36,7 +36,7 @@ pub struct Guard {
 pub struct Allow {
     /// None for all addresses
     pub peers: Option<Vec<Peers>>,
-    /// Ascending; none for all protocols
+    /// None for all protocols
     pub ports: Option<Vec<PortRange>>,
 }
 
@@ -146,4 +146,16 @@ impl Allow {
         };
         self.peers.as_ref().is_none_or(|peers| peers.iter().any(has))
     }
+}
+
+/// Makes ranges ascending and apart; each ends before its second number
+pub fn merge_ranges<T: Ord + Copy>(ranges: &mut Vec<(T, T)>) {
+    ranges.sort_unstable();
+    ranges.dedup_by(|next, kept| {
+        let touches = next.0 <= kept.1;
+        if touches {
+            kept.1 = kept.1.max(next.1);
+        }
+        touches
+    });
 }

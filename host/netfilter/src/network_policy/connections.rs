@@ -13,10 +13,11 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use api::PortProtocol;
 use nftables::expr::{CTDir, FibFlag, MetaKey};
+use nftables::schema::SetType;
 use nftables::stmt::{Limit, Log, Operator};
 use nftables::types::{NfChainType, NfHook};
 use policy::flow::FIRST_EPHEMERAL_PORT;
-use policy::{Allow, Direction, Peers, Plan, PortRange};
+use policy::{Allow, Direction, Peers, Plan, PortRange, merge_ranges};
 
 use super::denials::GROUP;
 use crate::tables::rule::{
@@ -242,17 +243,16 @@ fn add_rules(table: &mut Table, allows: &[Allow], direction: Direction, view: Vi
     name
 }
 
-/// Matches those of the ascending ports that have this protocol, if there are any
+/// Matches those of the ports that have this protocol, if there are any
 fn has_port(table: &mut Table, view: View, protocol: PortProtocol, ports: &[PortRange]) -> Option<Rule> {
     let ports = ports.iter().filter(|it| it.protocol == protocol);
-    let mut ranges: Vec<(u16, u16)> = ports.map(|it| (it.first, it.last)).collect();
-    ranges.dedup_by(|next, kept| {
-        let touches = next.0.saturating_sub(1) <= kept.1;
-        if touches {
-            kept.1 = kept.1.max(next.1);
-        }
-        touches
-    });
+    let mut ranges = Vec::from_iter(ports.map(|it| (u32::from(it.first), u32::from(it.last) + 1)));
+    merge_ranges(&mut ranges);
+    let ranges = Vec::from_iter(
+        ranges
+            .iter()
+            .map(|(start, end)| (*start as u16, (end - 1) as u16)),
+    );
     let ports = match ranges[..] {
         [] => return None,
         [(0, u16::MAX)] => None,
@@ -260,7 +260,9 @@ fn has_port(table: &mut Table, view: View, protocol: PortProtocol, ports: &[Port
         // nft cannot read its own listing of such a set without a name.
         [_, _, ..] => {
             let name = format!("ports-{}", digest(serde_json::to_vec(&ranges)));
-            table.sets.insert(name.clone(), Set::ports(&ranges));
+            table
+                .sets
+                .insert(name.clone(), Set::ranges(SetType::InetService, &ranges, number));
             Some(set(&name))
         }
     };
@@ -281,7 +283,9 @@ fn addresses(table: &mut Table, peers: &Peers) -> Expression {
         Peers::Ranges(ranges) if ranges.len() == 1 => range(text(ranges[0].0), text(ranges[0].1)),
         Peers::Ranges(ranges) => {
             let name = format!("blocks-{}", digest(serde_json::to_vec(ranges)));
-            table.sets.insert(name.clone(), Set::ranges(ranges));
+            table
+                .sets
+                .insert(name.clone(), Set::ranges(SetType::Ipv4Addr, ranges, text));
             set(&name)
         }
         Peers::Set(members) => {

@@ -146,30 +146,11 @@ impl Set {
         Self::new(ip.set_type(), SetKind::Intervals, prefixes)
     }
 
-    /// Returns a set of ranges of IPv4 addresses, each with its first and last one; they are ascending and apart
-    pub(crate) fn ranges(ranges: &[(Ipv4Addr, Ipv4Addr)]) -> Self {
-        let range = |(first, last): &_| {
-            Expression::Range(
-                Range {
-                    range: [first, last].map(rule::text),
-                }
-                .into(),
-            )
-        };
-        Self::new(SetType::Ipv4Addr, SetKind::Intervals, ranges.iter().map(range))
-    }
-
-    /// Returns the same for ports
-    pub(crate) fn ports(ranges: &[(u16, u16)]) -> Self {
-        let range = |&(first, last): &(u16, u16)| {
-            Expression::Range(
-                Range {
-                    range: [first, last].map(rule::number),
-                }
-                .into(),
-            )
-        };
-        Self::new(SetType::InetService, SetKind::Intervals, ranges.iter().map(range))
+    /// Returns a set of ranges, each with its first and last value; they are ascending and apart
+    pub(crate) fn ranges<T: Copy>(key: SetType, ranges: &[(T, T)], value: fn(T) -> Expression) -> Self {
+        let ends = ranges.iter().map(|(first, last)| [*first, *last].map(value));
+        let ranges = ends.map(|range| Expression::Range(Range { range }.into()));
+        Self::new(key, SetKind::Intervals, ranges)
     }
 
     /// Returns a set of names of devices
