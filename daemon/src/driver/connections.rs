@@ -5,6 +5,7 @@
 //! handles as any other loss.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -239,10 +240,20 @@ async fn read(conn: ConnId, mut reader: OwnedReadHalf, inputs: mpsc::Sender<Inpu
                     return;
                 }
             }
-            Err(_reset) => break Disconnect::Reset,
+            Err(error) => break disconnect_of(&error),
         }
     };
     let _stopping = inputs.send(Input::Disconnected { conn, why }).await;
+}
+
+fn disconnect_of(error: &io::Error) -> Disconnect {
+    use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
+    // The kernel reports a timeout with the last ICMP error, if there was one.
+    if matches!(error.kind(), TimedOut | HostUnreachable | NetworkUnreachable) {
+        Disconnect::TimedOut
+    } else {
+        Disconnect::Reset
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -304,6 +315,29 @@ mod tests {
         let address = |last| SocketAddr::from(([192, 0, 2, last], 6783));
         let accept = |n| mesh.accepted(address(100), address(n), now).unwrap();
         (0..count).map(accept).collect()
+    }
+
+    #[tokio::test]
+    async fn tells_a_timeout_from_a_reset() {
+        for expected in [Disconnect::TimedOut, Disconnect::Reset] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let dialed = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let (peer, _) = listener.accept().await.unwrap();
+            dialed.writable().await.unwrap();
+            while dialed.try_write(&vec![0; 1 << 20]).is_ok() {}
+            // Closing a socket with unread data sends a reset.
+            let _peer = (expected == Disconnect::TimedOut).then_some(peer);
+            let limit = Duration::from_millis(100);
+            SockRef::from(&dialed).set_tcp_user_timeout(Some(limit)).unwrap();
+            let (reader, _writer) = dialed.into_split();
+            let (inputs, mut received) = mpsc::channel(1);
+            let reading = read(conns(1)[0], reader, inputs);
+            tokio::time::timeout(Duration::from_secs(30), reading)
+                .await
+                .unwrap();
+            let input = received.recv().await.unwrap();
+            assert!(matches!(input, Input::Disconnected { why, .. } if why == expected));
+        }
     }
 
     #[tokio::test]

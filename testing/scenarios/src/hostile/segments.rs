@@ -53,38 +53,39 @@ fn act(lab: &mut Lab) -> Result<()> {
 struct Forged {
     name: &'static str,
     bytes: Vec<u8>,
-    /// Reason for the end of the connection in the log
-    reason: &'static str,
+    /// Reasons for the end of the connection, one of which must be in the log
+    reasons: &'static [&'static str],
     /// Reason in the counters
     counter: Option<DropReason>,
 }
 
 /// Frames have a type, a length and a body
 fn forgeries() -> [Forged; 4] {
-    let forged = |name, head: &[u8], body: &[u8], reason, counter| Forged {
+    let forged = |name, head: &[u8], body: &[u8], reasons: &'static [&'static str], counter| Forged {
         name,
         bytes: [head, body].concat(),
-        reason,
+        reasons,
         counter,
     };
-    let malformed = ("malformed message", Some(DropReason::GossipMalformed));
+    let malformed: (&[&str], _) = (&["malformed message"], Some(DropReason::GossipMalformed));
     [
         forged(
             "a sealed frame of somebody else",
             &[3, 0, 200],
             &pattern(200),
-            "a message failed its authentication",
+            &["a message failed its authentication"],
             Some(DropReason::GossipForged),
         ),
         forged("noise", &[0xee; 3], &pattern(600), malformed.0, malformed.1),
         // The message for a wrong password, unencrypted, as in the handshake.
         forged("a reject", &[2, 0, 1], &[3], malformed.0, malformed.1),
-        // Later data of the other side is not at the sequence number that the kernel expects.
+        // Later data of the other side is not at the sequence number that the kernel expects. The time limits of
+        // weaved for a frame and of the kernel for an acknowledgment race.
         forged(
             "the head of a long frame",
             &[3, 0xff, 0],
             &pattern(100),
-            "no heartbeat from the remote",
+            &["no heartbeat from the remote", "connection timed out"],
             None,
         ),
     ]
@@ -141,7 +142,9 @@ impl Forged {
         let mut told = 0;
         for site in [mouth, ears] {
             let log = fs::read_to_string(site.host.log_file())?;
-            told += log.matches(&format!("ended: {}", self.reason)).count() as u64;
+            for reason in self.reasons {
+                told += log.matches(&format!("ended: {reason}")).count() as u64;
+            }
         }
         let counted = match self.counter {
             Some(reason) => ears.host.status()?.drops.get(&reason).copied().unwrap_or(0),
