@@ -39,10 +39,10 @@ const WRITTEN: [&str; 3] = ["/run", "/var/log", "/var/lib"];
 
 /// Runs the kernel and ends with it. If this program ends first, the guest's processes are killed: the kernel is
 /// their group leader, and leaves them running if only the kernel is stopped
-const SUPERVISE: &str = r#""$@" & guest=$!
-trap 'kill -s KILL -- "-$guest" "$guest" 2>/dev/null' EXIT
+const SUPERVISE: &str = r#"trap 'kill -s KILL -- "-$!" "$!" 2>/dev/null' EXIT
 trap exit TERM INT HUP
-wait "$guest""#;
+"$@" &
+wait "$!""#;
 
 const BEGIN: &str = "@@guest-begins@@";
 const END: &str = "@@guest-ends@@";
