@@ -1,6 +1,7 @@
 //! A host with direct paths to as many others as it may have, which are UDP sockets beside the neighbor.
 
 use std::fs::File;
+use std::io::ErrorKind;
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
@@ -82,7 +83,11 @@ fn is_answered(peer: Peer) -> bool {
         &[0; 10],
         &[10, 32, 0, 1],
     ];
-    let socket = UdpSocket::bind((peer.address(), NEIGHBOR_PORT)).unwrap();
+    let socket = match UdpSocket::bind((peer.address(), NEIGHBOR_PORT)) {
+        // A process that another thread starts holds the last socket until its exec.
+        Err(error) if error.kind() == ErrorKind::AddrInUse => return false,
+        bound => bound.unwrap(),
+    };
     socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
     socket
         .send_to(&probe.concat(), (OWN.address(), OWN_PORT))
