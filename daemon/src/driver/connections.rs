@@ -300,11 +300,16 @@ mod tests {
     use super::*;
     use crate::testing::mesh;
 
-    /// Returns a connection to a peer that never reads
-    async fn adopt(connections: &mut Connections, conn: ConnId) -> TcpStream {
+    async fn socket_pair() -> (TcpStream, TcpStream) {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let dialed = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (accepted, _) = listener.accept().await.unwrap();
+        (dialed, accepted)
+    }
+
+    /// Returns a connection to a peer that never reads
+    async fn adopt(connections: &mut Connections, conn: ConnId) -> TcpStream {
+        let (dialed, accepted) = socket_pair().await;
         connections.adopt(conn, dialed);
         accepted
     }
@@ -320,9 +325,7 @@ mod tests {
     #[tokio::test]
     async fn tells_a_timeout_from_a_reset() {
         for expected in [Disconnect::TimedOut, Disconnect::Reset] {
-            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let dialed = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-            let (peer, _) = listener.accept().await.unwrap();
+            let (dialed, peer) = socket_pair().await;
             dialed.writable().await.unwrap();
             while dialed.try_write(&vec![0; 1 << 20]).is_ok() {}
             // Closing a socket with unread data sends a reset.
