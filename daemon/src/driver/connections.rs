@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use gossip::{ConnId, Disconnect};
@@ -107,6 +107,9 @@ impl Writer {
     }
 }
 
+/// Error of the write task, for the read task: the kernel reports it only once, and an end of file afterward
+type WriteFailure = Arc<OnceLock<Disconnect>>;
+
 /// Open connections; their read tasks report to the control task
 #[derive(Debug)]
 pub(crate) struct Connections {
@@ -141,12 +144,16 @@ impl Connections {
         let (sender, queue) = mpsc::channel(WRITE_QUEUE);
         let backlog = Backlog::new(&self.queued);
         let (open, closed) = oneshot::channel();
-        let reading = tokio::spawn(read(conn, reader, self.inputs.clone())).abort_handle();
+        let failure = WriteFailure::default();
+        let reading = read(conn, reader, Arc::clone(&failure), self.inputs.clone());
+        let reading = tokio::spawn(reading).abort_handle();
         let (reader, waiting) = (reading.clone(), Arc::clone(&backlog));
         let writing = self.tasks.spawn(async move {
-            // After a failed write, the read task gets the same error and reports it.
-            if write(writer, queue, &waiting, closed).await == Written::All {
-                reader.abort();
+            match write(writer, queue, &waiting, closed).await {
+                Ok(()) => reader.abort(),
+                // The peer has closed the connection, or the read task has the cause.
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {}
+                Err(error) => drop(failure.set(disconnect_of(&error))),
             }
         });
         let tasks = [reading, writing.abort_handle()];
@@ -216,7 +223,7 @@ impl Connections {
     }
 }
 
-async fn read(conn: ConnId, mut reader: OwnedReadHalf, inputs: mpsc::Sender<Input>) {
+async fn read(conn: ConnId, mut reader: OwnedReadHalf, failure: WriteFailure, inputs: mpsc::Sender<Input>) {
     let mut buffer = vec![0; 16 * 1024];
     let mut allowance = Bucket::full(READ, Instant::now());
     let why = loop {
@@ -226,7 +233,7 @@ async fn read(conn: ConnId, mut reader: OwnedReadHalf, inputs: mpsc::Sender<Inpu
             tokio::time::sleep_until(turn.into()).await;
         }
         match reader.read(&mut buffer).await {
-            Ok(0) => break Disconnect::Eof,
+            Ok(0) => break failure.get().copied().unwrap_or(Disconnect::Eof),
             Ok(len) => {
                 allowance.charge(len as f64, READ, MAX_READ_DELAY, Instant::now());
                 if inputs
@@ -256,18 +263,12 @@ fn disconnect_of(error: &io::Error) -> Disconnect {
     }
 }
 
-#[derive(Debug, PartialEq, Eq)]
-enum Written {
-    All,
-    Failed,
-}
-
 async fn write(
     mut writer: OwnedWriteHalf,
     mut queue: mpsc::Receiver<Vec<u8>>,
     backlog: &Backlog,
     closed: oneshot::Receiver<()>,
-) -> Written {
+) -> io::Result<()> {
     let all = async {
         while let Some(mut bytes) = queue.recv().await {
             while bytes.len() < WRITE_BATCH
@@ -277,12 +278,10 @@ async fn write(
             }
             let result = writer.write_all(&bytes).await;
             backlog.subtract(bytes.len());
-            if result.is_err() {
-                return Written::Failed;
-            }
+            result?;
         }
         let _gone = writer.shutdown().await;
-        Written::All
+        Ok(())
     };
     // A peer that does not read must not occupy memory forever.
     let flush_limit = async {
@@ -291,7 +290,7 @@ async fn write(
     };
     tokio::select! {
         written = all => written,
-        () = flush_limit => Written::All,
+        () = flush_limit => Ok(()),
     }
 }
 
@@ -322,24 +321,48 @@ mod tests {
         (0..count).map(accept).collect()
     }
 
+    /// Returns the reported end of a connection whose peer reads nothing
+    async fn end_of(peer_closes: bool, writes_first: bool) -> Disconnect {
+        let (dialed, mut peer) = socket_pair().await;
+        let socket = SockRef::from(&dialed).try_clone().unwrap();
+        dialed.writable().await.unwrap();
+        while dialed.try_write(&vec![0; 1 << 20]).is_ok() {}
+        let (inputs, mut received) = mpsc::channel(1);
+        let (mut connections, conn) = (Connections::new(inputs.clone()), conns(1)[0]);
+        connections.adopt(conn, dialed);
+        // With a full queue, the read task waits until the write task has got the error.
+        let full = writes_first.then(|| inputs.try_reserve().unwrap());
+        if writes_first {
+            peer.write_all(b"last words").await.unwrap();
+            while socket.peek(&mut [std::mem::MaybeUninit::uninit()]).is_ok() {
+                tokio::task::yield_now().await;
+            }
+            connections.send(conn, vec![0; 16 << 20]).unwrap();
+        }
+        socket
+            .set_tcp_user_timeout(Some(Duration::from_millis(100)))
+            .unwrap();
+        // Closing a socket with unread data sends a reset.
+        let _peer = (!peer_closes).then_some(peer);
+        if writes_first {
+            connections.writers[&conn].sender.closed().await;
+            drop(full);
+            assert!(matches!(received.recv().await, Some(Input::Bytes { .. })));
+        }
+        match received.recv().await {
+            Some(Input::Disconnected { why, .. }) => why,
+            _ => panic!("the end of the connection is not reported"),
+        }
+    }
+
     #[tokio::test]
     async fn tells_a_timeout_from_a_reset() {
-        for expected in [Disconnect::TimedOut, Disconnect::Reset] {
-            let (dialed, peer) = socket_pair().await;
-            dialed.writable().await.unwrap();
-            while dialed.try_write(&vec![0; 1 << 20]).is_ok() {}
-            // Closing a socket with unread data sends a reset.
-            let _peer = (expected == Disconnect::TimedOut).then_some(peer);
-            let limit = Duration::from_millis(100);
-            SockRef::from(&dialed).set_tcp_user_timeout(Some(limit)).unwrap();
-            let (reader, _writer) = dialed.into_split();
-            let (inputs, mut received) = mpsc::channel(1);
-            let reading = read(conns(1)[0], reader, inputs);
-            tokio::time::timeout(Duration::from_secs(30), reading)
-                .await
-                .unwrap();
-            let input = received.recv().await.unwrap();
-            assert!(matches!(input, Input::Disconnected { why, .. } if why == expected));
+        for writes_first in [false, true] {
+            for expected in [Disconnect::TimedOut, Disconnect::Reset] {
+                let end = end_of(expected == Disconnect::Reset, writes_first);
+                let end = tokio::time::timeout(Duration::from_secs(30), end).await;
+                assert_eq!(end, Ok(expected), "the write task is first: {writes_first}");
+            }
         }
     }
 
