@@ -63,6 +63,12 @@ case $input in *saddr*) echo 'Error: Operation not supported' >&2; exit 1;; esac
 PATH=${PATH#*:}
 printf '%s\\n' \"$input\" | exec nft \"$@\"
 ";
+/// Program instead of `iptables` that is as slow as one that waits for a lock
+const SLOW_IPTABLES: &str = "#!/bin/sh
+sleep 0.3
+PATH=${PATH#*:}
+exec iptables \"$@\"
+";
 
 /// Time limit for weaved to revert a change
 const HAIRPIN: Duration = Duration::from_secs(2);
@@ -166,9 +172,10 @@ fn rules_refused(lab: &mut Lab) -> Result<()> {
     let [site1, site2] = &sites;
     let programs = site2.host.files().join("programs");
     std::fs::create_dir_all(&programs)?;
-    let nft = programs.join("nft");
-    std::fs::write(&nft, NFT_WITHOUT_TUNNELS)?;
-    std::fs::set_permissions(&nft, Permissions::from_mode(0o755))?;
+    for (name, script) in [("nft", NFT_WITHOUT_TUNNELS), ("iptables", SLOW_IPTABLES)] {
+        std::fs::write(programs.join(name), script)?;
+        std::fs::set_permissions(programs.join(name), Permissions::from_mode(0o755))?;
+    }
     let path = format!("{}:{USUAL_PATH}", programs.display());
 
     site1.host.launch(&Launch::plain())?;
@@ -180,7 +187,8 @@ fn rules_refused(lab: &mut Lab) -> Result<()> {
         .wait_connection(&site1.host, what, MEETING, |connection| {
             connection.path == Some(PathKind::Sleeve) && connection.reason_id == Some(PathReason::NoFilter)
         })?;
-    let error = site2.host.status()?.host.and_then(|host| host.filter_error);
+    let filter_error = || anyhow::Ok(site2.host.status()?.host.and_then(|host| host.filter_error));
+    let error = filter_error()?;
     ensure!(
         error.as_ref().is_some_and(|error| error.contains(NFT_ERROR)),
         "the status has no cause: {error:?}"
@@ -188,8 +196,11 @@ fn rules_refused(lab: &mut Lab) -> Result<()> {
     sites.iter().try_for_each(Site::attach)?;
     let witness = site1.witness(site2)?;
     status_names(&site2.host, "no kernel path: nft refuses")?;
-    std::fs::remove_file(&nft)?;
-    witness.follows(&site2.host, PathKind::Fastdp)
+    std::fs::remove_file(programs.join("nft"))?;
+    witness.follows(&site2.host, PathKind::Fastdp)?;
+    let error = filter_error()?;
+    ensure!(error.is_none(), "the status keeps the cause: {error:?}");
+    Ok(())
 }
 
 fn mixed(lab: &mut Lab) -> Result<()> {

@@ -283,6 +283,15 @@ impl FilterReconciler {
         let table = table::of(host, self.ports, self.is_bridge, guarded);
         let outcome = self.tables.set_table(Purpose::Filter, Some(table)).await;
         if let Some((guard, sources)) = tunnels {
+            // Paths follow at once, so their cause cannot wait for iptables, which may take seconds.
+            self.status.send_if_modified(|status| {
+                let error = outcome.as_ref().err().map(|nft| format!("nft: {nft}"));
+                let differs = status.error.is_some() != error.is_some();
+                if differs {
+                    status.error = error;
+                }
+                differs
+            });
             guard.accept(Accepted {
                 sources: if outcome.is_ok() {
                     sources
