@@ -18,6 +18,8 @@ pub(super) struct Probes {
     pub(super) fastdp: Option<PathProbe>,
     pub(super) sleeve: PathProbe,
     last_standby_ping: Option<Instant>,
+    /// Last time at which a timer was overdue, because this host is busy
+    last_overdue: Option<Instant>,
 }
 
 impl Probes {
@@ -44,6 +46,7 @@ impl Probes {
             fastdp,
             sleeve,
             last_standby_ping: None,
+            last_overdue: None,
         }
     }
 
@@ -89,12 +92,25 @@ impl Probes {
 
     /// Handles a ping on the sleeve while the kernel's path is in use
     ///
-    /// The neighbor sends several in a short time if the kernel's path failed, and no longer accepts frames there.
+    /// The neighbor sends several in a short time if the kernel's path failed, and no longer accepts frames there. It
+    /// also does so if either host is busy: then the sleeve has no replies either, or those of the kernel's path still
+    /// wait in a socket.
     pub(super) fn handle_standby_ping(&mut self, now: Instant) {
-        let last = self.last_standby_ping.replace(now);
-        let is_repeated = last.is_some_and(|at| now.saturating_duration_since(at) < REPEATED);
+        self.note_overdue(now);
+        let is_recent = |at| now.saturating_duration_since(at) < REPEATED;
+        let is_repeated = self.last_standby_ping.replace(now).is_some_and(is_recent);
+        let is_busy = self.sleeve.is_in_doubt() || self.last_overdue.is_some_and(is_recent);
         if let Some(probe) = &mut self.fastdp {
-            probe.neighbor_checks_other(is_repeated, now);
+            probe.neighbor_checks_other(is_repeated && !is_busy, now);
+        }
+    }
+
+    fn note_overdue(&mut self, now: Instant) {
+        if self
+            .timeout()
+            .is_some_and(|due| now.saturating_duration_since(due) > OVERDUE)
+        {
+            self.last_overdue = Some(now);
         }
     }
 
@@ -106,6 +122,7 @@ impl Probes {
     }
 
     pub(super) fn handle_timeout(&mut self, now: Instant) {
+        self.note_overdue(now);
         self.each(|probe| probe.handle_timeout(now));
     }
 
@@ -244,6 +261,8 @@ fn health(status: &ProbeStatus, kind: PathKind, overhead: u16, now: Instant) -> 
 
 /// Maximum time between two pings of a neighbor that changes its path
 const REPEATED: Duration = Duration::from_secs(3);
+/// Delay of a timer that only a busy host has
+const OVERDUE: Duration = Duration::from_millis(50);
 /// Size of an outer packet below all sizes that probes try
 const BELOW_FLOOR: u16 = 575;
 /// Number of neighbors that receive heartbeats at the same time

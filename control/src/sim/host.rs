@@ -69,6 +69,8 @@ pub(crate) struct Host {
     /// Changes of the address allocation are durable at once, and not never
     pub(crate) has_disk: bool,
     pub(crate) plane: Option<ControlPlane>,
+    /// The daemon gets no CPU before this time
+    pub(super) paused_until: Option<Instant>,
     /// Sessions whose datagrams the sleeve accepts
     pub(crate) listening: BTreeMap<SessionId, Arc<Session>>,
     /// Neighbors that may use fastdp
@@ -119,6 +121,7 @@ impl Host {
             ipam: None,
             has_disk: false,
             plane: None,
+            paused_until: None,
             listening: BTreeMap::new(),
             fastdp: BTreeMap::new(),
             returns_echoes_of: BTreeSet::new(),
@@ -301,7 +304,7 @@ impl Host {
     }
 
     pub(super) fn timeout(&self) -> Option<Instant> {
-        self.plane.as_ref()?.poll_timeout()
+        Some(self.plane.as_ref()?.poll_timeout()?).max(self.paused_until)
     }
 
     pub(super) fn handle_timeout(&mut self, now: Instant) {

@@ -30,6 +30,8 @@ pub(crate) use wires::Wire;
 const LATENCY: Duration = Duration::from_micros(300);
 /// Retransmission timeout of TCP
 const RETRANSMIT: Duration = Duration::from_millis(100);
+/// Time by which a busy daemon reads heartbeats of a bridge later than those of the sleeve, which has its own threads
+const TURN: Duration = Duration::from_millis(10);
 /// Time limit of the daemon for a connection attempt
 const DIAL_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -93,6 +95,24 @@ enum Flight {
     },
 }
 
+impl Flight {
+    /// Returns the host whose daemon handles it; none if a kernel does
+    const fn receiver(&self) -> Option<usize> {
+        match *self {
+            Self::Refused { to, .. }
+            | Self::Tcp { to, .. }
+            | Self::Heartbeat { to, .. }
+            | Self::SleeveHeartbeat { to, .. }
+            | Self::Echo {
+                sender: to,
+                is_returned: true,
+                ..
+            } => Some(to),
+            Self::Dial { .. } | Self::Echo { .. } => None,
+        }
+    }
+}
+
 impl World {
     /// Returns hosts that have just started and know no peers
     pub(crate) fn new<const N: usize>(setups: [Setup; N]) -> Self {
@@ -150,6 +170,11 @@ impl World {
     pub(crate) fn stall(&mut self, host: usize) {
         self.hosts[host].plane = None;
         self.streams.forget_all_of(host);
+    }
+
+    /// Keeps a daemon from running for a while, as a busy host does; its sockets keep what arrives
+    pub(crate) fn pause(&mut self, host: usize, time: Duration) {
+        self.hosts[host].paused_until = Some(self.now + time);
     }
 
     /// Cuts the power of a host: no stream is closed
@@ -342,7 +367,14 @@ impl World {
     fn step(&mut self, next: Instant) {
         self.now = self.now.max(next);
         while let Some((_, flight)) = self.in_flight.pop_due(self.now) {
-            self.arrive(flight);
+            let paused_until = flight.receiver().and_then(|to| self.hosts[to].paused_until);
+            match paused_until.filter(|until| *until > self.now) {
+                Some(until) if matches!(flight, Flight::Heartbeat { .. }) => {
+                    self.in_flight.plan(until + TURN, flight)
+                }
+                Some(until) => self.in_flight.plan(until, flight),
+                None => self.arrive(flight),
+            }
         }
         for host in 0..self.hosts.len() {
             if self.hosts[host].timeout().is_some_and(|due| due <= self.now) {

@@ -3,6 +3,8 @@
 use std::net::Ipv6Addr;
 
 use overlay::FastdpHere;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 use testkit::logged;
 
 use super::{FASTDP, PASSWORD, SLEEVE, USUAL, ms};
@@ -236,5 +238,33 @@ fn detects_a_changed_underlay_mtu_within_a_second() {
     }
     world.wait("narrow", ms(1000), |world| {
         world.line(0) == "established fastdp 1350" && world.line(1) == "established fastdp 1350"
+    });
+}
+
+#[test]
+fn busy_hosts_keep_fastdp() {
+    sim::for_each_seed(40, &[], |seed| {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut world = World::pair(USUAL, USUAL);
+        world.run(ms(5000));
+        assert!(world.path(0, 1, FASTDP));
+        let start = world.elapsed();
+        let longest_turn = if seed % 2 == 0 { 50 } else { 500 };
+        let mut next_pause = [start; 2];
+        while world.elapsed() < start + ms(30_000) {
+            for (host, next) in next_pause.iter_mut().enumerate() {
+                if *next <= world.elapsed() {
+                    let pause = ms(rng.random_range(0..1000));
+                    world.pause(host, pause);
+                    *next = world.elapsed() + pause + ms(rng.random_range(0..longest_turn));
+                }
+            }
+            world.run(ms(10));
+        }
+        for (host, other) in [(0, 1), (1, 0)] {
+            let mut paths = world.hosts[host].paths_to(&world.hosts[other]);
+            paths.retain(|(at, _)| *at > start);
+            assert_eq!(paths, []);
+        }
     });
 }
