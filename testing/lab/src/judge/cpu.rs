@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use nix::unistd::{SysconfVar, sysconf};
 
 /// Returns the CPU time of a process, in user space and in the kernel (`/proc/PID/stat`, fields 14 and 15)
@@ -18,9 +18,21 @@ pub fn time_of_children(pid: i32) -> Result<Duration> {
     time_in(&format!("/proc/{pid}/stat"), CHILDREN)
 }
 
-/// Returns the CPU time of a process's first thread; in weaved, this thread runs the control plane
+/// Returns the CPU time of a process's first thread
 pub fn time_of_first_thread(pid: i32) -> Result<Duration> {
     time_in(&format!("/proc/{pid}/task/{pid}/stat"), OWN)
+}
+
+/// Returns the CPU time of the thread of weaved that runs the control plane: tokio's worker
+pub fn time_of_control_thread(pid: i32) -> Result<Duration> {
+    // The list is in the order of creation, and later threads of tokio run blocking calls.
+    for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
+        let thread = thread?.path();
+        if fs::read_to_string(thread.join("comm")).is_ok_and(|name| name.starts_with("tokio")) {
+            return time_in(&format!("{}/stat", thread.display()), OWN);
+        }
+    }
+    bail!("process {pid} has no thread of tokio")
 }
 
 /// Positions of times after the name of a process

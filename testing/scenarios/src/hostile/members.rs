@@ -10,6 +10,7 @@ use api::DropReason;
 use dns::{MAX_ENTRIES, Names};
 use gossip::hostile::Forged;
 use gossip::{Channel, PeerRecord};
+use lab::judge::cpu;
 use lab::member::{Member, invented, unix_ms};
 use lab::site::{Site, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
@@ -36,11 +37,22 @@ pub(super) const NAMES: Channel = Channel(3);
 /// Maximum peak memory of weaved
 const MEMORY: u64 = 150_000;
 
-/// Time limit for a response on a busy machine; it takes a tenth of it
-const ANSWER: Duration = Duration::from_secs(1);
+/// Limits for a response; on an idle machine, it takes a quarter of a second at most
+const ANSWER: Answer = Answer {
+    work: Duration::from_secs(1),
+    wait: Duration::from_secs(5),
+};
 
 /// Duration of an attack without an end of its own
 const LASTS: Duration = Duration::from_secs(3);
+
+/// Duration of a request
+#[derive(Debug, Clone, Copy, Default)]
+struct Answer {
+    /// CPU time of weaved's control thread, which the load of the machine does not prolong
+    work: Duration,
+    wait: Duration,
+}
 
 type Attack = fn(&mut Member, &Target<'_>, &mut StdRng) -> Result<()>;
 
@@ -149,12 +161,14 @@ pub(super) fn under(
     let over = AtomicBool::new(false);
     let watched = || {
         std::thread::scope(|scope| {
-            let watch = scope.spawn(|| -> Result<Duration> {
-                let mut slowest = Duration::ZERO;
+            let watch = scope.spawn(|| -> Result<Answer> {
+                let pid = site1.host.weaved_pid()?;
+                let mut slowest = Answer::default();
                 loop {
                     // One more request after the attack, so that a short one is measured as well.
                     let is_last = over.load(Ordering::Relaxed);
-                    slowest = slowest.max(time_of_answer(&site1.host)?);
+                    let Answer { work, wait } = time_of_answer(&site1.host, pid)?;
+                    (slowest.work, slowest.wait) = (slowest.work.max(work), slowest.wait.max(wait));
                     if is_last {
                         return Ok(slowest);
                     }
@@ -167,7 +181,7 @@ pub(super) fn under(
             Ok((ended?, slowest?))
         })
     };
-    let ((ended, slowest), pings) = undisturbed(site1, site2, watched)?;
+    let ((ended, Answer { work, wait }), pings) = undisturbed(site1, site2, watched)?;
     let peak = site1.host.weaved_peak_kilobytes()?;
     let drops = site1.host.status()?.drops;
     let told = |reason: &DropReason| {
@@ -181,7 +195,8 @@ pub(super) fn under(
         .map(|(reason, count)| format!("{reason}: {count}"))
         .collect();
     println!(
-        "{name}: {}; at most {} MB, an answer after {slowest:.1?} at the latest, {} of {} pings lost; counted so far: {}",
+        "{name}: {}; at most {} MB, an answer after {wait:.1?} and {work:?} of work at the latest, {} of {} pings \
+         lost; counted so far: {}",
         ended.as_deref().unwrap_or("the connection stays"),
         peak / 1000,
         pings.lost(),
@@ -190,16 +205,19 @@ pub(super) fn under(
     );
     ensure!(peak < MEMORY, "weaved held {peak} kB");
     ensure!(
-        slowest <= ANSWER,
-        "weaved answered after {slowest:?}; {ANSWER:?} are allowed"
+        work <= ANSWER.work && wait <= ANSWER.wait,
+        "weaved answered after {wait:?} and {work:?} of work; the limit is {ANSWER:?}"
     );
     Ok(())
 }
 
-fn time_of_answer(host: &Host) -> Result<Duration> {
-    let begun = Instant::now();
+fn time_of_answer(host: &Host, pid: i32) -> Result<Answer> {
+    let (begun, before) = (Instant::now(), cpu::time_of_control_thread(pid)?);
     host.status()?;
-    Ok(begun.elapsed())
+    Ok(Answer {
+        work: cpu::time_of_control_thread(pid)?.saturating_sub(before),
+        wait: begun.elapsed(),
+    })
 }
 
 fn wants(member: &mut Member, _: &Target<'_>, rng: &mut StdRng) -> Result<()> {

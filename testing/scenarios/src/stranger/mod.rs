@@ -148,11 +148,11 @@ fn flood(lab: &mut Lab) -> Result<()> {
     let [_, site2, _] = network.sites();
     let pid = site2.host.weaved_pid()?;
     network.undisturbed("a flood of heartbeats", || {
-        let (begun, before) = (Instant::now(), cpu::time_of_first_thread(pid)?);
+        let (begun, before) = (Instant::now(), cpu::time_of_control_thread(pid)?);
         let all_before = cpu::time_of(pid)?;
         let sent = stranger.floods_heartbeats(site2, &network, FLOOD_TIME)?;
         let share = |ran: Duration| ran.as_secs_f64() / begun.elapsed().as_secs_f64() * 100.0;
-        let control = share(cpu::time_of_first_thread(pid)?.saturating_sub(before));
+        let control = share(cpu::time_of_control_thread(pid)?.saturating_sub(before));
         let all = share(cpu::time_of(pid)?.saturating_sub(all_before));
         println!(
             "{sent} forged heartbeats: the control thread ran {control:.1} % of the time, weaved {all:.1} %"
