@@ -29,7 +29,9 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "dashboard",
     "the dashboard shows hosts and paths, and a cut path at once, with 3 hosts and with 1,000",
     act,
-);
+)
+// Chromium takes up to six times as long beside other scenarios.
+.within(LIMIT.saturating_mul(2));
 
 /// Directory of Playwright, relative to the build directory
 const PACKAGES: &str = "playwright/root/packages";
