@@ -365,8 +365,9 @@ impl Cluster {
     /// Becomes another owner, if this one was removed or its state is not its last one; returns the one before
     pub(crate) fn renew_if_removed(&mut self, now: Instant) -> Option<Owner> {
         let me = self.me();
-        // A later owner of this name signed a record: this peer lost that state, and its clock was set back.
-        let last = self.records().latest(me.name).unwrap_or(me).max(me);
+        // With a later owner of this name, this peer lost that state, and its clock was set back.
+        let later = self.records().latest(me.name).max(self.last_own_voter());
+        let last = later.unwrap_or(me).max(me);
         let has_lost_state = self.local.has_lost_state() || last > me;
         if self.has_left() || !(self.removed().contains(me) || has_lost_state) {
             return None;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Cluster;
-use crate::owner::Owner;
+use crate::owner::{Incarnation, Owner};
 
 /// Owners that anything refers to
 #[derive(Debug)]
@@ -57,6 +57,15 @@ impl Cluster {
         &self.references().known
     }
 
+    /// Returns the last voter of this peer's name, whose record a migration may have dropped
+    ///
+    /// A neighbor can invent the voters of a peer that joins, so one that would use up the incarnations does not count.
+    pub(super) fn last_own_voter(&self) -> Option<Owner> {
+        let is_own =
+            |voter: &Owner| voter.name == self.me().name && voter.incarnation.0 < Incarnation::MAX.0 / 2;
+        self.configuration()?.voters.iter().copied().rfind(is_own)
+    }
+
     /// Returns the removed owners that still have addresses
     pub(crate) fn estates(&self) -> &[Owner] {
         &self.references().estates
@@ -70,5 +79,32 @@ impl Cluster {
         let left = left.map(|record| record.owner);
         let declared = self.peers.all_declared_dead().iter();
         outdated.chain(declared).copied().chain(left).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::testing::TestCluster;
+    use crate::config::{Init, MAX_VOTERS};
+    use crate::configuration::{Configuration, Lineage};
+
+    #[test]
+    fn peer_succeeds_later_voter_of_its_name_unless_incarnations_would_run_out() {
+        for (incarnation, succeeds) in [(1 << 60, true), (Incarnation::MAX.0 - 1, false)] {
+            let TestCluster { mut cluster, now } = TestCluster::new(Init::Observer);
+            let voter = Owner {
+                incarnation: Incarnation(incarnation),
+                ..cluster.me()
+            };
+            let lineage = Lineage::started_at(cluster.me().incarnation);
+            cluster.set_configuration(
+                Configuration::first(lineage, [voter].into(), MAX_VOTERS),
+                false,
+                now,
+            );
+            assert_eq!(cluster.renew_if_removed(now).is_some(), succeeds);
+            assert_eq!(cluster.me() > voter, succeeds);
+        }
     }
 }

@@ -76,7 +76,7 @@ fn host_that_missed_donations_and_its_own_removal_follows_the_others() {
 
 #[test]
 fn random_histories_continue_after_the_upgrade() {
-    for_each_seed(40, &[68, 72, 88, 871], |seed| {
+    for_each_seed(40, &[68, 72, 88, 367, 699, 871], |seed| {
         let mut history = History::new(seed);
         history.live();
         stop_all(&mut history.world, State::in_unsigned_format);
