@@ -117,6 +117,19 @@ impl Member {
         }
     }
 
+    /// Keeps the connection alive during a computation, which on a busy machine may outlast weaved's limit for silence
+    pub fn run_during<T: Send>(&mut self, compute: impl FnOnce() -> T + Send) -> T {
+        std::thread::scope(|scope| {
+            let computing = scope.spawn(compute);
+            while !computing.is_finished() && self.ended.is_none() {
+                self.run_for(Duration::ZERO);
+            }
+            computing
+                .join()
+                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+
     /// Returns the reason if the connection has ended
     pub fn ended(&self) -> Option<&str> {
         self.ended.as_deref()

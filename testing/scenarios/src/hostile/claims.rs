@@ -22,7 +22,7 @@ use rand::rngs::StdRng;
 use replica::{Identity, Replica as _};
 
 use super::beside_a_stranger;
-use super::members::{ADDRESSES, NAMES, under};
+use super::members::{ADDRESSES, NAMES, generate, under};
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -144,15 +144,16 @@ fn tell(member: &mut Member, body: Body) -> Result<()> {
 }
 
 /// A register that is newer than all others, signed by the member
-fn claimed(member: &Member, span: Span) -> Piece {
+fn claimed(identity: &Identity, span: Span) -> Piece {
+    let own = owner(identity.peer_name());
     let register = Register {
         lineage: COUNTER_LIMIT - 1,
         epoch: COUNTER_LIMIT - 1,
         version: COUNTER_LIMIT - 1,
-        owner: own(member),
-        by: own(member),
+        owner: own,
+        by: own,
     };
-    Piece::signed(span, register, &member.identity)
+    Piece::signed(span, register, identity)
 }
 
 fn range(member: &mut Member, _: &Victim) -> Result<()> {
@@ -161,24 +162,25 @@ fn range(member: &mut Member, _: &Victim) -> Result<()> {
         first: range.network().into(),
         last: range.broadcast().into(),
     };
-    let piece = claimed(member, span);
+    let piece = claimed(&member.identity, span);
     tell(member, Body::Space(vec![piece]))
 }
 
 fn pieces(member: &mut Member, _: &Victim) -> Result<()> {
     let range: Ipv4Network = RANGE.parse()?;
     let addresses: Vec<u32> = (range.network().into()..=range.broadcast().into()).collect();
+    let identity = member.identity.clone();
     for some in addresses.chunks(4096).take(16) {
         let of_one = |first: &u32| {
             claimed(
-                member,
+                &identity,
                 Span {
                     first: *first,
                     last: *first,
                 },
             )
         };
-        let pieces = some.iter().map(of_one).collect();
+        let pieces = member.run_during(|| some.iter().map(of_one).collect());
         tell(member, Body::Space(pieces))?;
     }
     Ok(())
@@ -208,10 +210,10 @@ fn ledger(member: &mut Member, _: &Victim) -> Result<()> {
     Ok(())
 }
 
-fn invented_owners(count: usize) -> Vec<(Owner, Identity)> {
+fn invented_owners(member: &mut Member, count: usize) -> Vec<(Owner, Identity)> {
     let mut rng = StdRng::seed_from_u64(2);
-    let mut owners: Vec<(Owner, Identity)> = (0..count)
-        .map(|_| Identity::generate(&mut rng))
+    let mut owners: Vec<(Owner, Identity)> = generate(member, count, &mut rng)
+        .into_iter()
         .map(|identity| (owner(identity.peer_name()), identity))
         .collect();
     owners.sort_unstable_by_key(|(owner, _)| *owner);
@@ -223,7 +225,7 @@ fn chains(member: &mut Member, victim: &Victim) -> Result<()> {
         generation: 1,
         heir: own(member),
     };
-    let mut gone: Vec<(Owner, Heir)> = invented_owners(4000)
+    let mut gone: Vec<(Owner, Heir)> = invented_owners(member, 4000)
         .into_iter()
         .map(|(owner, _)| (owner, heir))
         .chain([(owner(victim.name), heir)])
@@ -233,7 +235,7 @@ fn chains(member: &mut Member, victim: &Victim) -> Result<()> {
 }
 
 fn owners(member: &mut Member, _: &Victim) -> Result<()> {
-    for some in invented_owners(4000).chunks(500) {
+    for some in invented_owners(member, 4000).chunks(500) {
         let records = some
             .iter()
             .map(|(owner, identity)| Record::new(*owner, identity).sign(identity));

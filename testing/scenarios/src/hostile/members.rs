@@ -220,8 +220,13 @@ fn time_of_answer(host: &Host, pid: i32) -> Result<Answer> {
     })
 }
 
+pub(super) fn generate(member: &mut Member, count: usize, rng: &mut StdRng) -> Vec<Identity> {
+    member.run_during(|| (0..count).map(|_| Identity::generate(rng)).collect())
+}
+
 fn wants(member: &mut Member, _: &Target<'_>, rng: &mut StdRng) -> Result<()> {
-    let mut all: Vec<PeerName> = (0..4096).map(|_| Identity::generate(rng).peer_name()).collect();
+    let identities = generate(member, 4096, rng);
+    let mut all: Vec<PeerName> = identities.iter().map(Identity::peer_name).collect();
     all.sort_unstable();
     all.dedup();
     let begun = Instant::now();
@@ -247,8 +252,7 @@ fn repeated_wants(member: &mut Member, _: &Target<'_>, _: &mut StdRng) -> Result
 fn invented_peers(member: &mut Member, target: &Target<'_>, rng: &mut StdRng) -> Result<()> {
     let own = member.identity.peer_name();
     for _ in 0..8 {
-        let identities = (0..512).map(|_| Identity::generate(rng)).collect::<Vec<_>>();
-        let records = identities
+        let records = generate(member, 512, rng)
             .into_iter()
             .map(|identity| Ok((target.invent(&identity, [own], rng)?, identity)));
         member.forge(Forged::Records(records.collect::<Result<_>>()?));
@@ -259,7 +263,7 @@ fn invented_peers(member: &mut Member, target: &Target<'_>, rng: &mut StdRng) ->
 }
 
 fn invented_links(member: &mut Member, target: &Target<'_>, rng: &mut StdRng) -> Result<()> {
-    let identities: Vec<Identity> = (0..2000).map(|_| Identity::generate(rng)).collect();
+    let identities = generate(member, 2000, rng);
     let names: Vec<PeerName> = identities.iter().map(Identity::peer_name).collect();
     // As many as fit into a message.
     for some in identities.chunks(10).take(30) {
@@ -300,7 +304,7 @@ fn names(member: &mut Member, target: &Target<'_>, rng: &mut StdRng) -> Result<(
     for (number, identity) in identities.iter().enumerate() {
         // Every other peer has one name with all addresses.
         let label = if number % 2 == 1 { only_one } else { each_its_own };
-        let messages = of_names(own, identity, MAX_ENTRIES, label)?;
+        let messages = member.run_during(|| of_names(own, identity, MAX_ENTRIES, label))?;
         // Names are accepted only of reachable peers, and the member's own mesh may contradict its record.
         wait_until("an invented peer is reachable", Duration::from_secs(30), || {
             let origin = identity.peer_name();
@@ -355,7 +359,8 @@ fn only_one(_: usize) -> String {
 /// Adds names, and then sends small queries with all names in the response
 fn questions(member: &mut Member, _: &Target<'_>, _: &mut StdRng) -> Result<()> {
     let own = member.identity.peer_name();
-    for bytes in of_names(own, &member.identity.clone(), 10_000, each_its_own)? {
+    let identity = member.identity.clone();
+    for bytes in member.run_during(|| of_names(own, &identity, 10_000, each_its_own))? {
         member.send(NAMES, bytes);
         member.run_for(Duration::ZERO);
     }
