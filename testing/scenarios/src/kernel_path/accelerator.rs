@@ -41,8 +41,8 @@ const PORT: u16 = 7000;
 const SERVICE: &str = "10.96.0.1";
 
 /// Rules as strict as those of ufw and kube-proxy, and a chain for the steps
-const RULES: &str = "table inet judge { counter seen {}; chain step {}; chain forward { \
-    type filter hook forward priority -20; ct state invalid drop; th dport 7000 counter name seen; jump step; }; }";
+const RULES: &str = "table inet judge { chain step {}; chain forward { \
+    type filter hook forward priority -20; ct state invalid drop; jump step; }; }";
 
 /// Two members with traffic, and a stranger
 struct Stage {
@@ -138,8 +138,18 @@ impl Stage {
         for address in [IpAddr::from(far.address), "fd00::2".parse()?] {
             let server = SocketAddr::new(address, PORT);
             servers.push(EchoServer::start(far.container.namespace(), server)?);
-            for protocol in [Protocol::Udp, Protocol::Tcp] {
-                clients.push(Chatter::start(near.container.namespace(), protocol, server)?);
+            for (protocol, name) in [(Protocol::Udp, "udp"), (Protocol::Tcp, "tcp")] {
+                let client = Chatter::start(near.container.namespace(), protocol, server)?;
+                let (counter, port) = (format!("seen{}", clients.len()), client.local.port());
+                let family = if address.is_ipv4() { "ipv4" } else { "ipv6" };
+                let rule = format!(
+                    "add counter inet judge {counter}; add rule inet judge forward meta nfproto {family} \
+                     {name} sport {port} {name} dport {PORT} counter name {counter}"
+                );
+                for site in [near, far] {
+                    nft::apply(site.host.namespace(), &rule)?;
+                }
+                clients.push(client);
             }
         }
         Ok(Flows {
@@ -148,28 +158,37 @@ impl Stage {
         })
     }
 
-    /// Waits until the packet filters of both hosts see less than a fifth of the requests, or all
+    /// Waits until the packet filters of both hosts miss a quarter of the requests of each flow, or none
+    ///
+    /// They see one request in each [`LIFETIME`], which is a larger share on a busy machine.
     fn wait_way(&self, flows: &Flows, is_accelerated: bool) -> Result<()> {
-        let seen = |site: &Site| nft::packets(site.host.namespace(), "inet judge", "seen");
-        let replies = || -> u64 { flows.clients.iter().map(|client| client.heard().replies).sum() };
-        wait_for("the flows take their way", MEETING, || {
-            let before = [seen(&self.sites[0])?, seen(&self.sites[1])?];
-            // Each client may have a request on the way.
-            let first = replies() + flows.clients.len() as u64;
-            flows.pass()?;
-            let passed = replies() - first;
-            for (site, before) in self.sites.iter().zip(before) {
-                let seen = seen(site)? - before;
-                let fits = if is_accelerated {
-                    5 * seen < passed
-                } else {
-                    seen >= passed
-                };
-                ensure!(fits, "the filter of {} saw {seen} of {passed}", site.host);
-            }
-            Ok(Look::Done(()))
-        })
-        .map(drop)
+        let wait = |&(number, client): &(usize, &Chatter)| {
+            let seen =
+                |site: &Site| nft::packets(site.host.namespace(), "inet judge", &format!("seen{number}"));
+            wait_for("the flow takes its way", MEETING, || {
+                let before = [seen(&self.sites[0])?, seen(&self.sites[1])?];
+                // A request may be on the way.
+                let first = client.heard().replies + 1;
+                client.passes(200)?;
+                let passed = client.heard().replies - first;
+                for (site, before) in self.sites.iter().zip(before) {
+                    let seen = seen(site)? - before;
+                    let fits = if is_accelerated {
+                        4 * seen < 3 * passed
+                    } else {
+                        seen >= passed
+                    };
+                    ensure!(
+                        fits,
+                        "the filter of {} saw {seen} of {passed} from {}",
+                        site.host,
+                        client.local
+                    );
+                }
+                Ok(Look::Done(()))
+            })
+        };
+        at_once(&flows.clients.iter().enumerate().collect::<Vec<_>>(), wait).map(drop)
     }
 
     fn reports(&self, flows: &Flows) -> Result<()> {
