@@ -248,8 +248,8 @@ impl Runs {
 /// Number of parallel guests, which have one CPU each
 const GUESTS: usize = 2;
 
-/// Number of parallel runs on this machine: most scenarios spend most of their time waiting
-const RUNS: usize = 6;
+/// Number of parallel runs on this machine: scenarios mostly wait, but more of them overload two slow CPUs
+const RUNS: usize = 4;
 
 /// Returns true if this machine's own kernel has Open vSwitch, already loaded
 pub(crate) fn has_open_vswitch() -> bool {
