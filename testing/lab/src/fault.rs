@@ -7,6 +7,7 @@
 pub mod clock;
 pub mod disk;
 mod preload;
+pub mod program;
 pub mod wire;
 
 use std::net::Ipv4Addr;

@@ -1,11 +1,10 @@
 //! Hosts without Open vSwitch use a Linux bridge, and VXLAN devices to their neighbors.
 
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use api::{Datapath, PathReason, RepairKind};
+use lab::fault::program::precede;
 use lab::judge::transfer::Ear;
 use lab::ordinary;
 use lab::requirement::Kernel;
@@ -56,19 +55,11 @@ pub(crate) const RULES_REFUSED: Scenario = Scenario::new(
 /// Search path of most systems
 const USUAL_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const NFT_ERROR: &str = "Operation not supported";
-/// Program instead of `nft` that refuses rules with sources of VXLAN packets
-const NFT_WITHOUT_TUNNELS: &str = "#!/bin/sh
-input=$(cat)
+/// Script before `nft` that refuses rules with sources of VXLAN packets
+const NFT_WITHOUT_TUNNELS: &str = "input=$(cat)
 case $input in *saddr*) echo 'Error: Operation not supported' >&2; exit 1;; esac
-PATH=${PATH#*:}
-printf '%s\\n' \"$input\" | exec nft \"$@\"
-";
-/// Program instead of `iptables` that is as slow as one that waits for a lock
-const SLOW_IPTABLES: &str = "#!/bin/sh
-sleep 0.3
-PATH=${PATH#*:}
-exec iptables \"$@\"
-";
+printf '%s\\n' \"$input\" | nft \"$@\"
+exit";
 
 /// Time limit for weaved to revert a change
 const HAIRPIN: Duration = Duration::from_secs(2);
@@ -170,13 +161,10 @@ fn port_in_use(lab: &mut Lab) -> Result<()> {
 fn rules_refused(lab: &mut Lab) -> Result<()> {
     let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
     let [site1, site2] = &sites;
-    let programs = site2.host.files().join("programs");
-    std::fs::create_dir_all(&programs)?;
-    for (name, script) in [("nft", NFT_WITHOUT_TUNNELS), ("iptables", SLOW_IPTABLES)] {
-        std::fs::write(programs.join(name), script)?;
-        std::fs::set_permissions(programs.join(name), Permissions::from_mode(0o755))?;
-    }
-    let path = format!("{}:{USUAL_PATH}", programs.display());
+    let nft = precede(&site2.host, "nft", NFT_WITHOUT_TUNNELS)?;
+    // As slow as one that waits for a lock
+    precede(&site2.host, "iptables", "sleep 0.3")?;
+    let path = format!("{}:{USUAL_PATH}", site2.host.files().display());
 
     site1.host.launch(&Launch::plain())?;
     let launch = Launch::plain().path(path.as_ref());
@@ -196,7 +184,7 @@ fn rules_refused(lab: &mut Lab) -> Result<()> {
     sites.iter().try_for_each(Site::attach)?;
     let witness = site1.witness(site2)?;
     status_names(&site2.host, "no kernel path: nft refuses")?;
-    std::fs::remove_file(programs.join("nft"))?;
+    std::fs::remove_file(nft)?;
     witness.follows(&site2.host, PathKind::Fastdp)?;
     let error = filter_error()?;
     ensure!(error.is_none(), "the status keeps the cause: {error:?}");

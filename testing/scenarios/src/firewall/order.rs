@@ -1,10 +1,9 @@
 //! The rules of an exposed host: their place among those of others, and the time from which they hold.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
+use std::fs;
 
 use anyhow::{Result, ensure};
+use lab::fault::program::precede;
 use lab::judge::nft;
 use lab::requirement::Skip;
 use lab::site::{Site, on_one_network};
@@ -48,19 +47,6 @@ impl Place {
             self.site.container.namespace(),
             "ip route add default via 10.32.0.100",
         )
-    }
-
-    /// Lets a script precede each call of a program by weaved, as long as the returned file exists
-    fn precede(&self, program: &str, script: &str) -> Result<PathBuf> {
-        let file = self.site.host.files().join(program);
-        let new = file.with_extension("new");
-        fs::write(
-            &new,
-            format!("#!/bin/sh\nPATH=${{PATH#*:}}\n{script}\nexec {program} \"$@\"\n"),
-        )?;
-        fs::set_permissions(&new, Permissions::from_mode(0o755))?;
-        fs::rename(new, &file)?;
-        Ok(file)
     }
 
     fn reaches_outside(&self) -> Result<bool> {
@@ -137,7 +123,7 @@ pub(super) fn in_force(lab: &mut Lab) -> Result<()> {
     let host = &place.site.host;
     let ruleset = || host.namespace().run(&["nft", "list", "ruleset"])?.ok();
     place.launch()?;
-    place.precede("iptables-restore", "sleep 0.5")?;
+    precede(&place.site.host, "iptables-restore", "sleep 0.5")?;
     host.weavectl(&EXPOSE)?.ok()?;
     let rules = ruleset()?;
     ensure!(
@@ -151,13 +137,13 @@ pub(super) fn in_force(lab: &mut Lab) -> Result<()> {
         "after hide: {rules}"
     );
 
-    let failing = place.precede("iptables-restore", "exit 4")?;
+    let failing = precede(&place.site.host, "iptables-restore", "exit 4")?;
     let refusal = host.weavectl(&EXPOSE)?.refused()?;
     ensure!(refusal.contains("not in force"), "{refusal}");
     fs::remove_file(failing)?;
     host.weavectl(&EXPOSE)?.ok()?;
 
-    let failing = place.precede("nft", "exit 1")?;
+    let failing = precede(&place.site.host, "nft", "exit 1")?;
     host.weavectl(&["hide"])?.refused()?;
     fs::remove_file(failing)?;
     wait_until("masquerading ends", PATIENCE, || {
@@ -169,7 +155,7 @@ pub(super) fn in_force(lab: &mut Lab) -> Result<()> {
 pub(super) fn fallback(lab: &mut Lab) -> Result<()> {
     let place = Place::new(lab)?;
     let host = &place.site.host;
-    let failing = place.precede("iptables", "exit 4")?;
+    let failing = precede(&place.site.host, "iptables", "exit 4")?;
     place.launch()?;
     host.weavectl(&EXPOSE)?.ok()?;
     fs::remove_file(failing)?;
@@ -179,7 +165,7 @@ pub(super) fn fallback(lab: &mut Lab) -> Result<()> {
 
     let refuse =
         r#"[ "$2" != -f ] || { s=$(cat); case $s in *6783*) exit 1; esac; echo "$s" | nft "$@"; exit; }"#;
-    place.precede("nft", refuse)?;
+    precede(&place.site.host, "nft", refuse)?;
     host.weavectl(&["hide"])?.ok()?;
     ensure!(
         place.has_chain("iptables", "weave-input")?,
