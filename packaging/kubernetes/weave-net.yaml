@@ -91,7 +91,7 @@ spec:
         - operator: Exists
       containers:
         - name: weave
-          image: "weave-kube:0.3.0"
+          image: "weave-kube:0.4.0"
           imagePullPolicy: IfNotPresent
           env:
             - name: HOSTNAME
