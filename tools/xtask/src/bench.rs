@@ -280,7 +280,9 @@ impl Driver {
             return run(Command::new("env").args(line));
         }
         let line: Vec<String> = line.iter().map(|word| quoted(word)).collect();
-        Guest::new(args.limit()).run(&format!("env {}", line.join(" ")))
+        Guest::new(args.limit())
+            .with_debians_kernel()
+            .run(&format!("env {}", line.join(" ")))
     }
 }
 

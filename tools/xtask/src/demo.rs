@@ -47,7 +47,7 @@ pub(crate) fn demo() -> Result<()> {
     let line = format!("WEAVE_BIN_DIR={} {}", path(""), path("examples/demo"));
     if !has_open_vswitch() {
         stages.run("three hosts on a kernel with Open vSwitch", || {
-            Guest::new(WHOLE_RUN).run(&line)
+            Guest::new(WHOLE_RUN).with_debians_kernel().run(&line)
         })?;
     }
     stages.run("three hosts on this kernel", || {

@@ -6,6 +6,7 @@
 //!
 //! The guest ends in every case: by itself, at its time limit, or with this program, even if that is killed.
 
+mod lab_kernel;
 mod registers;
 mod release_kernel;
 mod user_mode;
@@ -25,8 +26,9 @@ use tempfile::{Builder, TempDir};
 
 use self::release_kernel::ReleaseKernel;
 pub(crate) use self::release_kernel::{KernelOf, is_accelerated};
-pub(crate) use self::user_mode::fetch as fetch_user_mode;
+pub(crate) use self::user_mode::UserMode;
 use crate::build::Workspace;
+use crate::command::quoted;
 
 /// Directory of the kernels, beside cargo's output
 const KERNELS: &str = "kernels";
@@ -61,15 +63,17 @@ const COUNTED: u32 = 4;
 pub(crate) struct Guest {
     limit: Duration,
     label: String,
+    user_mode: UserMode,
     kernel_of: Option<KernelOf>,
 }
 
 impl Guest {
-    /// Creates a guest with this time limit, and User Mode Linux as its kernel
+    /// Creates a guest with this time limit, and the lab's own User Mode Linux as its kernel
     pub(crate) fn new(limit: Duration) -> Self {
         Self {
             limit,
             label: String::new(),
+            user_mode: UserMode::Own,
             kernel_of: None,
         }
     }
@@ -77,6 +81,12 @@ impl Guest {
     /// Sets the prefix of each output line, to distinguish parallel guests
     pub(crate) fn labeled(mut self, label: &str) -> Self {
         label.clone_into(&mut self.label);
+        self
+    }
+
+    /// Selects Debian's User Mode Linux, which needs no build
+    pub(crate) fn with_debians_kernel(mut self) -> Self {
+        self.user_mode = UserMode::Debian;
         self
     }
 
@@ -97,7 +107,7 @@ impl Guest {
         };
         let modules = match &kernel {
             Some(kernel) => kernel.modules(),
-            None => user_mode::modules()?,
+            None => self.user_mode.modules()?,
         };
         let by_own_clock = match &kernel {
             Some(_) if release_kernel::counts_instructions() => COUNTED,
@@ -108,7 +118,7 @@ impl Guest {
         let files = Files::create(&script, &modules)?;
         let command = match kernel {
             Some(kernel) => kernel.command(&files),
-            None => user_mode::command(&files)?,
+            None => self.user_mode.command(&files)?,
         };
         let mut guest = Running::start(&command)?;
         let code = guest.follow(BOOT * slowness, self.limit * slowness, &self.label)?;
@@ -127,18 +137,24 @@ fn init(script: &str, visible: &Path, modules: &Path) -> String {
     let memory: Vec<&str> = memory.copied().collect();
     let memory = memory.join(" ");
     let modules = modules.display();
-    let cyclonus = std::env::var("WEAVE_CYCLONUS")
-        .map(|path| format!(" WEAVE_CYCLONUS={}", crate::command::quoted(&path)));
-    let cyclonus = cyclonus.unwrap_or_default();
+    let settings: String = std::env::vars()
+        .filter(|(name, _value)| name.starts_with("WEAVE_") || name == "RUST_LOG")
+        .map(|(name, value)| format!(" {name}={}", quoted(&value)))
+        .collect();
     format!(
         "#!/bin/sh
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:{path}
-export HOME=/root TMPDIR=/run/tmp WEAVE_LAB_GUEST=1{cyclonus}
+export HOME=/root TMPDIR=/run/tmp WEAVE_LAB_GUEST=1{settings}
 mount -t proc proc /proc
 mount -t sysfs sys /sys
 exec 9</var/lib/dpkg
 for directory in {memory}; do mount -t tmpfs -o mode=755 memory $directory; done
 [ -c /dev/null ] || mount -t devtmpfs dev /dev
+mkdir -p /dev/pts /dev/shm
+mount -t devpts terminals /dev/pts
+mount -t tmpfs memory /dev/shm
+[ -e /dev/fd ] || ln -s /proc/self/fd /dev/fd
+[ -e /dev/stdin ] || ln -s /proc/self/fd/0 /dev/stdin
 mount --bind {modules} /lib/modules
 mkdir -p /run/tmp /run/netns /run/openvswitch /var/lib/weave /var/lib/dpkg
 mount --no-canonicalize --bind /proc/self/fd/9 /var/lib/dpkg 2>/dev/null

@@ -23,6 +23,7 @@ mod apt;
 mod bench;
 mod bpf;
 mod build;
+mod cache;
 mod cni_callers;
 mod command;
 mod demo;

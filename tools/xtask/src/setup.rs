@@ -9,6 +9,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::apt::DEBIAN_KEYS;
 use crate::command::{is_installed, run, run_quietly};
+use crate::guest::UserMode;
+use crate::test::has_open_vswitch;
 use crate::{cni_callers, guest, kubernetes, newest, package, previous, python, systems};
 
 /// A requirement: the program or file that proves its presence, the package, and its purpose
@@ -105,6 +107,9 @@ pub(crate) fn setup_for_demo() -> Result<()> {
 /// Also installs the requirements of these tests, if available; all tests by default
 pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
     setup()?;
+    if !has_open_vswitch() {
+        UserMode::Own.provide()?;
+    }
     newest::docker()?;
     if all || named.iter().any(|name| name.starts_with("upgrade")) {
         for release in releases::ALL {
@@ -148,8 +153,7 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
 /// Also installs additional requirements
 pub(crate) fn setup_with(more: &[Needed]) -> Result<()> {
     ensure_root_for_hosts()?;
-    get(NEEDED.iter().chain(NEEDED_FOR_TESTS).chain(more))?;
-    guest::fetch_user_mode().map(drop)
+    get(NEEDED.iter().chain(NEEDED_FOR_TESTS).chain(more))
 }
 
 /// Installs only these requirements

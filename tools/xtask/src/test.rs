@@ -7,7 +7,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 
 use crate::build::{self, Workspace};
-use crate::command::{cargo, is_installed, quoted, run, run_labeled};
+use crate::command::{cargo, is_installed, quoted, run, run_labeled, run_quietly};
 use crate::fuzz;
 use crate::guest::{Guest, KernelOf, WHOLE_RUN};
 use crate::installed;
@@ -251,8 +251,9 @@ const GUESTS: usize = 2;
 /// Number of parallel runs on this machine: scenarios mostly wait, but more of them overload two slow CPUs
 const RUNS: usize = 4;
 
-/// Returns true if this machine's own kernel has Open vSwitch, already loaded
+/// Returns true if this machine's own kernel has Open vSwitch; loads the module as weaved would
 pub(crate) fn has_open_vswitch() -> bool {
+    let _no_module = run_quietly(Command::new("modprobe").arg("openvswitch"));
     Path::new("/sys/module/openvswitch").exists()
 }
 

@@ -1,6 +1,4 @@
 # Replaces nft and iptables in the guest by those in directory $tools, which run with the C library of their release.
-# nft 0.9.8 opens this link for `-f -`; without udev, nothing else creates it.
-[ -e /dev/stdin ] || ln -s /proc/self/fd/0 /dev/stdin
 libraries=$tools/usr/lib/x86_64-linux-gnu:$tools/lib/x86_64-linux-gnu
 loader=$tools/usr/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2
 [ -e "$loader" ] || loader=$tools/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2

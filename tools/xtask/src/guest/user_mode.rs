@@ -6,21 +6,74 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 
-use super::{Files, KERNELS, registers};
+use super::{Files, KERNELS, lab_kernel, registers};
 use crate::apt::{Apt, Archive};
 use crate::build::Workspace;
 use crate::command::run_quietly;
 
-/// Release of the kernel. That of Debian 12 starts programs at half the speed, and later ones have no iptables.
+/// Release of Debian's kernel. That of Debian 12 starts programs at half the speed, and later ones have no iptables.
 const SUITE: &str = "trixie";
 
-const MEMORY: &str = "1G";
-const MEMORY_BYTES: u64 = 1 << 30;
+/// A build of User Mode Linux
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum UserMode {
+    /// The lab's own, which has all that weaved, Docker and Kubernetes use
+    Own,
+    /// Debian's, which is only a download
+    Debian,
+}
 
-/// Returns the directory with the files of the kernel's package and its C library; downloads them unless it exists
-///
-/// Parallel guests must not download at once.
-pub(crate) fn fetch() -> Result<PathBuf> {
+impl UserMode {
+    /// Builds or downloads the kernel unless it exists, which parallel guests must not do at once
+    pub(crate) fn provide(self) -> Result<()> {
+        self.modules().map(drop)
+    }
+
+    /// Returns the directory with the modules
+    pub(super) fn modules(self) -> Result<PathBuf> {
+        Ok(match self {
+            Self::Own => lab_kernel::provide()?.join("modules"),
+            Self::Debian => fetch()?.join("usr/lib/uml/modules"),
+        })
+    }
+
+    /// Returns the command that runs the guest, with its console on standard output
+    pub(super) fn command(self, files: &Files) -> Result<Command> {
+        let directory = files.directory.path();
+        let mut command = on_this_cpu("env")?;
+        match self {
+            // Where this machine refuses the filter, the guest falls back to ptrace.
+            Self::Own => command
+                .arg(lab_kernel::provide()?.join("linux"))
+                .arg("seccomp=auto"),
+            Self::Debian => command
+                .arg(format!("LD_PRELOAD={}", registers::library(directory)?.display()))
+                .arg(program(files)?),
+        };
+        command.arg(format!("mem={}G", self.gibibytes()));
+        command.arg(format!("uml_dir={}", directory.display()));
+        command.args(["rootfstype=hostfs", "rw", "quiet"]);
+        command.args(["con=null", "con0=null,fd:1", "con1=null,fd:1"]);
+        command.arg(format!("init={}", files.init().display()));
+        if free_shared_memory() < self.gibibytes() << 30 {
+            // Otherwise the guest's memory is a file there.
+            command.env("TMPDIR", directory);
+        }
+        Ok(command)
+    }
+
+    /// Returns the size of the guest's memory; it takes only what it has touched
+    const fn gibibytes(self) -> u64 {
+        match self {
+            // A cluster keeps its programs, images and containers there.
+            Self::Own => 4,
+            Self::Debian => 1,
+        }
+    }
+}
+
+/// Returns the directory with the files of Debian's package and its C library; downloads them unless it exists
+fn fetch() -> Result<PathBuf> {
     let kernels = Workspace::find()?.directory(KERNELS)?;
     let directory = kernels.join(format!("user-mode-{SUITE}"));
     if !directory.exists() {
@@ -34,12 +87,7 @@ pub(crate) fn fetch() -> Result<PathBuf> {
     Ok(directory)
 }
 
-/// Returns the directory with the modules
-pub(super) fn modules() -> Result<PathBuf> {
-    Ok(fetch()?.join("usr/lib/uml/modules"))
-}
-
-/// Returns a copy of the kernel program that runs with the C library of its release
+/// Returns a copy of Debian's kernel program that runs with the C library of its release
 ///
 /// The kernel executes itself again, so a call through the library's loader would not do.
 fn program(files: &Files) -> Result<PathBuf> {
@@ -55,33 +103,6 @@ fn program(files: &Files) -> Result<PathBuf> {
     Ok(program)
 }
 
-/// Returns the command that runs the guest, with its console on standard output
-pub(super) fn command(files: &Files) -> Result<Command> {
-    let library = registers::library(files.directory.path())?;
-    let mut command = on_this_cpu("env")?;
-    command
-        .arg(format!("LD_PRELOAD={}", library.display()))
-        .arg(program(files)?);
-    command.args([
-        format!("mem={MEMORY}"),
-        format!("uml_dir={}", files.directory.path().display()),
-    ]);
-    command.args([
-        "rootfstype=hostfs",
-        "rw",
-        "quiet",
-        "con=null",
-        "con0=null,fd:1",
-        "con1=null,fd:1",
-    ]);
-    command.arg(format!("init={}", files.init().display()));
-    if shared_memory_is_small() {
-        // Otherwise the guest's memory is a file there.
-        command.env("TMPDIR", files.directory.path());
-    }
-    Ok(command)
-}
-
 /// Returns a command that stays on the CPU of the calling thread, with its children
 ///
 /// Each system call in the guest wakes another process of this machine, which is much faster on the same CPU.
@@ -92,11 +113,10 @@ fn on_this_cpu(program: &str) -> Result<Command> {
     Ok(command)
 }
 
-fn shared_memory_is_small() -> bool {
-    let Ok(shared) = nix::sys::statvfs::statvfs("/dev/shm") else {
-        return true;
-    };
-    shared.blocks_available() * shared.fragment_size() < MEMORY_BYTES
+/// Returns the free bytes of /dev/shm
+fn free_shared_memory() -> u64 {
+    let shared = nix::sys::statvfs::statvfs("/dev/shm");
+    shared.map_or(0, |shared| shared.blocks_available() * shared.fragment_size())
 }
 
 #[cfg(test)]
