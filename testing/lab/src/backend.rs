@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::judge::ovs;
+use crate::requirement::is_guest;
 
 /// Variable of weaved and weavectl that selects the back end; all programs of a scenario inherit it
 pub const VARIABLE: &str = "WEAVE_FASTDP";
@@ -21,6 +22,14 @@ impl Backend {
     pub fn of_this_run() -> Self {
         let wants_bridge = std::env::var(VARIABLE).is_ok_and(|value| value == Self::Bridge.name());
         match !wants_bridge && ovs::is_here() {
+            true => Self::OpenVswitch,
+            false => Self::Bridge,
+        }
+    }
+
+    /// Returns the default back end of this machine's own kernel; a guest exists because that has no Open vSwitch
+    pub fn of_this_machine() -> Self {
+        match !is_guest() && ovs::is_here() {
             true => Self::OpenVswitch,
             false => Self::Bridge,
         }

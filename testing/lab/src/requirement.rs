@@ -14,20 +14,22 @@ pub enum Kernel {
     Plain,
     /// Either; the scenario is useful on both
     Any,
-    /// Either; useful on both, but so slow that only a run of all scenarios includes both
+    /// Open vSwitch, which users get; a run of all scenarios also has it on a bridge
     AnyInAll,
-    /// Either; the kernel makes no difference, so this machine's own is sufficient
+    /// Either; the back end makes no difference, so it runs once, with the default of this machine's own kernel
     Own,
 }
 
 impl Kernel {
-    /// Returns true if the scenario is part of a run for this kernel, which may be a run of all scenarios
-    pub fn suits(self, run: Self, all: bool) -> bool {
+    /// Returns true if the scenario is part of a run for this back end, which may be a run of all scenarios
+    ///
+    /// `native` is the default back end of the machine's own kernel.
+    pub fn suits(self, run: Backend, native: Backend, all: bool) -> bool {
         match self {
             Self::Any => true,
-            Self::AnyInAll => all || run == Self::Plain,
-            Self::Own => run == Self::Plain,
-            Self::OpenVswitch | Self::Plain => self == run,
+            Self::AnyInAll => all || run == Backend::OpenVswitch,
+            Self::Own => run == native,
+            Self::OpenVswitch | Self::Plain => self.backend() == Some(run),
         }
     }
 
@@ -81,3 +83,26 @@ impl fmt::Display for Skip {
 }
 
 impl std::error::Error for Skip {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_run_prefers_open_vswitch_and_repeats_only_what_differs() {
+        use Backend::{Bridge, OpenVswitch};
+        let cases: [(Kernel, Backend, &[Backend]); 6] = [
+            (Kernel::Own, OpenVswitch, &[OpenVswitch]),
+            (Kernel::Own, Bridge, &[Bridge]),
+            (Kernel::AnyInAll, Bridge, &[OpenVswitch]),
+            (Kernel::Any, Bridge, &[OpenVswitch, Bridge]),
+            (Kernel::OpenVswitch, Bridge, &[OpenVswitch]),
+            (Kernel::Plain, OpenVswitch, &[Bridge]),
+        ];
+        for (kernel, native, expected) in cases {
+            let mut runs = vec![OpenVswitch, Bridge];
+            runs.retain(|run| kernel.suits(*run, native, false));
+            assert_eq!(runs, expected, "{kernel} on a machine with {native}");
+        }
+    }
+}

@@ -26,6 +26,26 @@ pub fn is_emulated() -> bool {
     *SLOWNESS > 1
 }
 
+/// Variable that is set while a scenario has the machine for itself
+pub const ALONE: &str = "WEAVE_LAB_ALONE";
+
+/// Limit in the place of a promise, on a machine that is busy with other work
+const BUSY_LIMIT: Duration = Duration::from_secs(60);
+
+/// Returns true if this scenario has the machine for itself, so that it can check promises about time
+pub fn is_alone() -> bool {
+    std::env::var_os(ALONE).is_some()
+}
+
+/// Returns the limit for something that the product promises within this time: the promise itself if the scenario
+/// [runs alone](is_alone), and otherwise a generous one
+pub fn promised(limit: Duration) -> Duration {
+    match is_alone() {
+        true => limit,
+        false => BUSY_LIMIT.max(2 * limit),
+    }
+}
+
 /// Result of a check
 #[derive(Debug)]
 pub enum Look<T> {

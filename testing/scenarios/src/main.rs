@@ -64,9 +64,8 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use lab::backend::Backend;
-use lab::requirement::Kernel;
 
-use crate::run::Selection;
+use crate::run::{Selection, Stage};
 
 /// Runs scenarios with real weaveds on hosts that are network namespaces
 #[derive(Debug, Parser)]
@@ -94,6 +93,9 @@ enum Command {
         /// Run only scenarios for this kernel
         #[arg(long, value_enum, default_value_t = Choice::Here)]
         kernel: Choice,
+        /// Run only the scenarios of this stage; without it, promises about time are not checked
+        #[arg(long, value_enum)]
+        stage: Option<Stage>,
         /// Run only scenarios that no other run with this directory runs
         #[arg(long, value_name = "DIRECTORY")]
         queue: Option<PathBuf>,
@@ -151,17 +153,19 @@ fn main() -> ExitCode {
             filter,
             all,
             kernel,
+            stage,
             queue,
             report,
         } => run::run_all(
             Selection {
                 filters: &filter,
                 all,
-                kernel: match kernel {
+                share_of: match kernel {
                     Choice::Here => None,
-                    Choice::Openvswitch => Some(Kernel::OpenVswitch),
-                    Choice::Plain => Some(Kernel::Plain),
+                    Choice::Openvswitch => Some(Backend::OpenVswitch),
+                    Choice::Plain => Some(Backend::Bridge),
                 },
+                stage,
                 backend,
                 queue: queue.as_deref(),
             },

@@ -14,15 +14,14 @@ use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING, usual_path};
 
 use super::ports::dock;
-use crate::scenario::{LIMIT, Scenario};
+use crate::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "metrics",
-    about: "promtool accepts the metrics; other hosts can read them, containers cannot",
-    kernel: Kernel::AnyInAll,
-    limit: LIMIT,
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "metrics",
+    "promtool accepts the metrics; other hosts can read them, containers cannot",
     act,
-};
+)
+.on(Kernel::AnyInAll);
 
 /// Alert rules and their tests
 const RULES: [(&str, &str); 2] = [

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use clap::ValueEnum;
 use lab::backend::{self, Backend};
 use lab::diagnose::diagnosis;
 use lab::judge::ovs;
@@ -16,13 +17,14 @@ use lab::namespace::{sweep_dead, sweep_process};
 use lab::requirement::{Kernel, Skip};
 use lab::signals::{clean_up_on_signals, on_signals};
 use lab::topology::Lab;
+use lab::wait::ALONE;
 use lab::weave::NO_CONF;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Serialize;
 
 use crate::list::runs;
-use crate::scenario::Run;
+use crate::scenario::{Run, Timed};
 
 /// Exit code of a scenario that cannot run here
 const SKIPPED: u8 = 77;
@@ -54,25 +56,45 @@ pub(crate) struct Selection<'a> {
     pub(crate) filters: &'a [String],
     /// Include slow scenarios
     pub(crate) all: bool,
-    /// Kernel of the scenarios
-    pub(crate) kernel: Option<Kernel>,
+    /// Back end whose share of a whole run is selected
+    pub(crate) share_of: Option<Backend>,
+    /// Stage of a whole run; none for the scenarios of both, with generous limits
+    pub(crate) stage: Option<Stage>,
     /// Back end of the hosts
     pub(crate) backend: Option<Backend>,
     /// Directory of scenarios that parallel runs claimed
     pub(crate) queue: Option<&'a Path>,
 }
 
+/// Stage of a whole run
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Stage {
+    /// Scenarios that pass on a busy machine
+    Together,
+    /// Scenarios that check promises about time; nothing else may run
+    Alone,
+}
+
 impl Selection<'_> {
     fn contains(&self, run: &Run) -> bool {
         run.when.is_met(&run.to_string(), self.filters, self.all)
             && self
-                .kernel
-                .is_none_or(|kernel| run.kernel().suits(kernel, self.all))
+                .share_of
+                .is_none_or(|backend| run.kernel().suits(backend, Backend::of_this_machine(), self.all))
+            && self.stage.is_none_or(|stage| stage == self.stage_of(run))
             && self.backend.is_none_or(|backend| backend == self.backend_of(run))
     }
 
     fn backend_of(&self, run: &Run) -> Backend {
-        run.backend(self.backend.or_else(|| self.kernel?.backend()))
+        run.backend(self.backend.or(self.share_of))
+    }
+
+    fn stage_of(&self, run: &Run) -> Stage {
+        match run.scenario.timed {
+            Timed::Always => Stage::Alone,
+            Timed::InAll if self.all || !self.filters.is_empty() => Stage::Alone,
+            Timed::InAll | Timed::Never => Stage::Together,
+        }
     }
 }
 
@@ -102,7 +124,7 @@ pub(crate) fn run_all(selection: Selection<'_>, report: Option<&Path>) -> Result
         {
             continue;
         }
-        let report = run_apart(run, selection.backend_of(&run), &current)?;
+        let report = run_apart(run, &selection, &current)?;
         match report.outcome {
             Outcome::Passed => passed += 1,
             Outcome::Failed => failed += 1,
@@ -124,10 +146,12 @@ pub(crate) fn run_all(selection: Selection<'_>, report: Option<&Path>) -> Result
     Ok(ExitCode::from(u8::from(failed > 0)))
 }
 
-fn run_apart(run: Run, backend: Backend, current: &Mutex<Option<u32>>) -> Result<Report> {
+fn run_apart(run: Run, selection: &Selection<'_>, current: &Mutex<Option<u32>>) -> Result<Report> {
+    let backend = selection.backend_of(&run);
     let begun = Instant::now();
     let mut child = Command::new(std::env::current_exe()?)
         .args(["act", &run.to_string(), "--backend", backend.name()])
+        .envs((selection.stage == Some(Stage::Alone)).then_some((ALONE, "1")))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

@@ -25,6 +25,8 @@ pub(crate) struct Scenario {
     pub(crate) kernel: Kernel,
     /// Time limit on a machine
     pub(crate) limit: Duration,
+    /// Runs that check its promises about time
+    pub(crate) timed: Timed,
     /// The scenario itself
     pub(crate) act: fn(&mut Lab) -> Result<()>,
 }
@@ -41,6 +43,7 @@ impl Scenario {
             about,
             kernel: Kernel::Own,
             limit: LIMIT,
+            timed: Timed::Never,
             act,
         }
     }
@@ -54,6 +57,22 @@ impl Scenario {
     pub(crate) const fn within(self, limit: Duration) -> Self {
         Self { limit, ..self }
     }
+
+    /// Sets the runs that check its promises about time
+    pub(crate) const fn timed(self, timed: Timed) -> Self {
+        Self { timed, ..self }
+    }
+}
+
+/// Runs in which a scenario has the machine for itself, and [`lab::wait::promised`] gives it the real limits
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Timed {
+    /// None: it checks no promise about time
+    Never,
+    /// A run of all scenarios, and one that names it; in other runs it has generous limits
+    InAll,
+    /// Every run that has it
+    Always,
 }
 
 /// A scenario with one of the machine's versions of Docker
