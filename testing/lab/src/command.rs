@@ -12,16 +12,18 @@ use anyhow::{Context as _, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::wait::scaled;
+use crate::wait::{PATIENCE, scaled};
 
 /// Default time limit of a command
-pub const DEADLINE: Duration = Duration::from_secs(20);
+pub const DEADLINE: Duration = PATIENCE;
 
 /// Interval between checks of a program with open outputs
 const POLL: Duration = Duration::from_millis(10);
 
-/// Time limit for open outputs after the end of a program: a daemon that it started may hold them
-const DRAIN: Duration = Duration::from_millis(300);
+/// Number of waits for open outputs after the end of a program: a daemon that it started may hold them
+///
+/// One long wait would expire during a pause of the whole machine, before the outputs are read.
+const DRAIN_POLLS: usize = 30;
 
 /// A program that has ended
 #[derive(Debug, Clone)]
@@ -172,7 +174,7 @@ impl Background {
     /// Sends a signal to the program and waits for its end
     pub fn stop(self, signal: Signal) -> Result<Finished> {
         kill(self.as_pid()?, signal).with_context(|| format!("cannot signal `{}`", self.line))?;
-        self.wait(Duration::from_secs(5))
+        self.wait(DEADLINE)
     }
 
     fn as_pid(&self) -> Result<Pid> {
@@ -193,7 +195,7 @@ impl Background {
     }
 
     fn finished(&self, status: ExitStatus) -> Finished {
-        self.outputs_closed_within(DRAIN);
+        let _is_closed = (0..DRAIN_POLLS).any(|_poll| self.outputs_closed_within(POLL));
         Finished {
             line: self.line.clone(),
             status,
@@ -271,18 +273,19 @@ mod tests {
 
     #[test]
     fn kills_program_at_deadline() {
-        let error = run(sh("echo begun; sleep 60"), Duration::from_millis(100)).unwrap_err();
-        assert!(error.to_string().contains("begun"), "{error}");
+        let sleeper = Background::start(sh("echo begun; exec sleep 600")).unwrap();
+        crate::wait::wait_until("it prints", DEADLINE, || Ok(!sleeper.printed().is_empty())).unwrap();
+        let error = sleeper.wait(Duration::from_millis(100)).unwrap_err();
+        assert!(error.to_string().ends_with("\n  begun"), "{error}");
     }
 
     #[test]
     fn does_not_wait_for_output_held_open_by_grandchild() {
-        let begun = Instant::now();
-        assert_eq!(
-            run(sh("sleep 3 & echo done"), DEADLINE).unwrap().ok().unwrap(),
-            "done\n"
-        );
-        assert!(begun.elapsed() < Duration::from_secs(2));
+        let printed = run(sh("sleep 60 & echo $!"), DEADLINE).unwrap().ok().unwrap();
+        let grandchild = printed.trim().parse().unwrap();
+        let still_runs = crate::judge::cpu::state_of(grandchild).is_ok_and(|state| state != 'Z');
+        assert!(still_runs);
+        kill(Pid::from_raw(grandchild), Signal::SIGKILL).unwrap();
     }
 
     #[test]

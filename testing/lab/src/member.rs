@@ -16,15 +16,13 @@ use rand::{RngExt as _, SeedableRng as _};
 use replica::{Identity, Signature};
 
 use crate::namespace::Namespace;
+use crate::wait::PATIENCE;
 
 /// Time limit of one read
 const PAUSE: Duration = Duration::from_millis(2);
 
 /// Time limit for unread bytes before the member gives up
 const STUCK: Duration = Duration::from_secs(10);
-
-/// Time limit of a handshake
-const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A member of an open network, and its connection to one weaved
 pub struct Member {

@@ -8,7 +8,6 @@ use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use nix::sched::{CloneFlags, setns};
@@ -17,7 +16,7 @@ use nix::unistd::Pid;
 
 use crate::cgroup;
 use crate::command::{Background, DEADLINE, Finished, run, run_here};
-use crate::wait::wait_until;
+use crate::wait::{PATIENCE, wait_until};
 
 pub(crate) const NAMED: &str = "/run/netns";
 const PREFIX: &str = "wl";
@@ -263,7 +262,7 @@ fn sweep(prefix: &str) -> Result<()> {
         return Ok(());
     }
     let paths: Vec<PathBuf> = doomed.iter().map(|(_name, path)| path.clone()).collect();
-    let empty = wait_until("the lab's processes have ended", Duration::from_secs(5), || {
+    let empty = wait_until("the lab's processes have ended", PATIENCE, || {
         let left = processes_in(&paths)?;
         for process in &left {
             kill(Pid::from_raw(process.pid), Signal::SIGKILL).ok();
@@ -408,7 +407,7 @@ ctypes.CDLL(None).syscall(60 if platform.machine() == 'x86_64' else 93, 0)
         let process = Background::start(command)?;
         let pid = i32::try_from(process.pid())?;
         let status = format!("/proc/{pid}/status");
-        wait_until("the first thread ends", Duration::from_secs(10), || {
+        wait_until("the first thread ends", PATIENCE, || {
             Ok(status_field(&fs::read_to_string(&status)?, "State:")
                 .is_some_and(|state| state.starts_with('Z')))
         })?;

@@ -82,6 +82,17 @@ impl Site {
         .with_context(|| format!("a stream from {} to {}", self.container, other.container))
     }
 
+    /// Starts such a stream at a rate that takes little CPU time, and so fills no queue of a busy machine
+    pub fn slow_stream(&self, other: &Self) -> Result<iperf::Stream> {
+        const MEGABITS: u32 = 50;
+        iperf::start_slow(
+            self.container.namespace(),
+            other.container.namespace(),
+            other.address,
+            MEGABITS,
+        )
+    }
+
     /// Starts one TCP stream from this site's container to another's
     pub fn stream(&self, other: &Self) -> Result<iperf::Stream> {
         iperf::start_endless(

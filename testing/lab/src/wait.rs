@@ -29,8 +29,8 @@ pub fn is_emulated() -> bool {
 /// Variable that is set while a scenario has the machine for itself
 pub const ALONE: &str = "WEAVE_LAB_ALONE";
 
-/// Limit in the place of a promise, on a machine that is busy with other work
-const BUSY_LIMIT: Duration = Duration::from_secs(60);
+/// Time limit for a state about whose time nothing is promised; enough for a machine that is busy with other work
+pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Returns true if this scenario has the machine for itself, so that it can check promises about time
 pub fn is_alone() -> bool {
@@ -40,10 +40,12 @@ pub fn is_alone() -> bool {
 /// Returns the limit for something that the product promises within this time: the promise itself if the scenario
 /// [runs alone](is_alone), and otherwise a generous one
 pub fn promised(limit: Duration) -> Duration {
-    match is_alone() {
-        true => limit,
-        false => BUSY_LIMIT.max(2 * limit),
-    }
+    promised_or(limit, PATIENCE.max(2 * limit))
+}
+
+/// [`promised`] with its own generous limit, for a state that a slower mechanism, such as a periodic check, reaches too
+pub fn promised_or(limit: Duration, when_busy: Duration) -> Duration {
+    if is_alone() { limit } else { when_busy }
 }
 
 /// Result of a check
@@ -103,7 +105,7 @@ mod tests {
     #[test]
     fn returns_value_once_state_is_reached() {
         let mut looks = 0;
-        let (value, _took) = wait_for("three checks", Duration::from_secs(5), || {
+        let (value, _took) = wait_for("three checks", PATIENCE, || {
             looks += 1;
             Ok(if looks == 3 {
                 Look::Done(looks)

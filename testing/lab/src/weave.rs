@@ -28,7 +28,7 @@ use crate::download::downloaded;
 use crate::namespace::{has_ended, status_field};
 use crate::requirement::Skip;
 use crate::topology::{Container, Host};
-use crate::wait::{Look, is_emulated, scaled, wait_for, wait_until};
+use crate::wait::{Look, PATIENCE, is_emulated, scaled, wait_for, wait_until};
 
 /// UDP and TCP port of the control connections and of the sleeve, by default
 pub const PORT: u16 = 6783;
@@ -40,10 +40,10 @@ pub const VXLAN_PORT: u16 = PORT + 1;
 pub const NO_CONF: (&str, &str) = ("WEAVE_CONFIG", "/dev/null");
 
 /// Time limit for a shell script, which may start and stop containers
-const SCRIPT_DEADLINE: Duration = Duration::from_secs(60);
+const SCRIPT_DEADLINE: Duration = Duration::from_secs(180);
 
 /// Time limit for a few hosts to connect
-pub const MEETING: Duration = Duration::from_secs(15);
+pub const MEETING: Duration = PATIENCE;
 
 /// Returns the path that hosts without a password use
 pub const fn usual_path() -> PathKind {
@@ -379,7 +379,7 @@ impl Host {
             "weaved {pid} is not in the namespace of {self}"
         );
         kill(Pid::from_raw(pid), Signal::SIGKILL)?;
-        wait_until("weaved is gone", Duration::from_secs(5), || Ok(has_ended(pid)))?;
+        wait_until("weaved is gone", PATIENCE, || Ok(has_ended(pid)))?;
         Ok(())
     }
 

@@ -28,7 +28,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 const PACKAGES: &str = "schemathesis/root/packages";
 
 /// Time for requests, and time limit with start and report
-const TIME: (&str, Duration) = ("20", Duration::from_secs(120));
+const TIME: (&str, Duration) = ("20", Duration::from_secs(300));
 
 const CHECKS: &str =
     "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance";

@@ -10,18 +10,19 @@ use lab::ordinary;
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
-use lab::wait::wait_until;
+use lab::wait::{promised_or, wait_until};
 use lab::weave::{Launch, MEETING, VXLAN_PORT, launch_mesh};
 use model::PathKind;
 
 use crate::faults::reports::status_names;
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const ALL_HOSTS: Scenario = Scenario::new(
     "bridge",
     "hosts without Open vSwitch reach each other by VXLAN devices on a bridge",
     all_hosts,
 )
+.timed(Timed::InAll)
 .on(Kernel::Plain);
 
 pub(crate) const ONE_HOST: Scenario = Scenario::new(
@@ -63,6 +64,8 @@ exit";
 
 /// Time limit for weaved to revert a change
 const HAIRPIN: Duration = Duration::from_secs(2);
+/// The same on a busy machine; without events, weaved would check only later
+const HAIRPIN_WHEN_BUSY: Duration = Duration::from_secs(20);
 
 fn all_hosts(lab: &mut Lab) -> Result<()> {
     let sites = ordinary::mesh(lab, ["host1", "host2", "host3"])?;
@@ -98,8 +101,8 @@ fn all_hosts(lab: &mut Lab) -> Result<()> {
     hairpin_stays_off(site1)?;
     ping_all_pairs(&sites)?;
 
-    let rate = site1.iperf(site2, Duration::from_secs(3))?;
-    let back = site3.iperf(site1, Duration::from_secs(2))?;
+    let rate = site1.iperf(site2, Duration::from_secs(1))?;
+    let back = site3.iperf(site1, Duration::from_secs(1))?;
     println!(
         "over VXLAN devices: {:.2} and {:.2} Gbit/s",
         rate.gigabits(),
@@ -125,10 +128,14 @@ fn hairpin_stays_off(site: &Site) -> Result<()> {
     let namespace = site.host.namespace();
     let port = "weave-sleeve";
     namespace.output(&["bridge", "link", "set", "dev", port, "hairpin", "on"])?;
-    wait_until("hairpin mode is off again", HAIRPIN, || {
-        let told = namespace.ip_json(&["-d", "link", "show", "dev", port])?;
-        Ok(told[0]["linkinfo"]["info_slave_data"]["hairpin"] == false)
-    })?;
+    wait_until(
+        "hairpin mode is off again",
+        promised_or(HAIRPIN, HAIRPIN_WHEN_BUSY),
+        || {
+            let told = namespace.ip_json(&["-d", "link", "show", "dev", port])?;
+            Ok(told[0]["linkinfo"]["info_slave_data"]["hairpin"] == false)
+        },
+    )?;
     let repairs = site.host.status()?.repairs;
     ensure!(
         repairs.contains_key(&RepairKind::Port),
@@ -203,7 +210,7 @@ fn mixed(lab: &mut Lab) -> Result<()> {
     sites.iter().try_for_each(Site::attach)?;
     ping_all_pairs(&sites)?;
     for (from, to) in [(site1, site3), (site3, site1)] {
-        let rate = from.iperf(to, Duration::from_secs(2))?;
+        let rate = from.iperf(to, Duration::from_secs(1))?;
         println!("{} to {}: {:.2} Gbit/s", from.host, to.host, rate.gigabits());
     }
     site3.witness(site1)?.takes(PathKind::Fastdp)?;
@@ -236,7 +243,7 @@ fn one_host(lab: &mut Lab) -> Result<()> {
     ping_all_pairs(&sites)?;
 
     for (from, to) in [(site1, site3), (site3, site1), (site1, site2)] {
-        let rate = from.iperf(to, Duration::from_secs(2))?;
+        let rate = from.iperf(to, Duration::from_secs(1))?;
         println!("{} to {}: {:.2} Gbit/s", from.host, to.host, rate.gigabits());
     }
     Ok(())

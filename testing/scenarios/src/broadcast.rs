@@ -13,7 +13,7 @@ use lab::ordinary;
 use lab::requirement::Kernel;
 use lab::site::{Site, in_a_line};
 use lab::topology::{Container, Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::Launch;
 use model::PathKind;
 
@@ -196,20 +196,16 @@ fn ipv6_finds_everybody(stations: &[Station]) -> Result<()> {
         let namespace = station.namespace();
         let by_hand_cidr = format!("{by_hand}/64");
         namespace.ip(&["address", "add", &by_hand_cidr, "dev", Container::INTERFACE])?;
-        wait_until(
-            "duplicate address detection is over",
-            Duration::from_secs(10),
-            || {
-                let found = namespace.ip(&["-6", "address", "show", "dev", Container::INTERFACE])?;
-                ensure!(
-                    !found.contains("dadfailed"),
-                    "{} met its own address: {found}",
-                    station.container
-                );
-                let all = [given, by_hand].map(|address| found.contains(&format!("{address}/64")));
-                Ok(!found.contains("tentative") && found.contains("fe80::") && all == [true; 2])
-            },
-        )?;
+        wait_until("duplicate address detection is over", PATIENCE, || {
+            let found = namespace.ip(&["-6", "address", "show", "dev", Container::INTERFACE])?;
+            ensure!(
+                !found.contains("dadfailed"),
+                "{} met its own address: {found}",
+                station.container
+            );
+            let all = [given, by_hand].map(|address| found.contains(&format!("{address}/64")));
+            Ok(!found.contains("tentative") && found.contains("fe80::") && all == [true; 2])
+        })?;
         addresses.push((station, [given, by_hand, link_local(namespace)?]));
     }
     for (from, _) in &addresses {

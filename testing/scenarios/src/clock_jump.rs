@@ -8,7 +8,7 @@ use lab::judge::ping::{Ping, Pinging};
 use lab::requirement::{Kernel, Skip};
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::Launch;
 use model::PathKind;
 use nix::sys::time::TimeSpec;
@@ -37,7 +37,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let [site1, site2, site3] = &sites;
     let witness = site1.witness(site3)?;
     let ping = Ping::to(site2.address).start(site1.container.namespace())?;
-    ping.wait_answers(5, Duration::from_secs(10))?;
+    ping.wait_answers(5, PATIENCE)?;
 
     let (time, began) = (SystemTime::now(), Instant::now());
     let jumped = jumps(lab, &sites, &ping, time);
@@ -54,7 +54,7 @@ fn jumps(lab: &mut Lab, sites: &[Site; 3], ping: &Pinging, time: SystemTime) -> 
     let mut seen = BTreeSet::new();
     for (direction, to) in [("forwards", time + MONTH), ("backwards", time - MONTH)] {
         set_clock(to)?;
-        ping.wait_answers(10, Duration::from_secs(20))?;
+        ping.wait_answers(10, PATIENCE)?;
         for site in sites {
             let verdict = verdict(&site.host)?;
             ensure!(
@@ -66,9 +66,7 @@ fn jumps(lab: &mut Lab, sites: &[Site; 3], ping: &Pinging, time: SystemTime) -> 
         // The stored state has times from before the jump.
         site3.host.stop()?;
         site3.host.launch(&Launch::plain().peer(site1.host.address()?))?;
-        site3
-            .host
-            .wait_path(&site1.host, PathKind::Fastdp, Duration::from_secs(10))?;
+        site3.host.wait_path(&site1.host, PathKind::Fastdp, PATIENCE)?;
         let [near, far] = [&site1.host, &site3.host].map(|host| -> Result<_> {
             let container = lab.container(&format!("{direction}-{host}"))?;
             let addresses = host.attach_any(&container, &[])?;
@@ -79,7 +77,7 @@ fn jumps(lab: &mut Lab, sites: &[Site; 3], ping: &Pinging, time: SystemTime) -> 
             seen.insert(own) && seen.insert(address),
             "{own} or {address} twice"
         );
-        wait_until("new containers reach each other", Duration::from_secs(10), || {
+        wait_until("new containers reach each other", PATIENCE, || {
             let pings = Ping::to(address).run(near.namespace())?;
             Ok(pings.all_answered().is_ok())
         })?;

@@ -2,14 +2,13 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::command::is_installed;
 use lab::requirement::Skip;
 use lab::terminal::Terminal;
 use lab::topology::{Host, Lab};
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::{Launch, program};
 
 use crate::scenario::{Scenario, is_guest};
@@ -19,9 +18,6 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "bash, zsh and fish complete commands, containers, peers and names of weavectl and weave",
     act,
 );
-
-/// Time limit for a shell to start or to complete a line
-const DEADLINE: Duration = Duration::from_secs(30);
 
 const PROMPT: &str = "$";
 
@@ -199,7 +195,7 @@ fn complete(terminal: &Terminal, case: &Case, real: impl Fn(&str) -> String) -> 
     terminal.keys(&["Tab"])?;
     let wanted = format!("{PROMPT} {}", real(case.line));
     let listed: Vec<String> = case.listed.iter().map(|text| real(text)).collect();
-    wait_for(&format!("{wanted} {listed:?}"), DEADLINE, || {
+    wait_for(&format!("{wanted} {listed:?}"), PATIENCE, || {
         let screen = terminal.screen()?;
         let (line, rest) = screen.split_once('\n').unwrap_or((&screen, ""));
         let is_complete = line.trim_end() == wanted && listed.iter().all(|text| rest.contains(text.as_str()));
@@ -231,7 +227,7 @@ fn wait_prompt(terminal: &Terminal) -> Result<()> {
 }
 
 fn wait_screen(terminal: &Terminal, what: &str, is_done: impl Fn(&str) -> bool) -> Result<()> {
-    wait_for(what, DEADLINE, || {
+    wait_for(what, PATIENCE, || {
         let screen = terminal.screen()?;
         ensure!(is_done(&screen), "{screen}");
         Ok(Look::Done(()))

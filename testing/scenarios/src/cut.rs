@@ -10,17 +10,18 @@ use lab::ordinary;
 use lab::requirement::Kernel;
 use lab::site::{Site, full_mesh, ping_all_pairs};
 use lab::topology::Lab;
-use lab::wait::scaled;
+use lab::wait::{PATIENCE, promised, scaled};
 use lab::weave::{Launch, VXLAN_PORT};
 use model::PathKind;
 
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "cut",
     "VXLAN blocked: traffic moves to the sleeve, and back; everything blocked: peers are lost, and return",
     act,
 )
+.timed(Timed::Always)
 .on(Kernel::Any);
 
 pub(crate) const LARGE_PACKETS: Scenario = Scenario::new(
@@ -28,6 +29,7 @@ pub(crate) const LARGE_PACKETS: Scenario = Scenario::new(
     "only large VXLAN packets are blocked: a transfer moves to the sleeve, and completes",
     large_packets,
 )
+.timed(Timed::InAll)
 .on(Kernel::Any);
 
 const TO_THE_SLEEVE: Duration = Duration::from_secs(2);
@@ -51,10 +53,10 @@ fn vxlan_alone([site1, site2, site3]: &[Site; 3], witness: &Witness) -> Result<(
     let (host1, host2, host3) = (&site1.host, &site2.host, &site3.host);
     let ping = site1.pinging(site2, Duration::from_millis(50))?;
     let cut = fault::cut(host1, host2, Traffic::Udp(VXLAN_PORT))?;
-    let (connection, moved) = host1.wait_path(host2, PathKind::Sleeve, TO_THE_SLEEVE)?;
+    let (connection, moved) = host1.wait_path(host2, PathKind::Sleeve, promised(TO_THE_SLEEVE))?;
     let reason = connection.reason.context("no reason for the sleeve in status")?;
     ensure!(!reason.is_empty(), "an empty reason");
-    host2.wait_path(host1, PathKind::Sleeve, TO_THE_SLEEVE)?;
+    host2.wait_path(host1, PathKind::Sleeve, promised(TO_THE_SLEEVE))?;
     for other in [host1, host2] {
         let (connection, _took) = other.wait_path(host3, PathKind::Fastdp, Duration::ZERO)?;
         ensure!(
@@ -66,8 +68,8 @@ fn vxlan_alone([site1, site2, site3]: &[Site; 3], witness: &Witness) -> Result<(
     witness.takes(PathKind::Sleeve)?;
     site1.ping(site2, |ping| ping.count(10))?.all_answered()?;
     cut.heal()?;
-    let (_connection, back) = host1.wait_path(host2, PathKind::Fastdp, BACK_TO_FASTDP)?;
-    host2.wait_path(host1, PathKind::Fastdp, BACK_TO_FASTDP)?;
+    let (_connection, back) = host1.wait_path(host2, PathKind::Fastdp, promised(BACK_TO_FASTDP))?;
+    host2.wait_path(host1, PathKind::Fastdp, promised(BACK_TO_FASTDP))?;
     witness.takes(PathKind::Fastdp)?;
     site1.ping(site2, |ping| ping)?.all_answered()?;
     let pings = ping.stop()?;
@@ -76,7 +78,7 @@ fn vxlan_alone([site1, site2, site3]: &[Site; 3], witness: &Witness) -> Result<(
         pings.longest_silence
     );
     ensure!(
-        pings.longest_silence < scaled(TO_THE_SLEEVE + ARP_RETRY),
+        pings.longest_silence < scaled(promised(TO_THE_SLEEVE + ARP_RETRY)),
         "traffic paused for {:?}",
         pings.longest_silence
     );
@@ -86,20 +88,22 @@ fn vxlan_alone([site1, site2, site3]: &[Site; 3], witness: &Witness) -> Result<(
 fn everything([site1, site2, site3]: &[Site; 3], witness: &Witness) -> Result<()> {
     let (host1, host2, host3) = (&site1.host, &site2.host, &site3.host);
     let cut = fault::cut(host1, host2, Traffic::All)?;
-    let (state, took) = host1.wait_lost(host2, LOST)?;
+    let (state, took) = host1.wait_lost(host2, promised(LOST))?;
     println!("everything cut: lost after {took:.1?} ({state})");
-    host2.wait_lost(host1, LOST)?;
+    host2.wait_lost(host1, promised(LOST))?;
     // The third host is connected to both, so the overlay uses it as a relay.
-    host1.wait_path(host3, PathKind::Fastdp, TO_THE_SLEEVE)?;
+    host1.wait_path(host3, PathKind::Fastdp, promised(TO_THE_SLEEVE))?;
     site1.ping(site3, |ping| ping)?.all_answered()?;
     for site in [site1, site2, site3] {
-        site.host.wait_peers(3, 4, LOST)?;
+        site.host.wait_peers(3, 4, promised(LOST))?;
     }
     site1
-        .ping(site2, |ping| ping.count(10).patience(Duration::from_secs(2)))?
+        .ping(site2, |ping| {
+            ping.count(10).patience(promised(Duration::from_secs(2)))
+        })?
         .all_answered()?;
     cut.heal()?;
-    let (_connection, back) = host1.wait_path(host2, PathKind::Fastdp, Duration::from_secs(30))?;
+    let (_connection, back) = host1.wait_path(host2, PathKind::Fastdp, PATIENCE)?;
     println!("connected again {back:.1?} after healing");
     witness.follows(host2, PathKind::Fastdp)?;
     site1.ping(site2, |ping| ping)?.all_answered()?;
@@ -120,11 +124,12 @@ fn large_packets(lab: &mut Lab) -> Result<()> {
     let bytes = transfer::pattern(1 << 20);
     let (moved, took) = std::thread::scope(|scope| -> Result<_> {
         let (from, to) = (site1.container.namespace(), site2.container.namespace());
-        let transfer =
-            scope.spawn(|| transfer::tcp(from, to, site2.address, &bytes, Duration::from_secs(20)));
-        let moved = site1
-            .host
-            .wait_path(&site2.host, PathKind::Sleeve, TO_THE_SLEEVE + MTU_SEARCH);
+        let transfer = scope.spawn(|| transfer::tcp(from, to, site2.address, &bytes, PATIENCE));
+        let moved = site1.host.wait_path(
+            &site2.host,
+            PathKind::Sleeve,
+            promised(TO_THE_SLEEVE + MTU_SEARCH),
+        );
         let took = transfer
             .join()
             .map_err(|_panic| anyhow::anyhow!("the transfer panicked"))?;

@@ -1,7 +1,6 @@
 //! Isolation between containers of different subnets, and its limits, as documented in `docs/isolation.md`.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::command::Finished;
@@ -9,7 +8,7 @@ use lab::judge::capture;
 use lab::judge::frames::{Injector, arp_request};
 use lab::requirement::Kernel;
 use lab::topology::{Container, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::{Launch, launch_mesh, usual_path};
 
 use crate::scenario::Scenario;
@@ -130,14 +129,10 @@ impl Asked {
 impl Party {
     fn of(container: Container, address: &str) -> Result<Self> {
         // Until the kernel has verified that the address is unique, it does not use it.
-        wait_until(
-            "the link-local address is in use",
-            Duration::from_secs(10),
-            || {
-                let line = ["-6", "address", "show", "dev", INTERFACE, "-tentative"];
-                Ok(!container.namespace().ip(&line)?.trim().is_empty())
-            },
-        )?;
+        wait_until("the link-local address is in use", PATIENCE, || {
+            let line = ["-6", "address", "show", "dev", INTERFACE, "-tentative"];
+            Ok(!container.namespace().ip(&line)?.trim().is_empty())
+        })?;
         let links = container
             .namespace()
             .ip_json(&["-6", "address", "show", "dev", INTERFACE, "scope", "link"])?;

@@ -10,6 +10,7 @@ use lab::judge::transfer::{Ear, pattern, speak, tcp};
 use lab::judge::{capture, iperf, ping::Ping};
 use lab::requirement::Kernel;
 use lab::topology::{ETHERNET, Host, Lab};
+use lab::wait::PATIENCE;
 
 use crate::scenario::Scenario;
 
@@ -22,7 +23,6 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 
 const VXLAN: u16 = 6784;
 const SHORT: Duration = Duration::from_millis(300);
-const PATIENCE: Duration = Duration::from_secs(5);
 
 fn act(lab: &mut Lab) -> Result<()> {
     println!("packets are dropped by {:?}", Firewall::of_this_kernel()?);
@@ -43,10 +43,10 @@ fn act(lab: &mut Lab) -> Result<()> {
 }
 
 fn cuts_are_silent_and_heal(a: &Host, b: &Host, c: &Host) -> Result<()> {
-    let [to_b, to_c] = [b.address()?, c.address()?].map(|address| Ping::to(address).patience(SHORT));
+    let [to_b, to_c] = [b.address()?, c.address()?].map(Ping::to);
     to_b.run(a.namespace())?.all_answered()?;
     let cut = fault::cut(a, b, Traffic::All)?;
-    let silent = to_b.run(a.namespace())?;
+    let silent = to_b.clone().patience(SHORT).run(a.namespace())?;
     ensure!(silent.received == 0, "{silent:?} across a cut");
     let udp = a.namespace().enter(|| Ok(UdpSocket::bind("0.0.0.0:0")?))?;
     ensure!(
@@ -64,6 +64,7 @@ fn cuts_are_silent_and_heal(a: &Host, b: &Host, c: &Host) -> Result<()> {
     let lossy = fault::lose(a, b, Traffic::All, 300)?;
     let some = to_b
         .clone()
+        .patience(SHORT)
         .count(60)
         .every(Duration::from_millis(10))
         .run(a.namespace())?;

@@ -9,7 +9,7 @@ use lab::command::run_here;
 use lab::requirement::{Kernel, Skip};
 use lab::site::{Site, full_mesh};
 use lab::topology::Lab;
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::{Launch, usual_path};
 
 use crate::faults::fault;
@@ -36,7 +36,6 @@ const SYSCTLS: &str = include_str!("../../../packaging/host/usr/lib/sysctl.d/20-
 
 /// More partners than a stock kernel has entries
 const PARTNERS: usize = 1500;
-const PATIENCE: Duration = Duration::from_secs(30);
 
 fn addresses() -> impl Iterator<Item = Ipv4Addr> {
     (Ipv4Addr::new(10, 40, 0, 1).to_bits()..).map(Ipv4Addr::from_bits)

@@ -12,6 +12,7 @@ use lab::judge::{sockets, stream};
 use lab::requirement::Kernel;
 use lab::site::{Site, ping_all_pairs};
 use lab::topology::Lab;
+use lab::wait::PATIENCE;
 use lab::weave::{Launch, MEETING, PORT, describe};
 use model::PathKind;
 
@@ -60,8 +61,6 @@ const MUCH: u64 = 1_000_000_000;
 const LESS: u64 = 60_000_000;
 /// A single stream would spend most of its time waiting for retransmissions
 const STREAMS: u64 = 8;
-/// Time limit for a stall of a stream, which can happen on a busy machine
-const PATIENCE: Duration = Duration::from_secs(60);
 
 const DATAGRAMS: u32 = 10_000;
 const ATTEMPTS: usize = 4;

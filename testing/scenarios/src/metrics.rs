@@ -10,7 +10,7 @@ use lab::namespace::Namespace;
 use lab::requirement::Kernel;
 use lab::site::Site;
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::{Launch, MEETING, usual_path};
 
 use super::ports::dock;
@@ -97,7 +97,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     inside.ip(&["route", "add", &underlay, "via", EXPOSED])?;
     Ping::to(site1.host.address()?).run(inside)?.all_answered()?;
     for address in [EXPOSED, &underlay] {
-        let answer = get(inside, &format!("http://{address}:6782/metrics"));
+        let url = format!("http://{address}:6782/metrics");
+        let answer = inside.run(&["curl", "-fsS", "--max-time", "2", &url])?.ok();
         ensure!(answer.is_err(), "a container reads {address}: {answer:?}");
     }
     is_good(&in_docker, &format!("http://{BRIDGE}:6782/metrics"))?;
@@ -144,7 +145,7 @@ fn with_docker_bridge(host: &Host, lab: &mut Lab) -> Result<Namespace> {
 }
 
 fn get(from: &Namespace, url: &str) -> Result<String> {
-    from.run(&["curl", "-fsS", "--max-time", "2", url])?.ok()
+    from.run(&["curl", "-fsS", url])?.ok()
 }
 
 /// Checks the format of the metrics, and that no series is duplicated
@@ -201,7 +202,7 @@ fn has_no_other_paths(from: &Namespace, url: &str) -> Result<()> {
     // `cat` ends with the connection.
     let script = format!("exec 3<>/dev/tcp/{address} && cat <&3");
     let silent = from.start(&["bash", "-c", &script])?;
-    silent.wait(Duration::from_secs(15))?.ok().map(drop)
+    silent.wait(PATIENCE)?.ok().map(drop)
 }
 
 /// Checks that requests start no process, which could stall a probe

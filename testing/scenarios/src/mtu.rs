@@ -11,6 +11,7 @@ use lab::judge::transfer;
 use lab::requirement::Kernel;
 use lab::site::Site;
 use lab::topology::{Container, ETHERNET, Lab};
+use lab::wait::PATIENCE;
 use lab::weave::{Launch, MEETING};
 use model::PathKind;
 
@@ -43,7 +44,6 @@ const DATAGRAM: usize = 8000;
 const DATAGRAMS: usize = 5;
 
 const SHORT: Duration = Duration::from_millis(20);
-const PATIENCE: Duration = Duration::from_secs(20);
 
 fn by_fastdp(lab: &mut Lab) -> Result<()> {
     // Outer IPv4, UDP and VXLAN headers, and the inner Ethernet header.

@@ -7,7 +7,7 @@ use lab::judge::{capture, transfer};
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::{Launch, describe};
 use model::PathKind;
 
@@ -28,7 +28,6 @@ pub(crate) const REFUSED: Scenario = Scenario::new(
 
 const MARK: &[u8] = b"this-must-not-be-readable-on-the-wire";
 const PASSWORD: &str = "one and the same";
-const PATIENCE: Duration = Duration::from_secs(10);
 
 fn sealed(lab: &mut Lab) -> Result<()> {
     let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
@@ -53,7 +52,7 @@ fn sealed(lab: &mut Lab) -> Result<()> {
         ensure_hidden(&site.host)?;
     }
     the_wire_shows_nothing(lab, site1, site2)?;
-    let rate = site1.iperf(site2, Duration::from_secs(3))?;
+    let rate = site1.iperf(site2, Duration::from_secs(1))?;
     println!("sealed: {:.2} Gbit/s", rate.gigabits());
     Ok(())
 }

@@ -1,12 +1,11 @@
 //! Prometheus itself scrapes three hosts, and answers queries about them.
 
 use std::fs;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::site::on_one_network;
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::{Launch, MEETING};
 use serde_json::Value;
 
@@ -17,8 +16,6 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "Prometheus scrapes three hosts, and answers queries about them",
     act,
 );
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 const RULES: &str = include_str!("../../../packaging/prometheus/weave.rules.yaml");
 

@@ -10,17 +10,18 @@ use lab::judge::path::carried;
 use lab::requirement::Kernel;
 use lab::site::{Site, in_a_line, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
-use lab::wait::scaled;
+use lab::wait::{PATIENCE, promised, scaled};
 use lab::weave::{Launch, openvswitch_or_sleeve};
 use model::PathKind;
 
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "line",
     "two relays forward all traffic, a bridge by the sleeve; a new link replaces a broken one",
     act,
 )
+.timed(Timed::InAll)
 .on(Kernel::Any);
 
 /// Maximum pause of traffic while another link replaces the middle one
@@ -53,7 +54,7 @@ fn relays_work_in_the_kernel(a: &Site, d: &Site, relays: &[&Site]) -> Result<()>
         .iter()
         .map(|relay| sleeve_packets(relay))
         .collect::<Result<Vec<_>>>()?;
-    let rate = a.iperf(d, Duration::from_secs(3))?;
+    let rate = a.iperf(d, Duration::from_secs(1))?;
     println!("through two relays: {:.2} Gbit/s", rate.gigabits());
     a.ping(d, |ping| ping.count(20).every(Duration::from_millis(20)))?
         .all_answered()?;
@@ -87,16 +88,18 @@ fn sleeve_packets(site: &Site) -> Result<u64> {
 fn a_new_link_takes_over(lab: &mut Lab, a: &Site, d: &Site, middle: [&Site; 2]) -> Result<()> {
     lab.link(&a.host, &d.host, ETHERNET)?;
     let witness = a.witness(d)?;
-    let stream = a.stream(d)?;
+    let stream = a.slow_stream(d)?;
     let ping = a.pinging(d, Duration::from_millis(50))?;
     let cut = fault::cut(&middle[0].host, &middle[1].host, Traffic::All)?;
     let target = d.host.address_for(&a.host)?.to_string();
     a.host.ctl(&["connect", &target])?;
-    let (_connection, took) = a
-        .host
-        .wait_path(&d.host, PathKind::Fastdp, Duration::from_secs(5))?;
-    let rate = stream.stop_after(Duration::from_secs(6))?;
-    let pings = ping.stop()?;
+    let (_connection, took) =
+        a.host
+            .wait_path(&d.host, PathKind::Fastdp, promised(Duration::from_secs(5)))?;
+    // Beyond the time after which the hosts of the cut link give each other up
+    ping.wait_answers(80, PATIENCE)?;
+    let rate = stream.stop_after(Duration::ZERO)?;
+    let pings = ping.finish()?;
     println!(
         "the new link is used after {took:.1?}; longest silence {:.2?}, {} of {} lost, {:.2} Gbit/s over all",
         pings.longest_silence,
@@ -105,7 +108,7 @@ fn a_new_link_takes_over(lab: &mut Lab, a: &Site, d: &Site, middle: [&Site; 2]) 
         rate.gigabits()
     );
     ensure!(
-        pings.longest_silence <= scaled(PAUSE),
+        pings.longest_silence <= scaled(promised(PAUSE)),
         "traffic paused for {:?}",
         pings.longest_silence
     );

@@ -8,22 +8,22 @@ use lab::backend;
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{Container, ETHERNET, Lab};
-use lab::wait::{scaled, wait_until};
+use lab::wait::{PATIENCE, promised_or, scaled, wait_until};
 use lab::weave::{Launch, usual_path};
 
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "repairs",
     "devices, ports and addresses that others delete, disable, move or flush are restored immediately",
     act,
 )
+.timed(Timed::InAll)
 .on(Kernel::Any);
 
 /// Longest time without a reply for each change; without events, weaved would check only after 30 s
 const SILENCE: Duration = Duration::from_secs(1);
-/// Time limit until everything is restored
-const DEADLINE: Duration = Duration::from_secs(10);
+const SILENCE_WHEN_BUSY: Duration = Duration::from_secs(15);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
@@ -40,13 +40,14 @@ fn act(lab: &mut Lab) -> Result<()> {
     for harm in harms(site1, &elsewhere)? {
         let silence = measure_silence(&sites, &harm).with_context(|| harm.clone())?;
         println!("{harm}: {silence:.0?} without a reply");
-        ensure!(silence <= scaled(SILENCE), "{harm}: {silence:?} without a reply");
+        let limit = scaled(promised_or(SILENCE, SILENCE_WHEN_BUSY));
+        ensure!(silence <= limit, "{harm}: {silence:?} without a reply");
         witness.follows(&site1.host, usual_path()).context(harm)?;
     }
 
     // Includes state that the ping did not need.
     site1.host.namespace().ip(&["address", "flush", "dev", "weave"])?;
-    wait_until("the host's own address is back", DEADLINE, || {
+    wait_until("the host's own address is back", SILENCE_WHEN_BUSY, || {
         let told = site1.host.namespace().ip(&["address", "show", "dev", "weave"])?;
         Ok(told.contains("10.32.0.100/24"))
     })?;
@@ -80,13 +81,13 @@ fn act(lab: &mut Lab) -> Result<()> {
 /// Returns the longest time without a reply from the first container during a change of its host
 fn measure_silence([site1, site2]: &[Site; 2], harm: &str) -> Result<Duration> {
     let ping = site2.pinging(site1, Duration::from_millis(10))?;
-    ping.wait_answers(20, DEADLINE)?;
+    ping.wait_answers(20, PATIENCE)?;
     site1
         .host
         .namespace()
         .output(&harm.split(' ').collect::<Vec<_>>())?;
     // Far more requests than are in flight, so the last ones were sent after the change.
-    ping.wait_answers(60, DEADLINE)?;
+    ping.wait_answers(60, PATIENCE)?;
     Ok(ping.finish()?.longest_silence)
 }
 

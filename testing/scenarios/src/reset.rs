@@ -11,11 +11,14 @@ use lab::namespace::Namespace;
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{Container, ETHERNET, Lab};
+use lab::wait::promised;
 use lab::weave::{Launch, usual_path};
 
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
-pub(crate) const SCENARIO: Scenario = Scenario::new("reset", "reset removes everything", act).on(Kernel::Any);
+pub(crate) const SCENARIO: Scenario = Scenario::new("reset", "reset removes everything", act)
+    .timed(Timed::InAll)
+    .on(Kernel::Any);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let sites = on_one_network(lab, ["host1", "host2", "host3"], ETHERNET)?;
@@ -32,7 +35,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     site1.host.ctl(&["reset"])?;
     ensure_equal(site1, &before[0], "after a reset")?;
     // The others are informed immediately, without a timeout.
-    site2.host.wait_peers(2, 2, Duration::from_secs(3))?;
+    site2.host.wait_peers(2, 2, promised(Duration::from_secs(3)))?;
     site2.ping(site3, |ping| ping)?.all_answered()?;
 
     let witness = site2.early_witness(site1)?;

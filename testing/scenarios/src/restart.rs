@@ -9,12 +9,12 @@ use lab::ordinary;
 use lab::requirement::Kernel;
 use lab::site::{Site, full_mesh, in_a_line, ping_all_pairs};
 use lab::topology::{Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, promised, wait_until};
 use lab::weave::{Launch, MEETING};
 use model::PathKind;
 use nix::sys::signal::Signal;
 
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const IN_A_MESH: Scenario = Scenario::new(
     "restart-in-a-mesh",
@@ -35,10 +35,13 @@ pub(crate) const FOR_LONG: Scenario = Scenario::new(
     "weaved is stopped or hangs for longer than a restart takes: traffic continues",
     for_long,
 )
+.timed(Timed::InAll)
 .on(Kernel::OpenVswitch);
 
 pub(crate) const FOR_LONG_ON_A_BRIDGE: Scenario =
-    Scenario::new("stopped-for-long-on-a-bridge", "the same on a bridge", for_long).on(Kernel::Plain);
+    Scenario::new("stopped-for-long-on-a-bridge", "the same on a bridge", for_long)
+        .timed(Timed::InAll)
+        .on(Kernel::Plain);
 
 pub(crate) const OF_A_RELAY: Scenario = Scenario::new(
     "restart-of-a-relay",
@@ -124,8 +127,8 @@ fn round(
     let often = Duration::from_millis(10);
     let start = |(from, to): (&Site, &Site)| from.pinging(to, often);
     let pings = [start(first)?, start(second)?];
-    let stream = first.0.stream(first.1)?;
-    wait_until("the pings run", Duration::from_secs(10), || {
+    let stream = first.0.slow_stream(first.1)?;
+    wait_until("the pings run", PATIENCE, || {
         Ok(pings.iter().all(|ping| ping.answers() > 20))
     })?;
 
@@ -135,12 +138,13 @@ fn round(
         ended.host.wait_path(&neighbor.host, PathKind::Fastdp, MEETING)?;
         neighbor.host.wait_path(&ended.host, PathKind::Fastdp, MEETING)?;
     }
-    // The reconciliation of adopted flows is part of the restart.
-    let rate = stream.stop_after(Duration::from_secs(12))?;
+    // The reconciliation of adopted flows, 2 s later, is part of the restart.
+    pings[0].wait_answers(400, PATIENCE)?;
+    let rate = stream.stop_after(Duration::ZERO)?;
     let mut lost = 0;
 
     for (ping, (from, to)) in pings.into_iter().zip([first, second]) {
-        let pings = ping.stop()?;
+        let pings = ping.finish()?;
         println!(
             "{} to {}, {} restarted: {} of {} packets lost, longest silence {:.0?}",
             from.host,
@@ -185,7 +189,7 @@ fn for_long(lab: &mut Lab) -> Result<()> {
         let ping = site1.pinging(site2, Duration::from_millis(100))?;
         ping.wait_answers(5, MEETING)?;
         begin()?;
-        ping.wait_answers(150, Duration::from_secs(25))
+        ping.wait_answers(150, PATIENCE)
             .with_context(|| format!("weaved is {change}"))?;
         let lost_before = ping.answers();
         end()?;
@@ -220,7 +224,7 @@ fn for_long(lab: &mut Lab) -> Result<()> {
 /// Waits until one host has no path to another, and returns the time
 fn is_dropped(near: &Site, far: &Site) -> Result<Duration> {
     let what = format!("{} has no path to {}", near.host, far.host);
-    wait_until(&what, Duration::from_secs(15), || {
+    wait_until(&what, promised(Duration::from_secs(15)), || {
         let connection = near.host.connection_to(&far.host)?;
         Ok(connection.is_none_or(|connection| connection.path.is_none()))
     })

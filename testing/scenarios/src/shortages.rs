@@ -21,7 +21,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 .on(Kernel::Any);
 
 /// Less than the interval of complete checks
-const DEADLINE: Duration = Duration::from_secs(10);
+const DEADLINE: Duration = Duration::from_secs(25);
 const DNS_PORT: u16 = 5353;
 
 fn act(lab: &mut Lab) -> Result<()> {

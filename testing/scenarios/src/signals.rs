@@ -1,12 +1,11 @@
 //! Reactions of weaved to signals.
 
 use std::fs;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use api::PasswordState;
 use lab::topology::{Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::Launch;
 use nix::sys::signal::Signal;
 
@@ -18,8 +17,6 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     act,
 );
 
-const DEADLINE: Duration = Duration::from_secs(10);
-
 /// A password replaced in its file is accepted together with the old one
 fn password_is_read_again(host: &Host) -> Result<()> {
     host.ctl(&["reset"])?;
@@ -30,7 +27,7 @@ fn password_is_read_again(host: &Host) -> Result<()> {
     ensure!(state()? == PasswordState::Set, "weaved has no password");
     fs::write(&file, "a second password that is long enough")?;
     host.signal_weaved(Signal::SIGHUP)?;
-    wait_until("the new password is accepted, too", DEADLINE, || {
+    wait_until("the new password is accepted, too", PATIENCE, || {
         Ok(state()? == PasswordState::Rotating)
     })?;
     host.ctl(&["reset"])?;
@@ -48,17 +45,17 @@ fn act(lab: &mut Lab) -> Result<()> {
     // Like logrotate
     fs::rename(&log, &rotated)?;
     host.signal_weaved(Signal::SIGHUP)?;
-    wait_until("the log file is reopened", DEADLINE, || says("opened again"))?;
+    wait_until("the log file is reopened", PATIENCE, || says("opened again"))?;
     ensure!(host.weaved_pid()? == pid, "SIGHUP ended weaved");
     password_is_read_again(&host)?;
 
     for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGQUIT] {
         fs::write(&log, "")?;
         host.signal_weaved(signal)?;
-        wait_until(&format!("{signal} stops weaved properly"), DEADLINE, || {
+        wait_until(&format!("{signal} stops weaved properly"), PATIENCE, || {
             says("] stopped")
         })?;
-        wait_until("weaved is gone", DEADLINE, || {
+        wait_until("weaved is gone", PATIENCE, || {
             Ok(host
                 .namespace()
                 .processes()?

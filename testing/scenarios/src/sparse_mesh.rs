@@ -1,13 +1,11 @@
 //! A sparse mesh: no host has more connections than it may have, and frames reach all containers by relays.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use api::ConnectionState;
 use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network};
 use lab::topology::{ETHERNET, Lab};
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::{Launch, MEETING};
 
 use crate::scenario::Scenario;
@@ -23,9 +21,6 @@ const HOSTS: usize = 12;
 
 /// Maximum number of connections of a host
 const CONNECTIONS: usize = 4;
-
-/// Time limit for frames to reach all containers
-const ROUTES: Duration = Duration::from_secs(20);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let names = [
@@ -91,7 +86,7 @@ fn reach(first: &Site, others: &[Site]) -> Result<()> {
         };
         wait_for(
             &format!("{} replies to {}", other.container, first.container),
-            ROUTES,
+            PATIENCE,
             ping,
         )?;
     }

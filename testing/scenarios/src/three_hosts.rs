@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::{capture, ovs};
@@ -107,11 +107,14 @@ fn steady_traffic_is_not_handed_up(site1: &Site, site2: &Site) -> Result<()> {
     sleep(WINDOW);
     let idle = growth(before, counts()?);
     let before = counts()?;
+    let begun = Instant::now();
     let rate = site1.iperf(site2, WINDOW)?;
     let pings = site1
         .ping(site2, |ping| ping.count(100).every(Duration::from_millis(2)))?
         .all_answered()?;
     let busy = growth(before, counts()?);
+    // Heartbeats are handed up for as long as a busy machine takes.
+    let periods = begun.elapsed().as_secs() / (2 * WINDOW.as_secs()) + 1;
     println!(
         "handed up in {WINDOW:?}: {idle:?} idle, {busy:?} with {:.2} Gbit/s",
         rate.gigabits()
@@ -120,7 +123,7 @@ fn steady_traffic_is_not_handed_up(site1: &Site, site2: &Site) -> Result<()> {
     for (idle, busy) in idle.into_iter().zip(busy) {
         // The interval with traffic is longer, and includes the TCP connection's first packets and some ARP.
         ensure!(
-            busy <= idle * 2 + 20,
+            busy <= (idle * 2 + 20) * periods,
             "{busy} packets handed up under traffic, {idle} without"
         );
     }

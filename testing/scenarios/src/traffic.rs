@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use lab::requirement::Kernel;
 use lab::site::{Site, full_mesh, ping_all_pairs};
 use lab::topology::Lab;
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::Launch;
 use model::PathKind;
 
@@ -46,7 +46,7 @@ fn bytes_are_counted([sender, receiver, idle]: &[Site; 3]) -> Result<()> {
     // Its flows are deleted before any client has asked for their counters.
     sender.host.ctl(&["detach", container.name()])?;
     for (at, peer) in [(sender, receiver), (receiver, sender)] {
-        let (counted, _took) = wait_for("the bytes of ping are counted", Duration::from_secs(10), || {
+        let (counted, _took) = wait_for("the bytes of ping are counted", PATIENCE, || {
             let counted = bytes(at, peer)?;
             ensure!(
                 counted.iter().all(|bytes| bytes.abs_diff(BYTES) < TOLERANCE),
@@ -83,6 +83,7 @@ fn bytes_are_counted([sender, receiver, idle]: &[Site; 3]) -> Result<()> {
 fn tables_name_both_ends(from: &Site, to: &Site) -> Result<()> {
     let [near, far] = [from, to].map(|site| site.container.namespace().name());
     let ping = from.pinging(to, Duration::from_millis(20))?;
+    ping.wait_answers(1, PATIENCE)?;
     let top = from.host.ctl(&["top", "-n", "1", "--interval", "1"])?;
     ping.stop()?;
     let has_flows = matches!(from.host.status()?.datapath, api::Datapath::Fastdp { .. });

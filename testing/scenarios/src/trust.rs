@@ -11,12 +11,12 @@ use api::{ConnectionState, HandshakeFailure, PeerKey};
 use lab::namespace::Namespace;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::{Look, wait_for, wait_until};
+use lab::wait::{Look, PATIENCE, is_alone, promised, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, PORT, describe};
 use nix::errno::Errno;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, bind, connect, socket};
 
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const ROTATION: Scenario = Scenario::new(
     "password-rotation",
@@ -46,11 +46,11 @@ pub(crate) const FLOODED: Scenario = Scenario::new(
     "flood-at-the-door",
     "idle connections and password guesses of an outside host do not keep other hosts out",
     flooded,
-);
+)
+.timed(Timed::InAll);
 
 const OLD: &str = "the old one and the same on every host";
 const NEW: &str = "the new one and the same on every host";
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The password is replaced on three hosts, in any order, during pings; hosts that reconnect can do so at every stage
 fn rotation(lab: &mut Lab) -> Result<()> {
@@ -74,9 +74,8 @@ fn rotation(lab: &mut Lab) -> Result<()> {
         }
     }
     ping.wait_answers(50, PATIENCE)?;
-    let pings = ping.stop()?;
+    let pings = ping.finish()?;
     println!("while the password was replaced: {pings:?}");
-    // The request in flight when ping was stopped has no reply.
     ensure!(pings.lost() <= 1, "pings lost: {pings:?}");
     for site in &sites {
         let state = site.host.status()?.security.password;
@@ -183,7 +182,7 @@ fn banned(lab: &mut Lab) -> Result<()> {
     let key = &banned.first().context("the ban is kept over a restart")?.key;
     site2.host.ctl(&["rmpeer", "--unban", key])?;
     for site in &sites {
-        site.host.wait_peers(3, 6, Duration::from_secs(45))?;
+        site.host.wait_peers(3, 6, PATIENCE)?;
     }
     Ok(())
 }
@@ -225,7 +224,7 @@ fn claimed(lab: &mut Lab) -> Result<()> {
         Ok(host1.status()?.router.peers.total == 1)
     })?;
     host1.ctl(&["rmpeer", name])?;
-    host1.wait_peers(2, 2, Duration::from_secs(45))?;
+    host1.wait_peers(2, 2, PATIENCE)?;
     Ok(())
 }
 
@@ -262,10 +261,16 @@ fn flooded(lab: &mut Lab) -> Result<()> {
 
     // Guesses are limited, counted, and logged once a minute, without an effect on other hosts.
     stranger.launch(&Launch::plain().password("a guess").peer(host1.address()?))?;
-    for _guess in 0..40 {
+    let begun = Instant::now();
+    // The limit is a rate, so a busy machine must not stretch the guesses.
+    for _guess in (0..40).take_while(|_guess| is_alone() || begun.elapsed() < Duration::from_secs(3)) {
         stranger.ctl(&["connect", &host1.address()?.to_string()])?;
         std::thread::sleep(Duration::from_millis(50));
     }
+    wait_until("a guess is heard", PATIENCE, || {
+        let failures = host1.status()?.router.handshake_failures;
+        Ok(failures.contains_key(&HandshakeFailure::WrongPassword))
+    })?;
     let failures = host1.status()?.router.handshake_failures;
     let count = |reason| failures.get(&reason).copied().unwrap_or(0);
     let wrong = count(HandshakeFailure::WrongPassword);
@@ -289,7 +294,7 @@ fn joins_soon(late: &Host, to: &Host, launch: &Launch) -> Result<()> {
     let took = begun.elapsed();
     println!("{late} connected after {took:?}: {}", describe(Some(&connection)));
     ensure!(
-        took < Duration::from_secs(5),
+        took < promised(Duration::from_secs(5)),
         "{late} connected only after {took:?}"
     );
     Ok(())

@@ -10,12 +10,12 @@ use lab::fault::{self, Traffic};
 use lab::requirement::Kernel;
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
-use lab::wait::scaled;
+use lab::wait::{promised, scaled};
 use lab::weave::{Launch, MEETING, usual_path};
 use model::PathKind;
 
 use crate::mtu::every_size_arrives;
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 use crate::three_hosts::the_kernel_has_tunnel_flows;
 
 pub(crate) const CHANGES: Scenario = Scenario::new(
@@ -23,6 +23,7 @@ pub(crate) const CHANGES: Scenario = Scenario::new(
     "addresses and devices of the underlay change: the path follows",
     changes,
 )
+.timed(Timed::InAll)
 .on(Kernel::AnyInAll);
 
 pub(crate) const IPV6: Scenario = Scenario::new(
@@ -37,6 +38,7 @@ pub(crate) const DUAL_STACK: Scenario = Scenario::new(
     "IPv4 fails between hosts with both IP versions: traffic continues over IPv6",
     dual_stack,
 )
+.timed(Timed::InAll)
 .on(Kernel::Any);
 
 /// IPv6 addresses of both hosts
@@ -93,7 +95,7 @@ fn changes(lab: &mut Lab) -> Result<()> {
         let silence = ping.finish()?.longest_silence;
         println!("{change}: {silence:.1?} without a reply");
         ensure!(
-            silence < scaled(SILENCE),
+            silence < scaled(promised(SILENCE)),
             "{change}: {silence:.1?} without a reply"
         );
         // The path follows at once, but the connection from the removed address ends by a timeout, which would
@@ -165,7 +167,10 @@ fn dual_stack(lab: &mut Lab) -> Result<()> {
     ping.wait_answers(30, MEETING)?;
     let silence = ping.finish()?.longest_silence;
     println!("IPv4 cut: {silence:.1?} without a reply");
-    ensure!(silence < FAILOVER, "IPv4 cut: {silence:.1?} without a reply");
+    ensure!(
+        silence < promised(FAILOVER),
+        "IPv4 cut: {silence:.1?} without a reply"
+    );
     witness.follows(&site2.host, usual_path())?;
     for (near, far) in [(site1, site2), (site2, site1)] {
         every_size_arrives(near, far, mtu.into())?;

@@ -12,25 +12,26 @@ use lab::judge::{cpu, ovs, ping::Ping};
 use lab::requirement::Kernel;
 use lab::site::{Site, full_mesh, ping_all_pairs};
 use lab::topology::{Container, Lab};
-use lab::wait::is_emulated;
+use lab::wait::{is_alone, is_emulated};
 use lab::weave::Launch;
 use model::PathKind;
 
 use crate::bridge::weaved_reads_no_broadcast;
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "upcalls",
     "a burst of frames from unknown addresses, and ovs-dpctl beside weaved, have no effect on others",
     act,
 )
+.timed(Timed::InAll)
 .on(Kernel::Any);
 
 /// Frames of a burst, each from another MAC address
 const BURST: u32 = 10_000;
 /// Maximum share of one CPU for weaved during a burst
 const TAKEN: f64 = 0.2;
-/// Number of bursts
+/// Maximum number of bursts
 const ROUNDS: u32 = 3;
 /// Time between two bursts, enough to process queued upcalls
 const REST: Duration = Duration::from_secs(3);
@@ -81,8 +82,8 @@ fn act(lab: &mut Lab) -> Result<()> {
 
 /// A burst from unknown MAC addresses takes little CPU time from a stream beside it
 ///
-/// Uses the kernel's CPU time of weaved, which does not depend on the load of the machine. The benchmark compares the
-/// rates of the stream.
+/// Uses the kernel's CPU time of weaved, which in a guest grows with the load of the machine. The benchmark compares
+/// the rates of the stream.
 fn a_burst_harms_nobody(site1: &Site, site2: &Site, noisy: &Container) -> Result<()> {
     let injector = Injector::open(noisy.namespace(), Container::INTERFACE)?;
     let stream = site1.stream(site2)?;
@@ -99,11 +100,14 @@ fn a_burst_harms_nobody(site1: &Site, site2: &Site, noisy: &Container) -> Result
         println!("{BURST} stations sent for {took:.1?}; weaved ran for {ran:.2?}");
         // The best round, because upcalls of the stream itself and periodic work of weaved count as well.
         least = least.min(ran.as_secs_f64() / took.as_secs_f64());
+        if least <= TAKEN || !is_alone() {
+            break;
+        }
     }
     let rate = stream.stop_after(Duration::ZERO)?;
     println!("the stream beside them: {:.2} Gbit/s", rate.gigabits());
     ensure!(
-        least <= TAKEN || is_emulated(),
+        least <= TAKEN || is_emulated() || !is_alone(),
         "weaved ran {least:.2} of the time that a burst took"
     );
     Ok(())

@@ -1,11 +1,9 @@
 //! Waiting commands report the cause, and leave nothing behind when their client ends.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use api::ProblemKind;
 use lab::topology::{Container, Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::Launch;
 use nix::sys::signal::Signal;
 
@@ -16,8 +14,6 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "waiting commands report the cause; interrupted ones leave no container, address or name behind",
     act,
 );
-
-const DEADLINE: Duration = Duration::from_secs(15);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [host1, host2, host3] = lab.hosts_on_segment(["host1", "host2", "host3"])?;
@@ -30,7 +26,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     }
 
     let attach = host1.weavectl_beside(&["attach", waiting.namespace().name()])?;
-    wait_until("attach names what it waits for", DEADLINE, || {
+    wait_until("attach names what it waits for", PATIENCE, || {
         Ok(attach.complained().contains("1 of at least 2 hosts have met"))
     })?;
     attach.stop(Signal::SIGINT)?;
@@ -50,7 +46,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     // A request that weaved reads after its client has given up
     host1.signal_weaved(Signal::SIGSTOP)?;
     let attach = host1.weavectl_beside(&["attach", waiting.namespace().name()])?;
-    wait_until("weavectl has sent its request", DEADLINE, || {
+    wait_until("weavectl has sent its request", PATIENCE, || {
         Ok(!attach.complained().is_empty())
     })?;
     attach.stop(Signal::SIGINT)?;
@@ -63,7 +59,7 @@ fn act(lab: &mut Lab) -> Result<()> {
             .peer(host1.address()?),
     )?;
     for host in [&host1, &host3] {
-        wait_until("both hosts report different ranges", DEADLINE, || {
+        wait_until("both hosts report different ranges", PATIENCE, || {
             let problems = host.status()?.problems;
             Ok(problems
                 .iter()
@@ -73,7 +69,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 
     host2.stop()?;
     host2.launch(&Launch::plain().flag("--dns-listen-address=192.0.2.53"))?;
-    wait_until("an address of another host is reported", DEADLINE, || {
+    wait_until("an address of another host is reported", PATIENCE, || {
         let problems = host2.status()?.problems;
         Ok(problems
             .iter()

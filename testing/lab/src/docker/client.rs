@@ -12,7 +12,7 @@ use crate::command::{Background, Finished, run};
 use crate::topology::{Container, Host};
 
 /// Time limit; starting many containers is slow
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_secs(180);
 
 /// The versions of `docker` on this machine; their protocols differ
 pub fn clients() -> Vec<PathBuf> {

@@ -37,10 +37,10 @@ const DOCKERD: &str = "unix:///run/docker.sock";
 pub const PROXY: &str = "unix:///run/weave/docker.sock";
 
 /// Time limit for the start of a program; a guest has only one CPU
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(180);
 
 /// Time limit for dockerd to stop all containers and itself
-const ENDING: Duration = Duration::from_secs(60);
+const ENDING: Duration = Duration::from_secs(180);
 
 /// The Docker of a host
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 
 use crate::command::{Background, run_here};
 use crate::namespace::Namespace;
-use crate::wait::wait_until;
+use crate::wait::{PATIENCE, wait_until};
 
 /// Time without new data after which the capture file is considered complete
 const QUIET: Duration = Duration::from_millis(200);
@@ -83,7 +83,7 @@ fn begin(
     line.extend(options);
     line.extend(filter.split_whitespace());
     let tcpdump = namespace.start(&line)?;
-    wait_until("tcpdump captures", Duration::from_secs(10), || {
+    wait_until("tcpdump captures", PATIENCE, || {
         Ok(tcpdump.complained().contains("listening on"))
     })
     .with_context(|| tcpdump.complained())?;
@@ -101,13 +101,15 @@ impl Capturing {
         // On exit, tcpdump discards packets that it has not read from the kernel yet.
         let until = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
         let mut last_growth = (0, Instant::now());
-        wait_until("tcpdump has written everything", Duration::from_secs(10), || {
+        wait_until("tcpdump has written everything", PATIENCE, || {
             let bytes = fs::read(&self.file)?;
             if bytes.len() != last_growth.0 {
                 last_growth = (bytes.len(), Instant::now());
             }
             let is_later = parse(&bytes)?.last().is_some_and(|record| record.at > until);
-            Ok(is_later || last_growth.1.elapsed() > QUIET)
+            // On a busy machine the file also rests while tcpdump waits for a CPU or for the disk.
+            let state = super::cpu::state_of(i32::try_from(self.tcpdump.pid())?)?;
+            Ok(is_later || (last_growth.1.elapsed() > QUIET && !matches!(state, 'R' | 'D')))
         })?;
         let finished = self.tcpdump.stop(Signal::SIGINT)?;
         ensure!(finished.status.success(), "{finished}");

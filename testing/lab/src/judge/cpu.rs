@@ -35,6 +35,13 @@ pub fn time_of_control_thread(pid: i32) -> Result<Duration> {
     bail!("process {pid} has no thread of tokio")
 }
 
+/// Returns the state of a process: `R` while it runs or waits for a CPU, `S` while it sleeps, and so on
+pub(crate) fn state_of(pid: i32) -> Result<char> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    let after_name = stat.rsplit(") ").next().unwrap_or_default();
+    after_name.chars().next().context("no state")
+}
+
 /// Positions of times after the name of a process
 const OWN: usize = 11;
 const CHILDREN: usize = 13;

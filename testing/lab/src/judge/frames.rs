@@ -12,10 +12,10 @@ use nix::sys::socket::{
 };
 
 use crate::namespace::Namespace;
+use crate::wait::PATIENCE;
 
 /// Time between attempts on a full queue; a busy wait would use the CPU time that empties it
 const FULL: Duration = Duration::from_millis(1);
-const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A raw socket on one device
 #[derive(Debug)]

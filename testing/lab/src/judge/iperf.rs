@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use crate::command::{Background, Finished};
 use crate::namespace::Namespace;
-use crate::wait::wait_until;
+use crate::wait::{PATIENCE, wait_until};
 
 static PORTS: AtomicU16 = AtomicU16::new(5201);
 
@@ -80,12 +80,12 @@ fn start_with(
     let port = PORTS.fetch_add(1, Ordering::Relaxed).to_string();
     let address = address.to_string();
     let server = to.start(&["iperf3", "-s", "-1", "-B", &address, "-p", &port])?;
-    wait_until("iperf3 listens", Duration::from_secs(5), || listens(to, &port))?;
+    wait_until("iperf3 listens", PATIENCE, || listens(to, &port))?;
     let seconds = lasts.as_secs().max(1);
     // A client with a refused or silent connection must end, too.
     let seconds = seconds.to_string();
     let mut client = vec!["iperf3", "-J", "-c", &address, "-p", &port, "-t", &seconds];
-    client.extend(["-i", "0.2", "--connect-timeout", "5000"]);
+    client.extend(["-i", "0.2", "--connect-timeout", "30000"]);
     client.extend(options);
     let client = from.start(&client)?;
     Ok(Stream {
@@ -112,13 +112,13 @@ impl Stream {
         );
         // A signal to the client can crash it: its handler leaves malloc by a jump, and allocates again.
         drop(self.server);
-        let finished = self.client.wait(Duration::from_secs(15))?;
+        let finished = self.client.wait(PATIENCE)?;
         Rate::sent(&Answer::of(&finished)?.intervals)
     }
 
     /// Waits for the end of the stream
     pub fn finish(self) -> Result<Rate> {
-        let finished = self.client.wait(self.lasts + Duration::from_secs(15))?;
+        let finished = self.client.wait(self.lasts + PATIENCE)?;
         drop(self.server);
         let answer = Answer::of(&finished)?;
         if let Some(error) = answer.error {

@@ -14,13 +14,13 @@ use super::capture;
 use super::ping::{Ping, Pinging, Pings};
 use crate::namespace::Namespace;
 use crate::topology::{Container, Host};
-use crate::wait::{Look, scaled, wait_for};
+use crate::wait::{Look, PATIENCE, promised_or, scaled, wait_for};
 use crate::weave::MEETING;
 
 /// Time in which frames have to follow a change of the path
 const FOLLOWING: Duration = Duration::from_secs(1);
-/// Time limit for enough replies
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The same on a busy machine; after much longer, ARP would replace stale state
+const FOLLOWING_WHEN_BUSY: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_millis(25);
 /// Number of consecutive exchanges that prove a path
 const PROOF: usize = 16;
@@ -51,7 +51,7 @@ impl Witness {
         })
     }
 
-    /// Fails unless requests leave the host by this path, and replies arrive by it, within a second of traffic
+    /// Fails unless requests leave the host by this path, and replies arrive by it, soon after the call
     ///
     /// Frames count as the sleeve's if they cross the underlay outside of VXLAN, since the sleeve may encrypt them.
     pub fn takes(&self, path: PathKind) -> Result<()> {
@@ -71,7 +71,8 @@ impl Witness {
         })?;
         // Counted, not timed: a busy machine delays the ping as it delays weaved.
         let late = INTERVAL * u32::try_from(strays)?;
-        ensure!(late <= scaled(FOLLOWING), "{what} only after {late:?}");
+        let limit = scaled(promised_or(FOLLOWING, FOLLOWING_WHEN_BUSY));
+        ensure!(late <= limit, "{what} only after {late:?}");
         self.flows().context(what)
     }
 

@@ -9,11 +9,11 @@ use nix::sys::signal::Signal;
 
 use crate::command::{Background, Finished};
 use crate::namespace::Namespace;
-use crate::wait::wait_until;
+use crate::wait::{PATIENCE, scaled, wait_until};
 
 /// Time limit for a reply after the reply to a later request
 const LINGER: Duration = Duration::from_millis(500);
-const POLL: Duration = Duration::from_millis(2);
+const POLL: Duration = Duration::from_millis(5);
 
 /// Options of a ping
 #[derive(Debug, Clone)]
@@ -95,11 +95,15 @@ impl Ping {
     /// busy machine. So this runs an endless ping, stops it, and counts only the first requests.
     pub fn run(&self, from: &Namespace) -> Result<Pings> {
         let mut ping = self.start(from)?.0;
-        let end = Instant::now() + self.interval * self.count * 2 + self.patience;
+        // The patience is counted in further requests, so that a late start or a pause of ping takes nothing from it.
+        let further = self.patience.div_duration_f64(self.interval).ceil() as u32;
+        let end = Instant::now() + self.interval * self.count + self.patience + scaled(PATIENCE);
         let mut overtaken = None;
         while ping.is_running()? {
-            let seen = Seen::of(&ping.printed(), &ping.complained(), self.count);
-            if seen.answered + seen.refused >= self.count || Instant::now() >= end {
+            let printed = ping.printed();
+            let seen = Seen::of(&printed, &ping.complained(), self.count);
+            let is_overdue = latest_request(&printed) >= self.count + further || Instant::now() >= end;
+            if seen.answered + seen.refused >= self.count || is_overdue {
                 break;
             }
             // Earlier requests are lost, or took a slower path.
@@ -122,6 +126,8 @@ impl Ping {
         let mut words = vec![
             "-n".to_owned(),
             "-D".to_owned(),
+            // Reports each request that has no reply when the next one is due.
+            "-O".to_owned(),
             format!("-i{:.3}", self.interval.as_secs_f64()),
             format!("-s{}", self.size),
         ];
@@ -179,12 +185,19 @@ fn answers(printed: &str) -> impl Iterator<Item = Answer> {
     })
 }
 
+/// Returns the highest number of a request that the output names
+fn latest_request(printed: &str) -> u32 {
+    let after_labels = printed.split("icmp_seq=").skip(1);
+    let numbers = after_labels.filter_map(|after| after.split_whitespace().next()?.parse().ok());
+    numbers.max().unwrap_or_default()
+}
+
 fn is_answer(line: &str) -> bool {
     line.contains(" bytes from ")
 }
 
 fn is_refusal(line: &str) -> bool {
-    let told = line.contains("icmp_seq=") && !is_answer(line);
+    let told = line.contains("icmp_seq=") && !is_answer(line) && !line.contains("no answer yet");
     // The output also has warnings.
     told || line.starts_with("ping: local error") || line.starts_with("ping: sendmsg")
 }
@@ -217,11 +230,14 @@ impl Pinging {
     ///
     /// Fails without further replies.
     pub fn finish(self) -> Result<Pings> {
-        self.wait_answers(3, Duration::from_secs(10))?;
-        let last = answers(&self.0.printed()).map(|answer| answer.request).max();
-        // Earlier requests on a slower path.
-        std::thread::sleep(LINGER);
-        Pings::of_first(last.unwrap_or_default(), &self.0.stop(Signal::SIGINT)?)
+        self.wait_answers(3, PATIENCE)?;
+        let answered: BTreeSet<u32> = answers(&self.0.printed()).map(|answer| answer.request).collect();
+        let last = answered.last().copied().unwrap_or_default();
+        if number(answered.len()) < last {
+            // Earlier requests may be on a slower path.
+            std::thread::sleep(LINGER);
+        }
+        Pings::of_first(last, &self.0.stop(Signal::SIGINT)?)
     }
 
     /// Stops the ping and returns the result

@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::sha256sum::Sha256Sum;
 use crate::namespace::Namespace;
+use crate::wait::PATIENCE;
 
 /// Returns bytes that reveal compression and off-by-one errors
 pub fn pattern(length: usize) -> Vec<u8> {
@@ -113,9 +114,6 @@ pub(super) fn accept(listener: &TcpListener, patience: Duration) -> Result<TcpSt
         }
     }
 }
-
-/// Time limit for the expected data
-const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A socket in a namespace that receives broadcast or multicast datagrams
 #[derive(Debug)]

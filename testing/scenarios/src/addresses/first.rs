@@ -7,16 +7,18 @@ use api::IpamState;
 use lab::command::Background;
 use lab::site::on_one_network;
 use lab::topology::{Container, ETHERNET, Host, Lab};
+use lab::wait::promised;
 use lab::weave::{Launch, MEETING, usual_path};
 
 use super::{only, ping, wait_state};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "addresses-at-first",
     "initial allocation: hosts that wait, hosts that do not, and observers",
     act,
-);
+)
+.timed(Timed::InAll);
 
 /// Time limit for an address after the last missing vote
 const SOON: Duration = Duration::from_secs(10);
@@ -54,7 +56,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 
     second.launch(&voting.peer(elector.address()?))?;
     let begun = Instant::now();
-    let printed = asking.wait(SOON)?.ok()?;
+    let printed = asking.wait(promised(SOON))?.ok()?;
     println!("an address {:.1?} after the second elector came", begun.elapsed());
     let first = printed.trim().parse().with_context(|| printed.clone())?;
     let other = only(&elector.attach_any(&sites[0].container, &[])?)?;
@@ -83,7 +85,10 @@ fn by_hand_nothing_waits(lab: &mut Lab, host: &Host, asking: &mut Background) ->
     host.ctl(&["detach", "10.99.0.1/24", name])?;
     ensure!(asking.is_running()?, "an address was allocated without a quorum");
     let took = begun.elapsed();
-    ensure!(took < AT_ONCE, "attaching and detaching by hand took {took:?}");
+    ensure!(
+        took < promised(AT_ONCE),
+        "attaching and detaching by hand took {took:?}"
+    );
     Ok(())
 }
 
@@ -99,7 +104,7 @@ fn of_another_range(lab: &mut Lab, host: &Host) -> Result<()> {
     let begun = Instant::now();
     let address = only(&host.attach_any(&container, &[])?)?;
     ensure!(
-        address.octets()[..2] == [10, 3] && begun.elapsed() < SOON,
+        address.octets()[..2] == [10, 3] && begun.elapsed() < promised(SOON),
         "{address} of 10.3.0.0/16 after {:?}",
         begun.elapsed()
     );

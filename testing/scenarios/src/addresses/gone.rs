@@ -8,17 +8,18 @@ use anyhow::{Context as _, Result, ensure};
 use api::IpamState;
 use lab::site::on_one_network;
 use lab::topology::{Container, ETHERNET, Host, Lab};
-use lab::wait::{Look, wait_for, wait_until};
+use lab::wait::{Look, promised, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, launch_mesh, usual_path};
 
 use super::{AGREED, attach_all, only, share, wait_agreed, wait_state, wait_unreachable};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "addresses-of-the-gone",
     "hosts die, are removed, leave and return: others take over, and no address is lost",
     act,
-);
+)
+.timed(Timed::InAll);
 
 /// Time limit for the addresses after rmpeer
 const TAKEN: Duration = Duration::from_secs(5);
@@ -56,7 +57,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         "host3 had {had} addresses; rmpeer printed {removed:?}"
     );
     // Any host can allocate all remaining addresses: 254, minus the three in use.
-    let took = wait_until("host2 has heard of it", TAKEN, || {
+    let took = wait_until("host2 has heard of it", promised(TAKEN), || {
         Ok(share(host2, host3)?.is_none_or(|owner| owner.addresses == 0))
     })?;
     println!("{had} addresses taken over; the third host knew after {took:.1?}");
@@ -88,7 +89,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 /// After a reset a host starts as a new peer, and soon gets an address
 fn leaves_and_returns(host: &Host, other: &Host, container: &Container) -> Result<Ipv4Addr> {
     host.ctl(&["reset"])?;
-    wait_for(&format!("{other} owns everything"), TAKEN, || {
+    wait_for(&format!("{other} owns everything"), promised(TAKEN), || {
         let status = other.ipam()?;
         let own = status.owners.first().map(|owner| owner.addresses);
         ensure!(own == Some(status.range.size()), "{:?}", status.owners);
@@ -98,7 +99,7 @@ fn leaves_and_returns(host: &Host, other: &Host, container: &Container) -> Resul
     let begun = Instant::now();
     let address = only(&host.attach_any(container, &[])?)?;
     ensure!(
-        begun.elapsed() < SOON,
+        begun.elapsed() < promised(SOON),
         "{address} came after {:?}",
         begun.elapsed()
     );

@@ -21,10 +21,10 @@ use anyhow::{Context as _, Result, ensure};
 use api::{AddressOwner, IpamState};
 use lab::judge::ping::Ping;
 use lab::topology::{Container, Host, Lab};
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, PATIENCE, wait_for};
 
 /// Time limit for peers to agree, and to exchange the result
-const AGREED: Duration = Duration::from_secs(10);
+const AGREED: Duration = PATIENCE;
 
 /// Returns the only address allocated by an attachment
 fn only(addresses: &[Ipv4Addr]) -> Result<Ipv4Addr> {
@@ -113,7 +113,7 @@ fn wait_state(host: &Host, wanted: IpamState, deadline: Duration) -> Result<()> 
 
 /// Waits until a host sees another owner as unreachable
 fn wait_unreachable(host: &Host, gone: &Host) -> Result<()> {
-    wait_for(&format!("{gone} is unreachable"), Duration::from_secs(20), || {
+    wait_for(&format!("{gone} is unreachable"), PATIENCE, || {
         Ok(match share(host, gone)? {
             Some(owner) if !owner.reachable => Look::Done(()),
             other => Look::NotYet(format!("{other:?}")),

@@ -1,14 +1,13 @@
 //! Both sides of a partition allocate addresses, and no conflicts appear when it heals.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use lab::fault::{self, Traffic};
 use lab::judge::path::Witness;
 use lab::site::on_one_network;
 use lab::topology::{ETHERNET, Lab};
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::{Launch, MEETING, launch_mesh, usual_path};
 use model::PathKind;
 
@@ -51,7 +50,7 @@ fn while_apart(lab: &mut Lab) -> Result<()> {
         fault::cut(&site2.host, &site3.host, Traffic::All)?,
     ];
     for other in [&site1.host, &site2.host] {
-        site3.host.wait_lost(other, Duration::from_secs(10))?;
+        site3.host.wait_lost(other, PATIENCE)?;
     }
     let mut all = Vec::new();
     for host in hosts {
@@ -63,9 +62,7 @@ fn while_apart(lab: &mut Lab) -> Result<()> {
         cut.heal()?;
     }
     for other in [&site1.host, &site2.host] {
-        site3
-            .host
-            .wait_path(other, usual_path(), Duration::from_secs(30))?;
+        site3.host.wait_path(other, usual_path(), PATIENCE)?;
     }
     wait_agreed(&hosts)?;
     for host in hosts {

@@ -1,13 +1,12 @@
 //! Every host is replaced in turn, and many join and leave at once: no address is lost, none has two owners.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::parallel::at_once;
 use lab::site::{Site, on_one_network};
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::{Launch, MEETING};
 
 use super::{attach_all, only, wait_agreed};
@@ -42,7 +41,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     for (leaving, staying) in [([a, b], [c, d]), ([c, d], [a, b])] {
         at_once(&leaving, |host| host.ctl(&["reset"]).map(drop))?;
         for host in staying {
-            host.wait_peers(2, 2, Duration::from_secs(10))?;
+            host.wait_peers(2, 2, PATIENCE)?;
         }
         wait_agreed(&staying)?;
         at_once(&leaving, |host| join(host, &hosts))?;
@@ -68,13 +67,13 @@ fn replace(site: &Site, all: &[&Host; 4], politely: bool) -> Result<()> {
     let witness = witness.context("only one host exists")?;
     if politely {
         host.ctl(&["reset"])?;
-        witness.wait_peers(3, 6, Duration::from_secs(10))?;
+        witness.wait_peers(3, 6, PATIENCE)?;
     } else {
         let name = host.status()?.router.name.to_string();
         host.kill_weaved()?;
         let state = host.state_dir();
         host.ctl(&["reset", "--force", "--state-dir", &state.to_string_lossy()])?;
-        witness.wait_peers(3, 6, Duration::from_secs(20))?;
+        witness.wait_peers(3, 6, PATIENCE)?;
         witness.ctl(&["rmpeer", &name])?;
     }
     join(host, all)?;

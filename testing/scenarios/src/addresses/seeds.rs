@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use lab::site::{Site, on_one_network};
 use lab::topology::{ETHERNET, Lab};
+use lab::wait::promised;
 use lab::weave::{Launch, MEETING, usual_path};
 
 use super::{attach_all, only, ping, wait_agreed, wait_unreachable};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const OF_SEEDS: Scenario = Scenario::new(
     "addresses-of-seeds",
@@ -22,7 +23,8 @@ pub(crate) const OF_ONE_OWNER: Scenario = Scenario::new(
     "addresses-of-one-owner",
     "the owner of all addresses dies; others allocate after rmpeer",
     of_one_owner,
-);
+)
+.timed(Timed::InAll);
 
 const NAMES: [&str; 4] = [
     "7a:00:00:00:00:01",
@@ -126,7 +128,7 @@ fn of_one_owner(lab: &mut Lab) -> Result<()> {
     }
     let took = begun.elapsed();
     ensure!(
-        took < SOON,
+        took < promised(SOON),
         "the first addresses were allocated {took:?} after rmpeer"
     );
     println!("two hosts allocated addresses {took:.1?} after rmpeer");

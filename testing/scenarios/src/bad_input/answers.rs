@@ -1,11 +1,9 @@
 //! Requirements for error messages, and state that invalid commands must not change.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use lab::command::Finished;
 use lab::topology::Host;
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, PATIENCE, wait_for};
 
 /// Exit code for an invalid command line
 const USAGE: i32 = 2;
@@ -111,6 +109,6 @@ fn lasting_processes(host: &Host) -> Result<Vec<String>> {
             None => Look::Done(all.into_iter().map(|process| process.name).collect()),
         })
     };
-    let (names, _took) = wait_for("weaved runs no other program", Duration::from_secs(5), look)?;
+    let (names, _took) = wait_for("weaved runs no other program", PATIENCE, look)?;
     Ok(names)
 }

@@ -3,13 +3,12 @@
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::transfer::pattern;
 use lab::site::Site;
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::Launch;
 
 use crate::scenario::Scenario;
@@ -25,8 +24,6 @@ const MEBIBYTE: usize = 1 << 20;
 const SILENT: usize = 200;
 /// Maximum growth of weaved's memory in kB with all of them open
 const GROWTH: u64 = 16 * 1024;
-/// weaved waits ten seconds for a complete request
-const PATIENCE: Duration = Duration::from_secs(40);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let site = Site::create(lab, "host1")?;

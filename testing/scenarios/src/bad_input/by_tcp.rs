@@ -2,12 +2,12 @@
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use api::HandshakeFailure;
 use lab::judge::transfer::pattern;
 use lab::topology::{ETHERNET, Host, Lab};
+use lab::wait::PATIENCE;
 use lab::weave::{Launch, MEETING, PORT, usual_path};
 
 use crate::scenario::Scenario;
@@ -17,9 +17,6 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "other protocols and other versions are refused at the control port",
     act,
 );
-
-/// A handshake has a time limit of five seconds
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// First bytes of a connection
 struct Opening {

@@ -7,18 +7,14 @@ pub(crate) mod many;
 pub(crate) mod published;
 
 use std::os::unix::fs::symlink;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::command::{DEADLINE, Finished, run};
 use lab::namespace::Namespace;
 use lab::topology::{Container, Host};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::program;
 use serde_json::{Value, json};
-
-/// Time limit for automatic changes on a busy machine
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Debian's reference plugins
 const REFERENCE: &str = "/usr/lib/cni";

@@ -5,7 +5,6 @@ mod simulated;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::command::run;
@@ -15,7 +14,7 @@ use lab::fault::{self, Traffic};
 use lab::requirement::Skip;
 use lab::site::{launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::{Launch, usual_path};
 use model::PathKind;
 use nix::sys::signal::{Signal, kill};
@@ -40,8 +39,6 @@ const SCRIPT: &str = include_str!("page.py");
 
 /// Address of the page by default
 const PAGE: &str = "http://127.0.0.1:6785/";
-
-const PATIENCE: Duration = Duration::from_secs(10);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let packages = downloaded("WEAVE_PLAYWRIGHT", PACKAGES).filter(|directory| directory.is_dir());

@@ -13,18 +13,18 @@ use lab::relays::strangers;
 use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network};
 use lab::topology::{ETHERNET, Lab};
-use lab::wait::{Look, scaled, wait_for};
+use lab::wait::{Look, promised, scaled, wait_for};
 use lab::weave::{Launch, MEETING, Version};
 use model::PathKind;
 
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 use crate::why::why;
 
 pub(crate) const IN_THE_KERNEL: Scenario = Scenario::new(
     "direct-paths",
     "relayed hosts that talk get a path in the kernel without a loss; it survives restarts of both, and of the relay",
     in_the_kernel,
-)
+).timed(Timed::InAll)
 .on(Kernel::AnyInAll);
 
 pub(crate) const ENCRYPTED: Scenario = Scenario::new(
@@ -32,6 +32,7 @@ pub(crate) const ENCRYPTED: Scenario = Scenario::new(
     "with a password, relayed hosts that talk get a sleeve of their own",
     encrypted,
 )
+.timed(Timed::InAll)
 .on(Kernel::Any);
 
 pub(crate) const MIXED: Scenario = Scenario::new(
@@ -39,13 +40,15 @@ pub(crate) const MIXED: Scenario = Scenario::new(
     "hosts with Open vSwitch and with bridges get direct paths in the kernel, whichever of them relays",
     mixed,
 )
+.timed(Timed::InAll)
 .on(Kernel::OpenVswitch);
 
 pub(crate) const OLD_HOST: Scenario = Scenario::new(
     "direct-upgrade",
     "a host of the version before stays relayed, and gets direct paths once it is upgraded",
     old_host,
-);
+)
+.timed(Timed::InAll);
 
 /// Enough hosts that some pairs of a ring are not neighbors, although all join by the first one
 const NAMES: [&str; 7] = ["h1", "h2", "h3", "h4", "h5", "h6", "h7"];
@@ -68,10 +71,10 @@ fn in_the_kernel(lab: &mut Lab) -> Result<()> {
     is_visible(near, far)?;
     for site in [relay, near, far] {
         site.host.stop()?;
-        talk.wait_way(Way::Kernel, MOVE)?;
+        talk.wait_way(Way::Kernel, promised(MOVE))?;
         site.host.launch(&joining(&sites, sparse())?)?;
         agree(&sites)?;
-        talk.wait_way(Way::Kernel, MOVE)?;
+        talk.wait_way(Way::Kernel, promised(MOVE))?;
     }
     ensure!(near.host.route_to(&far.host)?.cause.is_none());
     talk.finish()?.is_whole()?;
@@ -105,7 +108,7 @@ fn connect_connects(sites: &[Site]) -> Result<()> {
         near.host.connection_to(&far.host)?.is_some(),
         "connect made no connection"
     );
-    near.host.wait_path(&far.host, PathKind::Fastdp, MOVE)?;
+    near.host.wait_path(&far.host, PathKind::Fastdp, promised(MOVE))?;
     Ok(())
 }
 
@@ -113,14 +116,14 @@ fn a_stopped_relay_is_replaced(sites: &[Site]) -> Result<()> {
     let (near, far, relay) = relayed_pair(sites, |_| true)?;
     let _cut = fault::cut(&near.host, &far.host, Traffic::All)?;
     let talk = Conversation::start(near, far)?;
-    talk.wait_way(Way::Relayed, MOVE)?;
+    talk.wait_way(Way::Relayed, promised(MOVE))?;
     near.host.wait_relayed(&far.host, RelayCause::NoPath, MEETING)?;
     relay.host.stop()?;
     talk.wait_way(Way::Relayed, MEETING)?;
     let outcome = talk.finish()?;
     println!("the relay stopped: {outcome:?}");
     ensure!(
-        outcome.gap <= scaled(REROUTING) && outcome.duplicated == 0,
+        outcome.gap <= scaled(promised(REROUTING)) && outcome.duplicated == 0,
         "{outcome:?}"
     );
     Ok(())
@@ -131,7 +134,7 @@ fn encrypted(lab: &mut Lab) -> Result<()> {
     let (near, far, relay) = relayed_pair(&sites, |_| true)?;
     let talk = moves(near, far, Way::Encrypted)?;
     relay.host.stop()?;
-    talk.wait_way(Way::Encrypted, MOVE)?;
+    talk.wait_way(Way::Encrypted, promised(MOVE))?;
     talk.finish()?.is_whole().map(drop)
 }
 
@@ -166,8 +169,9 @@ fn old_host(lab: &mut Lab) -> Result<()> {
     let sites = start(lab, |number| if number == last { old.clone() } else { sparse() })?;
     let (near, old, _relay) = relayed_pair(&sites, |far| far.host.name() == NAMES[last])?;
     let talk = Conversation::start(near, old)?;
-    near.host.wait_relayed(&old.host, RelayCause::OldVersion, MOVE)?;
-    talk.wait_way(Way::Relayed, MOVE)?;
+    near.host
+        .wait_relayed(&old.host, RelayCause::OldVersion, promised(MOVE))?;
+    talk.wait_way(Way::Relayed, promised(MOVE))?;
     talk.finish()?.is_whole()?;
 
     let talk = Conversation::start(near, old)?;
@@ -221,7 +225,7 @@ fn relayed_pair(sites: &[Site], fit: impl Fn(&Site) -> bool) -> Result<(&Site, &
 /// Starts traffic, and waits until it takes this way
 fn moves(near: &Site, far: &Site, way: Way) -> Result<Conversation> {
     let talk = Conversation::start(near, far)?;
-    let took = talk.wait_way(way, MOVE)?;
+    let took = talk.wait_way(way, promised(MOVE))?;
     println!("{} and {} took {way:?} after {took:.2?}", near.host, far.host);
     Ok(talk)
 }

@@ -16,16 +16,18 @@ use lab::judge::nft;
 use lab::requirement::Skip;
 use lab::site::Site;
 use lab::topology::{ETHERNET, Host, Lab};
+use lab::wait::promised;
 use lab::weave::{Launch, MEETING};
 use model::PathKind;
 
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "direct-through-nats",
     "hosts behind different NATs get a direct sleeve; a symmetric NAT stays relayed, with that reason",
     act,
-);
+)
+.timed(Timed::InAll);
 
 /// Time limit of the move to a direct path
 const MOVE: Duration = Duration::from_secs(5);
@@ -56,20 +58,23 @@ fn act(lab: &mut Lab) -> Result<()> {
 
     let punched = Conversation::start_from((&open.0, open.1), (&filtered.0, filtered.1))?;
     let relayed = Conversation::start_from((&open.0, open.1), (&symmetric.0, symmetric.1))?;
-    println!("direct after {:.2?}", punched.wait_way(Way::Sleeve, MOVE)?);
+    println!(
+        "direct after {:.2?}",
+        punched.wait_way(Way::Sleeve, promised(MOVE))?
+    );
     for (near, far) in [(&open, &symmetric), (&symmetric, &open)] {
         near.0
             .host
             .wait_relayed(&far.0.host, RelayCause::SymmetricNat, MEETING)?;
     }
-    relayed.wait_way(Way::Relayed, MOVE)?;
+    relayed.wait_way(Way::Relayed, promised(MOVE))?;
     relayed.finish()?.is_whole()?;
 
     public.stop()?;
-    punched.wait_way(Way::Sleeve, MOVE)?;
+    punched.wait_way(Way::Sleeve, promised(MOVE))?;
     public.launch(&Launch::plain())?;
     open.0.host.wait_peers(4, 6, MEETING)?;
-    punched.wait_way(Way::Sleeve, MOVE)?;
+    punched.wait_way(Way::Sleeve, promised(MOVE))?;
     punched.finish()?.is_whole()?;
 
     let punched = Conversation::start_from((&open.0, open.1), (&filtered.0, filtered.1))?;

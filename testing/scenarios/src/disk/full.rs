@@ -7,18 +7,19 @@ use api::{StoreReason, StoreState};
 use lab::fault::disk::SmallDisk;
 use lab::site::{Site, on_one_network};
 use lab::topology::{Container, ETHERNET, Host, Lab};
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, PATIENCE, promised, wait_for};
 use lab::weave::{Launch, MEETING, usual_path};
 use model::PathKind;
 
 use super::{OFTEN, check_interfaces, listed, wait_store};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "full-disk",
     "full and read-only disks: weaved starts, traffic and names work, attach reports the reason; recovery",
     act,
-);
+)
+.timed(Timed::InAll);
 
 /// Time limit for recovery, without a restart
 const HEALED: Duration = Duration::from_secs(10);
@@ -71,12 +72,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         let refused = without_loss(&sites, || attach_until_refused(site1, &spare, &keep_full))?;
         println!("{reason:?}: {refused}");
         ensure!(refused.contains(cause), "attach said {refused:?}");
-        wait_store(
-            &site1.host,
-            StoreState::Failed,
-            Some(reason),
-            Duration::from_secs(5),
-        )?;
+        wait_store(&site1.host, StoreState::Failed, Some(reason), PATIENCE)?;
         check_interfaces(&site1.host, &spare)?;
 
         restart(&sites, &again)?;
@@ -85,8 +81,7 @@ fn act(lab: &mut Lab) -> Result<()> {
             disk.fill()?;
             weigh_down(&site1.host, "connect")?;
         } else {
-            let soon = Duration::from_secs(5);
-            wait_store(&site1.host, StoreState::Failed, Some(reason), soon)?;
+            wait_store(&site1.host, StoreState::Failed, Some(reason), PATIENCE)?;
         }
         let name = site1.container.namespace().name();
         let found = site1.host.ctl(&["dns-lookup", name])?;
@@ -125,7 +120,7 @@ fn act(lab: &mut Lab) -> Result<()> {
             .find(|spare| listed(&site1.host, spare).is_ok_and(|has| has.is_empty()))
             .context("no container is left to attach")?;
         let (_address, took) = without_loss(&sites, || {
-            wait_for("attach works again", HEALED, || {
+            wait_for("attach works again", promised(HEALED), || {
                 Ok(Look::Done(site1.host.attach_any(free, &[])?))
             })
         })?;
@@ -133,7 +128,7 @@ fn act(lab: &mut Lab) -> Result<()> {
             weigh_down(&site1.host, "forget")?;
         }
         println!("{reason:?}: healed, attach works after {took:.1?}");
-        wait_store(&site1.host, StoreState::Ok, None, HEALED)?;
+        wait_store(&site1.host, StoreState::Ok, None, promised(HEALED))?;
         let has = listed(&site1.host, free)?;
         restart(&sites, &again)?;
         restarts += 1;
@@ -171,7 +166,7 @@ fn settle([site1, site2]: &[Site; 2]) -> Result<()> {
 /// Runs a function that must not cost any packet between the two containers
 fn without_loss<T>([site1, site2]: &[Site; 2], act: impl FnOnce() -> Result<T>) -> Result<T> {
     let ping = site2.pinging(site1, OFTEN)?;
-    wait_for("the ping runs", Duration::from_secs(5), || {
+    wait_for("the ping runs", PATIENCE, || {
         Ok(match ping.answers() {
             0 => Look::NotYet("no answer".to_owned()),
             _ => Look::Done(()),

@@ -9,7 +9,7 @@ use api::PasswordState;
 use lab::command::DEADLINE;
 use lab::site::on_one_network;
 use lab::topology::{Container, ETHERNET, Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::{Launch, MEETING};
 use model::PathKind;
 use nix::sys::signal::{Signal, kill};
@@ -144,9 +144,7 @@ impl Loop<'_> {
         std::thread::sleep(Duration::from_millis(self.random.below(LATEST)));
         kill(Pid::from_raw(pid), Signal::SIGKILL)?;
         let ended = change.wait(DEADLINE)?;
-        wait_until("weaved is gone", Duration::from_secs(5), || {
-            Ok(weaveds(self.host)?.is_empty())
-        })?;
+        wait_until("weaved is gone", PATIENCE, || Ok(weaveds(self.host)?.is_empty()))?;
         let is_done = ended.status.success();
         self.begun += 1;
         self.done += u32::from(is_done);
@@ -341,9 +339,7 @@ fn kill_a_start(host: &Host, usual: &Launch, random: &mut Random) -> Result<()> 
             std::thread::sleep(Duration::from_millis(5));
         }
     })?;
-    wait_until("weaved is gone", Duration::from_secs(5), || {
-        Ok(weaveds(host)?.is_empty())
-    })?;
+    wait_until("weaved is gone", PATIENCE, || Ok(weaveds(host)?.is_empty()))?;
     host.launch(usual)
 }
 

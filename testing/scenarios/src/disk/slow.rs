@@ -8,16 +8,18 @@ use api::{StoreReason, StoreState};
 use lab::fault::disk::SlowDisk;
 use lab::site::on_one_network;
 use lab::topology::{ETHERNET, Lab};
+use lab::wait::promised;
 use lab::weave::{Launch, MEETING, usual_path};
 
 use super::{OFTEN, check_interfaces, wait_store};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "slow-disk",
     "a disk with delays of 3 s and 30 s costs no packet; attach waits and reports the reason",
     act,
-);
+)
+.timed(Timed::InAll);
 
 /// Time limit of attach before weavectl gives up
 const PATIENCE: Duration = Duration::from_secs(45);
@@ -55,7 +57,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         site1.host.attachments()?;
         site1.host.names()?;
         ensure!(
-            asked.elapsed() < AT_ONCE,
+            asked.elapsed() < promised(AT_ONCE),
             "ps and status took {:.1?}",
             asked.elapsed()
         );
@@ -79,7 +81,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         "attach said {refused:?}"
     );
     ensure!(
-        begun.elapsed() < Duration::from_secs(30),
+        begun.elapsed() < promised(Duration::from_secs(30)),
         "it took {:.1?}",
         begun.elapsed()
     );
@@ -87,7 +89,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         &site1.host,
         StoreState::Slow,
         Some(StoreReason::NoAnswer),
-        AT_ONCE,
+        promised(AT_ONCE),
     )?;
     // The disk is silent for longer than the timeout of a neighbor.
     std::thread::sleep(Duration::from_secs(12));

@@ -9,13 +9,14 @@ use lab::weave::{Launch, MEETING, usual_path};
 use nix::sys::signal::Signal;
 
 use super::{known, two_hosts};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-aliases",
     "aliases on Docker networks are known on all hosts, also after restarts",
     act,
-);
+)
+.timed(Timed::InAll);
 
 /// In the allocation range, and outside of it
 const NETWORKS: [(&str, &str); 2] = [("n1", "10.32.9.0/24"), ("n2", "10.3.0.0/24")];

@@ -41,14 +41,14 @@ fn act(lab: &mut Lab) -> Result<()> {
     weave(&launch)?;
 
     proxied.sleeper("c1", &["--env=WEAVE_CIDR="])?;
-    let has_ethwe = || direct.exec("c1", &["timeout", "20", "sh", "-c", WAIT]);
+    let has_ethwe = || direct.exec("c1", &["timeout", "60", "sh", "-c", WAIT]);
     has_ethwe()?;
     let address = direct.address("c1")?;
     proxied.network("a1", "10.3.0.0/24")?;
     direct.output(&["network", "connect", "a1", "c1"])?;
     direct.output(&["restart", "--time=0", "c1"])?;
     let has_both = "until ip address show ethwe | grep -q \"inet $0/\"; do sleep 0.1; done; ip address | grep 'inet 10.3.0.'";
-    let line = ["timeout", "20", "sh", "-c", has_both, &address.to_string()];
+    let line = ["timeout", "60", "sh", "-c", has_both, &address.to_string()];
     direct
         .exec("c1", &line)
         .context("it has restarted on two networks")?;

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use lab::cgroup;
 use lab::docker::{Docker, clients};
 use lab::topology::Lab;
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::{Launch, launch_mesh, usual_path};
 
 use crate::scenario::Scenario;
@@ -18,9 +17,6 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "real Docker on two hosts, containers attached by process id; everything is removed afterwards",
     act,
 );
-
-/// Time limit for killed processes to disappear, which happens after their parents were notified
-const ENDING: Duration = Duration::from_secs(2);
 
 fn act(outer: &mut Lab) -> Result<()> {
     println!("docker: {:?}, dockerd: {}", clients(), outer.docker());
@@ -43,7 +39,7 @@ fn act(outer: &mut Lab) -> Result<()> {
     }
     drop(dockers);
     drop(lab);
-    wait_for("no process is left", ENDING, || {
+    wait_for("no process is left", PATIENCE, || {
         let left = processes(&names)?;
         ensure!(left.is_empty(), "{left:?}");
         Ok(Look::Done(()))

@@ -7,26 +7,28 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker};
 use lab::topology::{Host, Lab};
-use lab::wait::{Look, wait_for, wait_until};
+use lab::wait::{Look, promised, wait_for, wait_until};
 use lab::weave::Launch;
 
 use super::{AT_ONCE, PATIENCE, two_hosts, wait_name};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const DOCKER_BY_HAND: Scenario = Scenario::new(
     "docker-by-hand",
     "weavectl attach and detach of running containers: names, restarts, unchanged settings",
     act,
-);
+)
+.timed(Timed::InAll);
 
 pub(crate) const BY_EVERY_WAY: Scenario = Scenario::new(
     "docker-each-way",
     "weavectl ps, attach, detach and dns-add accept containers regardless of how they were connected",
     by_every_way,
-);
+)
+.timed(Timed::InAll);
 
-/// Hold time of addresses of ended containers
-const HOLD: Duration = Duration::from_secs(3);
+/// Hold time of addresses of ended containers; on a busy machine, a restart takes a good part of it
+const HOLD: Duration = Duration::from_secs(12);
 
 /// A subnet outside the allocation range
 const ADDED: &str = "10.2.7.1/24";
@@ -204,7 +206,7 @@ fn by_every_way(lab: &mut Lab) -> Result<()> {
         }
         one_way(&client, host, &docker2).with_context(|| what.to_owned())?;
         client.remove(&["g1"])?;
-        wait_until("nothing is left of it", AT_ONCE, || {
+        wait_until("nothing is left of it", promised(AT_ONCE), || {
             Ok(host.ctl(&["ps"])?.trim().is_empty())
         })?;
     }

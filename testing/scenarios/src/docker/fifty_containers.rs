@@ -23,8 +23,8 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 const COUNT: usize = 50;
 /// A subnet with 62 addresses
 const SUBNET: &str = "10.32.4.0/26";
-/// Time limit for all of them, on a machine with two cores
-const START_LIMIT: Duration = Duration::from_secs(90);
+/// Time limit for all of them, on a busy machine with two cores
+const START_LIMIT: Duration = Duration::from_secs(240);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let docker = one_host(lab)?;

@@ -6,13 +6,14 @@ use lab::topology::Lab;
 use nix::sys::signal::Signal;
 
 use super::{AT_ONCE, one_host, wait_name};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-flags",
     "options of weave-docker: addresses on demand, rules for host names, no names, inspections",
     act,
-);
+)
+.timed(Timed::InAll);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let mut docker = one_host(lab)?;

@@ -47,14 +47,11 @@ use anyhow::{Result, ensure};
 use lab::docker::Docker;
 use lab::judge::dig;
 use lab::topology::{Host, Lab};
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, PATIENCE, promised, wait_for};
 use lab::weave::{Launch, launch_mesh, usual_path};
 
 /// Time limit for connected hosts to agree after a change
 const AT_ONCE: Duration = Duration::from_secs(1);
-
-/// Time limit for automatic changes on a busy machine
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Address of weaved's DNS server on its host
 const NAMES: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6753);
@@ -94,12 +91,12 @@ fn iptables(host: &Host, line: &[&str]) -> Result<String> {
     lab::command::run(command, PATIENCE)?.ok()
 }
 
-/// Waits until a host returns exactly these addresses for a name of a container
+/// Waits until a host returns exactly these addresses for a name of a container, within a [promised] time
 fn wait_name(host: &Host, name: &str, wanted: &[Ipv4Addr], deadline: Duration) -> Result<Duration> {
     let wanted: BTreeSet<Ipv4Addr> = wanted.iter().copied().collect();
     let name = format!("{name}.weave.local");
     let what = format!("{name} is {wanted:?} on {host}");
-    let ((), took) = wait_for(&what, deadline, || {
+    let ((), took) = wait_for(&what, promised(deadline), || {
         let answer = dig::ask(host.namespace(), NAMES, &[&name])?;
         let found = answer.set()?;
         ensure!(found == wanted, "{} {found:?}", answer.status);

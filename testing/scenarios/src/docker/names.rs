@@ -6,17 +6,18 @@ use anyhow::{Result, ensure};
 use lab::docker::{Docker, IMAGE};
 use lab::judge::dig;
 use lab::topology::Lab;
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, promised, wait_for};
 use lab::weave::Launch;
 
 use super::{AT_ONCE, NAMES, two_hosts, wait_name};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-names",
     "containers with the same name, reused addresses, host names set in every way",
     act,
-);
+)
+.timed(Timed::InAll);
 
 /// Number of restarts of containers with the same name
 const ROUNDS: usize = 5;
@@ -65,7 +66,7 @@ fn reverse(docker1: &Docker, docker2: &Docker) -> Result<()> {
         docker.proxied().sleeper(name, &["-e", address])?;
         for docker in [docker1, docker2] {
             let whole = format!("{name}.weave.local.");
-            wait_for(&format!("10.2.8.1 is {name}"), AT_ONCE, || {
+            wait_for(&format!("10.2.8.1 is {name}"), promised(AT_ONCE), || {
                 let answer = dig::ask(docker.host().namespace(), NAMES, &["-x", "10.2.8.1"])?;
                 let called: Vec<_> = answer.records.iter().filter_map(|record| record.last()).collect();
                 ensure!(called == [&whole], "{called:?}");

@@ -6,17 +6,18 @@ use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker};
 use lab::judge::dig;
 use lab::topology::Lab;
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, promised, wait_for};
 use lab::weave::Launch;
 
 use super::{AT_ONCE, NAMES, two_hosts, wait_name};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-reached",
     "names of containers in several subnets: reachable addresses come first in responses",
     act,
-);
+)
+.timed(Timed::InAll);
 
 /// A subnet beside the default one
 const MORE: &str = "net:10.40.1.0/24";
@@ -78,7 +79,7 @@ fn of_the_host(docker: &Docker, addresses: &[(&str, Vec<Ipv4Addr>)]) -> Result<(
     for (name, its) in addresses {
         let whole = format!("{name}.weave.local");
         for transport in ["+notcp", "+tcp"] {
-            wait_for(&format!("{host} reaches {name}"), AT_ONCE, || {
+            wait_for(&format!("{host} reaches {name}"), promised(AT_ONCE), || {
                 for _ in 0..QUESTIONS {
                     let answer = dig::ask(host.namespace(), NAMES, &[transport, &whole])?.addresses()?;
                     ensure!(answer.len() == its.len(), "{name} is {answer:?}");

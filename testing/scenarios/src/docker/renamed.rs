@@ -7,13 +7,14 @@ use lab::weave::Launch;
 use nix::sys::signal::Signal;
 
 use super::{AT_ONCE, PATIENCE, known, two_hosts, wait_name};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-renamed",
     "containers renamed by Docker: their DNS names follow, and manually added names stay",
     act,
-);
+)
+.timed(Timed::InAll);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [mut docker1, docker2] = two_hosts(lab, &Launch::plain())?;

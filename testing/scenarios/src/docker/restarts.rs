@@ -11,13 +11,14 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::{AT_ONCE, PATIENCE, two_hosts, wait_name};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-restarts",
     "containers, weaved, weave-docker and Docker restart: same address, same name",
     act,
-);
+)
+.timed(Timed::InAll);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [mut docker1, docker2] = two_hosts(lab, &Launch::plain())?;

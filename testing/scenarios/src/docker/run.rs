@@ -5,17 +5,18 @@ use std::net::Ipv4Addr;
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker, IMAGE, Release, clients};
 use lab::topology::{Container, Lab};
-use lab::wait::wait_until;
+use lab::wait::{promised, wait_until};
 use lab::weave::Launch;
 
 use super::{AT_ONCE, PATIENCE, two_hosts, wait_name};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-run",
     "docker run through weave-docker: names, WEAVE_CIDR, excluded networks, errors",
     act,
-);
+)
+.timed(Timed::InAll);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [docker1, docker2] = two_hosts(lab, &Launch::plain())?;
@@ -113,7 +114,7 @@ fn several_addresses(docker1: &Docker, docker2: &Docker) -> Result<()> {
     // The installed version starts the program without a check for a complete network.
     let program = match docker1.host().docker() {
         Release::Installed => {
-            "timeout 10 sh -c 'until [ $(ip -o -4 address | grep -c ethwe0) = 3 ]; do sleep 0.1; done'; \
+            "timeout 60 sh -c 'until [ $(ip -o -4 address | grep -c ethwe0) = 3 ]; do sleep 0.1; done'; \
              ip -o -4 address"
         }
         Release::Newest => "ip -o -4 address",
@@ -160,7 +161,7 @@ fn none(docker1: &Docker, docker2: &Docker) -> Result<()> {
         .proxied()
         .output(&["run", "--rm", IMAGE, "ping", "-c1", "-W3", &address.to_string()])?;
     docker1.host().ctl(&["detach", "d1"])?;
-    wait_until("d1 is off the network", AT_ONCE, || {
+    wait_until("d1 is off the network", promised(AT_ONCE), || {
         Ok(client.interfaces("d1")? == ["eth0"])
     })?;
     client.remove(&["d1"])

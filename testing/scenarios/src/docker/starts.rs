@@ -11,13 +11,14 @@ use lab::weave::Launch;
 use serde_json::Value;
 
 use super::{AT_ONCE, PATIENCE, wait_name};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-starts",
     "starts by old clients with a HostConfig preserve name servers and networks",
     act,
-);
+)
+.timed(Timed::InAll);
 
 /// Port of weave-docker for Docker's API without TLS
 const PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 12375);

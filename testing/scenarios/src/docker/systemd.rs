@@ -8,32 +8,33 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use lab::docker::{IMAGE, PROXY};
 use lab::topology::{Host, Lab};
-use lab::wait::{Look, wait_for, wait_until};
+use lab::wait::{Look, promised, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, usual_path};
 
 use super::unit_reports::{logs_are_selected, peer_sees_stopped_agent};
 use super::units::{import_image, install_docker};
 use super::{AT_ONCE, PATIENCE, wait_name};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 use crate::systemd::machine::{Machine, forget_network};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-systemd",
     "Docker, weaved and weave-docker as units: kills, reboots, any order of startup",
     act,
-);
+)
+.timed(Timed::InAll);
 
 const WEAVED: &str = "weaved.service";
 const AGENT: &str = "weave-docker.service";
 const DOCKER: &str = "docker.service";
 
 /// Time limit for the container after a boot
-const BACK: Duration = Duration::from_secs(30);
+const BACK: Duration = Duration::from_secs(120);
 
-/// Maximum delay of Docker after our units, on a busy machine
+/// Maximum delay of Docker after our units
 const DELAY: Duration = Duration::from_secs(2);
 
-/// Number of boots of which one has to be in time: a wait delays each, and other scenarios only some
+/// Number of boots of which one has to be in time: a wait delays each, and chance only some
 const ATTEMPTS: usize = 5;
 
 /// Time that Docker waits for the driver of a container's network before it starts without the container
@@ -89,7 +90,7 @@ fn act(lab: &mut Lab) -> Result<()> {
             let ready;
             (last, ready) = container.boot("after Docker", missing)?;
             println!("Docker is ready {ready:.1?} after its start, where {missing:?} are not there");
-            if ready < alone + delay {
+            if ready < alone + promised(delay) {
                 break;
             }
             ensure!(

@@ -5,17 +5,18 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use lab::docker::{Docker, IMAGE};
 use lab::topology::Lab;
-use lab::wait::wait_until;
+use lab::wait::{promised, wait_until};
 use lab::weave::{Launch, MEETING};
 
 use super::PATIENCE;
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-waiting-start",
     "a start through the proxy that waits for an address delays no other start, and ends with its cause",
     act,
-);
+)
+.timed(Timed::InAll);
 
 /// Time after which weaved gives up, with a margin, but less than twice that
 const GIVES_UP: Duration = Duration::from_secs(50);
@@ -41,7 +42,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         first.is_running()? && host.ipam()?.pending.len() == 1,
         "c1 has waited for the other start"
     );
-    let told = first.wait(GIVES_UP)?.refused()?;
+    let told = first.wait(promised(GIVES_UP))?.refused()?;
     ensure!(told.contains("weaved is unavailable"), "{told}");
 
     let second = waiting()?;

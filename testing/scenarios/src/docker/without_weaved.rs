@@ -5,16 +5,18 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use lab::docker::{Docker, IMAGE};
 use lab::topology::Lab;
+use lab::wait::promised;
 use lab::weave::Launch;
 
 use super::one_host;
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-down",
     "without weaved, containers on the network fail to start immediately; all others work",
     act,
-);
+)
+.timed(Timed::InAll);
 
 /// Time limit of an error
 const SOON: Duration = Duration::from_secs(5);
@@ -61,7 +63,7 @@ fn refused(docker: &Docker, who: &str, run: impl FnOnce() -> Result<lab::command
         "{who}, after {took:.1?}: {}",
         told.lines().next().unwrap_or_default()
     );
-    ensure!(took < SOON, "refused after {took:?}: {told}");
+    ensure!(took < promised(SOON), "refused after {took:?}: {told}");
     ensure!(
         told.contains("weavectl launch"),
         "it does not say what to do: {told}"

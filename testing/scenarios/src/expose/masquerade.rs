@@ -14,13 +14,14 @@ use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::weave::{Launch, launch_mesh, usual_path};
 
 use super::{reaches, reaches_not, rules};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "expose-masquerade",
     "containers and outside hosts reach each other through a host; flushed rules are restored",
     act,
 )
+.timed(Timed::InAll)
 .on(Kernel::Any);
 
 fn act(lab: &mut Lab) -> Result<()> {

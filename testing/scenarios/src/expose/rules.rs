@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::nft;
-use lab::wait::wait_until;
+use lab::wait::{promised_or, wait_until};
 use lab::weave::{Launch, MEETING, usual_path};
 
 use super::masquerade::Place;
@@ -13,6 +13,8 @@ use super::masquerade::Place;
 const TABLES: [&str; 2] = ["inet weave", "ip weave"];
 /// Time limit to restore the rules
 const REPAIRED: Duration = Duration::from_secs(1);
+/// The same on a busy machine; without events, weaved would check only later
+const REPAIRED_WHEN_BUSY: Duration = Duration::from_secs(20);
 
 pub(super) fn act(place: &Place) -> Result<()> {
     let namespace = place.near.namespace();
@@ -38,7 +40,11 @@ pub(super) fn act(place: &Place) -> Result<()> {
         "flush ruleset; add table ip others; add chain ip others theirs",
     ] {
         nft::apply(namespace, script)?;
-        let back = wait_until("the rules are back", REPAIRED, || Ok(both()? == whole));
+        let back = wait_until(
+            "the rules are back",
+            promised_or(REPAIRED, REPAIRED_WHEN_BUSY),
+            || Ok(both()? == whole),
+        );
         worst = worst.max(back.with_context(|| format!("after nft {script}"))?);
     }
     println!("rules that somebody flushed are back within {worst:.0?}");

@@ -1,13 +1,12 @@
 //! Access to containers through an exposed host: by default only for the host itself.
 
 use std::net::Ipv4Addr;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::namespace::Namespace;
 use lab::parallel::at_once;
 use lab::topology::{Container, ETHERNET, Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::{Launch, MEETING, launch_mesh, usual_path};
 
 use super::{is_answered, reaches};
@@ -19,8 +18,6 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     act,
 );
 
-/// Time limit for rules, in a guest with slow programs
-const SOON: Duration = Duration::from_secs(15);
 const BRIDGE: Ipv4Addr = Ipv4Addr::new(172, 17, 0, 1);
 const DOCKED: Ipv4Addr = Ipv4Addr::new(172, 17, 0, 2);
 
@@ -136,7 +133,7 @@ impl Place {
             "exposed to {to}, FORWARD {policy}: whether containers answer {}",
             names.join(", ")
         );
-        wait_until(&what, SOON, || {
+        wait_until(&what, PATIENCE, || {
             // Most of a probe is the wait for a missing reply.
             let answers = at_once(&probes, |(stranger, address, _)| is_answered(stranger, *address))?;
             Ok(answers

@@ -15,7 +15,7 @@ use anyhow::Result;
 use lab::requirement::Kernel::{self, AnyInAll, OpenVswitch, Own};
 use lab::topology::Lab;
 
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     fault(
@@ -189,7 +189,8 @@ pub(crate) const SLOW: &[Scenario] = &[
         "one path loses packets; stalls and restarts are no loss",
         AnyInAll,
         loss::on_one_path,
-    ),
+    )
+    .timed(Timed::InAll),
     fault(
         "fault-hangs",
         "weave-docker, Docker and weaved accept connections, but hang",

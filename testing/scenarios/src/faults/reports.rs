@@ -14,7 +14,7 @@ use serde::Deserialize;
 use crate::why::why;
 
 /// Time limit for a cause to be named, and for the network to recover
-pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
 /// A row of `weavectl check`
 #[derive(Debug, Deserialize)]

@@ -6,10 +6,10 @@ use anyhow::{Context as _, Result, ensure};
 use lab::judge::nft;
 use lab::site::{Site, launch_and_attach};
 use lab::topology::Lab;
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::{Launch, usual_path};
 
-use super::traffic::{PATIENCE, add_ipv6, cut, healthy, passes, with_br_netfilter};
+use super::traffic::{add_ipv6, cut, healthy, passes, with_br_netfilter};
 use crate::faults::reports::{check_names, sh, verdict};
 
 /// Returns two connected sites, and the addresses of the second container

@@ -6,10 +6,10 @@ use anyhow::{Result, ensure};
 use lab::command::run_here;
 use lab::site::Site;
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::{Launch, program, usual_path};
 
-use super::traffic::{PATIENCE, add_ipv6, connects, cut, healthy, with_br_netfilter};
+use super::traffic::{add_ipv6, connects, cut, healthy, with_br_netfilter};
 use crate::faults::reports::sh;
 use crate::systemd::machine::Machine;
 use crate::systemd::package::installed;

@@ -8,7 +8,7 @@ mod traffic;
 use lab::requirement::Kernel::{Own, Plain};
 
 use crate::faults::fault;
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     fault(
@@ -34,7 +34,8 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "a rule of nftables that cuts containers off is named, with a remedy",
         Plain,
         bridged::nftables_drops,
-    ),
+    )
+    .timed(Timed::InAll),
 ];
 
 /// Scenarios of a run of all
@@ -44,7 +45,8 @@ pub(crate) const SLOW: &[Scenario] = &[
         "a rule of either iptables that cuts containers off is named, with a remedy",
         Plain,
         bridged::iptables_drops,
-    ),
+    )
+    .timed(Timed::InAll),
     fault(
         "firewall-fallback",
         "no outdated table stays, and one failure does not select iptables-legacy for good",

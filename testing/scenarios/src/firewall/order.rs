@@ -8,10 +8,10 @@ use lab::judge::nft;
 use lab::requirement::Skip;
 use lab::site::{Site, on_one_network};
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::Launch;
 
-use super::traffic::{PATIENCE, connects};
+use super::traffic::connects;
 use crate::faults::reports::{check_names, sh};
 
 const EXPOSE: [&str; 2] = ["expose", "10.32.0.100/24"];

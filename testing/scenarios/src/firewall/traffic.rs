@@ -9,9 +9,8 @@ use lab::namespace::Namespace;
 use lab::requirement::Skip;
 use lab::site::{Site, on_one_network};
 use lab::topology::{ETHERNET, Lab};
-use lab::wait::{Look, scaled, wait_for, wait_until};
+use lab::wait::{Look, PATIENCE, promised, scaled, wait_for, wait_until};
 
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
 /// Time within which a host reports a rule
 const REPORTED: Duration = Duration::from_secs(5);
 
@@ -56,7 +55,8 @@ pub(super) fn cut(
     status: impl Fn() -> Result<String>,
 ) -> Result<String> {
     ensure!(!passes(sites, address)?, "{rule} does not cut {address} off");
-    let (line, took) = wait_status("degraded: firewall", REPORTED, status).context(rule.to_owned())?;
+    let (line, took) =
+        wait_status("degraded: firewall", promised(REPORTED), status).context(rule.to_owned())?;
     println!("after {took:.1?}: {line}");
     ensure!(line.contains(rule), "{rule} is not in: {line}");
     Ok(line.split('`').nth(3).context("no remedy")?.to_owned())

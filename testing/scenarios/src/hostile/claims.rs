@@ -14,7 +14,7 @@ use ipnetwork::Ipv4Network;
 use lab::member::{Member, invented};
 use lab::site::ping_all_pairs;
 use lab::topology::{Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::PORT;
 use model::{Domain, PeerName};
 use rand::SeedableRng as _;
@@ -23,13 +23,14 @@ use replica::{Identity, Replica as _};
 
 use super::beside_a_stranger;
 use super::members::{ADDRESSES, NAMES, generate, under};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "hostile-claims",
     "claims of members to addresses, names and records of others have no effect",
     act,
-);
+)
+.timed(Timed::InAll);
 
 const RANGE: &str = "10.32.0.0/12";
 
@@ -66,7 +67,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     ping_all_pairs(&sites)?;
     let before = claims(&site1.host)?;
     let named = || Ok(claims(&site1.host)?.1 == [site2.address]);
-    wait_until("the name is known", Duration::from_secs(10), named)?;
+    wait_until("the name is known", PATIENCE, named)?;
     let victim = Victim {
         name: site2.host.status()?.router.name,
         of_container: "victim.weave.local".to_owned(),

@@ -9,7 +9,7 @@ use lab::judge::sockets;
 use lab::judge::transfer::{pattern, speak};
 use lab::site::{launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::{Launch, PORT, VXLAN_PORT, usual_path};
 
 use super::unharmed;
@@ -24,8 +24,6 @@ const DATAGRAMS: usize = 5000;
 const BATCH: usize = 100;
 /// Maximum growth of weaved's memory in kB: the allocator keeps some of the large buffers
 const GROWTH: u64 = 8 * 1024;
-
-const PATIENCE: Duration = Duration::from_secs(20);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
@@ -113,7 +111,7 @@ fn by_tcp(stranger: &Host, host: &Host) -> Result<()> {
     stranger.namespace().enter(|| {
         let mut silent = Vec::new();
         for number in 0..60_usize {
-            let mut stream = TcpStream::connect_timeout(&to, Duration::from_secs(5))?;
+            let mut stream = TcpStream::connect_timeout(&to, PATIENCE)?;
             // No data, incomplete headers, endless lengths, noise; weaved may close the connection at any byte.
             let bytes = match number % 4 {
                 0 => Vec::new(),

@@ -14,7 +14,7 @@ use lab::judge::cpu;
 use lab::member::{Member, invented, unix_ms};
 use lab::site::{Site, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, promised, promised_or, wait_until};
 use lab::weave::{Launch, PORT, usual_path};
 use model::{Domain, PeerName, ShortId};
 use rand::rngs::StdRng;
@@ -23,13 +23,14 @@ use replica::hostile::summary_request;
 use replica::{Exchange, Identity};
 
 use super::{beside_a_stranger, undisturbed};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "hostile-members",
     "members that flood a host with data do not affect its memory, responses, neighbors or others' data",
     act,
-);
+)
+.timed(Timed::Always);
 
 pub(super) const ADDRESSES: Channel = Channel(2);
 pub(super) const NAMES: Channel = Channel(3);
@@ -37,11 +38,10 @@ pub(super) const NAMES: Channel = Channel(3);
 /// Maximum peak memory of weaved
 const MEMORY: u64 = 150_000;
 
-/// Limits for a response; on an idle machine, it takes a quarter of a second at most
-const ANSWER: Answer = Answer {
-    work: Duration::from_secs(1),
-    wait: Duration::from_secs(5),
-};
+/// Time limit for a response; on an idle machine, it takes a quarter of a second at most
+const ANSWER: Duration = Duration::from_secs(1);
+/// Limit for the work of a response on a busy machine, whose load prolongs even CPU times in a guest
+const WORK_WHEN_BUSY: Duration = Duration::from_secs(5);
 
 /// Duration of an attack without an end of its own
 const LASTS: Duration = Duration::from_secs(3);
@@ -49,7 +49,7 @@ const LASTS: Duration = Duration::from_secs(3);
 /// Duration of a request
 #[derive(Debug, Clone, Copy, Default)]
 struct Answer {
-    /// CPU time of weaved's control thread, which the load of the machine does not prolong
+    /// CPU time of weaved's control thread
     work: Duration,
     wait: Duration,
 }
@@ -106,7 +106,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         };
         Ok(sites.iter().all(named))
     };
-    wait_until("both names are known", Duration::from_secs(10), known)?;
+    wait_until("both names are known", PATIENCE, known)?;
     let to = SocketAddr::from((site1.host.address_for(&stranger)?, PORT));
     let target = Target {
         host: &site1.host,
@@ -145,8 +145,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     lab.link(&site1.host, &late.host, ETHERNET)?;
     late.host
         .launch(&Launch::plain().peer(site1.host.address_for(&late.host)?))?;
-    late.host
-        .wait_path(&site1.host, usual_path(), Duration::from_secs(20))?;
+    late.host.wait_path(&site1.host, usual_path(), PATIENCE)?;
     late.attach()?;
     late.ping(site2, |ping| ping)?.all_answered()?;
     Ok(())
@@ -205,7 +204,7 @@ pub(super) fn under(
     );
     ensure!(peak < MEMORY, "weaved held {peak} kB");
     ensure!(
-        work <= ANSWER.work && wait <= ANSWER.wait,
+        work <= promised_or(ANSWER, WORK_WHEN_BUSY) && wait <= promised(ANSWER),
         "weaved answered after {wait:?} and {work:?} of work; the limit is {ANSWER:?}"
     );
     Ok(())
@@ -306,7 +305,7 @@ fn names(member: &mut Member, target: &Target<'_>, rng: &mut StdRng) -> Result<(
         let label = if number % 2 == 1 { only_one } else { each_its_own };
         let messages = member.run_during(|| of_names(own, identity, MAX_ENTRIES, label))?;
         // Names are accepted only of reachable peers, and the member's own mesh may contradict its record.
-        wait_until("an invented peer is reachable", Duration::from_secs(30), || {
+        wait_until("an invented peer is reachable", PATIENCE, || {
             let origin = identity.peer_name();
             let is_reachable = target.host.peers()?.iter().any(|peer| peer.name == origin);
             if !is_reachable {

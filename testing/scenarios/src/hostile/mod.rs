@@ -14,6 +14,7 @@ use lab::judge::ping::Pings;
 use lab::judge::transfer::{Ear, speak};
 use lab::site::{Site, full_mesh, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
+use lab::wait::PATIENCE;
 use lab::weave::{Launch, PORT, usual_path};
 use model::PathKind;
 
@@ -139,9 +140,8 @@ fn unharmed(
 fn undisturbed<T>(site1: &Site, site2: &Site, act: impl FnOnce() -> Result<T>) -> Result<(T, Pings)> {
     let ping = site1.pinging(site2, Duration::from_millis(20))?;
     let done = act()?;
-    ping.wait_answers(10, Duration::from_secs(5))?;
-    let pings = ping.stop()?;
-    // The request in flight when ping was stopped has no reply.
+    ping.wait_answers(10, PATIENCE)?;
+    let pings = ping.finish()?;
     ensure!(
         pings.lost() <= 1 && pings.duplicates == 0,
         "under attack: {pings:?}"

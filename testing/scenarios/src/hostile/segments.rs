@@ -12,23 +12,23 @@ use lab::judge::transfer::pattern;
 use lab::judge::{capture, sockets};
 use lab::site::{Site, launch_and_attach, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::{Look, wait_for, wait_until};
+use lab::wait::{Look, PATIENCE, promised, wait_for, wait_until};
 use lab::weave::{Launch, PORT, usual_path};
 use model::PathKind;
 
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "hostile-segments",
     "bytes forged into a control connection can only close it; traffic continues",
     act,
-);
+)
+.timed(Timed::InAll);
 
 /// Time from the injected segment to a new connection
 const RECONNECTION: Duration = Duration::from_secs(10);
 /// Silence after the last segment before the next one is forged
 const PAUSE: Duration = Duration::from_millis(100);
-const PATIENCE: Duration = Duration::from_secs(20);
 const OFTEN: Duration = Duration::from_millis(10);
 /// Maximum number of pings lost by one injected segment; the aim is none
 const LOST: u32 = 3;
@@ -115,17 +115,17 @@ impl Forged {
                 Look::NotYet(format!("{:?}", ears.host.status()?.drops))
             })
         })?;
-        wait_for("another connection exists", RECONNECTION, || {
+        wait_for("another connection exists", promised(RECONNECTION), || {
             let found = sockets::tcp(ears.host.namespace(), PORT)?;
             ensure!(found.iter().any(|item| *item != connection), "{found:?}");
             Ok(Look::Done(()))
         })?;
         for (near, far) in [(mouth, ears), (ears, mouth)] {
-            near.host.wait_path(&far.host, path, RECONNECTION)?;
+            near.host.wait_path(&far.host, path, promised(RECONNECTION))?;
         }
         let took = begun.elapsed();
         ping.wait_answers(50, PATIENCE)?;
-        let pings = ping.stop()?;
+        let pings = ping.finish()?;
         println!(
             "{}, to {}: connected again after {took:.1?}; {} of {} pings lost",
             self.name,

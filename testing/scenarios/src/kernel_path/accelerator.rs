@@ -14,19 +14,19 @@ use lab::parallel::at_once;
 use lab::requirement::Skip;
 use lab::site::Site;
 use lab::topology::{Container, Lab};
-use lab::wait::{Look, wait_for, wait_until};
+use lab::wait::{Look, is_alone, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, VXLAN_PORT};
 use model::PathKind::{Fastdp, Sleeve};
 use model::Vni;
 
 use crate::faults::reports::sh;
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const DIFFERENCES: Scenario = Scenario::new(
     "accelerator",
     "Services, rules, shaping, strangers, paths, kill -9 and a moved MAC: the same with and without the accelerator",
     differences,
-);
+).timed(Timed::Always);
 
 pub(crate) const CONNTRACK: Scenario = Scenario::new(
     "accelerator-and-conntrack",
@@ -158,9 +158,9 @@ impl Stage {
         })
     }
 
-    /// Waits until the packet filters of both hosts miss a quarter of the requests of each flow, or none
+    /// Waits until the packet filters of both hosts see less than a fifth of the requests of each flow, or all
     ///
-    /// They see one request in each [`LIFETIME`], which is a larger share on a busy machine.
+    /// They see one request in each [`LIFETIME`], which may be three quarters on a busy machine.
     fn wait_way(&self, flows: &Flows, is_accelerated: bool) -> Result<()> {
         let wait = |&(number, client): &(usize, &Chatter)| {
             let seen =
@@ -173,10 +173,10 @@ impl Stage {
                 let passed = client.heard().replies - first;
                 for (site, before) in self.sites.iter().zip(before) {
                     let seen = seen(site)? - before;
-                    let fits = if is_accelerated {
-                        4 * seen < 3 * passed
-                    } else {
-                        seen >= passed
+                    let fits = match is_accelerated {
+                        true if is_alone() => 5 * seen < passed,
+                        true => 4 * seen < 3 * passed,
+                        false => seen >= passed,
                     };
                     ensure!(
                         fits,
@@ -329,7 +329,7 @@ impl Stage {
             &format!("ip link set eth0 up; ip address add {} dev eth0", far.cidr()),
         )?;
         let _server = EchoServer::start(spare, (far.address, PORT).into())?;
-        spare.output(&["ping", "-c1", "-w10", &near.address.to_string()])?;
+        spare.output(&["ping", "-c1", "-w50", &near.address.to_string()])?;
         flows.clients[0].passes(1000)
     }
 }

@@ -7,16 +7,17 @@ use lab::cluster::{Cluster, Proxy};
 use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
 use lab::topology::Lab;
+use lab::wait::promised;
 
 use super::paths::Paths;
 use super::{LIMIT, update_under_pings};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "kubernetes-helm",
     "the chart with a password and kube-proxy's nftables: all paths work, and an update pauses them for less than 1 s",
     act,
-)
+).timed(Timed::InAll)
 .on(Kernel::Plain)
 .within(LIMIT);
 
@@ -62,7 +63,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         pings.longest_silence
     );
     ensure!(
-        pings.longest_silence < Duration::from_secs(1),
+        pings.longest_silence < promised(Duration::from_secs(1)),
         "the gap is too long"
     );
 

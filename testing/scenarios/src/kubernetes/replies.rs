@@ -9,7 +9,7 @@ use lab::judge::ping::Ping;
 use lab::judge::translated::{connect, sees, udp_source};
 use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
-use lab::wait::{Look, wait_for, wait_until};
+use lab::wait::{Look, PATIENCE, wait_for, wait_until};
 use lab::weave::{Launch, launch_mesh};
 use model::PathKind;
 
@@ -21,8 +21,6 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     act,
 )
 .on(Kernel::OpenVswitch);
-
-const PATIENCE: Duration = Duration::from_secs(20);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [host1, host2, host3] = lab.hosts_on_segment(["host1", "host2", "host3"])?;

@@ -9,23 +9,24 @@ use anyhow::{Context as _, Result, ensure};
 use lab::command::Background;
 use lab::judge::dig::{self, Answer};
 use lab::topology::{Host, Lab};
-use lab::wait::{Look, wait_for, wait_until};
+use lab::wait::{Look, PATIENCE, promised, wait_for, wait_until};
 use lab::weave::Launch;
 
 use super::{ask, attach_one, expose, getent};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "names-of-elsewhere",
     "external names are forwarded to the servers of resolv.conf, which may change",
     act,
-);
+)
+.timed(Timed::InAll);
 
 /// Time limit to detect a change of resolv.conf, with a margin
 const NOTICED: Duration = Duration::from_secs(3);
 
 /// Timeout of DNS clients
-const PATIENCE: Duration = Duration::from_secs(5);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 const DNSMASQ: &str = "/usr/sbin/dnsmasq";
 
@@ -85,7 +86,7 @@ impl Server {
             address,
             _running: running,
         };
-        wait_until("the server responds", Duration::from_secs(5), || {
+        wait_until("the server responds", PATIENCE, || {
             Ok(server.ask(host, &["www.example.test"])?.addresses()? == [www])
         })?;
         Ok(server)
@@ -185,12 +186,12 @@ fn goes_to_the_next(host: &Host, file: &Path, alive: &Server, www: Ipv4Addr) -> 
     let answer = ask(host, &["www.example.test"])?.expect("NOERROR")?;
     let took = begun.elapsed();
     ensure!(
-        answer.addresses()? == [www] && took < PATIENCE,
+        answer.addresses()? == [www] && took < promised(CLIENT_TIMEOUT),
         "{answer:?} after {took:?}"
     );
 
     write(file, &[])?;
-    wait_for("nobody is asked", NOTICED, || {
+    wait_for("nobody is asked", promised(NOTICED), || {
         let answer = ask(host, &["www.example.test"])?;
         ensure!(answer.status == "SERVFAIL", "{}", answer.status);
         Ok(Look::Done(()))
@@ -199,18 +200,25 @@ fn goes_to_the_next(host: &Host, file: &Path, alive: &Server, www: Ipv4Addr) -> 
     ask(host, &["www.example.test"])?.expect("SERVFAIL")?;
     let refused = begun.elapsed();
     // In a guest the start of dig takes a second.
-    ensure!(refused < PATIENCE / 2, "SERVFAIL took {refused:?}");
+    ensure!(
+        refused < promised(CLIENT_TIMEOUT / 2),
+        "SERVFAIL took {refused:?}"
+    );
     ask(host, &["asker.weave.local"])?.expect("NOERROR")?;
     println!("the first of two servers is dead: {took:.1?}; there is none: SERVFAIL after {refused:.0?}");
     Ok(())
 }
 
 fn wait_www(host: &Host, wanted: Ipv4Addr) -> Result<Duration> {
-    let ((), took) = wait_for(&format!("www.example.test is {wanted}"), NOTICED, || {
-        let found = ask(host, &["www.example.test"])?.addresses()?;
-        ensure!(found == [wanted], "{found:?}");
-        Ok(Look::Done(()))
-    })?;
+    let ((), took) = wait_for(
+        &format!("www.example.test is {wanted}"),
+        promised(NOTICED),
+        || {
+            let found = ask(host, &["www.example.test"])?.addresses()?;
+            ensure!(found == [wanted], "{found:?}");
+            Ok(Look::Done(()))
+        },
+    )?;
     Ok(took)
 }
 

@@ -15,7 +15,7 @@ use anyhow::{Context as _, Result, ensure};
 use lab::judge::dig::{self, Answer};
 use lab::resolving;
 use lab::topology::{Container, Host, Lab};
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, promised, wait_for};
 
 pub(super) use self::external::Server;
 
@@ -44,6 +44,8 @@ fn set(host: &Host, name: &str) -> Result<BTreeSet<Ipv4Addr>> {
 }
 
 /// Waits until all hosts return exactly these addresses for a name; returns the time of the slowest
+///
+/// The deadline is a [promise](promised).
 fn wait_set(
     hosts: &[&Host],
     name: &str,
@@ -51,7 +53,7 @@ fn wait_set(
     deadline: Duration,
 ) -> Result<Duration> {
     let what = format!("{name} is {wanted:?} everywhere");
-    let ((), took) = wait_for(&what, deadline, || {
+    let ((), took) = wait_for(&what, promised(deadline), || {
         for host in hosts {
             let found = set(host, name)?;
             if found != *wanted {

@@ -2,21 +2,21 @@
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::topology::{Container, ETHERNET, Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::Launch;
 
 use super::{AT_ONCE, ask, attach, attach_one, expose, getent, set, wait_set};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "names-of-one-host",
     "domains, subdomains, case, unknown names, long responses, restarts, --no-dns",
     act,
-);
+)
+.timed(Timed::InAll);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [host, other] = lab.hosts(["host1", "other"])?;
@@ -258,7 +258,7 @@ fn switched_off(lab: &mut Lab, host: &Host) -> Result<()> {
     ensure!(count == 4, "UDP and TCP at two addresses, but {count} listeners");
     host.stop()?;
     host.launch(&Launch::plain().flag("--no-dns"))?;
-    let none = wait_until("nobody listens", Duration::from_secs(2), || Ok(listeners()? == 0));
+    let none = wait_until("nobody listens", PATIENCE, || Ok(listeners()? == 0));
     none.context("--no-dns")?;
     let container = lab.container("nameless")?;
     attach(host, &container, "nameless", &[])?;

@@ -12,13 +12,14 @@ use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING, launch_mesh, usual_path};
 
 use super::{AT_ONCE, attach_one, set, wait_set};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "names-while-apart",
     "containers end and hosts leave during a partition: no old name returns",
     act,
-);
+)
+.timed(Timed::InAll);
 
 /// Time limit to detect a silent host, with a margin
 const SILENCE: Duration = Duration::from_secs(6);

@@ -2,17 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::judge::ping::Ping;
 use lab::topology::{Container, Host, Lab};
-use lab::wait::{Look, wait_for, wait_until};
+use lab::wait::{Look, PATIENCE, promised, wait_for, wait_until};
 
 use super::{AT_ONCE, ask, attach_one, set, wait_set};
 
-/// Time limit for the kernel, which removes one namespace after the other
-const REMOVAL: Duration = Duration::from_secs(10);
 const CIDR: &str = "10.40.0.5/24";
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 40, 0, 5);
 
@@ -27,7 +24,7 @@ pub(super) fn act(lab: &mut Lab, hosts: [&Host; 3]) -> Result<()> {
 
     // The container ends, and one on another host gets the address once the kernel has removed the interface.
     first.end()?;
-    wait_until("host1 has detached the first container", REMOVAL, || {
+    wait_until("host1 has detached the first container", PATIENCE, || {
         let attached = host1.attachments()?;
         Ok(attached
             .iter()
@@ -49,9 +46,7 @@ pub(super) fn act(lab: &mut Lab, hosts: [&Host; 3]) -> Result<()> {
 
 /// All hosts return this name for the address, and the first packet to it arrives
 fn is_at(hosts: [&Host; 3], asker: &Container, name: &str) -> Result<()> {
-    let pings = Ping::to(ADDRESS)
-        .patience(Duration::from_secs(1))
-        .run(asker.namespace())?;
+    let pings = Ping::to(ADDRESS).run(asker.namespace())?;
     pings
         .all_answered()
         .with_context(|| format!("{ADDRESS} went to {name}"))?;
@@ -62,16 +57,20 @@ fn is_at(hosts: [&Host; 3], asker: &Container, name: &str) -> Result<()> {
         AT_ONCE,
     )?;
     let whole = format!("{name}.weave.local.");
-    wait_for(&format!("{ADDRESS} is {name} everywhere"), AT_ONCE, || {
-        for host in hosts {
-            let answer = ask(host, &["-x", &ADDRESS.to_string()])?.expect("NOERROR")?;
-            let names: Vec<&String> = answer.records.iter().filter_map(|record| record.last()).collect();
-            if names != [&whole] {
-                return Ok(Look::NotYet(format!("{host} says {names:?}")));
+    wait_for(
+        &format!("{ADDRESS} is {name} everywhere"),
+        promised(AT_ONCE),
+        || {
+            for host in hosts {
+                let answer = ask(host, &["-x", &ADDRESS.to_string()])?.expect("NOERROR")?;
+                let names: Vec<&String> = answer.records.iter().filter_map(|record| record.last()).collect();
+                if names != [&whole] {
+                    return Ok(Look::NotYet(format!("{host} says {names:?}")));
+                }
             }
-        }
-        Ok(Look::Done(()))
-    })?;
+            Ok(Look::Done(()))
+        },
+    )?;
     Ok(())
 }
 

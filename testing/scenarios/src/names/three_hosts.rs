@@ -10,13 +10,14 @@ use lab::topology::{Container, Host, Lab};
 use lab::weave::{Launch, launch_mesh, usual_path};
 
 use super::{AT_ONCE, ask, attach_one, expose, getent, reused, set, wait_set};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "names-everywhere",
     "three hosts learn and forget every name immediately; an address moves to another container",
     act,
-);
+)
+.timed(Timed::Always);
 
 /// Number of times that a container ends and another one gets its name
 const ROUNDS: usize = 3;

@@ -138,7 +138,11 @@ fn try_all(db: &Station, web: &Station, other: &Station) -> Result<BTreeSet<Stri
         wire.send(&frame)?;
     }
     wire.send(&arp_request(own.station, web.address, db.address))?;
+    // The allowed datagram arrives in any case; the silence that ends the list counts only from then on.
     let mut bytes = [0; 4096];
+    wait_until("a datagram arrives", PATIENCE, || {
+        Ok(server.peek(&mut bytes).is_ok())
+    })?;
     let next = || {
         server
             .recv(&mut bytes)

@@ -7,13 +7,9 @@ pub(crate) mod hosts;
 pub(crate) mod services;
 pub(crate) mod table;
 
-use std::time::Duration;
-
 use anyhow::Result;
 use lab::topology::Host;
 use serde_json::{Value, json};
-
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Returns a NetworkPolicy in the namespace `default`
 pub(crate) fn policy(name: &str, spec: Value) -> Value {

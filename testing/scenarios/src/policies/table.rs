@@ -88,6 +88,9 @@ fn probes(stations: &[Station], is_allowed: fn(&str, &str, (PortProtocol, u16)) 
     probes
 }
 
+/// Time to wait for a byte that must not arrive
+const SILENCE: Duration = Duration::from_millis(700);
+
 fn act(lab: &mut Lab) -> Result<()> {
     let hosts = lab.hosts_on_segment(["host1", "host2", "host3"])?;
     let [host1, host2, host3] = &hosts;
@@ -128,15 +131,18 @@ fn act(lab: &mut Lab) -> Result<()> {
     let (mut kept, mut ended) = (connect(far, db, &listener)?, connect(other, db, &listener)?);
     apply(host2, &policies())?;
     ensure!(
-        !passes(&mut ended)?,
+        !passes(&mut ended, SILENCE)?,
         "a connection that is older than the policy goes on"
     );
     reach::wait(&stations, &table, PATIENCE)?;
     ensure!(
-        kept.0.write_all(b"?").is_ok() && passes(&mut kept)?,
+        kept.0.write_all(b"?").is_ok() && passes(&mut kept, PATIENCE)?,
         "an allowed connection has ended"
     );
-    ensure!(!passes(&mut ended)?, "a forbidden connection has returned");
+    ensure!(
+        !passes(&mut ended, SILENCE)?,
+        "a forbidden connection has returned"
+    );
     detours::are_closed(db, web, other).context("with policies")?;
     explains(host1, host2)?;
     detours::scan_fills_nothing(host1, db, other)?;
@@ -148,13 +154,16 @@ fn act(lab: &mut Lab) -> Result<()> {
     host1.launch(&launch)?;
     reach::attempt(&stations, &forbidden).context("after a restart")?;
     reach::wait(&stations, &table, PATIENCE)?;
-    ensure!(passes(&mut kept)?, "a restart has ended an allowed connection");
+    ensure!(
+        passes(&mut kept, PATIENCE)?,
+        "a restart has ended an allowed connection"
+    );
     detours::flush_opens_nothing(host1, db, web, other)?;
     reach::wait(&stations, &table, PATIENCE).context("after nft flush ruleset")?;
 
     host2.ctl(&["policy", "label", far.namespace.name(), "app=former"])?;
     ensure!(
-        !passes(&mut kept)?,
+        !passes(&mut kept, SILENCE)?,
         "a connection outlasts the label that has allowed it"
     );
     host3.ctl(&["policy", "delete", "db", "job", "default/cache"])?;
@@ -188,8 +197,8 @@ fn connect(client: &Station, server: &Station, listener: &TcpListener) -> Result
 }
 
 /// Returns true if a byte of the server arrives: the direction that could pass for a new connection
-fn passes((near, far): &mut (TcpStream, TcpStream)) -> Result<bool> {
-    near.set_read_timeout(Some(scaled(Duration::from_millis(700))))?;
+fn passes((near, far): &mut (TcpStream, TcpStream), limit: Duration) -> Result<bool> {
+    near.set_read_timeout(Some(scaled(limit)))?;
     far.write_all(b"!")?;
     match near.read(&mut [0; 64]) {
         Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(false),

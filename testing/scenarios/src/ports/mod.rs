@@ -13,21 +13,24 @@ use api::{DropReason, PacketFilter};
 use lab::judge::nft;
 use lab::requirement::Kernel;
 use lab::topology::{Container, Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{promised_or, wait_until};
 use lab::weave::{Launch, MEETING, PORT, VXLAN_PORT, launch_mesh, openvswitch_or_sleeve, usual_path};
 
-use self::probe::{Reached, Who, is_told_that_udp_is_closed, send_udp, tcp};
-use crate::scenario::Scenario;
+use self::probe::{Reached, Who, is_told_that_udp_is_closed, send_udp, tcp, tcp_to_open_port};
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "ports",
     "containers reach no port of weaved: with only the packet filter, and with only weaved's own check",
     act,
 )
+.timed(Timed::InAll)
 .on(Kernel::AnyInAll);
 
 /// Time limit to restore removed rules
 const REPAIRED: Duration = Duration::from_secs(1);
+/// The same on a busy machine; without events, weaved would check only later
+const REPAIRED_WHEN_BUSY: Duration = Duration::from_secs(20);
 
 /// Address for Prometheus
 const METRICS: &str = "--metrics-address=0.0.0.0:6782";
@@ -115,12 +118,12 @@ impl Place {
     /// Access from the other host proves that the ports are open
     fn control(&self) -> Result<()> {
         let [_exposed, underlay, _bridge] = self.targets;
-        let reached = tcp(self.far.namespace(), Who::Root, underlay, PORT)?;
+        let reached = tcp_to_open_port(self.far.namespace(), Who::Root, underlay, PORT)?;
         ensure!(
             reached == Reached::Answer,
             "another host at {underlay}: {reached:?}"
         );
-        let reached = tcp(self.far.namespace(), Who::Root, underlay, METRICS_PORT)?;
+        let reached = tcp_to_open_port(self.far.namespace(), Who::Root, underlay, METRICS_PORT)?;
         ensure!(
             reached == Reached::Answer,
             "another host at the metrics of {underlay}: {reached:?}"
@@ -249,20 +252,26 @@ impl Place {
         let whole = table()?.context("no table")?;
         for script in ["delete table inet weave", "flush chain inet weave input"] {
             nft::apply(namespace, script)?;
-            let back = wait_until("the rules are back", REPAIRED, || {
-                Ok(table()?.as_ref() == Some(&whole))
-            });
+            let back = wait_until(
+                "the rules are back",
+                promised_or(REPAIRED, REPAIRED_WHEN_BUSY),
+                || Ok(table()?.as_ref() == Some(&whole)),
+            );
             println!("after nft {script}: back within {:.0?}", back?);
         }
         // A bridge created before its containers
         namespace.ip(&["link", "add", "web1", "type", "bridge"])?;
-        wait_until("a new bridge is filtered", REPAIRED, || {
-            Ok(table()?.is_some_and(|table| table.contains("\"web1\"")))
-        })?;
+        wait_until(
+            "a new bridge is filtered",
+            promised_or(REPAIRED, REPAIRED_WHEN_BUSY),
+            || Ok(table()?.is_some_and(|table| table.contains("\"web1\""))),
+        )?;
         namespace.ip(&["link", "del", "web1"])?;
-        wait_until("a bridge that is gone is not", REPAIRED, || {
-            Ok(table()?.as_ref() == Some(&whole))
-        })?;
+        wait_until(
+            "a bridge that is gone is not",
+            promised_or(REPAIRED, REPAIRED_WHEN_BUSY),
+            || Ok(table()?.as_ref() == Some(&whole)),
+        )?;
         Ok(())
     }
 
@@ -293,7 +302,7 @@ impl Place {
         let mut tries = 0;
         for (container, who, to) in self.tries() {
             for port in [PORT, METRICS_PORT] {
-                let reached = tcp(container.namespace(), who, to, port)?;
+                let reached = tcp_to_open_port(container.namespace(), who, to, port)?;
                 ensure!(
                     reached == Reached::Closed,
                     "{container} as {who:?} at {to}, port {port}: {reached:?}"

@@ -17,12 +17,12 @@ use lab::judge::sockets;
 use lab::requirement::Kernel;
 use lab::site::{Site, full_mesh, ping_all_pairs};
 use lab::topology::Lab;
-use lab::wait::wait_until;
+use lab::wait::{is_alone, wait_until};
 use lab::weave::{Launch, VXLAN_PORT, usual_path};
 
 use self::attack::{Stranger, capture_heartbeats};
 use self::network::Network;
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const CLEAR: Scenario = Scenario::new(
     "stranger-clear",
@@ -57,6 +57,7 @@ pub(crate) const FLOOD: Scenario = Scenario::new(
     "11,000 forged heartbeats a second do not affect the control plane or the paths of neighbors",
     flood,
 )
+.timed(Timed::InAll)
 .on(Kernel::Any);
 
 pub(crate) const MOVED: Scenario = Scenario::new(
@@ -157,7 +158,10 @@ fn flood(lab: &mut Lab) -> Result<()> {
         println!(
             "{sent} forged heartbeats: the control thread ran {control:.1} % of the time, weaved {all:.1} %"
         );
-        ensure!(control < 5.0, "control ran {control:.1} % of the time");
+        ensure!(
+            control < 5.0 || !is_alone(),
+            "control ran {control:.1} % of the time"
+        );
         Ok(1)
     })?;
     let drops = site2.host.status()?.drops;

@@ -8,13 +8,12 @@ use api::ConnectionState;
 use lab::judge::ping::{Ping, Pinging};
 use lab::site::{Site, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::{Launch, MEETING};
 use model::PathKind;
 
 /// Payload of the attacker's frames
 pub(super) const MARK: &[u8] = b"injected-by-a-stranger";
-/// Time until sent frames are visible in a capture
-const SETTLED: Duration = Duration::from_millis(500);
 
 /// The hosts; the last one is the attacker's, without a weaved
 pub(super) struct Network {
@@ -50,6 +49,8 @@ impl Network {
         }
         sites.iter().try_for_each(Site::attach)?;
         ping_all_pairs(&sites)?;
+        // Paths that are still being measured or on probation change by themselves.
+        std::thread::sleep(Duration::from_secs(3));
         Ok(Self { sites, stranger })
     }
 
@@ -64,23 +65,20 @@ impl Network {
     /// Runs an attack while all containers ping each other: no ping is lost, no connection changes, no frame of the
     /// attacker arrives, and its packets are counted
     pub(super) fn undisturbed(&self, what: &str, act: impl FnOnce() -> Result<u64>) -> Result<()> {
-        // Paths that are still being measured or on probation change by themselves.
-        std::thread::sleep(Duration::from_secs(3));
         let before = self.connections()?;
-        let counted = self.drops()?;
+        let earlier_drops = self.drops()?;
         let pings = self.start_pings()?;
         let expected = act()?;
-        std::thread::sleep(SETTLED);
+        let counted = || Ok::<_, anyhow::Error>(self.drops()?.saturating_sub(earlier_drops));
+        let all_counted = format!("{what}: {expected} packets are counted");
+        wait_until(&all_counted, PATIENCE, || Ok(counted()? >= expected))?;
         for pinging in pings {
-            let pings = pinging.stop()?;
-            // The request in flight when ping was stopped has no reply.
+            let pings = pinging.finish()?;
             ensure!(pings.lost() <= 1 && pings.duplicates == 0, "{what}: {pings:?}");
         }
         let after = self.connections()?;
         ensure!(before == after, "{what}: from {before:?} to {after:?}");
-        let counted = self.drops()?.saturating_sub(counted);
-        println!("{what}: {counted} of {expected} counted");
-        ensure!(counted >= expected, "{what}: {counted} of {expected} counted");
+        println!("{what}: {} of {expected} counted", counted()?);
         Ok(())
     }
 

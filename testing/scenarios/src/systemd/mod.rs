@@ -10,7 +10,7 @@ use lab::backend;
 use lab::requirement::Kernel;
 use lab::site::{Site, on_one_network};
 use lab::topology::{Container, ETHERNET, Lab};
-use lab::wait::{Look, wait_for, wait_until};
+use lab::wait::{Look, PATIENCE, wait_for, wait_until};
 use lab::weave::{Launch, MEETING, PORT, usual_path};
 
 use self::machine::Machine;
@@ -28,7 +28,6 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 )
 .on(Kernel::AnyInAll);
 
-const PATIENCE: Duration = Duration::from_secs(20);
 /// Maximum number of pings lost by a restart with the kernel's datapath, at 100 a second
 const LOST: u32 = 20;
 
@@ -245,7 +244,7 @@ fn killed(machine: &Machine, site1: &Site, site2: &Site) -> Result<()> {
     witness.takes(usual_path())?;
     let answers = ping.answers();
     wait_until("the ping goes on", PATIENCE, || Ok(ping.answers() > answers + 20))?;
-    let pings = ping.stop()?;
+    let pings = ping.finish()?;
     println!(
         "killed, and started again by systemd after {took:.1?}: {} of {} pings lost",
         pings.lost(),

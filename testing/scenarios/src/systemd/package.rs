@@ -175,7 +175,7 @@ impl Computer {
         );
         is_attached(&self.machine, &self.site)?;
         ping.wait_answers(500, MEETING)?;
-        let pings = ping.stop()?;
+        let pings = ping.finish()?;
         println!("upgrade: {} of {} packets lost", pings.lost(), pings.sent);
         pings.all_answered()?;
         Ok(())

@@ -13,23 +13,25 @@ use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Client, Docker};
 use lab::judge::dig;
 use lab::topology::Lab;
-use lab::wait::{Look, wait_for};
+use lab::wait::{Look, promised, wait_for};
 
 use super::{AT_ONCE, NAMES, PATIENCE};
 use crate::names::Server;
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const DOCKER_DNS: Scenario = Scenario::new(
     "docker-dns",
     "names in containers: another domain, short names, subdomains, upper and lower case, disabled, manual",
     act,
-);
+)
+.timed(Timed::InAll);
 
 pub(crate) const LAUNCHED_ANEW: Scenario = Scenario::new(
     "docker-dns-launches",
     "weaved is launched again: names and addresses are preserved, or names are disabled",
     launched_anew,
-);
+)
+.timed(Timed::InAll);
 
 /// Domain of containers' names; one host gets it in this form, the other one with a dot
 const DOMAIN: &str = "corp.example";
@@ -120,7 +122,7 @@ impl Hosts {
         Ok(web)
     }
 
-    /// Waits until both hosts return exactly these addresses for a name of the domain
+    /// Waits until both hosts return exactly these addresses for a name of the domain, within a [promised] time
     fn known(&self, name: &str, wanted: &[Ipv4Addr]) -> Result<()> {
         self.wait_known(name, wanted, AT_ONCE)
     }
@@ -133,12 +135,12 @@ impl Hosts {
     }
 }
 
-/// Waits until a host returns exactly these addresses for a name of the domain
+/// Waits until a host returns exactly these addresses for a name of the domain, within a [promised] time
 fn known_by(docker: &Docker, name: &str, wanted: &[Ipv4Addr], deadline: Duration) -> Result<()> {
     let wanted: BTreeSet<Ipv4Addr> = wanted.iter().copied().collect();
     let name = format!("{name}.{DOMAIN}");
     let what = format!("{name} is {wanted:?} on {}", docker.host());
-    wait_for(&what, deadline, || {
+    wait_for(&what, promised(deadline), || {
         let answer = dig::ask(docker.host().namespace(), NAMES, &[&name])?;
         let found = answer.set()?;
         let status = if wanted.is_empty() { "NXDOMAIN" } else { "NOERROR" };

@@ -14,13 +14,14 @@ use nix::sys::signal::Signal;
 
 use self::strangers::{crowd, serves, strangers, version};
 use super::PATIENCE;
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-endpoints",
     "weave-docker on ports, with and without TLS: certificates, outside clients, many clients, errors",
     act,
-);
+)
+.timed(Timed::InAll);
 
 const CERTIFICATES: &str = include_str!("certificates.sh");
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use lab::docker::Docker;
+use lab::wait::promised;
 
 use super::{FILES, SECURED};
 use crate::docker::PATIENCE;
@@ -49,7 +50,7 @@ pub(super) fn strangers(docker: &Docker) -> Result<()> {
         let mut answer = Vec::new();
         let _reset = stream.read_to_end(&mut answer);
         ensure!(
-            begun.elapsed() < CROWDED && !answer.windows(2).any(|two| two == b"[{"),
+            begun.elapsed() < promised(CROWDED) && !answer.windows(2).any(|two| two == b"[{"),
             "after {:?}: {}",
             begun.elapsed(),
             String::from_utf8_lossy(&answer)
@@ -74,11 +75,11 @@ pub(super) fn crowd(docker: &Docker) -> Result<()> {
     let begun = Instant::now();
     docker.proxied().output(&["version"])?;
     ensure!(
-        begun.elapsed() < Duration::from_secs(3),
+        begun.elapsed() < promised(Duration::from_secs(3)),
         "at the socket it took {:?}",
         begun.elapsed()
     );
-    serves(docker, CROWDED)?;
+    serves(docker, promised(CROWDED))?;
     drop(silent);
     Ok(())
 }
