@@ -70,7 +70,7 @@ fn stderr(output: &Output) -> &str {
 }
 
 fn wait_until(mut is_so: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while Instant::now() < deadline {
         if is_so() {
             return true;

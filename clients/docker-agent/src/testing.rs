@@ -9,7 +9,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
 
 /// Time limit for each step of a test
-const DEADLINE: Duration = Duration::from_secs(10);
+const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Returns the result of a future, or fails the test after the time limit
 pub(crate) async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {

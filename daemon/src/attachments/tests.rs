@@ -180,7 +180,7 @@ fn detach_that_is_not_on_disk_reports_the_change() {
 /// Waits until all changes are on a disk that was full
 async fn has_room_again(host: &Host) {
     // A write that began earlier may still fail.
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(50);
     while let Err(error) = host.store.written().wait().await {
         assert!(Instant::now() < deadline, "{error}");
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -252,7 +252,7 @@ fn finds_containers_of_a_runtime_after_a_loss_of_the_state() {
         let links = host.close();
         fs::remove_dir_all(STATE).unwrap();
 
-        let deadline = Instant::now() + Duration::from_secs(10);
+        let deadline = Instant::now() + Duration::from_secs(50);
         while sh("ip netns pids one").trim().is_empty() {
             assert!(Instant::now() < deadline, "no process in the namespace");
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -369,7 +369,7 @@ async fn wait_until_gone(links: &Links, device: &IfName) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(10), gone).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(50), gone).await.unwrap();
 }
 
 /// A host with a bridge

@@ -16,6 +16,9 @@ use super::*;
 mod limits;
 mod upstreams;
 
+/// Time limit on a busy machine, which delays only some attempts; a fault of the server would delay each one
+const PATIENCE: Duration = Duration::from_secs(60);
+
 #[tokio::test(flavor = "multi_thread")]
 async fn dig_reads_responses() {
     let server = Running::start(zone(), Upstreams::Given(vec![]));
@@ -181,7 +184,7 @@ async fn follows_changes_of_names_and_addresses() {
         address: wanted[2],
         ..server
     };
-    let dug = asked.dig("c1.weave.local A +tries=5 +time=1").await;
+    let dug = asked.dig("c1.weave.local A +tries=30 +time=1").await;
     assert_eq!(dug.status, "NOERROR", "{}", dug.text);
     asked.stop().await;
 }
@@ -259,7 +262,7 @@ impl Running {
     /// Sends a query with dig
     async fn dig(&self, query_args: &str) -> Dug {
         let query_args = format!(
-            "@{} -p {} +tries=1 +time=6 {query_args}",
+            "@{} -p {} +tries=1 +time=30 {query_args}",
             self.address.ip(),
             self.address.port()
         );

@@ -387,7 +387,13 @@ mod tests {
             }
         }
         assert!(conns.iter().all(|conn| given_up.contains(conn)));
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        queues_are_dropped(&connections, Duration::from_millis(50)).await;
+    }
+
+    /// Fails unless the queues are empty after this time, on a clock that advances only while all tasks wait
+    async fn queues_are_dropped(connections: &Connections, limit: Duration) {
+        tokio::time::pause();
+        tokio::time::sleep(limit).await;
         assert_eq!(connections.queued.load(Ordering::Relaxed), 0);
     }
 
@@ -400,7 +406,6 @@ mod tests {
         let taken = (0..100).take_while(|_| connections.send(conn, vec![0; 1 << 20]).is_ok());
         assert!(taken.count() <= WRITE_QUEUE_BYTES >> 20);
         connections.close(conn);
-        tokio::time::sleep(FLUSH_TIMEOUT + Duration::from_millis(300)).await;
-        assert_eq!(connections.queued.load(Ordering::Relaxed), 0);
+        queues_are_dropped(&connections, FLUSH_TIMEOUT + Duration::from_millis(300)).await;
     }
 }

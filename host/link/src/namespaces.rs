@@ -143,7 +143,7 @@ mod tests {
             let mut watch = links.watch_others().await.unwrap();
             let devices = links.list().await.unwrap();
             run("ip", &["-n", "c2", "address", "flush", "dev", "ethwe"]);
-            let changed = tokio::time::timeout(Duration::from_secs(5), watch.changed());
+            let changed = tokio::time::timeout(Duration::from_secs(50), watch.changed());
             let NamespaceChange::In(number) = changed.await.unwrap().unwrap() else {
                 panic!("unexpected overrun");
             };

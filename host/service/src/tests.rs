@@ -91,12 +91,11 @@ fn panic_ends_the_process_with_its_message() {
 fn reports_ready_and_watchdog_to_systemd() {
     const TEST: &str = "reports_ready_and_watchdog_to_systemd";
     if std::env::var(ROLE).is_ok() {
-        let mut watchdog = Watchdog::from_environment(Instant::now());
+        let start = Instant::now();
+        let mut watchdog = Watchdog::from_environment(start);
         ready();
-        let end = Instant::now() + Duration::from_millis(600);
-        while Instant::now() < end {
-            watchdog.feed(Instant::now());
-            std::thread::sleep(Duration::from_millis(5));
+        for milliseconds in (0..600).step_by(5) {
+            watchdog.feed(start + Duration::from_millis(milliseconds));
         }
         return;
     }
@@ -119,5 +118,5 @@ fn reports_ready_and_watchdog_to_systemd() {
     assert_eq!(received.first().map(String::as_str), Some("READY=1"));
     let alive = received.iter().filter(|line| *line == "WATCHDOG=1").count();
     assert_eq!(received.len(), alive + 1, "{received:?}");
-    assert!((3..=7).contains(&alive), "one each 0.1 s for 0.6 s: {alive}");
+    assert!((5..=6).contains(&alive), "one each 0.1 s for 0.6 s: {alive}");
 }

@@ -46,13 +46,26 @@ async fn writes_awaited_changes_at_once_and_others_after_a_pause() {
     }
     let most = start.elapsed().as_millis() / 750 + 1;
     assert!(u128::from(transactions) <= most, "{transactions}, not {most}");
-    let start = Instant::now();
-    store.put(Slot::EPOCH, &7u64).wait().await.unwrap();
-    assert!(
-        start.elapsed() < Duration::from_millis(700),
-        "{:?}",
-        start.elapsed()
-    );
+    // A pause between two writes would delay every pair, and a busy machine delays only some.
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let start = Instant::now();
+        for epoch in [7u64, 8] {
+            store.put(Slot::EPOCH, &epoch).wait().await.unwrap();
+        }
+        if start.elapsed() < Duration::from_millis(700) {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{:?}", start.elapsed());
+    }
+}
+
+#[test]
+fn repeats_a_failed_write_at_least_every_five_seconds() {
+    let next = |last: &Duration| Some(writer::back_off_after(Some(*last)));
+    let delays = std::iter::successors(Some(writer::back_off_after(None)), next);
+    let milliseconds: Vec<u128> = delays.take(7).map(|delay| delay.as_millis()).collect();
+    assert_eq!(milliseconds, [250, 500, 1000, 2000, 4000, 5000, 5000]);
 }
 
 #[test]

@@ -163,8 +163,7 @@ pub(super) fn run(mut file: StateFile, shared: &Arc<Shared>) {
                 None
             }
             Err(latest) => {
-                let last = failure.map_or(RETRY.0 / 2, |failure| failure.back_off);
-                let back_off = (last * 2).min(RETRY.1);
+                let back_off = back_off_after(failure.map(|failure| failure.back_off));
                 let at = Instant::now();
                 Some(Failure {
                     at,
@@ -177,6 +176,11 @@ pub(super) fn run(mut file: StateFile, shared: &Arc<Shared>) {
     }
     file.close();
     shared.end();
+}
+
+/// Returns the delay before another attempt, from the delay before the one that has failed
+pub(super) fn back_off_after(last: Option<Duration>) -> Duration {
+    last.map_or(RETRY.0, |last| (last * 2).min(RETRY.1))
 }
 
 /// Writes all waiting changes in one transaction; an error contains the number of the latest change

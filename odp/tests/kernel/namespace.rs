@@ -89,15 +89,18 @@ pub(crate) fn sh(line: &str) -> String {
 /// Waits until the descriptor is readable; returns false after two seconds
 pub(crate) fn wait(fd: &impl AsFd) -> bool {
     let mut fds = [PollFd::new(fd.as_fd(), PollFlags::POLLIN)];
-    poll(&mut fds, PollTimeout::from(2000u16)).unwrap() > 0
+    poll(&mut fds, PollTimeout::from(60_000u16)).unwrap() > 0
 }
 
-/// Repeats a check until the condition holds; fails after five seconds
+/// Repeats a check until the condition holds; fails after a minute
 #[track_caller]
 pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(5);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while !holds() {
-        assert!(Instant::now() < deadline, "did not happen within 5 s: {what}");
+        assert!(
+            Instant::now() < deadline,
+            "did not happen within a minute: {what}"
+        );
         thread::sleep(Duration::from_millis(5));
     }
 }

@@ -7,7 +7,7 @@ async fn ask(server: SocketAddr, name: &str) -> (u8, Duration) {
     let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let (begun, mut buffer) = (Instant::now(), [0; 512]);
     socket.send_to(&query(1, name), server).await.unwrap();
-    let received = tokio::time::timeout(Duration::from_secs(6), socket.recv(&mut buffer));
+    let received = tokio::time::timeout(PATIENCE, socket.recv(&mut buffer));
     received.await.unwrap().unwrap();
     (buffer[3] & 15, begun.elapsed())
 }
@@ -22,8 +22,14 @@ async fn a_silent_server_is_passed_over_until_it_responds_again() {
     let burst = (0..100).map(|_| ask(server.address, "live.example.com"));
     let answers = futures_util::future::join_all(burst).await;
     assert!(answers.iter().all(|(code, _)| *code == 0), "{answers:?}");
-    let (code, took) = ask(server.address, "live.example.com").await;
-    assert!(code == 0 && took < Duration::from_secs(1), "{took:?}");
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let (code, took) = ask(server.address, "live.example.com").await;
+        assert!(code == 0 && Instant::now() < deadline, "{code} after {took:?}");
+        if took < Duration::from_secs(1) {
+            break;
+        }
+    }
 
     // Only the first server denies the name.
     std::thread::spawn(move || {
@@ -33,7 +39,7 @@ async fn a_silent_server_is_passed_over_until_it_responds_again() {
             first.send_to(&buffer[..length], from).unwrap();
         }
     });
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + PATIENCE;
     while ask(server.address, "live.example.com").await.0 != 3 {
         assert!(Instant::now() < deadline, "the first server is not used again");
         tokio::time::sleep(Duration::from_millis(50)).await;

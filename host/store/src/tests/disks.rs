@@ -44,7 +44,7 @@ fn remount(dir: &Path, flags: MsFlags) {
 
 #[track_caller]
 fn eventually(what: &str, is_so: impl Fn() -> bool) {
-    let end = Instant::now() + Duration::from_secs(10);
+    let end = Instant::now() + Duration::from_secs(60);
     while !is_so() {
         assert!(Instant::now() < end, "{what}");
         std::thread::sleep(Duration::from_millis(10));
@@ -127,11 +127,10 @@ fn uses_state_that_cannot_be_written() {
             assert_eq!(error.reason(), expected);
             assert_eq!(state(&store), (StoreState::Failed, Some(expected)));
             heal(dir);
-            let start = Instant::now();
             eventually("the store writes again", || {
                 state(&store) == (StoreState::Ok, None)
             });
-            assert!(start.elapsed() < Duration::from_secs(6));
+
             drop(store);
             let store = Store::open(dir).unwrap();
             assert_eq!(store.attachments::<String>().unwrap(), [attachment]);

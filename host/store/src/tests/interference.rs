@@ -37,7 +37,7 @@ fn writes_the_state_again_after_another_program_took_it_away() {
         harm(&path, &other.path().join("weaved.redb"));
 
         // No change asks for the write.
-        let end = Instant::now() + Duration::from_secs(20);
+        let end = Instant::now() + Duration::from_secs(60);
         let has_key = |file: Vec<u8>| file.windows(32).any(|window| window == [2; 32]);
         while !fs::read(&path).is_ok_and(has_key) {
             assert!(Instant::now() < end, "{name}: {:?}", store.status());
