@@ -98,6 +98,7 @@ const ALL: &[Scenario] = &[
     crate::policies::table::SCENARIO,
     crate::policies::services::SCENARIO,
     crate::policies::cyclonus::EVALUATOR,
+    crate::policies::agreement::GENERATED,
     repairs::SCENARIO,
     shortages::SCENARIO,
     signals::SCENARIO,

@@ -7,20 +7,21 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use api::PortProtocol::Udp;
 use lab::cluster::{Cluster, PATIENCE, Proxy, sleeper};
-use lab::judge::reach::{self, Probe, Station};
+use lab::judge::reach::{self, PORTS, Probe, Station};
 use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::wait::wait_until;
 use serde_json::{Value, json};
 
-use super::cyclonus::{self, Step};
-use super::{app, only, policy};
+use super::agreement::describe;
+use super::cases::{Pod, Service, Step, generator, services};
+use super::{app, cyclonus, only, policy};
 use crate::kubernetes::{LIMIT, install};
 use crate::scenario::Scenario;
 
 pub(crate) const CASES: Scenario = Scenario::new(
     "kubernetes-policy-cases",
-    "real packets agree with all cases of cyclonus, by the address of a pod and by its ClusterIP",
+    "real packets agree with generated cases and all of cyclonus, by the address of a pod and by its ClusterIP",
     cases,
 )
 .on(Kernel::Plain)
@@ -33,6 +34,9 @@ pub(crate) const IN_TIME: Scenario = Scenario::new(
 )
 .on(Kernel::Plain)
 .within(LIMIT);
+
+/// Number of generated cases
+const GENERATED_CASES: u64 = 30;
 
 fn station(cluster: &Cluster, name: &str) -> Result<Station> {
     let pod = cluster.pod(name)?;
@@ -50,7 +54,7 @@ struct Pods<'a> {
 }
 
 fn cases(lab: &mut Lab) -> Result<()> {
-    let cases = cyclonus::read()?;
+    let recorded = cyclonus::cases()?;
     let cluster = Cluster::start(lab, 2, 0, Proxy::Iptables)?;
     install(&cluster)?;
     let mut pods = Pods {
@@ -59,10 +63,19 @@ fn cases(lab: &mut Lab) -> Result<()> {
         known: BTreeMap::new(),
         applied: Vec::new(),
     };
-    let (begun, mut attempts) = (Instant::now(), 0);
+    // The blocks of generated policies lie around the addresses that the pods really have.
+    let mut empty = generator::empty_cluster();
+    pods.create(&empty)?;
+    for pod in &mut empty.pods {
+        pod.address = cluster.pod_in(&pod.namespace, &pod.name)?.address;
+    }
+    let mut cases = generator::cases(&empty, GENERATED_CASES);
+    cases.extend(recorded);
+    let begun = Instant::now();
+    let mut attempts = 0;
     for case in &cases {
         for step in &case.steps {
-            attempts += pods.check(step).with_context(|| case.description.clone())?;
+            attempts += pods.check(step).with_context(|| describe(case, step))?;
         }
     }
     println!(
@@ -77,12 +90,12 @@ impl Pods<'_> {
     /// Returns the number of attempts
     fn check(&mut self, step: &Step) -> Result<usize> {
         self.create(step)?;
-        // Some policies of the cases have no kind.
+        // Some policies of cyclonus have no kind.
         let mut items = step.policies.clone();
         for item in &mut items {
             (item["apiVersion"], item["kind"]) = (json!("networking.k8s.io/v1"), json!("NetworkPolicy"));
         }
-        // Both blocks of the cases have all pods, and one is a part of the other.
+        // Both blocks of cyclonus have all pods, and one is a part of the other.
         let policies = json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string();
         let policies = policies
             .replace("192.168.1.0/24", "10.0.0.0/8")
@@ -96,17 +109,10 @@ impl Pods<'_> {
         self.cluster.sh(&format!(
             "kubectl delete networkpolicies --all --all-namespaces --wait=false\n{create}"
         ))?;
-        let mut probes = Vec::new();
-        for (ends, service, by) in step.verdicts() {
-            let [(from, _), (server, cluster_ip)] = ends.map(|pod| self.known[&step.name(pod)]);
-            let expected = by.is_empty();
-            probes.extend([self.stations[server].address, cluster_ip].map(|to| Probe {
-                from,
-                to,
-                service,
-                expected,
-            }));
-        }
+        let probes = step.probes(|pod| {
+            let (position, cluster_ip) = self.known[&pod.full_name()];
+            (position, vec![self.stations[position].address, cluster_ip])
+        })?;
         reach::wait(&self.stations, &probes, PATIENCE).map(|()| probes.len())
     }
 
@@ -117,19 +123,36 @@ impl Pods<'_> {
             objects.push(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}}));
             objects.push(json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "lab", "namespace": name}}));
         }
-        let ports = |key: &str| {
-            let port = |it: api::NamedPort| json!({"name": it.name, "protocol": it.protocol, key: it.port});
-            Value::from_iter(cyclonus::ports().into_iter().map(port))
+        let service_port = |(protocol, port): Service| {
+            let name = format!("{}{port}", protocol.id());
+            json!({"name": name, "protocol": protocol, "port": port})
         };
-        let service_ip = |address: &Ipv4Addr| Ipv4Addr::new(10, 96, 1, address.octets()[3]);
-        for (namespace, name, address, labels) in &step.pods {
-            let mut pod = sleeper(name, &self.cluster.nodes[usize::from(address.octets()[3] % 2)]);
+        let service_ports = Value::from_iter(services(&PORTS).into_iter().map(service_port));
+        let container_port = |declared: &api::NamedPort| {
+            let api::NamedPort { name, protocol, port } = declared;
+            json!({"name": name, "protocol": protocol, "containerPort": port})
+        };
+        for wanted in &step.pods {
+            let Pod {
+                namespace,
+                name,
+                labels,
+                ports,
+                ..
+            } = wanted;
+            let next = (
+                self.known.len(),
+                Ipv4Addr::new(10, 96, 1, u8::try_from(self.known.len() + 1)?),
+            );
+            let (position, cluster_ip) = *self.known.entry(wanted.full_name()).or_insert(next);
+            let mut pod = sleeper(name, &self.cluster.nodes[position % 2]);
             pod["metadata"] = json!({"name": name, "namespace": namespace, "labels": labels});
             pod["metadata"]["labels"]["lab"] = json!(name);
             pod["spec"]["serviceAccountName"] = json!("lab");
-            pod["spec"]["containers"][0]["ports"] = ports("containerPort");
-            let spec =
-                json!({"selector": {"lab": name}, "clusterIP": service_ip(address), "ports": ports("port")});
+            if !ports.is_empty() {
+                pod["spec"]["containers"][0]["ports"] = ports.iter().map(container_port).collect();
+            }
+            let spec = json!({"selector": {"lab": name}, "clusterIP": cluster_ip, "ports": service_ports});
             let metadata = json!({"name": name, "namespace": namespace});
             objects.extend([
                 pod,
@@ -148,11 +171,9 @@ impl Pods<'_> {
                 .sh("kubectl apply --server-side --filename pods.json")?;
         }
         self.applied = objects;
-        for (at, (namespace, name, address, _labels)) in step.pods.iter().enumerate() {
-            if !self.known.contains_key(&step.name(at)) {
-                self.known
-                    .insert(step.name(at), (self.stations.len(), service_ip(address)));
-                let pod = self.cluster.pod_in(namespace, name)?;
+        for wanted in &step.pods {
+            if self.known[&wanted.full_name()].0 == self.stations.len() {
+                let pod = self.cluster.pod_in(&wanted.namespace, &wanted.name)?;
                 self.stations.push(Station::open(&pod.namespace, pod.address)?);
             }
         }

@@ -1,5 +1,7 @@
 //! Network policies, judged by real packets.
 
+pub(crate) mod agreement;
+mod cases;
 pub(crate) mod cluster;
 pub(crate) mod cyclonus;
 mod detours;
@@ -9,6 +11,7 @@ pub(crate) mod table;
 
 use anyhow::Result;
 use lab::topology::Host;
+use lab::wait::PATIENCE;
 use serde_json::{Value, json};
 
 /// Returns a NetworkPolicy in the namespace `default`
