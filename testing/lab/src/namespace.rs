@@ -50,6 +50,12 @@ impl Namespace {
         Ok(Self { name })
     }
 
+    /// Names the namespace that `readlink /proc/self/ns/net` has printed in a container, until the end of the lab
+    pub fn adopt_printed(&self, name: &str, link: &str) -> Result<Self> {
+        let inode: String = link.chars().filter(char::is_ascii_digit).collect();
+        self.adopt(&format!("{name}-{inode}"), process_in(link.trim())?)
+    }
+
     /// Removes the namespace; its contents are removed with the last process that uses it
     pub(crate) fn delete(&self) -> Result<()> {
         run_here(&["ip", "netns", "del", &self.name])?.ok().map(drop)
@@ -277,7 +283,7 @@ fn sweep(prefix: &str) -> Result<()> {
 }
 
 /// Returns a process in the network namespace that `readlink /proc/PID/ns/net` names
-pub(crate) fn process_in(link: &str) -> Result<i32> {
+fn process_in(link: &str) -> Result<i32> {
     let is_there = |path: &Path| fs::read_link(path.join("ns/net")).is_ok_and(|it| it == Path::new(link));
     let mut there = entries(Path::new("/proc"))?
         .into_iter()

@@ -1,4 +1,4 @@
-//! Kubernetes for the lab: pinned packages of conda-forge, and the newest containerd of Debian.
+//! Kubernetes for the lab: pinned packages of conda-forge, and the newest containerd and CNI plugins of Debian.
 
 use std::fs;
 use std::path::Path;
@@ -31,15 +31,7 @@ const NEEDED: &[Needed] = &[
 ];
 
 /// Files and their SHA-256
-const PACKAGES: [(&str, &str); 8] = [
-    (
-        "cni-1.0.1-ha975731_1.tar.bz2",
-        "4d83a78ca08a6e40f48bc2d93cc8646959e175bd21b97dc055e44558605a3984",
-    ),
-    (
-        "cni-plugins-1.3.0-ha8f183a_0.conda",
-        "0bc7985c802700112d0e6de90bebf300518a7bf68d2767b5654ce7f90bc98245",
-    ),
+const PACKAGES: [(&str, &str); 6] = [
     (
         "coredns-1.8.4-ha8f183a_0.tar.bz2",
         "c08a38880c25d4e5ac2be81f308530d3be55a25b7ee6cbeea67552a449273c7e",
@@ -66,6 +58,12 @@ const PACKAGES: [(&str, &str); 8] = [
     ),
 ];
 
+/// Directories, and their packages of Debian. Runtimes call GC and STATUS only if all plugins are of 1.6 or later.
+const OF_DEBIAN: [(&str, &str); 2] = [
+    ("containerd", "containerd"),
+    ("plugins", "containernetworking-plugins"),
+];
+
 /// Unpacks the package `$0` of either format into the current directory
 const UNPACK: &str = "case $0 in
     *.conda) unzip -p \"$0\" 'pkg-*.tar.zst' | tar --extract --zstd ;;
@@ -87,12 +85,16 @@ pub(crate) fn download() -> Result<()> {
             fs::write(done, "")?;
         }
     }
-    let containerd = directory.join("containerd");
-    if !containerd.exists() {
-        let apt = Apt::open(&directory, Archive::Debian, &["sid"])?;
-        let unpacked = apt.path("root");
-        apt.unpack(&["containerd".to_owned()], &unpacked)?;
-        fs::rename(unpacked, containerd).context("cannot rename the unpacked package")?;
+    let mut missing = OF_DEBIAN.to_vec();
+    missing.retain(|(name, _package)| !directory.join(name).exists());
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let apt = Apt::open(&directory, Archive::Debian, &["sid"])?;
+    for (name, package) in missing {
+        let unpacked = apt.path(name);
+        apt.unpack(&[package.to_owned()], &unpacked)?;
+        fs::rename(unpacked, directory.join(name)).context("cannot rename the unpacked package")?;
     }
     Ok(())
 }

@@ -8,11 +8,12 @@
 
 mod guest;
 mod node;
+mod plugin_calls;
 
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use nix::sys::signal::Signal;
@@ -20,10 +21,11 @@ use serde_json::{Value, json};
 
 use self::guest::Guest;
 pub use self::node::Proxy;
+pub use self::plugin_calls::PluginCalls;
 use crate::command::{Finished, run};
 use crate::download::downloaded;
 use crate::inside;
-use crate::namespace::{Namespace, process_in};
+use crate::namespace::Namespace;
 use crate::parallel::at_once;
 use crate::requirement::Skip;
 use crate::service::Service;
@@ -32,7 +34,11 @@ use crate::wait::{Look, wait_for};
 use crate::weave::program;
 
 /// Time limit for a change of the cluster on a busy machine
-pub const PATIENCE: Duration = Duration::from_secs(180);
+pub const PATIENCE: Duration = Duration::from_secs(420);
+
+/// Limits of the time between two looks at the cluster
+const SHORTEST_PAUSE: Duration = Duration::from_millis(700);
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
 /// Directory of the manifest and the chart
 pub const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/kubernetes");
@@ -215,10 +221,12 @@ impl Cluster {
     /// Repeats a script until it succeeds; returns its output
     pub fn wait(&self, script: &str) -> Result<String> {
         let look = || {
-            // Each kubectl takes the CPU from the cluster for a moment.
+            let begun = Instant::now();
+            // Each kubectl takes the CPU from the cluster, in a guest for half a second.
+            let pause = || (3 * begun.elapsed()).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
             let output = self
                 .sh(script)
-                .inspect_err(|_not_yet| std::thread::sleep(Duration::from_millis(700)));
+                .inspect_err(|_not_yet| std::thread::sleep(pause()));
             output.map(Look::Done)
         };
         Ok(wait_for(script, self.patience(), look)?.0)
@@ -257,11 +265,7 @@ impl Cluster {
     pub fn pod_in(&self, namespace: &str, name: &str) -> Result<Pod> {
         let script = format!("kubectl --namespace {namespace} exec {name} -- readlink /proc/self/ns/net");
         let link = self.wait(&script)?;
-        let inode: String = link.chars().filter(char::is_ascii_digit).collect();
-        let namespace = self
-            .control
-            .namespace()
-            .adopt(&format!("{name}-{inode}"), process_in(link.trim())?)?;
+        let namespace = self.control.namespace().adopt_printed(name, &link)?;
         let addresses = namespace.addresses("eth0")?;
         let address = addresses.first().and_then(|address| address.split('/').next());
         Ok(Pod {

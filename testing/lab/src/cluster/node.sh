@@ -10,7 +10,7 @@ if [ ! -d "$DISK/etc" ]; then
     : >"$DISK/etc/resolv.conf"
     openssl rand -hex 16 >"$DISK/etc/machine-id"
     # Without the plugin loopback, which weave-kube has to bring.
-    cp "$TOOLS/lib/cni/portmap" "$TOOLS/lib/cni/bandwidth" "$DISK/opt/cni/bin/"
+    cp "$TOOLS/plugins/usr/lib/cni/portmap" "$TOOLS/plugins/usr/lib/cni/bandwidth" "$DISK/opt/cni/bin/"
 fi
 # The programs and the files of the cluster may be in one of these.
 for kept in "$TOOLS" "$CLUSTER"; do
@@ -29,6 +29,11 @@ for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/p
     echo "${setting#*=}" >"$file"
     mount --bind "$file" "/proc/sys/${setting%=*}"
 done
+# kubelet does not start without the speed of the CPU, which User Mode Linux does not tell.
+if ! grep -q MHz /proc/cpuinfo; then
+    printf 'processor\t: 0\ncpu MHz\t\t: 2000.000\n' >/run/cpuinfo
+    mount --bind /run/cpuinfo /proc/cpuinfo
+fi
 # As with systemd. No mount of a node reaches the machine.
 mount --make-rshared /
 # As on a node without Docker; a new namespace has it on.
