@@ -27,6 +27,7 @@ mod lab_itself;
 mod limits;
 mod list;
 mod lossy_wire;
+mod main_job;
 mod metrics;
 mod mtu;
 mod names;

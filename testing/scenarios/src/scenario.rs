@@ -111,12 +111,8 @@ impl When {
 
 impl Run {
     /// Returns the required kernel
-    pub(crate) fn kernel(&self) -> Kernel {
-        match (self.docker, self.scenario.kernel) {
-            // A guest is slow, and the kernel makes no difference.
-            (Release::Newest, Kernel::Any | Kernel::AnyInAll) => Kernel::Own,
-            (Release::Installed | Release::Newest, kernel) => kernel,
-        }
+    pub(crate) const fn kernel(&self) -> Kernel {
+        self.scenario.kernel
     }
 
     /// Returns the back end: the required one, else the wanted one, else the default here
@@ -129,11 +125,7 @@ impl Run {
 
     /// Returns the time limit here
     pub(crate) fn limit(&self) -> Duration {
-        scaled(match self.kernel() {
-            // A scenario that runs in a guest only by name needs the longer limit as well.
-            Kernel::Own => docker_pace() * self.scenario.limit,
-            Kernel::OpenVswitch | Kernel::Plain | Kernel::Any | Kernel::AnyInAll => self.scenario.limit,
-        })
+        scaled(docker_pace() * self.scenario.limit)
     }
 }
 

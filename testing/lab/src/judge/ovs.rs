@@ -83,6 +83,8 @@ pub struct KernelFlow {
     pub line: String,
     /// Packets that matched
     pub packets: u64,
+    /// Their bytes
+    pub bytes: u64,
     /// Tunnel of incoming frames: network identifier and outer source
     pub from_tunnel: Option<(u32, String)>,
     /// Tunnels of outgoing frames: network identifiers and outer destinations
@@ -107,6 +109,7 @@ fn parse_flow(line: &str) -> Result<KernelFlow> {
     Ok(KernelFlow {
         line: line.to_owned(),
         packets: field(key, "packets:"),
+        bytes: field(key, "bytes:"),
         from_tunnel,
         into_tunnels: into_tunnels.filter_map(|tail| tunnel(tail, "dst=")).collect(),
     })
@@ -155,6 +158,7 @@ mod tests {
         )
         .unwrap();
         assert_eq!(flow.packets, 3);
+        assert_eq!(flow.bytes, 294);
         assert_eq!(flow.from_tunnel, Some((0x2001, "192.168.101.1".to_owned())));
         assert_eq!(flow.into_tunnels, [(0x3001, "192.168.102.3".to_owned())]);
         let flow = parse_flow(

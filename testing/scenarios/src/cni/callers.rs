@@ -1,5 +1,7 @@
 //! podman 5 and libcni 1.3, with the files of `weavectl cni install`.
 
+use std::path::PathBuf;
+
 use anyhow::{Result, ensure};
 use lab::command::Finished;
 use lab::docker::{Docker, IMAGE};
@@ -18,7 +20,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "a container of podman and one of Docker on another host reach each other by name and label; libcni's GC and STATUS work",
     act,
 )
-.on(Kernel::Plain);
+.on(Kernel::AnyInAll);
 
 /// The cgroups of the lab may have no controllers, and its limits may be low
 const PODMAN: &str = r#"mkdir -p /etc/containers
@@ -28,9 +30,14 @@ engine = {cgroup_manager = "cgroupfs", events_logger = "file", runtime = "crun"}
 END
 echo 'storage = {driver = "vfs", runroot = "/run/containers", graphroot = "/var/lib/containers"}' >/etc/containers/storage.conf"#;
 
-fn act(lab: &mut Lab) -> Result<()> {
+/// Returns the directory with podman and `cni-caller`; skips the scenario without it
+pub(crate) fn tree() -> Result<PathBuf> {
     let tree = downloaded("WEAVE_CNI_CALLERS", "cni-callers/root").filter(|tree| tree.exists());
-    let tree = tree.ok_or_else(|| Skip("podman is not downloaded; cargo xtask test does it".into()))?;
+    tree.ok_or_else(|| Skip("podman is not downloaded; cargo xtask test does it".into()).into())
+}
+
+fn act(lab: &mut Lab) -> Result<()> {
+    let tree = tree()?;
     let [host1, host2] = lab.hosts_on_segment(["host1", "host2"])?;
     let [_unused, mut docker] = Docker::boot([&host1, &host2])?;
     launch_mesh(&[&host1, &host2], &Launch::plain(), usual_path())?;

@@ -105,7 +105,7 @@ fn wait_ping(from: &Namespace, to: &str) -> Result<()> {
 }
 
 /// Returns the ends of containers on a host
-fn host_ends(host: &Host) -> Result<Vec<String>> {
+pub(crate) fn host_ends(host: &Host) -> Result<Vec<String>> {
     let devices = host.namespace().devices()?.into_iter();
     Ok(devices
         .filter(|device| device.starts_with(link::HOST_END_PREFIX))

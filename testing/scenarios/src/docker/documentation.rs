@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::topology::Lab;
+use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 use lab::weave::MEETING;
 use pages::{Block, Execution, Page, Place};
@@ -33,12 +33,28 @@ const CLEAN: &str = "unset DOCKER_HOST; rm -f /run/session; docker ps -aq | xarg
                      nft delete table inet firewall 2>/dev/null || true";
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let pages = pages::read_all(&root)?;
     let hosts = lab.hosts_on_segment(["host1", "host2"])?;
+    let machines = boot(&hosts)?;
+    let mut count = 0;
+    for page in &read_pages()? {
+        count += run_page(&machines, page).with_context(|| page.path.display().to_string())?;
+    }
+    ensure!(count > 0, "no page has commands");
+    println!("{count} blocks of commands");
+    Ok(())
+}
+
+/// Returns all pages of the documentation
+pub(super) fn read_pages() -> Result<Vec<Page>> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    pages::read_all(&root)
+}
+
+/// Boots the two hosts of the pages, with a running Docker and without a network
+pub(super) fn boot(hosts: &[Host; 2]) -> Result<Vec<Machine>> {
     let names = format!("{} host1\n{} host2\n", hosts[0].address()?, hosts[1].address()?);
     let mut machines = Vec::new();
-    for host in &hosts {
+    for host in hosts {
         let machine = Machine::boot(host)?;
         fs::write(Machine::disk(host, "etc/hosts"), &names)?;
         install_docker(host, &machine)?;
@@ -49,24 +65,24 @@ fn act(lab: &mut Lab) -> Result<()> {
         import_image(host, &machine)?;
         machines.push(machine);
     }
-    let mut count = 0;
-    for page in &pages {
-        count += run_page(&machines, page).with_context(|| page.path.display().to_string())?;
-    }
-    ensure!(count > 0, "no page has commands");
-    println!("{count} blocks of commands");
-    Ok(())
+    Ok(machines)
 }
 
-/// Runs the commands of a page, and returns the number of their blocks
-fn run_page(machines: &[Machine], page: &Page) -> Result<usize> {
-    let begun = Instant::now();
+/// Returns the blocks of a page that run, with their hosts
+pub(super) fn blocks_of(page: &Page) -> Result<Vec<(&Block, Place)>> {
     let mut blocks = Vec::new();
     for block in &page.blocks {
         if let Execution::Run(place) = block.execution.clone()? {
             blocks.push((block, place));
         }
     }
+    Ok(blocks)
+}
+
+/// Runs the commands of a page, and returns the number of their blocks
+fn run_page(machines: &[Machine], page: &Page) -> Result<usize> {
+    let begun = Instant::now();
+    let blocks = blocks_of(page)?;
     if blocks.is_empty() {
         return Ok(0);
     }
@@ -78,8 +94,19 @@ fn run_page(machines: &[Machine], page: &Page) -> Result<usize> {
             machine.sh(launch)?;
         }
     }
-    for (block, place) in &blocks {
-        let (host1, host2) = machines.split_at(1);
+    run_blocks(machines, &blocks)?;
+    connected(machines)?;
+    for machine in machines {
+        machine.sh(CLEAN)?;
+    }
+    println!("{}: {:.1?}", page.path.display(), begun.elapsed());
+    Ok(blocks.len())
+}
+
+/// Runs blocks of one page, each on its hosts
+pub(super) fn run_blocks(machines: &[Machine], blocks: &[(&Block, Place)]) -> Result<()> {
+    let (host1, host2) = machines.split_at(1);
+    for (block, place) in blocks {
         let chosen = match place {
             Place::Host1 => host1,
             Place::Host2 => host2,
@@ -89,12 +116,7 @@ fn run_page(machines: &[Machine], page: &Page) -> Result<usize> {
             run_block(machine, block)?;
         }
     }
-    connected(machines)?;
-    for machine in machines {
-        machine.sh(CLEAN)?;
-    }
-    println!("{}: {:.1?}", page.path.display(), begun.elapsed());
-    Ok(blocks.len())
+    Ok(())
 }
 
 /// Hosts on which the page left weaved running are connected

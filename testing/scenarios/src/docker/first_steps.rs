@@ -11,14 +11,15 @@ use lab::wait::wait_until;
 use lab::weave::{Launch, usual_path};
 
 use super::{AT_ONCE, PATIENCE, wait_name};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-first-steps",
     "launch, env, docker run, names across hosts, reset: as in the documentation",
     act,
 )
-.on(Kernel::AnyInAll);
+.timed(Timed::InAll)
+.on(Kernel::OwnFirst);
 
 /// A port for Docker's API
 const PORT: u16 = 12376;

@@ -23,6 +23,7 @@ pub(crate) mod names;
 pub(crate) mod networks;
 pub(crate) mod power_cut;
 pub(crate) mod projects;
+pub(crate) mod quick_start;
 pub(crate) mod reached;
 pub(crate) mod renamed;
 pub(crate) mod resolvers;

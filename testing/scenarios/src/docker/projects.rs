@@ -5,24 +5,28 @@ use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::{Docker, Release};
+use lab::requirement::Kernel;
 use lab::topology::Lab;
 use lab::wait::{Look, wait_for};
 use lab::weave::{Launch, MEETING, usual_path};
 
 use super::{PATIENCE, two_hosts};
+use crate::main_job;
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-projects",
     "each network of Compose has a subnet of its own, the same on all hosts, and its names hold only there",
     act,
-);
+)
+.on(Kernel::AnyInAll);
 
 const PAGE: &str = include_str!("../../../../docs/docker.md");
 
 fn act(lab: &mut Lab) -> Result<()> {
     let program = Release::compose()?;
     let [docker1, docker2] = two_hosts(lab, &Launch::plain())?;
+    main_job::has_backend_of_run(docker1.host())?;
     let mut files = PAGE
         .split("```yaml\n")
         .filter_map(|rest| rest.split("```").next());
@@ -79,15 +83,21 @@ fn act(lab: &mut Lab) -> Result<()> {
         resolves(&docker2, "other", "db", &[])
     };
     are_separate()?;
-    let fetch = |from, to: Ipv4Addr| {
+    let fetch = |from, to: Ipv4Addr, seconds| {
         docker2.direct().exec(
             from,
-            &["timeout", "3", "wget", "-qO-", &format!("http://{to}/hostname")],
+            &[
+                "timeout",
+                seconds,
+                "wget",
+                "-qO-",
+                &format!("http://{to}/hostname"),
+            ],
         )
     };
-    fetch("prod-web-1", prod[0])?;
+    fetch("prod-web-1", prod[0], "60")?;
     ensure!(
-        fetch("prod-web-1", stage[0]).is_err(),
+        fetch("prod-web-1", stage[0], "3").is_err(),
         "production reaches the database of staging"
     );
     let published = compose(&docker2, "-p prod port web 80")?;

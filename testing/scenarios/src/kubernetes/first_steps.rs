@@ -3,23 +3,24 @@
 use std::net::UdpSocket;
 
 use anyhow::{Result, ensure};
-use lab::cluster::{Cluster, PATIENCE, Pod, Proxy};
+use lab::cluster::{Cluster, PATIENCE, PluginCalls, Pod, Proxy};
 use lab::judge::ping::Ping;
 use lab::namespace::Namespace;
 use lab::requirement::Kernel;
-use lab::topology::Lab;
+use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 
 use super::paths::Paths;
 use super::{INSTALL, LIMIT, install, update_under_pings, wait_for_old_pods};
+use crate::main_job::{self, End};
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "kubernetes-first-steps",
-    "one kubectl apply gives a cluster its network; an update loses no packet, and the removal leaves nothing",
+    "one kubectl apply gives pods iperf3, Services and policies; an update loses no packet, and the removal leaves nothing",
     act,
 )
-.on(Kernel::Plain)
+.on(Kernel::AnyInAll)
 .within(LIMIT);
 
 const UNINSTALL: &str = "kubectl --namespace kube-system set env daemonset/weave-net UNINSTALL=true
@@ -43,8 +44,20 @@ fn act(lab: &mut Lab) -> Result<()> {
         cluster.sh("kubectl get nodes --output wide; kubectl get pods --all-namespaces --output wide")?
     );
     paths.check()?;
+    runtime_asks_for_status(nodes[1])?;
 
-    let (a, c) = (cluster.pod("a")?, cluster.pod("c")?);
+    let a = cluster.pod("a")?;
+    let c = cluster.pod("c")?;
+    let ctls = nodes.map(|node| |line: &str| node.sh(&format!("weavectl {line}")));
+    let ends = [(0, &a), (1, &c)].map(|(index, pod)| End {
+        host: nodes[index],
+        ctl: &ctls[index],
+        container: &pod.namespace,
+        interface: "eth0",
+    });
+    main_job::run(&ends, c.address, "iperf3 between pods")?;
+    paths.check_policies()?;
+
     let pinging = Ping::to(c.address).start(&a.namespace)?;
     for (line, expected) in [
         ("ps", "default/a"),
@@ -95,6 +108,15 @@ fn act(lab: &mut Lab) -> Result<()> {
     }
     println!("the removal has left nothing");
     Ok(())
+}
+
+/// containerd 2 reads the list of plugins in its newest version, which has STATUS
+fn runtime_asks_for_status(node: &Host) -> Result<()> {
+    let calls = PluginCalls::record(node)?;
+    wait_until("containerd's STATUS passes weave-cni", PATIENCE, || {
+        calls.include("STATUS")
+    })
+    .map(drop)
 }
 
 /// Sends a datagram to the outside, which the node tracks for an hour; returns a part of its entry

@@ -1,5 +1,6 @@
 //! Kubernetes: the manifest on real clusters.
 
+pub(crate) mod collection;
 pub(crate) mod first_steps;
 pub(crate) mod helm;
 pub(crate) mod kills;
