@@ -16,6 +16,8 @@ pub enum Kernel {
     Any,
     /// Open vSwitch, which users get; a run of all scenarios also has it on a bridge
     AnyInAll,
+    /// Like [`Self::Own`], as the back end makes little difference; a run of all scenarios has both
+    OwnFirst,
     /// Either; the back end makes no difference, so it runs once, with the default of this machine's own kernel
     Own,
 }
@@ -28,6 +30,7 @@ impl Kernel {
         match self {
             Self::Any => true,
             Self::AnyInAll => all || run == Backend::OpenVswitch,
+            Self::OwnFirst => all || run == native,
             Self::Own => run == native,
             Self::OpenVswitch | Self::Plain => self.backend() == Some(run),
         }
@@ -43,7 +46,7 @@ impl Kernel {
         match self {
             Self::OpenVswitch => Some(Backend::OpenVswitch),
             Self::Plain => Some(Backend::Bridge),
-            Self::Any | Self::AnyInAll | Self::Own => None,
+            Self::Any | Self::AnyInAll | Self::OwnFirst | Self::Own => None,
         }
     }
 }
@@ -55,6 +58,7 @@ impl fmt::Display for Kernel {
             Self::Plain => "plain",
             Self::Any => "any",
             Self::AnyInAll => "any-in-all",
+            Self::OwnFirst => "own-first",
             Self::Own => "own",
         })
     }

@@ -44,7 +44,7 @@ pub(crate) const PORT_IN_USE: Scenario = Scenario::new(
     "another program has the UDP port of VXLAN: the status says so, and the path returns with the port",
     port_in_use,
 )
-.on(Kernel::Any);
+.on(Kernel::AnyInAll);
 
 pub(crate) const RULES_REFUSED: Scenario = Scenario::new(
     "vxlan-rules-refused",

@@ -24,7 +24,7 @@ pub(crate) const IN_A_MESH: Scenario = Scenario::new(
     "broadcasts and multicasts reach every container once; ARP and IPv6 work",
     in_a_mesh,
 )
-.on(Kernel::Any);
+.on(Kernel::AnyInAll);
 
 pub(crate) const IN_THE_LINE: Scenario = Scenario::new(
     "broadcast-in-a-line",

@@ -11,7 +11,7 @@ use lab::topology::{Host, Lab};
 use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::{Launch, program};
 
-use crate::scenario::{Scenario, is_guest};
+use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "completion",
@@ -118,10 +118,6 @@ const WORDS: &[(&str, &str)] = &[
 ];
 
 fn act(lab: &mut Lab) -> Result<()> {
-    ensure!(
-        !is_guest(),
-        Skip("a guest has no terminals for shells".to_owned())
-    );
     let [host1, host2, host3] = lab.hosts_on_segment(["host1", "host2", "host3"])?;
     host2.launch(&Launch::plain())?;
     host1.launch(&Launch::plain().peer(host2.address()?))?;

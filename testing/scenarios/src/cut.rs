@@ -22,7 +22,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     act,
 )
 .timed(Timed::Always)
-.on(Kernel::Any);
+.on(Kernel::AnyInAll);
 
 pub(crate) const LARGE_PACKETS: Scenario = Scenario::new(
     "large-packets-cut",
@@ -30,7 +30,7 @@ pub(crate) const LARGE_PACKETS: Scenario = Scenario::new(
     large_packets,
 )
 .timed(Timed::InAll)
-.on(Kernel::Any);
+.on(Kernel::AnyInAll);
 
 const TO_THE_SLEEVE: Duration = Duration::from_secs(2);
 /// Time for the measurement that follows the loss of large heartbeats

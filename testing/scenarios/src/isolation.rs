@@ -18,7 +18,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "separation of subnets: programs without privileges, its limits, moves between subnets",
     act,
 )
-.on(Kernel::Any);
+.on(Kernel::AnyInAll);
 
 const INTERFACE: &str = Container::INTERFACE;
 

@@ -19,7 +19,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "topologies, partitions and measuring tools work as expected, without weaved",
     act,
 )
-.on(Kernel::AnyInAll);
+.on(Kernel::OwnFirst);
 
 const VXLAN: u16 = 6784;
 const SHORT: Duration = Duration::from_millis(300);

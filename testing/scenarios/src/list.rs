@@ -24,7 +24,6 @@ const ALL: &[Scenario] = &[
     cut::LARGE_PACKETS,
     api_description::SCENARIO,
     interface::SCENARIO,
-    dashboard::SCENARIO,
     metrics::SCENARIO,
     prometheus::SCENARIO,
     traffic::SCENARIO,
@@ -49,12 +48,8 @@ const ALL: &[Scenario] = &[
     bridge::RULES_REFUSED,
     hostile::SCENARIO,
     hostile::garbage::SCENARIO,
-    stranger::CLEAR,
-    hostile::claims::SCENARIO,
     hostile::members::SCENARIO,
-    hostile::segments::SCENARIO,
     restart::IN_A_MESH,
-    restart::FOR_AN_UPDATE,
     restart::OF_A_RELAY,
     underlay::CHANGES,
     underlay::IPV6,
@@ -97,7 +92,7 @@ const ALL: &[Scenario] = &[
     isolation::SCENARIO,
     crate::policies::table::SCENARIO,
     crate::policies::services::SCENARIO,
-    crate::policies::cyclonus::EVALUATOR,
+    crate::policies::agreement::EVALUATOR,
     crate::policies::agreement::GENERATED,
     repairs::SCENARIO,
     shortages::SCENARIO,
@@ -121,16 +116,21 @@ const ALL: &[Scenario] = &[
 
 /// Scenarios that take minutes; `cargo xtask test --all` includes them
 const SLOW: &[Scenario] = &[
+    dashboard::SCENARIO,
+    hostile::claims::SCENARIO,
+    hostile::segments::SCENARIO,
+    stranger::CLEAR,
     kernel_path::accelerator::CONNTRACK,
     upgrade::ENCRYPTED,
     perf::SCENARIO,
     crate::policies::cluster::CASES,
     crate::policies::cluster::IN_TIME,
-    crate::policies::cyclonus::SAMPLE,
+    crate::policies::agreement::SAMPLE,
     crate::policies::hosts::SCENARIO,
     crate::kubernetes::stock_kernel::SCENARIO,
     crate::cni::callers::SCENARIO,
     crate::kubernetes::helm::SCENARIO,
+    crate::kubernetes::collection::SCENARIO,
     crate::kubernetes::nodes::REPLACED,
     crate::kubernetes::nodes::WITHOUT_API,
     crate::kubernetes::kills::SCENARIO,
@@ -169,47 +169,49 @@ const SLOW: &[Scenario] = &[
 ];
 
 /// Scenarios that depend on the version of Docker: every run has them with both
-const DOCKER_BY_BOTH: &[Scenario] = &[
+const DOCKER_BY_BOTH: &[Scenario] = &[docker::first_steps::SCENARIO];
+
+/// Scenarios that run with the newest Docker; with both if selected by name, or with `--all`
+const DOCKER_BY_ONE: &[Scenario] = &[
+    docker::quick_start::SCENARIO,
+    docker::projects::SCENARIO,
     docker::attach_by_pid::SCENARIO,
-    docker::first_steps::SCENARIO,
     docker::run::SCENARIO,
     docker::starts::SCENARIO,
     docker::restarts::SCENARIO,
     docker::as_weave_net::SCENARIO,
-];
-
-/// Scenarios that run with the newest Docker; with both if selected by name
-const DOCKER_BY_ONE: &[Scenario] = &[
     docker::flags::SCENARIO,
-    docker::combinations::SCENARIO,
-    docker::endpoints::SCENARIO,
     docker::forgotten::SCENARIO,
     docker::subnets::SCENARIO,
-    docker::reached::SCENARIO,
     docker::renamed::SCENARIO,
     docker::names::SCENARIO,
     docker::dns::DOCKER_DNS,
-    docker::dns::LAUNCHED_ANEW,
-    docker::resolvers::SCENARIO,
     docker::aliases::SCENARIO,
-    docker::projects::SCENARIO,
-    docker::waiting::SCENARIO,
     docker::by_hand::DOCKER_BY_HAND,
-    docker::by_hand::BY_EVERY_WAY,
     docker::exposed::SCENARIO,
     docker::closed::SCENARIO,
-    docker::streams::SCENARIO,
-    docker::examples::SCENARIO,
-    docker::tutorials::SCENARIO,
     docker::networks::SCENARIO,
     docker::fifty_containers::SCENARIO,
     docker::without_weaved::SCENARIO,
-    docker::systemd::SCENARIO,
     docker::documentation::SCENARIO,
 ];
 
-/// Scenarios that run only if selected by name
-const DOCKER_NAMED: &[Scenario] = &[docker::docker_py::STREAMS, docker::soak::SCENARIO];
+/// Scenarios that run only if selected by name, or with `--all`
+const DOCKER_NAMED: &[Scenario] = &[
+    docker::by_hand::BY_EVERY_WAY,
+    docker::examples::SCENARIO,
+    docker::streams::SCENARIO,
+    docker::combinations::SCENARIO,
+    docker::endpoints::SCENARIO,
+    docker::resolvers::SCENARIO,
+    docker::tutorials::SCENARIO,
+    docker::dns::LAUNCHED_ANEW,
+    docker::systemd::SCENARIO,
+    docker::waiting::SCENARIO,
+    docker::reached::SCENARIO,
+    docker::docker_py::STREAMS,
+    docker::soak::SCENARIO,
+];
 
 /// Scenarios that run only if selected by their complete names
 const DOCKER_NAMED_WHOLE: &[Scenario] = &[docker::docker_py::ALL];

@@ -21,7 +21,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "promtool accepts the metrics; other hosts can read them, containers cannot",
     act,
 )
-.on(Kernel::AnyInAll);
+.on(Kernel::OwnFirst);
 
 /// Alert rules and their tests
 const RULES: [(&str, &str); 2] = [

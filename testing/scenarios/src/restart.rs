@@ -18,15 +18,8 @@ use crate::scenario::{Scenario, Timed};
 
 pub(crate) const IN_A_MESH: Scenario = Scenario::new(
     "restart-in-a-mesh",
-    "weaved is killed and restarted: traffic to and around its host continues",
+    "weaved is killed and restarted, then stopped and started: traffic to and around its host continues",
     in_a_mesh,
-)
-.on(Kernel::Any);
-
-pub(crate) const FOR_AN_UPDATE: Scenario = Scenario::new(
-    "stop-and-start",
-    "weaved is stopped and started as for an update: traffic continues",
-    for_an_update,
 )
 .on(Kernel::Any);
 
@@ -57,27 +50,16 @@ const ROUNDS: usize = 3;
 
 /// Full mesh: traffic to a container of the killed host, and between two others
 fn in_a_mesh(lab: &mut Lab) -> Result<()> {
-    mesh(lab, Host::kill_weaved)
-}
-
-/// The same with `weavectl stop` instead of a kill
-fn for_an_update(lab: &mut Lab) -> Result<()> {
-    mesh(lab, Host::stop)
-}
-
-fn mesh(lab: &mut Lab, end: End) -> Result<()> {
     let sites = ordinary::mesh(lab, ["host1", "host2", "host3"])?;
     ping_all_pairs(&sites)?;
     let [site1, site2, site3] = &sites;
     let again = ordinary::launch(&sites)?;
-    goes_on(
-        site2,
-        end,
-        &again,
-        [(site1, site2), (site1, site3)],
-        &[site1, site3],
-    )?;
-    ping_all_pairs(&sites)?;
+    let ends: [(&str, End); 2] = [("a kill", Host::kill_weaved), ("a stop", Host::stop)];
+    for (name, end) in ends {
+        let pairs = [(site1, site2), (site1, site3)];
+        goes_on(site2, end, &again, pairs, &[site1, site3]).with_context(|| format!("after {name}"))?;
+        ping_all_pairs(&sites)?;
+    }
     Ok(())
 }
 

@@ -18,7 +18,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "a repair without descriptors is repeated, and datagrams beyond a socket's buffer are counted",
     act,
 )
-.on(Kernel::Any);
+.on(Kernel::AnyInAll);
 
 /// Less than the interval of complete checks
 const DEADLINE: Duration = Duration::from_secs(25);

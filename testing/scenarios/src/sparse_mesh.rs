@@ -15,7 +15,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "twelve hosts with four connections each reach all containers, and again after two of them are killed",
     act,
 )
-.on(Kernel::AnyInAll);
+.on(Kernel::OwnFirst);
 
 const HOSTS: usize = 12;
 

@@ -17,7 +17,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "bytes by peer are counted on the kernel's path and on the sleeve, also of a container that is gone",
     act,
 )
-.on(Kernel::Any);
+.on(Kernel::AnyInAll);
 
 /// Number of echo requests
 const PINGS: u64 = 2000;

@@ -31,7 +31,7 @@ pub(crate) const IPV6: Scenario = Scenario::new(
     "hosts without IPv4 addresses connect without options, by the usual path",
     ipv6,
 )
-.on(Kernel::Any);
+.on(Kernel::AnyInAll);
 
 pub(crate) const DUAL_STACK: Scenario = Scenario::new(
     "underlay-dual-stack",
@@ -39,7 +39,7 @@ pub(crate) const DUAL_STACK: Scenario = Scenario::new(
     dual_stack,
 )
 .timed(Timed::InAll)
-.on(Kernel::Any);
+.on(Kernel::AnyInAll);
 
 /// IPv6 addresses of both hosts
 const IPV6_ADDRESSES: [Ipv6Addr; 2] = [

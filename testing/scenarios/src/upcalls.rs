@@ -25,7 +25,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     act,
 )
 .timed(Timed::InAll)
-.on(Kernel::Any);
+.on(Kernel::AnyInAll);
 
 /// Frames of a burst, each from another MAC address
 const BURST: u32 = 10_000;

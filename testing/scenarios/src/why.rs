@@ -17,7 +17,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "weavectl why on each path and through a relay: the decisions of all hosts agree with the way of the probe",
     act,
 )
-.on(Kernel::Any);
+.on(Kernel::AnyInAll);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let pair = full_mesh(lab, ["host1", "host2"], &Launch::plain(), Fastdp)?;

@@ -17,7 +17,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "a container gets the addresses that the database of Weave Net has for it",
     act,
 )
-.on(Kernel::Any);
+.on(Kernel::AnyInAll);
 
 /// A database with the two containers [`IMPORTED`] and [`GONE`]
 pub(crate) const DATABASE: &[u8] = include_bytes!("../../../../core/weave-net/tests/files/typical.db");

@@ -18,7 +18,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "subnets are separated; a host reaches those where it is exposed; hide removes everything",
     act,
 )
-.on(Kernel::Any);
+.on(Kernel::AnyInAll);
 
 const ONE: Ipv4Addr = Ipv4Addr::new(10, 2, 1, 1);
 const ONE_FAR: Ipv4Addr = Ipv4Addr::new(10, 2, 1, 2);

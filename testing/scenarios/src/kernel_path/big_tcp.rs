@@ -19,7 +19,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "a running stream has packets above 64 KiB exactly while all devices of the underlay take them",
     act,
 )
-.on(Kernel::AnyInAll);
+.on(Kernel::OwnFirst);
 
 const USUAL: u32 = 1 << 16;
 const LARGE: u32 = 3 << 16;

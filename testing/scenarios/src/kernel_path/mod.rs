@@ -31,14 +31,14 @@ pub(crate) const SOURCES: Scenario = Scenario::new(
     "VXLAN of a stranger reaches no container while the rules are flushed and weaved is stopped",
     sources::act,
 )
-.on(Kernel::AnyInAll);
+.on(Kernel::Any);
 
 pub(crate) const OFFLOADS: Scenario = Scenario::new(
     "lost-offloads",
     "the underlay loses only offloaded packets in VXLAN: check names the direction and the remedy",
     reports::offloads,
 )
-.on(Kernel::Any);
+.on(Kernel::AnyInAll);
 
 pub(crate) const BACK_ENDS: Scenario = Scenario::new(
     "change-of-back-end",

@@ -26,7 +26,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "the packaged unit under systemd: launch, kill and restart, stop, reset",
     act,
 )
-.on(Kernel::AnyInAll);
+.on(Kernel::OwnFirst);
 
 /// Maximum number of pings lost by a restart with the kernel's datapath, at 100 a second
 const LOST: u32 = 20;
