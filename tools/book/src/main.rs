@@ -11,6 +11,7 @@
 #![allow(clippy::print_stdout)]
 
 mod check;
+#[cfg(feature = "render")]
 mod render;
 mod summary;
 
@@ -26,9 +27,11 @@ struct Args {
     /// Directory of the workspace
     root: PathBuf,
     /// Directory for the sources of the website, which is replaced
+    #[cfg(feature = "render")]
     #[arg(long, value_name = "DIR")]
     sources: PathBuf,
     /// Directory for the website, which is replaced
+    #[cfg(feature = "render")]
     #[arg(long, value_name = "DIR")]
     output: PathBuf,
 }
@@ -38,12 +41,12 @@ fn main() -> Result<()> {
     let pages = pages::read_all(&args.root)?;
     let summary = summary::read(&args.root)?;
     check::check(&args.root, &pages, &summary)?;
-    render::copy(&args.root, &pages, &args.sources)?;
-    render::render(summary, &args.sources, &args.output)?;
-    println!(
-        "{} pages: {}",
-        pages.len(),
-        args.output.join("index.html").display()
-    );
+    println!("{} pages", pages.len());
+    #[cfg(feature = "render")]
+    {
+        render::copy(&args.root, &pages, &args.sources)?;
+        render::render(summary, &args.sources, &args.output)?;
+        println!("{}", args.output.join("index.html").display());
+    }
     Ok(())
 }

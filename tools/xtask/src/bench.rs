@@ -11,9 +11,10 @@ use clap::builder::PossibleValuesParser;
 use crate::build::{self, Workspace};
 use crate::command::{cargo, is_installed, quoted, run};
 use crate::guest::Guest;
+use crate::runs::has_open_vswitch;
 use crate::setup::{Needed, setup_with};
 use crate::stage::Stages;
-use crate::test::{self, has_open_vswitch};
+use crate::test;
 use crate::{kubernetes, newest, package, previous};
 
 /// Selection and thoroughness of the measurements

@@ -6,6 +6,26 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail};
 
+/// Runs a program and ends with it. If the supervisor ends first, it kills the program's whole process group: the
+/// kernel of a guest would leave its processes running
+const SUPERVISE: &str = r#"trap 'kill -s KILL -- "-$!" "$!" 2>/dev/null' EXIT
+trap exit TERM INT HUP
+"$@" &
+wait "$!""#;
+
+/// Returns the command for a program that starts a session of its own, and yet has to end with the calling thread
+pub(crate) fn supervised(program: &Command) -> Command {
+    let mut command = Command::new("setpriv");
+    command.args(["--pdeathsig", "TERM", "--", "sh", "-c", SUPERVISE, "sh"]);
+    command.arg(program.get_program()).args(program.get_args());
+    command.envs(
+        program
+            .get_envs()
+            .filter_map(|(name, value)| Some((name, value?))),
+    );
+    command
+}
+
 /// Runs a program with inherited outputs; fails unless it succeeds
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     let line = line_of(command);

@@ -8,9 +8,9 @@ use clap::ValueEnum;
 use crate::build::{self, Workspace};
 use crate::command::{quoted, run};
 use crate::guest::{Guest, WHOLE_RUN};
+use crate::runs::has_open_vswitch;
 use crate::setup::setup_for_demo;
 use crate::stage::Stages;
-use crate::test::has_open_vswitch;
 
 /// Demonstration beside the usual one
 #[derive(Debug, Clone, Copy, ValueEnum)]

@@ -1,5 +1,7 @@
 //! The documentation as a website: `weave-book` checks and renders all pages.
 
+use std::process::Command;
+
 use anyhow::Result;
 
 use crate::build::Workspace;
@@ -8,16 +10,26 @@ use crate::command::{cargo, run};
 /// Checks and renders the documentation
 pub(crate) fn docs() -> Result<()> {
     let workspace = Workspace::find()?;
+    run(book(&workspace, &[])?
+        .arg("--sources")
+        .arg(workspace.scratch()?.join("book"))
+        .arg("--output")
+        .arg(workspace.directory("book")?))
+}
+
+/// Checks the links, the code blocks and the table of contents
+pub(crate) fn check(workspace: &Workspace) -> Result<()> {
+    run(&mut book(workspace, &["--no-default-features"])?)
+}
+
+fn book(workspace: &Workspace, features: &[&str]) -> Result<Command> {
     let mut book = cargo();
     book.args(["run", "--quiet", "--locked", "--manifest-path"])
         .arg(workspace.root.join("tools/book/Cargo.toml"))
         .arg("--target-dir")
         .arg(workspace.directory("book-build")?)
-        .arg("--");
-    run(book
-        .arg(&workspace.root)
-        .arg("--sources")
-        .arg(workspace.scratch()?.join("book"))
-        .arg("--output")
-        .arg(workspace.directory("book")?))
+        .args(features)
+        .arg("--")
+        .arg(&workspace.root);
+    Ok(book)
 }

@@ -28,23 +28,16 @@ use self::release_kernel::ReleaseKernel;
 pub(crate) use self::release_kernel::{KernelOf, is_accelerated};
 pub(crate) use self::user_mode::UserMode;
 use crate::build::Workspace;
-use crate::command::quoted;
+use crate::command::{quoted, supervised};
 
 /// Directory of the kernels, beside cargo's output
 const KERNELS: &str = "kernels";
 
-/// Time limit for all scenarios together
-pub(crate) const WHOLE_RUN: Duration = Duration::from_secs(40 * 60);
+/// Time limit for all scenarios together, with the slow ones; each of them has a limit of its own
+pub(crate) const WHOLE_RUN: Duration = Duration::from_secs(4 * 60 * 60);
 
 /// Directories written by a run; the guest mounts memory there, unless the workspace is there
 const WRITTEN: [&str; 3] = ["/run", "/var/log", "/var/lib"];
-
-/// Runs the kernel and ends with it. If this program ends first, the guest's processes are killed: the kernel is
-/// their group leader, and leaves them running if only the kernel is stopped
-const SUPERVISE: &str = r#"trap 'kill -s KILL -- "-$!" "$!" 2>/dev/null' EXIT
-trap exit TERM INT HUP
-"$@" &
-wait "$!""#;
 
 const BEGIN: &str = "@@guest-begins@@";
 const END: &str = "@@guest-ends@@";
@@ -233,13 +226,7 @@ struct Running {
 
 impl Running {
     fn start(guest: &Command) -> Result<Self> {
-        // setpriv: the supervisor gets a signal when this program ends in any way.
-        let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "TERM", "--", "sh", "-c", SUPERVISE, "sh"]);
-        command.arg(guest.get_program()).args(guest.get_args());
-        let variables = guest.get_envs().filter_map(|(name, value)| Some((name, value?)));
-        let mut supervisor = command
-            .envs(variables)
+        let mut supervisor = supervised(guest)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -341,8 +328,7 @@ mod tests {
 
     #[test]
     fn guest_ends_with_its_supervisor() {
-        let mut supervisor = Command::new("sh")
-            .args(["-c", SUPERVISE, "sh", "sh", "-c", "echo $$; exec sleep 600"])
+        let mut supervisor = supervised(Command::new("sh").args(["-c", "echo $$; exec sleep 600"]))
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();

@@ -7,7 +7,7 @@ use anyhow::Result;
 use crate::build::Workspace;
 use crate::command::{cargo, run};
 use crate::stage::Stages;
-use crate::{bpf, docs, language, purity};
+use crate::{bpf, cache, docs, language, purity};
 
 /// Later versions take longer to build, and need a newer Rust than this workspace
 const CARGO_SHEAR: &str = "cargo-shear@1.7.0";
@@ -76,20 +76,18 @@ pub(crate) fn lint() -> Result<()> {
         ]);
         run(doc.env("RUSTDOCFLAGS", "-Dwarnings"))
     })?;
-    stages.run("documentation for users", docs::docs)?;
+    stages.run("documentation for users", || docs::check(&workspace))?;
     stages.summary();
     Ok(())
 }
 
 /// Checks the manifests with `cargo-shear`, which cargo builds at the first run
 fn unused_dependencies(workspace: &Workspace) -> Result<()> {
-    let directory = workspace.directory(CARGO_SHEAR)?;
-    let shear = directory.join("bin/cargo-shear");
-    if !shear.exists() {
+    let directory = cache::entry(CARGO_SHEAR, |directory| {
         run(cargo()
             .args(["install", "--quiet", "--locked", "--debug", CARGO_SHEAR])
             .args(["--config=profile.dev.debug=false", "--root"])
-            .arg(&directory))?;
-    }
-    run(Command::new(shear).current_dir(&workspace.root))
+            .arg(directory))
+    })?;
+    run(Command::new(directory.join("bin/cargo-shear")).current_dir(&workspace.root))
 }

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!  demo ───► setup ─► build ─► three hosts, shown
-//!  test ───► setup ─► rest of that build ─► unit tests ─► scenarios: in a guest with Open vSwitch,
-//!  lint                                                   and on this machine's own kernel
+//!  test ───► setup ─► rest of that build ─► unit tests ─► scenarios together ─► timed scenarios alone
+//!  lint ───► static checks, which `test --lint` runs beside the scenarios
 //!  docs ───► weave-book ─► website in target/book
 //!  package ─► static programs ─► .deb, .rpm, tarball, container image
 //!  vagrant ─► package ─► virtual machines with Debian's own kernel
@@ -41,6 +41,7 @@ mod purity;
 mod python;
 mod release;
 mod report;
+mod runs;
 mod setup;
 mod skips;
 mod snapshot;
@@ -51,7 +52,7 @@ mod threads;
 mod vagrant;
 
 use self::guest::{Guest, KernelOf, WHOLE_RUN};
-use self::test::Backend;
+use self::runs::{Backend, Selection};
 
 /// Set up, test and demonstrate this project
 #[derive(Debug, Parser)]
@@ -84,6 +85,9 @@ enum Task {
         /// Run scenarios only with this back end; default: with both
         #[arg(long)]
         backend: Option<Backend>,
+        /// Also run the checks of `cargo xtask lint`, while scenarios wait
+        #[arg(long, conflicts_with = "kernel_of")]
+        lint: bool,
         /// Run the main job with the programs that `cargo install` makes of the last commit
         #[arg(long, exclusive = true)]
         installed: bool,
@@ -141,8 +145,16 @@ fn main() -> ExitCode {
             all,
             kernel_of: None,
             backend,
+            lint,
             ..
-        } => test::test(&scenarios, all, Backend::selected(backend)),
+        } => {
+            let selection = Selection {
+                filters: &scenarios,
+                all,
+                backends: Backend::selected(backend),
+            };
+            test::test(selection, lint)
+        }
         Task::Test {
             scenarios,
             kernel_of: Some(release),

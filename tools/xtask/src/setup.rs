@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use crate::apt::DEBIAN_KEYS;
 use crate::command::{is_installed, run, run_quietly};
 use crate::guest::UserMode;
-use crate::test::has_open_vswitch;
+use crate::runs::has_open_vswitch;
 use crate::{cni_callers, guest, kubernetes, newest, package, previous, python, systems};
 
 /// A requirement: the program or file that proves its presence, the package, and its purpose
@@ -131,7 +131,7 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
         kubernetes::download()?;
     }
     let includes = |slow: &str| all || named.iter().any(|name| slow.contains(name.as_str()));
-    if includes("cni-callers") {
+    if includes("cni-callers") || includes("kubernetes-gc") {
         cni_callers::download()?;
     }
     if includes("kubernetes-stock-kernel") {
@@ -140,7 +140,7 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
     if named.is_empty() || named.iter().any(|name| name.starts_with("api")) {
         python::packages("schemathesis")?;
     }
-    if named.is_empty() || named.iter().any(|name| name.starts_with("dashboard")) {
+    if all || named.iter().any(|name| name.starts_with("dashboard")) {
         setup_only(&[CHROMIUM])?;
         python::packages("playwright")?;
     }

@@ -11,22 +11,11 @@ use crate::command::{cargo, output};
 const EXPECTED: &[&str] = &[
     // Not every kernel describes its types for BPF.
     "kernel_drops::tests::counts_packets_to_a_closed_port",
-    // User Mode Linux lacks parts of nftables, and guests have no terminals.
-    "bridge-with-datapaths (openvswitch)",
-    "direct-mixed (openvswitch)",
-    "stalls (openvswitch)",
-    "expose-masquerade (openvswitch)",
-    "policy-services (openvswitch)",
-    "firewall-order (openvswitch)",
-    "firewall-in-force (openvswitch)",
-    "firewall-fallback (openvswitch)",
-    "completion (openvswitch)",
-    // The verdicts of the cyclonus project are not a part of this one.
-    "policy-evaluator (bridge)",
-    "policy-evaluator (openvswitch)",
-    "policy-sample (bridge)",
-    "policy-sample (openvswitch)",
-    "kubernetes-policy-cases (bridge)",
+    // VXLAN takes its packets since Linux 7.3.
+    "big-tcp (openvswitch)",
+    // Since Linux 7.3, release 0.2.0 has no fastdp with Open vSwitch.
+    "upgrade (openvswitch)",
+    "upgrade-every-feature (openvswitch)",
     // These change the whole kernel, which they do only in a guest.
     "clock-jump (openvswitch)",
     "limit-neighbors (openvswitch)",
@@ -71,8 +60,8 @@ mod tests {
     #[test]
     fn skip_is_expected_only_with_its_back_end() {
         let check = |name: &str| are_expected([name.to_owned()].into_iter());
-        check("bridge-with-datapaths (openvswitch)").unwrap();
-        let error = check("bridge-with-datapaths (bridge)").unwrap_err();
+        check("clock-jump (openvswitch)").unwrap();
+        let error = check("clock-jump (bridge)").unwrap_err();
         assert!(error.to_string().contains("(bridge)"), "{error}");
     }
 }

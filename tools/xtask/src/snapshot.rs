@@ -8,7 +8,7 @@ use releases::Release;
 use crate::build::{self, Workspace};
 use crate::command::{quoted, run};
 use crate::guest::{Guest, WHOLE_RUN};
-use crate::test::has_open_vswitch;
+use crate::runs::has_open_vswitch;
 use crate::{previous, setup};
 
 /// Builds the release, and has the lab record its interface with both back ends

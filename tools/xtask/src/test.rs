@@ -4,41 +4,26 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
-use clap::ValueEnum;
+use clap::ValueEnum as _;
 
 use crate::build::{self, Workspace};
-use crate::command::{cargo, is_installed, quoted, run, run_labeled, run_quietly};
+use crate::command::{cargo, is_installed, quoted, run, run_labeled, supervised};
+use crate::docs;
 use crate::fuzz;
 use crate::guest::{Guest, KernelOf, WHOLE_RUN};
 use crate::installed;
-use crate::report::Reports;
+use crate::runs::{Backend, Runs, Selection, has_open_vswitch};
 use crate::setup::{ensure_root_for_hosts, setup_for_tests};
 use crate::skips;
 use crate::stage::Stages;
 use crate::threads;
 
-/// The kernel's switch on the hosts of scenarios
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Backend {
-    /// A datapath of Open vSwitch
-    Openvswitch,
-    /// A Linux bridge with VXLAN devices
-    Bridge,
-}
-
-impl Backend {
-    /// Returns this back end, or both
-    pub(crate) fn selected(only: Option<Self>) -> &'static [Self] {
-        match only {
-            Some(Self::Openvswitch) => &[Self::Openvswitch],
-            Some(Self::Bridge) => &[Self::Bridge],
-            None => Self::value_variants(),
-        }
-    }
-}
-
-/// Runs all tests, optionally with slow scenarios and fuzzing, or only the scenarios with these names
-pub(crate) fn test(filters: &[String], all: bool, backends: &[Backend]) -> Result<()> {
+/// Runs all tests, optionally with slow scenarios and fuzzing, or only the scenarios with these names; `lint` adds
+/// the static checks
+pub(crate) fn test(selection: Selection<'_>, lint: bool) -> Result<()> {
+    let Selection { filters, all, .. } = selection;
+    // Before the build, which replaces this program's file
+    let linter = lint.then(std::env::current_exe).transpose()?;
     let workspace = Workspace::find()?;
     let mut stages = Stages::default();
     ensure_root_for_hosts()?;
@@ -58,15 +43,16 @@ pub(crate) fn test(filters: &[String], all: bool, backends: &[Backend]) -> Resul
         // The first unit tests mostly wait.
         let part = |number| match number {
             1 => unit_tests(),
-            _ => in_guest(&kernel_tests).and_then(|()| documentation_tests()),
+            _ => with_open_vswitch(&kernel_tests).and_then(|()| documentation_tests()),
         };
         stages.run(
-            "unit tests, tests of the datapath in a guest, and documentation tests",
+            "unit tests, tests of the datapath, and documentation tests",
             || threads::run(2, part).into_iter().collect::<Result<()>>(),
         )?;
     }
-    scenarios(&mut stages, &workspace, filters, all, backends)?;
+    scenarios(&mut stages, &workspace, selection, linter.as_deref())?;
     if all {
+        stages.run("the documentation as a website", docs::docs)?;
         stages.run("programs of cargo install", installed::test)?;
         stages.run("a network of a thousand simulated hosts", || {
             thousand_hosts("many_hosts")
@@ -86,13 +72,16 @@ fn kernel_tests() -> Result<[(PathBuf, &'static str); 2]> {
 }
 
 /// Runs test programs on a kernel with Open vSwitch
-fn in_guest(tests: &[(PathBuf, &str)]) -> Result<()> {
+fn with_open_vswitch(tests: &[(PathBuf, &str)]) -> Result<()> {
     let lines = tests.iter().map(|(program, filter)| {
         let program = quoted(&program.to_string_lossy());
         format!("{program} --include-ignored {filter}")
     });
-    let lines: Vec<String> = lines.collect();
-    Guest::new(WHOLE_RUN).labeled("guest| ").run(&lines.join(" && "))
+    let script = lines.collect::<Vec<_>>().join(" && ");
+    match has_open_vswitch() {
+        true => run_labeled(Command::new("sh").args(["-c", &script]), "datapath| "),
+        false => Guest::new(WHOLE_RUN).labeled("datapath| ").run(&script),
+    }
 }
 
 fn documentation_tests() -> Result<()> {
@@ -103,7 +92,7 @@ fn documentation_tests() -> Result<()> {
 const MAIN_JOB: &str = "kernel-path";
 
 /// Scenarios that depend most on the kernel's datapath, for the kernels of releases
-const DATAPATH: [&str; 15] = [
+const DATAPATH: [&str; 14] = [
     MAIN_JOB,
     "three-hosts",
     "bridge-with-datapaths",
@@ -111,7 +100,6 @@ const DATAPATH: [&str; 15] = [
     "line",
     "cut",
     "restart-in-a-mesh",
-    "stop-and-start",
     "upcalls",
     "mtu",
     "join-under-traffic",
@@ -132,129 +120,62 @@ pub(crate) fn test_on(release: KernelOf, filters: &[String], backends: &[Backend
     stages.run("setup", || setup_for_tests(filters, false))?;
     stages.run("build", build::all_programs)?;
     let runs = Runs::create(&workspace)?;
-    let result = stages.run("scenarios", || Ok(runs.on_kernel_of(release, backends, filters)))?;
-    let concluded = runs.reports.conclude();
+    let selection = named(filters, backends);
+    let result = stages.run("scenarios", || Ok(runs.on_kernel_of(release, selection)))?;
+    let concluded = runs.conclude();
     result.and(concluded)?;
     stages.summary();
     Ok(())
 }
 
+/// Runs the scenarios, and the static checks of this program beside them
 fn scenarios(
     stages: &mut Stages,
     workspace: &Workspace,
-    filters: &[String],
-    all: bool,
-    backends: &[Backend],
+    selection: Selection<'_>,
+    linter: Option<&Path>,
 ) -> Result<()> {
     let runs = Runs::create(workspace)?;
+    let part = |number| match (number, linter) {
+        (1, _) => runs.together(selection),
+        // Its clock counts instructions, so it needs no idle machine. The first back end is Open vSwitch.
+        (2, _) if selection.filters.is_empty() && !selection.all => {
+            let main_job = [MAIN_JOB.to_owned()];
+            runs.on_kernel_of(KernelOf::Newest, named(&main_job, &selection.backends[..1]))
+        }
+        (3, Some(linter)) => lint_when_idle(linter),
+        _ => Ok(()),
+    };
     // Run everything before reporting a failure.
-    let mut results = Vec::new();
-    for &backend in backends {
-        let name = match backend {
-            Backend::Openvswitch => "hosts with Open vSwitch",
-            Backend::Bridge => "hosts with a bridge",
-        };
-        results.push(stages.run(name, || Ok(runs.on_usual_kernel(backend, filters, all)))?);
-    }
-    if all {
+    let mut results = stages.run("scenarios", || Ok(threads::run(3, part)))?;
+    results.push(stages.run("scenarios with promises about time", || Ok(runs.alone(selection)))?);
+    if selection.all {
+        let datapath = DATAPATH.map(str::to_owned);
         for &release in KernelOf::value_variants() {
-            let run = || Ok(runs.on_kernel_of(release, backends, &DATAPATH.map(str::to_owned)));
+            let run = || Ok(runs.on_kernel_of(release, named(&datapath, selection.backends)));
             results.push(stages.run(release.name(), run)?);
         }
-    } else if filters.is_empty() {
-        let run = || Ok(runs.on_kernel_of(KernelOf::Newest, backends, &[MAIN_JOB.to_owned()]));
-        results.push(stages.run("hosts with the newest kernel", run)?);
     }
-    results.push(runs.reports.conclude());
+    results.push(runs.conclude());
     results.into_iter().collect()
 }
 
-/// Runs of the lab, with one report for all
-#[derive(Debug)]
-struct Runs {
-    lab: PathBuf,
-    reports: Reports,
-}
-
-impl Runs {
-    fn create(workspace: &Workspace) -> Result<Self> {
-        Ok(Self {
-            lab: workspace.program("weave-lab"),
-            reports: Reports::create(workspace)?,
-        })
-    }
-
-    /// Runs scenarios on this machine's kernel or, if it lacks the back end, in User Mode Linux
-    fn on_usual_kernel(&self, backend: Backend, filters: &[String], all: bool) -> Result<()> {
-        let in_guest = backend == Backend::Openvswitch && !has_open_vswitch();
-        let count = match (filters, in_guest) {
-            // Selected scenarios are few: a second guest would only add the time of a boot.
-            ([_, ..], _) => 1,
-            ([], true) => GUESTS,
-            ([], false) => RUNS,
-        };
-        let queue = format!("--queue={}", self.reports.queue()?.display());
-        let results = threads::run(count, |number| {
-            let label = if count > 1 {
-                format!("{number}| ")
-            } else {
-                String::new()
-            };
-            let mut arguments = self.arguments(backend, filters);
-            arguments.push(queue.clone());
-            arguments.extend(all.then(|| "--all".to_owned()));
-            if !in_guest {
-                return run_labeled(Command::new(&self.lab).args(arguments), &label);
-            }
-            // A guest stays on the CPU that starts it, so each needs its own.
-            threads::pin(number)?;
-            Guest::new(WHOLE_RUN).labeled(&label).run(&self.line(&arguments))
-        });
-        results.into_iter().collect()
-    }
-
-    /// Runs scenarios in parallel virtual machines, one for each back end
-    fn on_kernel_of(&self, release: KernelOf, backends: &[Backend], filters: &[String]) -> Result<()> {
-        release.fetch()?;
-        let results = threads::run(backends.len(), |number| {
-            let guest = Guest::new(WHOLE_RUN).labeled(&format!("{number}| "));
-            let arguments = self.arguments(backends[number - 1], filters);
-            guest.with_kernel_of(Some(release)).run(&self.line(&arguments))
-        });
-        results.into_iter().collect()
-    }
-
-    fn arguments(&self, backend: Backend, filters: &[String]) -> Vec<String> {
-        // Scenarios selected by name also run with a back end that makes no difference to them.
-        let selection = match (backend, filters) {
-            (Backend::Openvswitch, []) => "--kernel=openvswitch",
-            (Backend::Bridge, []) => "--kernel=plain",
-            (Backend::Openvswitch, [_, ..]) => "--backend=openvswitch",
-            (Backend::Bridge, [_, ..]) => "--backend=bridge",
-        };
-        let report = format!("--report={}", self.reports.file().display());
-        let mut words = vec!["run".to_owned(), selection.to_owned(), report];
-        words.extend(filters.iter().map(|filter| format!("--filter={filter}")));
-        words
-    }
-
-    /// Returns the command line for the shell of a guest
-    fn line(&self, arguments: &[String]) -> String {
-        let words: Vec<String> = arguments.iter().map(|word| quoted(word)).collect();
-        format!("{} {}", quoted(&self.lab.to_string_lossy()), words.join(" "))
+const fn named<'a>(filters: &'a [String], backends: &'a [Backend]) -> Selection<'a> {
+    Selection {
+        filters,
+        all: false,
+        backends,
     }
 }
 
-/// Number of parallel guests, which have one CPU each
-const GUESTS: usize = 2;
-
-/// Number of parallel runs on this machine: scenarios mostly wait, but more of them overload two slow CPUs
-const RUNS: usize = 4;
-
-/// Returns true if this machine's own kernel has Open vSwitch; loads the module as weaved would
-pub(crate) fn has_open_vswitch() -> bool {
-    let _no_module = run_quietly(Command::new("modprobe").arg("openvswitch"));
-    Path::new("/sys/module/openvswitch").exists()
+/// Runs the static checks with the lowest priority, and so in the time in which scenarios wait
+fn lint_when_idle(linter: &Path) -> Result<()> {
+    // Many kernels first share the CPUs among sessions, and each guest and each weaved has its own.
+    let script =
+        "[ ! -e /proc/self/autogroup ] || echo 19 >/proc/self/autogroup; exec nice -n 19 \"$0\" lint";
+    let mut lint = Command::new("setsid");
+    lint.args(["sh", "-c", script]).arg(linter);
+    run_labeled(&mut supervised(&lint), "lint| ")
 }
 
 /// Runs the simulation of a large network at its full size; unit tests have a smaller one
