@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
-use api::{AddressSpec, Datapath, routes};
+use api::{AddressSpec, Attachment, Datapath, routes};
 use clap::Subcommand;
 use weave_net::status::rooted;
 
@@ -92,15 +92,27 @@ pub(crate) fn run(command: &Command, daemon: &dyn Fn() -> Result<Daemon>) -> Opt
                     None => ipam::print_removal(peer, 0),
                 })
         }),
-        Command::Hide(args) => {
-            with(&|daemon| remove_each(&args.addresses, daemon, &|one| host::hide_addresses(one, daemon)))
-        }
+        Command::Hide(args) => with(&|daemon| {
+            remove_each(&args.addresses, daemon, &|one| host::hide_addresses(one, daemon))?;
+            if args.addresses.is_empty() {
+                let mut own = attached(daemon);
+                own.retain(|attachment| attachment.is_called(api::HOST_CONTAINER));
+                warn_of_addresses(&own, "this host", "hide");
+            }
+            Ok(())
+        }),
         Command::Detach(args) => with(&|daemon| {
             let (container, addresses) = args.args.split_last().context("no container given")?;
             containers::ensure_exists(container, daemon)?;
             remove_each(addresses, daemon, &|one| {
                 containers::detach_addresses(one, container.parse()?, daemon)
-            })
+            })?;
+            if addresses.is_empty() {
+                let command = print::command_line(&["detach".to_owned(), container.clone()]);
+                let left = containers::attachments_of(container, &attached(daemon));
+                warn_of_addresses(&left, container, &command);
+            }
+            Ok(())
         }),
         _other => None,
     }
@@ -150,6 +162,23 @@ fn remove_each(
         }
     }
     print_addresses(&removed)
+}
+
+/// Returns the containers for a warning; none after a failure, which must not change the exit status
+fn attached(daemon: &Daemon) -> Vec<Attachment> {
+    daemon.call(&routes::CONTAINERS).unwrap_or_default()
+}
+
+/// Warns of the addresses that are left after a command that may have been meant to remove all
+fn warn_of_addresses(attachments: &[Attachment], subject: &str, command: &str) {
+    let addresses = attachments.iter().flat_map(|attachment| &attachment.addresses);
+    let left: Vec<String> = addresses.map(ToString::to_string).collect();
+    if !left.is_empty() {
+        print::warning(&format!(
+            "{subject} keeps {} outside the default subnet; weavectl {command} removes all addresses",
+            left.join(" ")
+        ));
+    }
 }
 
 fn version(daemon: &Daemon) -> Result<()> {

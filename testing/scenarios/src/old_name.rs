@@ -22,7 +22,7 @@ type Steps<'a> = &'a [(&'a str, i32, &'a str)];
 const NOTHING_TO_DO: Steps<'_> = &[
     ("weave ps c1 nobody", 0, ""),
     ("weave ps | cut -d' ' -f1", 0, "weave:expose\n"),
-    ("weave detach c1", 0, ""),
+    ("weave detach c1 2>&1", 0, ""),
     ("weave detach 10.2.1.1/24 c1", 0, "10.2.1.1\n"),
     ("weave hide 10.2.1.2/24", 0, "10.2.1.2\n"),
     ("weave forget 192.0.2.9", 0, ""),
@@ -49,6 +49,25 @@ const OUTPUT: Steps<'_> = &[
         0,
         "c1 10.2.1.1/24\n",
     ),
+    ("weave detach c1", 0, ""),
+    (
+        "weave detach c1 2>&1",
+        0,
+        "weavectl: warning: c1 keeps 10.2.1.1/24 outside the default subnet; \
+         weavectl detach c1 removes all addresses\n",
+    ),
+    (
+        "weave expose 10.32.0.9/12 10.2.1.2/24 >/dev/null; weave hide",
+        0,
+        "10.32.0.9\n",
+    ),
+    (
+        "weave hide 2>&1",
+        0,
+        "weavectl: warning: this host keeps 10.2.1.2/24 outside the default subnet; \
+         weavectl hide removes all addresses\n",
+    ),
+    ("weave hide 10.2.1.2/24 2>&1; weave hide 2>&1", 0, "10.2.1.2\n"),
     ("weave status | grep -c Status:", 0, "1\n"),
     (
         "weave status | grep -oP '(?<= Name: ).*(?=\\()'",
