@@ -104,6 +104,8 @@ pub use pins::Pin;
 pub use prologue::{Prologue, PrologueError, Versions};
 pub use records::{COUNTER_LIMIT, Dispute, MAX_ADDRESSES, MAX_DISPUTES, MAX_PEERS, PeerRecord};
 pub use reject::Reject;
+// Release 0.1.0 had these in this crate.
+pub use replica::{COMPARE, Exchange, MAX_PART_BYTES, Malformed, Replica};
 pub use routes::Topology;
 pub use selection::{DEGREE, MAX_DEGREE, MeshMode};
 pub use status::{ConnectionState, ConnectionStatus};
