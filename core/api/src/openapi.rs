@@ -156,6 +156,11 @@ mod tests {
     }
 
     #[test]
+    fn responses_have_only_values_that_released_clients_know() {
+        releases::enumerations::check(&releases::api::described(&openapi())).unwrap();
+    }
+
+    #[test]
     fn a_type_has_one_schema_in_requests_and_responses() {
         let mut description = Description::new();
         routes::describe(&mut description);

@@ -67,7 +67,7 @@ pub enum Version {
     /// The version that is tested
     #[default]
     This,
-    /// The version before, which only a run of all scenarios builds
+    /// The latest release, which only a run of all scenarios builds
     Previous,
     /// A release, which the same run builds
     Released(Release),

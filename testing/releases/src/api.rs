@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::Facts;
+use crate::{Facts, is_word};
 
 /// Number of levels of a recursive type that have facts
 const RECURSION: usize = 3;
@@ -46,8 +46,9 @@ pub fn observed(route: &str, request: Option<&Value>, response: &Value) -> Facts
     facts
 }
 
-fn fields(place: &str, value: &Value, facts: &mut Facts) {
-    let kind = match value {
+/// Returns the name of a value's type in a schema
+pub(crate) fn kind(value: &Value) -> &'static str {
+    match value {
         Value::Null => "null",
         Value::Bool(_) => "boolean",
         Value::Number(number) if number.is_f64() => "number",
@@ -55,8 +56,11 @@ fn fields(place: &str, value: &Value, facts: &mut Facts) {
         Value::String(_) => "string",
         Value::Array(_) => "array",
         Value::Object(_) => "object",
-    };
-    facts.insert(format!("{place} {kind}"));
+    }
+}
+
+fn fields(place: &str, value: &Value, facts: &mut Facts) {
+    facts.insert(format!("{place} {}", kind(value)));
     for item in items(value) {
         fields(&format!("{place}[]"), item, facts);
     }
@@ -121,6 +125,8 @@ impl<'a> Walk<'a> {
         let values = items(&schema["enum"]).chain(schema.get("const"));
         self.facts
             .extend(values.map(|value| format!("{place} = {value}")));
+        self.facts
+            .extend(keywords(schema).map(|word| format!("{place} = {word:?}")));
         let required = items(&schema["required"]).filter_map(Value::as_str);
         if !self.is_request {
             self.facts
@@ -136,6 +142,16 @@ impl<'a> Walk<'a> {
         self.schema(&format!("{place}.*"), &schema["additionalProperties"]);
         self.schema(&format!("{place}[]"), &schema["items"]);
     }
+}
+
+/// Returns the words that a type of text has beside other forms, such as the scopes of `expose` beside networks
+///
+/// Such a type has examples instead of a list of values, and its description has the words in backticks.
+fn keywords(schema: &Value) -> impl Iterator<Item = &str> {
+    let has_examples = schema.get("examples").is_some();
+    let description = schema["description"].as_str().filter(|_text| has_examples);
+    let quoted = description.unwrap_or_default().split('`').skip(1).step_by(2);
+    quoted.filter(|word| is_word(word))
 }
 
 fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {

@@ -8,7 +8,9 @@
 #![forbid(unsafe_code)]
 
 pub mod api;
+pub mod enumerations;
 pub mod metrics;
+pub mod stored;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,19 +19,28 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 
 /// All releases, beginning with the oldest
-pub const ALL: &[Release] = &[
-    Release {
-        version: "0.1.0",
-        commit: "d33e487db7678d00ad26a82816c8d15842153089",
-    },
-    Release {
-        version: "0.2.0",
-        commit: "49a954c299f8be669b0f2cc7ecbbb8db343d2ed5",
-    },
-];
+pub const ALL: &[Release] = &[FIRST, V0_2_0, V0_3_0];
 
 /// The oldest release
-pub const FIRST: Release = ALL[0];
+pub const FIRST: Release = Release {
+    version: "0.1.0",
+    commit: "d33e487db7678d00ad26a82816c8d15842153089",
+};
+
+/// The first release whose hosts form a network with later ones; it has no direct paths on demand
+pub const V0_2_0: Release = Release {
+    version: "0.2.0",
+    commit: "49a954c299f8be669b0f2cc7ecbbb8db343d2ed5",
+};
+
+/// The first release with CNI and policies, and whose libraries are frozen
+pub const V0_3_0: Release = Release {
+    version: "0.3.0",
+    commit: "afae12b33581faf1aa331b89c494ad428caa1d99",
+};
+
+/// Releases whose hosts form a network with this version, and whose clients read its responses
+pub const ROLLING: &[Release] = ALL.split_at(1).1;
 
 /// The latest release
 pub const LATEST: Release = ALL[ALL.len() - 1];
@@ -110,14 +121,24 @@ impl Release {
             .with_context(|| format!("no release {version}; add it to {}", file!()))
     }
 
+    /// Returns true for the other release, and for later ones
+    pub fn is_since(self, other: Self) -> bool {
+        let mut since = ALL.iter().skip_while(|release| **release != other);
+        since.any(|release| *release == self)
+    }
+
     /// Returns the directory of the snapshot
     pub fn directory(self) -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).join(self.version)
     }
 
     /// Adds facts to the snapshot; some exist with one back end only
-    pub fn record(self, part: Part, mut facts: Facts) -> Result<()> {
-        let path = self.directory().join(part.file());
+    pub fn record(self, part: Part, facts: Facts) -> Result<()> {
+        self.record_in(part.file(), facts)
+    }
+
+    fn record_in(self, file: &str, mut facts: Facts) -> Result<()> {
+        let path = self.directory().join(file);
         if path.exists() {
             facts.append(&mut lines(&path)?);
         }
@@ -138,13 +159,26 @@ impl Release {
     }
 
     fn contradictions(self) -> Result<Facts> {
-        let path = self.directory().join("contradictions.txt");
+        self.list("contradictions.txt")
+    }
+
+    /// Returns the lines of a file that only some snapshots have
+    fn list(self, file: &str) -> Result<Facts> {
+        let path = self.directory().join(file);
         if path.exists() {
             lines(&path)
         } else {
             Ok(Facts::new())
         }
     }
+}
+
+/// Returns true for a text that looks like the value of an enumeration
+fn is_word(text: &str) -> bool {
+    !text.is_empty()
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphabetic() || byte == b'_')
 }
 
 fn lines(path: &Path) -> Result<Facts> {
@@ -201,6 +235,15 @@ mod tests {
             let given_up = &all_facts(*release) - &all_facts(*next);
             let others = &release.contradictions().unwrap() - &given_up;
             assert_eq!(others, Facts::new(), "{}", release.version);
+        }
+    }
+
+    #[test]
+    fn libraries_of_each_release_are_frozen() {
+        let modules = include_str!("../../frozen/src/lib.rs");
+        for release in ALL.iter().filter(|release| release.is_since(V0_3_0)) {
+            let module = format!("mod v{};", release.version.replace('.', "_"));
+            assert!(modules.contains(&module), "testing/frozen lacks {module}");
         }
     }
 

@@ -1,4 +1,8 @@
-//! Hosts change between this version and the version before, one after the other; state, addresses and neighbors stay.
+//! Hosts change between this version and a release, one after the other; state, addresses and neighbors stay.
+
+pub(crate) mod every_feature;
+mod features;
+pub(crate) mod stored;
 
 use std::time::Duration;
 
@@ -16,22 +20,31 @@ use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "upgrade",
-    "three hosts are upgraded from the version before, and one is downgraded again: traffic continues",
-    upgrade,
+    "three hosts are upgraded from each release since 0.2.0, and one is downgraded again: traffic continues",
+    |lab| with_each_release(lab, upgrade),
 )
 .on(Kernel::Any);
 
 pub(crate) const ENCRYPTED: Scenario = Scenario::new(
     "upgrade-encrypted",
-    "encrypted streams pass intact between two hosts of this version, and through one of them to the version before",
-    encrypted,
+    "encrypted streams pass intact between two hosts of this version, and through one of them to each release",
+    |lab| with_each_release(lab, encrypted),
 )
 .on(Kernel::Any);
 
 /// An address that the last of three hosts owns, as each has a third of the range
 const OF_ANOTHER: &str = "10.47.255.250/24";
 
-fn upgrade(lab: &mut Lab) -> Result<()> {
+/// Acts once for each release whose hosts stay members, each time in an empty lab
+fn with_each_release(lab: &mut Lab, act: fn(&mut Lab, Version) -> Result<()>) -> Result<()> {
+    for &release in releases::ROLLING {
+        *lab = Lab::new()?;
+        act(lab, Version::Released(release)).with_context(|| format!("with release {}", release.version))?;
+    }
+    Ok(())
+}
+
+fn upgrade(lab: &mut Lab, released: Version) -> Result<()> {
     let sites = on_one_network(lab, ["host1", "host2", "host3"], ETHERNET)?;
     let hosts = sites.iter().map(|site| site.host.address());
     let peers = hosts.collect::<Result<Vec<_>>>()?;
@@ -40,13 +53,13 @@ fn upgrade(lab: &mut Lab) -> Result<()> {
         peers.iter().fold(launch, |launch, peer| launch.peer(*peer))
     };
     for site in &sites {
-        site.host.launch(&launch(Version::Previous))?;
+        site.host.launch(&launch(released))?;
     }
     for site in &sites {
         meet(site, &sites)?;
         let container = site.container.namespace().name();
         let attach = ["attach", &site.cidr(), container];
-        site.host.weavectl_of(Version::Previous, &attach)?.ok()?;
+        site.host.weavectl_of(released, &attach)?.ok()?;
     }
     ping_all_pairs(&sites)?;
     let [first, .., last] = &sites;
@@ -58,12 +71,7 @@ fn upgrade(lab: &mut Lab) -> Result<()> {
         1,
     )?;
     for site in &sites {
-        change(
-            site,
-            &sites,
-            &launch(Version::This),
-            (Version::Previous, Version::This),
-        )?;
+        change(site, &sites, &launch(Version::This), (released, Version::This))?;
     }
     witness.takes(PathKind::Fastdp)?;
     stream
@@ -71,27 +79,19 @@ fn upgrade(lab: &mut Lab) -> Result<()> {
         .context("a connection from before the upgrade")?;
     first.host.attach(&first.container, &[OF_ANOTHER])?;
     ping_all_pairs(&sites)?;
-    change(
-        last,
-        &sites,
-        &launch(Version::Previous),
-        (Version::This, Version::Previous),
-    )?;
+    change(last, &sites, &launch(released), (Version::This, released))?;
     witness.takes(PathKind::Fastdp)
 }
 
-/// Only this version leaves inner checksums partial, so the relay has to complete them
-fn encrypted(lab: &mut Lab) -> Result<()> {
+/// Hosts since 0.3.0 leave inner checksums partial, so the relay has to complete them for an earlier one
+fn encrypted(lab: &mut Lab, released: Version) -> Result<()> {
     let sites = on_one_network(lab, ["new", "relay", "old"], ETHERNET)?;
     let launch = Launch::plain().password("correct horse battery staple");
     let launch = launch
         .flag("--no-discovery")
         .flag("--ipalloc-range=")
         .peer(sites[1].host.address()?);
-    for (site, version) in sites
-        .iter()
-        .zip([Version::This, Version::This, Version::Previous])
-    {
+    for (site, version) in sites.iter().zip([Version::This, Version::This, released]) {
         site.host.launch(&launch.clone().version(version))?;
         let attach = ["attach", &site.cidr(), site.container.namespace().name()];
         site.host.weavectl_of(version, &attach)?.ok()?;

@@ -28,6 +28,7 @@ mod cni_callers;
 mod command;
 mod demo;
 mod docs;
+mod freeze;
 mod fuzz;
 mod guest;
 mod installed;
@@ -113,6 +114,11 @@ enum Task {
         /// Version of the release, as in testing/releases/src/lib.rs
         version: String,
     },
+    /// Write programs in testing/frozen that use all public items of the libraries of a release
+    Freeze {
+        /// Version of the release, as in testing/releases/src/lib.rs
+        version: String,
+    },
     /// Run the Vagrant lab: virtual machines of a Debian release with the package
     Vagrant(vagrant::Args),
     /// Run a command in a guest with an Open vSwitch kernel
@@ -168,6 +174,7 @@ fn main() -> ExitCode {
         Task::Setup => setup::setup_for_tests(&[], false),
         Task::Package { formats } => package::package(&formats),
         Task::Snapshot { version } => snapshot::snapshot(&version),
+        Task::Freeze { version } => freeze::freeze(&version),
         Task::Vagrant(args) => vagrant::vagrant(&args),
         Task::Guest { kernel_of, command } => in_guest(kernel_of, &command),
     };

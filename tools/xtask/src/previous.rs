@@ -1,7 +1,8 @@
 //! The programs of earlier releases, for the scenarios about upgrades and for snapshots.
 
 use std::fs;
-use std::path::Path;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
@@ -9,12 +10,28 @@ use releases::Release;
 
 use crate::build::Workspace;
 use crate::command::{cargo, run};
-use crate::package;
+use crate::{cache, package};
 
-/// Directory beside cargo's output, used by the lab
+/// Directory beside cargo's output in which the lab finds a link for each version
 const DIRECTORY: &str = "releases";
-const PROGRAMS: [&str; 3] = ["weaved", "weavectl", "weave-docker"];
 const UNITS: [&str; 2] = ["weaved.service", "weave-docker.service"];
+
+/// Replaces the profiles of each release, so that all share their dependencies; only cryptography needs its speed
+const DEBUG_PROFILE: &str = r#"
+[profile.dev]
+debug = false
+debug-assertions = false
+overflow-checks = true
+incremental = false
+
+[profile.dev.package]
+"*".codegen-units = 1
+argon2.opt-level = 3
+blake2.opt-level = 3
+blake3.opt-level = 2
+curve25519-dalek.opt-level = 2
+ring.opt-level = 2
+"#;
 
 /// Kind of build
 #[derive(Debug, Clone, Copy)]
@@ -24,76 +41,98 @@ enum Profile {
     Static,
 }
 
-/// Builds the programs, unless they exist, and puts the units of the release beside them
-pub(crate) fn programs(release: Release) -> Result<()> {
-    provide(release, &Workspace::find()?.directory(DIRECTORY)?, Profile::Debug)
+/// Builds the programs of these releases, unless the cache has them, and puts their units beside them
+pub(crate) fn programs(releases: &[Release]) -> Result<()> {
+    provide(
+        releases,
+        &Workspace::find()?.directory(DIRECTORY)?,
+        Profile::Debug,
+    )
 }
 
 /// Builds the latest release for a benchmark, as the packages are built or else by `cargo build --release`
-pub(crate) fn optimized(releases: &Path, is_static: bool) -> Result<()> {
+pub(crate) fn optimized(links: &Path, is_static: bool) -> Result<()> {
     let profile = if is_static {
         Profile::Static
     } else {
         Profile::Release
     };
-    provide(releases::LATEST, releases, profile)
+    provide(&[releases::LATEST], links, profile)
 }
 
-fn provide(Release { version, commit }: Release, releases: &Path, profile: Profile) -> Result<()> {
-    let directory = releases.join(version);
-    let wanted = match profile {
-        Profile::Debug => commit.to_owned(),
-        Profile::Release | Profile::Static => format!("{commit} {profile:?}"),
-    };
-    let stamp = directory.join("commit");
-    if fs::read_to_string(&stamp).is_ok_and(|built| built == wanted) {
-        return Ok(());
-    }
-    println!("building release {version} in {}", directory.display());
-    build(&Workspace::find()?, commit, &directory, profile)
-        .with_context(|| format!("cannot build release {version}, which needs commit {commit} in git"))?;
-    fs::write(stamp, wanted).with_context(|| format!("cannot write the commit of release {version}"))
-}
-
-fn build(workspace: &Workspace, commit: &str, directory: &Path, profile: Profile) -> Result<()> {
-    let (source, output) = (directory.join("source"), directory.join("build"));
-    let archive = directory.join("source.tar");
+/// Unpacks the sources of a release below a directory; returns their own directory
+pub(crate) fn sources(Release { version, commit }: Release, parent: &Path) -> Result<PathBuf> {
+    let source = parent.join(version);
+    let archive = parent.join("source.tar");
     fs::create_dir_all(&source).context("cannot create the directory for the sources")?;
     run(Command::new("git")
         .arg("-C")
-        .arg(&workspace.root)
+        .arg(&Workspace::find()?.root)
         .args(["archive", "--output"])
         .arg(&archive)
-        .arg(commit))?;
+        .arg(commit))
+    .with_context(|| format!("release {version} needs commit {commit} in git"))?;
+    // With the times of the commit, cargo could take the crates of another release for these.
     run(Command::new("tar")
-        .arg("-xf")
+        .args(["--extract", "--touch", "--file"])
         .arg(&archive)
         .arg("-C")
         .arg(&source))?;
+    Ok(source)
+}
+
+fn provide(releases: &[Release], links: &Path, profile: Profile) -> Result<()> {
+    let scratch = links.join("build");
+    fs::create_dir_all(&scratch).with_context(|| format!("cannot create {}", scratch.display()))?;
+    for &release in releases {
+        let name = format!("release-{}-{profile:?}", release.commit).to_lowercase();
+        let entry = cache::entry(&name, |directory| build(release, profile, &scratch, directory))
+            .with_context(|| format!("cannot build release {}", release.version))?;
+        let link = links.join(release.version);
+        let _absent = fs::remove_dir_all(&link);
+        symlink(entry, &link).with_context(|| format!("cannot create {}", link.display()))?;
+    }
+    // The builds take gigabytes.
+    fs::remove_dir_all(&scratch).with_context(|| format!("cannot remove {}", scratch.display()))
+}
+
+fn build(release: Release, profile: Profile, scratch: &Path, directory: &Path) -> Result<()> {
+    println!("building release {}", release.version);
+    let source = sources(release, scratch)?;
+    let manifest = source.join("Cargo.toml");
+    let output = scratch.join("target");
+    let mut programs = vec!["weaved", "weavectl", "weave-docker"];
+    programs.extend(release.is_since(releases::V0_3_0).then_some("weave-cni"));
     let plain = |name: &str| {
         let mut command = cargo();
         command.args(["build", "--locked", "--profile", name]);
-        command.args(PROGRAMS.map(|program| format!("--bin={program}")));
+        command.args(programs.iter().map(|program| format!("--bin={program}")));
         command
     };
     let (mut command, built) = match profile {
-        Profile::Debug => (plain("dev"), output.join("debug")),
+        Profile::Debug => {
+            replace_profiles(&manifest)?;
+            (plain("dev"), output.join("debug"))
+        }
         Profile::Release => (plain("release"), output.join("release")),
         Profile::Static => {
             let (command, target) = package::static_build(&source)?;
             (command, output.join(target).join("dist"))
         }
     };
-    command.arg("--manifest-path").arg(source.join("Cargo.toml"));
+    command.arg("--manifest-path").arg(manifest);
     run(command.arg("--target-dir").arg(&output))?;
-    for (from, names) in [(built, &PROGRAMS[..]), (source.join("packaging"), &UNITS)] {
+    for (from, names) in [(built, &programs[..]), (source.join("packaging"), &UNITS)] {
         for name in names {
             fs::copy(from.join(name), directory.join(name)).with_context(|| format!("cannot copy {name}"))?;
         }
     }
-    // The build takes gigabytes.
-    for unneeded in [&source, &output] {
-        fs::remove_dir_all(unneeded).with_context(|| format!("cannot remove {}", unneeded.display()))?;
-    }
-    fs::remove_file(&archive).context("cannot remove the archive of the sources")
+    Ok(())
+}
+
+/// Replaces the profiles, with which the manifest of each release ends
+fn replace_profiles(manifest: &Path) -> Result<()> {
+    let text = fs::read_to_string(manifest).context("cannot read the manifest")?;
+    let (rest, _profiles) = text.split_once("\n[profile.").context("no profile")?;
+    fs::write(manifest, format!("{rest}{DEBUG_PROFILE}")).context("cannot write the manifest")
 }

@@ -111,10 +111,8 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
         UserMode::Own.provide()?;
     }
     newest::docker()?;
-    if all || named.iter().any(|name| name.starts_with("upgrade")) {
-        for release in releases::ALL {
-            previous::programs(*release)?;
-        }
+    if all || named.iter().any(|name| name.contains("upgrade")) {
+        previous::programs(releases::ALL)?;
     }
     if all
         || named

@@ -15,7 +15,7 @@ use crate::{previous, setup};
 pub(crate) fn snapshot(version: &str) -> Result<()> {
     let release = Release::find(version)?;
     setup::setup()?;
-    previous::programs(release)?;
+    previous::programs(&[release])?;
     build::all_programs()?;
     let lab = Workspace::find()?.program("weave-lab");
     let lab = quoted(&lab.to_string_lossy());

@@ -13,7 +13,7 @@ use lab::command::{DEADLINE, Finished, run};
 use lab::namespace::Namespace;
 use lab::topology::{Container, Host};
 use lab::wait::{PATIENCE, wait_until};
-use lab::weave::program;
+use lab::weave::Version;
 use serde_json::{Value, json};
 
 /// Debian's reference plugins
@@ -26,7 +26,7 @@ mkdir -p /opt/cni/bin /run/root; cp /bin/busybox /run/root/";
 
 /// Calls plugins on a host, as a runtime does
 #[derive(Debug, Clone, Copy)]
-struct Runtime<'a> {
+pub(crate) struct Runtime<'a> {
     host: &'a Host,
     /// Value of `CNI_ARGS`
     arguments: &'a str,
@@ -34,10 +34,17 @@ struct Runtime<'a> {
 
 impl<'a> Runtime<'a> {
     fn new(host: &'a Host) -> Result<Self> {
+        Self::of(host, Version::This, "")
+    }
+
+    /// Installs the plugins of a version on the host, in place of others
+    pub(crate) fn of(host: &'a Host, version: Version, arguments: &'a str) -> Result<Self> {
         for name in ["weave-cni", "weave-ipam"] {
-            symlink(program("weave-cni")?, host.files().join(name))?;
+            let link = host.files().join(name);
+            let _absent = std::fs::remove_file(&link);
+            symlink(version.program("weave-cni")?, link)?;
         }
-        Ok(Self { host, arguments: "" })
+        Ok(Self { host, arguments })
     }
 
     /// Runs a command for an interface; `fields` replace those of the usual configuration
@@ -59,7 +66,7 @@ impl<'a> Runtime<'a> {
     }
 
     /// Runs a command that must succeed; returns its result, if any
-    fn ok(&self, command: &str, interface: (&Container, &str), fields: &Value) -> Result<Value> {
+    pub(crate) fn ok(&self, command: &str, interface: (&Container, &str), fields: &Value) -> Result<Value> {
         let output = self.call(command, interface, fields)?.ok()?;
         Ok(if output.is_empty() {
             Value::Null
@@ -90,7 +97,7 @@ impl<'a> Runtime<'a> {
 }
 
 /// Returns the first address of a result, without its prefix length
-fn address_of(result: &Value) -> Result<String> {
+pub(crate) fn address_of(result: &Value) -> Result<String> {
     let address = result["ips"][0]["address"]
         .as_str()
         .and_then(|text| text.split('/').next());

@@ -45,7 +45,7 @@ pub(crate) const MIXED: Scenario = Scenario::new(
 
 pub(crate) const OLD_HOST: Scenario = Scenario::new(
     "direct-upgrade",
-    "a host of the version before stays relayed, and gets direct paths once it is upgraded",
+    "a host of 0.2.0 stays relayed, and gets direct paths once it is upgraded",
     old_host,
 )
 .timed(Timed::InAll);
@@ -165,7 +165,8 @@ fn mixed(lab: &mut Lab) -> Result<()> {
 
 fn old_host(lab: &mut Lab) -> Result<()> {
     let last = NAMES.len() - 1;
-    let old = Launch::plain().version(Version::Previous).flag("--no-discovery");
+    let version = Version::Released(releases::V0_2_0);
+    let old = Launch::plain().version(version).flag("--no-discovery");
     let sites = start(lab, |number| if number == last { old.clone() } else { sparse() })?;
     let (near, old, _relay) = relayed_pair(&sites, |far| far.host.name() == NAMES[last])?;
     let talk = Conversation::start(near, old)?;
@@ -175,13 +176,13 @@ fn old_host(lab: &mut Lab) -> Result<()> {
     talk.finish()?.is_whole()?;
 
     let talk = Conversation::start(near, old)?;
-    old.host.weavectl_of(Version::Previous, &["stop"])?.ok()?;
+    old.host.weavectl_of(version, &["stop"])?.ok()?;
     old.host.launch(&joining(&sites, sparse())?)?;
     talk.wait_way(Way::Kernel, MEETING).map(drop)
 }
 
 /// Starts all hosts, each told of the first one, and attaches their containers
-fn start(lab: &mut Lab, launch: impl Fn(usize) -> Launch) -> Result<Vec<Site>> {
+pub(crate) fn start(lab: &mut Lab, launch: impl Fn(usize) -> Launch) -> Result<Vec<Site>> {
     let sites = on_one_network(lab, NAMES, ETHERNET)?.to_vec();
     for (number, site) in sites.iter().enumerate() {
         site.host.launch(&joining(&sites, launch(number))?)?;
@@ -196,7 +197,7 @@ fn joining(sites: &[Site], launch: Launch) -> Result<Launch> {
 }
 
 /// Waits until all hosts know each other, and all their connections are established
-fn agree(sites: &[Site]) -> Result<()> {
+pub(crate) fn agree(sites: &[Site]) -> Result<()> {
     for site in sites {
         let look = || {
             let peers = site.host.status()?.router.peers;
@@ -209,7 +210,7 @@ fn agree(sites: &[Site]) -> Result<()> {
 }
 
 /// Returns a host, one that fits to which it has no connection, and its relay
-fn relayed_pair(sites: &[Site], fit: impl Fn(&Site) -> bool) -> Result<(&Site, &Site, &Site)> {
+pub(crate) fn relayed_pair(sites: &[Site], fit: impl Fn(&Site) -> bool) -> Result<(&Site, &Site, &Site)> {
     let look = || {
         for near in sites {
             let fits = |(far, _): &(&Site, &Site)| fit(far);

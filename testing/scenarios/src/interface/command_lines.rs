@@ -33,7 +33,7 @@ const VALUES: &[(&[&str], &[&str])] = &[
             "",
         ],
     ),
-    (&["--ipalloc-range"], &["10.2.0.0/16", "auto", ""]),
+    (&["--ipalloc-range"], &["10.2.0.0/16", "auto", "none", ""]),
     (&["--ipalloc-default-subnet"], &["10.32.1.0/24"]),
     (
         &["--ipalloc-init"],
@@ -53,6 +53,9 @@ const VALUES: &[(&[&str], &[&str])] = &[
             "--dns-server",
             "--metrics-address",
             "--address",
+            "--policy-metrics-address",
+            "--status-addr",
+            "--http-addr",
         ],
         &["127.0.0.1", "127.0.0.1:6782", "::1", "[::1]:6782", ":6782"],
     ),
@@ -74,6 +77,9 @@ const VALUES: &[(&[&str], &[&str])] = &[
         &["--docker", "--proxy", "--docker-proxy", "-H"],
         &["/path", "unix:///path", "tcp://127.0.0.1:2375"],
     ),
+    (&["--expose-to"], &["host", "underlay,docker", "published"]),
+    (&["--label"], &["app=web", "app="]),
+    (&["--default"], &["all", "peers", "mtu"]),
     (&["--add-host"], &["db:10.32.0.7", "db=10.32.0.7"]),
 ];
 

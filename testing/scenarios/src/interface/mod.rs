@@ -7,6 +7,7 @@ mod requests;
 mod results;
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
@@ -31,6 +32,9 @@ pub(crate) const SNAPSHOT: Scenario = Scenario::new(
     snapshot,
 )
 .on(Kernel::Any);
+
+/// Name under which weavectl acts as the script of Weave Net
+const OLD_NAME: &str = "weave";
 
 fn compare(lab: &mut Lab) -> Result<()> {
     let programs = Programs::create(lab, Version::This)?;
@@ -82,6 +86,10 @@ fn snapshot(lab: &mut Lab) -> Result<()> {
         release.record(Part::CommandLines, command_lines::facts(&programs)?)?;
         release.record(Part::Variables, command_lines::variables(&programs)?)?;
         release.record(Part::Results, results::facts(lab, &programs)?)?;
+        if release.is_since(releases::V0_3_0) {
+            let facts = crate::upgrade::stored::facts(&mut Lab::new()?, Version::Released(release))?;
+            releases::stored::record(release, facts)?;
+        }
     }
     requests::record(lab, release)
 }
@@ -96,6 +104,7 @@ struct Programs {
 impl Programs {
     fn create(lab: &mut Lab, version: Version) -> Result<Self> {
         let host = lab.host("alone")?;
+        symlink(version.program("weavectl")?, host.files().join(OLD_NAME))?;
         Ok(Self { host, version })
     }
 
@@ -109,7 +118,10 @@ impl Programs {
     fn command(&self, line: &str) -> Result<Command> {
         let mut words = line.split_whitespace();
         let program = words.next().context("an empty command line")?;
-        let mut command = self.host.command(self.version.program(program)?);
+        let mut command = self.host.command(match program {
+            OLD_NAME => self.host.files().join(OLD_NAME),
+            program => self.version.program(program)?,
+        });
         command
             .args(words)
             .env_remove("WEAVE_PASSWORD")

@@ -1,23 +1,25 @@
 //! States that the releases stored open whole.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use api::routes;
+use api::{Attachment, Interface, routes};
 use lab::command::run_here;
 use lab::judge::ping::Ping;
-use lab::site::{Site, on_one_network};
-use lab::topology::{ETHERNET, Lab};
-use lab::wait::{Look, wait_for};
-use serde_json::Value;
+use lab::topology::{Container, Host, Lab};
+use lab::wait::{Look, scaled, wait_for, wait_until};
+use model::PathKind;
+use serde_json::{Value, json};
 
-use super::{SOON, call, lasting, launch_on};
+use super::{SOON, call, lasting, launch_on, project};
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "state-of-releases",
-    "two hosts of each release keep their names, ranges, containers, targets and exposed addresses",
+    "two hosts of each release keep their names, ranges, containers, interfaces, policies and exposed addresses",
     act,
 );
 
@@ -25,42 +27,90 @@ struct Release {
     version: &'static str,
     /// See `fixtures/README.md`
     archive: &'static [u8],
+    /// Network of the hosts' own addresses, without the last byte
+    underlay: &'static str,
+    /// Path between the hosts, which depends on their password
+    path: PathKind,
     /// The copy that the migration keeps
     copy: Option<&'static str>,
-    /// An exposed host admitted every source
+    /// The first host is exposed to the underlay
     is_open: bool,
+    /// Addresses that the first host had reserved without a container; an unpacked state is a backup, and drops them
+    reserved: u64,
+    /// Connections that show the policies
+    connections: &'static [Connection],
 }
 
-const RELEASES: [Release; 2] = [
+/// A client, a server and its port, and whether the policies allow it
+type Connection = (&'static str, &'static str, u16, bool);
+
+const RELEASES: [Release; releases::ALL.len()] = [
     Release {
         version: "0.1.0",
         archive: include_bytes!("fixtures/0.1.0.tar.gz"),
+        underlay: "192.0.2",
+        path: PathKind::Fastdp,
         copy: Some("weaved.redb.format-1"),
         is_open: true,
+        reserved: 0,
+        connections: &[],
     },
     Release {
         version: "0.2.0",
         archive: include_bytes!("fixtures/0.2.0.tar.gz"),
+        underlay: "192.0.2",
+        path: PathKind::Fastdp,
         copy: None,
         is_open: false,
+        reserved: 0,
+        connections: &[],
+    },
+    Release {
+        version: "0.3.0",
+        archive: include_bytes!("fixtures/0.3.0.tar.gz"),
+        underlay: "192.168.9",
+        path: PathKind::Sleeve,
+        copy: None,
+        is_open: true,
+        reserved: 1,
+        connections: &[
+            ("web", "db", 5432, true),
+            ("web", "db", 80, false),
+            ("cni1", "db", 5432, false),
+            ("web", "pod1", 80, true),
+            ("web", "pod1", 81, false),
+            ("web", "cni1", 81, true),
+        ],
     },
 ];
 
 /// Address of the first host's container
 const C1: Ipv4Addr = Ipv4Addr::new(10, 40, 0, 1);
 
+/// Time after which a connection counts as dropped
+const SILENCE: Duration = Duration::from_millis(500);
+
+/// A host as it was when the release stopped
+struct Restored {
+    host: Host,
+    /// The release's own report
+    report: Value,
+    /// Its containers by their ids, each with its first address
+    containers: BTreeMap<String, (Container, Ipv4Addr)>,
+}
+
 fn act(lab: &mut Lab) -> Result<()> {
-    let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
-    let [site1, site2] = &sites;
-    site1.host.namespace().sysctl("ipv4/ip_forward", "1")?;
-    site2.host.route(C1, &site1.host)?;
     for release in &RELEASES {
-        upgrade(lab, &sites, release).with_context(|| format!("the state of {}", release.version))?;
+        *lab = Lab::new()?;
+        upgrade(lab, release).with_context(|| format!("the state of {}", release.version))?;
     }
     Ok(())
 }
 
-fn upgrade(lab: &Lab, sites: &[Site; 2], release: &Release) -> Result<()> {
+fn upgrade(lab: &mut Lab, release: &Release) -> Result<()> {
+    let [host1, host2] = &lab.hosts_on_segment(["host1", "host2"])?;
+    host1.namespace().sysctl("ipv4/ip_forward", "1")?;
+    host2.route(C1, host1)?;
     let archive = lab.files().join("fixture.tar.gz");
     fs::write(&archive, release.archive)?;
     // Each directory of the archive is that of a host.
@@ -72,98 +122,164 @@ fn upgrade(lab: &Lab, sites: &[Site; 2], release: &Release) -> Result<()> {
         &lab.files().to_string_lossy(),
     ])?
     .ok()?;
-    let [site1, site2] = sites;
-    let file = fs::read(site1.host.state_dir().join("weaved.redb"))?;
-    let expected = [prepare(site1, 1)?, prepare(site2, 2)?];
+    let file = fs::read(host1.state_dir().join("weaved.redb"))?;
+    let mut restored = [
+        Restored::prepare(lab, host1, &format!("{}.1/24", release.underlay))?,
+        Restored::prepare(lab, host2, &format!("{}.2/24", release.underlay))?,
+    ];
+    let active = &mut restored[0].report["status"]["ipam"]["active"];
+    *active = json!(active.as_u64().context("no addresses")? - release.reserved);
+    restored.iter().try_for_each(Restored::launch)?;
+    restored.iter().try_for_each(Restored::is_whole)?;
     // The second start reads the state that the first one wrote.
-    for is_first in [true, false] {
-        launch(site1, 1)?;
-        launch(site2, 2)?;
-        for (site, expected) in sites.iter().zip(&expected) {
-            wait_for(&format!("{} has {expected}", site.host), SOON, || {
-                let found = lasting(&call(&site.host, routes::REPORT.path, None)?);
-                ensure!(found == *expected, "{found}");
-                Ok(Look::Done(()))
-            })?;
-        }
-        if is_first {
-            for site in sites {
-                site.host.stop()?;
-            }
-        }
-    }
+    host1.stop()?;
+    host2.stop()?;
+    restored.iter().try_for_each(Restored::launch)?;
+    restored.iter().try_for_each(Restored::is_whole)?;
     if let Some(copy) = release.copy {
-        ensure!(
-            fs::read(site1.host.state_dir().join(copy))? == file,
-            "{copy} differs"
-        );
+        ensure!(fs::read(host1.state_dir().join(copy))? == file, "{copy} differs");
     }
-    site2
-        .host
-        .wait_path(&site1.host, lab::weave::usual_path(), SOON)?;
-    Ping::to(C1).run(site2.container.namespace())?.all_answered()?;
-    let from_outside = Ping::to(C1).count(1).run(site2.host.namespace())?;
+
+    host2.wait_path(host1, release.path, SOON)?;
+    let (client, _address) = restored[1].containers.values().next().context("no container")?;
+    Ping::to(C1).run(client.namespace())?.all_answered()?;
+    let from_outside = Ping::to(C1).count(1).run(host2.namespace())?;
     ensure!(
         (from_outside.lost() == 0) == release.is_open,
         "from outside: {from_outside:?}"
     );
+    for connection in release.connections {
+        judge(&restored, *connection)?;
+    }
     // The first host donates an address from a piece that it wrote before the upgrade.
-    site2.host.ctl(&["expose", "--force", "10.40.0.99/16"])?;
+    host2.ctl(&["expose", "--force", "10.40.0.98/16"])?;
 
-    for site in sites {
-        site.host.kill_weaved()?;
-        let state = site.host.state_dir();
-        site.host
-            .ctl(&["reset", "--force", "--state-dir", &state.to_string_lossy()])?;
+    for host in [host1, host2] {
+        host.kill_weaved()?;
+        let state = host.state_dir();
+        host.ctl(&["reset", "--force", "--state-dir", &state.to_string_lossy()])?;
         ensure!(!state.exists(), "a reset leaves {}", state.display());
     }
     Ok(())
 }
 
-/// Gives a host the container and the underlay address that it had; returns its lasting state by the release's report
-fn prepare(site: &Site, number: u8) -> Result<Value> {
-    let report: Value = serde_json::from_slice(&fs::read(site.host.files().join("report.json"))?)?;
-    let (host, container) = (site.host.namespace(), site.container.namespace());
-    let device = &site.host.legs()[0].device;
-    host.ip(&[
-        "address",
-        "replace",
-        &format!("192.0.2.{number}/24"),
-        "dev",
-        device,
-    ])?;
-    let id = format!("c{number}");
-    let end = link::host_end(&id.parse()?, &"ethwe".parse()?).to_string();
-    host.ip(&[
-        "link",
-        "add",
-        &end,
-        "up",
-        "type",
-        "veth",
-        "peer",
-        "ethwe",
-        "netns",
-        container.name(),
-    ])?;
-    container.ip(&["link", "set", "ethwe", "up"])?;
-    let mut containers = report["containers"].as_array().into_iter().flatten();
-    let found = containers.find(|one| one["container"] == *id);
-    let addresses = found.and_then(|one| one["addresses"].as_array());
-    for address in addresses
-        .context("no container")?
-        .iter()
-        .filter_map(Value::as_str)
-    {
-        container.ip(&["address", "add", address, "dev", "ethwe"])?;
-    }
-    Ok(lasting(&report))
+/// Waits until a connection has the expected result
+fn judge(restored: &[Restored], (from, to, port, is_allowed): Connection) -> Result<()> {
+    let find = |id: &str| {
+        let found = restored.iter().find_map(|host| host.containers.get(id));
+        found.with_context(|| format!("no container {id}"))
+    };
+    let (client, _source) = find(from)?;
+    let (server, address) = find(to)?;
+    let address = SocketAddr::from((*address, port));
+    let _listener = server.namespace().enter(|| Ok(TcpListener::bind(address)?))?;
+    let connect = || Ok(TcpStream::connect_timeout(&address, scaled(SILENCE)).is_ok());
+    wait_until(&format!("{from} reaches {to}:{port}: {is_allowed}"), SOON, || {
+        Ok(client.namespace().enter(connect)? == is_allowed)
+    })
+    .map(drop)
 }
 
-/// Launches weaved without a range or peers, on the machine of the fixture
-fn launch(site: &Site, number: u8) -> Result<()> {
-    let (netns, pid) = (format!("/run/netns/c{number}"), site.container.pid());
-    let mounts =
-        format!("mount -t tmpfs tmpfs /run/netns; touch {netns}; mount --bind /proc/{pid}/ns/net {netns}");
-    launch_on(&site.host, &format!("{number:032}"), &mounts, "--resume")
+impl Restored {
+    /// Gives a host the containers and the underlay address that it had
+    fn prepare(lab: &mut Lab, host: &Host, underlay: &str) -> Result<Self> {
+        let report: Value = serde_json::from_slice(&fs::read(host.files().join("report.json"))?)?;
+        let device = &host.legs()[0].device;
+        host.namespace()
+            .ip(&["address", "add", underlay, "dev", device])?;
+        let mut attachments: Vec<Attachment> = serde_json::from_value(report["containers"].clone())?;
+        attachments.retain(|attachment| !attachment.is_called(api::HOST_CONTAINER));
+        let mut containers = BTreeMap::new();
+        for attachment in attachments {
+            let container = lab.container(attachment.container.as_str())?;
+            connect(host, &container, &attachment)?;
+            let address = attachment.addresses.first().context("no address")?.ip();
+            let id = attachment.container.to_string();
+            containers.insert(id, (container, address.to_string().parse()?));
+        }
+        let interfaces: Option<Vec<Interface>> = serde_json::from_value(report["interfaces"].clone())?;
+        for interface in interfaces.into_iter().flatten() {
+            let (container, _address) = containers
+                .get(interface.container.as_str())
+                .context("no container")?;
+            for route in &interface.routes {
+                let destination = route.destination.to_string();
+                let gateway = route.gateway.context("no gateway")?.to_string();
+                container
+                    .namespace()
+                    .ip(&["route", "add", &destination, "via", &gateway])?;
+            }
+        }
+        Ok(Self {
+            host: host.clone(),
+            report,
+            containers,
+        })
+    }
+
+    /// Launches weaved without a range or peers, on the machine of the fixture
+    fn launch(&self) -> Result<()> {
+        let mut mounts = "mount -t tmpfs tmpfs /run/netns".to_owned();
+        for (id, (container, _address)) in &self.containers {
+            let pid = container.pid();
+            mounts.push_str(&format!(
+                "; touch /run/netns/{id}; mount --bind /proc/{pid}/ns/net /run/netns/{id}"
+            ));
+        }
+        let machine_id = fs::read_to_string(self.host.files().join("machine-id"))?;
+        launch_on(&self.host, machine_id.trim(), &mounts, "--resume")
+    }
+
+    /// Waits until weaved reports what the release did
+    fn is_whole(&self) -> Result<()> {
+        let expected = with_records(&self.report);
+        let look = || {
+            let mut report = call(&self.host, routes::REPORT.path, None)?;
+            report["interfaces"] = call(&self.host, routes::INTERFACES.path, None)?;
+            report["policies"] = call(&self.host, routes::POLICIES.path, None)?;
+            let found = with_records(&report);
+            ensure!(found == expected, "{found}");
+            Ok(Look::Done(()))
+        };
+        wait_for(&format!("{} has {expected}", self.host), SOON, look).map(drop)
+    }
+}
+
+/// Returns the lasting parts of a report, with the records of CNI and the policies that later releases have
+fn with_records(report: &Value) -> Value {
+    let interface = [
+        "/container",
+        "/interface",
+        "/network",
+        "/mac",
+        "/addresses",
+        "/routes",
+    ];
+    let mut parts = lasting(report);
+    parts["interfaces"] = json!(project(&report["interfaces"], &interface));
+    parts["pods"] = json!(project(&report["containers"], &["/container", "/pod"]));
+    parts["policies"] = json!(project(
+        &report["policies"],
+        &["/origin", "/policy", "/spec", "/selected"]
+    ));
+    parts["networks"] = json!(project(
+        &report["status"]["ipam"]["networks"],
+        &["/subnet", "/name"]
+    ));
+    parts
+}
+
+/// Creates the veth pair of an attachment
+fn connect(host: &Host, container: &Container, attachment: &Attachment) -> Result<()> {
+    let interface = attachment.interface.clone().map_or_else(|| "ethwe".parse(), Ok)?;
+    let end = link::host_end(&attachment.container, &interface);
+    let (inside, name) = (container.namespace(), interface.as_str());
+    let pair = ["link", "add", end.as_str(), "up", "type", "veth", "peer", name];
+    host.namespace()
+        .ip(&[&pair[..], &["netns", inside.name()]].concat())?;
+    inside.ip(&["link", "set", name, "address", &attachment.mac.to_string(), "up"])?;
+    for address in &attachment.addresses {
+        inside.ip(&["address", "add", &address.to_string(), "dev", name])?;
+    }
+    Ok(())
 }

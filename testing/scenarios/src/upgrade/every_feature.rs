@@ -1,0 +1,184 @@
+//! Releases meet a host with every feature in use: their clients read it, and it goes back to their weaved.
+
+use std::fs;
+use std::net::Ipv4Addr;
+
+use anyhow::{Context as _, Result, ensure};
+use lab::backend;
+use lab::judge::conversation::{Conversation, Way};
+use lab::judge::ping::Ping;
+use lab::requirement::Kernel;
+use lab::topology::{Host, Lab};
+use lab::wait::PATIENCE;
+use lab::weave::Version;
+use model::PathKind;
+use releases::{LATEST, ROLLING, Release, V0_2_0};
+
+use super::features::{Features, POD, cni_fields};
+use crate::cni::{Runtime, address_of};
+use crate::scenario::{LIMIT, Scenario};
+
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "upgrade-every-feature",
+    "released clients read a host with every feature in use, and it goes back to the last release and to 0.2.0",
+    act,
+)
+.on(Kernel::Any)
+.within(LIMIT.saturating_mul(2));
+
+const PAGE: &str = include_str!("../../../../docs/upgrading.md");
+
+const COMMANDS: [&str; 9] = [
+    "status",
+    "status connections",
+    "status peers",
+    "status targets",
+    "status ipam",
+    "status dns",
+    "ps",
+    "report",
+    "flows dump",
+];
+
+/// Commands of a released client that fail on values of a later release
+#[derive(Debug, Clone, Copy)]
+struct Exception {
+    release: Release,
+    commands: &'static [&'static str],
+    /// The error names one of these
+    values: &'static [&'static str],
+}
+
+/// Holds while the host is exposed to the scope of CNI
+const PUBLISHED: Exception = Exception {
+    release: V0_2_0,
+    commands: &["status", "status peers", "report"],
+    values: &["published"],
+};
+
+/// Holds on Open vSwitch with policies or `--kubernetes`
+const ACTIONS: Exception = Exception {
+    release: V0_2_0,
+    commands: &["report", "flows dump"],
+    values: &[
+        "conntrack",
+        "commit",
+        "check_policy",
+        "recirculate",
+        "set_destination",
+    ],
+};
+
+fn act(lab: &mut Lab) -> Result<()> {
+    for &release in ROLLING {
+        Version::Released(release).program("weavectl")?;
+    }
+    let features = Features::start(lab, Version::This)?;
+    let host = &features.near.host;
+    let of_flows = Vec::from_iter(backend::is_openvswitch().then_some(ACTIONS));
+    features.work()?;
+    clients_read(host, &[&of_flows[..], &[PUBLISHED]].concat())?;
+
+    back_to_latest(lab, &features).with_context(|| format!("back to {}", LATEST.version))?;
+    restart_as(host, Version::This)?;
+    features.work().context("upgraded again")?;
+
+    needs_the_step_of_hide(&features)?;
+    follow(host, "weavectl hide")?;
+    features.isolate(true)?;
+    clients_read(host, &of_flows).context("after hide")?;
+    back_to_0_2_0(&features).context("back to 0.2.0")
+}
+
+/// Checks that the commands of each release succeed, and that exactly the exceptions fail
+fn clients_read(host: &Host, exceptions: &[Exception]) -> Result<()> {
+    let mut faults = Vec::new();
+    for &release in ROLLING {
+        for command in COMMANDS {
+            let words: Vec<&str> = command.split(' ').collect();
+            let finished = host.weavectl_of(Version::Released(release), &words)?;
+            let values: Vec<&str> = exceptions
+                .iter()
+                .filter(|exception| exception.release == release && exception.commands.contains(&command))
+                .flat_map(|exception| exception.values.iter().copied())
+                .collect();
+            let is_expected = match finished.status.success() {
+                true => values.is_empty() && !finished.stdout.is_empty(),
+                false => values.iter().any(|value| finished.stderr.contains(value)),
+            };
+            if !is_expected {
+                let version = release.version;
+                faults.push(format!(
+                    "{command} of {version}, with the exceptions {values:?}: {finished}"
+                ));
+            }
+        }
+    }
+    ensure!(faults.is_empty(), "{}", faults.join("\n"));
+    Ok(())
+}
+
+fn back_to_latest(lab: &mut Lab, features: &Features) -> Result<()> {
+    let host = &features.near.host;
+    restart_as(host, Version::Previous)?;
+    features.work()?;
+    Runtime::of(host, Version::Previous, POD)?.ok("CHECK", (&features.pod, "eth0"), &cni_fields())?;
+    let new = lab.container("new")?;
+    let result = Runtime::of(host, Version::Previous, "")?.ok("ADD", (&new, "eth0"), &cni_fields())?;
+    let ping = Ping::to(address_of(&result)?.parse::<Ipv4Addr>()?);
+    ping.run(features.far.container.namespace())?.all_answered()?;
+    Runtime::of(host, Version::Previous, "")?.ok("DEL", (&new, "eth0"), &cni_fields())?;
+    Ok(())
+}
+
+/// Restarts weaved with the programs of another version, as after the installation of its package
+fn restart_as(host: &Host, version: Version) -> Result<()> {
+    let state = host.state_dir().display().to_string();
+    host.weavectl_of(version, &["restart", "--state-dir", &state])?
+        .ok()?;
+    let running = fs::read_link(format!("/proc/{}/exe", host.weaved_pid()?))?;
+    ensure!(
+        running == version.program("weaved")?.canonicalize()?,
+        "{} runs instead of {version}",
+        running.display()
+    );
+    Ok(())
+}
+
+/// Checks that the weaved of 0.2.0 refuses the state of a host that is still exposed
+fn needs_the_step_of_hide(features: &Features) -> Result<()> {
+    let host = &features.near.host;
+    host.stop()?;
+    let launch = features.oldest_options().version(Version::Released(V0_2_0));
+    let error = host.try_launch(&launch)?.refused()?;
+    ensure!(error.contains("published"), "{error}");
+    restart_as(host, Version::This)
+}
+
+/// Takes the documented steps that follow `hide`
+fn back_to_0_2_0(features: &Features) -> Result<()> {
+    let (near, far) = (&features.near, &features.far);
+    follow(&near.host, "weavectl restart --network-policy=off")?;
+    follow(&near.host, "weavectl stop")?;
+    let removal = match backend::is_openvswitch() {
+        true => "ip link delete vxlan-6784",
+        false => "ip xfrm policy deleteall proto udp dport 6784 dir in",
+    };
+    follow(&near.host, removal)?;
+    let launch = features.oldest_options().version(Version::Released(V0_2_0));
+    near.host.launch(&launch.peer(far.host.address()?))?;
+    far.host.wait_path(&near.host, PathKind::Fastdp, PATIENCE)?;
+    Conversation::start(far, near)?.wait_way(Way::Kernel, PATIENCE)?;
+    features.resolves()?;
+    features.isolate(false)
+}
+
+/// Runs a command of the manual
+fn follow(host: &Host, command: &str) -> Result<()> {
+    ensure!(
+        PAGE.contains(&format!("`{command}`")),
+        "upgrading.md lacks {command}"
+    );
+    let socket = host.socket().display().to_string();
+    host.sh(&format!("WEAVE_SOCKET={socket} {command}")).map(drop)
+}
