@@ -33,6 +33,7 @@ pub mod diagnose;
 pub mod docker;
 pub mod download;
 pub mod fault;
+pub mod http;
 mod inside;
 pub mod judge;
 pub mod member;

@@ -163,16 +163,7 @@ impl Namespace {
 
     /// Runs a function in the namespace, on a separate thread; its sockets stay in the namespace
     pub fn enter<T: Send>(&self, act: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-        let file = File::open(self.path()).with_context(|| format!("cannot open {}", self.name))?;
-        std::thread::scope(|scope| {
-            let inside = scope.spawn(|| {
-                setns(&file, CloneFlags::CLONE_NEWNET).context("cannot enter a namespace")?;
-                act()
-            });
-            inside
-                .join()
-                .map_err(|_panic| anyhow::anyhow!("the thread in {} panicked", self.name))?
-        })
+        enter(&self.path(), act)
     }
 
     /// Sets the sizes of BIG TCP on a device, which the `ip` of Debian 12 cannot do for IPv4
@@ -188,6 +179,20 @@ impl Namespace {
     pub fn processes(&self) -> Result<Vec<Process>> {
         processes_in(&[self.path()])
     }
+}
+
+/// Like [`Namespace::enter`], for the network namespace at this path
+pub fn enter<T: Send>(path: &Path, act: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
+    std::thread::scope(|scope| {
+        let inside = scope.spawn(|| {
+            setns(&file, CloneFlags::CLONE_NEWNET).context("cannot enter a namespace")?;
+            act()
+        });
+        inside
+            .join()
+            .map_err(|_panic| anyhow::anyhow!("the thread in {} panicked", path.display()))?
+    })
 }
 
 /// A process in a namespace

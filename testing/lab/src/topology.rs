@@ -283,11 +283,13 @@ impl Host {
 
     /// Returns true if the host has its own mounts and processes
     pub(crate) fn has_inside(&self) -> bool {
-        self.0
-            .inside
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .is_some()
+        self.with_inside(|_inside| ()).is_some()
+    }
+
+    /// Returns a value of the host's own mounts and processes, if it has some
+    pub(crate) fn with_inside<T>(&self, read: impl FnOnce(&Inside) -> T) -> Option<T> {
+        let inside = self.0.inside.lock().unwrap_or_else(PoisonError::into_inner);
+        inside.as_ref().map(read)
     }
 
     /// Returns the ends of links and networks

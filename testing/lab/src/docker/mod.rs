@@ -9,7 +9,7 @@ mod client;
 mod release;
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -46,6 +46,8 @@ const ENDING: Duration = Duration::from_secs(180);
 #[derive(Debug)]
 pub struct Docker {
     host: Host,
+    /// Directory of the images and containers, among the mounts of the host
+    data_root: PathBuf,
     dockerd: Option<Service>,
     agent: Option<Service>,
 }
@@ -66,6 +68,31 @@ impl Docker {
         all.try_into().map_err(|_all| anyhow::anyhow!("as many as hosts"))
     }
 
+    /// Starts Docker and weave-docker on a host that was [powered on](Host::power_on) and runs weaved
+    ///
+    /// Images and containers are among the files of the host, in `docker`, and outlast a power cut.
+    pub fn start_from_disk(host: &Host) -> Result<Self> {
+        let directory = host.files().join("docker");
+        let data_root = directory.join("data");
+        let is_new = !data_root.exists();
+        if is_new {
+            prepare(host, &directory)?;
+        }
+        let mut docker = Self {
+            host: host.clone(),
+            data_root,
+            dockerd: None,
+            agent: None,
+        };
+        // Docker waits for the network driver of the containers that it restores.
+        docker.spawn_dockerd()?;
+        docker.start_agent(&[])?;
+        if is_new {
+            docker.import()?;
+        }
+        Ok(docker)
+    }
+
     /// Loads the image into dockerd; needed again only after a loss of its state
     pub fn import(&self) -> Result<()> {
         let image = self.host.files().join("docker/image.tar");
@@ -74,14 +101,12 @@ impl Docker {
     }
 
     fn begin(host: &Host) -> Result<Self> {
-        host.docker().expect()?;
         let directory = host.files().join("docker");
-        fs::create_dir_all(&directory)?;
-        make_image(&directory)?;
-        fs::write(host.files().join(CONFIG), "{}")?;
+        prepare(host, &directory)?;
         inside::boot(host, &directory)?;
         Ok(Self {
             host: host.clone(),
+            data_root: "/run/docker-data".into(),
             dockerd: None,
             agent: None,
         })
@@ -135,7 +160,7 @@ impl Docker {
                 &format!("--config-file={}", config.display()),
                 "--host",
                 DOCKERD,
-                "--data-root=/run/docker-data",
+                &format!("--data-root={}", self.data_root.display()),
                 "--log-level=warn",
                 "--storage-driver=vfs",
                 "--exec-opt=native.cgroupdriver=cgroupfs",
@@ -200,6 +225,14 @@ impl Docker {
         let service = self.agent.take().context("weave-docker does not run")?;
         service.end(signal, ENDING)
     }
+}
+
+/// Writes the image and the configuration for the Docker of a host
+fn prepare(host: &Host, directory: &Path) -> Result<()> {
+    host.docker().expect()?;
+    fs::create_dir_all(directory)?;
+    make_image(directory)?;
+    Ok(fs::write(host.files().join(CONFIG), "{}")?)
 }
 
 /// Builds an image without a registry

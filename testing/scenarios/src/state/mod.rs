@@ -6,13 +6,10 @@ pub(crate) mod member;
 pub(crate) mod releases;
 pub(crate) mod routes;
 
-use std::io::{Read as _, Write as _};
-use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::Result;
 use lab::topology::Host;
-use lab::wait::scaled;
 use serde_json::Value;
 
 /// Time limit for a host to reach a state that needs no timeout
@@ -38,18 +35,7 @@ fn launch_on(host: &Host, machine_id: &str, mounts: &str, flags: &str) -> Result
 /// Sends a request to the API; without a body, it is a GET
 pub(crate) fn call(host: &Host, path: &str, body: Option<&Value>) -> Result<Value> {
     let method = body.map_or("GET", |_body| "POST");
-    let body = body.map(Value::to_string).unwrap_or_default();
-    let mut stream = UnixStream::connect(host.socket())?;
-    stream.set_read_timeout(Some(scaled(3 * SOON)))?;
-    let length = body.len();
-    let head =
-        format!("{method} {path} HTTP/1.1\r\nHost: weaved\r\nConnection: close\r\nContent-Length: {length}");
-    stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes())?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    let (head, body) = response.split_once("\r\n\r\n").context("no response")?;
-    ensure!(head.starts_with("HTTP/1.1 200"), "{path}: {body}");
-    Ok(serde_json::from_str(body)?)
+    lab::http::call(&host.socket(), &format!("{method} {path}"), body, 3 * SOON)
 }
 
 /// Returns the elements of a list as sorted texts, reduced to the values at these JSON pointers
