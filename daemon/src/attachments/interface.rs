@@ -68,6 +68,8 @@ impl Attachments {
             addresses: allocation.addresses.to_vec(),
             chosen: allocation.chosen.clone(),
             multicast_route: request.multicast_route,
+            // The label of the host end keeps this one across a loss of the state.
+            name: request.names.first().cloned(),
             network: Some(request.network),
             pod: request.pod,
             pod_uid: request.pod_uid,

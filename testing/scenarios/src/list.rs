@@ -85,6 +85,7 @@ const ALL: &[Scenario] = &[
     expose::to::SCENARIO,
     crate::cni::interfaces::SCENARIO,
     crate::cni::published::SCENARIO,
+    crate::cni::lost_state::SCENARIO,
     crate::cni::many::SCENARIO,
     crate::kubernetes::replies::SCENARIO,
     crate::cni::containerd::SCENARIO,

@@ -3,6 +3,7 @@
 pub(crate) mod callers;
 pub(crate) mod containerd;
 pub(crate) mod interfaces;
+pub(crate) mod lost_state;
 pub(crate) mod many;
 pub(crate) mod published;
 
@@ -27,13 +28,13 @@ mkdir -p /opt/cni/bin /run/root; cp /bin/busybox /run/root/";
 /// Calls plugins on a host, as a runtime does
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Runtime<'a> {
-    host: &'a Host,
+    pub(crate) host: &'a Host,
     /// Value of `CNI_ARGS`
-    arguments: &'a str,
+    pub(crate) arguments: &'a str,
 }
 
 impl<'a> Runtime<'a> {
-    fn new(host: &'a Host) -> Result<Self> {
+    pub(crate) fn new(host: &'a Host) -> Result<Self> {
         Self::of(host, Version::This, "")
     }
 

@@ -93,7 +93,12 @@ fn iptables(host: &Host, line: &[&str]) -> Result<String> {
 }
 
 /// Waits until a host returns exactly these addresses for a name of a container, within a [promised] time
-fn wait_name(host: &Host, name: &str, wanted: &[Ipv4Addr], deadline: Duration) -> Result<Duration> {
+pub(crate) fn wait_name(
+    host: &Host,
+    name: &str,
+    wanted: &[Ipv4Addr],
+    deadline: Duration,
+) -> Result<Duration> {
     let wanted: BTreeSet<Ipv4Addr> = wanted.iter().copied().collect();
     let name = format!("{name}.weave.local");
     let what = format!("{name} is {wanted:?} on {host}");
