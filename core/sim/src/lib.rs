@@ -12,7 +12,7 @@ mod seeds;
 mod transit;
 
 pub use agenda::Agenda;
-pub use seeds::{for_each_seed, is_traced};
+pub use seeds::{for_each_seed, is_traced, selected as selected_seeds};
 pub use transit::Transit;
 
 /// Returns two ends in order: the key of the link between them

@@ -58,8 +58,12 @@ pub fn is_traced() -> bool {
     selected().is_some_and(|seeds| seeds.end - seeds.start == 1)
 }
 
-/// Returns the selected seeds; simulations ask at every event, so the variable is read once
-fn selected() -> Option<Range<u64>> {
+/// Returns the seeds of `WEAVE_SEED`; simulations ask at every event, so the variable is read once
+///
+/// # Panics
+///
+/// If the variable has neither a seed nor a range.
+pub fn selected() -> Option<Range<u64>> {
     static SELECTED: LazyLock<Option<Range<u64>>> = LazyLock::new(|| {
         let text = std::env::var(VARIABLE).ok()?;
         let seeds = parse(&text);

@@ -13,6 +13,7 @@ use crate::{
 
 /// Scenarios of a normal run, in the order of execution
 const ALL: &[Scenario] = &[
+    crate::life_cycle::SCENARIO,
     lab_itself::SCENARIO,
     stays_in_kernel::SCENARIO,
     three_hosts::SCENARIO,
@@ -122,6 +123,7 @@ const SLOW: &[Scenario] = &[
     hostile::claims::SCENARIO,
     hostile::segments::SCENARIO,
     stranger::CLEAR,
+    crate::life_cycle::LONG,
     kernel_path::accelerator::CONNTRACK,
     upgrade::ENCRYPTED,
     perf::SCENARIO,

@@ -24,6 +24,7 @@ mod isolation;
 mod kernel_path;
 mod kubernetes;
 mod lab_itself;
+mod life_cycle;
 mod limits;
 mod list;
 mod lossy_wire;

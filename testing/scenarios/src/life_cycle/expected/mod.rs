@@ -1,0 +1,291 @@
+//! The expected failures: known faults of the product, each with the steps that show it.
+//!
+//! An entry matches only its own symptom after its own events, so that it hides no other fault. Its steps are replayed,
+//! and an entry that they no longer show is an error: whoever fixes a fault removes its entry.
+
+mod history;
+
+use lab::backend::Backend;
+
+pub(crate) use self::history::History;
+use super::model::Model;
+use super::model::promises::{Age, HIGH_PORT, Route};
+use super::step::{ContainerEvent, ContainerId, HostEvent, Step, Way};
+use super::symptom::{Connection, Kind, Symptom};
+
+/// A known fault
+#[derive(Debug)]
+pub(crate) struct ExpectedFailure {
+    pub(crate) behavior: &'static str,
+    /// The only back end that has it
+    pub(crate) backend: Option<Backend>,
+    /// Steps that show it on a healthy network; their containers have numbers that no other list has
+    pub(crate) steps: &'static str,
+    /// The default run replays them; the others take long, or leave damage behind
+    pub(crate) is_quick: bool,
+    matches: fn(&Symptom, &Scene<'_>) -> bool,
+    /// Returns the step by which an operator repairs the damage, so that the walk can go on
+    pub(crate) cure: Option<Cure>,
+}
+
+type Cure = fn(&Symptom, &Scene<'_>) -> Option<Step>;
+
+/// The circumstances of a symptom
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Scene<'a> {
+    pub(crate) model: &'a Model,
+    pub(crate) history: &'a History,
+    pub(crate) backend: Backend,
+}
+
+/// All expected failures
+pub(crate) const ALL: &[ExpectedFailure] = &[
+    ExpectedFailure {
+        behavior: "a host whose damaged state file was moved away, as the error says, founds a second network",
+        backend: None,
+        steps: "power-off host3; damage-state host3; power-on host3",
+        is_quick: false,
+        matches: is_second_network,
+        cure: Some(|_symptom, scene| Some(Step::Host(HostEvent::Replace, scene.history.started_afresh?))),
+    },
+    ExpectedFailure {
+        behavior: "a host that ran rmpeer while cut off, as its status says, grants addresses of the others for good",
+        backend: None,
+        steps: "cut-off host3; follow-advice host3; reconnect host3",
+        is_quick: false,
+        matches: |symptom, scene| matches!(symptom, Symptom::Granted { host, .. } if scene.history.removers.contains(host)),
+        cure: Some(|_symptom, scene| {
+            Some(Step::Host(HostEvent::LoseState, *scene.history.removers.first()?))
+        }),
+    },
+    ExpectedFailure {
+        behavior: "a direct connection to the server of a Service hangs if one to the Service had its source port",
+        backend: Some(Backend::OpenVswitch),
+        steps: "start box911 host3 cni web active; start box912 host2 attach db active; \
+                set-service service1 box912; wait 0",
+        is_quick: true,
+        matches: is_taken_for_service,
+        cure: None,
+    },
+    ExpectedFailure {
+        behavior: "while weaved is away, connections fail that need a flow for ARP, or for another direction or port",
+        backend: Some(Backend::OpenVswitch),
+        steps: "apply-policy host1 job ingress web all-ports; start box921 host3 attach web active; \
+                start box922 host3 attach db standby; stop-weaved host3",
+        is_quick: true,
+        matches: lacks_flow,
+        cure: None,
+    },
+    ExpectedFailure {
+        behavior: "the first policy takes the server of an old connection for its client if its port is high",
+        backend: Some(Backend::OpenVswitch),
+        steps: "start box931 host1 attach db active; start box932 host2 attach web active; \
+                apply-policy host1 db ingress job all-ports",
+        is_quick: true,
+        matches: has_swapped_ends,
+        cure: None,
+    },
+    ExpectedFailure {
+        behavior: "with --kubernetes, the deletion of the last policy sends replies of old connections to the host",
+        backend: Some(Backend::OpenVswitch),
+        steps: "apply-policy host1 job ingress web all-ports; start box971 host2 attach web active; \
+                start box972 host1 attach db active; delete-policy host1 job ingress",
+        is_quick: true,
+        matches: has_diverted_replies,
+        cure: None,
+    },
+    ExpectedFailure {
+        behavior: "a container of Docker loses the labels of policy label when it, weaved or weave-docker restarts",
+        backend: None,
+        steps: "apply-policy host1 db ingress job all-ports; start box941 host1 proxy web active; \
+                start box942 host2 attach web active; label box941 db; restart box941",
+        is_quick: true,
+        matches: has_labels_of_docker,
+        cure: None,
+    },
+    ExpectedFailure {
+        behavior: "a container on a network with its own subnet stays down if it ends while weaved is away",
+        backend: None,
+        steps: "start box951 host1 project db active; stop-weaved host1; crash box951; start-weaved host1",
+        is_quick: false,
+        matches: stays_down,
+        cure: Some(|symptom, _scene| {
+            Some(Step::Container(
+                ContainerEvent::Restart,
+                symptom.containers().pop()?,
+            ))
+        }),
+    },
+    ExpectedFailure {
+        behavior: "a container of the network driver that ends while weaved is away leaves its address in DNS",
+        backend: None,
+        steps: "start box961 host1 driver db active; stop-weaved host1; remove box961; start-weaved host1",
+        is_quick: false,
+        matches: is_dead_address,
+        cure: None,
+    },
+];
+
+impl ExpectedFailure {
+    /// Returns the entry that explains a symptom
+    pub(crate) fn find(symptom: &Symptom, scene: &Scene<'_>) -> Option<&'static Self> {
+        let mut entries = ALL.iter().filter(|entry| entry.is_on(scene.backend));
+        entries.find(|entry| (entry.matches)(symptom, scene))
+    }
+
+    pub(crate) fn is_on(&self, backend: Backend) -> bool {
+        self.backend.is_none_or(|only| only == backend)
+    }
+}
+
+fn is_second_network(symptom: &Symptom, scene: &Scene<'_>) -> bool {
+    matches!(symptom, Symptom::Granted { host, .. } if scene.history.started_afresh == Some(*host))
+}
+
+fn is_taken_for_service(symptom: &Symptom, _scene: &Scene<'_>) -> bool {
+    matches!(symptom, Symptom::Blocked(connection) if connection.kind == Kind::FromUsedPort)
+}
+
+fn lacks_flow(symptom: &Symptom, scene: &Scene<'_>) -> bool {
+    let Symptom::Blocked(connection) = symptom else {
+        return false;
+    };
+    let is_away = |end| !scene.model.hosts[&scene.model.host_of(end)].runs_weaved;
+    let needs_new_flow = connection.lacks_neighbor || !connection.worked_before;
+    needs_new_flow && (is_away(connection.route.client) || is_away(connection.route.server))
+}
+
+fn has_swapped_ends(symptom: &Symptom, scene: &Scene<'_>) -> bool {
+    connection_of(symptom).is_some_and(|connection| {
+        let has_policies = |end| scene.model.hosts[&scene.model.host_of(end)].has_policies();
+        may_be_swapped(connection)
+            && (has_policies(connection.route.client) || has_policies(connection.route.server))
+    })
+}
+
+/// The datapath has tracked the connection for the policies, and now takes its entry for that of a Service
+fn has_diverted_replies(symptom: &Symptom, scene: &Scene<'_>) -> bool {
+    let Symptom::Blocked(connection) = *symptom else {
+        return false;
+    };
+    let diverts = |end| {
+        let host = scene.model.host_of(end);
+        host.has_services() && !scene.model.hosts[&host].has_policies()
+    };
+    let route = connection.route;
+    let was_tracked =
+        matches!(connection.kind, Kind::Old(habit) if habit.has_met_policies) && route.service.is_none();
+    was_tracked && (diverts(route.client) || (may_be_swapped(connection) && diverts(route.server)))
+}
+
+/// Both ports look like those of a client, and conntrack has not seen the start
+fn may_be_swapped(connection: Connection) -> bool {
+    connection.route.port == HIGH_PORT
+        && matches!(connection.kind, Kind::Old(habit) if habit.predates_policies)
+}
+
+/// With the label that Docker has for one end, or for both, the model would not make the promise
+fn has_labels_of_docker(symptom: &Symptom, scene: &Scene<'_>) -> bool {
+    let Some(Connection { route, .. }) = connection_of(symptom) else {
+        return false;
+    };
+    let promise = |model: &Model| model.promise(route, Age::Established, scene.backend);
+    let Route { client, server, .. } = route;
+    let candidates: [&[ContainerId]; 3] = [&[client], &[server], &[client, server]];
+    candidates.into_iter().any(|ends| {
+        let mut reverted = scene.model.clone();
+        for (container, state) in &mut reverted.containers {
+            if ends.contains(container) && scene.history.reloaded.contains(container) {
+                state.app = state.spec.app;
+            }
+        }
+        promise(&reverted) != promise(scene.model)
+    })
+}
+
+fn stays_down(symptom: &Symptom, scene: &Scene<'_>) -> bool {
+    let Symptom::Absent { container, .. } = symptom else {
+        return false;
+    };
+    let spec = scene.model.containers[container].spec;
+    spec.way == Way::Project
+        && scene.history.ended_unseen.contains(container)
+        && scene.history.completed == Some(spec.host)
+}
+
+fn is_dead_address(symptom: &Symptom, scene: &Scene<'_>) -> bool {
+    let has_left_it = |holder: &ContainerId| {
+        let is_of_driver = matches!(
+            scene.model.containers[holder].spec.way,
+            Way::Driver | Way::Project
+        );
+        is_of_driver && scene.history.ended_unseen.contains(holder)
+    };
+    matches!(symptom, Symptom::NameStray { holders, .. } if holders.iter().any(has_left_it))
+}
+
+const fn connection_of(symptom: &Symptom) -> Option<Connection> {
+    if let Symptom::Blocked(connection) | Symptom::Passed(connection) = symptom {
+        Some(*connection)
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::life_cycle::generator::clean_up;
+    use crate::life_cycle::step::parse_list;
+    use crate::life_cycle::symptom::Habit;
+
+    #[test]
+    fn steps_of_each_entry_are_possible_after_those_of_the_others() {
+        let mut model = Model::new();
+        for entry in ALL {
+            for step in parse_list(entry.steps).unwrap() {
+                assert!(model.allows(step), "{step}");
+                model = model.after(step);
+            }
+            model = clean_up(&model)
+                .into_iter()
+                .fold(model, |model, step| model.after(step));
+        }
+    }
+
+    #[test]
+    fn no_entry_explains_a_plain_connection_that_fails_or_passes() {
+        let steps = "start box1 host1 proxy web active; start box2 host2 driver db active; label box1 job; \
+            apply-policy host1 db ingress job all-ports; restart-weaved host2; stop-weaved host2";
+        let mut model = Model::new();
+        let mut history = History::default();
+        for step in parse_list(steps).unwrap() {
+            history.record(step, &model);
+            model = model.after(step);
+        }
+        let scene = Scene {
+            model: &model,
+            history: &history,
+            backend: Backend::OpenVswitch,
+        };
+        let habit = Habit {
+            is_busy: true,
+            is_fed_by_server: true,
+            predates_policies: false,
+            has_met_policies: true,
+        };
+        for route in model.routes() {
+            for kind in [Kind::New, Kind::Old(habit)] {
+                let connection = Connection {
+                    route,
+                    kind,
+                    worked_before: true,
+                    lacks_neighbor: false,
+                };
+                for symptom in [Symptom::Blocked(connection), Symptom::Passed(connection)] {
+                    assert!(ExpectedFailure::find(&symptom, &scene).is_none(), "{symptom}");
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! The steps that are possible in a state of the model.
+
+use super::{ContainerState, Model, Phase};
+use crate::life_cycle::step::{ContainerEvent, HostEvent, HostId, Spec, Step, Way};
+
+impl Model {
+    /// Returns true if the step is possible now, and the manual says that it succeeds
+    pub(crate) fn allows(&self, step: Step) -> bool {
+        let is_managed = |container| {
+            self.running(container)
+                .is_some_and(|state| self.is_served(state.spec))
+        };
+        let has_alias = |container, alias| self.containers[&container].aliases.contains(&alias);
+        match step {
+            Step::Start(container, spec) => !self.containers.contains_key(&container) && self.can_start(spec),
+            Step::Container(event, container) => self
+                .running(container)
+                .is_some_and(|state| self.allows_for_container(event, state.spec)),
+            Step::Label(container, app) => is_managed(container) && self.containers[&container].app != app,
+            Step::AddName(container, alias) => is_managed(container) && !has_alias(container, alias),
+            Step::RemoveName(container, alias) => is_managed(container) && has_alias(container, alias),
+            Step::ApplyPolicy(host, isolation, rule) => {
+                self.has_latest_policies(host) && self.policies.rules.get(&isolation) != Some(&rule)
+            }
+            Step::DeletePolicy(host, isolation) => {
+                self.has_latest_policies(host) && self.policies.rules.contains_key(&isolation)
+            }
+            Step::SetService(service, container) => {
+                let server = self.running(container);
+                server.is_some_and(|state| state.spec.way != Way::Project)
+                    && self.services.get(&service) != Some(&container)
+            }
+            Step::DeleteService(service) => self.services.contains_key(&service),
+            Step::Host(event, host) => self.hosts.contains_key(&host) && self.allows_for_host(event, host),
+            Step::Wait(_) => true,
+        }
+    }
+
+    fn can_start(&self, spec: Spec) -> bool {
+        let Some(host) = self.hosts.get(&spec.host) else {
+            return false;
+        };
+        // Any host may own the subnet of a project.
+        let gets_address = self.is_whole() || (host.has_addresses && spec.way != Way::Project);
+        gets_address && self.is_served(spec) && (spec.host.has_docker() || !spec.way.is_docker())
+    }
+
+    fn allows_for_container(&self, event: ContainerEvent, spec: Spec) -> bool {
+        // Without its driver, Docker waits for a quarter of a minute in each call.
+        let can_end = !spec.way.is_docker() || self.hosts[&spec.host].runs_agent;
+        match event {
+            ContainerEvent::Restart => self.can_start(spec),
+            ContainerEvent::Remove => can_end,
+            ContainerEvent::Crash => match spec.way {
+                Way::Attach => true,
+                // Its runtime would call DEL, as for a removal.
+                Way::Cni => false,
+                Way::Proxy | Way::Driver | Way::Project => {
+                    can_end && (self.hosts[&spec.host].has_addresses || self.is_whole())
+                }
+            },
+        }
+    }
+
+    fn allows_for_host(&self, event: HostEvent, host: HostId) -> bool {
+        let state = &self.hosts[&host];
+        let are_all_there = self.hosts.values().all(|other| other.is_on && !other.is_cut_off);
+        let do_others_run = host.others().all(|other| self.hosts[&other].runs_weaved);
+        match event {
+            HostEvent::StopWeaved | HostEvent::KillWeaved | HostEvent::RestartWeaved => state.runs_weaved,
+            HostEvent::StartWeaved => state.is_on && !state.runs_weaved,
+            HostEvent::StopAgent | HostEvent::KillAgent => host.has_docker() && state.runs_agent,
+            HostEvent::StartAgent => host.has_docker() && state.is_on && !state.runs_agent,
+            HostEvent::CutOff => are_all_there,
+            HostEvent::FollowAdvice => state.is_cut_off && state.runs_weaved && !state.has_followed_advice,
+            HostEvent::Reconnect => state.is_cut_off,
+            HostEvent::PowerOff => {
+                are_all_there && (state.has_addresses || !self.has_docker_containers(host))
+            }
+            HostEvent::DamageState => !state.is_on && !state.has_damaged_state && self.is_known_without(host),
+            HostEvent::PowerOn => !state.is_on && (do_others_run || !state.has_damaged_state),
+            HostEvent::LoseState | HostEvent::Replace => self.is_whole(),
+        }
+    }
+
+    fn has_docker_containers(&self, host: HostId) -> bool {
+        let is_there = |state: &ContainerState| state.spec.host == host && state.phase != Phase::Removed;
+        let mut all = self.containers.values();
+        all.any(|state| is_there(state) && state.spec.way.is_docker())
+    }
+
+    /// Returns true if another host has the latest policies
+    fn is_known_without(&self, host: HostId) -> bool {
+        let mut others = host.others();
+        others.any(|other| self.hosts[&other].policies.version == self.policies.version)
+    }
+
+    /// Only such a host changes policies, so no two changes compete
+    fn has_latest_policies(&self, host: HostId) -> bool {
+        let state = self.hosts.get(&host);
+        state.is_some_and(|state| state.runs_weaved && state.policies.version == self.policies.version)
+    }
+}

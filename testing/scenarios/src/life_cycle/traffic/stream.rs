@@ -1,0 +1,97 @@
+//! Old connections: one end sends single bytes, and the other one returns them.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use crate::life_cycle::model::promises::Route;
+use crate::life_cycle::symptom::Habit;
+
+/// Pause between the bytes of a busy stream
+const PACE: Duration = Duration::from_millis(300);
+
+/// An established connection with both of its ends
+#[derive(Debug)]
+pub(super) struct Stream {
+    pub(super) route: Route,
+    pub(super) habit: Habit,
+    feeder: TcpStream,
+    echo: TcpStream,
+    /// Numbers of bytes
+    pub(super) sent: usize,
+    pub(super) arrived: usize,
+    pub(super) returned: usize,
+}
+
+/// All streams; a thread feeds the busy ones until this is dropped
+#[derive(Debug)]
+pub(super) struct Streams(Arc<Mutex<Vec<Stream>>>);
+
+impl Stream {
+    /// Takes over the ends of a connection; its habit follows from its containers, so a replay has the same
+    pub(super) fn new(route: Route, client: TcpStream, server: TcpStream) -> Self {
+        let habit = Habit {
+            is_busy: route.client.0 % 2 == 1,
+            is_fed_by_server: route.server.0 % 2 == 1,
+            predates_policies: false,
+            has_met_policies: false,
+        };
+        let (feeder, echo) = match habit.is_fed_by_server {
+            true => (server, client),
+            false => (client, server),
+        };
+        Self {
+            route,
+            habit,
+            feeder,
+            echo,
+            sent: 0,
+            arrived: 0,
+            returned: 0,
+        }
+    }
+
+    /// Sends a byte; on a broken connection, it just never arrives
+    pub(super) fn feed(&mut self) {
+        let _lost = self.feeder.write(b"?");
+        self.sent += 1;
+    }
+
+    /// Returns the bytes that have arrived, and counts those that are back
+    pub(super) fn pump(&mut self) {
+        if self.returned == self.sent {
+            return;
+        }
+        let mut bytes = [0; 4096];
+        if let Ok(length @ 1..) = self.echo.read(&mut bytes) {
+            self.arrived += length;
+            let _lost = self.echo.write(&bytes[..length]);
+        }
+        self.returned += self.feeder.read(&mut bytes).unwrap_or(0);
+    }
+}
+
+impl Streams {
+    pub(super) fn new() -> Self {
+        let streams = Arc::new(Mutex::new(Vec::new()));
+        let watched = Arc::downgrade(&streams);
+        std::thread::spawn(move || {
+            loop {
+                std::thread::sleep(PACE);
+                let Some(streams) = watched.upgrade().map(Self) else {
+                    return;
+                };
+                for stream in streams.lock().iter_mut().filter(|stream| stream.habit.is_busy) {
+                    stream.feed();
+                    stream.pump();
+                }
+            }
+        });
+        Self(streams)
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Vec<Stream>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
