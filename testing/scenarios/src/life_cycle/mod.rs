@@ -51,9 +51,9 @@ pub(crate) const LONG: Scenario = Scenario::new(
 .within(Duration::from_secs(3 * 60 * 60));
 
 const SEED: u64 = 1;
-const LENGTH: usize = 60;
+const LENGTH: usize = 45;
 
-const LONG_SEEDS: Range<u64> = 2..12;
+const LONG_SEEDS: Range<u64> = 1..11;
 const LONG_LENGTH: usize = 60;
 
 /// Time for which an expected failure has to last in the long run

@@ -25,6 +25,8 @@ pub(crate) enum Symptom {
     Duplicate { address: Ipv4Addr, holders: [Holder; 2] },
     /// A host grants a request for the address of a container on another host
     Granted { host: HostId, address: Ipv4Addr },
+    /// A host neither grants nor refuses such a request, but waits until its time limit
+    Undecided { host: HostId, answer: String },
     /// A host does not return the address of a container for its name
     NameMissing {
         host: HostId,
@@ -104,7 +106,7 @@ impl Symptom {
                 containers.collect()
             }
             Self::NameStray { holders, .. } => holders.clone(),
-            Self::Granted { .. } | Self::Error(_) => Vec::new(),
+            Self::Granted { .. } | Self::Undecided { .. } | Self::Error(_) => Vec::new(),
         }
     }
 }
@@ -127,6 +129,7 @@ impl fmt::Display for Symptom {
             Self::Granted { host, address } => {
                 write!(f, "{host} grants {address}, which is in use on another host")
             }
+            Self::Undecided { host, answer } => write!(f, "{host} cannot decide about an address: {answer}"),
             Self::NameMissing { host, name, holder } => {
                 write!(f, "on {host}, the name {name} lacks the address of {holder}")
             }

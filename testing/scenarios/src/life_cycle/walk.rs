@@ -216,7 +216,7 @@ impl<'lab> Walk<'lab> {
             for (entry, _symptom) in &explained {
                 let since = *first_seen.entry(entry.behavior).or_insert(begun);
                 let is_familiar = entry.cure.is_none() && self.met.contains(entry.behavior);
-                are_confirmed &= is_familiar || begun - since >= scaled(self.rules.confirmation);
+                are_confirmed &= is_familiar || since.elapsed() >= scaled(self.rules.confirmation);
             }
             let is_late = begun >= end;
             let is_missing = |behavior| !first_seen.contains_key(behavior) && begun < end_of_watch;

@@ -63,7 +63,9 @@ impl Driver<'_> {
         self.cut_off(host)?;
         self.machine(host).power_on()?;
         self.machine(host).launch_with_damaged_state()?;
-        let symptoms = self.contest_address(host)?;
+        let mut symptoms = self.contest_address(host)?;
+        // Without its peers, it is right to wait.
+        symptoms.retain(|symptom| !matches!(symptom, Symptom::Undecided { .. }));
         if symptoms.is_empty() {
             self.reconnect()?;
             self.machine(host).start_docker()?;

@@ -155,9 +155,10 @@ impl<'lab> Driver<'lab> {
         self.with_trial_container(partner_of(host), "net:default", |driver, address| {
             let address = address.context("a new container gets no address")?;
             driver.with_trial_container(host, &format!("{address}/12"), |_driver, granted| {
-                Ok(Vec::from_iter(
-                    granted.ok().map(|address| Symptom::Granted { host, address }),
-                ))
+                Ok(Vec::from_iter(match granted {
+                    Ok(address) => Some(Symptom::Granted { host, address }),
+                    Err(refusal) => undecided(host, &refusal.to_string()),
+                }))
             })
         })
     }
@@ -203,6 +204,14 @@ impl<'lab> Driver<'lab> {
 pub(crate) fn service_address(service: ServiceId) -> Ipv4Addr {
     let [high, low] = service.0.to_be_bytes();
     Ipv4Addr::new(10, 96, high, low)
+}
+
+/// Returns a symptom if `attach` has waited, and has not found the owner in the end
+fn undecided(host: HostId, refusal: &str) -> Option<Symptom> {
+    let answer = refusal.lines().last()?.trim().to_owned();
+    let names_owner = answer.contains("belongs to host") || answer.contains("is in use");
+    (refusal.contains("waiting for an address") && !names_owner)
+        .then_some(Symptom::Undecided { host, answer })
 }
 
 fn uses_docker(step: Step, subject: HostId) -> bool {

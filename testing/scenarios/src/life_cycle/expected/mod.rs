@@ -49,11 +49,11 @@ pub(crate) const ALL: &[ExpectedFailure] = &[
         cure: Some(|_symptom, scene| Some(Step::Host(HostEvent::Replace, scene.history.started_afresh?))),
     },
     ExpectedFailure {
-        behavior: "a host that ran rmpeer while cut off, as its status says, grants addresses of the others for good",
+        behavior: "a host that ran rmpeer while cut off, as its status says, disagrees about addresses for good",
         backend: None,
         steps: "cut-off host3; follow-advice host3; reconnect host3",
         is_quick: false,
-        matches: |symptom, scene| matches!(symptom, Symptom::Granted { host, .. } if scene.history.removers.contains(host)),
+        matches: is_split,
         cure: Some(|_symptom, scene| {
             Some(Step::Host(HostEvent::LoseState, *scene.history.removers.first()?))
         }),
@@ -142,6 +142,12 @@ fn is_second_network(symptom: &Symptom, scene: &Scene<'_>) -> bool {
     matches!(symptom, Symptom::Granted { host, .. } if scene.history.started_afresh == Some(*host))
 }
 
+/// The host owns the addresses of the others, or waits for them to confirm their removal
+fn is_split(symptom: &Symptom, scene: &Scene<'_>) -> bool {
+    matches!(symptom, Symptom::Granted { host, .. } | Symptom::Undecided { host, .. }
+        if scene.history.removers.contains(host))
+}
+
 fn is_taken_for_service(symptom: &Symptom, _scene: &Scene<'_>) -> bool {
     matches!(symptom, Symptom::Blocked(connection) if connection.kind == Kind::FromUsedPort)
 }
@@ -173,9 +179,11 @@ fn has_diverted_replies(symptom: &Symptom, scene: &Scene<'_>) -> bool {
         host.has_services() && !scene.model.hosts[&host].has_policies()
     };
     let route = connection.route;
-    let was_tracked =
-        matches!(connection.kind, Kind::Old(habit) if habit.has_met_policies) && route.service.is_none();
-    was_tracked && (diverts(route.client) || (may_be_swapped(connection) && diverts(route.server)))
+    let was_tracked = matches!(connection.kind, Kind::Old(habit) if habit.has_met_policies);
+    // Replies of a Service pass the client's host anyway.
+    let at_client = route.service.is_none() && diverts(route.client);
+    let at_server = may_be_swapped(connection) && diverts(route.server);
+    was_tracked && (at_client || at_server)
 }
 
 /// Both ports look like those of a client, and conntrack has not seen the start
