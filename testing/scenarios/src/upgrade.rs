@@ -7,9 +7,11 @@ pub(crate) mod stored;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use lab::backend;
+use lab::command::run_here;
 use lab::judge::netstat::Netstat;
 use lab::judge::{iperf, stream};
-use lab::requirement::Kernel;
+use lab::requirement::{Kernel, Skip};
 use lab::site::{Site, on_one_network, ping_all_pairs};
 use lab::topology::{ETHERNET, Lab};
 use lab::weave::{Launch, MEETING, Version};
@@ -36,15 +38,29 @@ pub(crate) const ENCRYPTED: Scenario = Scenario::new(
 const OF_ANOTHER: &str = "10.47.255.250/24";
 
 /// Acts once for each release whose hosts stay members, each time in an empty lab
+///
+/// It begins with the latest, so that the others have run if the oldest is skipped.
 fn with_each_release(lab: &mut Lab, act: fn(&mut Lab, Version) -> Result<()>) -> Result<()> {
-    for &release in releases::ROLLING {
+    for &release in releases::ROLLING.iter().rev() {
         *lab = Lab::new()?;
         act(lab, Version::Released(release)).with_context(|| format!("with release {}", release.version))?;
     }
     Ok(())
 }
 
+/// Returns the reason if a version cannot have fastdp here
+fn lacks_fastdp(version: Version) -> Result<Option<&'static str>> {
+    let needs_port_type = version == Version::Released(releases::V0_2_0) && backend::is_openvswitch();
+    let probe = ["modprobe", "--dry-run", "vport-vxlan"];
+    let is_lacking = needs_port_type && !run_here(&probe)?.status.success();
+    Ok(is_lacking
+        .then_some("Open vSwitch of this kernel lacks the VXLAN port type, which 0.2.0 needs for fastdp"))
+}
+
 fn upgrade(lab: &mut Lab, released: Version) -> Result<()> {
+    if let Some(reason) = lacks_fastdp(released)? {
+        return Err(Skip(format!("later releases have passed; {reason}")).into());
+    }
     let sites = on_one_network(lab, ["host1", "host2", "host3"], ETHERNET)?;
     let hosts = sites.iter().map(|site| site.host.address());
     let peers = hosts.collect::<Result<Vec<_>>>()?;

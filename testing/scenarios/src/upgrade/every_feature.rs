@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use lab::backend;
 use lab::judge::conversation::{Conversation, Way};
 use lab::judge::ping::Ping;
-use lab::requirement::Kernel;
+use lab::requirement::{Kernel, Skip};
 use lab::topology::{Host, Lab};
 use lab::wait::PATIENCE;
 use lab::weave::Version;
@@ -167,10 +167,15 @@ fn back_to_0_2_0(features: &Features) -> Result<()> {
     follow(&near.host, removal)?;
     let launch = features.oldest_options().version(Version::Released(V0_2_0));
     near.host.launch(&launch.peer(far.host.address()?))?;
-    far.host.wait_path(&near.host, PathKind::Fastdp, PATIENCE)?;
-    Conversation::start(far, near)?.wait_way(Way::Kernel, PATIENCE)?;
     features.resolves()?;
-    features.isolate(false)
+    features.isolate(false)?;
+    if let Some(reason) = super::lacks_fastdp(Version::Released(V0_2_0))? {
+        return Err(Skip(format!("all but the last check of the path has passed; {reason}")).into());
+    }
+    far.host.wait_path(&near.host, PathKind::Fastdp, PATIENCE)?;
+    Conversation::start(far, near)?
+        .wait_way(Way::Kernel, PATIENCE)
+        .map(drop)
 }
 
 /// Runs a command of the manual
