@@ -146,7 +146,7 @@ impl<'a> Walk<'a> {
 
 /// Returns the words that a type of text has beside other forms, such as the scopes of `expose` beside networks
 ///
-/// Such a type has examples instead of a list of values, and its description has the words in backticks.
+/// The type has examples instead of a list of values, and its description has the words in backticks.
 fn keywords(schema: &Value) -> impl Iterator<Item = &str> {
     let has_examples = schema.get("examples").is_some();
     let description = schema["description"].as_str().filter(|_text| has_examples);

@@ -25,7 +25,7 @@ const STATE_FILE: &str = "weaved.redb";
 /// Bytes that a power cut leaves of it
 const TRUNCATED: u64 = 9000;
 
-/// What a booted kernel does not have, besides what [`forget_network`] removes; each part may be absent
+/// Removes the state that a booted kernel lacks, besides what [`forget_network`] removes; each part may be absent
 const LEFTOVERS: &str = "tc qdisc del dev eth0 clsact; tc qdisc del dev eth0 ingress
 for table in filter nat; do iptables-legacy -w -t $table -F; iptables-legacy -w -t $table -X; done
 iptables-legacy -w -P FORWARD ACCEPT";

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::life_cycle::model::{Model, Phase};
 use crate::life_cycle::step::{ContainerEvent, ContainerId, HostEvent, HostId, Step};
 
-/// What has happened so far
+/// The events so far
 #[derive(Debug, Default)]
 pub(crate) struct History {
     /// Containers of Docker that have restarted, or have seen a restart of their weaved or their weave-docker

@@ -1,4 +1,4 @@
-//! What the manual promises in a state of the model: who reaches whom, and which names resolve.
+//! The promises of the manual in a state of the model: who reaches whom, and which names resolve.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! What `NetworkPolicy` of `networking.k8s.io/v1` means, in the plainest form; it shares no code with the product.
+//! The meaning of `NetworkPolicy` of `networking.k8s.io/v1` in its plainest form; it shares no code with the product.
 
 use std::net::Ipv4Addr;
 
