@@ -16,19 +16,19 @@ const CARGO_SHEAR: &str = "cargo-shear@1.7.0";
 pub(crate) fn lint() -> Result<()> {
     let workspace = Workspace::find()?;
     let mut stages = Stages::default();
-    stages.run("formatting", || {
+    stages.attempt("formatting", || {
         run(cargo().args(["fmt", "--all", "--check"]))?;
         for separate in ["tools/book/Cargo.toml", "testing/fuzz/Cargo.toml"] {
             run(cargo().args(["fmt", "--check", "--manifest-path", separate]))?;
         }
         Ok(())
-    })?;
-    stages.run("language", || language::check(&workspace))?;
-    stages.run("spelling", || language::spelling(&workspace))?;
-    stages.run("unused dependencies", || unused_dependencies(&workspace))?;
-    stages.run("pure crates", purity::check)?;
-    stages.run("BPF objects", || bpf::check(&workspace))?;
-    stages.run("clippy", || {
+    });
+    stages.attempt("language", || language::check(&workspace));
+    stages.attempt("spelling", || language::spelling(&workspace));
+    stages.attempt("unused dependencies", || unused_dependencies(&workspace));
+    stages.attempt("pure crates", purity::check);
+    stages.attempt("BPF objects", || bpf::check(&workspace));
+    stages.attempt("clippy", || {
         run(cargo().args([
             "clippy",
             "--workspace",
@@ -37,8 +37,8 @@ pub(crate) fn lint() -> Result<()> {
             "--",
             "--deny=warnings",
         ]))
-    })?;
-    stages.run("clippy for the benchmark with valgrind", || {
+    });
+    stages.attempt("clippy for the benchmark with valgrind", || {
         // Cargo does not include it in all targets. The whole workspace: another selection builds with other features.
         run(cargo().args([
             "clippy",
@@ -48,8 +48,8 @@ pub(crate) fn lint() -> Result<()> {
             "--",
             "--deny=warnings",
         ]))
-    })?;
-    stages.run("fuzz targets", || {
+    });
+    stages.attempt("fuzz targets", || {
         let mut check = cargo();
         check.args([
             "check",
@@ -64,8 +64,8 @@ pub(crate) fn lint() -> Result<()> {
         // Nothing is linked: libFuzzer, which takes a C++ compiler, may be missing.
         check.env("CUSTOM_LIBFUZZER_PATH", "/libfuzzer.a");
         run(check.env("RUSTFLAGS", "--cfg fuzzing"))
-    })?;
-    stages.run("documentation of the code", || {
+    });
+    stages.attempt("documentation of the code", || {
         let mut doc = cargo();
         doc.args([
             "doc",
@@ -75,10 +75,9 @@ pub(crate) fn lint() -> Result<()> {
             "--quiet",
         ]);
         run(doc.env("RUSTDOCFLAGS", "-Dwarnings"))
-    })?;
-    stages.run("documentation for users", || docs::check(&workspace))?;
-    stages.summary();
-    Ok(())
+    });
+    stages.attempt("documentation for users", || docs::check(&workspace));
+    stages.conclude()
 }
 
 /// Checks the manifests with `cargo-shear`, which cargo builds at the first run

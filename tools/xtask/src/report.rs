@@ -109,16 +109,12 @@ fn read(path: &Path) -> Result<Vec<Report>> {
 fn summary(mut reports: Vec<Report>) -> String {
     reports.sort_by(|a, b| b.seconds.total_cmp(&a.seconds));
     let count = |outcome| reports.iter().filter(|report| report.outcome == outcome).count();
-    let mut lines = vec![
-        String::new(),
-        "=== scenarios".to_owned(),
-        format!(
-            "{} passed, {} failed, {} skipped",
-            count(Outcome::Passed),
-            count(Outcome::Failed),
-            count(Outcome::Skipped)
-        ),
-    ];
+    let mut lines = vec![format!(
+        "{} passed, {} failed, {} skipped",
+        count(Outcome::Passed),
+        count(Outcome::Failed),
+        count(Outcome::Skipped)
+    )];
     for report in reports.iter().take(SLOWEST) {
         lines.push(format!("{:>7.1} s  {}", report.seconds, report.name()));
     }
@@ -145,8 +141,7 @@ mod tests {
 {"scenario":"expose","backend":"bridge","outcome":"skipped","seconds":0.0,"reason":["no","nft"]}
 "#;
         let reports = lines.lines().map(|line| serde_json::from_str(line).unwrap());
-        let expected = "
-=== scenarios
+        let expected = "\
 1 passed, 1 failed, 1 skipped
     9.0 s  cut (bridge)
     3.2 s  line (bridge)

@@ -2,12 +2,14 @@
 
 use std::time::Instant;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 
 /// The stages of a task, in the order of execution
 #[derive(Debug, Default)]
 pub(crate) struct Stages {
     done: Vec<(&'static str, f32)>,
+    /// Errors of the stages that did not end the task
+    failures: Vec<String>,
 }
 
 impl Stages {
@@ -15,9 +17,23 @@ impl Stages {
     pub(crate) fn run<T>(&mut self, name: &'static str, act: impl FnOnce() -> Result<T>) -> Result<T> {
         println!("\n=== {name}");
         let begun = Instant::now();
-        let done = act().with_context(|| format!("stage \"{name}\" failed"))?;
+        let result = act().with_context(|| format!("stage \"{name}\" failed"));
         self.done.push((name, begun.elapsed().as_secs_f32()));
-        Ok(done)
+        result
+    }
+
+    /// Runs a stage that the later ones do not need; [`Self::conclude`] reports its failure
+    pub(crate) fn attempt(&mut self, name: &'static str, act: impl FnOnce() -> Result<()>) {
+        if let Err(error) = self.run(name, act) {
+            self.failures.push(format!("{error:#}"));
+        }
+    }
+
+    /// Prints the summary; fails with all errors of the attempted stages
+    pub(crate) fn conclude(self) -> Result<()> {
+        self.summary();
+        ensure!(self.failures.is_empty(), "{}", self.failures.join("\n"));
+        Ok(())
     }
 
     /// Prints the duration of each stage
@@ -28,5 +44,21 @@ impl Stages {
         }
         let total: f32 = self.done.iter().map(|(_name, seconds)| seconds).sum();
         println!("{total:>7.1} s  in all");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::bail;
+
+    use super::*;
+
+    #[test]
+    fn later_success_does_not_hide_a_failure() {
+        let mut stages = Stages::default();
+        stages.attempt("first", || bail!("no network"));
+        stages.attempt("second", || Ok(()));
+        let error = stages.conclude().unwrap_err();
+        assert_eq!(error.to_string(), "stage \"first\" failed: no network");
     }
 }

@@ -39,28 +39,27 @@ pub(crate) fn test(selection: Selection<'_>, lint: bool) -> Result<()> {
     })?;
     if filters.is_empty() {
         let kernel_tests = kernel_tests()?;
-        stages.run("skipped unit tests", || skips::unit_tests(&kernel_tests))?;
+        stages.attempt("skipped unit tests", || skips::unit_tests(&kernel_tests));
         // The first unit tests mostly wait.
         let part = |number| match number {
             1 => unit_tests(),
             _ => with_open_vswitch(&kernel_tests).and_then(|()| documentation_tests()),
         };
-        stages.run(
+        stages.attempt(
             "unit tests, tests of the datapath, and documentation tests",
             || threads::run(2, part).into_iter().collect::<Result<()>>(),
-        )?;
+        );
     }
     scenarios(&mut stages, &workspace, selection, linter.as_deref())?;
     if all {
-        stages.run("the documentation as a website", docs::docs)?;
-        stages.run("programs of cargo install", installed::test)?;
-        stages.run("a network of a thousand simulated hosts", || {
+        stages.attempt("the documentation as a website", docs::docs);
+        stages.attempt("programs of cargo install", installed::test);
+        stages.attempt("a network of a thousand simulated hosts", || {
             thousand_hosts("many_hosts")
-        })?;
-        stages.run("a minute of each fuzz target", fuzz::a_minute_of_each)?;
+        });
+        stages.attempt("a minute of each fuzz target", fuzz::a_minute_of_each);
     }
-    stages.summary();
-    Ok(())
+    stages.conclude()
 }
 
 /// Returns the test programs that need Open vSwitch, each with the filter for these tests
@@ -121,11 +120,9 @@ pub(crate) fn test_on(release: KernelOf, filters: &[String], backends: &[Backend
     stages.run("build", build::all_programs)?;
     let runs = Runs::create(&workspace)?;
     let selection = named(filters, backends);
-    let result = stages.run("scenarios", || Ok(runs.on_kernel_of(release, selection)))?;
-    let concluded = runs.conclude();
-    result.and(concluded)?;
-    stages.summary();
-    Ok(())
+    stages.attempt("scenarios", || runs.on_kernel_of(release, selection));
+    stages.attempt("results", || runs.conclude());
+    stages.conclude()
 }
 
 /// Runs the scenarios, and the static checks of this program beside them
@@ -146,18 +143,18 @@ fn scenarios(
         (3, Some(linter)) => lint_when_idle(linter),
         _ => Ok(()),
     };
-    // Run everything before reporting a failure.
-    let mut results = stages.run("scenarios", || Ok(threads::run(3, part)))?;
-    results.push(stages.run("scenarios with promises about time", || Ok(runs.alone(selection)))?);
+    stages.attempt("scenarios", || threads::run(3, part).into_iter().collect());
+    stages.attempt("scenarios with promises about time", || runs.alone(selection));
     if selection.all {
         let datapath = DATAPATH.map(str::to_owned);
         for &release in KernelOf::value_variants() {
-            let run = || Ok(runs.on_kernel_of(release, named(&datapath, selection.backends)));
-            results.push(stages.run(release.name(), run)?);
+            stages.attempt(release.name(), || {
+                runs.on_kernel_of(release, named(&datapath, selection.backends))
+            });
         }
     }
-    results.push(runs.conclude());
-    results.into_iter().collect()
+    stages.attempt("results", || runs.conclude());
+    Ok(())
 }
 
 const fn named<'a>(filters: &'a [String], backends: &'a [Backend]) -> Selection<'a> {
