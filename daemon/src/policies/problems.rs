@@ -11,6 +11,9 @@ use super::{Policies, lock};
 /// Time for a state that usually passes at once
 const PATIENCE: Duration = Duration::from_secs(10);
 
+/// Cause for a host without a report; peers keep a host for some minutes after its weaved has ended
+const NO_REPORT: &str = "its weaved is not running, or is too old; start or upgrade it";
+
 #[derive(Debug, Default)]
 pub(super) struct Problems {
     /// Subjects of the last update, each with the time since which it has had a problem
@@ -80,7 +83,7 @@ impl Problems {
                 Some(Some(fault)) => {
                     failing.push((*peer, &fault[..fault.floor_char_boundary(512)], Duration::ZERO))
                 }
-                None => failing.push((*peer, "its weaved is too old; upgrade it", PATIENCE)),
+                None => failing.push((*peer, NO_REPORT, PATIENCE)),
             }
         }
         if !failing.is_empty()

@@ -104,5 +104,17 @@ fn act(lab: &mut Lab) -> Result<()> {
     let leg = host2.leg_towards(&host1)?;
     host2.namespace().ip(&["link", "set", &leg.device, "down"])?;
     let warns = || Ok(apply(&host1, &[only("web", "db")])?.contains("host2: it is not reachable"));
-    wait_until("apply names the absent host", PATIENCE, warns).map(drop)
+    wait_until("apply names the absent host", PATIENCE, warns)?;
+    names_a_host_without_weaved(lab)
+}
+
+/// A host whose weaved ends before the first policy has sent no report, just as one of an old release
+fn names_a_host_without_weaved(lab: &mut Lab) -> Result<()> {
+    let [running, killed] = lab.hosts_on_segment(["running", "killed"])?;
+    launch_mesh(&[&running, &killed], &Launch::plain(), usual_path())?;
+    killed.kill_weaved()?;
+    apply(&running, &[only("web", "db")])?;
+    let cause = "(killed): it does not enforce policies: its weaved is not running";
+    let is_named = || Ok(running.ctl(&["status"])?.contains(cause));
+    wait_until("the status names the host without weaved", PATIENCE, is_named).map(drop)
 }
