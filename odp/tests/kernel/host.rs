@@ -7,7 +7,7 @@ use odp::{
 };
 use openvswitch_sys::{Action, FlowKey, PortNo, UpcallCommand, UpcallKey, Vlans};
 
-use crate::namespace::{sh, wait};
+use crate::namespace::{eventually, sh, wait};
 
 pub(crate) const SRC: Mac = Mac::new([2, 0, 0, 0, 0, 1]);
 pub(crate) const DST: Mac = Mac::new([2, 0, 0, 0, 0, 2]);
@@ -37,6 +37,8 @@ impl Host {
         sh("echo 1 > /proc/sys/net/ipv6/conf/default/disable_ipv6
             ip link add near type veth peer name far
             ip link set near up; ip link set far up");
+        // The first end drops what it sends until a worker of the kernel has noticed its carrier.
+        eventually("the link is up", || sh("ip link show near").contains("state UP"));
         let (mut odp, upcalls, dp) = open_datapath();
         let mut add = |name: &str| odp.add_vport(&dp, &netdev(name)).unwrap();
         let (near, far) = (add("near"), add("far"));
@@ -64,7 +66,7 @@ impl Host {
     /// Receives the next upcall
     #[track_caller]
     pub(crate) fn upcall(&mut self) -> Seen {
-        next_upcall(&self.upcalls).expect("an upcall within 2 s")
+        next_upcall(&self.upcalls).expect("an upcall within a minute")
     }
 
     pub(crate) fn key(&self, vlans: Vlans) -> FlowKey {

@@ -86,7 +86,7 @@ pub(crate) fn sh(line: &str) -> String {
     out.into_owned()
 }
 
-/// Waits until the descriptor is readable; returns false after two seconds
+/// Waits until the descriptor is readable; returns false after a minute
 pub(crate) fn wait(fd: &impl AsFd) -> bool {
     let mut fds = [PollFd::new(fd.as_fd(), PollFlags::POLLIN)];
     poll(&mut fds, PollTimeout::from(60_000u16)).unwrap() > 0

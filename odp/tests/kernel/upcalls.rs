@@ -51,7 +51,8 @@ pub(crate) fn flows_keep_forwarding_while_upcalls_are_disabled() {
     host.odp.disable_upcalls(&host.dp).unwrap();
     host.inject(&any_frame());
     host.inject(&frame(&[0x81, 0, 0, 5, 0x88, 0xb5], 60));
-    eventually("both upcalls are dropped", || host.state().stats.lost == 2);
+    eventually("both upcalls are dropped", || host.state().stats.lost >= 2);
+    assert_eq!(host.state().stats.lost, 2);
     assert_eq!(drain(&host.upcalls).count, 0);
     assert_eq!(host.odp.dump_flows(&host.dp).unwrap()[0].stats.packets, 1);
 
