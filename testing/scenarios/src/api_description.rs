@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use api::{Route, routes};
 use lab::command::run;
 use lab::download::downloaded;
@@ -27,8 +27,10 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 /// Directory of schemathesis, relative to the build directory
 const PACKAGES: &str = "schemathesis/root/packages";
 
-/// Time for requests, and time limit with start and report
-const TIME: (&str, Duration) = ("20", Duration::from_secs(300));
+/// Number of random requests for each operation; a limit of time would leave a busy machine without any
+const EXAMPLES: &str = "5";
+
+const LIMIT: Duration = Duration::from_secs(340);
 
 const CHECKS: &str =
     "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance";
@@ -42,12 +44,18 @@ fn act(lab: &mut Lab) -> Result<()> {
     host.launch(&Launch::plain())?;
     let address = forward(&host.socket())?;
 
-    let (time, limit) = TIME;
     let mut command = Command::new("python3");
     command
         .args(["-B", "-s", "-m", "schemathesis.cli", "run"])
         .arg(format!("http://{address}{}", routes::OPENAPI.path))
-        .args(["--checks", CHECKS, "--max-time", time, "--continue-on-failure"])
+        .args([
+            "--checks",
+            CHECKS,
+            "--continue-on-failure",
+            "--phases=fuzzing",
+            "--seed=1",
+        ])
+        .args(["--max-examples", EXAMPLES, "--suppress-health-check=too_slow"])
         .args([
             "--exclude-path",
             path(&routes::STOP),
@@ -57,11 +65,26 @@ fn act(lab: &mut Lab) -> Result<()> {
         .env("PYTHONPATH", &packages)
         .env("HOME", lab.files())
         .current_dir(lab.files());
-    let finished = run(command, limit)?;
+    let finished = run(command, LIMIT)?;
     print!("{}", finished.stdout);
-    finished.ok()?;
+    let summary = finished.ok()?;
+    let selected = count(&summary, "Selected: ").context("the summary has no number of operations")?;
+    let tested = count(&summary, "Tested: ").unwrap_or_default();
+    ensure!(
+        tested == selected,
+        "only {tested} of {selected} operations were tested"
+    );
     host.status().context("weaved has no status after the requests")?;
     Ok(())
+}
+
+/// Returns the number after a label of the summary
+fn count(summary: &str, label: &str) -> Option<usize> {
+    let (_before, rest) = summary.split_once(label)?;
+    rest.split(|letter: char| !letter.is_ascii_digit())
+        .next()?
+        .parse()
+        .ok()
 }
 
 fn path<Request, Response>(route: &Route<Request, Response>) -> &'static str {
