@@ -17,7 +17,7 @@ use crate::{Facts, LATEST, Release, is_word, lines};
 
 const FILE: &str = "stored.txt";
 
-/// File with later facts that the release is known to ignore, such as new fields
+/// File with later facts that the release is known to ignore or to read, such as new fields
 const IGNORED: &str = "stored-ignored.txt";
 
 /// Beginning of the names of devices, whose random rest can look like a word
@@ -59,7 +59,15 @@ fn compare(released: &Facts, ignored: &Facts, present: &Facts) -> Result<Vec<Str
         return Ok(Vec::new());
     }
     let is_read = |fact: &&String| released.iter().any(|known| name(known) == name(fact));
-    let lost = released.difference(present).map(|fact| format!("lost: {fact}"));
+    // The facts of its new value are among the added ones.
+    let has_a_value_now = |fact: &&String| {
+        let field = fact.strip_suffix("null");
+        field.is_some_and(|field| present.iter().any(|other| other.starts_with(field)))
+    };
+    let lost = released
+        .difference(present)
+        .filter(|fact| !has_a_value_now(fact))
+        .map(|fact| format!("lost: {fact}"));
     let added = present
         .difference(released)
         .filter(is_read)
@@ -129,6 +137,20 @@ mod tests {
             assert!(!is_readable(&state("2", &changed), &[]), "{changed}");
             assert!(is_readable(&state("3", &changed), &[]), "{changed}");
         }
+    }
+
+    #[test]
+    fn empty_field_may_get_a_listed_value_but_not_vanish() {
+        let released = state("2", r#"{"name": null, "mtu": 1}"#);
+        let filled = state("2", r#"{"name": "cart", "mtu": 1}"#);
+        let listed = Facts::from([r#"exposure .name = "cart""#.to_owned()]);
+        assert!(compare(&released, &listed, &filled).unwrap().is_empty());
+        assert_eq!(compare(&released, &Facts::new(), &filled).unwrap().len(), 1);
+        let without = state("2", r#"{"mtu": 1}"#);
+        assert_eq!(
+            compare(&released, &listed, &without).unwrap(),
+            ["lost: exposure .name null"]
+        );
     }
 
     #[test]
