@@ -93,8 +93,8 @@ fn forward(router: &Host, public: &Host, host: Ipv4Addr) -> Result<()> {
     Ok(())
 }
 
-/// Appends a rule by the older interface of the kernel: nftables of the guest's kernel have no NAT
+/// Appends a rule to the table of NAT
 fn nat(router: &Host, rule: &[&str]) -> Result<()> {
-    let line = [&["iptables-legacy", "-w", "-t", "nat", "-A"], rule].concat();
+    let line = [&["iptables", "-w", "-t", "nat", "-A"], rule].concat();
     router.namespace().output(&line).map(drop)
 }

@@ -111,6 +111,9 @@ fn harms(site: &Site, elsewhere: &Container) -> Result<Vec<String>> {
         format!("{container} set ethwe down"),
         format!("{container} del ethwe"),
         format!("{container} set ethwe netns {elsewhere}"),
+        "ip link set weave name other".to_owned(),
+        "ip link set weave-sleeve name other".to_owned(),
+        format!("ip link set {port} name other"),
     ];
     match backend::is_openvswitch() {
         true => harms.extend([
@@ -121,11 +124,7 @@ fn harms(site: &Site, elsewhere: &Container) -> Result<Vec<String>> {
             "ip link del vxlan-6784".to_owned(),
             "ovs-dpctl del-if weave vxlan-6784".to_owned(),
         ]),
-        // The guest's kernel cannot rename an active device.
         false => harms.extend([
-            "ip link set weave name other".to_owned(),
-            "ip link set weave-sleeve name other".to_owned(),
-            format!("ip link set {port} name other"),
             "ip link del weave".to_owned(),
             format!("ip link set {port} nomaster"),
             "ip link set weave-sleeve nomaster".to_owned(),

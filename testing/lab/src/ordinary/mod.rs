@@ -68,11 +68,7 @@ pub fn configure(host: &Host) -> Result<()> {
     namespace.ip(&["-batch", &write(host, "routes", &format!("{DEVICES}{routes}"))?])?;
 
     let rules = write(host, "rules", include_str!("rules.txt"))?;
-    // User Mode Linux has no tables of nftables for iptables.
-    if !namespace.run(&["iptables-restore", &rules])?.status.success() {
-        namespace.output(&["iptables-legacy-restore", "--wait=20", &rules])?;
-    }
-    Ok(())
+    namespace.output(&["iptables-restore", &rules]).map(drop)
 }
 
 /// Writes a file of the host, and returns its path

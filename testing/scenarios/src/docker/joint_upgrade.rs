@@ -22,7 +22,6 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "three hosts of 0.1.0 are upgraded together: containers keep running, with their addresses and names",
     act,
 )
-// Docker does not start as a unit in User Mode Linux.
 .on(Kernel::Plain);
 
 const NAME: &str = "upgrade-joint";

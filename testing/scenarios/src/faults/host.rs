@@ -58,13 +58,7 @@ pub(super) fn device_down(lab: &mut Lab) -> Result<()> {
 pub(super) fn forward_drop(lab: &mut Lab) -> Result<()> {
     let [from, to] = &pair(lab)?;
     let host = to.host.namespace();
-    // User Mode Linux has no tables of nftables for iptables.
-    let has_both = host.run(&["iptables", "-N", "lab"])?.status.success();
-    for program in has_both
-        .then_some("iptables")
-        .into_iter()
-        .chain(["iptables-legacy"])
-    {
+    for program in ["iptables", "iptables-legacy"] {
         sh(host, &format!("{program} -P FORWARD DROP"))?;
         well(from, to).with_context(|| format!("weaved adds no rule to {program}"))?;
     }
