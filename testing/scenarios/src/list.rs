@@ -187,8 +187,6 @@ const DOCKER_BY_ONE: &[Scenario] = &[
     docker::as_weave_net::SCENARIO,
     docker::flags::SCENARIO,
     docker::forgotten::SCENARIO,
-    docker::subnets::SCENARIO,
-    docker::renamed::SCENARIO,
     docker::names::SCENARIO,
     docker::dns::DOCKER_DNS,
     docker::aliases::SCENARIO,
@@ -214,6 +212,8 @@ const DOCKER_NAMED: &[Scenario] = &[
     docker::systemd::SCENARIO,
     docker::waiting::SCENARIO,
     docker::reached::SCENARIO,
+    docker::subnets::SCENARIO,
+    docker::renamed::SCENARIO,
     docker::docker_py::STREAMS,
     docker::soak::SCENARIO,
 ];

@@ -13,10 +13,15 @@ trap exit TERM INT HUP
 "$@" &
 wait "$!""#;
 
-/// Returns the command for a program that starts a session of its own, and yet has to end with the calling thread
-pub(crate) fn supervised(program: &Command) -> Command {
+/// Runs a program with the niceness `$0`. Many kernels first share the CPUs among sessions, so its session gets it too
+const NICE: &str = r#"echo "$0" 2>/dev/null >/proc/self/autogroup
+exec nice -n "$0" "$@""#;
+
+/// Returns the command that runs a program in a session of its own, with this niceness; it ends with the calling thread
+pub(crate) fn supervised(program: &Command, niceness: i8) -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "TERM", "--", "sh", "-c", SUPERVISE, "sh"]);
+    command.args(["setsid", "sh", "-c", NICE, &niceness.to_string()]);
     command.arg(program.get_program()).args(program.get_args());
     command.envs(
         program

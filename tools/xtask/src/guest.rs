@@ -39,6 +39,9 @@ pub(crate) const WHOLE_RUN: Duration = Duration::from_secs(4 * 60 * 60);
 /// Directories written by a run; the guest mounts memory there, unless the workspace is there
 const WRITTEN: [&str; 3] = ["/run", "/var/log", "/var/lib"];
 
+/// Priority of a guest: it has several hosts, each of which would get a share of the CPUs on this machine's own kernel
+const NICENESS: i8 = -7;
+
 const BEGIN: &str = "@@guest-begins@@";
 const END: &str = "@@guest-ends@@";
 
@@ -226,7 +229,7 @@ struct Running {
 
 impl Running {
     fn start(guest: &Command) -> Result<Self> {
-        let mut supervisor = supervised(guest)
+        let mut supervisor = supervised(guest, NICENESS)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -328,7 +331,7 @@ mod tests {
 
     #[test]
     fn guest_ends_with_its_supervisor() {
-        let mut supervisor = supervised(Command::new("sh").args(["-c", "echo $$; exec sleep 600"]))
+        let mut supervisor = supervised(Command::new("sh").args(["-c", "echo $$; exec sleep 600"]), 0)
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();

@@ -106,13 +106,15 @@ impl Runs {
         results.into_iter().collect()
     }
 
-    /// Runs scenarios in parallel virtual machines, one for each back end
+    /// Runs scenarios in parallel virtual machines, one for each back end; they check promises about time
     pub(crate) fn on_kernel_of(&self, release: KernelOf, selection: Selection<'_>) -> Result<()> {
         release.fetch()?;
         let results = threads::run(selection.backends.len(), |number| {
             let guest = Guest::new(WHOLE_RUN).labeled(&format!("{} {number}| ", release.name()));
             let arguments = self.arguments(selection.backends[number - 1], selection);
-            guest.with_kernel_of(Some(release)).run(&self.line(&arguments))
+            guest
+                .with_kernel_of(Some(release))
+                .run(&format!("WEAVE_LAB_ALONE=1 {}", self.line(&arguments)))
         });
         results.into_iter().collect()
     }

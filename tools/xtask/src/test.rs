@@ -29,8 +29,7 @@ pub(crate) fn test(selection: Selection<'_>, lint: bool) -> Result<()> {
     ensure_root_for_hosts()?;
     // One waits for the network, the other for the CPUs.
     let prepare = |number| match (number, filters) {
-        (1, []) => setup_for_tests(filters, all).and_then(|()| KernelOf::Newest.fetch()),
-        (1, [_, ..]) => setup_for_tests(filters, all),
+        (1, _) => setup_for_tests(filters, all),
         (_, []) => build::all(),
         (_, [_, ..]) => build::all_programs(),
     };
@@ -87,12 +86,9 @@ fn documentation_tests() -> Result<()> {
     run_labeled(cargo().args(["test", "--workspace", "--doc", "--quiet"]), "doc| ")
 }
 
-/// Scenario that every run has on the newest kernel
-const MAIN_JOB: &str = "kernel-path";
-
 /// Scenarios that depend most on the kernel's datapath, for the kernels of releases
 const DATAPATH: [&str; 14] = [
-    MAIN_JOB,
+    "kernel-path",
     "three-hosts",
     "bridge-with-datapaths",
     "direct-mixed",
@@ -135,15 +131,10 @@ fn scenarios(
     let runs = Runs::create(workspace)?;
     let part = |number| match (number, linter) {
         (1, _) => runs.together(selection),
-        // Its clock counts instructions, so it needs no idle machine. The first back end is Open vSwitch.
-        (2, _) if selection.filters.is_empty() && !selection.all => {
-            let main_job = [MAIN_JOB.to_owned()];
-            runs.on_kernel_of(KernelOf::Newest, named(&main_job, &selection.backends[..1]))
-        }
-        (3, Some(linter)) => lint_when_idle(linter),
-        _ => Ok(()),
+        (_, Some(linter)) => lint_when_idle(linter),
+        (_, None) => Ok(()),
     };
-    stages.attempt("scenarios", || threads::run(3, part).into_iter().collect());
+    stages.attempt("scenarios", || threads::run(2, part).into_iter().collect());
     stages.attempt("scenarios with promises about time", || runs.alone(selection));
     if selection.all {
         let datapath = DATAPATH.map(str::to_owned);
@@ -167,12 +158,7 @@ const fn named<'a>(filters: &'a [String], backends: &'a [Backend]) -> Selection<
 
 /// Runs the static checks with the lowest priority, and so in the time in which scenarios wait
 fn lint_when_idle(linter: &Path) -> Result<()> {
-    // Many kernels first share the CPUs among sessions, and each guest and each weaved has its own.
-    let script =
-        "[ ! -e /proc/self/autogroup ] || echo 19 >/proc/self/autogroup; exec nice -n 19 \"$0\" lint";
-    let mut lint = Command::new("setsid");
-    lint.args(["sh", "-c", script]).arg(linter);
-    run_labeled(&mut supervised(&lint), "lint| ")
+    run_labeled(&mut supervised(Command::new(linter).arg("lint"), 19), "lint| ")
 }
 
 /// Runs the simulation of a large network at its full size; unit tests have a smaller one

@@ -236,7 +236,9 @@ impl Cluster {
     pub fn apply(&self, yaml: &str) -> Result<()> {
         let file = self.control.files().join("objects.yaml");
         fs::write(file, yaml)?;
-        self.sh("kubectl apply --filename objects.yaml").map(drop)
+        // To validate a list, kubectl has the server render its whole OpenAPI document, which takes a guest minutes.
+        self.sh("kubectl apply --validate=false --filename objects.yaml")
+            .map(drop)
     }
 
     /// Creates or changes these objects
