@@ -30,7 +30,7 @@ const PACKAGES: &str = "schemathesis/root/packages";
 /// Number of random requests for each operation; a limit of time would leave a busy machine without any
 const EXAMPLES: &str = "5";
 
-const LIMIT: Duration = Duration::from_secs(340);
+const LIMIT: Duration = Duration::from_secs(800);
 
 const CHECKS: &str =
     "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance";

@@ -11,8 +11,8 @@ pub(crate) use lab::requirement::is_guest;
 use lab::topology::Lab;
 use lab::wait::scaled;
 
-/// Time limit for a slow and busy machine; most scenarios take a tenth of it, and the longest two thirds in a guest
-pub(crate) const LIMIT: Duration = Duration::from_secs(360);
+/// Time after which a scenario counts as hung; beside other scenarios on two slow CPUs, the longest take a third of it
+pub(crate) const LIMIT: Duration = Duration::from_secs(900);
 
 /// A scenario
 #[derive(Debug)]
@@ -125,7 +125,8 @@ impl Run {
 
     /// Returns the time limit here
     pub(crate) fn limit(&self) -> Duration {
-        scaled(docker_pace() * self.scenario.limit)
+        let pace = if is_guest() { 2 } else { 1 };
+        scaled(pace * self.scenario.limit)
     }
 }
 

@@ -40,7 +40,7 @@ pub(crate) const WHOLE_RUN: Duration = Duration::from_secs(4 * 60 * 60);
 const WRITTEN: [&str; 3] = ["/run", "/var/log", "/var/lib"];
 
 /// Priority of a guest: it has several hosts, each of which would get a share of the CPUs on this machine's own kernel
-const NICENESS: i8 = -7;
+const NICENESS: i8 = -5;
 
 const BEGIN: &str = "@@guest-begins@@";
 const END: &str = "@@guest-ends@@";
