@@ -293,6 +293,11 @@ fn list_this_host(args: &PsArgs, daemon: &Daemon) -> Result<()> {
     }
 }
 
+/// Returns the containers for a warning; none after a failure, which must not change the exit status
+pub(crate) fn attached_for_warning(daemon: &Daemon) -> Vec<Attachment> {
+    daemon.call(&routes::CONTAINERS).unwrap_or_default()
+}
+
 /// Returns the attachments of the container with this name, in weaved or in Docker
 pub(crate) fn attachments_of(name: &str, attached: &[Attachment]) -> Vec<Attachment> {
     let (found, _missing) = select(attached.to_vec(), &[name.to_owned()]);

@@ -6,7 +6,7 @@ use clap::{ArgAction, Args};
 
 use crate::addresses::{or_default, specs};
 use crate::completion;
-use crate::containers::{ADDRESS_TIMEOUT, print_addresses};
+use crate::containers::{ADDRESS_TIMEOUT, attached_for_warning, print_addresses};
 use crate::daemon::Daemon;
 use crate::exit::{NotFound, wrong_usage};
 use crate::print;
@@ -76,7 +76,25 @@ pub(crate) fn hide_addresses(
     daemon: &Daemon,
 ) -> Result<Vec<ipnetwork::IpNetwork>> {
     let daemon = daemon.with_timeout(ADDRESS_TIMEOUT)?;
-    Ok(daemon
-        .call_with(&routes::HIDE, &HideRequest { addresses })?
-        .addresses)
+    let hidden = daemon.call_with(&routes::HIDE, &HideRequest { addresses })?;
+    warn_of_lost_gateways(&hidden.addresses, &daemon);
+    Ok(hidden.addresses)
+}
+
+/// Warns of the containers of CNI in the subnets of these addresses, which usually route through the host
+fn warn_of_lost_gateways(hidden: &[ipnetwork::IpNetwork], daemon: &Daemon) {
+    let mut of_cni = attached_for_warning(daemon);
+    of_cni.retain(|attachment| attachment.interface.is_some());
+    for gateway in hidden.iter().map(ipnetwork::IpNetwork::ip) {
+        let is_in_subnet = |attachment: &&api::Attachment| {
+            attachment.addresses.iter().any(|subnet| subnet.contains(gateway))
+        };
+        let count = of_cni.iter().filter(is_in_subnet).count();
+        if count > 0 {
+            print::warning(&format!(
+                "{gateway} may be the gateway and the name server of {count} of this host's containers of CNI; \
+                 restart them, so that they get a new one"
+            ));
+        }
+    }
 }

@@ -95,7 +95,7 @@ pub(crate) fn run(command: &Command, daemon: &dyn Fn() -> Result<Daemon>) -> Opt
         Command::Hide(args) => with(&|daemon| {
             remove_each(&args.addresses, daemon, &|one| host::hide_addresses(one, daemon))?;
             if args.addresses.is_empty() {
-                let mut own = attached(daemon);
+                let mut own = containers::attached_for_warning(daemon);
                 own.retain(|attachment| attachment.is_called(api::HOST_CONTAINER));
                 warn_of_addresses(&own, "this host", "hide");
             }
@@ -109,7 +109,7 @@ pub(crate) fn run(command: &Command, daemon: &dyn Fn() -> Result<Daemon>) -> Opt
             })?;
             if addresses.is_empty() {
                 let command = print::command_line(&["detach".to_owned(), container.clone()]);
-                let left = containers::attachments_of(container, &attached(daemon));
+                let left = containers::attachments_of(container, &containers::attached_for_warning(daemon));
                 warn_of_addresses(&left, container, &command);
             }
             Ok(())
@@ -164,18 +164,13 @@ fn remove_each(
     print_addresses(&removed)
 }
 
-/// Returns the containers for a warning; none after a failure, which must not change the exit status
-fn attached(daemon: &Daemon) -> Vec<Attachment> {
-    daemon.call(&routes::CONTAINERS).unwrap_or_default()
-}
-
 /// Warns of the addresses that are left after a command that may have been meant to remove all
 fn warn_of_addresses(attachments: &[Attachment], subject: &str, command: &str) {
     let addresses = attachments.iter().flat_map(|attachment| &attachment.addresses);
     let left: Vec<String> = addresses.map(ToString::to_string).collect();
     if !left.is_empty() {
         print::warning(&format!(
-            "{subject} keeps {} outside the default subnet; weavectl {command} removes all addresses",
+            "{subject} keeps {} outside the default subnet; to remove all addresses, run: weavectl {command}",
             left.join(" ")
         ));
     }

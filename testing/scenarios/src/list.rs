@@ -87,6 +87,7 @@ const ALL: &[Scenario] = &[
     crate::cni::interfaces::SCENARIO,
     crate::cni::published::SCENARIO,
     crate::cni::lost_state::SCENARIO,
+    crate::cni::hidden_gateway::SCENARIO,
     crate::cni::many::SCENARIO,
     crate::kubernetes::replies::SCENARIO,
     crate::cni::containerd::SCENARIO,

@@ -54,7 +54,7 @@ const OUTPUT: Steps<'_> = &[
         "weave detach c1 2>&1",
         0,
         "weavectl: warning: c1 keeps 10.2.1.1/24 outside the default subnet; \
-         weavectl detach c1 removes all addresses\n",
+         to remove all addresses, run: weavectl detach c1\n",
     ),
     (
         "weave expose 10.32.0.9/12 10.2.1.2/24 >/dev/null; weave hide",
@@ -65,7 +65,7 @@ const OUTPUT: Steps<'_> = &[
         "weave hide 2>&1",
         0,
         "weavectl: warning: this host keeps 10.2.1.2/24 outside the default subnet; \
-         weavectl hide removes all addresses\n",
+         to remove all addresses, run: weavectl hide\n",
     ),
     ("weave hide 10.2.1.2/24 2>&1; weave hide 2>&1", 0, "10.2.1.2\n"),
     ("weave status | grep -c Status:", 0, "1\n"),

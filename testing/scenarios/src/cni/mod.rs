@@ -2,6 +2,7 @@
 
 pub(crate) mod callers;
 pub(crate) mod containerd;
+pub(crate) mod hidden_gateway;
 pub(crate) mod interfaces;
 pub(crate) mod lost_state;
 pub(crate) mod many;
