@@ -195,7 +195,20 @@ impl Cluster {
     }
 
     /// Runs a shell script of an administrator, who has kubectl, helm, and the variable `PACKAGING`
+    ///
+    /// The script runs again if a starved API server has missed kubectl's fixed limit of 10 s for a handshake.
     pub fn shell(&self, script: &str) -> Result<Finished> {
+        let end = Instant::now() + self.patience();
+        loop {
+            let finished = self.shell_once(script)?;
+            let is_starved = !finished.status.success() && finished.stderr.contains("TLS handshake timeout");
+            if !is_starved || Instant::now() >= end {
+                return Ok(finished);
+            }
+        }
+    }
+
+    fn shell_once(&self, script: &str) -> Result<Finished> {
         let (files, programs) = (self.control.files(), program("weave-kube")?);
         let path = std::env::var("PATH").unwrap_or_default();
         let mut command = self.control.command("env");
