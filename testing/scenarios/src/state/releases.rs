@@ -273,7 +273,8 @@ fn with_records(report: &Value) -> Value {
 fn connect(host: &Host, container: &Container, attachment: &Attachment) -> Result<()> {
     let interface = attachment.interface.clone().map_or_else(|| "ethwe".parse(), Ok)?;
     let end = link::host_end(&attachment.container, &interface);
-    let (inside, name) = (container.namespace(), interface.as_str());
+    let inside = container.namespace();
+    let name = interface.as_str();
     let pair = ["link", "add", end.as_str(), "up", "type", "veth", "peer", name];
     host.namespace()
         .ip(&[&pair[..], &["netns", inside.name()]].concat())?;

@@ -157,7 +157,7 @@ fn needs_the_step_of_hide(features: &Features) -> Result<()> {
 
 /// Takes the documented steps that follow `hide`
 fn back_to_0_2_0(features: &Features) -> Result<()> {
-    let (near, far) = (&features.near, &features.far);
+    let Features { near, far, .. } = features;
     follow(&near.host, "weavectl restart --network-policy=off")?;
     follow(&near.host, "weavectl stop")?;
     let removal = match backend::is_openvswitch() {

@@ -46,7 +46,8 @@ fn read(file: &Path) -> Result<Facts> {
         let definition = TableDefinition::<&str, &[u8]>::new(table);
         for entry in transaction.open_table(definition)?.iter()? {
             let (key, value) = entry?;
-            let (key, value) = (key.value(), value.value());
+            let key = key.value();
+            let value = value.value();
             facts.append(&mut match (table, key.split_once('/')) {
                 ("values", None) if OF_THE_MACHINE.contains(&key) => continue,
                 ("values", None) => stored::facts(key, value),

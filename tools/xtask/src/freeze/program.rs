@@ -228,7 +228,8 @@ impl Program<'_> {
             forms.push(("Complete", [required, provided].concat()));
         }
         let name = path.rsplit("::").next().unwrap_or_default();
-        let (path, supertraits) = (marked(path), syntax.bounds(&described["bounds"])?);
+        let path = marked(path);
+        let supertraits = syntax.bounds(&described["bounds"])?;
         for (form, members) in forms {
             self.items.push(format!(
                 "\nstruct {form}{name}<Model>(Model);\n\
@@ -343,7 +344,8 @@ fn shape_of_enum(syntax: Syntax<'_>, path: &str, exported: &Value) -> Result<Opt
     if is_non_exhaustive(exported) || described["has_stripped_variants"] == true {
         patterns.push("_".to_owned());
     }
-    let (owner, patterns) = (syntax.owner.unwrap_or(path), patterns.join(" | "));
+    let owner = syntax.owner.unwrap_or(path);
+    let patterns = patterns.join(" | ");
     Ok(Some(format!(
         "fn _variants(value: {owner}) {{ match value {{ {patterns} => {{}} }} {literals} }}"
     )))
