@@ -21,6 +21,9 @@ use crate::command::Command;
 /// Time after all neighbors have paths: the first path may be the sleeve, and fastdp follows a heartbeat later
 const RECONCILE_DELAY: Duration = Duration::from_secs(2);
 
+/// Delay of a timer from which this host counts as having paused
+const PAUSE: Duration = Duration::from_millis(50);
+
 /// Maximum delay for frames of containers, which wait in the TAP
 const READ_DELAY: Duration = Duration::from_secs(1);
 
@@ -34,6 +37,8 @@ pub(crate) struct RestartTimers {
     read_at: Option<Instant>,
     /// Time of the reconciliation; none if it is done
     reconcile_at: Option<Instant>,
+    /// A pause has delayed the reconciliation; it does so only once, since a busy host is always late
+    has_paused: bool,
 }
 
 impl RestartTimers {
@@ -43,6 +48,7 @@ impl RestartTimers {
             started: now,
             read_at: Some(if awaited.is_empty() { now } else { now + READ_DELAY }),
             reconcile_at: Some(now + grace),
+            has_paused: false,
             awaited,
         }
     }
@@ -74,6 +80,14 @@ impl RestartTimers {
     /// Returns the commands that are due, each once
     pub(crate) fn handle_timeout(&mut self, now: Instant) -> impl Iterator<Item = Command> + use<> {
         let read = self.read_at.take_if(|at| *at <= now);
+        // After a pause of this host, the answers of the neighbors still wait in its sockets.
+        if let Some(at) = &mut self.reconcile_at
+            && *at + PAUSE < now
+            && !self.awaited.is_empty()
+            && !std::mem::replace(&mut self.has_paused, true)
+        {
+            *at = now + RECONCILE_DELAY;
+        }
         let reconcile = self.reconcile_at.take_if(|at| *at <= now);
         let commands = [
             read.map(|_due| Command::ReadFrames),

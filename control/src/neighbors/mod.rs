@@ -12,6 +12,7 @@ mod kernel_mtu;
 mod neighbor;
 mod params;
 mod probes;
+mod release;
 mod settings;
 #[cfg(test)]
 mod tests;

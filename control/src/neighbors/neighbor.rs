@@ -22,13 +22,11 @@ use super::heartbeat_frame::{echo_frame, heartbeat_frame};
 use super::kernel_mtu::{KernelMtu, too_small_mtu};
 use super::params::{PathParams, Protection};
 use super::probes::Probes;
+use super::release::Release;
 use super::settings::Settings;
 use super::traffic::{BusyPaths, Load};
 use super::{Absence, Fastdp, Output, Path, View};
 use crate::session::{Ends, Session};
-
-/// Time for which a reconnected neighbor keeps its old path, while probes measure both paths again
-const RELEASE_AFTER: Duration = Duration::from_secs(2);
 
 /// Time for which a connection has to relay until it leaves a path that cannot: a new peer needs relays until it is
 /// connected to all others
@@ -75,7 +73,7 @@ pub(super) struct Neighbor {
     /// Time of the last change of the kind of path
     path_since: Instant,
     /// Time at which a path that was held through a restart is chosen again
-    release_at: Option<Instant>,
+    release: Option<Release>,
 }
 
 impl Neighbor {
@@ -119,7 +117,7 @@ impl Neighbor {
             announcer: Announcer::new(grace(settings.heartbeat_interval), now),
             published: None,
             path_since: now,
-            release_at: None,
+            release: None,
         }
     }
 
@@ -144,7 +142,7 @@ impl Neighbor {
         self.reconnects = self.reconnects.saturating_add(1);
         self.kernel_mtu = KernelMtu::default();
         self.chooser.hold();
-        self.release_at = Some(now + RELEASE_AFTER);
+        self.release = Some(Release::new(settings.stop_grace, now));
     }
 
     /// Handles the end of a connection that may return
@@ -155,7 +153,7 @@ impl Neighbor {
             return;
         }
         self.chooser.hold();
-        self.release_at = None;
+        self.release = None;
         self.probes.freeze();
         if absence == Absence::Restart {
             // The sleeve's threads keep the frames until the neighbor offers a key.
@@ -316,7 +314,7 @@ impl Neighbor {
             self.keys.poll_timeout().map(|due| due.0),
             self.chooser.poll_timeout().map(|due| due.0),
             self.announcer.poll_timeout().map(|due| due.0),
-            self.release_at,
+            self.release.map(Release::due),
             self.kernel_mtu.timeout(),
             self.relayed.map(|(_, at)| at).filter(|_| !self.is_relayed),
             self.fastdp_in_use().then(|| self.echoes.timeout()),
@@ -427,7 +425,8 @@ impl Neighbor {
 
     /// Sends echoes to the neighbor's kernel, and reports a kernel that forwards without its weaved
     fn poll_echoes(&mut self, settings: &Settings, outputs: &mut VecDeque<Output>, now: Instant) {
-        let is_silent = self.held_since.is_some() || self.probes.is_fastdp_silent(now);
+        let is_held = self.held_since.is_some() || self.release.is_some();
+        let is_silent = is_held || self.probes.is_fastdp_silent(now);
         self.echoes.set_silent(is_silent, now);
         if !self.fastdp_in_use() {
             return;
@@ -530,11 +529,7 @@ impl Neighbor {
         };
         self.is_relayed = inputs.relayed.is_some();
         let _compared_by_path = self.chooser.update(inputs, now);
-        let settled = self.has_settled(&inputs);
-        if self.release_at.is_some_and(|at| settled || at <= now) {
-            self.release_at = None;
-            let _compared_by_path = self.chooser.release(now);
-        }
+        self.release_when_due(&inputs, now);
         if let Health::Up { mtu: Some(mtu), .. } = inputs.sleeve {
             self.session.set_mtu(mtu.min(self.params.overlay_mtu));
         }
@@ -543,6 +538,24 @@ impl Neighbor {
             self.probes.tell_move_to_sleeve(now);
         }
         self.probes.set_use(in_use, &self.busy, now);
+    }
+
+    /// Lets the path of a reconnected neighbor follow the probes, once they know enough or have had their time
+    fn release_when_due(&mut self, inputs: &Inputs, now: Instant) {
+        let is_settled = self.has_settled(inputs);
+        let Some(release) = &mut self.release else {
+            return;
+        };
+        // Missing replies say nothing about the path if this host has not read them, or if only the neighbor's
+        // kernel runs. A host that has just started weaved is often that busy.
+        let is_neighbor_paused = self.echoes.are_returned(now) && !matches!(inputs.sleeve, Health::Up { .. });
+        if is_neighbor_paused || self.probes.is_overdue(now) {
+            release.postpone(now);
+        }
+        if is_settled || release.due() <= now {
+            self.release = None;
+            let _compared_by_path = self.chooser.release(now);
+        }
     }
 
     /// Measures the traffic; returns true if heartbeats have to change

@@ -105,11 +105,14 @@ impl Probes {
         }
     }
 
+    /// Returns true if this host runs late at this moment
+    pub(super) fn is_overdue(&self, now: Instant) -> bool {
+        let is_late = |due| now.saturating_duration_since(due) > OVERDUE;
+        self.last_overdue == Some(now) || self.timeout().is_some_and(is_late)
+    }
+
     fn note_overdue(&mut self, now: Instant) {
-        if self
-            .timeout()
-            .is_some_and(|due| now.saturating_duration_since(due) > OVERDUE)
-        {
+        if self.is_overdue(now) {
             self.last_overdue = Some(now);
         }
     }

@@ -166,6 +166,26 @@ fn neighbor_that_returns_within_the_grace_time_keeps_its_path() {
 }
 
 #[test]
+fn pause_of_either_host_just_after_a_restart_keeps_the_path() {
+    for paused in [0, 1] {
+        for pause in [1900, 2100, 4000, 8000].map(ms) {
+            let mut world = connected();
+            let before = world.hosts[0].paths_to(&world.hosts[1]);
+            world.stop(1, Departure::Restart);
+            world.run(ms(1000));
+            world.boot(1);
+            world.wait("back", GRACE, |world| world.line(0).starts_with("established"));
+
+            world.pause(paused, pause);
+            world.run(ms(30_000));
+
+            let after = world.hosts[0].paths_to(&world.hosts[1]);
+            assert_eq!(before, after, "host {paused} paused for {pause:?}");
+        }
+    }
+}
+
+#[test]
 fn replacing_the_password_keeps_the_path() {
     let mut world = World::pair(PASSWORD, PASSWORD);
     world.wait("sleeve", ms(5000), |world| world.path(0, 1, SLEEVE));
@@ -311,6 +331,21 @@ fn reconciles_adopted_flows_when_all_neighbors_return_or_the_grace_time_is_over(
     let booted = world.elapsed();
     world.run(ms(10_000));
     assert_eq!(reconciled(&world, 0), [booted + GRACE], "no neighbor returned");
+}
+
+#[test]
+fn pause_beyond_the_grace_time_keeps_adopted_flows_until_the_paths_are_back() {
+    let mut world = connected();
+    world.kill(1);
+    world.boot(1);
+    let reconciled = world.hosts[1].reconciled.len();
+    world.pause(1, GRACE + ms(1000));
+
+    world.wait("the reconciliation", ms(20_000), |world| {
+        world.hosts[1].reconciled.len() > reconciled
+    });
+
+    assert!(world.path(0, 1, FASTDP), "{}", world.line(1));
 }
 
 #[test]
