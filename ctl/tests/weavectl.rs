@@ -144,7 +144,8 @@ fn expose_prints_warnings_and_hide_addresses() {
         mock.requests(),
         [
             r#"POST /v1/expose {"addresses":["net:default"],"name":"gateway","masquerade":false}"#,
-            r#"POST /v1/hide {"addresses":["net:default"]}"#
+            r#"POST /v1/hide {"addresses":["net:default"]}"#,
+            "GET /v1/containers"
         ]
     );
 }
