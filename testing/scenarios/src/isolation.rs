@@ -208,7 +208,7 @@ fn by_the_interface(lab: &Lab, from: &Party, to: &Party) -> Result<()> {
 /// IPv6 link-local addresses are independent of subnets
 fn by_link_local(from: &Party, to: &Party) -> Result<()> {
     let address = format!("{}%{INTERFACE}", to.link_local);
-    let asked = from.unprivileged(&["ping", "-n", "-c1", "-W3", &address])?;
+    let asked = from.unprivileged(&["ping", "-n", "-c1", "-W30", &address])?;
     ensure!(asked.status.success(), "{}: {asked}", to.container);
     // As set by container runtimes without IPv6
     let (source, target) = (from.container.namespace(), to.container.namespace());

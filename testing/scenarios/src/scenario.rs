@@ -130,14 +130,6 @@ impl Run {
     }
 }
 
-/// Factor for the time of Docker in a guest
-const GUEST_PACE: u32 = 6;
-
-/// Factor for the time of Docker here, compared with a dedicated machine
-pub(crate) fn docker_pace() -> u32 {
-    if is_guest() { GUEST_PACE } else { 1 }
-}
-
 impl fmt::Display for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&format!("{}{}", self.scenario.name, self.docker.suffix()))

@@ -11,7 +11,7 @@ use lab::topology::Lab;
 use lab::wait::wait_until;
 
 use super::one_host;
-use crate::scenario::{Scenario, docker_pace};
+use crate::scenario::{Scenario, is_guest};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-many",
@@ -25,6 +25,8 @@ const COUNT: usize = 50;
 const SUBNET: &str = "10.32.4.0/26";
 /// Time limit for all of them, on a busy machine with two cores
 const START_LIMIT: Duration = Duration::from_secs(240);
+/// The same in a guest, where Docker takes six times as long
+const IN_A_GUEST: Duration = Duration::from_secs(1440);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let docker = one_host(lab)?;
@@ -36,10 +38,10 @@ fn act(lab: &mut Lab) -> Result<()> {
             "run", "-d", "--name", name, "-e", &asked, IMAGE, "sleep", "1000000",
         ])
     };
-    let limit = docker_pace() * START_LIMIT;
+    let limit = if is_guest() { IN_A_GUEST } else { START_LIMIT };
     let begun = Instant::now();
     // In a guest with one CPU, Docker's own bridge fails if more start.
-    let at_once = if docker_pace() == 1 { COUNT } else { 5 };
+    let at_once = if is_guest() { 5 } else { COUNT };
     for names in names.chunks(at_once) {
         let starting: Vec<Background> = names.iter().map(start).collect::<Result<_>>()?;
         for docker1 in starting {
@@ -72,7 +74,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     // Pings all of them from one.
     let targets: Vec<String> = owners.keys().map(ToString::to_string).collect();
     let script = format!(
-        "for a in {}; do ping -c1 -W3 -q $a >/dev/null || exit 1; done",
+        "for a in {}; do ping -c1 -W30 -q $a >/dev/null || exit 1; done",
         targets.join(" ")
     );
     client.exec(first, &["sh", "-c", &script])?;

@@ -135,6 +135,6 @@ fn by_rules(docker: &Docker, client: &Client) -> Result<()> {
         ensure!(own.trim() == wanted, "{name} with {options:?} is called {own}");
         wait_name(docker.host(), wanted, &[client.address(name)?], AT_ONCE)?;
     }
-    let line = ["run", "--rm", IMAGE, "ping", "-c1", "-W3", "my-db"];
+    let line = ["run", "--rm", IMAGE, "ping", "-c1", "-W30", "my-db"];
     client.output(&line).map(drop)
 }

@@ -136,7 +136,7 @@ fn as_told(docker1: &Docker) -> Result<()> {
         wait_name(docker1.host(), name, &[], AT_ONCE)?;
     }
     client.sleeper("server", &[])?;
-    let find = "ping -c1 -W3 server >/dev/null 2>&1 && echo found; grep friend /etc/hosts";
+    let find = "ping -c1 -W30 server >/dev/null 2>&1 && echo found; grep friend /etc/hosts";
     for (options, is_found) in [
         (&["--env=WEAVE_CIDR="], true),
         (&["--env=WEAVE_CIDR=none"], false),

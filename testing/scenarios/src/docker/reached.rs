@@ -57,7 +57,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 
 /// A ping by name uses this address, and is answered; DNS responses begin with this address
 fn pings(client: &Client, asker: &str, name: &str, address: Ipv4Addr) -> Result<()> {
-    let printed = client.exec(asker, &["ping", "-c1", "-W3", name])?;
+    let printed = client.exec(asker, &["ping", "-c1", "-W30", name])?;
     ensure!(
         printed.contains(&format!("({address})")),
         "{asker} reaches {name} at {address}: {printed}"

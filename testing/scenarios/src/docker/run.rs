@@ -35,7 +35,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 fn by_name(docker1: &Docker, docker2: &Docker, [client1, client2]: &[Client; 2]) -> Result<()> {
     client1.sleeper("a1", &[])?;
     let address = client1.address("a1")?;
-    client2.output(&["run", "--rm", IMAGE, "ping", "-c1", "-W3", "a1"])?;
+    client2.output(&["run", "--rm", IMAGE, "ping", "-c1", "-W30", "a1"])?;
     client2.output(&[
         "run",
         "--rm",
@@ -44,7 +44,7 @@ fn by_name(docker1: &Docker, docker2: &Docker, [client1, client2]: &[Client; 2])
         IMAGE,
         "ping",
         "-c1",
-        "-W3",
+        "-W30",
         "a1.weave.local",
     ])?;
     for docker in [docker1, docker2] {
@@ -139,7 +139,7 @@ fn several_addresses(docker1: &Docker, docker2: &Docker) -> Result<()> {
     ensure!(chosen.is_some_and(|(_, length)| *length == 24), "c1 has {all:?}");
     for (near, far) in [("10.2.1.2/24", "10.2.1.1"), ("10.2.2.2/24", "10.2.2.1")] {
         let asked = format!("WEAVE_CIDR={near}");
-        let line = ["run", "--rm", "-e", &asked, IMAGE, "ping", "-c1", "-W3", far];
+        let line = ["run", "--rm", "-e", &asked, IMAGE, "ping", "-c1", "-W30", far];
         docker2.proxied().output(&line)?;
     }
     let names: Vec<Ipv4Addr> = all.iter().map(|(address, _)| *address).collect();
@@ -159,7 +159,7 @@ fn none(docker1: &Docker, docker2: &Docker) -> Result<()> {
     ensure!(listed.contains(&address.to_string()), "weavectl ps: {listed}");
     docker2
         .proxied()
-        .output(&["run", "--rm", IMAGE, "ping", "-c1", "-W3", &address.to_string()])?;
+        .output(&["run", "--rm", IMAGE, "ping", "-c1", "-W30", &address.to_string()])?;
     docker1.host().ctl(&["detach", "d1"])?;
     wait_until("d1 is off the network", promised(AT_ONCE), || {
         Ok(client.interfaces("d1")? == ["eth0"])

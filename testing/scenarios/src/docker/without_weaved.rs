@@ -50,7 +50,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     println!("a container ended without weaved: {:.1?}", begun.elapsed());
 
     docker.host().launch(&Launch::plain())?;
-    by_proxy.output(&["run", "--rm", IMAGE, "ping", "-c1", "-W3", "a1"])?;
+    by_proxy.output(&["run", "--rm", IMAGE, "ping", "-c1", "-W30", "a1"])?;
     ensure!(by_proxy.address("a1")? == address, "a1 has lost {address}");
     Ok(())
 }

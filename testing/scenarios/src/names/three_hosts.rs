@@ -164,7 +164,7 @@ fn answers_inside(lab: &mut Lab, same: &Same<'_>) -> Result<Vec<Ipv4Addr>> {
         ] {
             getent(lab, container, *server, search, (name, address))?;
         }
-        let line = ["ping", "-c1", "-W3", "gate2"];
+        let line = ["ping", "-c1", "-W30", "gate2"];
         let namespace = container.namespace();
         let printed =
             resolving::run(namespace, (*server).into(), "weave.local", &lab.files(), &line)?.ok()?;

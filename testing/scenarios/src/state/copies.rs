@@ -12,11 +12,11 @@ use lab::fault::{Traffic, cut};
 use lab::judge::ping::Ping;
 use lab::site::{Site, on_one_network};
 use lab::topology::{ETHERNET, Host, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::{Launch, usual_path};
 use nix::sys::signal::Signal;
 
-use super::{SOON, launch_on};
+use super::launch_on;
 use crate::scenario::Scenario;
 
 pub(crate) const CLONED: Scenario = Scenario::new(
@@ -40,7 +40,7 @@ fn cloned(lab: &mut Lab) -> Result<()> {
     other.host.launch(&Launch::plain())?;
     other.host.attach_any(&other.container, &[])?;
     launch_on(&original.host, "a", "", &target)?;
-    original.host.wait_path(&other.host, usual_path(), SOON)?;
+    original.host.wait_path(&other.host, usual_path(), PATIENCE)?;
     let address = original.host.attach_any(&original.container, &[])?[0];
     original.host.ctl(&["expose"])?;
     original.host.ctl(&["dns-add", "192.0.2.7", "-h", "db"])?;
@@ -69,7 +69,7 @@ fn cloned(lab: &mut Lab) -> Result<()> {
     };
 
     launch_on(&clone.host, "a", "", &target)?;
-    wait_until("the clone is told the reason", SOON, || {
+    wait_until("the clone is told the reason", PATIENCE, || {
         let connections = clone.host.weavectl(&["status", "connections"])?.stdout;
         Ok(connections.contains("duplicate peer name"))
     })?;
@@ -78,7 +78,7 @@ fn cloned(lab: &mut Lab) -> Result<()> {
 
     snapshot(&original.host, &clone.host.state_dir())?;
     launch_on(&clone.host, "b", "", &target)?;
-    clone.host.wait_path(&original.host, usual_path(), SOON)?;
+    clone.host.wait_path(&original.host, usual_path(), PATIENCE)?;
     ensure!(
         clone.host.exposed()?.is_empty(),
         "the clone has the exposed address"
@@ -107,7 +107,7 @@ fn restored(lab: &mut Lab) -> Result<()> {
     host1.attach(&site1.container, &[&at(1)])?;
     host1.ctl(&["expose", &at(2), &at(20)])?;
     host2.launch(&launch.clone().peer(host1.address()?))?;
-    host2.wait_path(host1, usual_path(), SOON)?;
+    host2.wait_path(host1, usual_path(), PATIENCE)?;
     host2.attach(&site2.container, &[&at(200)])?;
     let backup = lab.files().join("backup");
     snapshot(host1, &backup)?;
@@ -128,7 +128,7 @@ fn restored(lab: &mut Lab) -> Result<()> {
 
     let late = lab.container("late")?;
     let mut attach = host1.weavectl_beside(&["attach", late.namespace().name()])?;
-    wait_until("the request waits", SOON, || {
+    wait_until("the request waits", PATIENCE, || {
         ensure!(
             attach.is_running()?,
             "allocated while cut off: {}",
@@ -137,10 +137,10 @@ fn restored(lab: &mut Lab) -> Result<()> {
         Ok(host1.ipam()?.pending.len() > 1)
     })?;
     apart.heal()?;
-    let got: Ipv4Addr = attach.wait(3 * SOON)?.ok()?.trim().parse()?;
+    let got: Ipv4Addr = attach.wait(PATIENCE)?.ok()?.trim().parse()?;
     ensure!(got.octets()[3] > 3, "{got} belongs to a container of {host2}");
     let free = [IpAddr::from([10, 40, 0, 20])];
-    wait_until("only the free address is exposed again", SOON, || {
+    wait_until("only the free address is exposed again", PATIENCE, || {
         Ok(host1.exposed()? == free)
     })?;
     ensure_only(&site1, &at(30))?;

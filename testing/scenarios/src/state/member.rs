@@ -5,10 +5,9 @@ use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use anyhow::{Result, ensure};
 use lab::site::on_one_network;
 use lab::topology::{ETHERNET, Lab};
-use lab::wait::wait_until;
+use lab::wait::{PATIENCE, wait_until};
 use lab::weave::Launch;
 
-use super::SOON;
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -36,7 +35,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         Ok(())
     };
     let reports = |finding: &str| {
-        wait_until(&format!("check reports {finding}"), SOON, || {
+        wait_until(&format!("check reports {finding}"), PATIENCE, || {
             Ok(host.weavectl(&["check"])?.stdout.contains(finding))
         })
     };

@@ -6,14 +6,10 @@ pub(crate) mod member;
 pub(crate) mod releases;
 pub(crate) mod routes;
 
-use std::time::Duration;
-
 use anyhow::Result;
 use lab::topology::Host;
+use lab::wait::PATIENCE;
 use serde_json::Value;
-
-/// Time limit for a host to reach a state that needs no timeout
-const SOON: Duration = Duration::from_secs(15);
 
 /// Launches weaved on a machine with this id, after `mounts`, a script for its own mount namespace
 fn launch_on(host: &Host, machine_id: &str, mounts: &str, flags: &str) -> Result<()> {
@@ -35,7 +31,7 @@ fn launch_on(host: &Host, machine_id: &str, mounts: &str, flags: &str) -> Result
 /// Sends a request to the API; without a body, it is a GET
 pub(crate) fn call(host: &Host, path: &str, body: Option<&Value>) -> Result<Value> {
     let method = body.map_or("GET", |_body| "POST");
-    lab::http::call(&host.socket(), &format!("{method} {path}"), body, 3 * SOON)
+    lab::http::call(&host.socket(), &format!("{method} {path}"), body, PATIENCE)
 }
 
 /// Returns the elements of a list as sorted texts, reduced to the values at these JSON pointers

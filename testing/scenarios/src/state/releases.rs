@@ -10,11 +10,11 @@ use api::{Attachment, Interface, routes};
 use lab::command::run_here;
 use lab::judge::ping::Ping;
 use lab::topology::{Container, Host, Lab};
-use lab::wait::{Look, scaled, wait_for, wait_until};
+use lab::wait::{Look, PATIENCE, scaled, wait_for, wait_until};
 use model::PathKind;
 use serde_json::{Value, json};
 
-use super::{SOON, call, lasting, launch_on, project};
+use super::{call, lasting, launch_on, project};
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -140,7 +140,7 @@ fn upgrade(lab: &mut Lab, release: &Release) -> Result<()> {
         ensure!(fs::read(host1.state_dir().join(copy))? == file, "{copy} differs");
     }
 
-    host2.wait_path(host1, release.path, SOON)?;
+    host2.wait_path(host1, release.path, PATIENCE)?;
     let (client, _address) = restored[1].containers.values().next().context("no container")?;
     Ping::to(C1).run(client.namespace())?.all_answered()?;
     let from_outside = Ping::to(C1).count(1).run(host2.namespace())?;
@@ -174,9 +174,11 @@ fn judge(restored: &[Restored], (from, to, port, is_allowed): Connection) -> Res
     let address = SocketAddr::from((*address, port));
     let _listener = server.namespace().enter(|| Ok(TcpListener::bind(address)?))?;
     let connect = || Ok(TcpStream::connect_timeout(&address, scaled(SILENCE)).is_ok());
-    wait_until(&format!("{from} reaches {to}:{port}: {is_allowed}"), SOON, || {
-        Ok(client.namespace().enter(connect)? == is_allowed)
-    })
+    wait_until(
+        &format!("{from} reaches {to}:{port}: {is_allowed}"),
+        PATIENCE,
+        || Ok(client.namespace().enter(connect)? == is_allowed),
+    )
     .map(drop)
 }
 
@@ -241,7 +243,7 @@ impl Restored {
             ensure!(found == expected, "{found}");
             Ok(Look::Done(()))
         };
-        wait_for(&format!("{} has {expected}", self.host), SOON, look).map(drop)
+        wait_for(&format!("{} has {expected}", self.host), PATIENCE, look).map(drop)
     }
 }
 

@@ -6,11 +6,11 @@ use anyhow::{Context as _, Result, ensure};
 use api::routes;
 use lab::site::{Site, on_one_network};
 use lab::topology::{Container, ETHERNET, Host, Lab};
-use lab::wait::{Look, wait_for, wait_until};
+use lab::wait::{Look, PATIENCE, wait_for, wait_until};
 use lab::weave::Launch;
 use serde_json::{Value, json};
 
-use super::{SOON, call, lasting, project};
+use super::{call, lasting, project};
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -110,13 +110,13 @@ fn act(lab: &mut Lab) -> Result<()> {
             call(host, path, Some(&body))?;
             if path == routes::REMOVE_PEERS.path {
                 // The heir takes the addresses over a second later.
-                wait_until("one owner", SOON, || Ok(host.ipam()?.owners.len() == 1))?;
+                wait_until("one owner", PATIENCE, || Ok(host.ipam()?.owners.len() == 1))?;
             }
             let acknowledged = snapshot(host)?;
             host.kill_weaved()?;
             ensure!(acknowledged != before, "no effect on {before}");
             host.launch(&launch)?;
-            wait_for(&acknowledged.to_string(), SOON, || {
+            wait_for(&acknowledged.to_string(), PATIENCE, || {
                 Ok(match snapshot(host)? {
                     found if found == acknowledged => Look::Done(()),
                     found => Look::NotYet(found.to_string()),
@@ -181,7 +181,7 @@ impl Stage {
     /// Gives the peer addresses, which its removal reassigns
     fn ban_an_owner(&self) -> Result<Value> {
         let peer = &self.peer.host;
-        wait_until("the peer knows the owner", SOON, || {
+        wait_until("the peer knows the owner", PATIENCE, || {
             Ok(!peer.ipam()?.owners.is_empty())
         })?;
         peer.ctl(&["expose"])?;

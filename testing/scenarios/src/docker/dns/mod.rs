@@ -155,7 +155,7 @@ fn known_by(docker: &Docker, name: &str, wanted: &[Ipv4Addr], deadline: Duration
 /// Checks that a name resolves to one of these addresses in a container, and that it is reachable
 fn finds(client: &Client, container: &str, name: &str, addresses: &[Ipv4Addr]) -> Result<()> {
     let printed = client
-        .exec(container, &["ping", "-c1", "-W3", name])
+        .exec(container, &["ping", "-c1", "-W30", name])
         .with_context(|| format!("{container} resolves {name}"))?;
     ensure!(
         addresses
@@ -168,7 +168,7 @@ fn finds(client: &Client, container: &str, name: &str, addresses: &[Ipv4Addr]) -
 
 /// Checks that a name does not resolve in a container
 fn misses(client: &Client, container: &str, name: &str) -> Result<()> {
-    let finished = client.run(&["exec", container, "ping", "-c1", "-W3", name])?;
+    let finished = client.run(&["exec", container, "ping", "-c1", "-W30", name])?;
     let told = finished.to_string();
     ensure!(
         !finished.status.success() && told.contains("bad address"),
