@@ -132,6 +132,7 @@ const SLOW: &[Scenario] = &[
     crate::policies::cluster::IN_TIME,
     crate::policies::agreement::SAMPLE,
     crate::policies::hosts::SCENARIO,
+    crate::kubernetes::first_steps::SCENARIO,
     crate::kubernetes::stock_kernel::SCENARIO,
     crate::cni::callers::SCENARIO,
     crate::kubernetes::helm::SCENARIO,
@@ -186,22 +187,22 @@ const DOCKER_BY_ONE: &[Scenario] = &[
     docker::starts::SCENARIO,
     docker::restarts::SCENARIO,
     docker::as_weave_net::SCENARIO,
-    docker::flags::SCENARIO,
     docker::forgotten::SCENARIO,
     docker::names::SCENARIO,
     docker::dns::DOCKER_DNS,
-    docker::aliases::SCENARIO,
-    docker::by_hand::DOCKER_BY_HAND,
     docker::exposed::SCENARIO,
     docker::closed::SCENARIO,
     docker::networks::SCENARIO,
-    docker::fifty_containers::SCENARIO,
     docker::without_weaved::SCENARIO,
     docker::documentation::SCENARIO,
 ];
 
 /// Scenarios that run only if selected by name, or with `--all`
 const DOCKER_NAMED: &[Scenario] = &[
+    docker::flags::SCENARIO,
+    docker::aliases::SCENARIO,
+    docker::fifty_containers::SCENARIO,
+    docker::by_hand::DOCKER_BY_HAND,
     docker::by_hand::BY_EVERY_WAY,
     docker::examples::SCENARIO,
     docker::streams::SCENARIO,
@@ -243,7 +244,7 @@ pub(crate) fn runs() -> impl Iterator<Item = Run> {
     };
     let by_one = |is_usual| if is_usual { When::Always } else { When::Named };
     // The longest first: parallel runs then end together.
-    plain(&[crate::kubernetes::first_steps::SCENARIO], When::Always)
+    plain(&[crate::kubernetes::first_steps::MAIN_JOB], When::Always)
         .chain(with_docker(DOCKER_BY_BOTH, |_is_usual| When::Always))
         .chain(with_docker(DOCKER_BY_ONE, by_one))
         .chain(with_docker(DOCKER_NAMED, |_is_usual| When::Named))

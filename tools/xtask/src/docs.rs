@@ -1,4 +1,4 @@
-//! The documentation as a website: `weave-book` checks and renders all pages.
+//! The documentation as a website: `weave-book` checks and renders all pages, and rustdoc the code.
 
 use std::process::Command;
 
@@ -14,7 +14,16 @@ pub(crate) fn docs() -> Result<()> {
         .arg("--sources")
         .arg(workspace.scratch()?.join("book"))
         .arg("--output")
-        .arg(workspace.directory("book")?))
+        .arg(workspace.directory("book")?))?;
+    let mut rustdoc = cargo();
+    rustdoc.args([
+        "doc",
+        "--workspace",
+        "--no-deps",
+        "--document-private-items",
+        "--quiet",
+    ]);
+    run(rustdoc.env("RUSTDOCFLAGS", "-Dwarnings"))
 }
 
 /// Checks the links, the code blocks and the table of contents

@@ -65,17 +65,6 @@ pub(crate) fn lint() -> Result<()> {
         check.env("CUSTOM_LIBFUZZER_PATH", "/libfuzzer.a");
         run(check.env("RUSTFLAGS", "--cfg fuzzing"))
     });
-    stages.attempt("documentation of the code", || {
-        let mut doc = cargo();
-        doc.args([
-            "doc",
-            "--workspace",
-            "--no-deps",
-            "--document-private-items",
-            "--quiet",
-        ]);
-        run(doc.env("RUSTDOCFLAGS", "-Dwarnings"))
-    });
     stages.attempt("documentation for users", || docs::check(&workspace));
     stages.conclude()
 }

@@ -99,7 +99,7 @@ enum Task {
     Fuzz(fuzz::Args),
     /// Check formatting, clippy, documentation, and the dependencies of pure crates
     Lint,
-    /// Build the documentation as a website in target/book
+    /// Build the documentation as a website in target/book, and that of the code in target/doc
     Docs,
     /// Install missing requirements of the demo and the tests
     Setup,

@@ -41,7 +41,7 @@ pub(crate) fn test(selection: Selection<'_>, lint: bool) -> Result<()> {
         stages.attempt("skipped unit tests", || skips::unit_tests(&kernel_tests));
         // The first unit tests mostly wait.
         let part = |number| match number {
-            1 => unit_tests(),
+            1 => unit_tests(all),
             _ => with_open_vswitch(&kernel_tests).and_then(|()| documentation_tests()),
         };
         stages.attempt(
@@ -176,21 +176,31 @@ pub(crate) fn thousand_hosts(filter: &str) -> Result<()> {
     run(test.args(["--", "--nocapture"]).env("WEAVE_HOSTS", "1000"))
 }
 
-fn unit_tests() -> Result<()> {
+/// Simulations of large networks that take a quarter of a minute or more; they run only with `--all`
+const LONG_SIMULATIONS: [&str; 7] = [
+    "scale::halves_find_each_other",
+    "scale::a_connection_limit_leaves_nobody_alone",
+    "scale::a_third_of_all_hosts_may_fail_at_once",
+    "scale::a_network_of_late_hosts_converges",
+    "newcomer_costs_each_host_a_few_messages",
+    "turnover::network_halves_and_doubles_repeatedly",
+    "turnover::state_and_traffic_stay_bounded_after_mass_failure",
+];
+
+fn unit_tests(all: bool) -> Result<()> {
+    let mut tests = cargo();
     if is_installed("cargo-nextest") {
         // One more than there are CPUs, for the tests that wait.
         let threads = std::thread::available_parallelism()?.get() + 1;
-        let threads = format!("--test-threads={threads}");
-        return run(cargo().args(["nextest", "run", "--workspace", "--no-fail-fast", &threads]));
+        tests.args(["nextest", "run", &format!("--test-threads={threads}")]);
+    } else {
+        println!("cargo-nextest is not installed: cargo test does it");
+        tests.args(["test", "--lib", "--bins", "--tests", "--quiet"]);
     }
-    println!("cargo-nextest is not installed: cargo test does it");
-    run(cargo().args([
-        "test",
-        "--workspace",
-        "--lib",
-        "--bins",
-        "--tests",
-        "--no-fail-fast",
-        "--quiet",
-    ]))
+    tests.args(["--workspace", "--no-fail-fast", "--"]);
+    if !all {
+        println!("only with --all: {}", LONG_SIMULATIONS.join(" "));
+        tests.args(LONG_SIMULATIONS.iter().flat_map(|name| ["--skip", name]));
+    }
+    run(&mut tests)
 }

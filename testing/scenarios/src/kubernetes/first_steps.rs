@@ -15,12 +15,20 @@ use super::{INSTALL, LIMIT, install, update_under_pings, wait_for_old_pods};
 use crate::main_job::{self, End};
 use crate::scenario::Scenario;
 
+pub(crate) const MAIN_JOB: Scenario = Scenario::new(
+    "kubernetes-main-job",
+    "one kubectl apply gives pods iperf3, Services and policies",
+    |lab| use_the_network(lab).map(drop),
+)
+.on(Kernel::OpenVswitch)
+.within(LIMIT);
+
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "kubernetes-first-steps",
-    "one kubectl apply gives pods iperf3, Services and policies; an update loses no packet, and the removal leaves nothing",
+    "after the main job of a cluster, an update loses no packet, and the removal leaves nothing",
     act,
 )
-.on(Kernel::AnyInAll)
+.on(Kernel::Any)
 .within(LIMIT);
 
 const UNINSTALL: &str = "kubectl --namespace kube-system set env daemonset/weave-net UNINSTALL=true
@@ -28,7 +36,8 @@ kubectl --namespace kube-system rollout status daemonset weave-net";
 
 const TRACKED: &str = "conntrack --dump --proto udp";
 
-fn act(lab: &mut Lab) -> Result<()> {
+/// Starts a cluster, installs the manifest, and checks what pods can do; returns pods on two nodes
+fn use_the_network(lab: &mut Lab) -> Result<(Cluster, [Pod; 2])> {
     println!("starting Kubernetes with two nodes");
     let cluster = Cluster::start(lab, 2, 0, Proxy::Iptables)?;
     let nodes = [&cluster.nodes[0], &cluster.nodes[1]];
@@ -57,7 +66,13 @@ fn act(lab: &mut Lab) -> Result<()> {
     });
     main_job::run(&ends, c.address, "iperf3 between pods")?;
     paths.check_policies()?;
+    drop(paths);
+    Ok((cluster, [a, c]))
+}
 
+fn act(lab: &mut Lab) -> Result<()> {
+    let (cluster, [a, c]) = use_the_network(lab)?;
+    let nodes = [&cluster.nodes[0], &cluster.nodes[1]];
     let pinging = Ping::to(c.address).start(&a.namespace)?;
     for (line, expected) in [
         ("ps", "default/a"),
