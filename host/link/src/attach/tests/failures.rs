@@ -106,6 +106,8 @@ fn missing_or_replaced_namespace_is_rejected_without_changes() {
     with_test_host(|links| async move {
         let before = snapshot(&[]);
         let requested = attach(named_container("c1"), &["10.32.0.5/12"]);
+        // This keeps the kernel from giving its inode number to the next namespace.
+        let _first = requested.netns.open().unwrap();
         let plan = requested.plan(&links).await.unwrap();
         run("ip", &["netns", "del", "c1"]);
         let error = plan.apply(&links).await.unwrap_err();
@@ -113,8 +115,6 @@ fn missing_or_replaced_namespace_is_rejected_without_changes() {
             matches!(error, AttachError::Netns(NetnsError::Gone(_))),
             "{error:?}"
         );
-        // Another namespace prevents the reuse of the old inode number.
-        named_container("c2");
         named_container("c1");
         let error = plan.apply(&links).await.unwrap_err();
         assert!(matches!(error, AttachError::OtherNetns(_)), "{error:?}");
