@@ -84,6 +84,16 @@ impl NetlinkError {
     }
 }
 
+impl From<netlink::RequestError> for NetlinkError {
+    fn from(error: netlink::RequestError) -> Self {
+        match error {
+            netlink::RequestError::Kernel(errno) => Self::Kernel(errno),
+            netlink::RequestError::TimedOut => Self::TimedOut,
+            netlink::RequestError::Unreadable | _ => Self::Unreadable,
+        }
+    }
+}
+
 /// Converts "exists already" and "does not exist" to success
 pub(crate) trait Tolerant {
     /// Returns `false` on `EEXIST`, `true` if the request changed something

@@ -3,10 +3,9 @@
 //! One [`Links`] per network namespace reads and changes its devices over a netlink socket in that namespace.
 //! [`Attach`] describes the interface of a container; comparing it with the kernel's state gives an
 //! [`AttachPlan`], which is applied completely or not at all and is idempotent. [`Watch`] reports changes in
-//! the namespace, [`NamespacesWatch`] those in the namespaces of containers, and [`RulesetWatch`] those of
-//! the packet filter. [`Tap`] opens the TAP of the sleeve.
+//! the namespace, and [`NamespacesWatch`] those in the namespaces of containers. [`Tap`] opens the TAP of the sleeve.
 //!
-//! Other crates handle Open vSwitch (`odp`), address allocation, iptables and packet I/O.
+//! Other crates handle Open vSwitch (`odp`), the packet filter (`netlink`, `netfilter`) and address allocation.
 //!
 //! I/O happens on the rtnetlink socket, by Tokio's threads for blocking calls; on a short-lived thread for
 //! sockets and `/proc/sys` in another namespace, because a namespace is a property of a thread; and by
@@ -39,93 +38,55 @@
 //! # }
 //! ```
 
-mod accelerator;
-mod alias;
-mod announce;
-pub mod arp;
 mod attach;
 mod bpf;
-mod cache;
-mod conntrack;
-mod environment;
+mod devices;
 mod error;
-mod features;
-mod ingress_filters;
-mod ioctl;
-mod kernel_drops;
-mod kernel_mtu;
-mod links;
-mod lookups;
-mod loop_port;
-mod messages;
-mod names;
-mod namespaces;
-mod neighbor_table;
+mod events;
+mod frames;
 mod netns;
-mod nexthops;
-mod nfnetlink;
-mod nft_batch;
-mod nft_table;
-mod packet;
-mod packet_log;
-mod packet_sizes;
+mod routing;
 mod rtnl;
-mod rule_trace;
-mod rulesets;
-mod shaping;
-mod socket_buffers;
-mod socket_option;
-mod source_policy;
-mod state;
-pub mod sysctl;
-mod tables;
-pub mod tap;
-mod tcp_progress;
-mod tunnels;
-mod underlay;
-mod watch;
 
 #[cfg(test)]
 mod testing;
 
-pub use accelerator::{AcceleratedPort, Accelerator, BusyFlows, FlowKey, FlowState};
-pub use announce::{AnnounceError, announce};
+pub use attach::names::{HOST_END_PREFIX, PENDING_END_PREFIX, host_end, pending_end};
+pub use attach::shaping::Shaping;
 pub use attach::{
     AnnounceAttachedError, Attach, AttachError, AttachPlan, Attached, CreatedPair, Detach, DetachError,
     DetachPlan, DetachStep, Detached, End, FailedUndo, PendingPair, PendingPairError, Route, Step, StepError,
     UndoStep, Warning, are_pair,
 };
-pub use cache::overlap;
-pub use conntrack::{
-    Connection, Conntrack, FirstPacket, Transport, forget_datagrams, forget_unanswered, tracked_connections,
-};
-pub use environment::take_variable;
+pub use bpf::accelerator::{AcceleratedPort, Accelerator, BusyFlows, FlowKey, FlowState};
+pub use bpf::kernel_drops::{KernelDrop, KernelDrops};
+pub use devices::features::{Feature, features};
+pub use devices::links::Links;
+pub use devices::packet_sizes::PacketSizes;
+pub use devices::sysctl;
+pub use devices::tunnels::{BridgeStation, Counter, Tunnel, TunnelState, TunnelUse};
 pub use error::{EnsureError, NetlinkError, OpenError};
-pub use features::{Feature, features};
-pub use ingress_filters::FilterWatch;
-pub use kernel_drops::{KernelDrop, KernelDrops};
-pub use kernel_mtu::kernel_mtu;
-pub use links::Links;
-pub use lookups::{MAX_BRIDGE_PORTS, NextHop};
-pub use loop_port::LoopPort;
-pub use names::{HOST_END_PREFIX, PENDING_END_PREFIX, host_end, pending_end};
-pub use namespaces::{NamespaceChange, NamespacesWatch};
-pub use neighbor_table::NeighborTable;
-pub use netns::{EnterError, Netns, NetnsError, NetnsId, NetnsRef};
-pub use nft_batch::{NftAttributes, NftBatch, NftOwner};
-pub use nft_table::NftTable;
-pub use packet::{
+pub use events::cache::overlap;
+pub use events::ingress_filters::FilterWatch;
+pub use events::namespaces::{NamespaceChange, NamespacesWatch};
+pub use events::watch::{LinkEvent, Watch};
+pub use frames::announce::{AnnounceError, announce};
+pub use frames::loop_port::LoopPort;
+pub use frames::packet::{
     FrameReader, MarkReader, MarkedFrame, OffloadSocket, OversizeSocket, PacketSocket, TunnelReader,
 };
-pub use packet_log::PacketLog;
-pub use packet_sizes::PacketSizes;
-pub use rule_trace::{RuleTrace, TracedDrop};
-pub use rulesets::RulesetWatch;
-pub use shaping::Shaping;
-pub use socket_buffers::{set_receive_buffer, set_send_buffer, socket_drops};
-pub use source_policy::SourcePolicy;
-pub use state::{LinkKind, LinkState, RouteState};
-pub use tap::{Tap, TapError, TapOptions};
-pub use tcp_progress::TcpProgress;
-pub use tunnels::{BridgeStation, Counter, Tunnel, TunnelState, TunnelUse};
-pub use watch::{LinkEvent, Watch};
+pub use frames::tap::{Tap, TapError, TapOptions};
+pub use frames::{arp, tap};
+pub use netns::{EnterError, Netns, NetnsError, NetnsId, NetnsRef};
+pub use routing::kernel_mtu::kernel_mtu;
+pub use routing::lookups::{MAX_BRIDGE_PORTS, NextHop};
+pub use routing::neighbor_table::NeighborTable;
+pub use rtnl::state::{LinkKind, LinkState, RouteState};
+
+// Released at these paths.
+pub use netlink::SourcePolicy;
+pub use netlink::netfilter::{
+    Connection, Conntrack, FirstPacket, NftAttributes, NftBatch, NftOwner, NftTable, PacketLog, RuleTrace,
+    RulesetWatch, TracedDrop, Transport, forget_datagrams, forget_unanswered, tracked_connections,
+};
+pub use sys::{TcpProgress, set_receive_buffer, set_send_buffer, socket_drops, take_variable};

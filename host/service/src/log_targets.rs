@@ -16,6 +16,7 @@ const MOVED: &[(&str, &str)] = &[
     ("dataplane::ovs", "weaved::datapath"),
     ("dataplane::bridge", "weaved::datapath::bridge"),
     ("dataplane", "weaved"),
+    ("link::events::cache", "link::cache"),
     ("netfilter::tables", "weaved::filter"),
     ("netfilter", "weaved"),
     ("service::repairs", "weaved::repairs"),

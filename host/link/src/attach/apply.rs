@@ -12,12 +12,12 @@ use rtnetlink::{LinkUnspec, LinkVeth, RouteMessageBuilder};
 use std::os::fd::{AsFd, AsRawFd};
 
 use super::{Attach, AttachError, AttachPlan, End, FailedUndo, Step, StepError, UndoStep, Warning};
-use crate::announce::{AnnounceError, announce};
+use crate::devices::links::Links;
+use crate::devices::sysctl;
 use crate::error::{NetlinkError, Tolerant};
-use crate::links::Links;
+use crate::frames::announce::{AnnounceError, announce};
 use crate::netns::{Netns, NetnsError, NetnsId, NetnsRef};
-use crate::state::LinkState;
-use crate::sysctl;
+use crate::rtnl::state::LinkState;
 
 /// Attached container
 #[derive(Debug)]

@@ -6,10 +6,10 @@ use model::IfName;
 use super::apply::undo;
 use super::plan::peers;
 use super::{FailedUndo, StepError, UndoStep};
+use crate::devices::links::Links;
 use crate::error::{NetlinkError, OpenError};
-use crate::links::Links;
 use crate::netns::{NetnsError, NetnsRef};
-use crate::state::{self, LinkKind, LinkState};
+use crate::rtnl::state::{self, LinkKind, LinkState};
 
 /// Addresses to remove from a container
 #[derive(Debug, Clone, PartialEq, Eq)]

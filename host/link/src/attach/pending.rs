@@ -7,11 +7,11 @@
 use model::{IfName, Mac};
 use rtnetlink::{LinkUnspec, LinkVeth};
 
+use crate::devices::links::Links;
+use crate::devices::sysctl::{self, SysctlWarning};
 use crate::error::NetlinkError;
-use crate::links::Links;
 use crate::netns::EnterError;
-use crate::state::LinkState;
-use crate::sysctl::{self, SysctlWarning};
+use crate::rtnl::state::LinkState;
 
 /// Desired state of a pair with one end to be moved
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,10 +5,10 @@ use model::IfName;
 
 use super::routes::in_order;
 use super::{Attach, AttachError, Route, Step};
+use crate::devices::links::Links;
 use crate::error::NetlinkError;
-use crate::links::Links;
 use crate::netns::{Netns, NetnsId};
-use crate::state::{self, LinkKind, LinkState};
+use crate::rtnl::state::{self, LinkKind, LinkState};
 
 /// Steps to attach a container
 #[derive(Debug, Clone, PartialEq, Eq)]

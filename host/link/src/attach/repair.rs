@@ -13,10 +13,10 @@ use ipnetwork::IpNetwork;
 
 use super::routes::in_order;
 use super::{Attach, AttachError, AttachPlan, Route, Step};
+use crate::devices::links::Links;
+use crate::devices::sysctl;
 use crate::error::OpenError;
-use crate::links::Links;
-use crate::state::LinkState;
-use crate::sysctl;
+use crate::rtnl::state::LinkState;
 
 impl Attach {
     /// Creates a plan for an interface that was attached before, without changing anything

@@ -12,11 +12,11 @@ use rtnetlink::packet_route::route::{
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 
 use super::plan::is_multicast;
+use crate::devices::links::Links;
 use crate::error::{NetlinkError, Tolerant as _};
-use crate::links::Links;
-use crate::messages::Message;
 use crate::rtnl::Checks;
-use crate::state;
+use crate::rtnl::state;
+use netlink::Message;
 
 /// Number of routes that are read: a container with more is a router, which restores its own
 const MAX_ROUTES: usize = 256;

@@ -3,7 +3,7 @@ use std::process::Command;
 use nix::errno::Errno;
 
 use super::*;
-use crate::links::Links;
+use crate::devices::links::Links;
 use crate::testing::{
     Capture, Process, addresses_of, assert_same, attach, detach, has_ipv6, ip, name, named_container, run,
     sh, snapshot, sysctl_in, with_test_host,

@@ -1,38 +1,23 @@
 //! Blocking requests on an rtnetlink socket.
-//!
-//! Only the messages come from `rtnetlink`. Its connection ends for good after one failed system call, queues dumps
-//! without a limit, and hides `NLM_F_DUMP_INTR`.
 
 use std::io;
 use std::time::Duration;
 
-use nix::errno::Errno;
-use nix::sys::socket::{setsockopt, sockopt};
-use nix::sys::time::TimeVal;
+use netlink::{Message, Requests};
 use rtnetlink::packet_core::{
-    NLM_F_ACK, NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NetlinkHeader,
-    NetlinkMessage, NetlinkPayload, NetlinkSerializable,
+    NLM_F_ACK, NLM_F_DUMP, NLM_F_DUMP_INTR, NetlinkMessage, NetlinkPayload, NetlinkSerializable,
 };
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::link::LinkMessage;
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
-use rtnetlink::sys::{Socket, SocketAddr};
 
 use crate::error::NetlinkError;
-use crate::messages::{Message, Messages, Truncated};
-
-/// Maximum length of a datagram: dumps have 32 KiB, and the alternative names of one device up to 64 KiB
-pub(crate) const DATAGRAM: usize = 96 << 10;
 
 /// Socket for one request at a time; a failed request does not affect the next one
 #[derive(Debug)]
 pub(crate) struct RequestSocket {
-    socket: Socket,
-    sequence: u32,
-    buffer: Vec<u8>,
+    requests: Requests,
     checks: Checks,
-    /// Replies to the last request may be left; the kernel starts no dump before the previous one was read
-    is_unfinished: bool,
 }
 
 /// Validation of a request by the kernel
@@ -47,23 +32,17 @@ pub(crate) enum Checks {
 impl RequestSocket {
     /// Opens a socket in the calling thread's network namespace
     pub(crate) fn open() -> io::Result<Self> {
-        let socket = Socket::new(NETLINK_ROUTE)?;
-        // Other processes cannot send to a socket that is connected to the kernel.
-        socket.connect(&SocketAddr::new(0, 0))?;
-        setsockopt(&socket, sockopt::ReceiveTimeout, &REPLY_TIMEOUT)?;
         Ok(Self {
-            socket,
-            sequence: 0,
-            buffer: Vec::with_capacity(DATAGRAM),
+            requests: Requests::open(NETLINK_ROUTE)?,
             checks: Checks::Lenient,
-            is_unfinished: false,
         })
     }
 
     /// Sends a request that changes something, and waits for its acknowledgment
     pub(crate) fn change(&mut self, request: RouteNetlinkMessage, flags: u16) -> Result<(), NetlinkError> {
-        self.send(request, NLM_F_ACK | flags, Checks::Lenient)?;
-        self.receive(|_reply| {}).map(drop)
+        let requests = self.with(Checks::Lenient);
+        requests.run(&request, NLM_F_ACK | flags, |_reply| {})?;
+        Ok(())
     }
 
     /// Requests a single object
@@ -80,9 +59,9 @@ impl RequestSocket {
         request: impl NetlinkSerializable,
         read: impl Fn(Message<'_>) -> Option<T>,
     ) -> Result<T, NetlinkError> {
-        self.send(request, NLM_F_ACK, Checks::Lenient)?;
         let mut found = None;
-        self.receive(|reply| found = read(reply))?;
+        let requests = self.with(Checks::Lenient);
+        requests.run(&request, NLM_F_ACK, |reply| found = read(reply))?;
         found.ok_or(NetlinkError::Unreadable)
     }
 
@@ -107,9 +86,8 @@ impl RequestSocket {
     ) -> Result<impl Iterator<Item = RouteNetlinkMessage> + use<K>, NetlinkError> {
         for pause in DUMP_PAUSES_MS {
             std::thread::sleep(Duration::from_millis(pause));
-            self.send(request.clone(), NLM_F_DUMP, checks)?;
             let mut kept = Vec::new();
-            let flags = self.receive(|entry| {
+            let flags = self.with(checks).run(&request, NLM_F_DUMP, |entry| {
                 if keep(entry) {
                     kept.push(entry.bytes.to_vec());
                 }
@@ -121,61 +99,12 @@ impl RequestSocket {
         Err(NetlinkError::Unsettled)
     }
 
-    fn send(
-        &mut self,
-        request: impl NetlinkSerializable,
-        flags: u16,
-        checks: Checks,
-    ) -> Result<(), NetlinkError> {
-        while self.is_unfinished {
-            self.buffer.clear();
-            self.is_unfinished = self.socket.recv(&mut self.buffer, libc::MSG_DONTWAIT).is_ok();
-        }
+    fn with(&mut self, checks: Checks) -> &mut Requests {
         if std::mem::replace(&mut self.checks, checks) != checks {
-            let _older_kernel = self.socket.set_netlink_get_strict_chk(checks == Checks::Strict);
+            let socket = self.requests.socket();
+            let _older_kernel = socket.set_netlink_get_strict_chk(checks == Checks::Strict);
         }
-        self.sequence = self.sequence.wrapping_add(1);
-        let mut message =
-            NetlinkMessage::new(NetlinkHeader::default(), NetlinkPayload::InnerMessage(request));
-        message.header.flags = NLM_F_REQUEST | flags;
-        message.header.sequence_number = self.sequence;
-        message.finalize();
-        let mut bytes = vec![0; message.buffer_len()];
-        message.serialize(&mut bytes);
-        self.is_unfinished = true;
-        self.socket.send(&bytes, 0).map(drop).map_err(NetlinkError::of_io)
-    }
-
-    /// Passes on the replies up to the acknowledgment or the end of the dump; returns the union of their flags
-    fn receive(&mut self, mut each: impl FnMut(Message<'_>)) -> Result<u16, NetlinkError> {
-        let mut flags = 0;
-        loop {
-            self.buffer.clear();
-            match self.socket.recv(&mut self.buffer, 0) {
-                Ok(_length) => {}
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    return Err(NetlinkError::TimedOut);
-                }
-                Err(error) => return Err(NetlinkError::of_io(error)),
-            }
-            for reply in Messages::of(&self.buffer) {
-                let reply = reply.map_err(|Truncated| NetlinkError::Unreadable)?;
-                if reply.sequence() != self.sequence {
-                    continue;
-                }
-                flags |= reply.flags();
-                if matches!(reply.kind, NLMSG_ERROR | NLMSG_DONE) {
-                    self.is_unfinished = false;
-                    let code = reply.payload().first_chunk().ok_or(NetlinkError::Unreadable)?;
-                    return match i32::from_ne_bytes(*code) {
-                        0.. => Ok(flags),
-                        code => Err(NetlinkError::Kernel(Errno::from_raw(code.saturating_neg()))),
-                    };
-                }
-                each(reply);
-            }
-        }
+        &mut self.requests
     }
 }
 
@@ -191,9 +120,6 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<RouteNetlinkMessage> {
     }
 }
 
-/// Only a lost reply takes any time: the others are in the socket when the request's system call returns
-const REPLY_TIMEOUT: TimeVal = TimeVal::new(5, 0);
-
 /// Pause before each attempt to read a table; changes come in bursts
 const DUMP_PAUSES_MS: [u64; 12] = [0, 0, 1, 2, 5, 10, 20, 50, 100, 200, 400, 800];
 
@@ -201,6 +127,7 @@ const DUMP_PAUSES_MS: [u64; 12] = [0, 0, 1, 2, 5, 10, 20, 50, 100, 200, 400, 800
 mod tests {
     use std::cell::Cell;
 
+    use nix::errno::Errno;
     use rtnetlink::packet_route::link::LinkAttribute;
 
     use super::*;
@@ -233,7 +160,7 @@ mod tests {
         with_test_host(|links| async move {
             add_200_devices();
             let mut socket = RequestSocket::open().unwrap();
-            socket.send(all_links(), NLM_F_DUMP, Checks::Lenient).unwrap();
+            socket.requests.peek(&all_links(), |_first| {}).unwrap();
             let found = socket.dump(all_links(), Checks::Lenient, |_entry| true);
             assert_eq!(found.unwrap().count(), links.list().await.unwrap().len());
         });

@@ -1,0 +1,9 @@
+//! Devices and their settings.
+
+pub(crate) mod alias;
+pub(crate) mod features;
+pub(crate) mod ioctl;
+pub(crate) mod links;
+pub(crate) mod packet_sizes;
+pub mod sysctl;
+pub(crate) mod tunnels;

@@ -1,0 +1,58 @@
+//! Filters of traffic control for the frames that a device receives.
+
+use std::fmt;
+use std::io;
+
+use rtnetlink::packet_route::RouteNetlinkMessage;
+use rtnetlink::packet_route::tc::{TcHandle, TcMessage};
+use rtnetlink::sys::protocols::NETLINK_ROUTE;
+use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
+
+use crate::devices::links::Links;
+use crate::error::NetlinkError;
+
+/// Parent of the filters, with both the queues `ingress` and `clsact`
+pub(crate) const PARENT: TcHandle = TcHandle {
+    minor: TcHandle::MIN_INGRESS,
+    ..TcHandle::INGRESS
+};
+
+impl Links {
+    /// Returns true if the device with this index has a filter that may act on IP packets
+    pub async fn filters_received_ip(&self, index: u32) -> Result<bool, NetlinkError> {
+        let mut request = TcMessage::with_index(index.cast_signed());
+        request.header.parent = PARENT;
+        let filters = self.rtnl.dump(RouteNetlinkMessage::GetTrafficFilter(request));
+        let types = [libc::ETH_P_ALL, libc::ETH_P_IP, libc::ETH_P_IPV6];
+        Ok(filters.await?.iter().any(|reply| {
+            matches!(reply, RouteNetlinkMessage::NewTrafficFilter(filter)
+                if types.contains(&u16::from_be(filter.header.info as u16).into()))
+        }))
+    }
+}
+
+/// Watches the queues and filters of all devices in a network namespace
+pub struct FilterWatch(TokioSocket);
+
+impl FilterWatch {
+    /// Watches the calling thread's namespace; needs the context of a Tokio runtime
+    pub fn open() -> io::Result<Self> {
+        let mut socket = TokioSocket::new(NETLINK_ROUTE)?;
+        let groups = 1 << (libc::RTNLGRP_TC - 1);
+        socket.socket_mut().bind(&SocketAddr::new(0, groups))?;
+        Ok(Self(socket))
+    }
+
+    /// Returns after some changes, or after their reports were lost; cancel-safe
+    pub async fn changed(&mut self) {
+        let mut unread = Vec::with_capacity(1);
+        let _or_lost = self.0.recv_from(&mut unread).await;
+        while self.0.socket_ref().recv(&mut &mut [0][..], 0).is_ok() {}
+    }
+}
+
+impl fmt::Debug for FilterWatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FilterWatch").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,156 @@
+//! Notifications about changes in other network namespaces.
+#![allow(unsafe_code)]
+
+use std::io::{self, IoSliceMut};
+use std::os::fd::{AsRawFd as _, RawFd};
+
+use nix::errno::Errno;
+use nix::sys::socket::{ControlMessageOwned, MsgFlags, NetlinkAddr, UnknownCmsg, recvmsg};
+use rtnetlink::MulticastGroup;
+use rtnetlink::sys::protocols::NETLINK_ROUTE;
+use rtnetlink::sys::{Socket, SocketAddr};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+
+use crate::events::cache::TYPE_OFFSET;
+use crate::frames::packet::{ACCEPT, DROP, IF_EQUAL, LOAD_BYTE, LOAD_HALF, RETURN, attach_filter, step};
+use sys::set_receive_buffer;
+
+/// Watches devices, addresses and default routes in all namespaces that have an id in this one
+///
+/// One socket serves all namespaces. It reports only that something changed; the reader then reads the state
+/// there.
+#[derive(Debug)]
+pub struct NamespacesWatch(AsyncFd<Socket>);
+
+/// Location of a change
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NamespaceChange {
+    /// Namespace with this id, as in [`LinkState::peer_netns`](crate::LinkState::peer_netns)
+    In(i32),
+    /// The socket buffer overflowed: any namespace may have changed
+    Overrun,
+}
+
+impl NamespacesWatch {
+    /// Opens a watch in the calling thread's namespace; needs the context of a Tokio runtime
+    pub(crate) fn open() -> io::Result<Self> {
+        let mut socket = Socket::new(NETLINK_ROUTE)?;
+        socket.set_non_blocking(true)?;
+        set_receive_buffer(&socket, RECEIVE_BUFFER)?;
+        socket.set_listen_all_namespaces(true)?;
+        attach_filter(&socket, &WITHOUT_OTHER_ROUTES)?;
+        let groups = GROUPS
+            .iter()
+            .fold(0, |mask, group| mask | 1 << (*group as u32 - 1));
+        socket.bind(&SocketAddr::new(0, groups))?;
+        // SAFETY: the socket keeps the same open descriptor until it is dropped with the `AsyncFd`.
+        let socket = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?;
+        Ok(Self(socket))
+    }
+
+    /// Returns the next change
+    ///
+    /// Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// If the socket has failed: open a new watch.
+    pub async fn changed(&mut self) -> io::Result<NamespaceChange> {
+        loop {
+            let received = self
+                .0
+                .async_io(Interest::READABLE, |socket| receive(socket.as_raw_fd()))
+                .await;
+            match received {
+                Ok(Some(number)) => return Ok(NamespaceChange::In(number)),
+                // Change in this namespace.
+                Ok(None) => {}
+                Err(error) if error.raw_os_error() == Some(Errno::ENOBUFS as i32) => {
+                    return Ok(NamespaceChange::Overrun);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
+
+/// Receives one datagram; returns the id of its namespace if that is another one
+fn receive(socket: RawFd) -> io::Result<Option<i32>> {
+    // Only the control message matters; the data is truncated.
+    let mut start = [0; 16];
+    let mut control = nix::cmsg_space!(i32);
+    let mut buffers = [IoSliceMut::new(&mut start)];
+    let received = recvmsg::<NetlinkAddr>(socket, &mut buffers, Some(&mut control), MsgFlags::MSG_DONTWAIT)?;
+    // Only the kernel has port 0; other processes can send to this socket as well.
+    if received.address.is_none_or(|from| from.pid() != 0) {
+        return Ok(None);
+    }
+    Ok(received.cmsgs()?.find_map(|message| {
+        let ControlMessageOwned::Unknown(UnknownCmsg {
+            cmsg_header,
+            data_bytes,
+        }) = message
+        else {
+            return None;
+        };
+        let is_number = (cmsg_header.cmsg_level, cmsg_header.cmsg_type)
+            == (libc::SOL_NETLINK, libc::NETLINK_LISTEN_ALL_NSID);
+        let number = data_bytes.first_chunk().filter(|_number| is_number)?;
+        Some(i32::from_ne_bytes(*number))
+    }))
+}
+
+/// Filter program that drops the events of other routes than default ones, of which a router has no end
+const WITHOUT_OTHER_ROUTES: [libc::sock_filter; 7] = [
+    step(LOAD_HALF, 0, 0, TYPE_OFFSET),
+    step(IF_EQUAL, 1, 0, libc::RTM_NEWROUTE.to_be() as u32),
+    step(IF_EQUAL, 0, 2, libc::RTM_DELROUTE.to_be() as u32),
+    step(LOAD_BYTE, 0, 0, PREFIX_OFFSET),
+    step(IF_EQUAL, 0, 1, 0),
+    step(RETURN, 0, 0, ACCEPT),
+    step(RETURN, 0, 0, DROP),
+];
+/// Offset of `rtm_dst_len`
+const PREFIX_OFFSET: u32 = 17;
+
+const GROUPS: [MulticastGroup; 5] = [
+    MulticastGroup::Ipv4Route,
+    MulticastGroup::Ipv6Route,
+    MulticastGroup::Link,
+    MulticastGroup::Ipv4Ifaddr,
+    MulticastGroup::Ipv6Ifaddr,
+];
+const RECEIVE_BUFFER: usize = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::testing::{attach, name, named_container, run, with_test_host};
+
+    #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
+    fn reports_namespace_of_a_changed_container() {
+        with_test_host(|links| async move {
+            let [one, two] = ["c1", "c2"].map(named_container);
+            for (netns, host_if) in [(one, "vethwepl1"), (two, "vethwepl2")] {
+                let mut requested = attach(netns, &["10.1.0.1/24"]);
+                requested.host_if = name(host_if);
+                requested.plan(&links).await.unwrap().apply(&links).await.unwrap();
+            }
+            let mut watch = links.watch_others().await.unwrap();
+            let devices = links.list().await.unwrap();
+            run("ip", &["-n", "c2", "address", "flush", "dev", "ethwe"]);
+            let changed = tokio::time::timeout(Duration::from_secs(50), watch.changed());
+            let NamespaceChange::In(number) = changed.await.unwrap().unwrap() else {
+                panic!("unexpected overrun");
+            };
+            let container = devices.iter().find(|device| device.peer_netns == Some(number));
+            let seen = run("ip", &["-n", "c2", "-o", "link", "show", "ethwe"]);
+            let index = container.and_then(|device| device.peer).unwrap();
+            assert!(seen.starts_with(&format!("{index}: ethwe")), "{seen}");
+        });
+    }
+}

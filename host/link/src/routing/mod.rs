@@ -1,0 +1,7 @@
+//! Routes and neighbors: the way of a packet out of this host.
+
+pub(crate) mod kernel_mtu;
+pub(crate) mod lookups;
+pub(crate) mod neighbor_table;
+pub(crate) mod nexthops;
+pub(crate) mod underlay;

@@ -1,0 +1,15 @@
+//! Requests over netlink (netlink(7)), and the kernel's interfaces for netfilter and xfrm.
+//!
+//! One loop, [`Requests`], sends each request of routing, netfilter and xfrm, and reads its replies. The messages come
+//! from the crates of rust-netlink. Open vSwitch has its own loop in `odp`, which batches flows and packets.
+//!
+//! All requests block: the kernel handles each within the call that sends it, and may wait there for a lock.
+
+mod messages;
+pub mod netfilter;
+mod requests;
+mod xfrm;
+
+pub use messages::{HEADER, Message, Messages, Truncated, attribute};
+pub use requests::{DATAGRAM, RequestError, Requests};
+pub use xfrm::SourcePolicy;

@@ -1,0 +1,241 @@
+//! The connections that the host tracks.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::{fs, io};
+
+use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_DUMP};
+
+use super::socket::{Nfnetlink, encode};
+use crate::messages::attribute;
+
+/// Protocol of a connection
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Transport {
+    /// TCP
+    Tcp = 6,
+    /// UDP
+    Udp = 17,
+}
+
+/// One direction of a connection
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Connection {
+    /// Its protocol
+    pub transport: Transport,
+    /// Sender of the packets
+    pub source: SocketAddr,
+    /// Receiver of the packets, with the same IP version
+    pub destination: SocketAddr,
+}
+
+/// The table of the calling thread's network namespace, for a batch of requests; they block
+#[derive(Debug)]
+pub struct Conntrack {
+    /// For IPv4 and IPv6; none while nothing is tracked, because a request would load the kernel's modules
+    sockets: Option<[Nfnetlink; 2]>,
+}
+
+impl Conntrack {
+    /// Opens the table
+    pub fn open() -> io::Result<Self> {
+        let open = |family| Nfnetlink::open(family as u8);
+        let sockets = match tracked_connections() {
+            0 => None,
+            _ => Some([open(libc::NFPROTO_IPV4)?, open(libc::NFPROTO_IPV6)?]),
+        };
+        Ok(Self { sockets })
+    }
+
+    /// Prepares a bridged connection for packets that conntrack does not see; returns false if it has to see all
+    ///
+    /// Conntrack then does not check the TCP window of this connection, as for those of a flowtable. Repeat the call
+    /// after each gigabyte, and after the last such packet: it also discards what conntrack concluded from the gaps.
+    pub fn allow_gaps(&self, connection: &Connection) -> io::Result<bool> {
+        let Some([ipv4, ipv6]) = &self.sockets else {
+            return Ok(true);
+        };
+        let (socket, program) = match connection.source {
+            SocketAddr::V4(_) => (ipv4, "iptables"),
+            SocketAddr::V6(_) => (ipv6, "ip6tables"),
+        };
+        let tuple = encode(CTA_TUPLE_ORIG | NLA_F_NESTED, &connection.tuple());
+        let mut entry = None;
+        socket.ask(CT_GET, NLM_F_ACK, &tuple, |found| entry = Some(found.to_vec()))?;
+        let is_udp = connection.transport == Transport::Udp;
+        let Some(entry) = entry else {
+            // A bridge that is tracked may have the entry in a zone of another program.
+            return Ok(is_udp || setting(&format!("bridge/bridge-nf-call-{program}")) == 0);
+        };
+        if !is_plain(&entry) {
+            return Ok(false);
+        }
+        if !is_udp {
+            socket.ask(CT_NEW, NLM_F_ACK, &[tuple, without_window()].concat(), |_none| {})?;
+        }
+        Ok(true)
+    }
+}
+
+impl Connection {
+    fn tuple(&self) -> Vec<u8> {
+        let address = |at: u16, end: SocketAddr| match end.ip() {
+            IpAddr::V4(ip) => encode(CTA_IP_V4_SRC + at, &ip.octets()),
+            IpAddr::V6(ip) => encode(CTA_IP_V6_SRC + at, &ip.octets()),
+        };
+        let addresses = [address(0, self.source), address(1, self.destination)];
+        let ports = [
+            encode(CTA_PROTO_NUM, &[self.transport as u8]),
+            encode(CTA_PROTO_SRC_PORT, &self.source.port().to_be_bytes()),
+            encode(CTA_PROTO_DST_PORT, &self.destination.port().to_be_bytes()),
+        ];
+        [
+            encode(CTA_TUPLE_IP | NLA_F_NESTED, &addresses.concat()),
+            encode(CTA_TUPLE_PROTO | NLA_F_NESTED, &ports.concat()),
+        ]
+        .concat()
+    }
+}
+
+/// Returns true for an entry without NAT or a helper, which with TCP is established
+fn is_plain(entry: &[u8]) -> bool {
+    let tcp = attribute(entry, CTA_PROTOINFO).and_then(|info| attribute(info, CTA_PROTOINFO_TCP));
+    status(entry).is_some_and(|status| status & IPS_NAT_MASK_OR_SEQ_ADJUST == 0)
+        && attribute(entry, CTA_HELP).is_none()
+        && tcp.is_none_or(|tcp| attribute(tcp, CTA_PROTOINFO_TCP_STATE) == Some(&[TCP_CONNTRACK_ESTABLISHED]))
+}
+
+/// Returns the attributes that turn off the checks of sequence numbers
+///
+/// With an outdated acknowledgment, a reset would be invalid 2 GiB later. Data whose acknowledgment was not seen would
+/// end the entry after five idle minutes.
+fn without_window() -> Vec<u8> {
+    let mask = IP_CT_TCP_FLAG_BE_LIBERAL | IP_CT_TCP_FLAG_DATA_UNACKNOWLEDGED | IP_CT_TCP_FLAG_MAXACK_SET;
+    let flags = CTA_PROTOINFO_TCP_FLAGS.map(|kind| encode(kind, &[IP_CT_TCP_FLAG_BE_LIBERAL, mask]));
+    let tcp = encode(CTA_PROTOINFO_TCP | NLA_F_NESTED, &flags.concat());
+    let mut attributes = encode(CTA_PROTOINFO | NLA_F_NESTED, &tcp);
+    if let seconds @ 1.. = setting("netfilter/nf_conntrack_tcp_timeout_established") {
+        attributes.extend(encode(CTA_TIMEOUT, &seconds.to_be_bytes()));
+    }
+    attributes
+}
+
+/// Returns a number under `/proc/sys/net`; 0 without its module
+fn setting(name: &str) -> u32 {
+    let text = fs::read_to_string(format!("/proc/sys/net/{name}")).unwrap_or_default();
+    text.trim().parse().unwrap_or_default()
+}
+
+/// Returns the number of entries in the calling thread's network namespace
+pub fn tracked_connections() -> u32 {
+    setting("netfilter/nf_conntrack_count")
+}
+
+/// The first packet of a connection as it has left the host, after NAT
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FirstPacket {
+    /// Its source
+    pub from: Ipv4Addr,
+    /// Its destination
+    pub to: Ipv4Addr,
+    /// Number of its protocol
+    pub protocol: u8,
+    /// Its destination port; 0 if the protocol has none
+    pub port: u16,
+}
+
+/// Removes the entries for UDP from or to these addresses, in the calling thread's network namespace
+///
+/// It blocks for one pass over the table. Such an entry has no end: each datagram of a client renews it.
+pub fn forget_datagrams(addresses: &BTreeSet<Ipv4Addr>) -> io::Result<()> {
+    let is_stale = |entry: &[u8]| {
+        let sent = first_packet(entry)?;
+        let client = address(attribute(entry, CTA_TUPLE_ORIG)?, CTA_IP_V4_SRC)?;
+        let has_end = addresses.contains(&client) || addresses.contains(&sent.to);
+        Some(has_end && sent.protocol == Transport::Udp as u8)
+    };
+    forget(&[], is_stale).map(drop)
+}
+
+/// Removes chosen entries that have had no reply, like [`forget_datagrams`]; returns their number
+pub fn forget_unanswered(mut is_chosen: impl FnMut(FirstPacket) -> bool) -> io::Result<u32> {
+    // Kernels before 5.15 ignore the filter.
+    let filter = [(CTA_STATUS, 0), (CTA_STATUS_MASK, IPS_SEEN_REPLY)];
+    let filter = filter.map(|(kind, bits)| encode(kind, &bits.to_be_bytes()));
+    forget(&filter.concat(), |entry| {
+        Some(status(entry)? & IPS_SEEN_REPLY == 0 && is_chosen(first_packet(entry)?))
+    })
+}
+
+fn forget(filter: &[u8], mut is_chosen: impl FnMut(&[u8]) -> Option<bool>) -> io::Result<u32> {
+    let socket = Nfnetlink::open(libc::NFPROTO_IPV4 as u8)?;
+    let mut requests = Vec::new();
+    socket.ask(CT_GET, NLM_F_DUMP, filter, |entry| {
+        // Other zones belong to other programs. Without a tuple, the kernel would remove all entries.
+        if attribute(entry, CTA_ZONE).is_none() && is_chosen(entry) == Some(true) {
+            let tuple = attribute(entry, CTA_TUPLE_ORIG);
+            requests.extend(tuple.map(|tuple| encode(CTA_TUPLE_ORIG | NLA_F_NESTED, tuple)));
+        }
+    })?;
+    let remove = |request: &Vec<u8>| socket.ask(CT_DELETE, NLM_F_ACK, request, |_none| {});
+    requests
+        .iter()
+        .try_for_each(remove)
+        .map(|()| requests.len() as u32)
+}
+
+fn first_packet(entry: &[u8]) -> Option<FirstPacket> {
+    let reply = attribute(entry, CTA_TUPLE_REPLY)?;
+    let transport = attribute(reply, CTA_TUPLE_PROTO)?;
+    let port = attribute(transport, CTA_PROTO_SRC_PORT).and_then(|port| port.try_into().ok());
+    Some(FirstPacket {
+        from: address(reply, CTA_IP_V4_SRC + 1)?,
+        to: address(reply, CTA_IP_V4_SRC)?,
+        protocol: *attribute(transport, CTA_PROTO_NUM)?.first()?,
+        port: port.map_or(0, u16::from_be_bytes),
+    })
+}
+
+fn address(tuple: &[u8], kind: u16) -> Option<Ipv4Addr> {
+    let address = attribute(attribute(tuple, CTA_TUPLE_IP)?, kind)?;
+    <[u8; 4]>::try_from(address).ok().map(Ipv4Addr::from)
+}
+
+fn status(entry: &[u8]) -> Option<u32> {
+    attribute(entry, CTA_STATUS)?
+        .try_into()
+        .ok()
+        .map(u32::from_be_bytes)
+}
+
+// linux/netfilter/nfnetlink_conntrack.h; a type of message begins with its subsystem
+const CT_NEW: u16 = 1 << 8;
+const CT_GET: u16 = 1 << 8 | 1;
+const CT_DELETE: u16 = 1 << 8 | 2;
+const CTA_TUPLE_ORIG: u16 = 1;
+const CTA_TUPLE_REPLY: u16 = 2;
+const CTA_STATUS: u16 = 3;
+const CTA_PROTOINFO: u16 = 4;
+const CTA_HELP: u16 = 5;
+const CTA_TIMEOUT: u16 = 7;
+const CTA_ZONE: u16 = 18;
+const CTA_STATUS_MASK: u16 = 26;
+const CTA_TUPLE_IP: u16 = 1;
+const CTA_TUPLE_PROTO: u16 = 2;
+const CTA_IP_V4_SRC: u16 = 1;
+const CTA_IP_V6_SRC: u16 = 3;
+const CTA_PROTO_NUM: u16 = 1;
+const CTA_PROTO_SRC_PORT: u16 = 2;
+const CTA_PROTO_DST_PORT: u16 = 3;
+const CTA_PROTOINFO_TCP: u16 = 1;
+const CTA_PROTOINFO_TCP_STATE: u16 = 1;
+/// For the original direction, and for replies
+const CTA_PROTOINFO_TCP_FLAGS: [u16; 2] = [4, 5];
+
+// linux/netfilter/nf_conntrack_common.h and nf_conntrack_tcp.h
+const IPS_SEEN_REPLY: u32 = 0x02;
+const IPS_NAT_MASK_OR_SEQ_ADJUST: u32 = 0x70;
+const TCP_CONNTRACK_ESTABLISHED: u8 = 3;
+const IP_CT_TCP_FLAG_BE_LIBERAL: u8 = 0x08;
+const IP_CT_TCP_FLAG_DATA_UNACKNOWLEDGED: u8 = 0x10;
+const IP_CT_TCP_FLAG_MAXACK_SET: u8 = 0x20;

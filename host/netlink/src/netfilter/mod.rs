@@ -1,0 +1,21 @@
+//! The kernel's packet filter: transactions, readings and events of nftables, its log, and the tracked connections.
+
+mod batch;
+mod compat;
+mod conntrack;
+mod packet_log;
+mod socket;
+mod table;
+mod trace;
+mod watch;
+
+pub use batch::{NftBatch, NftOwner};
+pub use compat::NftAttributes;
+pub use conntrack::{
+    Connection, Conntrack, FirstPacket, Transport, forget_datagrams, forget_unanswered, tracked_connections,
+};
+pub use netlink_packet_netfilter::nftables;
+pub use packet_log::PacketLog;
+pub use table::NftTable;
+pub use trace::{RuleTrace, TracedDrop};
+pub use watch::RulesetWatch;

@@ -1,0 +1,78 @@
+//! Packets that rules of nftables copy to a group with the statement `log`.
+
+use std::io;
+
+use nix::errno::Errno;
+use rtnetlink::packet_core::NLM_F_ACK;
+use rtnetlink::sys::Socket;
+use rtnetlink::sys::protocols::NETLINK_NETFILTER;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+
+use super::socket::{NFGENMSG, Request, encode};
+use crate::messages::{Messages, attribute};
+use crate::requests::{DATAGRAM, Requests};
+
+/// The only reader of a group in the calling thread's network namespace
+pub struct PacketLog {
+    socket: AsyncFd<Socket>,
+    datagram: Vec<u8>,
+}
+
+impl PacketLog {
+    /// Subscribes to the first bytes of each packet, from its IP header on; needs the context of a Tokio runtime
+    pub fn open(group: u16, bytes: u32) -> io::Result<Self> {
+        let settings = [
+            encode(NFULA_CFG_CMD, &[NFULNL_CFG_CMD_BIND]),
+            encode(
+                NFULA_CFG_MODE,
+                &[&bytes.to_be_bytes()[..], &[NFULNL_COPY_PACKET, 0]].concat(),
+            ),
+            encode(NFULA_CFG_QTHRESH, &1_u32.to_be_bytes()),
+        ];
+        let subscription = Request {
+            kind: NFULNL_MSG_CONFIG,
+            family: libc::NFPROTO_UNSPEC as u8,
+            resource: group,
+            attributes: &settings.concat(),
+        };
+        let mut requests = Requests::open(NETLINK_NETFILTER)?;
+        requests.run(&subscription, NLM_F_ACK, |_none| {})?;
+        // SAFETY: The socket owns its descriptor, and closes it only when it is dropped.
+        #[expect(unsafe_code, reason = "the registration of a descriptor")]
+        let socket = unsafe { AsyncFd::register_with_interest(requests.into_socket(), Interest::READABLE) }?;
+        Ok(Self {
+            socket,
+            datagram: Vec::with_capacity(DATAGRAM),
+        })
+    }
+
+    /// Waits for packets, and passes on each; cancel-safe
+    pub async fn read(&mut self, each: impl FnMut(&[u8])) -> io::Result<()> {
+        self.datagram.clear();
+        let receive = |socket: &Socket| socket.recv(&mut self.datagram, libc::MSG_DONTWAIT);
+        match self.socket.async_io(Interest::READABLE, receive).await {
+            Ok(_length) => {
+                let messages: Vec<_> = Messages::of(&self.datagram).map_while(Result::ok).collect();
+                let attributes = messages
+                    .iter()
+                    .filter_map(|message| message.payload().get(NFGENMSG..));
+                attributes
+                    .filter_map(|all| attribute(all, NFULA_PAYLOAD))
+                    .for_each(each);
+                Ok(())
+            }
+            Err(error) if error.raw_os_error() != Some(Errno::ENOBUFS as i32) => Err(error),
+            Err(_lost) => Ok(()),
+        }
+    }
+}
+
+// linux/netfilter/nfnetlink_log.h; a type of message begins with its subsystem
+const NFULNL_MSG_CONFIG: u16 = 4 << 8 | 1;
+const NFULA_CFG_CMD: u16 = 1;
+const NFULA_CFG_MODE: u16 = 2;
+const NFULA_CFG_QTHRESH: u16 = 5;
+const NFULNL_CFG_CMD_BIND: u8 = 1;
+const NFULNL_COPY_PACKET: u8 = 2;
+const NFULA_PAYLOAD: u16 = 9;

@@ -1,0 +1,43 @@
+//! Socket options for which `nix` has no function.
+#![allow(unsafe_code)]
+
+use std::os::fd::AsRawFd;
+
+use libc::c_int;
+use nix::errno::Errno;
+
+/// Returns the value of an option, which consists of integers
+pub fn get_option<const N: usize>(
+    socket: &impl AsRawFd,
+    level: c_int,
+    option: c_int,
+) -> Result<[u32; N], Errno> {
+    let mut value = [0; N];
+    let mut length = size_of_val(&value) as libc::socklen_t;
+    // SAFETY: the kernel writes at most `length` bytes to `value`, and any are valid; both outlive the call.
+    Errno::result(unsafe {
+        libc::getsockopt(
+            socket.as_raw_fd(),
+            level,
+            option,
+            value.as_mut_ptr().cast(),
+            &raw mut length,
+        )
+    })?;
+    Ok(value)
+}
+
+/// Sets an option
+pub fn set_option<T>(socket: &impl AsRawFd, level: c_int, option: c_int, value: &T) -> Result<(), Errno> {
+    // SAFETY: `value` outlives the call, and its length is given; the kernel rejects a wrong length.
+    Errno::result(unsafe {
+        libc::setsockopt(
+            socket.as_raw_fd(),
+            level,
+            option,
+            std::ptr::from_ref(value).cast(),
+            size_of::<T>() as libc::socklen_t,
+        )
+    })
+    .map(drop)
+}
