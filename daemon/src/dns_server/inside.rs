@@ -26,7 +26,7 @@ pub(super) async fn serve(mut task: Task, attachments: Attachments, problems: wa
     let mut changes = attachments.follow_inside_servers();
     let mut running = Running::new();
     let mut waiting: Vec<oneshot::Sender<()>> = Vec::new();
-    // Each attempt starts a program, so one that has failed waits for its time, whatever else changes.
+    // Each attempt is a transaction of nftables, so one that has failed waits for its time, whatever else changes.
     let mut failed: BTreeMap<InsideServer, (Instant, Problem)> = BTreeMap::new();
     loop {
         let wanted = attachments.inside_servers();
@@ -81,9 +81,14 @@ async fn start(task: &mut Task, server: &InsideServer, address: Ipv4Addr) -> Res
         ))
     };
     let (udp, tcp) = netns.run(bind).await?.context("cannot open a socket")?;
-    let ports = (udp.local_addr()?.port(), tcp.local_addr()?.port());
-    let redirected = netfilter::redirect::dns(&netns, server.address, ports.0, ports.1).await;
-    redirected.context("this needs nft, and a kernel whose nftables has NAT")?;
+    let asked = server.address;
+    let udp_port = udp.local_addr()?.port();
+    let tcp_port = tcp.local_addr()?.port();
+    let redirect = move || netfilter::redirect::dns_queries(asked, udp_port, tcp_port);
+    netns
+        .run(redirect)
+        .await?
+        .context("cannot redirect its queries")?;
     let asker = Asker {
         address: address.into(),
         kind: Client::Container,

@@ -1,15 +1,16 @@
 //! The packet filter of the host: the tables of weaved, and the rules of other programs.
 //!
 //! ```text
-//!  ContainerSide ─► filter ──────────┬─► Tables ─► nft; netlink for the locked ones
+//!  ContainerSide ─► filter ──────────┬─► Tables ─► transactions over netlink
 //!  rules of others ─► ForeignRules ──┤      ▲
-//!  exposed addresses ─► masquerade ──┤      └─ changes and counters, over netlink
+//!  exposed addresses ─► masquerade ──┤      └─ changes and counters
 //!  policy::Plan ─► network_policy ───┘
 //! ```
 //!
 //! The modules on the left decide what a table contains. Only [`tables::Tables`] writes, watches and repairs it.
 //! [`filter`] also has chains of `iptables`, for hosts without nftables and for policies that no table can override.
 
+mod compat;
 pub mod container_side;
 pub mod filter;
 pub mod masquerade;

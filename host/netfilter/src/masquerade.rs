@@ -5,16 +5,18 @@
 //! other host masquerades them.
 
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 
 use api::{ApiError, ErrorKind};
-use ipnetwork::IpNetwork;
+use ipnetwork::{IpNetwork, Ipv4Network};
 use model::IfName;
-use nftables::stmt::{NAT, NATFlag};
-use nftables::types::{NfChainType, NfHook};
 
-use crate::subprocess::SubprocessError;
-use crate::tables::rule::{self, Ip, OIFNAME, Statement, is, is_not, prefix, set};
-use crate::tables::{Purpose, Set, Table, Tables};
+use crate::tables::rule::{self, End, Ip, OUTPUT_DEVICE, RETURN, Statement, Tuple};
+use crate::tables::{ChainKind, Hook, Purpose, Set, Table, TableError, Tables};
+
+/// Destinations of IPv4 multicast
+const MULTICAST: Ipv4Network =
+    Ipv4Network::new_checked(Ipv4Addr::new(224, 0, 0, 0), 4).expect("a valid length");
 
 /// Usual priority of source NAT
 const SRCNAT: i32 = 100;
@@ -51,71 +53,45 @@ impl Masquerade {
     }
 
     fn table(&self, device: &IfName) -> Table {
-        let from = |name| is(Ip::V4.saddr(), set(name));
-        let to = |name| is(Ip::V4.daddr(), set(name));
-        let multicast = is(Ip::V4.daddr(), prefix("224.0.0.0", 4));
-        let inward = [is(OIFNAME, rule::device(device)), rule::is_translated()];
-        let random = || NAT {
-            addr: None,
-            family: None,
-            port: None,
-            flags: Some([NATFlag::FullyRandom].into()),
-        };
+        let from = |set| Ip::V4.source().is_in(set);
+        let to = |set| Ip::V4.destination().is_in(set);
+        let inward = || OUTPUT_DEVICE.is(device);
+        let masquerade = |random_ports| Statement::Masquerade { random_ports };
         let mut rules = Vec::new();
         if self.publishes {
             if !self.host.sees_replies {
                 // The reply has to come back to this host.
-                rules.push([&inward[..], &[from("inside"), Statement::Masquerade(None)]].concat());
+                rules.push(vec![
+                    inward(),
+                    rule::is_translated(),
+                    from("inside"),
+                    masquerade(false),
+                ]);
             }
-            rules.push([&inward[..], &[Statement::Return(None)]].concat());
+            rules.push(vec![inward(), rule::is_translated(), RETURN]);
             // IPVS translates without that status. kube-proxy's rule has to see such a packet, to clear its mark.
-            let elsewhere = is_not(rule::original_daddr(), set("masqueraded"));
-            rules.push(vec![
-                is(OIFNAME, rule::device(device)),
-                elsewhere,
-                Statement::Return(None),
-            ]);
+            let asked_for = Ip::V4.of_connection(Tuple::Original, End::Destination);
+            rules.push(vec![inward(), asked_for.is_not_in("masqueraded"), RETURN]);
         }
+        let multicast = Ip::V4.destination().is_inside(MULTICAST.into());
         rules.extend([
-            vec![from("inside"), to("inside"), Statement::Return(None)],
-            vec![from("masqueraded"), multicast, Statement::Return(None)],
+            vec![from("inside"), to("inside"), RETURN],
+            vec![from("masqueraded"), multicast, RETURN],
             vec![
-                is_not(OIFNAME, rule::device(device)),
+                OUTPUT_DEVICE.is_not(device),
                 from("masqueraded"),
-                Statement::Masquerade(self.host.random_ports.then(random)),
+                masquerade(self.host.random_ports),
             ],
-            vec![
-                is(OIFNAME, rule::device(device)),
-                to("masqueraded"),
-                Statement::Masquerade(None),
-            ],
+            vec![inward(), to("masqueraded"), masquerade(false)],
         ]);
         Table::default()
             .with_set("inside", Set::networks(Ip::V4, &self.inside))
             .with_set("masqueraded", Set::networks(Ip::V4, &self.masqueraded))
-            .with_chain(NfChainType::NAT, NfHook::Postrouting, SRCNAT, rules)
+            .with_chain(ChainKind::Nat, Hook::Postrouting, SRCNAT, rules)
     }
 }
 
-fn explain(error: &SubprocessError) -> ApiError {
-    let (kind, text) = match error {
-        _ if error.is_missing() => (
-            ErrorKind::NotReady,
-            "masquerading needs the program nft: install nftables, or expose with --without-masquerade"
-                .to_owned(),
-        ),
-        SubprocessError::Run(error) => (ErrorKind::Internal, format!("cannot run nft: {error}")),
-        SubprocessError::Slow(limit) => (
-            ErrorKind::Internal,
-            format!("nft has not ended within {} s", limit.as_secs()),
-        ),
-        SubprocessError::Refused(text) => (
-            ErrorKind::NotReady,
-            format!(
-                "nft refused the rules ({text}); does this kernel have nf_tables with NAT? --without-masquerade \
-                 needs none"
-            ),
-        ),
-    };
-    ApiError::new(kind, text)
+fn explain(error: &TableError) -> ApiError {
+    let text = format!("cannot write the rules for masquerading (--without-masquerade needs none): {error}");
+    ApiError::new(ErrorKind::NotReady, text)
 }

@@ -2,31 +2,29 @@
 //!
 //! A socket on port 53 would keep the container from running a name server of its own.
 
-use std::io;
 use std::net::Ipv4Addr;
 
-use link::Netns;
+use api::PortProtocol;
 
-use crate::nft;
-use crate::subprocess::SubprocessError;
+pub use crate::compat::dns;
+use crate::tables::rule::{Ip, Statement, to_port};
+use crate::tables::{self, Chain, ChainKind, Hook, TableError};
+
+/// Usual priority of destination NAT
+const DSTNAT: i32 = -100;
+const DOMAIN_PORT: u16 = 53;
 
 /// Sends the queries for `server` to these ports of 127.0.0.1, instead of those of an earlier call
-pub async fn dns(netns: &Netns, server: Ipv4Addr, udp: u16, tcp: u16) -> Result<(), SubprocessError> {
-    let chain = format!("ip weave-dns to-{}", server.to_bits());
-    let rule = |protocol, port| {
-        format!("add rule {chain} ip daddr {server} {protocol} dport 53 dnat to 127.0.0.1:{port}")
-    };
-    let script = [
-        "add table ip weave-dns".to_owned(),
-        format!("add chain {chain} {{ type nat hook output priority -100; }}"),
-        format!("flush chain {chain}"),
-        rule("udp", udp),
-        rule("tcp", tcp),
-    ];
-    // A program starts in the namespace of the thread that starts it.
-    let run = move || tokio::runtime::Handle::current().block_on(nft::run(&["-f", "-"], &script.join("\n")));
-    let entered = netns.run(run).await;
-    entered
-        .map_err(|error| SubprocessError::Run(io::Error::other(error)))?
-        .map(drop)
+///
+/// It blocks, and acts in the calling thread's network namespace.
+pub fn dns_queries(server: Ipv4Addr, udp: u16, tcp: u16) -> Result<(), TableError> {
+    let rules = [(PortProtocol::Udp, udp), (PortProtocol::Tcp, tcp)].map(|(protocol, port)| {
+        vec![
+            Ip::V4.destination().is(&server.into()),
+            to_port(protocol, DOMAIN_PORT),
+            Statement::Redirect((Ipv4Addr::LOCALHOST, port).into()),
+        ]
+    });
+    let chain = Chain::base(ChainKind::Nat, Hook::Output, DSTNAT, rules.into());
+    tables::set_chain_once("weave-dns", &format!("to-{}", server.to_bits()), &chain)
 }

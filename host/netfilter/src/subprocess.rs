@@ -1,10 +1,12 @@
 //! Runs other programs to their end.
 
 use std::io;
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use nix::sys::signal::Signal;
 use nix::unistd::{AccessFlags, access};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
@@ -54,6 +56,9 @@ pub async fn run(
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
+    if let Some(Ok(signal)) = output.status.signal().map(Signal::try_from) {
+        return Err(SubprocessError::Killed(signal));
+    }
     let text = String::from_utf8_lossy(&output.stderr);
     // Warnings of nft and iptables precede the error, as comments.
     let first = text
@@ -76,6 +81,9 @@ pub enum SubprocessError {
     /// The program reported an error
     #[error("it reports: {0}")]
     Refused(String),
+    /// The program crashed, or was killed
+    #[error("it was ended by the signal {0}")]
+    Killed(Signal),
 }
 
 impl SubprocessError {
@@ -126,6 +134,21 @@ mod tests {
         let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
         let (_name, fields) = stat.rsplit_once(") ").unwrap();
         fields.split(' ').nth(7).unwrap().parse().unwrap()
+    }
+
+    #[tokio::test]
+    async fn names_the_signal_of_a_crash() {
+        let crashed = run(
+            "sh",
+            &["-c", "ulimit -c 0; kill -SEGV $$"],
+            "",
+            Duration::from_secs(60),
+        )
+        .await;
+        assert_eq!(
+            crashed.unwrap_err().to_string(),
+            "it was ended by the signal SIGSEGV"
+        );
     }
 
     #[tokio::test]

@@ -5,7 +5,6 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use anyhow::Context as _;
 use link::{LinkKind, Links, SourcePolicy, Tunnel, TunnelUse};
 use model::{IfName, Vni};
-use netfilter::subprocess::SubprocessError;
 use odp::{Dpif as _, Odp, OpenError};
 use options::Fastdp;
 use overlay::FastdpHere;
@@ -109,13 +108,9 @@ async fn probe_bridge(links: &Links) -> Result<(), (FastdpHere, anyhow::Error)> 
         return Err((reason, error));
     }
     // The packet filter tries the rules themselves from the start on, and again after a failure.
-    match netfilter::tables::probe().await {
-        Ok(()) | Err(SubprocessError::Slow(_)) => Ok(()),
-        Err(error) => Err((
-            FastdpHere::NoNftables,
-            anyhow::anyhow!("VXLAN on a bridge needs nftables: nft: {error}"),
-        )),
-    }
+    let checked = netfilter::tables::check_kernel().await;
+    let checked = checked.context("VXLAN on a bridge needs nftables");
+    checked.map_err(|error| (FastdpHere::NoNftables, error))
 }
 
 async fn probe_tunnel(links: &Links) -> anyhow::Result<()> {

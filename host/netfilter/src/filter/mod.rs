@@ -232,11 +232,11 @@ impl FilterReconciler {
             (Err(nft), Ok(())) => FilterStatus {
                 filter: PacketFilter::Iptables,
                 // Without VXLAN devices, nftables may be absent.
-                error: self.tunnels.is_some().then(|| format!("nft: {nft}")),
+                error: self.tunnels.is_some().then(|| format!("nftables: {nft}")),
             },
             (Err(nft), Err(iptables)) => FilterStatus {
                 filter: PacketFilter::None,
-                error: Some(format!("nft: {nft}; iptables: {iptables}")),
+                error: Some(format!("nftables: {nft}; iptables: {iptables}")),
             },
         };
         if let (PacketFilter::None, Some(error)) = (status.filter, &status.error) {
@@ -285,7 +285,7 @@ impl FilterReconciler {
         if let Some((guard, sources)) = tunnels {
             // Paths follow at once, so their cause cannot wait for iptables, which may take seconds.
             self.status.send_if_modified(|status| {
-                let error = outcome.as_ref().err().map(|nft| format!("nft: {nft}"));
+                let error = outcome.as_ref().err().map(|nft| format!("nftables: {nft}"));
                 let differs = status.error.is_some() != error.is_some();
                 if differs {
                     status.error = error;
@@ -300,9 +300,10 @@ impl FilterReconciler {
                 },
                 has_failed: outcome.is_err(),
             });
-            let problem = outcome.as_ref().err().map(|error| {
-                format!("nft refuses the rules for VXLAN, so new tunnels wait; they need nft 0.9.8 or later: {error}")
-            });
+            let problem = outcome
+                .as_ref()
+                .err()
+                .map(|error| format!("nftables refuses the rules for VXLAN, so new tunnels wait: {error}"));
             self.repairs
                 .set_problem(ProblemKind::KernelPath, "no kernel path", problem);
         }

@@ -1,19 +1,12 @@
 //! The policy as a table of nftables, whose sets hold all that changes with devices, addresses and neighbors.
 
-use model::IfName;
-use nftables::expr::{NamedExpression, SetItem};
-use nftables::stmt::{JumpTarget, Operator};
-use nftables::types::{NfChainType, NfHook};
-use nix::net::if_::if_nametoindex;
+use api::PortProtocol::{Tcp, Udp};
 
 use super::policy::{self, Clause, Device, Each, HostState, Traffic, Verdict};
 use super::ports::{DOMAIN_PORT, Ports};
 use super::{TunnelGuard, TunnelSources};
-use crate::tables::rule::{
-    self, ACCEPT, DROP, Expression, IIF, IIFNAME, Ip, OIF, OIFNAME, Rule, Statement, compare, concat, ct,
-    dport, field, is, is_not, number, set, text,
-};
-use crate::tables::{Chain, Set, Table};
+use crate::tables::rule::{self, ACCEPT, DROP, INPUT_DEVICE, Ip, OUTPUT_DEVICE, Rule, State, to_port};
+use crate::tables::{Chain, ChainKind, Hook, Set, Table};
 
 /// Priority before the rules of others, which may accept packets that this table drops
 const PRIORITY: i32 = -10;
@@ -35,19 +28,12 @@ pub(super) fn of(
     if let Some((guard, sources)) = tunnels {
         let (from_neighbors, others) = guard.add_to(&mut table, ports.vxlan, sources);
         // First, because these are most packets. Containers could send from the address of a neighbor.
-        let devices: Vec<IfName> = host.container_side.devices().cloned().collect();
-        let named = is_not(IIFNAME, set(policy::CONTAINER_DEVICES));
-        let outside: Rule = unnamed(&devices)
-            .map(|index| is_not(IIF, index))
-            .chain([named])
-            .collect();
-        input.extend(from_neighbors.map(|[port, lookup]| [&[port][..], &outside, &[lookup]].concat()));
+        let outside = || INPUT_DEVICE.is_not_in(policy::CONTAINER_DEVICES);
+        input.extend(from_neighbors.map(|[port, lookup]| vec![port, outside(), lookup]));
         unproved.push(others);
     }
     // Other packets to this host meet only these tests of the port.
-    let jump = Statement::Jump(JumpTarget {
-        target: PORTS_CHAIN.into(),
-    });
+    let jump = rule::jump(PORTS_CHAIN);
     input.extend(
         traffic(Traffic::HostPorts, ports)
             .into_iter()
@@ -67,17 +53,17 @@ pub(super) fn of(
         .chains
         .insert(PORTS_CHAIN.to_owned(), Chain::regular(to_ports));
     table
-        .with_chain(NfChainType::Filter, NfHook::Input, PRIORITY, input)
-        .with_chain(NfChainType::Filter, NfHook::Forward, PRIORITY, forward)
+        .with_chain(ChainKind::Filter, Hook::Input, PRIORITY, input)
+        .with_chain(ChainKind::Filter, Hook::Forward, PRIORITY, forward)
 }
 
 /// Returns the rules of a clause, and adds its sets to the table
 fn rules(table: &mut Table, Clause(each, rule): Clause, ports: Ports) -> Vec<Rule> {
-    let devices = [(IIFNAME, &rule.ingress), (OIFNAME, &rule.egress)];
+    let devices = [(INPUT_DEVICE, &rule.ingress), (OUTPUT_DEVICE, &rule.egress)];
     let devices = devices.into_iter().filter_map(|(key, device)| match device {
         Device::Any => None,
-        Device::Is(name) => Some(is(key, rule::device(name))),
-        Device::Not(name) => Some(is_not(key, rule::device(name))),
+        Device::Is(name) => Some(key.is(name)),
+        Device::Not(name) => Some(key.is_not(name)),
     });
     let verdict = match rule.verdict {
         // The verdict ends only this table; a later one may still drop the packet.
@@ -99,72 +85,49 @@ fn rules(table: &mut Table, Clause(each, rule): Clause, ports: Ports) -> Vec<Rul
 fn members(table: &mut Table, each: Each) -> Vec<Rule> {
     let mut add = |name: &str, members| {
         table.sets.insert(name.to_owned(), members);
-        set(name)
+        name.to_owned()
     };
     match each {
         Each::Once => vec![vec![]],
-        Each::Ingress(name, devices) => {
-            let named = vec![is(IIFNAME, add(name, Set::devices(&devices)))];
-            let others = unnamed(&devices).map(|index| vec![is(IIF, index)]);
-            others.chain([named]).collect()
-        }
+        Each::Ingress(name, devices) => vec![vec![INPUT_DEVICE.is_in(&add(name, Set::devices(&devices)))]],
         Each::Leaving(name, devices) => {
-            let named = vec![
-                is(IIFNAME, add(name, Set::devices(&devices))),
-                is_not(
-                    concat([IIFNAME, OIFNAME]),
-                    add(SAME_DEVICE, Set::device_pairs(&devices)),
-                ),
-            ];
-            let others = unnamed(&devices).map(|index| vec![is(IIF, index.clone()), is_not(OIF, index)]);
-            others.chain([named]).collect()
+            let named = add(name, Set::devices(&devices));
+            let same = add(SAME_DEVICE, Set::device_pairs(&devices));
+            vec![vec![
+                INPUT_DEVICE.is_in(&named),
+                INPUT_DEVICE.with_other_is_not_in(OUTPUT_DEVICE, &same),
+            ]]
         }
         Each::From(name, networks) => Ip::ALL
             .map(|ip| {
-                vec![is(
-                    ip.saddr(),
-                    add(&ip.set_name(name), Set::networks(ip, &networks)),
-                )]
+                vec![
+                    ip.source()
+                        .is_in(&add(&ip.set_name(name), Set::networks(ip, &networks))),
+                ]
             })
             .into(),
         Each::To(name, addresses) => Ip::ALL
             .map(|ip| {
-                vec![is(
-                    ip.daddr(),
-                    add(&ip.set_name(name), Set::addresses(ip, &addresses)),
-                )]
+                vec![
+                    ip.destination()
+                        .is_in(&add(&ip.set_name(name), Set::addresses(ip, &addresses))),
+                ]
             })
             .into(),
     }
-}
-
-/// Returns the indexes of the devices that no set of names can hold; a new index is a new container side
-fn unnamed(devices: &[IfName]) -> impl Iterator<Item = Expression> {
-    let devices = devices.iter().filter(|device| !rule::has_name(device));
-    devices.filter_map(|device| if_nametoindex(device.as_str()).ok().map(number))
 }
 
 /// Returns the alternative conditions for a kind of traffic
 fn traffic(traffic: Traffic, ports: Ports) -> Vec<Rule> {
     match traffic {
         Traffic::All => vec![vec![]],
-        Traffic::Replies => {
-            let states = Expression::List(vec![text("established"), text("related")]);
-            vec![vec![compare(ct("state"), Operator::IN, states)]]
-        }
+        Traffic::Replies => vec![vec![rule::has_state(&[State::Established, State::Related])]],
         Traffic::Translated => vec![vec![rule::is_translated()]],
-        Traffic::Dns => vec![vec![dport("tcp", DOMAIN_PORT)], vec![dport("udp", DOMAIN_PORT)]],
+        Traffic::Dns => vec![vec![to_port(Tcp, DOMAIN_PORT)], vec![to_port(Udp, DOMAIN_PORT)]],
         Traffic::Ports | Traffic::HostPorts => {
-            let tcp = ports
-                .tcp(traffic)
-                .into_iter()
-                .map(|port| vec![dport("tcp", port)]);
-            let both = [ports.control, ports.vxlan].map(|port| SetItem::Element(number(port)));
-            let udp = is(
-                field("udp", "dport"),
-                Expression::Named(NamedExpression::Set(both.into())),
-            );
-            tcp.chain([vec![udp]]).collect()
+            let tcp = ports.tcp(traffic).into_iter().map(|port| to_port(Tcp, port));
+            let udp = [ports.control, ports.vxlan].map(|port| to_port(Udp, port));
+            tcp.chain(udp).map(|test| vec![test]).collect()
         }
     }
 }

@@ -6,23 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use api::PortProtocol::Udp;
 use model::{IfName, Vni};
-use nftables::expr::{NamedExpression, Payload, PayloadBase, PayloadRaw};
-use nftables::stmt::{self, VerdictMap};
 use tokio::sync::watch;
 
-use crate::tables::rule::{ACCEPT, DROP, Expression, Ip, Rule, Statement, dport, is, number, set};
+use crate::tables::rule::{ACCEPT, DROP, Ip, Rule, Statement, VNI, count, to_port};
 use crate::tables::{Chain, Counter, Purpose, Set, Table};
 
 /// Beginning of the name of the chain for an address
 pub(super) const SOURCE_CHAIN: &str = "source-";
-
-/// The fifth to seventh byte of the VXLAN header, which follows the eight bytes of UDP
-const VNI: Expression = Expression::Named(NamedExpression::Payload(Payload::PayloadRaw(PayloadRaw {
-    base: PayloadBase::TH,
-    offset: 96,
-    len: 24,
-})));
 
 /// Addresses of neighbors, each with the network identifier of its packets
 pub type TunnelSources = BTreeSet<(IpAddr, Vni)>;
@@ -82,7 +74,7 @@ impl TunnelGuard {
 
     /// Returns the rules that accept packets of neighbors, and the one that drops the rest; adds all that they refer to
     ///
-    /// Each address has a chain: nft has sets of addresses with raw fields only from version 1.0.3, and not in JSON.
+    /// Each address has a chain: nft can list sets of addresses with raw fields only from version 1.0.3.
     pub(super) fn add_to(
         &self,
         table: &mut Table,
@@ -93,24 +85,20 @@ impl TunnelGuard {
         // In the syntax of nft, a name has no colon.
         let chain = |address: &IpAddr| format!("{SOURCE_CHAIN}{address}").replace(':', "_");
         for (address, identifiers) in &identifiers {
-            let accepts = identifiers.iter().map(|vni| vec![is(VNI, number(*vni)), ACCEPT]);
+            let accepts = identifiers.iter().map(|vni| vec![VNI.is(vni), ACCEPT]);
             table
                 .chains
                 .insert(chain(address), Chain::regular(accepts.collect()));
         }
         let accepts = Ip::ALL.map(|ip| {
             let name = ip.set_name("sources");
-            let (key, data) = (ip.saddr(), set(&name));
+            let lookup = ip.source().selects_chain(&name);
             let chains = identifiers.keys().map(|address| (*address, chain(address)));
             table.sets.insert(name, Set::jumps(ip, chains));
-            [
-                dport("udp", port),
-                Statement::VerdictMap(VerdictMap { key, data }),
-            ]
+            [to_port(Udp, port), lookup]
         });
-        let count = Statement::Counter(stmt::Counter::Named(self.dropped.name.into()));
         table.counters.push(self.dropped.clone());
-        (accepts, vec![dport("udp", port), count, DROP])
+        (accepts, vec![to_port(Udp, port), count(&self.dropped), DROP])
     }
 }
 

@@ -9,29 +9,33 @@
 //! ```
 
 use std::collections::BTreeSet;
+use std::hash::{Hash, Hasher};
 use std::net::{IpAddr, Ipv4Addr};
 
 use api::PortProtocol;
-use nftables::expr::{CTDir, FibFlag, MetaKey};
-use nftables::schema::SetType;
-use nftables::stmt::{Limit, Log, Operator};
-use nftables::types::{NfChainType, NfHook};
+use ipnetwork::Ipv4Network;
 use policy::flow::FIRST_EPHEMERAL_PORT;
 use policy::{Allow, Direction, Peers, Plan, PortRange, merge_ranges};
 
 use super::denials::GROUP;
 use crate::tables::rule::{
-    ACCEPT, DROP, Expression, Ip, RETURN, Rule, Statement, compare, concat, count, ct, ct_tuple, fib_type,
-    field, goto, is, is_not, masked, meta, number, range, set, text, vmap,
+    ACCEPT, CONNECTION_PROTOCOL, DROP, End, Field, Ip, PROTOCOL, RETURN, Rule, SERVER_PORT, State, Statement,
+    TCP_FLAGS, Tuple, count, goto, has_state, is_reply,
 };
-use crate::tables::{Chain, Counter, Set, Table};
+use crate::tables::{Chain, ChainKind, Counter, Hook, Set, Table};
 
 /// Priority in `postrouting` before source NAT, and in `input` after IPVS
 const BEFORE_SNAT: i32 = 98;
 const AFTER_IPVS: i32 = 200;
 
-/// Reports of forbidden packets in a second, and their burst
-const REPORTS: (u32, u32) = (200, 500);
+/// Limit of the reports of forbidden packets
+const REPORTS: Statement = Statement::Limit {
+    per_second: 200,
+    burst: 500,
+};
+
+/// Flag of the first segments of a TCP connection
+const SYN: u8 = 0x02;
 
 /// Source of the fields of a connection
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,16 +47,16 @@ enum View {
 
 impl View {
     /// Returns the address of the end that the rules of this direction protect
-    fn own(self, direction: Direction) -> Expression {
+    fn own(self, direction: Direction) -> Field<IpAddr> {
         match (self, direction) {
-            (Self::Conntrack, Direction::Egress) => ct_tuple(CTDir::Original, "ip saddr"),
-            (Self::Conntrack, Direction::Ingress) => ct_tuple(CTDir::Reply, "ip saddr"),
-            (Self::Headers, Direction::Egress) => Ip::V4.saddr(),
-            (Self::Headers, Direction::Ingress) => Ip::V4.daddr(),
+            (Self::Conntrack, Direction::Egress) => Ip::V4.of_connection(Tuple::Original, End::Source),
+            (Self::Conntrack, Direction::Ingress) => Ip::V4.of_connection(Tuple::Reply, End::Source),
+            (Self::Headers, Direction::Egress) => Ip::V4.source(),
+            (Self::Headers, Direction::Ingress) => Ip::V4.destination(),
         }
     }
 
-    fn peer(self, direction: Direction) -> Expression {
+    fn peer(self, direction: Direction) -> Field<IpAddr> {
         self.own(match direction {
             Direction::Ingress => Direction::Egress,
             Direction::Egress => Direction::Ingress,
@@ -60,10 +64,10 @@ impl View {
     }
 
     /// Returns the protocol, and the port of the server
-    fn service(self, protocol: PortProtocol) -> (Expression, Expression) {
+    fn service(self, protocol: PortProtocol) -> (Field<u8>, Field<u16>) {
         match self {
-            Self::Conntrack => (ct("protocol"), ct_tuple(CTDir::Reply, "proto-src")),
-            Self::Headers => (meta(MetaKey::L4proto), field(protocol.id(), "dport")),
+            Self::Conntrack => (CONNECTION_PROTOCOL, SERVER_PORT),
+            Self::Headers => (PROTOCOL, End::Destination.port(protocol)),
         }
     }
 }
@@ -78,7 +82,7 @@ pub(super) fn table(plan: &Plan, denied: &Counter) -> Table {
         ..Table::default()
     }
     .with_set("isolated", Set::addresses(Ip::V4, &addresses))
-    .with_set("itself", Set::address_pairs(&addresses));
+    .with_set("itself", Set::address_pairs(Ip::V4, &addresses));
     table.chains.insert("deny".to_owned(), deny(plan, denied));
     let mut entry = |direction| {
         let [tracked, other] =
@@ -87,21 +91,16 @@ pub(super) fn table(plan: &Plan, denied: &Counter) -> Table {
     };
     let (egress, ingress) = (entry(Direction::Egress), entry(Direction::Ingress));
     let unseen = unseen_servers().into_iter().filter(|_rule| !plan.audits);
-    let input = [unconcerned(&isolated, [Ip::V4.saddr()])]
+    let input = [unconcerned(&isolated, [Ip::V4.source()])]
         .into_iter()
         .chain(egress.clone());
-    let postrouting = [unconcerned(&isolated, [Ip::V4.saddr(), Ip::V4.daddr()])].into_iter();
+    let postrouting = [unconcerned(&isolated, [Ip::V4.source(), Ip::V4.destination()])].into_iter();
     let postrouting = postrouting.chain(unseen).chain(egress).chain(ingress);
     table
+        .with_chain(ChainKind::Filter, Hook::Input, AFTER_IPVS, Vec::from_iter(input))
         .with_chain(
-            NfChainType::Filter,
-            NfHook::Input,
-            AFTER_IPVS,
-            Vec::from_iter(input),
-        )
-        .with_chain(
-            NfChainType::Filter,
-            NfHook::Postrouting,
+            ChainKind::Filter,
+            Hook::Postrouting,
             BEFORE_SNAT,
             Vec::from_iter(postrouting),
         )
@@ -110,64 +109,49 @@ pub(super) fn table(plan: &Plan, denied: &Counter) -> Table {
 /// Returns a rule that spares the packets of tunnels all lookups: they are untracked, and have other addresses
 ///
 /// Frames that the accelerator carries meet no other rule of policies.
-fn unconcerned(isolated: &BTreeSet<Ipv4Addr>, ends: impl IntoIterator<Item = Expression>) -> Rule {
+fn unconcerned(isolated: &BTreeSet<Ipv4Addr>, ends: impl IntoIterator<Item = Field<IpAddr>>) -> Rule {
     let [first, last] = [isolated.first(), isolated.last()].map(|it| it.map_or(0, |it| it.to_bits()));
-    let mask = !u32::MAX.unbounded_shr((first ^ last).leading_zeros());
-    let [network, mask] = [first & mask, mask].map(|bits| text(Ipv4Addr::from_bits(bits)));
-    let outside = ends
-        .into_iter()
-        .map(|end| is_not(masked(end, mask.clone()), network.clone()));
-    let untracked = compare(ct("state"), Operator::IN, text("untracked"));
-    [untracked].into_iter().chain(outside).chain([ACCEPT]).collect()
+    let common_bits = (first ^ last).leading_zeros() as u8;
+    let covering = Ipv4Network::new(Ipv4Addr::from_bits(first), common_bits).expect("an address has 32 bits");
+    let mut rule = vec![has_state(&[State::Untracked])];
+    rule.extend(ends.into_iter().map(|end| end.is_outside(covering.into())));
+    rule.push(ACCEPT);
+    rule
 }
 
 fn is_untracked() -> Statement {
-    compare(
-        ct("state"),
-        Operator::IN,
-        Expression::List(vec![text("invalid"), text("untracked")]),
-    )
+    has_state(&[State::Invalid, State::Untracked])
 }
 
 fn is_new() -> Statement {
-    compare(ct("state"), Operator::IN, text("new"))
+    has_state(&[State::New])
 }
 
 /// Returns rules that keep a connection which is older than conntrack from entering it with the server as its client
 fn unseen_servers() -> [Rule; 2] {
-    [Ip::V4.saddr(), Ip::V4.daddr()].map(|address| {
+    [Ip::V4.source(), Ip::V4.destination()].map(|address| {
         vec![
             is_new(),
-            is(meta(MetaKey::L4proto), number(PortProtocol::Tcp as u8)),
-            is(masked(field("tcp", "flags"), text("syn")), number(0_u8)),
-            // The crate nftables writes its operator LT as `>`.
-            compare(
-                field("tcp", "sport"),
-                Operator::LEQ,
-                number(FIRST_EPHEMERAL_PORT - 1),
-            ),
-            compare(field("tcp", "dport"), Operator::GEQ, number(FIRST_EPHEMERAL_PORT)),
-            is(address, set("isolated")),
+            TCP_FLAGS.has_no_bit_of(&SYN),
+            End::Source
+                .port(PortProtocol::Tcp)
+                .is_at_most(&(FIRST_EPHEMERAL_PORT - 1)),
+            End::Destination
+                .port(PortProtocol::Tcp)
+                .is_at_least(&FIRST_EPHEMERAL_PORT),
+            address.is_in("isolated"),
             DROP,
         ]
     })
 }
 
 fn deny(plan: &Plan, denied: &Counter) -> Chain {
-    let limit = Statement::Limit(Limit {
-        rate: REPORTS.0,
-        rate_unit: None,
-        per: Some("second".into()),
-        burst: Some(REPORTS.1),
-        burst_unit: None,
-        inv: None,
-    });
-    let report = [limit, Statement::Log(Some(Log::new(Some(GROUP.into()))))];
+    let report = [REPORTS, Statement::Log { group: GROUP }];
     Chain::regular(match plan.audits {
         true => vec![[&[is_new(), count(denied)], &report[..]].concat(), vec![ACCEPT]],
         false => vec![
             // The headers of a reply do not name the client first.
-            vec![is(ct("direction"), text("reply")), count(denied), DROP],
+            vec![is_reply(), count(denied), DROP],
             report.into(),
             vec![count(denied), DROP],
         ],
@@ -202,17 +186,17 @@ fn add_map(table: &mut Table, plan: &Plan, direction: Direction, view: View) -> 
     table
         .sets
         .insert(name.clone(), Set::jumps(Ip::V4, jumps.into_iter()));
-    vmap(view.own(direction), &name)
+    view.own(direction).selects_chain(&name)
 }
 
 fn add_rules(table: &mut Table, allows: &[Allow], direction: Direction, view: View) -> String {
     let mut rules = Vec::new();
     for allow in allows {
-        let mut peer = |peers| Some(is(view.peer(direction), addresses(table, peers)));
+        let mut peer = |peers| Some(is_among(table, view.peer(direction), peers));
         let peers = allow
             .peers
             .as_ref()
-            .map_or(vec![None], |all| all.iter().map(&mut peer).collect());
+            .map_or_else(|| vec![None], |all| all.iter().map(&mut peer).collect());
         let services = allow.ports.as_ref().map_or_else(
             || vec![vec![]],
             |ports| {
@@ -230,15 +214,16 @@ fn add_rules(table: &mut Table, allows: &[Allow], direction: Direction, view: Vi
     }
     // A container reaches itself through a Service, and its host reaches it for health checks.
     rules.push(vec![
-        is(concat([view.own(direction), view.peer(direction)]), set("itself")),
+        view.own(direction)
+            .with_other_is_in(view.peer(direction), "itself"),
         RETURN,
     ]);
     if direction == Direction::Ingress {
-        rules.push(vec![is(fib_type(FibFlag::Saddr), text("local")), RETURN]);
+        rules.push(vec![End::Source.is_local(), RETURN]);
     }
     rules.push(vec![goto("deny")]);
     // It is named after its rules, so that other chains can change without it.
-    let name = format!("{direction:?}-{}", digest(serde_json::to_vec(&rules))).to_lowercase();
+    let name = format!("{direction:?}-{}", digest(&rules)).to_lowercase();
     table.chains.insert(name.clone(), Chain::regular(rules));
     name
 }
@@ -253,45 +238,58 @@ fn has_port(table: &mut Table, view: View, protocol: PortProtocol, ports: &[Port
             .iter()
             .map(|(start, end)| (*start as u16, (end - 1) as u16)),
     );
-    let ports = match ranges[..] {
+    let (has_protocol, port) = view.service(protocol);
+    let mut rule = vec![has_protocol.is(&(protocol as u8))];
+    match ranges[..] {
         [] => return None,
-        [(0, u16::MAX)] => None,
-        [(first, last)] => Some(range(number(first), number(last))),
+        [(0, u16::MAX)] => {}
+        [(first, last)] => rule.push(port.is_between(&first, &last)),
         // nft cannot read its own listing of such a set without a name.
         [_, _, ..] => {
-            let name = format!("ports-{}", digest(serde_json::to_vec(&ranges)));
-            table
-                .sets
-                .insert(name.clone(), Set::ranges(SetType::InetService, &ranges, number));
-            Some(set(&name))
+            let name = format!("ports-{}", digest(&ranges));
+            rule.push(port.is_in(&name));
+            table.sets.insert(name, Set::port_ranges(&ranges));
         }
-    };
-    let (has, port) = view.service(protocol);
-    let tests = [
-        Some(is(has, number(protocol as u8))),
-        ports.map(|ports| is(port, ports)),
-    ];
-    Some(tests.into_iter().flatten().collect())
+    }
+    Some(rule)
 }
 
-fn digest(json: serde_json::Result<Vec<u8>>) -> String {
-    blake3::hash(&json.unwrap_or_default()).to_hex()[..20].to_owned()
-}
-
-fn addresses(table: &mut Table, peers: &Peers) -> Expression {
-    match peers {
-        Peers::Ranges(ranges) if ranges.len() == 1 => range(text(ranges[0].0), text(ranges[0].1)),
+/// Returns the test of an address for these peers, and adds its set to the table
+fn is_among(table: &mut Table, address: Field<IpAddr>, peers: &Peers) -> Statement {
+    let (name, set) = match peers {
         Peers::Ranges(ranges) => {
-            let name = format!("blocks-{}", digest(serde_json::to_vec(ranges)));
-            table
-                .sets
-                .insert(name.clone(), Set::ranges(SetType::Ipv4Addr, ranges, text));
-            set(&name)
+            if let [(first, last)] = ranges[..] {
+                return address.is_between(&first.into(), &last.into());
+            }
+            let ends = ranges.iter().map(|&(first, last)| (first.into(), last.into()));
+            (
+                format!("blocks-{}", digest(ranges)),
+                Set::address_ranges(Ip::V4, ends),
+            )
         }
-        Peers::Set(members) => {
-            let name = format!("peers-{}", members.name);
-            table.sets.insert(name.clone(), Set::shared(&members.addresses));
-            set(&name)
-        }
+        Peers::Set(members) => (format!("peers-{}", members.name), Set::shared(&members.addresses)),
+    };
+    let test = address.is_in(&name);
+    table.sets.insert(name, set);
+    test
+}
+
+/// Returns a name for the content of a chain or a set; users choose that content, so it must not collide
+fn digest(content: &impl Hash) -> String {
+    let mut digest = Digest(blake3::Hasher::new());
+    content.hash(&mut digest);
+    digest.0.finalize().to_hex()[..20].to_owned()
+}
+
+struct Digest(blake3::Hasher);
+
+impl Hasher for Digest {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    fn finish(&self) -> u64 {
+        let [a, b, c, d, e, f, g, h, ..] = *self.0.finalize().as_bytes();
+        u64::from_le_bytes([a, b, c, d, e, f, g, h])
     }
 }

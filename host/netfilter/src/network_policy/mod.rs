@@ -7,14 +7,13 @@ mod connections;
 mod denials;
 mod ports;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use policy::Plan;
 use tokio::sync::watch;
 
 pub use self::denials::read_denials;
-use crate::subprocess::{self, SubprocessError};
+use crate::subprocess;
 use crate::tables::{Counter, Purpose, Tables};
 
 const BRIDGE_CALLS_IP: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
@@ -46,7 +45,7 @@ impl PolicyTables {
         self.tables
             .set_table(Purpose::Policy, table)
             .await
-            .map_err(explain)
+            .map_err(|error| error.to_string())
     }
 
     /// Sets the rules for the ports of a bridge; `closes` cuts isolated containers off
@@ -57,7 +56,7 @@ impl PolicyTables {
         self.tables
             .set_table(Purpose::Ports, table)
             .await
-            .map_err(explain)
+            .map_err(|error| error.to_string())
     }
 
     /// Has the frames of bridges pass the rules for connections
@@ -96,13 +95,4 @@ impl PolicyTables {
             self.forged.packets(Purpose::Ports, device),
         )
     }
-}
-
-fn explain(error: Arc<SubprocessError>) -> String {
-    let cause = if let SubprocessError::Refused(cause) = &*error {
-        cause.clone()
-    } else {
-        error.to_string()
-    };
-    format!("the kernel refuses the table: {cause}; install its modules for nftables")
 }

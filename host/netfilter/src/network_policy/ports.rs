@@ -2,14 +2,17 @@
 
 use std::net::Ipv4Addr;
 
-use nftables::types::{NfChainType, NfHook};
+use model::{IfName, Mac};
 use policy::{Guard, Plan};
 
 use crate::tables::rule::{
-    ACCEPT, DROP, Expression, IIFNAME, Ip, OIFNAME, Rule, count, field, is, is_not, masked, number, text,
-    vmap,
+    ACCEPT, ARP_SENDER_ADDRESS, ARP_SENDER_MAC, DESTINATION_MAC, DROP, ETHER_TYPE, Field, INPUT_DEVICE, Ip,
+    OUTPUT_DEVICE, Rule, SOURCE_MAC, count,
 };
-use crate::tables::{Chain, Counter, Set, Table};
+use crate::tables::{Chain, ChainKind, Counter, Hook, Set, Table};
+
+/// The bit of a MAC address that makes it one of broadcast or multicast
+const GROUP_BIT: Mac = Mac::new([1, 0, 0, 0, 0, 0]);
 
 /// Priority before br_netfilter, and so before conntrack
 const PRIORITY: i32 = -300;
@@ -43,97 +46,84 @@ pub(super) fn table(plan: &Plan, closes: bool, forged: &Counter) -> Table {
                 .map(|device| (&**device, format!("{side}-{device}"))),
         )
     };
-    let unknown = || text(format_args!("{}*", link::HOST_END_PREFIX));
-    let rules =
-        |device: Expression, map| [vec![vmap(device.clone(), map)], vec![is(device, unknown()), DROP]];
+    let rules = |device: Field<IfName>, map| {
+        let is_unknown = device.starts_with(link::HOST_END_PREFIX);
+        [vec![device.selects_chain(map)], vec![is_unknown, DROP]]
+    };
     table
         .with_set("from", jumps("from"))
         .with_set("to", jumps("to"))
         .with_chain(
-            NfChainType::Filter,
-            NfHook::Prerouting,
+            ChainKind::Filter,
+            Hook::Prerouting,
             PRIORITY,
-            rules(IIFNAME, "from"),
+            rules(INPUT_DEVICE, "from"),
         )
         // Frames to 01:80:c2:00:00:0x pass only this hook, and the bridge learns their source.
         .with_chain(
-            NfChainType::Filter,
-            NfHook::Input,
+            ChainKind::Filter,
+            Hook::Input,
             PRIORITY,
-            rules(IIFNAME, "from"),
+            rules(INPUT_DEVICE, "from"),
         )
         .with_chain(
-            NfChainType::Filter,
-            NfHook::Postrouting,
+            ChainKind::Filter,
+            Hook::Postrouting,
             PRIORITY,
-            rules(OIFNAME, "to"),
+            rules(OUTPUT_DEVICE, "to"),
         )
 }
 
 fn sent(guard: &Guard, forged: &Counter) -> Vec<Rule> {
-    let (mac, count) = (|| text(guard.mac), || count(forged));
-    let mut rules = vec![vec![is_not(field("ether", "saddr"), mac()), count(), DROP]];
+    let mut rules = vec![vec![SOURCE_MAC.is_not(&guard.mac), count(forged), DROP]];
     if guard.egress.is_some() {
         rules.push(vec![
-            is(ether_type(), number(IPV4)),
-            is(group_bit(), text(GROUP)),
+            ETHER_TYPE.is(&IPV4),
+            DESTINATION_MAC.has_any_bit_of(&GROUP_BIT),
             DROP,
         ]);
     }
     for address in &guard.addresses {
-        rules.push(vec![
-            is(ether_type(), number(IPV4)),
-            is(Ip::V4.saddr(), text(address)),
-            ACCEPT,
-        ]);
+        rules.push(vec![Ip::V4.source().is(&(*address).into()), ACCEPT]);
     }
     // A probe for a duplicate address has no sender.
     for address in guard.addresses.iter().chain([&Ipv4Addr::UNSPECIFIED]) {
-        let sender = [
-            is(field("arp", "saddr ether"), mac()),
-            is(field("arp", "saddr ip"), text(address)),
-        ];
-        rules.push([&[is(ether_type(), number(ARP))], &sender[..], &[ACCEPT]].concat());
+        rules.push(vec![
+            ARP_SENDER_MAC.is(&guard.mac),
+            ARP_SENDER_ADDRESS.is(&(*address).into()),
+            ACCEPT,
+        ]);
     }
-    rules.extend([IPV4, ARP, TAG, OUTER_TAG].map(|kind| vec![is(ether_type(), number(kind)), count(), DROP]));
+    rules.extend([IPV4, ARP, TAG, OUTER_TAG].map(|kind| vec![ETHER_TYPE.is(&kind), count(forged), DROP]));
     rules.push(vec![if guard.is_isolated() { DROP } else { ACCEPT }]);
     rules
 }
 
 fn received(guard: &Guard) -> Vec<Rule> {
-    let is_ip = || is(ether_type(), number(IPV4));
-    let to_own = |address| {
+    let to_own = |address: &Ipv4Addr| {
         vec![
-            is(field("ether", "daddr"), text(guard.mac)),
-            is_ip(),
-            is(Ip::V4.daddr(), text(address)),
+            DESTINATION_MAC.is(&guard.mac),
+            Ip::V4.destination().is(&(*address).into()),
             ACCEPT,
         ]
     };
     let mut rules: Vec<Rule> = guard.addresses.iter().map(to_own).collect();
     rules.push(vec![
-        is_not(group_bit(), text(GROUP)),
-        is_not(field("ether", "daddr"), text(guard.mac)),
+        DESTINATION_MAC.has_no_bit_of(&GROUP_BIT),
+        DESTINATION_MAC.is_not(&guard.mac),
         DROP,
     ]);
-    rules.push(vec![is(ether_type(), number(ARP)), ACCEPT]);
+    rules.push(vec![ETHER_TYPE.is(&ARP), ACCEPT]);
     if guard.ingress.is_none() {
-        rules.push(vec![is_ip(), is(group_bit(), text(GROUP)), ACCEPT]);
+        rules.push(vec![
+            ETHER_TYPE.is(&IPV4),
+            DESTINATION_MAC.has_any_bit_of(&GROUP_BIT),
+            ACCEPT,
+        ]);
     }
     if !guard.is_isolated() {
-        rules.push(vec![is_not(ether_type(), number(IPV4)), ACCEPT]);
+        rules.push(vec![ETHER_TYPE.is_not(&IPV4), ACCEPT]);
     }
     rules.push(vec![DROP]);
     rules
-}
-
-const GROUP: &str = "01:00:00:00:00:00";
-
-fn group_bit() -> Expression {
-    masked(field("ether", "daddr"), text(GROUP))
-}
-
-/// Returns the type of the outermost header, which is that of a tag if there is one
-fn ether_type() -> Expression {
-    field("ether", "type")
 }

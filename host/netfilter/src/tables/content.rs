@@ -6,13 +6,9 @@ use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
 use model::IfName;
-use nftables::expr::{Range, Verdict};
-use nftables::schema::{SetType, SetTypeValue};
-use nftables::stmt::JumpTarget;
-use nftables::types::{NfChainType, NfHook};
 
 use super::Counter;
-use super::rule::{self, Expression, Ip, Rule};
+use super::rule::{Constant, Ip, Rule, device_bytes};
 
 /// Sets, chains and objects, by name
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -21,7 +17,7 @@ pub(crate) struct Table {
     pub(crate) chains: BTreeMap<String, Chain>,
     pub(crate) counters: Vec<Counter>,
     /// Quotas that match after this number of bytes
-    pub(crate) quotas: BTreeMap<&'static str, u32>,
+    pub(crate) quotas: BTreeMap<&'static str, u64>,
     /// It drops nothing, and a copy would report each packet again
     pub(crate) only_reports: bool,
 }
@@ -29,19 +25,65 @@ pub(crate) struct Table {
 /// A chain, which accepts packets that no rule decides about
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Chain {
-    /// Type, hook and priority; none for the target of a jump
-    pub(super) base: Option<(NfChainType, NfHook, i32)>,
+    /// None for the target of a jump
+    pub(super) base: Option<Base>,
     pub(super) rules: Vec<Rule>,
+}
+
+/// The place at which packets enter a chain
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Base {
+    pub(super) kind: ChainKind,
+    pub(super) hook: Hook,
+    pub(super) priority: i32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ChainKind {
+    Filter,
+    /// It sees only the first packet of a connection, and may translate its addresses
+    Nat,
+}
+
+/// A hook of IP; those of a bridge have the same numbers
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(i32)]
+pub(crate) enum Hook {
+    Prerouting = libc::NF_INET_PRE_ROUTING,
+    Input = libc::NF_INET_LOCAL_IN,
+    Forward = libc::NF_INET_FORWARD,
+    Output = libc::NF_INET_LOCAL_OUT,
+    Postrouting = libc::NF_INET_POST_ROUTING,
 }
 
 /// A named set or map
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Set {
-    pub(super) key: SetTypeValue<'static>,
+    pub(super) key: Key,
+    /// Each key consists of two values
+    pub(super) has_pairs: bool,
     pub(super) kind: SetKind,
-    pub(super) elements: Vec<Expression>,
+    pub(super) elements: BTreeSet<Element>,
     /// Further elements, which may be too many to copy or compare at each change
-    pub(super) members: Option<Arc<BTreeSet<Ipv4Addr>>>,
+    pub(super) members: Arc<BTreeSet<Ipv4Addr>>,
+}
+
+/// Type of the keys of a set
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Key {
+    Address(Ip),
+    Port,
+    Device,
+}
+
+/// An element of a set, with keys as the kernel has them
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Element {
+    Key(Vec<u8>),
+    /// The first and the last key
+    Range(Vec<u8>, Vec<u8>),
+    /// A key, and the chain to jump to
+    Jump(Vec<u8>, String),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,8 +131,8 @@ impl Table {
     /// Adds a base chain, which has the name of its hook
     pub(crate) fn with_chain(
         mut self,
-        kind: NfChainType,
-        hook: NfHook,
+        kind: ChainKind,
+        hook: Hook,
         priority: i32,
         rules: impl Into<Vec<Rule>>,
     ) -> Self {
@@ -102,9 +144,9 @@ impl Table {
 
 impl Chain {
     /// Returns a chain on a hook
-    pub(crate) const fn base(kind: NfChainType, hook: NfHook, priority: i32, rules: Vec<Rule>) -> Self {
+    pub(crate) const fn base(kind: ChainKind, hook: Hook, priority: i32, rules: Vec<Rule>) -> Self {
         Self {
-            base: Some((kind, hook, priority)),
+            base: Some(Base { kind, hook, priority }),
             rules,
         }
     }
@@ -115,20 +157,31 @@ impl Chain {
     }
 }
 
+impl Element {
+    pub(super) fn of(key: &impl Constant) -> Self {
+        Self::Key(key.bytes())
+    }
+
+    fn range<T: Constant>(first: &T, last: &T) -> Self {
+        Self::Range(first.bytes(), last.bytes())
+    }
+}
+
 impl Set {
-    fn new(key: SetType, kind: SetKind, elements: impl Iterator<Item = Expression>) -> Self {
+    fn new(key: Key, kind: SetKind, elements: impl IntoIterator<Item = Element>) -> Self {
         Self {
-            key: SetTypeValue::Single(key),
+            key,
+            has_pairs: false,
             kind,
-            elements: elements.collect(),
-            members: None,
+            elements: elements.into_iter().collect(),
+            members: Arc::default(),
         }
     }
 
     /// Returns a set with the addresses of one IP version
     pub(crate) fn addresses(ip: Ip, addresses: &BTreeSet<IpAddr>) -> Self {
         let addresses = addresses.iter().filter(|address| Ip::of(**address) == ip);
-        Self::new(ip.set_type(), SetKind::Values, addresses.map(rule::text))
+        Self::new(Key::Address(ip), SetKind::Values, addresses.map(Element::of))
     }
 
     /// Returns a set with the networks of one IP version, without those inside another one: it refuses overlaps
@@ -140,38 +193,45 @@ impl Set {
             .collect();
         let mut outer: Vec<IpNetwork> = sorted.into_values().collect();
         outer.dedup_by(|next, kept| kept.contains(next.network()));
-        let prefixes = outer
+        let ranges = outer
             .iter()
-            .map(|network| rule::prefix(network.network(), network.prefix()));
-        Self::new(ip.set_type(), SetKind::Intervals, prefixes)
+            .map(|network| (network.network(), network.broadcast()));
+        Self::address_ranges(ip, ranges)
     }
 
-    /// Returns a set of ranges, each with its first and last value; they are ascending and apart
-    pub(crate) fn ranges<T: Copy>(key: SetType, ranges: &[(T, T)], value: fn(T) -> Expression) -> Self {
-        let ends = ranges.iter().map(|(first, last)| [*first, *last].map(value));
-        let ranges = ends.map(|range| Expression::Range(Range { range }.into()));
-        Self::new(key, SetKind::Intervals, ranges)
+    /// Returns a set with the ranges of one IP version, each with its first and last address; they do not overlap
+    pub(crate) fn address_ranges(ip: Ip, ranges: impl Iterator<Item = (IpAddr, IpAddr)>) -> Self {
+        let ranges = ranges.filter(|(first, _last)| Ip::of(*first) == ip);
+        let ranges = ranges.map(|(first, last)| Element::range(&first, &last));
+        Self::new(Key::Address(ip), SetKind::Intervals, ranges)
+    }
+
+    /// Returns a set of ranges, each with its first and last port; they do not overlap
+    pub(crate) fn port_ranges(ranges: &[(u16, u16)]) -> Self {
+        let ranges = ranges.iter().map(|(first, last)| Element::range(first, last));
+        Self::new(Key::Port, SetKind::Intervals, ranges)
     }
 
     /// Returns a set of names of devices
     pub(crate) fn devices(devices: &[IfName]) -> Self {
-        Self::new(SetType::Ifname, SetKind::Values, names(devices))
+        Self::new(Key::Device, SetKind::Values, devices.iter().map(Element::of))
     }
 
     /// Returns a set in which each name of a device is paired with itself
     pub(crate) fn device_pairs(devices: &[IfName]) -> Self {
-        Self::pairs(SetType::Ifname, names(devices))
+        Self::pairs(Key::Device, devices.iter())
     }
 
-    /// Returns a set in which each IPv4 address is paired with itself
-    pub(crate) fn address_pairs(addresses: &BTreeSet<IpAddr>) -> Self {
-        Self::pairs(SetType::Ipv4Addr, addresses.iter().map(rule::text))
+    /// Returns a set in which each address of one IP version is paired with itself
+    pub(crate) fn address_pairs(ip: Ip, addresses: &BTreeSet<IpAddr>) -> Self {
+        let addresses = addresses.iter().filter(|address| Ip::of(**address) == ip);
+        Self::pairs(Key::Address(ip), addresses)
     }
 
-    fn pairs(key: SetType, values: impl Iterator<Item = Expression>) -> Self {
-        let pairs = values.map(|value| rule::concat([value.clone(), value]));
+    fn pairs<'a, T: Constant + 'a>(key: Key, values: impl Iterator<Item = &'a T>) -> Self {
+        let pairs = values.map(|value| Element::Key(value.bytes().repeat(2)));
         Self {
-            key: SetTypeValue::Concatenated(vec![key; 2].into()),
+            has_pairs: true,
             ..Self::new(key, SetKind::Values, pairs)
         }
     }
@@ -179,35 +239,26 @@ impl Set {
     /// Returns a set of IPv4 addresses without copying them
     pub(crate) fn shared(addresses: &Arc<BTreeSet<Ipv4Addr>>) -> Self {
         Self {
-            members: Some(Arc::clone(addresses)),
-            ..Self::new(SetType::Ipv4Addr, SetKind::Values, [].into_iter())
+            members: Arc::clone(addresses),
+            ..Self::new(Key::Address(Ip::V4), SetKind::Values, [])
         }
     }
 
     /// Returns a map from the addresses of one IP version to the chains to jump to
     pub(crate) fn jumps(ip: Ip, chains: impl Iterator<Item = (IpAddr, String)>) -> Self {
         let chains = chains.filter(|(address, _chain)| Ip::of(*address) == ip);
-        Self::new(ip.set_type(), SetKind::Verdicts, chains.map(jump))
+        let jumps = chains.map(|(address, chain)| Element::Jump(address.bytes(), chain));
+        Self::new(Key::Address(ip), SetKind::Verdicts, jumps)
     }
 
     /// Returns a map from the names of containers' devices to the chains to jump to
     pub(crate) fn device_jumps<'a>(chains: impl Iterator<Item = (&'a str, String)>) -> Self {
-        Self::new(SetType::Ifname, SetKind::Verdicts, chains.map(jump))
+        let jumps = chains.map(|(device, chain)| Element::Jump(device_bytes(device), chain));
+        Self::new(Key::Device, SetKind::Verdicts, jumps)
     }
 
     /// Returns a set in which rules record up to `size` addresses for some seconds
     pub(crate) fn recent(ip: Ip, size: u32, seconds: u32) -> Self {
-        Self::new(ip.set_type(), SetKind::Recent { size, seconds }, [].into_iter())
+        Self::new(Key::Address(ip), SetKind::Recent { size, seconds }, [])
     }
-}
-
-fn jump((key, chain): (impl std::fmt::Display, String)) -> Expression {
-    let jump = Verdict::Jump(JumpTarget { target: chain.into() });
-    Expression::List(vec![rule::text(key), Expression::Verdict(jump)])
-}
-
-/// Returns the names that JSON can express; another would fail the whole table
-fn names(devices: &[IfName]) -> impl Iterator<Item = Expression> {
-    let devices = devices.iter().filter(|device| rule::has_name(device));
-    devices.map(rule::device)
 }

@@ -6,8 +6,10 @@
 
 mod content;
 mod counter;
-mod lock;
-mod netlink;
+mod difference;
+mod encode;
+mod error;
+mod owner;
 mod place;
 pub(crate) mod rule;
 #[cfg(test)]
@@ -19,20 +21,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::RepairKind;
-use link::RulesetWatch;
 use model::IfName;
+use netlink::netfilter::{NftOwner, RulesetWatch};
 use service::repairs::Repairs;
 use tokio::sync::{Mutex, watch};
 
-pub(crate) use self::content::{Chain, Set, Table};
+pub(crate) use self::content::{Chain, ChainKind, Hook, Set, Table};
 pub(crate) use self::counter::Counter;
-use self::lock::Lock;
-use self::place::Place;
+pub use self::error::TableError;
+use self::owner::Owner;
 pub(crate) use self::place::Purpose;
+use self::place::{Family, Place};
 use self::write::{Written, write};
-use crate::nft;
+pub use crate::compat::probe;
 use crate::rule_changes::RuleChanges;
-use crate::subprocess::SubprocessError;
 
 /// Delay after a change: a program that flushes rules often replaces them right after
 const BURST_DELAY: Duration = Duration::from_millis(100);
@@ -42,7 +44,7 @@ const RETRY: Duration = Duration::from_secs(5);
 const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Result of the last attempt to write a table
-pub(crate) type Outcome = Result<(), Arc<SubprocessError>>;
+pub(crate) type Outcome = Result<(), TableError>;
 
 /// Writes the tables, and restores them after changes by other programs
 #[derive(Debug, Clone)]
@@ -62,8 +64,8 @@ struct State {
     written: Option<Written>,
     /// None before the end of the first attempt for the wanted content
     outcome: Option<Outcome>,
-    /// None before the first write of a locked table
-    lock: Option<Lock>,
+    /// None before the first write
+    owner: Option<Owner>,
 }
 
 impl Tables {
@@ -129,7 +131,7 @@ impl Tables {
     }
 
     /// Removes the earlier content of a table whose wanted content cannot be written
-    pub(crate) async fn remove_outdated(&self, purpose: Purpose) -> Result<(), SubprocessError> {
+    pub(crate) async fn remove_outdated(&self, purpose: Purpose) -> Result<(), TableError> {
         let mut states = self.states.lock().await;
         let state = states.entry(purpose).or_default();
         let may_exist = state.written.as_ref().is_none_or(|last| last.table.is_some());
@@ -137,7 +139,7 @@ impl Tables {
             write(
                 &purpose.place(&self.device),
                 &mut state.written,
-                &mut state.lock,
+                &mut state.owner,
                 None,
             )
             .await?;
@@ -175,8 +177,7 @@ impl Tables {
         }
         let mut outcome = Ok(());
         if !state.is_settled() {
-            let written = write(&place, &mut state.written, &mut state.lock, state.wanted.clone()).await;
-            outcome = written.map_err(Arc::new);
+            outcome = write(&place, &mut state.written, &mut state.owner, state.wanted.clone()).await;
         }
         if let Err(error) = &outcome {
             let is_news = !had_failed && purpose == Purpose::Masquerade;
@@ -186,11 +187,7 @@ impl Tables {
             } else {
                 log::Level::Debug
             };
-            log::log!(
-                level,
-                "cannot write the nftables table {}: nft: {error}",
-                place.name
-            );
+            log::log!(level, "cannot write the nftables table {}: {error}", place.name);
         }
         if outcome.is_err() != had_failed {
             self.failures.send_replace(());
@@ -207,14 +204,29 @@ impl State {
     }
 }
 
-/// Fails unless `nft` exists, and the kernel has tables for IPv4 and IPv6
-pub async fn probe() -> Result<(), SubprocessError> {
-    // One transaction, so the table never exists for others.
-    nft::apply(&Place::probe().removal()).await
+/// Fails unless the kernel has tables for IPv4 and IPv6
+pub async fn check_kernel() -> Result<(), TableError> {
+    // The removal creates the table in the same transaction, so it never exists for others.
+    let place = Place::unlocked(Family::Inet, "weave-probe");
+    Owner::open(&place).await?.remove(&place).await
+}
+
+/// Writes one chain of a table for IPv4, which nothing watches or repairs
+///
+/// It blocks, and acts in the calling thread's network namespace.
+pub(crate) fn set_chain_once(table: &str, name: &str, chain: &Chain) -> Result<(), TableError> {
+    let place = Place::unlocked(Family::Ipv4, table);
+    let mut batch = place.batch();
+    let mut encoder = place.encoder(&mut batch);
+    encoder.add_table();
+    encoder.add_chain(name, chain);
+    encoder.flush_chain(name);
+    encoder.add_rules(name, chain)?;
+    Ok(NftOwner::open()?.run(&batch)?)
 }
 
 /// Removes all tables from a host that leaves the network; a failure does not stop the removal of the rest
-pub(crate) async fn remove(device: &IfName) -> Result<(), SubprocessError> {
+pub(crate) async fn remove(device: &IfName) -> Result<(), TableError> {
     let mut removed = Ok(());
     for purpose in Purpose::ALL {
         removed = removed.and(write(&purpose.place(device), &mut None, &mut None, None).await);

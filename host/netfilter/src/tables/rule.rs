@@ -1,34 +1,178 @@
-//! Parts of rules, named as in nft(8).
+//! Rules as typed values: the fields of a packet, tests of them, and actions.
+//!
+//! A rule is a list of statements, and ends at the first test that fails. The test of a header's field includes the
+//! test that the packet has this header.
 
-use std::fmt::Display;
-use std::net::IpAddr;
+use std::marker::PhantomData;
+use std::net::{IpAddr, SocketAddr};
 
-use model::IfName;
-use nftables::expr::{
-    BinaryOperation, CT, CTDir, Fib, FibFlag, FibResult, Meta, MetaKey, NamedExpression, Payload,
-    PayloadField, Prefix, Range,
-};
-use nftables::schema::SetType;
-use nftables::stmt::{JumpTarget, Match, Operator, VerdictMap};
+use api::PortProtocol;
+use ipnetwork::IpNetwork;
+use model::{IfName, Mac, Vni};
 
-pub(crate) type Expression = nftables::expr::Expression<'static>;
-pub(crate) type Statement = nftables::stmt::Statement<'static>;
 pub(crate) type Rule = Vec<Statement>;
 
-pub(crate) const ACCEPT: Statement = Statement::Accept(None);
-pub(crate) const DROP: Statement = Statement::Drop(None);
-pub(crate) const RETURN: Statement = Statement::Return(None);
-pub(crate) const IIF: Expression = meta(MetaKey::Iif);
-pub(crate) const OIF: Expression = meta(MetaKey::Oif);
-pub(crate) const IIFNAME: Expression = meta(MetaKey::Iifname);
-pub(crate) const OIFNAME: Expression = meta(MetaKey::Oifname);
+pub(crate) const ACCEPT: Statement = Statement::Verdict(Verdict::Accept);
+pub(crate) const DROP: Statement = Statement::Verdict(Verdict::Drop);
+pub(crate) const RETURN: Statement = Statement::Verdict(Verdict::Return);
+
+pub(crate) const INPUT_DEVICE: Field<IfName> = Field::of(Source::InputDevice);
+pub(crate) const OUTPUT_DEVICE: Field<IfName> = Field::of(Source::OutputDevice);
+pub(crate) const SOURCE_MAC: Field<Mac> = Field::of(Source::Mac(End::Source));
+pub(crate) const DESTINATION_MAC: Field<Mac> = Field::of(Source::Mac(End::Destination));
+/// Type of the outermost header, which is that of a tag if there is one
+pub(crate) const ETHER_TYPE: Field<u16> = Field::of(Source::EtherType);
+pub(crate) const ARP_SENDER_MAC: Field<Mac> = Field::of(Source::ArpSenderMac);
+pub(crate) const ARP_SENDER_ADDRESS: Field<IpAddr> = Field::of(Source::ArpSenderAddress);
+pub(crate) const PROTOCOL: Field<u8> = Field::of(Source::Protocol);
+pub(crate) const TCP_FLAGS: Field<u8> = Field::of(Source::TcpFlags);
+pub(crate) const ICMPV6_TYPE: Field<u8> = Field::of(Source::Icmpv6Type);
+/// Network identifier of a UDP datagram that is known to be VXLAN
+pub(crate) const VNI: Field<Vni> = Field::of(Source::Vni);
+pub(crate) const CONNECTION_PROTOCOL: Field<u8> = Field::of(Source::ConnectionProtocol);
+/// Port on which the server of a connection listens, after any translation
+pub(crate) const SERVER_PORT: Field<u16> = Field::of(Source::ServerPort);
 
 /// A version of IP
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Ip {
     V4,
     V6,
 }
+
+/// The sender or the receiver of a packet
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum End {
+    Source,
+    Destination,
+}
+
+/// One of the two tuples of a tracked connection
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Tuple {
+    /// The client's packets, before any translation
+    Original,
+    /// The server's packets, before any translation
+    Reply,
+}
+
+/// State of a packet's connection, with its bit from linux/netfilter/nf_conntrack_common.h
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum State {
+    Invalid = 1,
+    Established = 1 << 1,
+    Related = 1 << 2,
+    New = 1 << 3,
+    Untracked = 1 << 6,
+}
+
+/// `IPS_DST_NAT` in the status of a connection
+const DESTINATION_IS_TRANSLATED: HostOrder = HostOrder(1 << 5);
+
+/// Something that the kernel can read from a packet or its connection
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Source {
+    InputIndex,
+    InputType,
+    InputDevice,
+    OutputDevice,
+    IpVersion,
+    Protocol,
+    Mac(End),
+    EtherType,
+    ArpSenderMac,
+    ArpSenderAddress,
+    Address(End, Ip),
+    /// A port of the protocol with this number
+    Port(End, u8),
+    TcpFlags,
+    Icmpv6Type,
+    Vni,
+    RouteType(End),
+    ConnectionState,
+    ConnectionStatus,
+    ConnectionDirection,
+    ConnectionProtocol,
+    ConnectionAddress(Tuple, End, Ip),
+    ServerPort,
+}
+
+/// A source whose values have this type
+#[derive(Debug)]
+pub(crate) struct Field<T>(Source, PhantomData<T>);
+
+/// A test or an action
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Statement {
+    Test(Source, Test),
+    /// The values of one or two sources are an element of a named set, or are none
+    Lookup {
+        sources: Vec<Source>,
+        set: String,
+        is_negated: bool,
+    },
+    /// The verdict that a named map has for the value of the source, if any
+    VerdictMap(Source, String),
+    Verdict(Verdict),
+    /// Adds the packet to a named counter
+    Count(&'static str),
+    /// Passes once a named quota is used up
+    Quota(&'static str),
+    /// Passes so many packets
+    Limit {
+        per_second: u64,
+        burst: u32,
+    },
+    /// Copies the packet to the reader of a group
+    Log {
+        group: u16,
+    },
+    /// Adds the value of the source to a named set, or renews it there
+    Record(Source, &'static str),
+    Masquerade {
+        random_ports: bool,
+    },
+    /// Translates an address to itself, which keeps later rules from translating it
+    KeepAddress(End, Ip),
+    /// Translates the destination
+    Redirect(SocketAddr),
+    /// Keeps the packet out of the connection table
+    Notrack,
+    /// Has the kernel report the rules that the packet meets
+    Trace,
+}
+
+/// A comparison with constants, which are bytes as the kernel has them
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Test {
+    Equal(Vec<u8>),
+    NotEqual(Vec<u8>),
+    StartsWith(Vec<u8>),
+    AtMost(Vec<u8>),
+    AtLeast(Vec<u8>),
+    Between(Vec<u8>, Vec<u8>),
+    /// Another test, of only the bits in this mask
+    Masked(Vec<u8>, Box<Self>),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Verdict {
+    Accept,
+    Drop,
+    Return,
+    Jump(String),
+    Goto(String),
+}
+
+/// A value that rules can compare a field with
+pub(crate) trait Constant {
+    /// Returns the bytes that the kernel has for it
+    fn bytes(&self) -> Vec<u8>;
+}
+
+/// A number of the kernel's own, which is not in the byte order of the network
+#[derive(Debug, Clone, Copy)]
+struct HostOrder(u32);
 
 impl Ip {
     pub(crate) const ALL: [Self; 2] = [Self::V4, Self::V6];
@@ -42,145 +186,234 @@ impl Ip {
         if self == Self::V4 { ipv4 } else { ipv6 }
     }
 
-    pub(crate) fn saddr(self) -> Expression {
-        field(self.either("ip", "ip6"), "saddr")
+    pub(crate) const fn source(self) -> Field<IpAddr> {
+        Field::of(Source::Address(End::Source, self))
     }
 
-    pub(crate) fn daddr(self) -> Expression {
-        field(self.either("ip", "ip6"), "daddr")
+    pub(crate) const fn destination(self) -> Field<IpAddr> {
+        Field::of(Source::Address(End::Destination, self))
+    }
+
+    /// Returns an address of a tracked connection
+    pub(crate) const fn of_connection(self, tuple: Tuple, end: End) -> Field<IpAddr> {
+        Field::of(Source::ConnectionAddress(tuple, end, self))
     }
 
     /// Returns the name of one of the two sets that a table for both versions needs
     pub(crate) fn set_name(self, stem: &str) -> String {
         format!("{stem}{}", self.either(4, 6))
     }
+}
 
-    pub(super) fn set_type(self) -> SetType {
-        self.either(SetType::Ipv4Addr, SetType::Ipv6Addr)
+impl End {
+    pub(crate) const fn port(self, protocol: PortProtocol) -> Field<u16> {
+        Field::of(Source::Port(self, protocol as u8))
+    }
+
+    /// Passes if this end has an address of this host
+    pub(crate) fn is_local(self) -> Statement {
+        Field::of(Source::RouteType(self)).is(&HostOrder(libc::RTN_LOCAL.into()))
+    }
+
+    pub(crate) fn is_not_local(self) -> Statement {
+        Field::of(Source::RouteType(self)).is_not(&HostOrder(libc::RTN_LOCAL.into()))
     }
 }
 
-pub(crate) const fn is(left: Expression, right: Expression) -> Statement {
-    compare(left, Operator::EQ, right)
+impl<T> Clone for Field<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
 }
 
-pub(crate) const fn is_not(left: Expression, right: Expression) -> Statement {
-    compare(left, Operator::NEQ, right)
+impl<T> Copy for Field<T> {}
+
+impl<T: Constant> Field<T> {
+    const fn of(source: Source) -> Self {
+        Self(source, PhantomData)
+    }
+
+    pub(crate) fn is(self, value: &T) -> Statement {
+        Statement::Test(self.0, Test::Equal(value.bytes()))
+    }
+
+    pub(crate) fn is_not(self, value: &T) -> Statement {
+        Statement::Test(self.0, Test::NotEqual(value.bytes()))
+    }
+
+    pub(crate) fn is_at_most(self, value: &T) -> Statement {
+        Statement::Test(self.0, Test::AtMost(value.bytes()))
+    }
+
+    pub(crate) fn is_at_least(self, value: &T) -> Statement {
+        Statement::Test(self.0, Test::AtLeast(value.bytes()))
+    }
+
+    /// Passes for both ends of the range, too
+    pub(crate) fn is_between(self, first: &T, last: &T) -> Statement {
+        let first = first.bytes();
+        let last = last.bytes();
+        let test = match first == last {
+            true => Test::Equal(first),
+            false => Test::Between(first, last),
+        };
+        Statement::Test(self.0, test)
+    }
+
+    pub(crate) fn has_any_bit_of(self, mask: &T) -> Statement {
+        let zeros = vec![0; mask.bytes().len()];
+        self.masked(mask, Test::NotEqual(zeros))
+    }
+
+    pub(crate) fn has_no_bit_of(self, mask: &T) -> Statement {
+        let zeros = vec![0; mask.bytes().len()];
+        self.masked(mask, Test::Equal(zeros))
+    }
+
+    pub(crate) fn is_in(self, set: &str) -> Statement {
+        lookup(&[self.0], set, false)
+    }
+
+    pub(crate) fn is_not_in(self, set: &str) -> Statement {
+        lookup(&[self.0], set, true)
+    }
+
+    /// Passes if a set has the pair of this field and another one
+    pub(crate) fn with_other_is_in(self, other: Self, set: &str) -> Statement {
+        lookup(&[self.0, other.0], set, false)
+    }
+
+    pub(crate) fn with_other_is_not_in(self, other: Self, set: &str) -> Statement {
+        lookup(&[self.0, other.0], set, true)
+    }
+
+    /// Jumps to the chain that a map has for the value, if any
+    pub(crate) fn selects_chain(self, map: &str) -> Statement {
+        Statement::VerdictMap(self.0, map.to_owned())
+    }
+
+    pub(crate) const fn record_in(self, set: &'static str) -> Statement {
+        Statement::Record(self.0, set)
+    }
+
+    fn masked(self, mask: &T, test: Test) -> Statement {
+        Statement::Test(self.0, Test::Masked(mask.bytes(), Box::new(test)))
+    }
 }
 
-pub(crate) const fn compare(left: Expression, op: Operator, right: Expression) -> Statement {
-    Statement::Match(Match { left, right, op })
+impl Field<IpAddr> {
+    pub(crate) fn is_inside(self, network: IpNetwork) -> Statement {
+        self.masked(&network.mask(), Test::Equal(network.network().bytes()))
+    }
+
+    pub(crate) fn is_outside(self, network: IpNetwork) -> Statement {
+        self.masked(&network.mask(), Test::NotEqual(network.network().bytes()))
+    }
 }
 
-/// Matches the packets of connections whose destination a rule has translated
+impl Field<IfName> {
+    pub(crate) fn starts_with(self, prefix: &str) -> Statement {
+        Statement::Test(self.0, Test::StartsWith(prefix.into()))
+    }
+}
+
+fn lookup(sources: &[Source], set: &str, is_negated: bool) -> Statement {
+    Statement::Lookup {
+        sources: sources.into(),
+        set: set.to_owned(),
+        is_negated,
+    }
+}
+
+/// Passes the packets of a protocol to a port
+pub(crate) fn to_port(protocol: PortProtocol, port: u16) -> Statement {
+    End::Destination.port(protocol).is(&port)
+}
+
+/// Passes the packets whose connection has one of these states
+pub(crate) fn has_state(states: &[State]) -> Statement {
+    let bits = states.iter().fold(0, |bits, state| bits | *state as u32);
+    Field::of(Source::ConnectionState).has_any_bit_of(&HostOrder(bits))
+}
+
+/// Passes the packets from the server of a connection
+pub(crate) fn is_reply() -> Statement {
+    Field::of(Source::ConnectionDirection).is(&(Tuple::Reply as u8))
+}
+
+/// Passes the packets of connections whose destination a rule has translated
 pub(crate) fn is_translated() -> Statement {
-    compare(ct("status"), Operator::IN, text("dnat"))
+    Field::of(Source::ConnectionStatus).has_any_bit_of(&DESTINATION_IS_TRANSLATED)
 }
 
-pub(crate) fn dport(protocol: &'static str, port: u16) -> Statement {
-    is(field(protocol, "dport"), number(port))
+pub(crate) fn is_not_translated() -> Statement {
+    Field::of(Source::ConnectionStatus).has_no_bit_of(&DESTINATION_IS_TRANSLATED)
 }
 
-/// Returns a field of a header
-pub(crate) fn field(protocol: &'static str, field: &'static str) -> Expression {
-    Expression::Named(NamedExpression::Payload(Payload::PayloadField(PayloadField {
-        protocol: protocol.into(),
-        field: field.into(),
-    })))
+pub(crate) fn has_no_input_device() -> Statement {
+    Field::of(Source::InputIndex).is(&HostOrder(0))
 }
 
-pub(crate) const fn meta(key: MetaKey) -> Expression {
-    Expression::Named(NamedExpression::Meta(Meta { key }))
+pub(crate) fn jump(chain: &str) -> Statement {
+    Statement::Verdict(Verdict::Jump(chain.to_owned()))
 }
 
-pub(crate) fn ct(key: &'static str) -> Expression {
-    Expression::Named(NamedExpression::CT(CT {
-        key: key.into(),
-        ..CT::default()
-    }))
+pub(crate) fn goto(chain: &str) -> Statement {
+    Statement::Verdict(Verdict::Goto(chain.to_owned()))
 }
 
-/// Returns the IPv4 address that the client of a connection has asked for
-pub(crate) fn original_daddr() -> Expression {
-    ct_tuple(CTDir::Original, "ip daddr")
+pub(crate) const fn count(counter: &super::Counter) -> Statement {
+    Statement::Count(counter.name)
 }
 
-/// Returns a field of one of the two tuples of a connection
-pub(crate) fn ct_tuple(direction: CTDir, key: &'static str) -> Expression {
-    Expression::Named(NamedExpression::CT(CT {
-        key: key.into(),
-        family: None,
-        dir: Some(direction),
-    }))
+/// Returns the name of a device as the kernel compares it, with zeros up to the greatest length
+pub(super) fn device_bytes(name: &str) -> Vec<u8> {
+    let mut bytes = Vec::from(name);
+    bytes.resize(libc::IFNAMSIZ.max(bytes.len()), 0);
+    bytes
 }
 
-pub(crate) fn masked(value: Expression, mask: Expression) -> Expression {
-    Expression::BinaryOperation(BinaryOperation::AND(value, mask).into())
-}
-
-pub(crate) fn goto(chain: &'static str) -> Statement {
-    Statement::Goto(JumpTarget { target: chain.into() })
-}
-
-/// Returns the verdict that a named map has for a key
-pub(crate) fn vmap(key: Expression, map: &str) -> Statement {
-    Statement::VerdictMap(VerdictMap { key, data: set(map) })
-}
-
-pub(crate) fn count(counter: &super::Counter) -> Statement {
-    Statement::Counter(nftables::stmt::Counter::Named(counter.name.into()))
-}
-
-/// Returns a range, or its only value
-pub(crate) fn range(first: Expression, last: Expression) -> Expression {
-    match first == last {
-        true => first,
-        false => Expression::Range(Range { range: [first, last] }.into()),
+impl Constant for u8 {
+    fn bytes(&self) -> Vec<u8> {
+        vec![*self]
     }
 }
 
-/// Returns the type of the route to the source or to the destination
-pub(crate) fn fib_type(address: FibFlag) -> Expression {
-    Expression::Named(NamedExpression::Fib(Fib {
-        result: FibResult::Type,
-        flags: [address].into(),
-    }))
-}
-
-pub(crate) fn concat(parts: [Expression; 2]) -> Expression {
-    Expression::Named(NamedExpression::Concat(parts.into()))
-}
-
-/// Returns a reference to a named set or map
-pub(crate) fn set(name: &str) -> Expression {
-    text(format_args!("@{name}"))
-}
-
-/// Returns an address, or the name of a constant
-pub(crate) fn text(value: impl Display) -> Expression {
-    Expression::String(value.to_string().into())
-}
-
-pub(crate) fn number(value: impl Into<u32>) -> Expression {
-    Expression::Number(value.into())
-}
-
-/// Returns true if JSON can express this name: one that begins with `@` refers to a set
-pub(crate) fn has_name(device: &IfName) -> bool {
-    !device.as_str().starts_with('@')
-}
-
-/// Returns the name of a device, in which an asterisk at the end is no wildcard
-pub(crate) fn device(name: &IfName) -> Expression {
-    match name.as_str().strip_suffix('*') {
-        Some(stem) => text(format_args!("{stem}\\*")),
-        None => text(name),
+impl Constant for u16 {
+    fn bytes(&self) -> Vec<u8> {
+        self.to_be_bytes().into()
     }
 }
 
-pub(crate) fn prefix(start: impl Display, length: u8) -> Expression {
-    Expression::Named(NamedExpression::Prefix(Prefix {
-        addr: Box::new(text(start)),
-        len: length.into(),
-    }))
+impl Constant for HostOrder {
+    fn bytes(&self) -> Vec<u8> {
+        self.0.to_ne_bytes().into()
+    }
+}
+
+impl Constant for Vni {
+    fn bytes(&self) -> Vec<u8> {
+        u32::from(*self).to_be_bytes()[1..].into()
+    }
+}
+
+impl Constant for Mac {
+    fn bytes(&self) -> Vec<u8> {
+        self.octets().into()
+    }
+}
+
+impl Constant for IpAddr {
+    fn bytes(&self) -> Vec<u8> {
+        match self {
+            Self::V4(address) => address.octets().into(),
+            Self::V6(address) => address.octets().into(),
+        }
+    }
+}
+
+impl Constant for IfName {
+    fn bytes(&self) -> Vec<u8> {
+        device_bytes(self.as_str())
+    }
 }

@@ -7,7 +7,7 @@ use model::Mac;
 use policy::{Allow, Guard, Members, Peers, Plan, PortRange};
 use testkit::{on_a_host, sh};
 
-use super::netlink::{OWNER, PERSIST};
+use super::owner::{OWNER, OWNER_AND_PERSIST};
 use super::*;
 use crate::masquerade::Masquerade;
 use crate::network_policy::PolicyTables;
@@ -121,22 +121,22 @@ fn a_table_for_policies_outlasts_flushes_and_its_owner() {
         // A saved ruleset
         sh("nft add table ip weave-policy");
         // The later runs are like those before Linux 6.9, and before 5.13.
-        for (run, flags) in [&[OWNER | PERSIST, OWNER][..], &[OWNER], &[]]
+        for (run, flags) in [&[OWNER_AND_PERSIST, OWNER][..], &[OWNER], &[]]
             .into_iter()
             .enumerate()
         {
             let tables = start();
-            let lock = Lock::with_first_of(flags, &Purpose::Policy.place(tables.device()))
+            let owner = Owner::with_first_of(flags, &Purpose::Policy.place(tables.device()))
                 .await
                 .unwrap();
-            let is_held = lock.holds_table();
+            let is_held = owner.holds_table();
             tables
                 .states
                 .lock()
                 .await
                 .entry(Purpose::Policy)
                 .or_default()
-                .lock = Some(lock);
+                .owner = Some(owner);
             for chain in [format!("a{run}"), format!("b{run}")] {
                 tables
                     .set_table(Purpose::Policy, one_chain(&chain))
@@ -226,7 +226,7 @@ fn plan(number: u8, audits: bool) -> Plan {
 
 #[test]
 #[cfg_attr(not(has_root), ignore = "needs root")]
-fn locked_tables_are_those_that_nft_would_write() {
+fn changes_of_policies_give_the_tables_of_a_new_start() {
     on_a_host(|_links| async {
         let tables = Tables::new("weave".parse().unwrap(), Repairs::default());
         let policies = PolicyTables::new(tables.clone());
@@ -236,27 +236,19 @@ fn locked_tables_are_those_that_nft_would_write() {
             policies.set_connections(Some(&plan)).await.unwrap();
             policies.set_ports(Some(&plan), number == 2).await.unwrap();
             handles.push(sh("nft --handle list ruleset | grep 'table ip weave-policy '"));
-            for (purpose, state) in tables.states.lock().await.iter() {
-                let Some(table) = &state.wanted else { continue };
-                let [own, other] = ["weave", "other"].map(|it| purpose.place(&it.parse().unwrap()));
-                nft::apply(&other.replacement(table)).await.unwrap();
-                let family = if *purpose == Purpose::Ports {
-                    "bridge"
-                } else {
-                    "ip"
-                };
-                // Chains and sets are listed in the order of their creation.
-                let [own, other] = [own, other].map(|place| {
-                    let text = sh(&format!(
-                        "nft list table {family} {} | sed '1d; $d; /flags owner/d'",
-                        place.name
-                    ));
-                    let parts = text.split("\n\n").map(|part| part.trim().to_owned());
-                    BTreeSet::from_iter(parts)
-                });
-                let differences = Vec::from_iter(own.symmetric_difference(&other));
-                assert!(own.len() > 5 && differences.is_empty(), "{differences:#?}");
-            }
+            let fresh = PolicyTables::new(Tables::new("fresh".parse().unwrap(), Repairs::default()));
+            fresh.set_connections(Some(&plan)).await.unwrap();
+            fresh.set_ports(Some(&plan), number == 2).await.unwrap();
+            // Chains and sets are listed in the order of their creation.
+            let [changed, started] = ["weave", "fresh"].map(|device| {
+                let text = sh(&format!(
+                    "{{ nft list table ip {device}-policy; echo; nft list table bridge {device}-ports 2>/dev/null; }} \
+                     | sed '/^table/d; /^}}/d; /flags owner/d'"
+                ));
+                BTreeSet::from_iter(text.split("\n\n").map(|part| part.trim().to_owned()))
+            });
+            let differences = Vec::from_iter(changed.symmetric_difference(&started));
+            assert!(changed.len() > 5 && differences.is_empty(), "{differences:#?}");
         }
         assert!(
             listing().contains("{ 81-255, 300-302, 400-65535 }"),
@@ -267,5 +259,23 @@ fn locked_tables_are_those_that_nft_would_write() {
         sh("nft list ruleset | unshare --net nft --file -");
         handles.dedup();
         assert_eq!(handles.len(), 1, "a change has replaced the table");
+    });
+}
+
+#[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
+fn failed_write_names_its_cause_and_the_outdated_table_can_be_removed() {
+    on_a_host(|_links| async {
+        let tables = Tables::new("weave".parse().unwrap(), Repairs::default());
+        tables.set_table(Purpose::Filter, one_chain("old")).await.unwrap();
+        let mut table = Table::default();
+        let rules = vec![vec![rule::jump("missing")]; 2000];
+        table.chains.insert("new".to_owned(), Chain::regular(rules));
+        let refused = tables.set_table(Purpose::Filter, Some(table)).await;
+        assert_eq!(refused, Err(TableError::Unsupported(nix::errno::Errno::ENOENT)));
+        assert!(listing().contains("chain old"), "{}", listing());
+
+        tables.remove_outdated(Purpose::Filter).await.unwrap();
+        assert_eq!(listing(), "");
     });
 }

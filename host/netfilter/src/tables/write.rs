@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use link::RulesetWatch;
+use netlink::netfilter::RulesetWatch;
 
+use super::TableError;
 use super::content::Table;
-use super::lock::Lock;
+use super::owner::Owner;
 use super::place::Place;
-use crate::nft;
-use crate::subprocess::SubprocessError;
 
 /// A table in the kernel; the default is its absence
 #[derive(Debug, Default)]
@@ -31,27 +30,29 @@ impl Written {
 pub(super) async fn write(
     place: &Place,
     last: &mut Option<Written>,
-    lock: &mut Option<Lock>,
+    slot: &mut Option<Owner>,
     table: Option<Arc<Table>>,
-) -> Result<(), SubprocessError> {
+) -> Result<(), TableError> {
     let previous = last.as_ref().and_then(|last| last.table.clone());
     // A kernel without nftables has no table.
     let exists = || previous.is_some() || matches!(place.fingerprint(None), Ok(Some(_)));
-    if table.is_none() && lock.is_none() && !exists() {
+    if table.is_none() && slot.is_none() && !exists() {
         *last = Some(Written::default());
         return Ok(());
     }
-    if place.is_locked && lock.is_none() {
-        *lock = Some(Lock::open(place).await.map_err(refused)?);
-    }
+    let owner = match slot {
+        Some(owner) => owner,
+        None => slot.insert(Owner::open(place).await?),
+    };
     let Some(table) = table else {
-        remove(place, lock, last.is_none()).await?;
+        owner.remove(place).await?;
+        *slot = None;
         *last = Some(Written::default());
         return Ok(());
     };
-    let is_held = lock.as_ref().is_some_and(Lock::holds_table);
+    let is_held = owner.holds_table();
     let watch = (!is_held).then(|| RulesetWatch::of_table(&place.name));
-    let own = update(place, lock, previous.as_deref(), &table).await?;
+    let own = update(place, owner, previous.as_deref(), &table).await?;
     let fingerprint = (!is_held).then(|| place.fingerprint(Some(&table)));
     // The report of a flush may be lost among those of the many rules that follow it.
     let has_raced = matches!(fingerprint, Some(Ok(None)))
@@ -65,51 +66,23 @@ pub(super) async fn write(
     Ok(())
 }
 
-async fn remove(
-    place: &Place,
-    lock: &mut Option<Lock>,
-    is_of_earlier_run: bool,
-) -> Result<(), SubprocessError> {
-    if let Some(held) = lock {
-        held.remove(place).await.map_err(refused)?;
-        *lock = None;
-        return Ok(());
-    }
-    match nft::apply(&place.removal()).await {
-        // A host without the program can do nothing about the table of an earlier run.
-        Err(error) if error.is_missing() && is_of_earlier_run => Ok(()),
-        removed => removed,
-    }
-}
-
 /// Writes the difference from the previous content, or else the whole table; returns the number of its transactions
 async fn update(
     place: &Place,
-    lock: &mut Option<Lock>,
+    owner: &mut Owner,
     previous: Option<&Table>,
     table: &Arc<Table>,
-) -> Result<usize, SubprocessError> {
+) -> Result<usize, TableError> {
     if let Some(previous) = previous.filter(|previous| previous.has_objects_of(table)) {
-        let applied = match lock {
-            Some(lock) => lock.change(place, previous, table).await.map_err(refused),
-            None => nft::apply(&place.changes(previous, table)).await.map(|()| 1),
-        };
-        match applied {
-            Err(SubprocessError::Refused(error)) => log::debug!("replacing {}: {error}", place.name),
-            applied => return applied,
+        match owner.change(place, previous, table).await {
+            Ok(transactions) => return Ok(transactions),
+            Err(error) => log::debug!("replacing {}: {error}", place.name),
         }
     }
     // The new counters begin at zero.
     let sample = || table.counters.iter().for_each(|counter| counter.sample(place));
     sample();
-    match lock {
-        Some(lock) => lock.replace(place, table).await.map_err(refused)?,
-        None => nft::apply(&place.replacement(table)).await?,
-    }
+    owner.replace(place, table).await?;
     sample();
     Ok(1)
-}
-
-fn refused(error: std::io::Error) -> SubprocessError {
-    SubprocessError::Refused(error.to_string())
 }

@@ -90,7 +90,7 @@ async fn rule_text(place: &TracedDrop) -> String {
     let TracedDrop {
         family, table, chain, ..
     } = place;
-    let listing = nft::run(&["-a", "-s", "list", "chain", family, table, chain], "")
+    let listing = nft::run(&["-a", "-s", "list", "chain", family, table, chain])
         .await
         .unwrap_or_default();
     let end = format!("# handle {handle}");

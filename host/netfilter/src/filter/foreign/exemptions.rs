@@ -1,21 +1,26 @@
 //! Tables of nftables that exist because of the rules of others.
 
+use std::io;
 use std::net::{IpAddr, Ipv6Addr};
 
+use api::PortProtocol::Udp;
+use ipnetwork::Ipv6Network;
 use model::{IfName, Mac};
-use nftables::expr::{BinaryOperation, FibFlag, MetaKey};
-use nftables::stmt::{self, Mangle, NAT, NATFamily, QuotaOrQuotaRef, SetOp};
-use nftables::types::NfChainType::{self, Filter};
-use nftables::types::NfHook::{Output, Postrouting, Prerouting};
 
 use super::probe::STATION;
-use crate::nft;
-use crate::subprocess::SubprocessError;
+use crate::tables::ChainKind::{Filter, Nat};
+use crate::tables::Hook::{Output, Postrouting, Prerouting};
 use crate::tables::rule::{
-    self, ACCEPT, Expression, IIFNAME, Ip, OIFNAME, Statement, ct, dport, fib_type, field, is, is_not, meta,
-    number, prefix, text,
+    self, ACCEPT, DESTINATION_MAC, End, ICMPV6_TYPE, INPUT_DEVICE, Ip, OUTPUT_DEVICE, SOURCE_MAC, Statement,
+    to_port,
 };
 use crate::tables::{Purpose, Set, Table};
+
+/// Destinations of IPv6 multicast
+const MULTICAST: Ipv6Network =
+    Ipv6Network::new_checked(Ipv6Addr::new(0xff00, 0, 0, 0, 0, 0, 0, 0), 8).expect("a valid length");
+/// Type of ICMPv6 that asks for the MAC address of a neighbor (RFC 4861)
+const NEIGHBOR_SOLICITATION: u8 = 135;
 
 /// Priority before all usual ones
 const FIRST: i32 = -1000;
@@ -29,57 +34,42 @@ const FIRST_NAT: i32 = -199;
 /// The first translation of a connection is final, and these translate each address to itself. Packets that a container
 /// sends to its gateway are translated as before, and so are their replies, which `notrack` would break.
 pub(super) fn no_nat(device: &IfName, mac: Mac) -> Table {
-    let version = |ip: Ip| is(meta(MetaKey::Nfproto), text(ip.either("ipv4", "ipv6")));
-    let to = |ip: Ip, address| {
-        Some(NAT {
-            addr: Some(address),
-            family: Some(ip.either(NATFamily::IP, NATFamily::IP6)),
-            port: None,
-            flags: None,
-        })
-    };
     let arriving = Ip::ALL.map(|ip| {
         vec![
-            is(IIFNAME, rule::device(device)),
-            is_not(field("ether", "daddr"), text(mac)),
-            version(ip),
-            Statement::DNAT(to(ip, ip.daddr())),
+            INPUT_DEVICE.is(device),
+            DESTINATION_MAC.is_not(&mac),
+            Statement::KeepAddress(End::Destination, ip),
         ]
     });
     let leaving = Ip::ALL.map(|ip| {
-        let dnat = BinaryOperation::AND(ct("status"), text("dnat"));
         vec![
-            is(OIFNAME, rule::device(device)),
+            OUTPUT_DEVICE.is(device),
             // In this hook, only routed packets have an input device.
-            is(meta(MetaKey::Iif), number(0_u32)),
-            is(Expression::BinaryOperation(dnat.into()), number(0_u32)),
-            is_not(fib_type(FibFlag::Saddr), text("local")),
-            version(ip),
-            Statement::SNAT(to(ip, ip.saddr())),
+            rule::has_no_input_device(),
+            rule::is_not_translated(),
+            End::Source.is_not_local(),
+            Statement::KeepAddress(End::Source, ip),
         ]
     });
     Table::default()
-        .with_chain(NfChainType::NAT, Prerouting, FIRST_NAT, arriving)
-        .with_chain(NfChainType::NAT, Postrouting, FIRST_NAT, leaving)
+        .with_chain(Nat, Prerouting, FIRST_NAT, arriving)
+        .with_chain(Nat, Postrouting, FIRST_NAT, leaving)
 }
 
 /// Returns rules that keep this host's VXLAN packets out of the connection table: each flow has another source port
 ///
 /// Packets to the addresses in `own` are spared the lookup of a route.
 pub(super) fn no_track(port: u16, own: &[IpAddr]) -> Table {
-    let to = |address: &IpAddr| is(Ip::of(*address).daddr(), text(address));
-    let local = own
-        .iter()
-        .map(to)
-        .chain([is(fib_type(FibFlag::Daddr), text("local"))]);
-    let arriving = local.map(|local| vec![dport("udp", port), local, Statement::Notrack, ACCEPT]);
+    let to = |address: &IpAddr| Ip::of(*address).destination().is(address);
+    let local = own.iter().map(to).chain([End::Destination.is_local()]);
+    let arriving = local.map(|local| vec![to_port(Udp, port), local, Statement::Notrack, ACCEPT]);
     Table::default()
         .with_chain(Filter, Prerouting, RAW, arriving.collect::<Vec<_>>())
         .with_chain(
             Filter,
             Output,
             RAW,
-            [vec![dport("udp", port), Statement::Notrack]],
+            [vec![to_port(Udp, port), Statement::Notrack]],
         )
 }
 
@@ -88,19 +78,15 @@ pub(super) fn no_track(port: u16, own: &[IpAddr]) -> Table {
 /// The kernel reports the end of a quota like a change of rules, so nothing has to poll the set.
 pub(super) fn ipv6_use(device: &IfName) -> Table {
     let record = [
-        is(IIFNAME, rule::device(device)),
-        is_not(field("ether", "saddr"), text(STATION)),
-        Statement::Set(stmt::Set {
-            op: SetOp::Update,
-            elem: Ip::V6.saddr(),
-            set: "@sources".into(),
-        }),
-        Statement::Quota(QuotaOrQuotaRef::QuotaRef("first".into())),
+        INPUT_DEVICE.is(device),
+        SOURCE_MAC.is_not(&STATION),
+        Ip::V6.source().record_in("sources"),
+        Statement::Quota("first"),
     ];
-    let unicast = [is_not(Ip::V6.daddr(), prefix("ff00::", 8))];
+    let unicast = [Ip::V6.destination().is_outside(MULTICAST.into())];
     let solicitation = [
-        is_not(Ip::V6.saddr(), text("::")),
-        is(field("icmpv6", "type"), text("nd-neighbor-solicit")),
+        Ip::V6.source().is_not(&Ipv6Addr::UNSPECIFIED.into()),
+        ICMPV6_TYPE.is(&NEIGHBOR_SOLICITATION),
     ];
     let rules = [&unicast[..], &solicitation].map(|traffic| [traffic, &record].concat());
     let table = Table {
@@ -113,22 +99,15 @@ pub(super) fn ipv6_use(device: &IfName) -> Table {
 }
 
 /// Returns the addresses that the rules of [`ipv6_use`] recorded
-pub(super) async fn ipv6_sources(device: &IfName) -> Result<Vec<Ipv6Addr>, SubprocessError> {
-    let table = Purpose::Ipv6.table(device);
-    let listing = nft::run(&["list", "set", "ip6", &table, "sources"], "").await?;
-    Ok(listing
-        .split_whitespace()
-        .filter_map(|word| word.trim_end_matches(',').parse().ok())
-        .collect())
+pub(super) fn ipv6_sources(device: &IfName) -> io::Result<Vec<Ipv6Addr>> {
+    let keys = Purpose::Ipv6.keys(device, "sources")?;
+    let addresses = keys.into_iter().filter_map(|key| <[u8; 16]>::try_from(key).ok());
+    Ok(addresses.map(Ipv6Addr::from).collect())
 }
 
 /// Returns rules with which the kernel reports the way of probes
 pub(super) fn trace() -> Table {
-    let trace = Statement::Mangle(Mangle {
-        key: meta(MetaKey::Nftrace),
-        value: number(1_u32),
-    });
-    let rule = vec![is(field("ether", "saddr"), text(STATION)), trace];
+    let rule = vec![SOURCE_MAC.is(&STATION), Statement::Trace];
     Table::default().with_chain(Filter, Prerouting, FIRST, [rule])
 }
 
@@ -176,7 +155,7 @@ mod tests {
                 for _ in $(seq 50); do
                     nft list set ip6 lo-ipv6 sources | grep -q fd00 && break; ping -c1 -W0.1 fd00::2 || true
                 done");
-            let sources = ipv6_sources(&device).await.unwrap();
+            let sources = ipv6_sources(&device).unwrap();
             assert!(sources.contains(&"fd00::1".parse().unwrap()), "{sources:?}");
         });
     }

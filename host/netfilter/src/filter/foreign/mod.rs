@@ -132,8 +132,18 @@ impl ForeignRules {
         self.passed = None;
         let (usual, least) = match Survey::read(self.host.tables.device(), self.host.vxlan).await {
             Ok(survey) => {
+                if let (Some(signal), None) = (survey.crash, self.survey.crash) {
+                    log::warn!(
+                        "nft was ended by the signal {signal} while it listed this host's rules, so weaved reads only \
+                         those of iptables; it probably needs the version of nft that has written the others"
+                    );
+                }
+                let mut pause = Duration::from_secs_f64(survey.bytes as f64 / SURVEY_RATE);
+                if survey.crash.is_some() {
+                    // Each crash may leave a core dump.
+                    pause = pause.max(5 * AUDIT_INTERVAL);
+                }
                 self.survey = survey;
-                let pause = Duration::from_secs_f64(self.survey.bytes as f64 / SURVEY_RATE);
                 (pause.max(AUDIT_INTERVAL), pause)
             }
             Err(error) => {
@@ -145,13 +155,15 @@ impl ForeignRules {
                         self.survey.translates = true;
                         (5 * AUDIT_INTERVAL, 5 * AUDIT_INTERVAL)
                     }
-                    SubprocessError::Run(_) | SubprocessError::Refused(_) => (RETRY, INTERVAL),
+                    SubprocessError::Run(_) | SubprocessError::Refused(_) | SubprocessError::Killed(_) => {
+                        (RETRY, INTERVAL)
+                    }
                 }
             }
         };
         (self.next_survey, self.earliest_survey) = (Instant::now() + usual, Instant::now() + least);
         if self.is_at_risk(Family::V6)
-            && let Ok(sources) = exemptions::ipv6_sources(self.host.tables.device()).await
+            && let Ok(sources) = exemptions::ipv6_sources(self.host.tables.device())
         {
             if sources.is_empty() && self.ipv6.as_ref() != Some(&sources) {
                 // Only a new table reports the first packet.

@@ -5,6 +5,7 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use model::IfName;
+use nix::sys::signal::Signal;
 
 use crate::filter::iptables::Family;
 use crate::nft;
@@ -23,6 +24,8 @@ pub(super) struct Survey {
     pub(super) needs_tracking: bool,
     /// Size of all listings
     pub(super) bytes: usize,
+    /// The signal that ended `nft`, if any
+    pub(super) crash: Option<Signal>,
     rules: DefaultHasher,
 }
 
@@ -30,9 +33,15 @@ impl Survey {
     /// Reads the rules of nftables, and of both kinds of iptables
     pub(super) async fn read(device: &IfName, vxlan: u16) -> Result<Self, SubprocessError> {
         let mut survey = Self::default();
-        let ruleset = match nft::run(&["-s", "-t", "list", "ruleset"], "").await {
+        let ruleset = match nft::run(&["-s", "-t", "list", "ruleset"]).await {
             Err(error) if error.is_missing() => {
                 survey.assume_the_worst();
+                String::new()
+            }
+            // The rules of iptables can still be read.
+            Err(SubprocessError::Killed(signal)) => {
+                survey.assume_the_worst();
+                survey.crash = Some(signal);
                 String::new()
             }
             ruleset => ruleset?,
@@ -43,7 +52,10 @@ impl Survey {
             let has_usual = ["filter", "nat", "mangle", "raw"]
                 .iter()
                 .any(|table| ruleset.contains(&format!("{start}{table} ")));
-            let in_use = [has_usual, !family.legacy_tables().is_empty()];
+            let in_use = [
+                has_usual || survey.crash.is_some(),
+                !family.legacy_tables().is_empty(),
+            ];
             for (program, _) in family
                 .programs()
                 .into_iter()

@@ -88,7 +88,8 @@ fn writes_each_rule_in_its_order() {
             "udp dport 6784 iifname != @container-devices ip saddr vmap @sources4",
             "tcp dport 6782 jump ports",
             "tcp dport 6783 jump ports",
-            "udp dport { 6783, 6784 } jump ports",
+            "udp dport 6783 jump ports",
+            "udp dport 6784 jump ports",
             "chain ports { iifname @container-devices drop",
             r#"udp dport 6784 counter name "unproved" drop"#,
             "ip daddr @addresses4 drop",
@@ -180,13 +181,10 @@ fn bridge_with_the_name_of_a_set_has_its_rules() {
         host.side.bridges.insert("@web".parse().unwrap());
         host.write(&[]).await;
         let listing = listing();
-        for rule in [
-            r#"chain ports { iif "@web" drop"#,
-            r#"udp dport 6784 iif != "@web" iifname != @container-devices"#,
-            r#"tcp dport 6783 iif "@web" oif != "@web" drop"#,
-            r#"oifname "weave" iif "@web" drop"#,
-        ] {
-            assert!(listing.contains(rule), "{rule}\n{listing}");
+        for set in ["container-devices", "bridges"] {
+            let (_before, rest) = listing.split_once(&format!("set {set} ")).unwrap();
+            let (elements, _after) = rest.split_once('}').unwrap();
+            assert!(elements.contains("\"@web\""), "{listing}");
         }
     });
 }

@@ -1,0 +1,79 @@
+//! The requests that turn one content of a table into another.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use super::TableError;
+use super::content::{Element, Set, SetKind, Table};
+use super::encode::Encoder;
+
+impl Encoder<'_> {
+    /// Fills the empty table
+    pub(super) fn fill(&mut self, new: &Table) -> Result<(), TableError> {
+        for counter in &new.counters {
+            self.add_counter(counter.name);
+        }
+        for (name, bytes) in &new.quotas {
+            self.add_quota(name, *bytes);
+        }
+        self.change(&Table::default(), new)
+    }
+
+    /// Touches only the sets and chains that differ
+    ///
+    /// The type of a set and the hook of a chain follow from its name, so they are not compared.
+    pub(super) fn change(&mut self, old: &Table, new: &Table) -> Result<(), TableError> {
+        let changed_chains = || {
+            let chains = new.chains.iter();
+            chains.filter(|(name, chain)| old.chains.get(*name) != Some(chain))
+        };
+        // Rules refer to sets, and both refer to chains.
+        for (name, chain) in changed_chains() {
+            match old.chains.contains_key(name) {
+                true => self.flush_chain(name),
+                false => self.add_chain(name, chain),
+            }
+        }
+        for (name, set) in &new.sets {
+            self.change_set(name, old.sets.get(name), set);
+        }
+        for (name, chain) in changed_chains() {
+            self.add_rules(name, chain)?;
+        }
+        // Last, because the kernel refuses to remove what a rule or an element refers to.
+        let gone_chains = || old.chains.keys().filter(|name| !new.chains.contains_key(*name));
+        gone_chains().for_each(|name| self.flush_chain(name));
+        gone_chains().for_each(|name| self.remove_chain(name));
+        for name in old.sets.keys().filter(|name| !new.sets.contains_key(*name)) {
+            self.remove_set(name);
+        }
+        Ok(())
+    }
+
+    fn change_set(&mut self, name: &str, old: Option<&Set>, new: &Set) {
+        match old {
+            Some(old) if old == new => return,
+            // The ends of two ranges can be the same entry of the kernel.
+            Some(_) if new.kind == SetKind::Intervals => self.flush_set(name),
+            Some(old) => {
+                self.remove_elements(name, old.without(new));
+                self.add_elements(name, new.without(old));
+                return;
+            }
+            None => self.add_set(name, new),
+        }
+        let members = new.members.iter().map(member);
+        self.add_elements(name, new.elements.iter().cloned().chain(members));
+    }
+}
+
+impl Set {
+    /// Returns the elements that another set lacks
+    fn without<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = Element> + 'a {
+        let members = self.members.difference(&other.members).map(member);
+        self.elements.difference(&other.elements).cloned().chain(members)
+    }
+}
+
+fn member(address: &Ipv4Addr) -> Element {
+    Element::of(&IpAddr::V4(*address))
+}

@@ -1,0 +1,261 @@
+//! Changes of one table as netlink requests.
+//!
+//! No table is written by the program `nft`: its versions store notes in the kernel that make other versions crash,
+//! such as the one of kube-proxy.
+
+mod rule;
+#[cfg(test)]
+mod tests;
+mod uapi;
+
+use netlink::netfilter::NftBatch;
+use netlink::netfilter::nftables::{
+    ChainAttribute, ChainMessage, DataAttribute, Hook as HookAttribute, HookNumber, ListAttribute,
+    NfTablesMessage, RuleAttribute, RuleMessage, SetAttribute, SetDescription, SetElementAttribute,
+    SetElementFlags, SetElementList, SetElementMessage, SetFlags, SetMessage, TableAttribute, TableFlags,
+    TableMessage,
+};
+use rtnetlink::packet_core::DefaultNla;
+
+use self::uapi::*;
+use super::TableError;
+use super::content::{Chain, ChainKind, Element, Key, Set, SetKind};
+use super::place::Place;
+use super::rule::{Ip, Verdict};
+
+/// Number of elements of a set in one request; they must fit into 64 KiB
+const ELEMENTS: usize = 128;
+
+/// Adds the requests about one table to a batch
+#[derive(Debug)]
+pub(super) struct Encoder<'a> {
+    pub(super) batch: &'a mut NftBatch,
+    pub(super) place: &'a Place,
+}
+
+impl Encoder<'_> {
+    /// Creates the table, unless it exists
+    pub(super) fn add_table(&mut self) {
+        self.batch.create(NfTablesMessage::NewTable(self.table(None)));
+    }
+
+    /// Removes the table, if it exists
+    pub(super) fn remove_table(&mut self) {
+        self.add_table();
+        self.batch.destroy(NfTablesMessage::DeleteTable(self.table(None)));
+    }
+
+    /// Replaces the table with an empty one, whether or not it exists
+    pub(super) fn renew_table(&mut self, flags: TableFlags) {
+        self.remove_table();
+        self.batch
+            .create(NfTablesMessage::NewTable(self.table(Some(flags))));
+    }
+
+    pub(super) fn add_counter(&mut self, name: &str) {
+        self.add_object(name, NFT_OBJECT_COUNTER, &[]);
+    }
+
+    /// Adds a quota that matches after this number of bytes
+    pub(super) fn add_quota(&mut self, name: &str, limit: u64) {
+        let limit = bytes(NFTA_QUOTA_BYTES, limit.to_be_bytes());
+        let flags = number(NFTA_QUOTA_FLAGS, libc::NFT_QUOTA_F_INV as u32);
+        self.add_object(name, NFT_OBJECT_QUOTA, &[limit, flags]);
+    }
+
+    /// Creates a chain without its rules, unless it exists
+    pub(super) fn add_chain(&mut self, name: &str, chain: &Chain) {
+        let mut message = self.chain(name);
+        if let Some(base) = chain.base {
+            let kind = match base.kind {
+                ChainKind::Filter => "filter",
+                ChainKind::Nat => "nat",
+            };
+            let hook = vec![
+                HookAttribute::Number(HookNumber::Other(base.hook as u32)),
+                HookAttribute::Priority(base.priority.cast_unsigned()),
+            ];
+            message.attributes.extend([
+                ChainAttribute::Hook(hook),
+                ChainAttribute::Policy(libc::NF_ACCEPT as u32),
+                ChainAttribute::Type(kind.to_owned()),
+            ]);
+        }
+        self.batch.create(NfTablesMessage::NewChain(message));
+    }
+
+    pub(super) fn remove_chain(&mut self, name: &str) {
+        self.batch.destroy(NfTablesMessage::DeleteChain(self.chain(name)));
+    }
+
+    /// Appends the rules of a chain
+    pub(super) fn add_rules(&mut self, name: &str, chain: &Chain) -> Result<(), TableError> {
+        for rule in &chain.rules {
+            let expressions = rule::expressions(rule, self.place.family)?;
+            let expressions = expressions.into_iter().map(ListAttribute::from).collect();
+            let mut message = self.rules(name);
+            message.attributes.push(RuleAttribute::Expressions(expressions));
+            self.batch.create(NfTablesMessage::NewRule(message));
+        }
+        Ok(())
+    }
+
+    pub(super) fn flush_chain(&mut self, name: &str) {
+        self.batch.destroy(NfTablesMessage::DeleteRule(self.rules(name)));
+    }
+
+    /// Creates a set or a map without its elements
+    pub(super) fn add_set(&mut self, name: &str, set: &Set) {
+        let mut message = self.set(name);
+        message.attributes.extend(describe_key(set.key, set.has_pairs));
+        // The kernel demands a number, by which requests of the same batch could refer to the set.
+        message.attributes.push(SetAttribute::Id(0));
+        message.attributes.extend(match set.kind {
+            SetKind::Values => Vec::new(),
+            SetKind::Intervals => vec![SetAttribute::Flags(SetFlags::Interval)],
+            SetKind::Verdicts => vec![
+                SetAttribute::Flags(SetFlags::Map),
+                SetAttribute::DataType(libc::NFT_DATA_VERDICT),
+            ],
+            SetKind::Recent { size, seconds } => vec![
+                SetAttribute::Flags(SetFlags::Timeout | SetFlags::Eval),
+                SetAttribute::Timeout(1000 * u64::from(seconds)),
+                SetAttribute::Description(vec![SetDescription::Size(size)]),
+            ],
+        });
+        self.batch.create(NfTablesMessage::NewSet(message));
+    }
+
+    pub(super) fn remove_set(&mut self, name: &str) {
+        self.batch.destroy(NfTablesMessage::DeleteSet(self.set(name)));
+    }
+
+    pub(super) fn add_elements(&mut self, set: &str, elements: impl Iterator<Item = Element>) {
+        for message in self.element_lists(set, elements) {
+            self.batch.create(NfTablesMessage::NewSetElement(message));
+        }
+    }
+
+    pub(super) fn remove_elements(&mut self, set: &str, elements: impl Iterator<Item = Element>) {
+        for message in self.element_lists(set, elements) {
+            self.batch.destroy(NfTablesMessage::DeleteSetElement(message));
+        }
+    }
+
+    pub(super) fn flush_set(&mut self, set: &str) {
+        self.batch
+            .destroy(NfTablesMessage::DeleteSetElement(self.elements(set)));
+    }
+
+    fn add_object(&mut self, name: &str, kind: u32, data: &[DefaultNla]) {
+        self.batch.create(NfTablesMessage::NewObject(vec![
+            text(NFTA_OBJ_TABLE, &self.place.name),
+            text(NFTA_OBJ_NAME, name),
+            number(NFTA_OBJ_TYPE, kind),
+            nested(NFTA_OBJ_DATA, data),
+        ]));
+    }
+
+    fn table(&self, flags: Option<TableFlags>) -> TableMessage {
+        let mut attributes = vec![TableAttribute::Name(self.place.name.clone())];
+        attributes.extend(flags.map(TableAttribute::Flags));
+        TableMessage { attributes }
+    }
+
+    fn chain(&self, name: &str) -> ChainMessage {
+        let table = ChainAttribute::Table(self.place.name.clone());
+        let attributes = vec![table, ChainAttribute::Name(name.to_owned())];
+        ChainMessage { attributes }
+    }
+
+    fn rules(&self, chain: &str) -> RuleMessage {
+        let table = RuleAttribute::Table(self.place.name.clone());
+        let attributes = vec![table, RuleAttribute::Chain(chain.to_owned())];
+        RuleMessage { attributes }
+    }
+
+    fn set(&self, name: &str) -> SetMessage {
+        let table = SetAttribute::Table(self.place.name.clone());
+        let attributes = vec![table, SetAttribute::Name(name.to_owned())];
+        SetMessage { attributes }
+    }
+
+    fn elements(&self, set: &str) -> SetElementMessage {
+        let table = SetElementList::Table(self.place.name.clone());
+        let attributes = vec![table, SetElementList::Set(set.to_owned())];
+        SetElementMessage { attributes }
+    }
+
+    /// Returns no message without elements, because an empty one means all
+    fn element_lists(&self, set: &str, elements: impl Iterator<Item = Element>) -> Vec<SetElementMessage> {
+        let mut elements = elements.peekable();
+        let mut messages = Vec::new();
+        while elements.peek().is_some() {
+            let list = elements.by_ref().take(ELEMENTS).flat_map(entries_of).collect();
+            let mut message = self.elements(set);
+            message.attributes.push(SetElementList::Elements(list));
+            messages.push(message);
+        }
+        messages
+    }
+}
+
+/// Returns the kernel's entries for an element
+fn entries_of(element: Element) -> Vec<ListAttribute<SetElementAttribute>> {
+    let entry = |key, more: Option<SetElementAttribute>| {
+        let key = SetElementAttribute::Key(DataAttribute::Value(key));
+        ListAttribute::Element([key].into_iter().chain(more).collect())
+    };
+    match element {
+        Element::Key(key) => vec![entry(key, None)],
+        Element::Jump(key, chain) => {
+            let jump = rule::verdict(&Verdict::Jump(chain));
+            vec![entry(key, Some(SetElementAttribute::Data(jump)))]
+        }
+        Element::Range(first, last) => {
+            // A range ends before the next entry, or with the highest key.
+            let is_end = SetElementAttribute::Flags(SetElementFlags::IntervalEnd);
+            let end = successor(last).map(|end| entry(end, Some(is_end)));
+            [entry(first, None)].into_iter().chain(end).collect()
+        }
+    }
+}
+
+fn successor(mut key: Vec<u8>) -> Option<Vec<u8>> {
+    let carry_ends = key.iter().rposition(|byte| *byte < u8::MAX)?;
+    key[carry_ends] += 1;
+    key[carry_ends + 1..].fill(0);
+    Some(key)
+}
+
+/// Returns the length of a set's keys, and their type and byte order, which only `nft list` reads
+fn describe_key(key: Key, has_pairs: bool) -> [SetAttribute; 3] {
+    // include/datatype.h of nftables, and udata.h of libnftnl
+    const TYPE_IPADDR: u32 = 7;
+    const TYPE_IP6ADDR: u32 = 8;
+    const TYPE_INET_SERVICE: u32 = 13;
+    const TYPE_IFNAME: u32 = 41;
+    const TYPE_BITS: u32 = 6;
+    const BYTEORDER_INVALID: u32 = 0;
+    const BYTEORDER_HOST_ENDIAN: u32 = 1;
+    const BYTEORDER_BIG_ENDIAN: u32 = 2;
+    const UDATA_SET_KEYBYTEORDER: u8 = 0;
+
+    let (kind, length, order) = match key {
+        Key::Address(Ip::V4) => (TYPE_IPADDR, 4, BYTEORDER_BIG_ENDIAN),
+        Key::Address(Ip::V6) => (TYPE_IP6ADDR, 16, BYTEORDER_BIG_ENDIAN),
+        Key::Port => (TYPE_INET_SERVICE, 2, BYTEORDER_BIG_ENDIAN),
+        Key::Device => (TYPE_IFNAME, libc::IFNAMSIZ as u32, BYTEORDER_HOST_ENDIAN),
+    };
+    let (kind, length, order) = match has_pairs {
+        true => (kind << TYPE_BITS | kind, 2 * length, BYTEORDER_INVALID),
+        false => (kind, length, order),
+    };
+    let order = order.to_ne_bytes();
+    let note = [&[UDATA_SET_KEYBYTEORDER, order.len() as u8], &order[..]].concat();
+    [
+        SetAttribute::KeyType(kind),
+        SetAttribute::KeyLen(length),
+        SetAttribute::UserData(note),
+    ]
+}

@@ -1,0 +1,168 @@
+//! The socket that writes a table, and locks it if `nft flush ruleset` must not remove it.
+//!
+//! | Linux | a locked table | its copy |
+//! |---|---|---|
+//! | from 6.9 | is locked, and outlasts weaved | is in force while the table is replaced |
+//! | from 5.13 | outlasts weaved | is locked, and so ends with weaved |
+//! | older | outlasts weaved | – |
+
+use std::sync::Arc;
+
+use netlink::RequestError;
+use netlink::netfilter::nftables::TableFlags;
+use netlink::netfilter::{NftBatch, NftOwner};
+use nix::errno::Errno;
+
+use super::TableError;
+use super::content::Table;
+use super::place::Place;
+
+/// Flag of a table that only its socket can change
+pub(super) const OWNER: TableFlags = TableFlags::Owner;
+/// Flags of such a table that outlasts its socket
+pub(super) const OWNER_AND_PERSIST: TableFlags = OWNER.union(TableFlags::Persisent);
+
+/// The socket that writes one table and its copy, and holds their locks
+#[derive(Debug)]
+pub(super) struct Owner {
+    socket: Arc<NftOwner>,
+    /// The flags for a lock that the kernel knows
+    flags: TableFlags,
+    /// Content of the copy; none without one, and after a transaction with an unknown result
+    copy: Option<Arc<Table>>,
+    may_have_copy: bool,
+}
+
+impl Owner {
+    pub(super) async fn open(place: &Place) -> Result<Self, TableError> {
+        match place.is_locked {
+            true => Self::with_first_of(&[OWNER_AND_PERSIST, OWNER], place).await,
+            false => Self::with_first_of(&[], place).await,
+        }
+    }
+
+    /// Returns an owner that locks with the first flags that the kernel knows
+    pub(super) async fn with_first_of(flags: &[TableFlags], place: &Place) -> Result<Self, TableError> {
+        let mut owner = Self {
+            socket: Arc::new(NftOwner::open()?),
+            flags: TableFlags::empty(),
+            copy: None,
+            may_have_copy: false,
+        };
+        let probe = place.copy();
+        for &flags in flags {
+            let mut batch = probe.batch();
+            probe.encoder(&mut batch).renew_table(flags);
+            probe.encoder(&mut batch).remove_table();
+            match owner.commit(batch).await {
+                Err(
+                    TableError::Unsupported(Errno::EOPNOTSUPP)
+                    | TableError::Refused(RequestError::Kernel(Errno::EINVAL)),
+                ) => continue,
+                probed => probed?,
+            }
+            owner.flags = flags;
+            break;
+        }
+        Ok(owner)
+    }
+
+    /// Returns true if no other program can change the table itself
+    pub(super) const fn holds_table(&self) -> bool {
+        self.flags.contains(OWNER_AND_PERSIST)
+    }
+
+    /// Writes the difference from the previous content; returns the number of transactions
+    pub(super) async fn change(
+        &mut self,
+        place: &Place,
+        previous: &Table,
+        table: &Arc<Table>,
+    ) -> Result<usize, TableError> {
+        // The other tables drop a packet that meets an empty chain, and so need no such care.
+        let prepared = place.is_locked.then(|| previous.prepared_for(table));
+        let prepared = prepared.flatten().map(Arc::new);
+        let mut previous = previous;
+        for next in prepared.iter().chain([table]) {
+            let mut batch = place.batch();
+            push(&mut batch, (place, self.own_flags()), Some(previous), next)?;
+            self.commit_with_copy(batch, place, self.keeps_copy(table).then_some(next))
+                .await?;
+            previous = next;
+        }
+        Ok(prepared.iter().len() + 1)
+    }
+
+    /// Writes the whole table
+    ///
+    /// A packet can pass the new chains before a transaction and the old ones after it. The copy judges that one.
+    pub(super) async fn replace(&mut self, place: &Place, table: &Arc<Table>) -> Result<(), TableError> {
+        let copy = (!self.flags.is_empty() && !table.only_reports).then_some(table);
+        self.commit_with_copy(place.batch(), place, copy).await?;
+        let mut batch = place.batch();
+        push(&mut batch, (place, self.own_flags()), None, table)?;
+        self.commit(batch).await?;
+        self.commit_with_copy(place.batch(), place, self.keeps_copy(table).then_some(table))
+            .await
+    }
+
+    /// Removes the table and its copy
+    pub(super) async fn remove(&mut self, place: &Place) -> Result<(), TableError> {
+        let mut batch = place.batch();
+        place.encoder(&mut batch).remove_table();
+        self.commit_with_copy(batch, place, None).await
+    }
+
+    const fn own_flags(&self) -> TableFlags {
+        if self.holds_table() {
+            self.flags
+        } else {
+            TableFlags::empty()
+        }
+    }
+
+    fn keeps_copy(&self, table: &Table) -> bool {
+        self.flags == OWNER && !table.only_reports
+    }
+
+    async fn commit_with_copy(
+        &mut self,
+        mut batch: NftBatch,
+        place: &Place,
+        copy: Option<&Arc<Table>>,
+    ) -> Result<(), TableError> {
+        let place = place.copy();
+        match (copy, self.copy.take()) {
+            (Some(copy), previous) => push(&mut batch, (&place, OWNER), previous.as_deref(), copy)?,
+            (None, _) if self.may_have_copy => place.encoder(&mut batch).remove_table(),
+            (None, _) => {}
+        }
+        self.may_have_copy |= copy.is_some();
+        self.commit(batch).await?;
+        (self.copy, self.may_have_copy) = (copy.cloned(), copy.is_some());
+        Ok(())
+    }
+
+    async fn commit(&self, batch: NftBatch) -> Result<(), TableError> {
+        let socket = Arc::clone(&self.socket);
+        let committed = tokio::task::spawn_blocking(move || socket.run(&batch)).await;
+        // Only the end of the runtime cancels the call.
+        Ok(committed.unwrap_or(Err(RequestError::TimedOut))?)
+    }
+}
+
+fn push(
+    batch: &mut NftBatch,
+    (place, flags): (&Place, TableFlags),
+    previous: Option<&Table>,
+    table: &Table,
+) -> Result<(), TableError> {
+    let mut encoder = place.encoder(batch);
+    match previous.filter(|previous| previous.has_objects_of(table)) {
+        Some(previous) => encoder.change(previous, table),
+        None => {
+            encoder.renew_table(flags);
+            encoder.fill(table)
+        }
+    }
+}
