@@ -8,10 +8,11 @@ imagePullSecrets: []
 # Addresses of all pods; kube-proxy needs the same as its clusterCIDR
 range: 10.32.0.0/12
 
-# If this Secret exists, its key is the password that admits nodes and encrypts their traffic
+# Secret and key with the password that admits nodes and encrypts their traffic. Both are weave-passwd by default.
+# If you set either, no pod starts without that password. Otherwise, a new cluster without the Secret is unencrypted.
 password:
-  secret: weave-passwd
-  key: weave-passwd
+  secret: ""
+  key: ""
 
 # Directories of the container runtime
 cni:

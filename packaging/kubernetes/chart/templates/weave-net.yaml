@@ -95,7 +95,11 @@ spec:
               value: {{ quote .Values.range }}
             - name: WEAVE_PASSWORD
               valueFrom:
-                secretKeyRef: {name: {{ quote .Values.password.secret }}, key: {{ quote .Values.password.key }}, optional: true}
+                {{- $secret := .Values.password.secret | default "weave-passwd" }}
+                {{- $key := .Values.password.key | default "weave-passwd" }}
+                {{- /* A typing error in a name must not start an unencrypted cluster. */}}
+                {{- $optional := not (or .Values.password.secret .Values.password.key) }}
+                secretKeyRef: {name: {{ quote $secret }}, key: {{ quote $key }}, optional: {{ $optional }}}
             {{- range $name, $value := .Values.env }}
             - name: {{ quote $name }}
               value: {{ quote $value }}
