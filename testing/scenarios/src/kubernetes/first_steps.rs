@@ -2,7 +2,7 @@
 
 use std::net::UdpSocket;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use lab::cluster::{Cluster, PATIENCE, PluginCalls, Pod, Proxy};
 use lab::judge::ping::Ping;
 use lab::namespace::Namespace;
@@ -11,7 +11,7 @@ use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
 
 use super::paths::Paths;
-use super::{INSTALL, LIMIT, install, update_under_pings, wait_for_old_pods};
+use super::{LIMIT, page, update_under_pings, wait_for_old_pods};
 use crate::main_job::{self, End};
 use crate::scenario::Scenario;
 
@@ -24,28 +24,30 @@ pub(crate) const MAIN_JOB: Scenario = Scenario::new(
 .within(LIMIT);
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
-    "kubernetes-first-steps",
+    NAME,
     "after the main job of a cluster, an update loses no packet, and the removal leaves nothing",
     act,
 )
 .on(Kernel::Any)
 .within(LIMIT);
 
-const UNINSTALL: &str = "kubectl --namespace kube-system set env daemonset/weave-net UNINSTALL=true
-kubectl --namespace kube-system rollout status daemonset weave-net";
+const NAME: &str = "kubernetes-first-steps";
 
 const TRACKED: &str = "conntrack --dump --proto udp";
 
 /// Starts a cluster, installs the manifest, and checks what pods can do; returns pods on two nodes
 fn use_the_network(lab: &mut Lab) -> Result<(Cluster, [Pod; 2])> {
+    let [install, _uninstall] = page::blocks(NAME)?;
     println!("starting Kubernetes with two nodes");
     let cluster = Cluster::start(lab, 2, 0, Proxy::Iptables)?;
     let nodes = [&cluster.nodes[0], &cluster.nodes[1]];
     cluster.sh(
         "helm template weave-net $PACKAGING/chart --namespace kube-system | diff - $PACKAGING/weave-net.yaml",
     )?;
-    println!("{INSTALL}");
-    install(&cluster)?;
+    page::copy_packaging(&cluster)?;
+    // No Secret is created, so that the kernel forwards the traffic.
+    print!("{install}");
+    cluster.sh(&install)?;
     cluster.sh("kubectl wait nodes --all --for condition=NetworkUnavailable=False --timeout 2m")?;
     let paths = Paths::create(&cluster, nodes)?;
     print!(
@@ -106,9 +108,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     wait_until("the node forgets the pod's datagram", PATIENCE, || {
         Ok(!nodes[0].sh(TRACKED)?.contains(&translated))
     })?;
-    cluster.sh(UNINSTALL)?;
-    wait_for_old_pods(&cluster)?;
-    cluster.sh("kubectl delete --filename $PACKAGING/weave-net.yaml")?;
+    uninstall(&cluster)?;
     let conditions = cluster.sh("kubectl get nodes --output jsonpath={..conditions[*].type}")?;
     ensure!(
         !conditions.contains("NetworkUnavailable"),
@@ -122,6 +122,17 @@ fn act(lab: &mut Lab) -> Result<()> {
         ensure!(left.is_empty(), "{node} still has {left}");
     }
     println!("the removal has left nothing");
+    Ok(())
+}
+
+/// Runs the commands of the page; the last one, which deletes the objects, waits for the end of the old pods
+fn uninstall(cluster: &Cluster) -> Result<()> {
+    let [_install, commands] = page::blocks(NAME)?;
+    let parts = commands.trim_end().rsplit_once('\n');
+    let (clean_nodes, delete_objects) = parts.context("the page uninstalls with only one command")?;
+    cluster.sh(clean_nodes)?;
+    wait_for_old_pods(cluster)?;
+    cluster.sh(delete_objects)?;
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! The chart, with the other choices: a password, and kube-proxy with nftables.
+//! The chart with a password, installed as its page tells it, and kube-proxy with nftables.
 
 use std::time::Duration;
 
@@ -10,26 +10,33 @@ use lab::topology::Lab;
 use lab::wait::promised;
 
 use super::paths::Paths;
-use super::{LIMIT, update_under_pings};
+use super::{LIMIT, page, update_under_pings, wait_for_old_pods};
 use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
-    "kubernetes-helm",
+    NAME,
     "the chart with a password and kube-proxy's nftables: all paths work, and an update pauses them for less than 1 s",
     act,
 ).timed(Timed::InAll)
 .on(Kernel::Plain)
 .within(LIMIT);
 
-const INSTALL: &str = "head -c 24 /dev/urandom | base64 >password
-kubectl --namespace kube-system create secret generic weave-passwd --from-file weave-passwd=password
-helm install weave-net $PACKAGING/chart --namespace kube-system --set env.WEAVE_MTU=1300";
+const NAME: &str = "kubernetes-helm";
+
+/// Succeeds if a Secret that the user names is required
+const NAMED_SECRET_IS_REQUIRED: &str =
+    "helm template weave-net chart --set password.secret=other | grep 'other.*optional: false'";
 
 fn act(lab: &mut Lab) -> Result<()> {
+    let [create_password, install, set_mtu] = page::blocks(NAME)?;
     let cluster = Cluster::start(lab, 2, 0, Proxy::Nftables)?;
     let nodes = [&cluster.nodes[0], &cluster.nodes[1]];
-    cluster.sh(INSTALL)?;
-    cluster.wait_for_network()?;
+    page::copy_packaging(&cluster)?;
+    cluster.sh(NAMED_SECRET_IS_REQUIRED)?;
+    cluster.sh(&create_password)?;
+    cluster.sh(&install)?;
+    cluster.sh(&set_mtu)?;
+    wait_for_old_pods(&cluster)?;
     let paths = Paths::create(&cluster, nodes)?;
     paths.check()?;
     let (a, c) = (cluster.pod("a")?, cluster.pod("c")?);
@@ -68,7 +75,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     );
 
     // The old pods go on when the new ones cannot run.
-    cluster.sh("helm upgrade weave-net $PACKAGING/chart --namespace kube-system --set env.WEAVE_MTU=3")?;
+    cluster
+        .sh("helm upgrade weave-net chart --namespace kube-system --reuse-values --set env.WEAVE_MTU=3")?;
     cluster.wait("kubectl --namespace kube-system get pods | grep -e CrashLoopBackOff -e Error")?;
     paths.check()
 }

@@ -6,6 +6,7 @@ pub(crate) mod helm;
 pub(crate) mod kills;
 pub(crate) mod moved;
 pub(crate) mod nodes;
+mod page;
 mod paths;
 pub(crate) mod replies;
 pub(crate) mod stock_kernel;

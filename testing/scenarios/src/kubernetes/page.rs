@@ -1,0 +1,29 @@
+//! Commands of the page on Kubernetes, which scenarios run as printed.
+
+use anyhow::{Result, bail};
+use lab::cluster::Cluster;
+use pages::{Execution, Page};
+
+const PAGE: &str = include_str!("../../../../docs/kubernetes.md");
+
+/// Returns the commands of the `N` blocks that name a scenario, in the order of the page
+pub(super) fn blocks<const N: usize>(scenario: &str) -> Result<[String; N]> {
+    let wanted = Ok(Execution::Scenario(scenario.to_owned()));
+    let mut commands = Vec::new();
+    for block in Page::parse("kubernetes.md", PAGE).blocks {
+        if block.execution == wanted {
+            commands.push(block.text);
+        }
+    }
+    let count = commands.len();
+    let Ok(commands) = <[String; N]>::try_from(commands) else {
+        bail!("the page has {count} blocks for {scenario} instead of {N}");
+    };
+    Ok(commands)
+}
+
+/// Copies the chart and the manifest to the administrator's directory, where the commands expect them
+pub(super) fn copy_packaging(cluster: &Cluster) -> Result<()> {
+    cluster.sh("cp -R $PACKAGING/chart $PACKAGING/weave-net.yaml .")?;
+    Ok(())
+}
