@@ -40,7 +40,7 @@ pub(crate) enum CniCommand {
         copy: bool,
     },
     /// Remove what install has made; containers stay attached
-    #[command(after_help = crate::examples::CNI)]
+    #[command(after_help = crate::examples::CNI_UNINSTALL)]
     Uninstall(Places),
 }
 

@@ -47,6 +47,11 @@ EXAMPLES:
   weavectl cni install --bin-dir /usr/lib/cni   for the containerd of Debian under Kubernetes
   weavectl cni uninstall";
 
+pub(crate) const CNI_UNINSTALL: &str = "\
+EXAMPLES:
+  weavectl cni uninstall
+  weavectl cni uninstall --bin-dir /usr/lib/cni   after an install with this directory";
+
 pub(crate) const POLICY: &str = "\
 Policies select containers by their labels, on all hosts. Pods have the policies of their API server instead.
 
@@ -60,10 +65,10 @@ pub(crate) const STOP: &str = "\
 Traffic between the containers of this host continues. Traffic with other hosts depends on the path, which \
 weavectl status connections shows:
   sleeve                  pauses until weavectl launch; encrypted traffic always takes this path
-  fastdp, Open vSwitch    continues for 5 min between containers that exchanged packets recently
-  fastdp, bridge          continues for 5 min; for 5 s if the kernel lacks sch_ingress, cls_u32 or
+  fastdp, Open vSwitch    continues between containers that exchanged packets recently
+  fastdp, bridge          continues; for only 5 s if the kernel lacks sch_ingress, cls_u32 or
                           act_mirred
-The other hosts set the 5 min with --stop-grace. This host answers no DNS queries until weavectl launch.
+The other hosts end fastdp after their --stop-grace. This host answers no DNS queries until weavectl launch.
 
 EXAMPLES:
   weavectl stop";
@@ -100,7 +105,7 @@ EXAMPLES:
   weavectl events --format json            one object per line";
 
 pub(crate) const TOP: &str = "\
-Pairs of containers are shown with Open vSwitch, which counts their packets.
+Pairs of containers are shown with Open vSwitch. On a bridge, only flows of the accelerator count.
 
 EXAMPLES:
   weavectl top                             until Ctrl-C

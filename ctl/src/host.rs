@@ -22,8 +22,8 @@ pub(crate) struct ExposeArgs {
     /// Do not masquerade traffic between containers and the outside
     #[arg(long)]
     pub(crate) without_masquerade: bool,
-    /// Comma-separated sources that reach containers through this host: `host`, `underlay`, `docker`, or networks
-    /// [default: host]
+    /// Comma-separated sources that reach containers through this host: `host`, `underlay`, `docker`, `published`, or
+    /// networks [default: host]
     #[arg(long = "expose-to", value_name = "SCOPE", value_delimiter = ',')]
     pub(crate) to: Vec<api::ExposeScope>,
     /// Accept an address of a network that this host reaches through another device

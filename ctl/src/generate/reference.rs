@@ -34,31 +34,36 @@ pub(super) fn commands() -> String {
     programs.iter_mut().for_each(Command::build);
     let [weavectl, daemons @ ..] = &programs;
     let _infallible = writeln!(text, "\n## All commands of weavectl\n\n{TABLE}");
-    command_rows(weavectl, &mut text);
+    command_rows(weavectl, &[], &mut text);
     for (heading, names) in GROUPS {
         let _infallible = writeln!(text, "\n## {heading}\n\n{TABLE}");
         for command in names.iter().filter_map(|name| weavectl.find_subcommand(name)) {
-            command_rows(command, &mut text);
+            command_rows(command, &[], &mut text);
+            let parent_notes = notes(command);
             let inner = command.get_subcommands();
             for inner in inner.filter(|inner| !inner.is_hide_set() && inner.get_name() != "help") {
-                command_rows(inner, &mut text);
+                command_rows(inner, &parent_notes, &mut text);
             }
         }
     }
     let _infallible = writeln!(text, "\n## Daemons\n\n{TABLE}");
     for daemon in daemons {
-        command_rows(daemon, &mut text);
+        command_rows(daemon, &[], &mut text);
     }
     text
 }
 
 /// Adds a row for a command, and one for each of its own arguments
-fn command_rows(command: &Command, text: &mut String) {
+///
+/// The help of a subcommand may repeat the notes of its parent, which the page has only in the parent's row.
+fn command_rows(command: &Command, parent_notes: &[String], text: &mut String) {
     let usage = command.clone().render_usage().to_string();
     let usage = usage.trim_start_matches("Usage: ").replace(" [OPTIONS]", "");
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     let mut lines = vec![about];
-    lines.extend(notes(command));
+    let mut own_notes = notes(command);
+    own_notes.retain(|note| !parent_notes.contains(note));
+    lines.extend(own_notes);
     let mut listed = Vec::new();
     if WITH_SETTINGS.contains(&command.get_name()) {
         lines.push("It accepts the [options](options.md).".to_owned());
