@@ -15,7 +15,7 @@ use crate::{Mac, MacError};
 pub struct PeerName(Mac);
 
 impl PeerName {
-    /// Returns the name for an X25519 public key: the first bytes of its BLAKE3 hash, as a locally administered
+    /// Returns the name for an Ed25519 public key: the first bytes of its BLAKE3 hash, as a locally administered
     /// unicast address
     pub fn from_public_key(key: &[u8; 32]) -> Self {
         let hash = blake3::hash(key);
