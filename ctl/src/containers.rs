@@ -6,11 +6,13 @@ use clap::Args;
 use std::net::IpAddr;
 mod docker_container;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use api::{
-    AddressSpec, AddressSpecs, AttachRequest, Attachment, ContainerSpec, DetachRequest, ErrorKind, routes,
+    AddressSpec, AddressSpecs, AttachRequest, Attachment, ContainerSpec, DetachRequest, ErrorKind,
+    LabelChange, LabelWriter, routes,
 };
 use api_client::ClientError;
 use ipnetwork::IpNetwork;
@@ -159,24 +161,27 @@ fn send_labels(
     to: &AttachRequest,
     daemon: &Daemon,
 ) -> Result<()> {
-    let mut labels = found.map(|found| found.labels.clone()).unwrap_or_default();
-    labels.extend(args.labels.iter().cloned());
-    if labels.is_empty() {
-        return Ok(());
-    }
-    let request = api::LabelRequest {
-        container: to
-            .id
-            .as_ref()
-            .map_or_else(|| to.container.clone(), |id| ContainerSpec::Name(id.to_string())),
-        labels,
-        ahead: true,
+    let by_id = to.id.as_ref().map(|id| ContainerSpec::Name(id.to_string()));
+    let container = by_id.unwrap_or_else(|| to.container.clone());
+    let send = |writer, labels| {
+        let mut change = LabelChange::new(container.clone(), writer, Some(labels));
+        change.docker_id = found.map(|found| found.docker_id.clone());
+        change.ahead = true;
+        crate::policy::change_labels(change, daemon)
     };
-    match daemon.call_with(&routes::SET_LABELS, &request) {
-        // An older weaved has no policies.
-        Err(error) if error.is_not_found() && args.labels.is_empty() => Ok(()),
-        sent => Ok(sent?),
+    let mut labels = found.map(|found| found.labels.clone()).unwrap_or_default();
+    if found.is_some() {
+        match send(LabelWriter::Runtime, labels.clone()) {
+            // An older weaved has no policies.
+            Err(error) if error.is_not_found() => {}
+            sent => sent?,
+        }
     }
+    if !args.labels.is_empty() {
+        labels.extend(args.labels.iter().cloned());
+        send(LabelWriter::Administrator, labels)?;
+    }
+    Ok(())
 }
 
 /// Adds to an error that neither Docker nor `ip netns` has a container of this name
@@ -245,6 +250,7 @@ fn list_all_hosts(args: &PsArgs, daemon: &Daemon) -> Result<()> {
             Ok(containers) => rows.extend(containers.into_iter().map(|container| text::ContainerRow {
                 container,
                 peer: Some(peer.clone()),
+                labels: None,
             })),
             Err(error) => missing.push((peer, error.to_string())),
         }
@@ -285,12 +291,35 @@ fn list_this_host(args: &PsArgs, daemon: &Daemon) -> Result<()> {
         });
     let names: Vec<String> = names.collect();
     let (shown, missing) = select(all, &names);
-    print_rows(args, &shown.into_iter().map(Into::into).collect::<Vec<_>>())?;
+    let mut rows: Vec<text::ContainerRow> = shown.into_iter().map(Into::into).collect();
+    if args.format != Format::Text {
+        add_labels(&mut rows, daemon)?;
+    }
+    print_rows(args, &rows)?;
     match missing.as_slice() {
         [] => Ok(()),
         [one] => Err(NotFound(format!("container {one} is not attached")).into()),
         many => Err(NotFound(format!("containers {} are not attached", many.join(", "))).into()),
     }
+}
+
+fn add_labels(rows: &mut [text::ContainerRow], daemon: &Daemon) -> Result<()> {
+    let all = match daemon.call(&routes::LABELS) {
+        // An older weaved does not tell them.
+        Err(error) if error.is_not_found() => return Ok(()),
+        all => all?,
+    };
+    let by_device: BTreeMap<_, _> = all
+        .iter()
+        .map(|labels| (&labels.host_interface, labels))
+        .collect();
+    for row in rows {
+        let device = row.container.host_interface.as_ref();
+        row.labels = device
+            .and_then(|device| by_device.get(device))
+            .map(|labels| (*labels).into());
+    }
+    Ok(())
 }
 
 /// Returns the containers for a warning; none after a failure, which must not change the exit status

@@ -74,13 +74,17 @@ pub(crate) struct WeavedProcess {
 }
 
 impl HostStatus {
-    /// Adds weave-docker to the report, and a problem if weave-docker or its Docker does not work
+    /// Adds weave-docker to the report
+    ///
+    /// weaved reports a silent weave-docker after 12 s, and cannot tell why it is silent. So a fault that this program
+    /// has just seen takes the place of that report.
     pub(crate) fn new(mut weaved: StatusReport, agent: Option<Agent>) -> Self {
+        let mut seen = Vec::new();
         if agent
             .as_ref()
             .is_some_and(|agent| agent.state == AgentState::NotRunning)
         {
-            weaved.problems.push(Problem {
+            seen.push(Problem {
                 kind: ProblemKind::WeaveDocker,
                 subject: "weave-docker".to_owned(),
                 message:
@@ -89,13 +93,11 @@ impl HostStatus {
                         .to_owned(),
             });
         }
-        weaved
-            .problems
-            .extend(agent.as_ref().and_then(Agent::hang).map(|message| Problem {
-                kind: ProblemKind::WeaveDocker,
-                subject: "weave-docker".to_owned(),
-                message,
-            }));
+        seen.extend(agent.as_ref().and_then(Agent::hang).map(|message| Problem {
+            kind: ProblemKind::WeaveDocker,
+            subject: "weave-docker".to_owned(),
+            message,
+        }));
         if let Some(Agent {
             state: AgentState::Running,
             engine: Some(engine),
@@ -103,12 +105,16 @@ impl HostStatus {
         }) = &agent
             && engine.error.is_some()
         {
-            weaved.problems.push(Problem {
+            seen.push(Problem {
                 kind: ProblemKind::Docker,
                 subject: "Docker".to_owned(),
                 message: format!("{engine}; {}", docker_remedy(engine)),
             });
         }
+        weaved
+            .problems
+            .retain(|reported| seen.iter().all(|seen| seen.kind != reported.kind));
+        weaved.problems.extend(seen);
         Self {
             weaved,
             agent,

@@ -326,6 +326,16 @@ fn start_docker(settings: &Settings, daemon: &Daemon, by_systemd: bool) -> Resul
         Some(docker) => docker.start(by_systemd, settings.restart, settings.log_file.as_deref())?,
         None => docker::stop_for_no_docker(daemon.socket())?,
     };
+    if docker::running_for(daemon.socket()).is_none() {
+        match daemon.call_with(
+            &routes::DISMISS_AGENT,
+            &api::AgentRequest::new(api::Agent::WeaveDocker),
+        ) {
+            // An older weaved expects no agent.
+            Err(error) if error.is_not_found() => {}
+            dismissed => dismissed.context("weaved may report weave-docker as missing")?,
+        }
+    }
     match result {
         Some(text) => print::text(&format_args!("{text}\n")),
         None => Ok(()),

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use api::{
-    ContainerSpec, LabelRequest, Labels, PoliciesRequest, PolicyChange, PolicyName, PolicyOutcome, routes,
+    ContainerSpec, LabelChange, LabelWriter, Labels, PoliciesRequest, PolicyChange, PolicyName,
+    PolicyOutcome, routes,
 };
+use api_client::ClientError;
 use clap::Subcommand;
 
 use crate::containers::{find_docker_container, specs_of};
@@ -55,6 +57,9 @@ pub(crate) enum PolicyCommand {
         /// All its labels
         #[arg(value_name = "KEY=VALUE", value_parser = label)]
         labels: Vec<(String, String)>,
+        /// Return to the labels that its runtime gives it
+        #[arg(long, conflicts_with = "labels")]
+        from_runtime: bool,
     },
 }
 
@@ -90,21 +95,50 @@ pub(crate) fn run(command: PolicyCommand, daemon: &Daemon) -> Result<()> {
         PolicyCommand::Delete { names, file: None } => {
             change(names.iter().map(|text| deletion(name(text))).collect(), daemon)
         }
-        PolicyCommand::Label { container, labels } => {
-            let found = find_docker_container(&container, daemon)?;
-            let specs = found.as_ref().map_or_else(|| vec![container], specs_of);
-            let labels: Labels = labels.into_iter().collect();
-            specs.into_iter().try_for_each(|container| {
-                let request = LabelRequest {
-                    container,
-                    labels: labels.clone(),
-                    ahead: false,
-                };
-                Ok(daemon
-                    .with_timeout(TIMEOUT)?
-                    .call_with(&routes::SET_LABELS, &request)?)
-            })
+        PolicyCommand::Label {
+            container,
+            labels,
+            from_runtime,
+        } => {
+            let labels = (!from_runtime).then(|| Labels::from_iter(labels));
+            set_labels(container, labels.as_ref(), daemon)
         }
+    }
+}
+
+/// Gives a container the labels of an administrator, or takes them back
+fn set_labels(container: ContainerSpec, labels: Option<&Labels>, daemon: &Daemon) -> Result<()> {
+    let name = container.to_string();
+    let found = find_docker_container(&container, daemon)?;
+    let daemon = daemon.with_timeout(TIMEOUT)?;
+    for spec in found.as_ref().map_or_else(|| vec![container], specs_of) {
+        let change_by = |writer, labels| {
+            let mut change = LabelChange::new(spec.clone(), writer, labels);
+            change.docker_id = found.as_ref().map(|found| found.docker_id.clone());
+            change_labels(change, &daemon)
+        };
+        // weaved may never have had them, if the container is older than its state.
+        if let (None, Some(found)) = (labels, &found) {
+            change_by(LabelWriter::Runtime, Some(found.labels.clone()))?;
+        }
+        change_by(LabelWriter::Administrator, labels.cloned())?;
+    }
+    if labels.is_some_and(Labels::is_empty) {
+        print::warning(&format!(
+            "{name} now has no labels, so policies that need one do not select it; weavectl ps -o wide shows \
+             labels, and --from-runtime returns to those of its runtime"
+        ));
+    }
+    Ok(())
+}
+
+/// Sends a change of labels, also to a weaved of 0.3.0, which has one set of labels for all writers
+pub(crate) fn change_labels(change: LabelChange, daemon: &Daemon) -> Result<(), ClientError> {
+    match daemon.call_with(&routes::CHANGE_LABELS, &change) {
+        Err(error) if error.is_not_found() && change.labels.is_some() => {
+            daemon.call_with(&routes::SET_LABELS, &change.into())
+        }
+        sent => sent,
     }
 }
 

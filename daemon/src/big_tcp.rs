@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use anyhow::{Context as _, ensure};
 use api::{BigTcp, SmallDevice};
 use dataplane::Datapath;
-use link::{LinkKind, LinkState, Links, NetlinkError, PacketSizes};
-use tokio::sync::Notify;
-
-use crate::attachments::Attachments;
+use endpoints::Records;
+use link::{LinkKind, LinkState, Links, NetlinkError, NetnsRef, PacketSizes, sysctl};
+use tokio::sync::{Notify, watch};
 
 /// Interval of checks while packets are large, since the kernel reports no new size; else checks of devices suffice
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -54,11 +54,16 @@ impl PacketSizer {
     }
 
     /// Follows the underlay
-    pub(crate) async fn run(self, links: Links, datapath: Datapath, attachments: Attachments) {
+    pub(crate) async fn run(
+        self,
+        links: Links,
+        datapath: Datapath,
+        endpoints: watch::Receiver<Arc<Records>>,
+    ) {
         let ports = Ports {
             links,
             datapath,
-            attachments,
+            endpoints,
             has_password: self.0.has_password,
         };
         let mut raised = None;
@@ -90,7 +95,7 @@ impl PacketSizer {
 struct Ports {
     links: Links,
     datapath: Datapath,
-    attachments: Attachments,
+    endpoints: watch::Receiver<Arc<Records>>,
     has_password: bool,
 }
 
@@ -142,9 +147,24 @@ impl Ports {
     /// The end on the host comes last, since its size stands for both after a restart
     async fn resize(&self, port: &LinkState, size: u32) -> anyhow::Result<()> {
         if port.kind == LinkKind::Veth {
-            self.attachments.set_packet_size(port, size).await?;
+            self.resize_inside(port, size).await?;
         }
         Ok(self.links.set_packet_size(port.index, size).await?)
+    }
+
+    /// Sets the size on the container's end of this port, also for its running IPv4 connections
+    async fn resize_inside(&self, port: &LinkState, size: u32) -> anyhow::Result<()> {
+        let records = Arc::clone(&self.endpoints.borrow());
+        let record = records.iter().find(|record| record.host_if == port.name);
+        let path = record.context("it has no container")?.netns.clone();
+        let netns = NetnsRef::Path(path.context("its container has not started")?).open()?;
+        let index = self.links.veth_to(&port.name, &netns).await?;
+        ensure!(index == Some(port.index), "its container has left");
+        let inside = Links::open_in(&netns).await?;
+        let end = port.peer.context("it has no other end")?;
+        inside.set_packet_size(end, size).await?;
+        inside.write_sysctls(vec![sysctl::flush_routes()]).await?;
+        Ok(())
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnetwork::Ipv4Network;
+use link::LinkChanges;
 use link::{LinkEvent, LinkKind, Links, NetlinkError};
 use model::IfName;
 use netfilter::container_side::ContainerSide;
@@ -11,7 +12,6 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::driver::control_task::Input;
-use crate::link_changes::LinkChanges;
 
 /// Delay after a change: Docker makes several changes at once
 const QUIET: Duration = Duration::from_millis(50);

@@ -12,7 +12,7 @@ use model::IfName;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::link_changes::LinkChanges;
+use link::LinkChanges;
 
 /// Standard port of DNS servers
 const DOMAIN_PORT: u16 = 53;

@@ -2,34 +2,10 @@
 
 use std::time::Duration;
 
+use dns_server::LATENCY_BOUNDS;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
-
-/// Upper bounds of the classes, in seconds
-const BOUNDS: [f64; 10] = [0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0];
-
-/// Distribution of a response time
-#[derive(Debug, Clone)]
-pub(crate) struct Latency(Histogram);
-
-impl Default for Latency {
-    fn default() -> Self {
-        Self(Histogram::new(BOUNDS))
-    }
-}
-
-impl Latency {
-    /// Adds a response time
-    pub(crate) fn observe(&self, time: Duration) {
-        self.0.observe(time.as_secs_f64());
-    }
-
-    /// Adds the distribution to a registry, under a name that ends with `_seconds`
-    pub(crate) fn register(&self, registry: &mut Registry, name: &str, help: &str) {
-        registry.register(name, help, self.0.clone());
-    }
-}
 
 type Label = [(&'static str, &'static str); 1];
 
@@ -44,7 +20,7 @@ impl LatencyFamily {
     fn new(label: &'static str) -> Self {
         Self {
             label,
-            all: Family::new_with_constructor(|| Histogram::new(BOUNDS)),
+            all: Family::new_with_constructor(|| Histogram::new(LATENCY_BOUNDS)),
         }
     }
 

@@ -14,14 +14,12 @@ mod client_disconnect;
 mod container_side;
 mod credentials;
 mod dns_addresses;
-mod dns_server;
 mod driver;
 mod host_leg;
-mod kernel_drops;
 mod latency;
-mod link_changes;
 mod neighbor_tables;
 mod own_addresses;
+mod peer_calls;
 mod policies;
 mod port_guard;
 mod privileges;
@@ -33,8 +31,7 @@ mod start;
 mod status;
 #[cfg(test)]
 mod testing;
-mod trace;
-mod transient;
+mod underlay_watch;
 
 use std::process::ExitCode;
 

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
+use endpoints::Records;
 use model::ContainerId;
+use tokio::sync::watch;
 
-use crate::attachments::Attachments;
 use crate::driver::control_client::ControlClient;
 use crate::host_leg::{HostLeg, host_container};
 
@@ -14,13 +16,18 @@ use crate::host_leg::{HostLeg, host_container};
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Reports each change, until the control task ends
-pub(crate) async fn report(attachments: Attachments, host_leg: HostLeg, control: ControlClient) {
+pub(crate) async fn report(
+    endpoints: watch::Receiver<Arc<Records>>,
+    host_leg: HostLeg,
+    control: ControlClient,
+) {
     let host = host_container().ok();
     let mut reported = (Vec::new(), Vec::new());
     loop {
-        let present = (attachments.addresses(), host_leg.addresses());
+        let records = Arc::clone(&endpoints.borrow());
+        let present = (records.addresses(), host_leg.addresses());
         if present != reported {
-            let containers = attachments.list().into_iter();
+            let containers = records.attachments().into_iter();
             let containers = containers.map(|attached| (attached.container, attached.addresses));
             let mut own: BTreeMap<IpAddr, ContainerId> = BTreeMap::new();
             for (id, addresses) in containers.chain(host.clone().map(|id| (id, present.1.clone()))) {
@@ -31,6 +38,7 @@ pub(crate) async fn report(attachments: Attachments, host_leg: HostLeg, control:
             }
             reported = present;
         }
+        drop(records);
         tokio::time::sleep(INTERVAL).await;
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use api::ProblemKind;
 use dataplane::{Datapath, Devices, Sleeve};
 use ipnetwork::Ipv4Network;
+use link::transient::{RETRY, is_transient};
 use link::{LinkEvent, Links, NamespaceChange, NamespacesWatch, Watch};
 use model::IfName;
 use service::repairs::Repairs;
@@ -21,7 +22,6 @@ use crate::address_pool;
 use crate::attachments::{Attachments, Scope};
 use crate::big_tcp::PacketSizer;
 use crate::host_leg::HostLeg;
-use crate::transient::{RETRY, is_transient};
 
 /// Delay after a change, because changes come in bursts
 const BURST_DELAY: Duration = Duration::from_millis(50);

@@ -7,11 +7,14 @@ use docker::names::{ContainerNames, in_domain};
 use serde::{Deserialize, Deserializer};
 
 use crate::dockerd::{DockerError, Dockerd};
+use crate::labels::Labeled;
 
 /// Inspection of a container
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Container {
+    #[serde(deserialize_with = "or_empty")]
+    id: String,
     #[serde(deserialize_with = "or_empty")]
     name: String,
     #[serde(deserialize_with = "or_empty")]
@@ -51,14 +54,18 @@ impl Container {
         self.name.trim_start_matches('/')
     }
 
-    /// Returns its labels
-    pub(crate) const fn labels(&self) -> &api::Labels {
-        &self.config.labels
+    /// Returns its id and its labels
+    pub(crate) fn labeled(&self) -> Labeled {
+        Labeled {
+            id: self.id.clone(),
+            labels: Some(self.config.labels.clone()),
+        }
     }
 
     /// Returns the same container with an earlier name
     pub(crate) fn with_name(&self, name: &str) -> Self {
         Self {
+            id: self.id.clone(),
             name: name.to_owned(),
             config: self.config.clone(),
             network_settings: Settings::default(),

@@ -227,7 +227,7 @@ impl DockerWatcher {
     }
 
     async fn send_labels(&self, key: &ContainerId, container: &Container) {
-        if let Err(error) = crate::labels::send(&self.weaved, key, container.labels(), false).await {
+        if let Err(error) = crate::labels::send(&self.weaved, key, container.labeled(), false).await {
             self.repeat_if_away(&error);
             log::warn!(
                 "policies lack the labels of {}: {}",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api::{ContainerSpec, LabelRequest, Labels, routes};
+use api::{ContainerSpec, LabelChange, LabelWriter, Labels, routes};
 use api_client::{Client, ClientError};
 use docker::plugin::Join;
 use model::ContainerId;
@@ -15,19 +15,36 @@ use crate::dockerd::{Dockerd, percent_encoded};
 /// Time for which a start waits for Docker, which does not answer while it restores its containers
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Tells weaved the labels of a container that it knows by this id; `ahead` of its interface, they wait for that
+/// A container of Docker with its labels
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Labeled {
+    #[serde(default)]
+    pub(crate) id: String,
+    pub(crate) labels: Option<Labels>,
+}
+
+/// Tells weaved the labels of a container that it knows by `key`; `ahead` of its interface, they wait for that
 pub(crate) async fn send(
     weaved: &Client,
     key: &ContainerId,
-    labels: &Labels,
+    container: Labeled,
     ahead: bool,
 ) -> Result<(), ClientError> {
-    let request = LabelRequest {
-        container: ContainerSpec::Name(key.to_string()),
-        labels: labels.clone(),
-        ahead,
+    let labels = container.labels.unwrap_or_default();
+    let mut change = LabelChange::new(
+        ContainerSpec::Name(key.to_string()),
+        LabelWriter::Runtime,
+        Some(labels),
+    );
+    change.docker_id = container.id.parse().ok();
+    change.ahead = ahead;
+    let sent = match weaved.call_with(&routes::CHANGE_LABELS, &change).await {
+        // A weaved of 0.3.0 has only this route.
+        Err(error) if error.is_not_found() => weaved.call_with(&routes::SET_LABELS, &change.into()).await,
+        sent => sent,
     };
-    match weaved.call_with(&routes::SET_LABELS, &request).await {
+    match sent {
         // The container has ended, or weaved is older than policies.
         Err(error) if error.is_not_found() => Ok(()),
         sent => sent,
@@ -40,13 +57,13 @@ pub(crate) async fn send_before_start(weaved: &Client, docker: &Dockerd, key: &C
         return;
     }
     match tokio::time::timeout(TIMEOUT, of_joining(docker, join)).await {
-        Ok(Some(labels)) => drop(send(weaved, key, &labels, false).await),
+        Ok(Some(container)) => drop(send(weaved, key, container, false).await),
         Ok(None) | Err(_) => log::debug!("{key} starts before policies have its labels"),
     }
 }
 
 /// The inspection of a container waits until its start is complete; that of its network, and the list, do not
-async fn of_joining(docker: &Dockerd, join: &Join) -> Option<Labels> {
+async fn of_joining(docker: &Dockerd, join: &Join) -> Option<Labeled> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Network {
@@ -64,7 +81,8 @@ async fn of_joining(docker: &Dockerd, join: &Join) -> Option<Labels> {
     #[serde(rename_all = "PascalCase")]
     struct Listed {
         names: Vec<String>,
-        labels: Option<Labels>,
+        #[serde(flatten)]
+        container: Labeled,
     }
     let path = format!("/networks/{}", percent_encoded(&join.network_id));
     let network: Network = docker.get(&path).await.ok()?;
@@ -80,5 +98,5 @@ async fn of_joining(docker: &Dockerd, join: &Join) -> Option<Labels> {
         .ok()?;
     let name = format!("/{}", endpoint.name);
     let found = listed.into_iter().find(|it| it.names.contains(&name))?;
-    Some(found.labels.unwrap_or_default())
+    Some(found.container)
 }

@@ -20,6 +20,7 @@ mod container;
 mod dockerd;
 mod endpoint_cache;
 mod events;
+mod health;
 mod labels;
 mod listen;
 mod network;
@@ -68,6 +69,8 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     let cache = Arc::new(EndpointCache::default());
     let settings = settings(&args)?;
     let plugin_socket = Socket::bind(&options.docker_plugin).await?;
+    // Before the proxy listens, which ends a launch: from then on, weaved notices the end of this program.
+    health::report(&weaved, None).await;
     let _driver_link = listen::link_former_driver(&options.docker_plugin);
     let tls = options.tls_files()?.map(Tls::load).transpose()?.map(Arc::new);
     let proxy_socket = Path::new(api::DEFAULT_DOCKER_SOCKET);
@@ -97,6 +100,8 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     tasks.spawn(stop.clone().run_until_cancelled_owned(retrier.run()));
     let reporting = docker.times().clone().report(weaved.clone());
     tasks.spawn(stop.clone().run_until_cancelled_owned(reporting));
+    let signs_of_life = health::keep_reporting(weaved.clone(), docker.clone());
+    tasks.spawn(stop.clone().run_until_cancelled_owned(signs_of_life));
     let driver = Driver::new(
         weaved,
         docker.clone(),

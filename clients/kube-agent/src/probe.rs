@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use api::routes;
+use api::{AgentHealth, routes};
 use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
@@ -38,16 +38,12 @@ pub(crate) struct State {
 pub(crate) async fn publish(agent: &Agent) -> Result<()> {
     loop {
         let run = *agent.run.borrow();
+        let readiness = agent.readiness.borrow().clone();
         let alive = match run {
             Run::Starting | Run::Lent => Ok(()),
-            Run::Running { .. } => agent
-                .weaved
-                .call(&routes::HEALTH)
-                .await
-                .map(drop)
-                .map_err(|error| error.to_string()),
+            Run::Running { .. } => report(agent, &readiness).await,
         };
-        let ready = alive.clone().and_then(|()| agent.readiness.borrow().clone());
+        let ready = alive.clone().and(readiness);
         let text = serde_json::to_vec(&State {
             written: now()?,
             ready,
@@ -58,6 +54,15 @@ pub(crate) async fn publish(agent: &Agent) -> Result<()> {
         replaced.with_context(|| format!("cannot write {FILE}"))?;
         tokio::time::sleep(INTERVAL).await;
     }
+}
+
+/// Passes the readiness on to the status of weaved; fails unless weaved answers
+async fn report(agent: &Agent, readiness: &Verdict) -> Verdict {
+    let fault = readiness.as_ref().err();
+    let fault = fault.map(|reason| format!("this node is not ready for pods: {reason}"));
+    let health = AgentHealth::new(api::Agent::WeaveKube, fault);
+    let sent = agent.weaved.call_with(&routes::AGENT_HEALTH, &health).await;
+    sent.map_err(|error| error.to_string())
 }
 
 /// Answers a probe; kubelet puts the reason of a failure into an Event

@@ -19,6 +19,7 @@
 
 mod address_spec;
 mod addresses;
+mod agent;
 mod attachment;
 mod bounded;
 mod connection;
@@ -31,6 +32,7 @@ mod expose_to;
 mod flow;
 mod interface;
 mod ipam;
+mod labels;
 mod names;
 mod openapi;
 mod page;
@@ -52,6 +54,7 @@ mod trace;
 
 pub use address_spec::*;
 pub use addresses::*;
+pub use agent::*;
 pub use attachment::*;
 pub use connection::*;
 pub use docker_calls::*;
@@ -63,6 +66,7 @@ pub use expose_to::*;
 pub use flow::*;
 pub use interface::*;
 pub use ipam::*;
+pub use labels::*;
 pub use names::*;
 pub use openapi::openapi;
 pub use page::*;

@@ -141,9 +141,9 @@ pub enum ProblemKind {
     Metrics,
     /// Network policies are not in force as they were written
     Policy,
-    /// weave-docker was launched but does not run or respond; detected by weavectl
+    /// weave-docker was launched but does not run or respond
     WeaveDocker,
-    /// weave-docker runs, but Docker is not reachable; detected by weavectl
+    /// weave-docker runs, but Docker is not reachable
     Docker,
     /// Kind unknown to this version
     #[serde(other)]
@@ -151,7 +151,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    /// Every kind that weaved reports
+    /// Every kind but those about Docker
     pub const ALL: [Self; 20] = [
         Self::Switch,
         Self::Tap,

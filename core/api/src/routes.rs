@@ -18,8 +18,8 @@ use crate::{
     Stopping, SubnetRequest, Trace, TraceRequest, UnicastRoute,
 };
 use crate::{
-    ClusterUpdate, Denial, LabelRequest, ListedPolicy, PoliciesChanged, PoliciesRequest, PolicyVerdict,
-    VerdictRequest,
+    AgentHealth, AgentRequest, ClusterUpdate, Denial, InterfaceLabels, LabelChange, LabelRequest,
+    ListedPolicy, PoliciesChanged, PoliciesRequest, PolicyVerdict, VerdictRequest,
 };
 use model::Target;
 
@@ -171,8 +171,12 @@ routes! {
     RENAME: POST "/v1/names/rename", RenameRequest => ();
     /// Looks up the addresses of a name
     LOOKUP: POST "/v1/names/lookup", LookupRequest => Vec<Ipv4Addr>;
-    /// Replaces the labels by which policies select a container
+    /// Replaces the labels that its runtime gives to a container
     SET_LABELS: POST "/v1/containers/labels", LabelRequest => ();
+    /// Labels of the containers that are no pods, by their writer
+    LABELS: GET "/v1/labels", () => Vec<InterfaceLabels>;
+    /// Replaces the labels that its runtime or an administrator gives to a container
+    CHANGE_LABELS: POST "/v1/labels/change", LabelChange => ();
     /// True while policies select containers by their labels, which a runtime should then send before a start
     NEEDS_LABELS: GET "/v1/policies/needs-labels", () => bool;
     /// Network policies that this host knows
@@ -189,6 +193,10 @@ routes! {
     TRACE: POST "/v1/trace", TraceRequest => Trace;
     /// Adds response times of calls between Docker and weave-docker to the metrics
     DOCKER_CALLS: POST "/v1/docker/calls", DockerCalls => ();
+    /// Takes a sign of life of weave-docker or weave-kube; 12 s without the next one are a problem
+    AGENT_HEALTH: POST "/v1/agents/health", AgentHealth => ();
+    /// Expects no sign of life of an agent any more, until it sends one
+    DISMISS_AGENT: POST "/v1/agents/dismiss", AgentRequest => ();
     /// This description
     OPENAPI: GET "/v1/openapi.json", () => serde_json::Value;
     /// The complete state of weaved

@@ -30,6 +30,8 @@ pub(crate) struct DockerContainer {
     pub(crate) spec: ContainerSpec,
     /// Its ids in weaved, one for each current or future attachment
     pub(crate) ids: Vec<ContainerId>,
+    /// Its id in Docker
+    pub(crate) docker_id: ContainerId,
     /// Its name in Docker
     name: String,
     /// Its labels
@@ -276,6 +278,7 @@ impl Inspected {
         Ok(DockerContainer {
             spec: ContainerSpec::Path(format!("/proc/{}/ns/net", self.state.pid)),
             ids,
+            docker_id: self.id,
             name: self.name,
             labels: self.config.labels.unwrap_or_default(),
             files: Files {

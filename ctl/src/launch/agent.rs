@@ -1,4 +1,4 @@
-//! State of weave-docker for `status`: weaved does not know it.
+//! State of weave-docker for `status`: its process, and the sockets that it serves.
 
 use std::path::Path;
 

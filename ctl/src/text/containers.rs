@@ -3,7 +3,7 @@
 use std::fmt::{self, Display};
 
 pub(crate) use api::short_id;
-use api::{Attachment, PeerRef};
+use api::{Attachment, InterfaceLabels, Labels, PeerRef};
 use serde::Serialize;
 
 use super::Table;
@@ -17,6 +17,46 @@ pub(crate) struct ContainerRow {
     pub(crate) container: Attachment,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) peer: Option<PeerRef>,
+    /// None for a pod, and for a container of another host
+    #[serde(flatten)]
+    pub(crate) labels: Option<RowLabels>,
+}
+
+/// The labels of a container
+#[derive(Debug, Serialize)]
+pub(crate) struct RowLabels {
+    /// The labels in force; none while the runtime has yet to tell them
+    labels: Option<Labels>,
+    runtime_labels: Option<Labels>,
+    administrator_labels: Option<Labels>,
+}
+
+impl From<&InterfaceLabels> for RowLabels {
+    fn from(labels: &InterfaceLabels) -> Self {
+        Self {
+            labels: labels.effective().cloned(),
+            runtime_labels: labels.runtime.clone(),
+            administrator_labels: labels.administrator.clone(),
+        }
+    }
+}
+
+impl RowLabels {
+    fn text(&self) -> String {
+        let Some(labels) = &self.labels else {
+            return "(unknown)".to_owned();
+        };
+        let pairs: Vec<String> = labels
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect();
+        let writer = if self.administrator_labels.is_some() {
+            " (administrator)"
+        } else {
+            ""
+        };
+        clean(format!("{}{writer}", pairs.join(",")).trim_start())
+    }
 }
 
 impl From<Attachment> for ContainerRow {
@@ -24,12 +64,13 @@ impl From<Attachment> for ContainerRow {
         Self {
             container,
             peer: None,
+            labels: None,
         }
     }
 }
 
-/// Prints a row for each container, with or without a header; the wide form also has whole ids, and the devices on the
-/// host
+/// Prints a row for each container, with or without a header; the wide form also has whole ids, the devices on the
+/// host, and the labels
 pub(crate) struct Containers<'a>(pub(crate) &'a [ContainerRow], pub(crate) bool, pub(crate) Format);
 
 impl Display for Containers<'_> {
@@ -67,6 +108,9 @@ impl Display for Containers<'_> {
             column("DEVICE", |row| {
                 Some(row.container.host_interface.as_ref()?.to_string())
             });
+            if rows.iter().any(|row| row.labels.is_some()) {
+                column("LABELS", |row| row.labels.as_ref().map(RowLabels::text));
+            }
         }
         write!(f, "{table}")
     }
@@ -96,5 +140,19 @@ web,www  0123456789ab        02:00:00:00:00:01  10.32.0.1/12 10.48.0.1/24
 -        a-rather-long-name  02:00:00:00:00:03  -
 "
         );
+    }
+
+    #[test]
+    fn prints_the_labels_in_force_with_their_writer() {
+        let app = |value: &str| Some(Labels::from([("app".to_owned(), value.to_owned())]));
+        for (runtime, administrator, expected) in [
+            (None, None, "(unknown)"),
+            (app("web"), None, "app=web"),
+            (app("web"), app("db"), "app=db (administrator)"),
+            (app("web"), Some(Labels::new()), "(administrator)"),
+        ] {
+            let labels = InterfaceLabels::new("veth1".parse().unwrap(), runtime, administrator);
+            assert_eq!(RowLabels::from(&labels).text(), expected);
+        }
     }
 }

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::time::Duration;
 
 use api::ipv4_addresses;
 use api::{AddressSpec, Addresses, ApiError};
@@ -76,22 +75,13 @@ impl HeldAddresses {
     }
 }
 
-impl Record {
-    /// Returns true if addresses are held for the container after its end
-    pub(super) fn should_hold(&self, hold: Duration) -> bool {
-        !hold.is_zero() && !self.chosen.is_empty()
-    }
-}
-
 impl Attachments {
     /// Removes the names of a container that ended, and releases its addresses after the hold time
     pub(super) async fn end(&self, record: &Record) {
         let (network, id) = (&self.0.network, record.id.key());
         network.forget_names(&id).await;
         if record.pod.is_some() {
-            for address in ipv4_addresses(&record.addresses) {
-                let _weaved_stops = self.0.ended.send(address);
-            }
+            self.0.ended_pods.add(ipv4_addresses(&record.addresses));
         }
         if self.0.hold.is_zero() {
             return network.release(&id, None).await;
@@ -166,8 +156,11 @@ impl Attachments {
         }
     }
 
-    /// Releases the held addresses of a container that was removed
+    /// Releases the held addresses and the kept labels of a container that was removed
     pub(crate) async fn forget(&self, id: &ContainerId) {
+        self.0
+            .kept_labels
+            .forget(&endpoints::Owner::Docker(id.clone()), &self.0.store);
         if self.0.held.lock().await.end(id) {
             self.0.network.release(id, None).await;
         } else {

@@ -9,7 +9,7 @@ use control::AwaitedAddress;
 use ipnetwork::IpNetwork;
 use store::{Slot, Store, StoreError};
 
-use super::{InterfaceId, Record, Records};
+use super::{Record, Records};
 
 /// Returns the awaited addresses, and stores them; `gone` are the stored containers without an interface
 pub(super) fn update(
@@ -20,7 +20,7 @@ pub(super) fn update(
     let Some((state, mark)) = store.addresses()? else {
         return Ok(Vec::new());
     };
-    let attached: BTreeSet<_> = attached.keys().map(InterfaceId::key).collect();
+    let attached: BTreeSet<_> = attached.iter().map(|record| record.id.key()).collect();
     let has_rebooted = mark.elapsed().is_none();
     let before: Vec<AwaitedAddress> = store.value(Slot::AWAITED)?.unwrap_or_default();
     let awaited = |(address, held): (Ipv4Addr, ipam::Held)| {

@@ -1,12 +1,9 @@
 //! Interfaces that a container runtime moves into its containers.
 //!
-//! ```text
-//!   create ── waits on the host, connected ── moved by the runtime ── join ── delete
-//! ```
-//!
 //! The runtime sets the name and first address of the interface, and starts the process of the container after that;
 //! `join` does the rest.
 
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,11 +11,13 @@ use api::ipv4_addresses;
 use api::{
     AddressSpec, ApiError, Attached, Endpoint, EndpointRequest, ErrorKind, InterfaceNaming, JoinRequest,
 };
+use endpoints::LabelsByWriter;
+use endpoints::life_cycle::Event;
 use ipnetwork::IpNetwork;
 use link::{LinkEvent, LinkState, Links, NetnsRef, Watch};
 use model::{ContainerId, IfName};
 
-use super::ensure::Purpose;
+use super::ensure::{InterfaceSpec, Purpose};
 use super::error::{done_but, netns_error};
 use super::locks::Key;
 use super::{Attachments, InterfaceId, Record, not_attached, text};
@@ -53,15 +52,17 @@ impl Attachments {
             inner.network.check_name(name).await?;
         }
         let _guard = inner.locks.interface(&id).await;
+        self.handle(&id, Event::Create).await?;
         let allocation = self.allocate(&id, &request.addresses).await?;
         let mut record = Record {
             addresses: allocation.addresses.to_vec(),
             chosen: allocation.chosen.clone(),
             name: request.name,
-            awaits_labels: true,
+            labels: LabelsByWriter::new(true),
             ..Record::new(id.clone())
         };
-        let spec = record.spec();
+        self.relabel(&mut record, &self.take_ahead(&id.container));
+        let spec = InterfaceSpec::of(&record);
         if let Err(error) = self.connect(&mut record, spec).await {
             self.revert(&id, &allocation).await;
             return Err(error);
@@ -93,6 +94,7 @@ impl Attachments {
             .await?;
         let keys = [Key::Namespace(inside.netns().id()), Key::Interface(id.clone())];
         let guard = inner.locks.lock(keys.into()).await;
+        self.handle(&id, Event::Join).await?;
         let record = self.record(&id).filter(|record| record.mac == waiting.mac);
         let record = record.ok_or_else(|| not_attached(&id))?;
         let found = name_interface(&inside, found, &id, request.naming).await;
@@ -108,20 +110,23 @@ impl Attachments {
             multicast_route: request.multicast_route || record.multicast_route,
             ..record
         };
-        let spec = record.spec();
+        let spec = InterfaceSpec::of(&record);
         let change = self.ensure(&mut record, spec, Purpose::Join).await?;
         let written = self.update(&record);
-        let served = self.report_to_dns(&record);
+        let published = self.records().version();
         drop(guard);
         let done = format!("container {id} has {} by {found}", text(&record.addresses));
         // After an error, the runtime removes the endpoint.
         let stored = written.wait().await;
         stored.map_err(|error| done_but(&done, "it counts as not started", error))?;
         if record.mac != waiting.mac {
-            self.admit(&record).await?;
+            inner.admission.admit(&record).await?;
         }
         change.announce(&record, &record.addresses).await;
-        let _dropped = served.await;
+        if record.dns_server.is_some() {
+            let mut served = inner.served_by_dns.clone();
+            let _has_no_server = served.wait_for(|version| *version >= published).await.is_err();
+        }
         log::info!("{done}");
         Ok(Attached {
             warnings: Vec::new(),
@@ -131,6 +136,12 @@ impl Attachments {
             granted: record.addresses.clone(),
             addresses: record.addresses,
         })
+    }
+
+    /// Returns true unless this host has the address, where the container can reach it
+    async fn needs_inside_server(&self, server: Ipv4Addr) -> bool {
+        let has_it = |device: &LinkState| device.addresses.iter().any(|own| own.ip() == server);
+        server.is_loopback() || (self.0.links.devices().await).is_ok_and(|all| !all.iter().any(has_it))
     }
 
     /// Waits for the interface in the container; returns the devices there and the interface
@@ -184,31 +195,7 @@ impl Attachments {
     pub(crate) async fn delete_endpoint(&self, container: &ContainerId) -> Result<(), ApiError> {
         let id = InterfaceId::of(container.clone());
         let _guard = self.0.locks.interface(&id).await;
-        self.delete_locked(&id).await
-    }
-
-    /// Same as [`Self::delete_endpoint`], with the lock of the interface
-    pub(super) async fn delete_locked(&self, id: &InterfaceId) -> Result<(), ApiError> {
-        let inner = &*self.0;
-        let Some(record) = self.record(id) else {
-            // After a loss of the state, the interface may have another id.
-            let host_if = id.host_end();
-            if let Err(error) = inner.links.delete(&host_if).await {
-                log::warn!("cannot remove {host_if}: {error}");
-            }
-            return Ok(());
-        };
-        let deleted = inner.links.delete(&record.host_if).await;
-        deleted.map_err(|error| {
-            let text = format!("cannot remove {} of container {id}: {error}", record.host_if);
-            ApiError::new(ErrorKind::Internal, text)
-        })?;
-        // A runtime that gets an error repeats the request forever; the device is removed, which the next start
-        // detects.
-        self.remove(&record).later();
-        log::info!("container {id} has left");
-        self.end(&record).await;
-        Ok(())
+        self.handle(&id, Event::Remove).await.map(drop)
     }
 
     /// Allocates an address before its interface exists

@@ -59,15 +59,15 @@ pub(super) enum EnsureError {
     Port(ApiError),
 }
 
-impl Record {
-    /// Returns the complete description of the interface, with any MAC address
-    pub(super) fn spec(&self) -> InterfaceSpec {
-        InterfaceSpec {
-            netns: self.netns.clone().map(NetnsRef::Path),
+impl InterfaceSpec {
+    /// Returns the complete description of an interface, with any MAC address
+    pub(super) fn of(record: &Record) -> Self {
+        Self {
+            netns: record.netns.clone().map(NetnsRef::Path),
             mac: None,
-            addresses: self.addresses.clone(),
-            multicast_route: self.multicast_route,
-            routes: self.routes.iter().map(kernel_route).collect(),
+            addresses: record.addresses.clone(),
+            multicast_route: record.multicast_route,
+            routes: record.routes.iter().map(kernel_route).collect(),
         }
     }
 }

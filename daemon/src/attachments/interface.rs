@@ -1,21 +1,14 @@
 //! Interfaces that a runtime describes completely, and identifies by container and name.
 
 use api::{ApiError, ErrorKind, Interface, InterfaceRef, InterfaceRequest, InterfaceRoute};
+use endpoints::LabelsByWriter;
+use endpoints::life_cycle::Event;
 use link::{NetnsRef, Route};
 
-use super::ensure::EnsureError;
+use super::ensure::{EnsureError, InterfaceSpec};
 use super::error::netns_error;
 use super::locks::Key;
 use super::{Attachments, InterfaceId, Record, text};
-
-impl From<InterfaceRef> for InterfaceId {
-    fn from(InterfaceRef { container, interface }: InterfaceRef) -> Self {
-        Self {
-            container,
-            name: interface,
-        }
-    }
-}
 
 impl Attachments {
     /// Returns an error for a request that cannot succeed, before anything is changed for it
@@ -50,35 +43,26 @@ impl Attachments {
         };
         let keys = [Key::Namespace(netns), Key::Interface(id.clone())];
         let guard = self.0.locks.lock(keys.into()).await;
-        match self.record(&id) {
-            Some(record) if record.is_in(netns) => {
-                let text = format!(
-                    "container {id} has the interface {} already; remove it first",
-                    id.name
-                );
-                return Err(ApiError::new(ErrorKind::Conflict, text));
-            }
-            // The container has started again, and its runtime has not removed the last interface.
-            Some(_) => self.delete_locked(&id).await?,
-            None => {}
-        }
+        let is_there = self.record(&id).is_some_and(|record| record.is_in(netns));
+        self.handle(&id, Event::Add { is_there }).await?;
         let allocation = self.allocate(&id, &request.addresses).await?;
         let mut record = Record {
             netns: Some(request.netns.into()),
             addresses: allocation.addresses.to_vec(),
             chosen: allocation.chosen.clone(),
             multicast_route: request.multicast_route,
-            // The label of the host end keeps this one across a loss of the state.
+            // The alias of the host end keeps this one across a loss of the state.
             name: request.names.first().cloned(),
             network: Some(request.network),
             pod: request.pod,
             pod_uid: request.pod_uid,
-            awaits_labels: request.awaits_labels,
+            labels: LabelsByWriter::new(request.awaits_labels),
             routes: request.routes,
             hairpin: request.hairpin,
             ..Record::new(id.clone())
         };
-        let mut spec = record.spec();
+        self.relabel(&mut record, &self.take_ahead(&id.container));
+        let mut spec = InterfaceSpec::of(&record);
         spec.mac = request.mac;
         if let Err(error) = self.connect(&mut record, spec).await {
             self.revert(&id, &allocation).await;
@@ -107,14 +91,14 @@ impl Attachments {
             // After a reboot its addresses wait for it.
             self.0.network.release_kept(&id.key()).await;
         }
-        self.delete_locked(&id).await
+        self.handle(&id, Event::Remove).await.map(drop)
     }
 
     /// Returns the interfaces that runtimes have requested
     pub(crate) fn interfaces(&self) -> Vec<Interface> {
         let records = self.records();
         records
-            .values()
+            .iter()
             .filter_map(|record| self.interface(record))
             .collect()
     }
@@ -124,7 +108,7 @@ impl Attachments {
         let id = InterfaceId::from(interface);
         let _guard = self.0.locks.interface(&id).await;
         let mut record = self.record(&id).ok_or_else(|| unknown(&id))?;
-        let mut spec = record.spec();
+        let mut spec = InterfaceSpec::of(&record);
         spec.mac = Some(record.mac);
         let attach = self.attach_of(&record, spec).ok_or_else(|| unknown(&id))?;
         let plan = attach.plan_repair(&self.0.links, false).await;

@@ -1,16 +1,17 @@
-//! The labels of containers, and their interfaces as policies see them.
+//! Changes of the labels of containers.
 
 use std::collections::BTreeMap;
+use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use api::{ApiError, ErrorKind, LABELS_LIMIT, LabelRequest, Labels, ipv4_addresses};
+use api::{
+    ApiError, ErrorKind, InterfaceLabels, LABELS_LIMIT, LabelChange, LabelRequest, LabelWriter, Labels,
+};
 use model::ContainerId;
-use policy::{Claim, Identity};
 
 use super::container::container;
 use super::error::store_error;
-use super::{Attachments, InterfaceId, Record, not_attached};
-use crate::policies::{Interface, Policies};
+use super::{Attachments, InterfaceId, Record, alias, not_attached};
 
 /// Time for which labels wait for the interface of their container
 const AHEAD: Duration = Duration::from_secs(120);
@@ -18,133 +19,145 @@ const AHEAD: Duration = Duration::from_secs(120);
 /// Maximum number of containers whose labels wait
 const MAX_AHEAD: usize = 4096;
 
-/// Labels of containers that are about to be attached
-#[derive(Debug, Default)]
-pub(super) struct Ahead(BTreeMap<ContainerId, (Labels, Instant)>);
+/// Labels of containers that are about to be attached, each with the time of its last change
+pub(super) type Ahead = BTreeMap<ContainerId, (Relabeling, Instant)>;
 
-impl Record {
-    fn identity(&self) -> Identity {
-        match &self.pod {
-            Some(pod) => Identity::Pod {
-                pod: pod.clone(),
-                uid: self.pod_uid.clone(),
-            },
-            None => {
-                let name = self
-                    .name
-                    .as_ref()
-                    .or_else(|| Some(&self.names.as_ref()?.first()?.0));
-                let host = name.and_then(|name| name.split('.').next());
-                Identity::Container {
-                    container: host
-                        .unwrap_or_else(|| api::short_id(self.id.container.as_str()))
-                        .to_owned(),
-                    labels: (!self.awaits_labels).then(|| self.labels.clone()),
-                }
-            }
+/// Changes of one container's labels; none stands for no change
+#[derive(Debug, Default)]
+pub(super) struct Relabeling {
+    docker_id: Option<ContainerId>,
+    runtime: Option<Labels>,
+    /// The inner none returns to the runtime's labels
+    administrator: Option<Option<Labels>>,
+}
+
+impl Relabeling {
+    fn add(&mut self, change: LabelChange) {
+        self.docker_id = change.docker_id.or_else(|| self.docker_id.take());
+        let labels = change.labels.map(policy::selectable);
+        match change.writer {
+            LabelWriter::Administrator => self.administrator = Some(labels),
+            LabelWriter::Runtime | _ => self.runtime = Some(labels.unwrap_or_default()),
         }
     }
 }
 
 impl Attachments {
-    /// Has policies apply to the interfaces from now on
-    pub(crate) fn guard_by(&self, policies: Policies) {
-        self.0.policies.get_or_init(|| policies);
-    }
-
-    /// Returns all interfaces
-    pub(crate) fn for_policies(&self) -> Vec<Interface> {
-        let interface = |record: &Record| Interface {
-            device: record.host_if.to_string(),
-            mac: record.mac,
-            claim: Claim {
-                addresses: ipv4_addresses(&record.addresses),
-                identity: record.identity(),
-            },
+    /// Returns the labels of all containers that are no pods
+    pub(crate) fn labels(&self) -> Vec<InterfaceLabels> {
+        let view = |record: &Record| {
+            let labels = record.labels.clone();
+            InterfaceLabels::new(record.host_if.clone(), labels.runtime, labels.administrator)
         };
-        self.records().values().map(interface).collect()
+        let records = self.records();
+        records
+            .iter()
+            .filter(|record| record.pod.is_none())
+            .map(view)
+            .collect()
     }
 
-    /// Replaces the labels of a container; returns when they are stored and in force
+    /// Like [`Self::change_labels`], for a runtime
     pub(crate) async fn set_labels(&self, request: LabelRequest) -> Result<(), ApiError> {
-        if request.labels.len() > LABELS_LIMIT {
-            return Err(ApiError::new(
-                ErrorKind::BadInput,
-                format!("a container has at most {LABELS_LIMIT} labels"),
-            ));
+        let mut change = LabelChange::new(request.container, LabelWriter::Runtime, Some(request.labels));
+        change.ahead = request.ahead;
+        self.change_labels(change).await
+    }
+
+    /// Replaces the labels of one writer; returns when they are stored and in force
+    pub(crate) async fn change_labels(&self, change: LabelChange) -> Result<(), ApiError> {
+        if change
+            .labels
+            .as_ref()
+            .is_some_and(|labels| labels.len() > LABELS_LIMIT)
+        {
+            let text = format!("a container has at most {LABELS_LIMIT} labels");
+            return Err(ApiError::new(ErrorKind::BadInput, text));
         }
-        let ((_netns, container), labels) =
-            (container(&request.container)?, policy::selectable(request.labels));
-        let ids: Vec<InterfaceId> = self
-            .records()
-            .keys()
-            .filter(|id| id.container == container)
-            .cloned()
-            .collect();
+        let (_netns, container) = container(&change.container)?;
+        let records = self.records();
+        let of_container = records.iter().filter(|record| record.id.container == container);
+        let ids: Vec<InterfaceId> = of_container.map(|record| record.id.clone()).collect();
+        drop(records);
+        // The labels of an attach must not be in force if that fails.
+        if change.ahead && (ids.is_empty() || change.writer == LabelWriter::Administrator) {
+            return self.put_ahead(container, change);
+        }
         if ids.is_empty() {
-            return match request.ahead {
-                true => self.keep_labels(container, labels).await,
-                false => Err(not_attached(&InterfaceId::of(container))),
-            };
+            return Err(not_attached(&InterfaceId::of(container)));
         }
+        let mut relabeling = Relabeling::default();
+        relabeling.add(change);
         for id in ids {
-            let guard = self.0.locks.interface(&id).await;
-            let Some(mut record) = self
-                .record(&id)
-                .filter(|it| it.awaits_labels || it.labels != labels)
-            else {
-                continue;
-            };
-            if let Some(pod) = &record.pod {
-                let text = format!("{pod} is a pod; change its labels with kubectl");
-                return Err(ApiError::new(ErrorKind::Conflict, text));
-            }
-            (record.labels, record.awaits_labels) = (labels.clone(), false);
-            let written = self.update(&record);
-            record.write_label(&self.0.links).await;
-            drop(guard);
-            let (admitted, stored) = tokio::join!(self.admit(&record), written.wait());
-            admitted?;
-            stored.map_err(store_error)?;
+            self.relabel_interface(&id, &relabeling).await?;
         }
         Ok(())
     }
 
-    async fn keep_labels(&self, container: ContainerId, labels: Labels) -> Result<(), ApiError> {
-        let Ahead(waiting) = &mut *self.0.labels_ahead.lock().await;
-        waiting.retain(|_container, (_labels, since)| since.elapsed() < AHEAD);
+    async fn relabel_interface(&self, id: &InterfaceId, relabeling: &Relabeling) -> Result<(), ApiError> {
+        let guard = self.0.locks.interface(id).await;
+        let Some(before) = self.record(id) else {
+            return Ok(());
+        };
+        if let Some(pod) = &before.pod {
+            let text = format!("{pod} is a pod; change its labels with kubectl");
+            return Err(ApiError::new(ErrorKind::Conflict, text));
+        }
+        let mut record = before.clone();
+        self.relabel(&mut record, relabeling);
+        self.keep_labels(&record);
+        if record == before {
+            return Ok(());
+        }
+        let written = self.update(&record);
+        alias::write(&record, &self.0.links).await;
+        drop(guard);
+        let (admitted, stored) = tokio::join!(self.0.admission.admit(&record), written.wait());
+        admitted?;
+        stored.map_err(store_error)
+    }
+
+    /// Changes the labels in a record, which first gets those that are kept for its container
+    pub(super) fn relabel(&self, record: &mut Record, relabeling: &Relabeling) {
+        if let Some(docker_id) = &relabeling.docker_id {
+            record.docker_id = Some(docker_id.clone());
+        }
+        self.0.kept_labels.restore(record);
+        if let Some(labels) = &relabeling.runtime {
+            record.labels.runtime = Some(labels.clone());
+        }
+        if let Some(labels) = &relabeling.administrator {
+            record.labels.administrator.clone_from(labels);
+        }
+    }
+
+    /// Keeps the administrator's labels in a record for the next run of its container
+    pub(super) fn keep_labels(&self, record: &Record) {
+        self.0.kept_labels.keep(record, &self.records(), &self.0.store);
+    }
+
+    /// Returns the labels that have come ahead of an interface; only one request gets them, whether or not it succeeds
+    pub(super) fn take_ahead(&self, container: &ContainerId) -> Relabeling {
+        let waiting = self.ahead().remove(container);
+        let waiting = waiting.filter(|(_relabeling, since)| since.elapsed() < AHEAD);
+        waiting.map(|(relabeling, _since)| relabeling).unwrap_or_default()
+    }
+
+    fn put_ahead(&self, container: ContainerId, change: LabelChange) -> Result<(), ApiError> {
+        let mut waiting = self.ahead();
+        waiting.retain(|_container, (_relabeling, since)| since.elapsed() < AHEAD);
         if waiting.len() >= MAX_AHEAD {
             let text = format!("the labels of {MAX_AHEAD} containers wait already; try again");
             return Err(ApiError::new(ErrorKind::NotReady, text));
         }
-        waiting.insert(container, (labels, Instant::now()));
+        let earlier = waiting.remove(&container).map(|(relabeling, _since)| relabeling);
+        let mut relabeling = earlier.unwrap_or_default();
+        relabeling.add(change);
+        waiting.insert(container, (relabeling, Instant::now()));
         Ok(())
     }
 
-    /// Gives a record the labels that have come ahead of it, and waits until a new port would be closed
-    pub(super) async fn prepare_policies(&self, record: &mut Record) {
-        let ahead = self.0.labels_ahead.lock().await.0.remove(&record.id.container);
-        if let Some((labels, _since)) = ahead.filter(|(_labels, since)| since.elapsed() < AHEAD) {
-            (record.labels, record.awaits_labels) = (labels, false);
-        }
-        if let Some(policies) = self.0.policies.get() {
-            policies.started().await;
-        }
-    }
-
-    /// Returns once the policies for a published record are in force
-    pub(super) async fn admit(&self, record: &Record) -> Result<(), ApiError> {
-        match self.0.policies.get() {
-            Some(policies) => policies.admit(record.host_if.as_str(), &record.identity()).await,
-            None => Ok(()),
-        }
-    }
-
-    pub(super) fn report_to_policies(&self) {
-        self.0
-            .policies
-            .get()
-            .into_iter()
-            .for_each(Policies::interfaces_changed);
+    fn ahead(&self) -> MutexGuard<'_, Ahead> {
+        self.0.labels_ahead.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use link::NetnsId;
 use tokio::sync::OwnedMutexGuard;
 
-use super::record::InterfaceId;
+use super::InterfaceId;
 
 /// Subject of a lock; a task takes its locks in the order of this type, which rules out deadlocks
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,54 +6,54 @@
 
 mod abandoned;
 mod address_hold;
+mod alias;
 mod awaited;
 mod container;
 mod endpoint;
 mod ensure;
 mod error;
-mod inside_dns;
 mod interface;
-mod label;
+mod kept_labels;
 mod labels;
 mod locks;
 mod naming;
-mod packet_size;
 mod record;
 mod repair;
 mod stale_connections;
-mod subnets;
 #[cfg(test)]
 mod tests;
+mod transitions;
 mod unrecorded;
-mod watch;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::fmt::Debug;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use api::{
-    AddressSpec, ApiError, AttachRequest, Attached, Attachment, DetachRequest, Detached, ErrorKind,
-    ipv4_addresses,
+    AddressSpec, ApiError, AttachRequest, Attached, DetachRequest, Detached, ErrorKind, ipv4_addresses,
 };
 use control::{AwaitedAddress, RestoredContainer};
 use dataplane::Datapath;
+use endpoints::life_cycle::Event;
+use endpoints::{InterfaceId, Record, Records};
+use futures_util::future::BoxFuture;
 use ipnetwork::IpNetwork;
 use link::{Detach, DetachStep, Links, NetnsRef};
 use model::ContainerId;
 use store::{Store, Written};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use self::address_hold::HeldAddresses;
 use self::container::{container, default_name};
 use self::ensure::{InterfaceSpec, Purpose};
 use self::error::{detach_error, done_but, netns_error, store_error};
-pub(crate) use self::inside_dns::InsideServer;
+use self::kept_labels::KeptLabels;
 use self::locks::{Guard, Key, Locks};
-use self::record::{InterfaceId, Record, Records};
 pub(crate) use self::repair::Scope;
-use self::subnets::DnsClients;
+use self::stale_connections::EndedPods;
+use self::transitions::not_attached;
 pub(crate) use self::unrecorded::correct_records;
-pub(crate) use self::watch::watch_links;
 use crate::address_pool::refuse_routed;
 use crate::driver::control_client::ControlClient;
 
@@ -74,22 +74,39 @@ struct Inner {
     /// Time for which addresses are held for a container that ended
     hold: Duration,
     /// Only the task with the lock of an interface changes its record; readers take snapshots
-    records: Mutex<Arc<Records>>,
+    records: watch::Sender<Arc<Records>>,
     locks: Locks,
     kernel_work: Semaphore,
     held: tokio::sync::Mutex<HeldAddresses>,
     /// Addresses of containers that had not returned from a reboot when this run began
     awaited: Vec<AwaitedAddress>,
-    dns_clients: DnsClients,
-    dns_changes: inside_dns::Changes,
-    labels_ahead: tokio::sync::Mutex<labels::Ahead>,
-    policies: std::sync::OnceLock<crate::policies::Policies>,
-    /// Takes the addresses of pods that have ended
-    ended: tokio::sync::mpsc::UnboundedSender<std::net::Ipv4Addr>,
+    admission: Box<dyn Admission>,
+    served_by_dns: watch::Receiver<u64>,
+    labels_ahead: Mutex<labels::Ahead>,
+    kept_labels: KeptLabels,
+    ended_pods: EndedPods,
+}
+
+/// The readers of the records, and the signs by which a request knows that they have followed
+#[derive(Debug)]
+pub(crate) struct Subscribers {
+    pub(crate) records: watch::Sender<Arc<Records>>,
+    pub(crate) admission: Box<dyn Admission>,
+    /// Version of the records for which the DNS server has its sockets in containers; closed without that server
+    pub(crate) served_by_dns: watch::Receiver<u64>,
+}
+
+/// The rules that have to be in force before a container gets its interface
+pub(crate) trait Admission: Debug + Send + Sync {
+    /// Returns once a new port of the switch would be closed, if any policy exists
+    fn started(&self) -> BoxFuture<'_, ()>;
+
+    /// Returns once the rules for a published record are in force
+    fn admit<'a>(&'a self, record: &'a Record) -> BoxFuture<'a, Result<(), ApiError>>;
 }
 
 impl Attachments {
-    /// Restores the containers of the previous run that still exist, and connects them
+    /// Restores the containers of the previous run that still exist, connects them, and publishes their records
     pub(crate) async fn open(
         links: Links,
         datapath: Datapath,
@@ -97,8 +114,10 @@ impl Attachments {
         network: ControlClient,
         mtu: u16,
         hold: Duration,
+        subscribers: Subscribers,
     ) -> anyhow::Result<Self> {
-        let mut records = Records::new();
+        let kept_labels = KeptLabels::read(&store)?;
+        let mut records = Vec::new();
         let mut gone = Vec::new();
         for record in store.attachments::<Record>()? {
             if links.index(&record.host_if).await?.is_none() {
@@ -109,34 +128,35 @@ impl Attachments {
                 gone.push(record);
                 continue;
             }
-            records.insert(record.id.clone(), record);
+            records.push(record);
         }
-        let known = records.values().map(|record| record.host_if.clone()).collect();
+        let known = records.iter().map(|record| record.host_if.clone()).collect();
         for record in unrecorded::find(&links, &known).await? {
             log::info!(
                 "container {} was not in the state and has {}",
                 record.id,
                 text(&record.addresses)
             );
-            record.write(&store).later();
-            records.insert(record.id.clone(), record);
+            record::write(&record, &store).later();
+            records.push(record);
         }
-        for record in records.values_mut() {
-            record.find_again(&links).await;
-            record.write_label(&links).await;
+        for record in &mut records {
+            record::find_again(record, &links).await;
+            alias::write(record, &links).await;
             if let Err(error) = datapath.add_port(&record.host_if).await {
                 log::error!("container {} is cut off: {}", record.id, error.message);
             }
         }
+        let records = Records::from_iter(records);
         let awaited = awaited::update(&store, &records, &gone)?;
-        for record in gone.iter().filter(|record| !records.contains_key(&record.id)) {
-            record.erase(&store).later();
+        for record in gone.iter().filter(|record| records.get(&record.id).is_none()) {
+            record::erase(record, &store).later();
         }
         gone.retain(|record| !awaited.iter().any(|awaited| awaited.container == record.id.key()));
         let mut held = HeldAddresses::default();
         let timers: Vec<(ContainerId, u64)> = gone
             .into_iter()
-            .filter(|record| record.should_hold(hold))
+            .filter(|record| !hold.is_zero() && !record.chosen.is_empty())
             .map(|record| {
                 (
                     record.id.key(),
@@ -144,6 +164,7 @@ impl Attachments {
                 )
             })
             .collect();
+        subscribers.records.send_replace(Arc::new(records));
         let attachments = Self(Arc::new(Inner {
             links,
             datapath,
@@ -151,37 +172,21 @@ impl Attachments {
             network,
             mtu,
             hold,
-            records: Mutex::new(Arc::new(records)),
+            records: subscribers.records,
             locks: Locks::default(),
             kernel_work: Semaphore::new(PARALLEL_SETUPS),
             held: held.into(),
             awaited,
-            dns_clients: DnsClients::default(),
-            dns_changes: inside_dns::Changes::new(),
-            labels_ahead: tokio::sync::Mutex::default(),
-            policies: std::sync::OnceLock::new(),
-            ended: stale_connections::start(),
+            admission: subscribers.admission,
+            served_by_dns: subscribers.served_by_dns,
+            labels_ahead: Mutex::default(),
+            kept_labels,
+            ended_pods: EndedPods::start(),
         }));
         for (id, number) in timers {
             attachments.release_after_hold(id, number);
         }
         Ok(attachments)
-    }
-
-    /// Returns all containers
-    pub(crate) fn list(&self) -> Vec<Attachment> {
-        let records = self.records();
-        let view = |record: &Record| Attachment {
-            container: record.id.container.clone(),
-            netns: record.netns.as_ref().map(|path| path.display().to_string()),
-            interface: record.id.other_name().cloned(),
-            host_interface: Some(record.host_if.clone()),
-            mac: record.mac,
-            addresses: record.addresses.clone(),
-            names: Vec::new(),
-            pod: record.pod.clone(),
-        };
-        records.values().map(view).collect()
     }
 
     /// Returns an error for addresses in networks that this host reaches through other devices
@@ -193,10 +198,12 @@ impl Attachments {
     /// Attaches a container, or adds addresses to an attached one
     pub(crate) async fn attach(&self, request: AttachRequest) -> Result<Attached, ApiError> {
         let inner = &*self.0;
+        let (reference, id) = container(&request.container)?;
+        let id = InterfaceId::of(request.id.unwrap_or(id));
+        let relabeling = self.take_ahead(&id.container);
         if !request.force {
             self.refuse_routed(&request.addresses).await?;
         }
-        let (reference, id) = container(&request.container)?;
         // Checked before addresses are allocated.
         let netns = reference.path().map_err(|error| netns_error(&error))?;
         if let Some(name) = &request.name {
@@ -204,8 +211,8 @@ impl Attachments {
         }
         let own_name = || default_name(&request.container);
         let name = request.dns.then(|| request.name.or_else(own_name)).flatten();
-        let id = InterfaceId::of(request.id.unwrap_or(id));
         let (id, guard) = self.lock_in(&reference, id).await;
+        self.handle(&id, Event::Attach).await?;
         let allocation = self.allocate(&id, &request.addresses).await?;
         let granted = allocation.addresses.to_vec();
         let mut record = self.record(&id).unwrap_or_else(|| Record::new(id.clone()));
@@ -219,6 +226,7 @@ impl Attachments {
         record.chosen.extend(&allocation.chosen);
         record.multicast_route |= request.multicast_route;
         record.name = name.clone().or(record.name);
+        self.relabel(&mut record, &relabeling);
         // Earlier addresses are not required: the owner of the container may have moved them.
         let spec = InterfaceSpec {
             netns: Some(reference),
@@ -248,15 +256,6 @@ impl Attachments {
         })
     }
 
-    /// Returns the addresses of all containers
-    pub(crate) fn addresses(&self) -> Vec<IpNetwork> {
-        let records = self.records();
-        records
-            .values()
-            .flat_map(|record| record.addresses.iter().copied())
-            .collect()
-    }
-
     /// Locks a namespace and its interface; returns the id under which that is attached, or else `id`
     ///
     /// Several names, and several containers of one pod, can have the same network namespace.
@@ -267,7 +266,7 @@ impl Attachments {
             let is_there = |record: &&Record| {
                 record.id.name == id.name && netns.is_some_and(|netns| record.is_in(netns))
             };
-            let known = records.get(&id).or_else(|| records.values().find(is_there));
+            let known = records.get(&id).or_else(|| records.iter().find(is_there));
             known.map_or(&id, |record| &record.id).clone()
         };
         loop {
@@ -293,26 +292,27 @@ impl Attachments {
             .collect();
         let _addresses = inner.locks.lock(keys).await;
         refuse_taken(&self.records(), &record.id, &spec.addresses)?;
-        self.prepare_policies(record).await;
+        inner.admission.started().await;
         let change = self.ensure(record, spec, Purpose::Request).await?;
-        record.write_label(&inner.links).await;
-        if let Err(error) = record.write(&inner.store).wait().await {
+        alias::write(record, &inner.links).await;
+        if let Err(error) = record::write(record, &inner.store).wait().await {
             match self.record(&record.id) {
-                Some(before) => before.write(&inner.store).later(),
-                None => record.erase(&inner.store).later(),
+                Some(before) => record::write(&before, &inner.store).later(),
+                None => record::erase(record, &inner.store).later(),
             }
             self.undo(record, change).await;
             return Err(store_error(error));
         }
         let before = self.record(&record.id);
         self.publish(record);
-        if let Err(error) = self.admit(record).await {
+        if let Err(error) = inner.admission.admit(record).await {
             before
                 .map_or_else(|| self.remove(record), |before| self.update(&before))
                 .later();
             self.undo(record, change).await;
             return Err(error);
         }
+        self.keep_labels(record);
         change.announce(record, change.added()).await;
         Ok(())
     }
@@ -322,6 +322,7 @@ impl Attachments {
         let inner = &*self.0;
         let (reference, id) = container(&request.container)?;
         let (id, guard) = self.lock_in(&reference, self.interface_of(id)).await;
+        self.handle(&id, Event::Detach).await?;
         let mut record = self.record(&id).ok_or_else(|| not_attached(&id))?;
         let wanted = inner.network.select(&request.addresses, &record.addresses)?;
         for address in &wanted {
@@ -330,10 +331,7 @@ impl Attachments {
                 return Err(ApiError::new(ErrorKind::NotFound, text));
             }
         }
-        let netns = record.netns.clone().ok_or_else(|| {
-            let text = format!("container {id} has not started yet");
-            ApiError::new(ErrorKind::Conflict, text)
-        })?;
+        let netns = record.netns.clone().ok_or_else(|| not_attached(&id))?;
         let detach = Detach {
             netns: NetnsRef::Path(netns),
             container_if: record.container_if.clone(),
@@ -341,7 +339,7 @@ impl Attachments {
             addresses: wanted.clone(),
         };
         let plan = detach.plan(&inner.links).await.map_err(detach_error)?;
-        if record.is_running() {
+        if record::is_running(&record) {
             refuse_moved(&record, &wanted, plan.steps())?;
         }
         let mut detached = plan.apply(&inner.links).await.map_err(detach_error)?;
@@ -356,10 +354,9 @@ impl Attachments {
         let gone = detached.interface_removed || record.addresses.is_empty();
         // The change is made in any case, and no other container gets the addresses before the disk has it.
         let (written, names_stored) = if gone {
-            let written = self.remove(&record);
-            inner.network.forget(&id.key()).await;
+            let erased = self.advance(&id, Event::Leave).await?.erased;
             drop(guard);
-            (written, Ok(()))
+            (erased.unwrap_or_else(|| inner.store.written()), Ok(()))
         } else {
             let written = self.update(&record);
             inner
@@ -391,69 +388,56 @@ impl Attachments {
             addresses: record.addresses.clone(),
             names: record.all_names(),
         };
-        records.values().map(container).collect()
+        records.iter().map(container).collect()
     }
 
     /// Returns a snapshot of all records
     fn records(&self) -> Arc<Records> {
-        Arc::clone(&self.lock_records())
+        Arc::clone(&self.0.records.borrow())
     }
 
     fn record(&self, id: &InterfaceId) -> Option<Record> {
-        self.lock_records().get(id).cloned()
+        self.0.records.borrow().get(id).cloned()
     }
 
     /// Returns `ethwe` of a container, or else its first interface, or the one with this [key](InterfaceId::key)
     fn interface_of(&self, container: ContainerId) -> InterfaceId {
         let (usual, records) = (InterfaceId::of(container), self.records());
         let is_it = |id: &&InterfaceId| id.container == usual.container || id.key() == usual.container;
-        let found = (!records.contains_key(&usual)).then(|| records.keys().find(is_it));
+        let mut ids = records.iter().map(|record| &record.id);
+        let found = records.get(&usual).is_none().then(|| ids.find(is_it));
         found.flatten().cloned().unwrap_or(usual)
     }
 
     /// Shows a record to readers
     fn publish(&self, record: &Record) {
-        Arc::make_mut(&mut self.lock_records()).insert(record.id.clone(), record.clone());
-        self.report_to_policies();
+        self.0
+            .records
+            .send_modify(|records| Arc::make_mut(records).insert(record.clone()));
     }
 
     /// Stores a record, and shows it to readers before it is on disk
     fn update(&self, record: &Record) -> Written {
         // The store comes first, so that the disk never has two records with one address.
-        let written = record.write(&self.0.store);
+        let written = record::write(record, &self.0.store);
         self.publish(record);
         written
     }
 
     /// Removes a record, in the same order
     fn remove(&self, record: &Record) -> Written {
-        let written = record.erase(&self.0.store);
-        Arc::make_mut(&mut self.lock_records()).remove(&record.id);
-        self.report_to_dns(record);
-        self.report_to_policies();
+        let written = record::erase(record, &self.0.store);
+        self.0
+            .records
+            .send_modify(|records| Arc::make_mut(records).remove(&record.id));
         written
     }
-
-    fn lock_records(&self) -> MutexGuard<'_, Arc<Records>> {
-        self.0.records.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Returns the id under which the addresses and names of an interface are registered
-pub(crate) fn key_of(attachment: &Attachment) -> ContainerId {
-    let mut id = InterfaceId::of(attachment.container.clone());
-    id.name = attachment.interface.clone().unwrap_or(id.name);
-    id.key()
-}
-
-fn not_attached(id: &InterfaceId) -> ApiError {
-    ApiError::new(ErrorKind::NotFound, format!("container {id} is not attached"))
 }
 
 /// Returns an error if another container of this host has one of the addresses
 fn refuse_taken(records: &Records, id: &InterfaceId, addresses: &[IpNetwork]) -> Result<(), ApiError> {
     for address in addresses {
-        let mut others = records.values().filter(|record| record.id != *id);
+        let mut others = records.iter().filter(|record| record.id != *id);
         let taken = others.find(|record| record.addresses.iter().any(|taken| taken.ip() == address.ip()));
         if let Some(other) = taken {
             let text = format!("{} is in use by container {}", address.ip(), other.id);

@@ -11,7 +11,7 @@ use store::Slot;
 use super::container::{container, default_name};
 use super::error::store_error;
 use super::locks::Guard;
-use super::{Attachments, InterfaceId, Record, not_attached};
+use super::{Attachments, InterfaceId, Record, alias, not_attached};
 
 /// A DNS name to add
 #[derive(Debug)]
@@ -101,7 +101,7 @@ impl Attachments {
         }
         let before = record.name.replace(name.clone());
         let addresses = ipv4_addresses(&record.addresses);
-        record.write_label(&inner.links).await;
+        alias::write(&record, &inner.links).await;
         let written = self.update(&record);
         let had_it = match before {
             Some(before) => {
@@ -175,22 +175,6 @@ impl Attachments {
     }
 }
 
-impl Record {
-    fn has(&self, address: Ipv4Addr) -> bool {
-        self.addresses.iter().any(|own| own.ip() == address)
-    }
-
-    /// Returns all names with their addresses
-    pub(super) fn all_names(&self) -> Vec<(String, Ipv4Addr)> {
-        let own = || {
-            let addresses = ipv4_addresses(&self.addresses).into_iter();
-            let named = addresses.filter_map(|address| Some((self.name.clone()?, address)));
-            named.collect()
-        };
-        self.names.clone().unwrap_or_else(own)
-    }
-}
-
 fn not_of_container(record: &Record, address: Ipv4Addr) -> ApiError {
     let text = format!(
         "container {} does not have {address}, but {}; give an address outside the network a name without a container: \
@@ -206,32 +190,4 @@ fn outside() -> Result<ContainerId, ApiError> {
     OUTSIDE
         .parse()
         .map_err(|error: model::ContainerIdError| ApiError::new(ErrorKind::Internal, error.to_string()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn individual_names_replace_the_own_name() {
-        let record = |names: serde_json::Value| -> Record {
-            let mut record = serde_json::json!({
-                "id": "c1", "netns": null, "host_if": "v1", "mac": "02:00:00:00:00:01", "name": "c1",
-                "addresses": ["10.32.0.1/12", "10.2.1.1/24"],
-            });
-            if !names.is_null() {
-                record["names"] = names;
-            }
-            serde_json::from_value(record).unwrap()
-        };
-        let [one, two] = [[10, 32, 0, 1].into(), [10, 2, 1, 1].into()];
-        let named = |name: &str, address: Ipv4Addr| (name.to_owned(), address);
-        assert_eq!(
-            record(serde_json::Value::Null).all_names(),
-            [named("c1", one), named("c1", two)]
-        );
-        let changed = serde_json::json!([["web.weave.local", "10.2.1.1"]]);
-        assert_eq!(record(changed).all_names(), [named("web.weave.local", two)]);
-        assert_eq!(record(serde_json::json!([])).all_names(), []);
-    }
 }

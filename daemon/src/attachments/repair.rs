@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use api::{ProblemKind, RepairKind};
 use dataplane::Devices;
+use endpoints::life_cycle::{Event, Phase};
 use ipnetwork::IpNetwork;
+use link::transient::is_transient;
 use link::{AttachError, LinkKind, LinkState, Links, NamespaceChange, NetnsRef, Shaping};
 use model::{IfName, Mac};
 use service::repairs::Repairs;
 
 use super::ensure::{Change, EnsureError, InterfaceSpec, Purpose};
 use super::locks::Key;
-use super::{Attachments, Record, text};
-use crate::transient::is_transient;
+use super::{Attachments, Record, alias, record, text};
 
 /// Time for which a check waits for the change of an interface, which may wait for other hosts or the disk
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
@@ -52,7 +53,7 @@ impl Attachments {
     pub(crate) async fn reconcile(&self, devices: &Devices, scope: &Scope, repairs: &Repairs) -> bool {
         let inner = &*self.0;
         let mut is_complete = true;
-        for record in self.records().values() {
+        for record in self.records().iter() {
             let index = record.location.as_ref().map(|location| location.host_index);
             let host = devices.find(&record.host_if, index);
             if let Some(host) = host {
@@ -80,20 +81,20 @@ impl Attachments {
         }
         let records = self.records();
         repairs.retain_problems(ProblemKind::Container, |key| {
-            records.keys().any(|known| known.key().as_str() == key)
+            records.iter().any(|known| known.id.key().as_str() == key)
         });
         is_complete
     }
 
     /// Handles the removal of a device, which may have belonged to a container that ended
-    pub(super) async fn device_removed(&self, name: &IfName, repairs: &Repairs) {
+    pub(crate) async fn device_removed(&self, name: &IfName, repairs: &Repairs) {
         // An interface has its lock before its device, and its record only later.
         let locked = self.0.locks.keys().into_iter().find_map(|key| match key {
             Key::Interface(id) => (id.host_end() == *name).then_some(id),
             Key::Namespace(_) | Key::Address(_) => None,
         });
         let has_it = |record: &Record| record.host_if == *name;
-        let recorded = self.records().values().find(|record| has_it(record)).cloned();
+        let recorded = self.records().iter().find(|record| has_it(record)).cloned();
         let Some(id) = recorded.map(|record| record.id).or(locked) else {
             return;
         };
@@ -110,15 +111,14 @@ impl Attachments {
         if found != Ok(None) {
             return found.is_ok();
         }
-        if record.is_running() {
+        let container_runs = record::is_running(record);
+        if self.handle(&record.id, Event::Lost { container_runs }).await == Ok(Phase::Attached) {
             return self.repair(record, repairs).await;
         }
         log::info!(
             "the interface of container {} was deleted; the container is detached",
             record.id
         );
-        self.remove(record).later();
-        self.end(record).await;
         true
     }
 
@@ -189,7 +189,7 @@ impl Attachments {
         let purpose = Purpose::Repair { was_down, repairs };
         let spec = |mac| InterfaceSpec {
             mac: Some(mac),
-            ..before.spec()
+            ..InterfaceSpec::of(before)
         };
         let mut record = before.clone();
         let change = match self.ensure(&mut record, spec(before.mac), purpose).await {
@@ -204,7 +204,7 @@ impl Attachments {
         self.keep_shaping(&mut record, &change).await;
         let added = change.added();
         if !added.is_empty() {
-            record.write_label(links).await;
+            alias::write(&record, links).await;
             log::info!("container {} has {} again", record.id, text(added));
             change.announce(&record, added).await;
         }

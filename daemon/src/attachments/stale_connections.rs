@@ -4,28 +4,36 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::sync::watch;
 
 /// Time in which further pods may end, to share a pass over the conntrack table
 const GATHER: Duration = Duration::from_secs(1);
 
-/// Starts a task that removes the entries for UDP of the addresses sent to it
-pub(super) fn start() -> UnboundedSender<Ipv4Addr> {
-    let (sender, mut ended) = unbounded_channel();
-    tokio::spawn(async move {
-        while let Some(first) = ended.recv().await {
-            tokio::time::sleep(GATHER).await;
-            let addresses: BTreeSet<_> = std::iter::from_fn(|| ended.try_recv().ok())
-                .chain([first])
-                .collect();
-            if let Ok(Err(error)) =
-                tokio::task::spawn_blocking(move || link::forget_datagrams(&addresses)).await
-            {
-                log::warn!(
-                    "cannot remove the conntrack entries of pods that have ended ({error}); they expire when idle"
-                );
+/// Addresses of pods that have ended since the last pass
+#[derive(Debug)]
+pub(super) struct EndedPods(watch::Sender<BTreeSet<Ipv4Addr>>);
+
+impl EndedPods {
+    /// Starts a task that removes their entries for UDP
+    pub(super) fn start() -> Self {
+        let (sender, mut ended) = watch::channel(BTreeSet::new());
+        let taker = sender.clone();
+        tokio::spawn(async move {
+            while ended.wait_for(|addresses| !addresses.is_empty()).await.is_ok() {
+                tokio::time::sleep(GATHER).await;
+                let addresses = taker.send_replace(BTreeSet::new());
+                let forget = move || netlink::netfilter::forget_datagrams(&addresses);
+                if let Ok(Err(error)) = tokio::task::spawn_blocking(forget).await {
+                    log::warn!(
+                        "cannot remove the conntrack entries of pods that have ended ({error}); they expire when idle"
+                    );
+                }
             }
-        }
-    });
-    sender
+        });
+        Self(sender)
+    }
+
+    pub(super) fn add(&self, addresses: Vec<Ipv4Addr>) {
+        self.0.send_modify(|ended| ended.extend(addresses));
+    }
 }

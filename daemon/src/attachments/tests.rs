@@ -26,6 +26,19 @@ mod races;
 
 const STATE: &str = "/run/state";
 
+#[derive(Debug)]
+struct WithoutPolicies;
+
+impl Admission for WithoutPolicies {
+    fn started(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    fn admit<'a>(&'a self, _record: &'a Record) -> BoxFuture<'a, Result<(), ApiError>> {
+        Box::pin(async { Ok(()) })
+    }
+}
+
 #[test]
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn adds_and_removes_addresses_individually_and_the_interface_with_the_last_one() {
@@ -429,6 +442,11 @@ impl Host {
             network,
             1400,
             Duration::ZERO,
+            Subscribers {
+                records: watch::Sender::default(),
+                admission: Box::new(WithoutPolicies),
+                served_by_dns: watch::channel(0).1,
+            },
         );
         Self {
             attachments: attachments.await.unwrap(),
@@ -535,7 +553,7 @@ impl Host {
 
     /// Returns the list of `weavectl ps`
     fn listed(&self) -> Vec<String> {
-        let listed = self.attachments.list().into_iter();
+        let listed = self.attachments.records().attachments().into_iter();
         listed
             .map(|each| format!("{} {}", each.container, texts(&each.addresses).join(" ")))
             .collect()

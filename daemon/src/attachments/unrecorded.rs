@@ -4,7 +4,7 @@
 //! The name of a host end depends on the id of the container, so all possible ids are tried: the names of `ip netns`
 //! and the processes. For the remaining host ends, the namespaces of all processes are searched, because only a
 //! container runtime knows the ids of its containers. Such a container gets the id that Docker gave its control
-//! group, if there is one, or that of a process. The label of the host end has the true id and the name,
+//! group, if there is one, or that of a process. The alias of the host end has the true id and the name,
 //! unless an earlier version made it. Containers without a process are not found.
 
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ use model::IfName;
 use store::Store;
 
 use super::container::{container, default_name};
-use super::{InterfaceId, Record};
+use super::{InterfaceId, Record, alias, record};
 
 /// Directory with the names of `ip netns`
 const NAMED: &str = "/run/netns";
@@ -45,7 +45,7 @@ pub(super) async fn find(links: &Links, known: &BTreeSet<IfName>) -> Result<Vec<
         log::warn!("{end} belongs to an unknown container: attach the container again, or remove {end}");
     }
     for record in &mut found {
-        record.read_label(links).await;
+        alias::read(record, links).await;
     }
     Ok(found)
 }
@@ -60,7 +60,7 @@ pub(crate) async fn correct_records(links: &Links, store: &Store) -> anyhow::Res
             found.host_if == record.host_if && addresses(found) == addresses(&record)
         };
         if !running.iter().any(is_same) {
-            record.erase(store).later();
+            record::erase(&record, store).later();
         }
     }
     Ok(())

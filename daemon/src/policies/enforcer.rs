@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use api::{Attempt, PolicyMode};
 use dataplane::Enforcement;
-use model::Mac;
 use netfilter::network_policy::{PolicyTables, read_denials};
-use policy::{Claim, Compiler, Endpoint, HostReport, Plan, Record, Snapshot, World};
+use policy::{Compiler, Endpoint, HostReport, Plan, Record, Snapshot, World};
 use tokio::sync::mpsc;
 
+use super::failure::{Fault, Writes};
+use super::interfaces::Interface;
 use super::problems::Problems;
 use super::records::Records;
-use super::{Fault, InForce, Policies, lock};
-use crate::attachments::Attachments;
+use super::{InForce, Policies, lock};
 
 /// Interval of the checks for what no event reports
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,18 +21,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of forbidden connections that wait to be recorded
 const DENIALS: usize = 1024;
 
-/// An interface of a container of this host
-#[derive(Debug)]
-pub(crate) struct Interface {
-    /// Its end on the host
-    pub(crate) device: String,
-    pub(crate) mac: Mac,
-    pub(crate) claim: Claim,
-}
-
 struct Enforcer {
     policies: Policies,
-    attachments: Attachments,
     records: Records,
     compiler: Compiler,
     problems: Problems,
@@ -47,11 +37,10 @@ struct Enforcer {
 
 impl Policies {
     /// Runs the rounds and records denials, until it is dropped; the rules then stay in the kernel
-    pub(crate) async fn run(self, attachments: Attachments) {
+    pub(crate) async fn run(self) {
         let (denials, mut denied) = mpsc::channel(DENIALS);
         let enforcer = Enforcer {
             policies: self.clone(),
-            attachments,
             records: Records::default(),
             compiler: Compiler::default(),
             problems: Problems::default(),
@@ -82,6 +71,7 @@ impl Enforcer {
         let inner = Arc::clone(&self.policies.0);
         let mut wanted = inner.wanted.subscribe();
         let mut snapshots = inner.parts.snapshots.clone();
+        let mut endpoints = inner.parts.endpoints.clone();
         let mut failures = inner.parts.tables.failures();
         // The control task has published the stored records once it has answered.
         if inner.parts.control.directory().await.is_err() {
@@ -89,6 +79,7 @@ impl Enforcer {
         }
         loop {
             let number = *wanted.borrow_and_update();
+            endpoints.mark_unchanged();
             let snapshot = snapshots.borrow_and_update().clone();
             let in_force = Arc::new(self.round(number, snapshot).await);
             inner.in_force.send_replace(Arc::clone(&in_force));
@@ -99,6 +90,7 @@ impl Enforcer {
                 tokio::select! {
                     _open = wanted.changed() => break,
                     Ok(()) = snapshots.changed() => break,
+                    Ok(()) = endpoints.changed() => break,
                     Ok(()) = failures.changed() => break,
                     () = tokio::time::sleep(CHECK_INTERVAL), if in_force.world.policy_count() > 0 => {}
                 }
@@ -115,7 +107,7 @@ impl Enforcer {
         self.records.update(&snapshot, &parts.store);
         let (mut world, mut plan, mut report) = (Arc::default(), None, None);
         if !self.records.policies.is_empty() || lock(&inner.cluster).objects.has_policies() {
-            let interfaces = self.attachments.for_policies();
+            let interfaces: Vec<_> = parts.endpoints.borrow().iter().map(Interface::of).collect();
             let claims = interfaces.iter().map(|it| it.claim.clone()).collect();
             report = Some(HostReport::new(claims, &self.records.policies));
             (world, plan) = self.compile(interfaces, &snapshot).await;
@@ -202,25 +194,28 @@ impl Enforcer {
     /// Writes the rules; where a part of them fails, isolated containers lose the traffic that it would judge
     async fn apply(&mut self, plan: Option<&Arc<Plan>>) -> Option<Fault> {
         let parts = &self.policies.0.parts;
-        let (tables, is_bridge) = (&parts.tables, parts.datapath.capabilities().passes_netfilter);
-        let isolates = plan.is_some_and(|plan| plan.isolated() > 0);
-        let written = tables.set_connections(plan.map(Arc::as_ref)).await;
-        let mut cause = written.err();
-        self.filters_bridges = is_bridge && isolates;
+        let tables = &parts.tables;
+        let mut writes = Writes {
+            audits: plan.is_some_and(|plan| plan.audits),
+            isolates: plan.is_some_and(|plan| plan.isolated() > 0),
+            passes_netfilter: parts.datapath.capabilities().passes_netfilter,
+            connections: tables.set_connections(plan.map(Arc::as_ref)).await.err(),
+            ports_or_flows: None,
+        };
+        self.filters_bridges = writes.passes_netfilter && writes.isolates;
         if self.filters_bridges
             && let Err(error) = tables.filter_bridges().await
         {
-            cause = Some(format!(
-                "cannot set net.bridge.bridge-nf-call-iptables: {error}; load br_netfilter"
-            ));
+            let cause = format!("cannot set net.bridge.bridge-nf-call-iptables: {error}; load br_netfilter");
+            writes.connections = Some(cause);
         }
-        let cause = cause.filter(|_cause| isolates);
+        let for_ports = plan.filter(|_plan| writes.passes_netfilter);
         let ports = tables
-            .set_ports(plan.filter(|_plan| is_bridge).map(Arc::as_ref), cause.is_some())
+            .set_ports(for_ports.map(Arc::as_ref), writes.closes())
             .await;
         let enforcement = plan.map(|plan| Enforcement {
             plan: Arc::clone(plan),
-            closes_host: cause.is_some(),
+            closes_host: writes.closes(),
             denials: Some(self.denials.clone()),
         });
         let had_plan = self.policies.in_force().plan.is_some() || self.reported.is_none();
@@ -228,21 +223,8 @@ impl Enforcer {
             true => parts.datapath.set_policies(enforcement).await,
             false => Ok(()),
         };
-        let audits = plan?.audits;
-        let fault = |is_grave, message| Some(Fault { message, is_grave });
-        match (ports, flows, cause) {
-            (Err(error), _, _) => fault(true, format!("this host cannot enforce them: {error}")),
-            (_, Err(error), _) => fault(true, format!("this host cannot enforce them: {}", error.message)),
-            (_, _, Some(cause)) if audits => fault(false, format!("the audit is incomplete: {cause}")),
-            (_, _, Some(cause)) if is_bridge => {
-                fault(true, format!("isolated containers are cut off: {cause}"))
-            }
-            (_, _, Some(cause)) => fault(
-                false,
-                format!("isolated containers are cut off from the host: {cause}"),
-            ),
-            (Ok(()), Ok(()), None) => None,
-        }
+        writes.ports_or_flows = ports.err().or_else(|| Some(flows.err()?.message));
+        writes.fault().filter(|_fault| plan.is_some())
     }
 
     /// Passes a changed report to the other hosts; returns its record

@@ -3,12 +3,14 @@
 //! ```text
 //!  weave-kube ─► cluster ──┐                ┌─► nftables, Open vSwitch ─► denials
 //!  gossip ─────► snapshot ─┼─► enforcer ────┼─► the report of this host, for the others
-//!  attachments ─► claims ──┘                └─► InForce, which requests wait for and read
+//!  endpoints ──► claims ───┘                └─► InForce, which requests wait for and read
 //! ```
 
 mod cluster;
 mod denials;
 mod enforcer;
+mod failure;
+mod interfaces;
 mod leftovers;
 mod problems;
 mod records;
@@ -21,15 +23,14 @@ use api::{ApiError, ErrorKind, PolicyMode, PolicyStatus};
 use dataplane::Datapath;
 use model::PeerName;
 use netfilter::network_policy::PolicyTables;
-use policy::{Identity, Plan, Record, Snapshot, Subject, World};
+use policy::{Plan, Record, Snapshot, Subject, World};
 use service::repairs::Repairs;
 use store::{Slot, Store, StoreError};
 use tokio::sync::watch;
 
 use self::cluster::ClusterState;
 use self::denials::Denials;
-pub(crate) use self::enforcer::Interface;
-pub(crate) use self::requests::AwaitQuery;
+use self::failure::Fault;
 use crate::driver::control_client::ControlClient;
 
 /// Time for which a new pod waits for its labels
@@ -63,6 +64,7 @@ pub(crate) struct Parts {
     pub(crate) tables: PolicyTables,
     pub(crate) repairs: Repairs,
     pub(crate) snapshots: watch::Receiver<Snapshot>,
+    pub(crate) endpoints: watch::Receiver<Arc<endpoints::Records>>,
 }
 
 /// Result of a round of the enforcer
@@ -78,15 +80,6 @@ struct InForce {
     own: Option<Arc<Record>>,
     /// Other reachable hosts with isolated containers
     isolating: Vec<PeerName>,
-}
-
-/// Failure to enforce a plan
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Fault {
-    /// Cause, effect and remedy
-    message: String,
-    /// Isolated containers are open, or have no network at all
-    is_grave: bool,
 }
 
 /// The policies of the previous run
@@ -124,22 +117,19 @@ impl Policies {
         }))
     }
 
-    /// Tells that an interface of this host has changed
-    pub(crate) fn interfaces_changed(&self) {
-        // A round that has begun without policies may be about to get some.
-        self.request();
-    }
-
     /// Returns once the rules of the previous run are in force again, and so an unknown interface is closed
     pub(crate) async fn started(&self) {
         self.wait(|it| it.number > 0).await;
     }
 
     /// Returns once the rules for a new interface are in force, here and on the hosts that answer in time
-    pub(crate) async fn admit(&self, device: &str, identity: &Identity) -> Result<(), ApiError> {
+    pub(crate) async fn admit(&self, endpoint: &endpoints::Record) -> Result<(), ApiError> {
+        // Before the first round, the policies of the previous run do not count yet.
+        self.started().await;
         if self.in_force().world.policy_count() == 0 {
             return Ok(());
         }
+        let identity = &interfaces::identity_of(endpoint);
         let is_known = || {
             let cluster = lock(&self.0.cluster);
             cluster.is_away() || !cluster.objects.awaits(identity)
@@ -148,8 +138,11 @@ impl Policies {
             let _stays_isolated = tokio::time::timeout(POD_TIMEOUT, self.wait(|_round| is_known())).await;
         }
         let in_force = self.round().await;
-        let guard = in_force.plan.as_ref().and_then(|plan| plan.guards.get(device));
-        if let Some(fault) = in_force.fault.as_ref().filter(|fault| fault.is_grave)
+        let guard = in_force
+            .plan
+            .as_ref()
+            .and_then(|plan| plan.guards.get(endpoint.host_if.as_str()));
+        if let Some(fault) = in_force.fault.as_ref().filter(|fault| fault.refuses_isolated)
             && guard.is_some_and(|guard| guard.is_isolated())
         {
             let text = format!("policies isolate the container, but {}", fault.message);

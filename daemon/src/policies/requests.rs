@@ -9,10 +9,10 @@ use api::{
 use futures_util::{StreamExt as _, stream};
 use model::PeerName;
 use policy::{Direction, Record, Subject};
-use serde::{Deserialize, Serialize};
 
 use super::{InForce, Policies};
 use crate::driver::control_task::durable;
+use crate::peer_calls::{self, AwaitedRecord, Call};
 
 /// Time for which a change waits for the other hosts
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,13 +22,6 @@ const REPEAT: Duration = Duration::from_secs(1);
 
 /// Number of hosts that are asked at a time
 const AT_ONCE: usize = 32;
-
-/// Asks a host to answer once a record is in force there, with the reason if it does not enforce policies
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct AwaitQuery {
-    subject: Subject,
-    version: u64,
-}
 
 impl Policies {
     /// Returns all policies
@@ -115,7 +108,7 @@ impl Policies {
     }
 
     /// Answers the query of another host
-    pub(crate) async fn await_record(&self, query: AwaitQuery) -> Result<Option<String>, ApiError> {
+    pub(crate) async fn await_record(&self, query: AwaitedRecord) -> Result<Option<String>, ApiError> {
         let has_it = |it: &InForce| {
             it.snapshot
                 .records
@@ -135,10 +128,11 @@ impl Policies {
         record: &Record,
         limit: Duration,
     ) -> Vec<(PeerName, String)> {
-        let query = crate::trace::await_query(AwaitQuery {
+        let query = Call::AwaitPolicies(AwaitedRecord {
             subject: record.subject.clone(),
             version: record.version,
         });
+        let query = query.encode().unwrap_or_default();
         let deadline = tokio::time::Instant::now() + limit;
         let ask = |peer: PeerName| {
             let (control, query) = (self.0.parts.control.clone(), query.clone());
@@ -154,8 +148,7 @@ impl Policies {
                 };
                 let answer = tokio::time::timeout_at(deadline, ask_until_answered).await;
                 let answer = answer.ok().and_then(Result::ok);
-                let answer = answer
-                    .and_then(|json| serde_json::from_slice::<Result<Option<String>, ApiError>>(&json).ok());
+                let answer = answer.map(|json| peer_calls::decode::<Option<String>>(&json));
                 let fault = match answer {
                     Some(Ok(fault)) => fault,
                     Some(Err(error)) if error.kind == ErrorKind::BadInput => {

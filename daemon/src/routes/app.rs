@@ -12,6 +12,9 @@ use api::{
     PeersPage, RemovePeersRequest, RemovedPeer, Report, ReserveRequest, Stopping, ipv4_addresses,
 };
 use control::MeshRequest;
+use diagnosis::Tracer;
+use diagnosis::kernel_drops;
+use dns_server::View;
 use ipnetwork::IpNetwork;
 use link::KernelDrops;
 use model::{ContainerId, NetworkName};
@@ -23,16 +26,13 @@ use zeroize::Zeroizing;
 use crate::attachments::Attachments;
 use crate::credentials::network;
 use crate::credentials::password::PasswordError;
-use crate::dns_server::View;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::durable;
 use crate::host_leg::{HostLeg, host_container};
-use crate::kernel_drops;
 use crate::latency::Latencies;
 use crate::routes::metrics;
 use crate::shutdown::{Ending, Shutdown};
 use crate::status::Reporter;
-use crate::trace::Tracer;
 
 /// State of the API handlers
 #[derive(Debug, Clone)]

@@ -3,5 +3,6 @@
 pub(crate) mod app;
 pub(crate) mod listener;
 pub(crate) mod metrics;
+pub(crate) mod peers;
 pub(crate) mod server;
 pub(crate) mod weave_net;

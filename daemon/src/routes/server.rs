@@ -99,13 +99,18 @@ fn router(app: App) -> Router {
         FLOWS => |app, ()| app.reporter.flows().await,
         MACS => |app, ()| app.reporter.macs().await,
         REPORT => |app, page| app.report(page).await,
+        AGENT_HEALTH => |app, health| {
+            app.reporter.agents.report(health);
+            Ok(())
+        },
+        DISMISS_AGENT => |app, request| app.reporter.agents.dismiss(request.agent).await,
         DOCKER_CALLS => |app, calls| {
             app.docker_called(&calls);
             Ok(())
         },
 
-        PEER_STATUS => |app, query| app.tracer.peer_status(query).await,
-        PEER_CONTAINERS => |app, query| app.tracer.peer_containers(query).await,
+        PEER_STATUS => |app, query| app.peer_status(query).await,
+        PEER_CONTAINERS => |app, query| app.peer_containers(query).await,
         TEST_OFFLOADS => |app, query| app.tracer.test_offloads(query).await,
         TRACE => |app, request| app.tracer.trace(request).await,
         PERF => |app, request| app.tracer.perf(request).await,
@@ -144,6 +149,8 @@ fn router(app: App) -> Router {
         RELEASE_ADDRESS => |app, request| app.release_address(request).await,
 
         SET_LABELS => |app, request| app.attachments.set_labels(request).await,
+        LABELS => |app, ()| Ok(app.attachments.labels()),
+        CHANGE_LABELS => |app, change| app.attachments.change_labels(change).await,
         NEEDS_LABELS => |app, ()| Ok(app.reporter.policies.need_labels()),
         POLICIES => |app, ()| Ok(app.reporter.policies.list()),
         CHANGE_POLICIES => |app, request| app.reporter.policies.change(request).await,

@@ -4,8 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::ApiError;
 use control::ControlPlane;
 use dataplane::Datapath;
+use endpoints::Record;
+use futures_util::future::BoxFuture;
 use ipnetwork::Ipv4Network;
 use model::ContainerId;
 use netfilter::container_side::ContainerSide;
@@ -17,14 +20,15 @@ use tokio::sync::watch;
 
 use super::resources::Resources;
 use super::restore;
-use crate::attachments::Attachments;
+use crate::attachments::{Admission, Attachments, Subscribers};
 use crate::container_side;
 use crate::dns_addresses::ListenAddresses;
 use crate::driver::control_client::ControlClient;
 use crate::host_leg::HostLeg;
+use crate::policies::Policies;
 use crate::port_guard::PortGuard;
 
-/// Time limit for the packet filter: a restart that takes seconds costs paths, and `nft` takes some tens of
+/// Time limit for the packet filter: a restart that takes seconds costs paths, and `iptables` takes some tens of
 /// milliseconds
 const FILTER_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -55,12 +59,13 @@ impl Containers {
         datapath: &Datapath,
         client: &ControlClient,
         overlay_mtu: u16,
+        (tables, repairs): (Tables, Repairs),
+        subscribers: Subscribers,
     ) -> anyhow::Result<Self> {
         let Resources {
             store, links, pool, ..
         } = resources;
         let range = pool.map(|pool| pool.range);
-        let repairs = Repairs::default();
         let (listen_addresses, dns_listeners) = ListenAddresses::new(
             dns_addresses(&options.dns),
             !options.dns.no_dns && options.dns.dns_listen_address.is_none(),
@@ -73,9 +78,9 @@ impl Containers {
             client.clone(),
             overlay_mtu,
             options.ipalloc.ipalloc_hold.get(),
+            subscribers,
         )
         .await?;
-        let tables = Tables::new(options.datapath.clone(), repairs.clone());
         let host_leg = HostLeg::open(
             links.clone(),
             Arc::clone(store),
@@ -146,6 +151,16 @@ impl Containers {
             );
         }
         packet_filter
+    }
+}
+
+impl Admission for Policies {
+    fn started(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.started())
+    }
+
+    fn admit<'a>(&'a self, record: &'a Record) -> BoxFuture<'a, Result<(), ApiError>> {
+        Box::pin(self.admit(record))
     }
 }
 

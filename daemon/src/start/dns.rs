@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use dns::{Authority, Zone};
+use dns_server::{BindError, Clients, LocalEndpoints, Server, Settings, Upstreams, View};
 use link::Links;
 use options::{DnsAddress, DnsOptions, WeavedOptions};
 use rand::SeedableRng as _;
@@ -15,7 +16,6 @@ use super::containers::{Containers, dns_addresses};
 use super::standing::Standing;
 use crate::address_pool::AddressPool;
 use crate::dns_addresses::ListenAddresses;
-use crate::dns_server::{BindError, Clients, Server, Settings, Upstreams, View};
 
 /// The DNS server, ready to serve
 pub(super) struct Dns {
@@ -33,6 +33,7 @@ impl Dns {
         standing: &Standing,
         pool: Option<AddressPool>,
         containers: &Containers,
+        endpoints: LocalEndpoints,
         zones: watch::Receiver<Zone>,
         rng: &mut StdRng,
     ) -> Result<Option<Self>, BindError> {
@@ -54,8 +55,8 @@ impl Dns {
             follows_docker: options.dns.dns_upstream.is_empty()
                 && options.dns.resolv_conf.as_os_str() == options::RESOLV_CONF,
             clients: clients.clone(),
-            attachments: Some(containers.attachments.clone()),
-            max_forwarded: crate::dns_server::max_forwarded(),
+            endpoints: Some(endpoints),
+            max_forwarded: dns_server::max_forwarded(),
         };
         let addresses = containers.dns_listeners.clone();
         let fixed = dns_addresses(&options.dns);

@@ -1,7 +1,7 @@
 //! The start of weaved: binds, opens and restores everything before the first task runs.
 //!
 //! ```text
-//!  Resources ──► ControlPlane ──► Datapath, Sleeve ──► Containers ──► packet filter, DNS server ──► Daemon
+//!  Resources ──► ControlPlane ──► Datapath, Sleeve ──► Policies ──► Containers ──► filter, DNS server ──► Daemon
 //! ```
 
 mod containers;
@@ -25,14 +25,17 @@ use anyhow::Context as _;
 use api::{PolicyMode, ProblemKind};
 use control::{ControlConfig, ControlPlane, Randomness};
 use dataplane::{Datapath, DatapathConfig, Kernel, Sleeve, TrafficTimer};
+use diagnosis::{PerfGate, Tracer, kernel_drops};
 use gossip::Entropy;
 use model::Uid;
 use netfilter::network_policy::PolicyTables;
+use netfilter::tables::Tables;
 use options::{NetworkPolicy, OnOff, WeavedArgs, WeavedOptions};
 use overlay::FastdpHere;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::{StdRng, SysRng};
 use rand::{Rng as _, SeedableRng as _};
+use service::repairs::Repairs;
 use store::Slot;
 use tokio::sync::{mpsc, watch};
 
@@ -41,17 +44,16 @@ use self::dns::Dns;
 use self::resources::Resources;
 pub(crate) use self::resources::TAP;
 pub(crate) use self::run::Daemon;
+use crate::attachments::Subscribers;
 use crate::big_tcp::PacketSizer;
 use crate::driver::connections::Connections;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::{Control, INPUT_QUEUE, Queues, REQUEST_QUEUE, unix_ms};
-use crate::kernel_drops;
 use crate::latency::Latencies;
 use crate::policies::{self, Policies};
 use crate::routes::app::App;
 use crate::shutdown::Shutdown;
-use crate::status::{DockerProblems, Reporter};
-use crate::trace::{PerfGate, Tracer};
+use crate::status::{Agents, Reporter};
 
 /// Binds, opens and restores everything that weaved needs
 pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Result<Daemon> {
@@ -92,14 +94,62 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let (requests, request_queue) = mpsc::channel(REQUEST_QUEUE);
     let pool = resources.pool;
     let client = ControlClient::new(requests, pool.map(|pool| pool.default_subnet));
-    let containers = Containers::open(options, &resources, &datapath, &client, overlay_mtu).await?;
+    let repairs = Repairs::default();
+    let tables = Tables::new(options.datapath.clone(), repairs.clone());
+    let (records, endpoints) = watch::channel(Arc::default());
+    let (snapshot, snapshots) = watch::channel(policy::Snapshot::default());
+    let parts = policies::Parts {
+        mode: match options.network_policy {
+            NetworkPolicy::Enforce => PolicyMode::Enforce,
+            NetworkPolicy::Audit => PolicyMode::Audit,
+            NetworkPolicy::Off => PolicyMode::Off,
+        },
+        name: plane.config().name,
+        store: Arc::clone(&resources.store),
+        control: client.clone(),
+        datapath: datapath.clone(),
+        tables: PolicyTables::new(tables.clone()),
+        repairs: repairs.clone(),
+        snapshots,
+        endpoints: endpoints.clone(),
+    };
+    let policies = Policies::new(parts, stored_policies);
+    let (served_by_dns, dns_follows) = watch::channel(0);
+    let subscribers = Subscribers {
+        records,
+        admission: Box::new(policies.clone()),
+        served_by_dns: dns_follows,
+    };
+    let containers = Containers::open(
+        options,
+        &resources,
+        &datapath,
+        &client,
+        overlay_mtu,
+        (tables, repairs),
+        subscribers,
+    )
+    .await?;
     containers
         .repairs
         .set_problem(ProblemKind::KernelPath, "no kernel path", no_kernel_path);
     containers.restore(&mut plane, now).await?;
     let packet_filter = containers.packet_filter(options, &datapath).await;
     let (zone, zones) = watch::channel(Zone::new(options.dns.dns_domain.clone()));
-    let dns = Dns::bind(options, &resources.standing, pool, &containers, zones, &mut rng)?;
+    let local = dns_server::LocalEndpoints {
+        records: endpoints.clone(),
+        served: served_by_dns,
+        links: resources.links.clone(),
+    };
+    let dns = Dns::bind(
+        options,
+        &resources.standing,
+        pool,
+        &containers,
+        local,
+        zones,
+        &mut rng,
+    )?;
     let no_metrics = resources.listeners.no_metrics.take();
     containers
         .repairs
@@ -112,28 +162,10 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     );
     resources.store.put(Slot::SERVED, &served).later();
 
-    let (snapshot, snapshots) = watch::channel(policy::Snapshot::default());
-    let parts = policies::Parts {
-        mode: match options.network_policy {
-            NetworkPolicy::Enforce => PolicyMode::Enforce,
-            NetworkPolicy::Audit => PolicyMode::Audit,
-            NetworkPolicy::Off => PolicyMode::Off,
-        },
-        name: plane.config().name,
-        store: Arc::clone(&resources.store),
-        control: client.clone(),
-        datapath: datapath.clone(),
-        tables: PolicyTables::new(containers.tables.clone()),
-        repairs: containers.repairs.clone(),
-        snapshots,
-    };
-    let policies = Policies::new(parts, stored_policies);
-    containers.attachments.guard_by(policies.clone());
-
     let reporter = Arc::new(Reporter {
         policies,
         control: client.clone(),
-        attachments: containers.attachments.clone(),
+        endpoints: endpoints.clone(),
         host_leg: containers.host_leg.clone(),
         dns: dns.as_ref().map(Dns::view),
         listen_addresses: containers.listen_addresses.clone(),
@@ -146,11 +178,21 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         links: resources.links.clone(),
         repairs: containers.repairs.clone(),
         store: Arc::clone(&resources.store),
-        docker_problems: DockerProblems::new(&args.socket.socket),
+        agents: Agents::open(Arc::clone(&resources.store))?,
         kernel_share: std::sync::Mutex::default(),
         packet_sizer: PacketSizer::new(resources.has_password),
         started: now,
     });
+    let diagnosed = diagnosis::Parts {
+        host: Arc::<Reporter>::clone(&reporter),
+        endpoints,
+        links: resources.links.clone(),
+        datapath: datapath.clone(),
+        sleeve: sleeve.clone(),
+        device: containers.host_leg.device().clone(),
+        overlay_mtu,
+        dns_domain: options.dns.dns_domain.clone(),
+    };
     let app = App {
         control: client,
         network_name: resources.network.name,
@@ -158,7 +200,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         host_leg: containers.host_leg.clone(),
         rules_in_force: packet_filter.in_force(),
         store: Arc::clone(&resources.store),
-        tracer: Arc::new(Tracer::new(&reporter, PerfGate::new(options.port))),
+        tracer: Arc::new(Tracer::new(diagnosed, PerfGate::new(options.port))),
         reporter,
         kernel_drops: Arc::default(),
         latencies: Latencies::default(),

@@ -17,7 +17,6 @@ use super::containers::Containers;
 use super::dns::Dns;
 use super::listeners::Listeners;
 use super::restored;
-use crate::attachments;
 use crate::container_side;
 use crate::driver::control_task::{self, Control, Input, unix_ms};
 use crate::neighbor_tables;
@@ -25,9 +24,9 @@ use crate::reconcile::Reconciler;
 use crate::routes::app::App;
 use crate::routes::listener::{CHANGING, READING};
 use crate::routes::server::Server;
-use crate::routes::{metrics, weave_net};
+use crate::routes::{metrics, peers, weave_net};
 use crate::shutdown::{Ending, Shutdown};
-use crate::trace;
+use crate::underlay_watch;
 
 /// Time limit for the last write, shorter than the time limit of a stop
 const LAST_WRITE: Duration = Duration::from_secs(3);
@@ -111,23 +110,26 @@ impl Daemon {
             self.inputs.clone(),
             stop.clone(),
         ));
-        tasks.spawn(trace::serve(
-            Arc::clone(&self.app.tracer),
+        tasks.spawn(peers::serve(
+            self.app.clone(),
             self.queries,
             self.inputs.clone(),
             stop.clone(),
         ));
+        let endpoints = &self.app.reporter.endpoints;
         let own_addresses =
-            crate::own_addresses::report(attachments.clone(), host_leg.clone(), self.app.control.clone());
+            crate::own_addresses::report(endpoints.clone(), host_leg.clone(), self.app.control.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(own_addresses));
-        let attached = attachments.clone();
-        let addresses = move || attached.addresses();
+        let attached = endpoints.clone();
+        let addresses = move || attached.borrow().addresses();
         let foreign_rules = self
             .packet_filter
             .foreign_rules(self.links.clone())
             .run(addresses);
         tasks.spawn(stop.clone().run_until_cancelled_owned(foreign_rules));
-        let policies = self.app.reporter.policies.clone().run(attachments.clone());
+        let policies = self.app.reporter.policies.clone().run();
+        let agents = self.app.reporter.agents.clone().run();
+        tasks.spawn(stop.clone().run_until_cancelled_owned(agents));
         tasks.spawn(stop.clone().run_until_cancelled_owned(policies));
         let overflows = neighbor_tables::watch(repairs.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(overflows));
@@ -160,14 +162,14 @@ impl Daemon {
         let sizes = reconciler.packet_sizer.clone().run(
             self.links.clone(),
             reconciler.datapath.clone(),
-            attachments.clone(),
+            endpoints.clone(),
         );
         tasks.spawn(stop.clone().run_until_cancelled_owned(sizes));
         tasks.spawn(reconciler.run(stop.clone()));
         if let Some(dns) = self.dns {
             dns.spawn(&tasks.0, &self.links, stop);
         }
-        tasks.spawn(attachments::watch_links(
+        tasks.spawn(underlay_watch::watch_links(
             self.links,
             self.own_devices,
             attachments,

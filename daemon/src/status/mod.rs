@@ -1,6 +1,7 @@
 //! The state of this host, gathered from all parts of weaved, and the audits that find problems in it.
 
-mod docker_problems;
+mod agents;
+mod for_diagnosis;
 mod path_audit;
 mod switch_audit;
 mod traffic;
@@ -18,6 +19,8 @@ use api::{
 };
 use control::KernelShare;
 use dataplane::{Datapath, Sleeve};
+use dns_server::View;
+use endpoints::{InterfaceId, Records};
 use link::Links;
 use model::Domain;
 use netfilter::filter::FilterStatus;
@@ -25,12 +28,9 @@ use service::repairs::Repairs;
 use store::Store;
 use tokio::sync::watch;
 
-pub(crate) use self::docker_problems::DockerProblems;
-pub(crate) use self::switch_audit::port_fault;
-use crate::attachments::Attachments;
+pub(crate) use self::agents::Agents;
 use crate::big_tcp::PacketSizer;
 use crate::dns_addresses::ListenAddresses;
-use crate::dns_server::View;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::unix_ms;
 use crate::host_leg::{HostLeg, host_container};
@@ -44,7 +44,7 @@ const MAX_REPORTED: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Reporter {
     pub(crate) control: ControlClient,
-    pub(crate) attachments: Attachments,
+    pub(crate) endpoints: watch::Receiver<Arc<Records>>,
     pub(crate) policies: Policies,
     pub(crate) host_leg: HostLeg,
     /// The DNS server, if it is enabled
@@ -60,7 +60,7 @@ pub(crate) struct Reporter {
     pub(crate) links: Links,
     pub(crate) repairs: Repairs,
     pub(crate) store: Arc<Store>,
-    pub(crate) docker_problems: DockerProblems,
+    pub(crate) agents: Agents,
     pub(crate) kernel_share: Mutex<KernelShare>,
     pub(crate) packet_sizer: PacketSizer,
     pub(crate) started: Instant,
@@ -79,11 +79,12 @@ impl Reporter {
         drops.extend(self.dns.iter().flat_map(dns_drops));
         drops.insert(DropReason::NetlinkReceiveFull, self.links.dropped_events());
         drops.retain(|_, count| *count > 0);
+        let containers = self.endpoints.borrow().iter().len();
         Ok(StatusReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             pid: Some(std::process::id()),
             uptime_s: Some(self.started.elapsed().as_secs()),
-            containers: Some(self.attachments.list().len()),
+            containers: Some(containers),
             router: control.router,
             security: control.security,
             datapath,
@@ -105,6 +106,7 @@ impl Reporter {
             // Problems of this host first: they may be the cause of those with peers.
             problems: [
                 self.repairs.problems(),
+                self.agents.problems(),
                 store_problems(&store),
                 self.dns.as_ref().map(View::problems).unwrap_or_default(),
                 control.problems,
@@ -128,7 +130,7 @@ impl Reporter {
             peer: directory.own(),
             relayed: relayed.take(MAX_REPORTED).collect(),
             containers: status.containers,
-            problems: [status.problems, self.docker_problems.latest()].concat(),
+            problems: status.problems,
             connections,
             version: Some(status.version),
             unix_ms: Some(unix_ms()),
@@ -163,17 +165,20 @@ impl Reporter {
                 pod: None,
             });
         }
-        all.extend(self.attachments.list());
-        self.add_own_names(&mut all).await?;
-        Ok(all)
+        all.extend(self.attachments());
+        self.with_names(all).await
+    }
+
+    fn attachments(&self) -> Vec<Attachment> {
+        self.endpoints.borrow().attachments()
     }
 
     /// Adds the DNS names of containers of this host
-    pub(crate) async fn add_own_names(&self, containers: &mut [Attachment]) -> Result<(), ApiError> {
-        for container in containers {
+    async fn with_names(&self, mut containers: Vec<Attachment>) -> Result<Vec<Attachment>, ApiError> {
+        for container in &mut containers {
             let names = self
                 .control
-                .names_of(&crate::attachments::key_of(container))
+                .names_of(&InterfaceId::of_attachment(container).key())
                 .await?;
             for (name, _address) in names.into_iter().flatten() {
                 let host = self.dns_domain.host(&name).unwrap_or(&name).to_owned();
@@ -182,7 +187,7 @@ impl Reporter {
                 }
             }
         }
-        Ok(())
+        Ok(containers)
     }
 
     fn host_status(&self) -> HostStatus {

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{PortFault, Problem, ProblemKind};
-use link::{LinkKind, LinkState, MAX_BRIDGE_PORTS, NetlinkError};
+use api::{Problem, ProblemKind};
+use diagnosis::port_fault;
+use link::{LinkState, MAX_BRIDGE_PORTS, NetlinkError};
 
 use super::Reporter;
 
@@ -55,14 +56,6 @@ impl Reporter {
         problems.extend(tables.into_iter().find_map(full_of_stations));
         Ok(problems)
     }
-}
-
-/// Returns the setting that keeps frames from passing a port of a bridge
-pub(crate) fn port_fault(port: &LinkState) -> Option<PortFault> {
-    // weaved itself isolates the ports to other hosts.
-    let is_isolated = port.isolated && port.kind == LinkKind::Veth;
-    let fault = port.blocked.then_some(PortFault::NotForwarding);
-    fault.or_else(|| is_isolated.then_some(PortFault::Isolated))
 }
 
 fn blocked_port(port: &LinkState) -> Option<Problem> {

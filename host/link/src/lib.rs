@@ -47,11 +47,11 @@ mod frames;
 mod netns;
 mod routing;
 mod rtnl;
+pub mod transient;
 
 #[cfg(test)]
 mod testing;
 
-pub use attach::names::{HOST_END_PREFIX, PENDING_END_PREFIX, host_end, pending_end};
 pub use attach::shaping::Shaping;
 pub use attach::{
     AnnounceAttachedError, Attach, AttachError, AttachPlan, Attached, CreatedPair, Detach, DetachError,
@@ -67,6 +67,7 @@ pub use devices::sysctl;
 pub use devices::tunnels::{BridgeStation, Counter, Tunnel, TunnelState, TunnelUse};
 pub use error::{EnsureError, NetlinkError, OpenError};
 pub use events::cache::overlap;
+pub use events::changes::LinkChanges;
 pub use events::ingress_filters::FilterWatch;
 pub use events::namespaces::{NamespaceChange, NamespacesWatch};
 pub use events::watch::{LinkEvent, Watch};
@@ -77,6 +78,7 @@ pub use frames::packet::{
 };
 pub use frames::tap::{Tap, TapError, TapOptions};
 pub use frames::{arp, tap};
+pub use model::{HOST_END_PREFIX, PENDING_END_PREFIX, host_end, pending_end};
 pub use netns::{EnterError, Netns, NetnsError, NetnsId, NetnsRef};
 pub use routing::kernel_mtu::kernel_mtu;
 pub use routing::lookups::{MAX_BRIDGE_PORTS, NextHop};

@@ -7,6 +7,17 @@ use log::{Log, Metadata, Record};
 
 /// Paths of modules, and their targets; the first match counts
 const MOVED: &[(&str, &str)] = &[
+    ("diagnosis::kernel_drops", "weaved::kernel_drops"),
+    ("diagnosis", "weaved::trace"),
+    ("dns_server", "weaved::dns_server"),
+    ("link::events::changes", "weaved::link_changes"),
+    ("link::transient", "weaved::transient"),
+    ("weaved::attachments::alias", "weaved::attachments::label"),
+    (
+        "weaved::attachments::transitions",
+        "weaved::attachments::endpoint",
+    ),
+    ("weaved::routes::peers", "weaved::trace"),
     ("weaved::credentials", "weaved"),
     ("weaved::driver", "weaved"),
     ("weaved::port_guard", "weaved::container_side::port_guard"),

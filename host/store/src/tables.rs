@@ -80,6 +80,10 @@ impl Slot {
     pub const CLUSTER: Self = Self("cluster");
     /// `u64`: a time at which these were current, in milliseconds of Unix time
     pub const CLUSTER_CURRENT: Self = Self("cluster-current");
+    /// Map: the labels that administrators have given to containers, by the runtime and id of each
+    pub const LABELS: Self = Self("labels");
+    /// `bool`: weave-docker has reported its health, and is expected to do so again
+    pub const DOCKER_AGENT: Self = Self("docker-agent");
     /// `Restored`: the file is a restored backup, and no other host has been met since
     pub const RESTORED: Self = Self("restored");
     /// `Origin`: time of the last transaction, and the file that it was written to

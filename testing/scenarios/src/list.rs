@@ -189,6 +189,8 @@ const DOCKER_BY_ONE: &[Scenario] = &[
     docker::as_weave_net::SCENARIO,
     docker::forgotten::SCENARIO,
     docker::names::SCENARIO,
+    docker::labels::SCENARIO,
+    docker::agent_health::SCENARIO,
     docker::dns::DOCKER_DNS,
     docker::exposed::SCENARIO,
     docker::closed::SCENARIO,

@@ -7,7 +7,7 @@ use api::DockerHost;
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{CONTENT_TYPE, HOST};
-use hyper::{Method, Request, Response};
+use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use tokio::net::{UnixStream, lookup_host};
@@ -126,6 +126,11 @@ impl Dockerd {
             *self.version() = theirs;
         }
         Ok(())
+    }
+
+    /// Returns the status with which Docker answers the simplest request; has no time limit
+    pub(crate) async fn ping(&self) -> Result<StatusCode, DockerError> {
+        Ok(self.open(Method::GET, "/_ping", None).await?.status())
     }
 
     fn version(&self) -> MutexGuard<'_, Option<Version>> {

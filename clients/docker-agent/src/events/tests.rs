@@ -98,7 +98,7 @@ async fn loads_existing_containers_and_releases_removed_one() {
         assert_eq!(next_name(&mut weaved).await, expected);
     }
     while let Ok((path, _labels)) = weaved.try_recv() {
-        assert_eq!(path, routes::SET_LABELS.path);
+        assert_eq!(path, routes::CHANGE_LABELS.path);
     }
     watcher
         .on_event(&event("container", "destroy", "c1", &[]), &mut None)
@@ -147,7 +147,7 @@ async fn names_container_that_joined_without_the_proxy() {
             .await;
     }
     let (path, request) = weaved.try_recv().unwrap();
-    assert_eq!(path, routes::SET_LABELS.path);
+    assert_eq!(path, routes::CHANGE_LABELS.path);
     assert_eq!(request["labels"], json!({"app": "web"}));
     for expected in [
         ["rename", "endpoint:0123456789ab", "a2.weave.local"],
@@ -217,7 +217,7 @@ async fn renames_container_unless_client_chose_the_name() {
 async fn next_name(weaved: &mut mpsc::UnboundedReceiver<(String, Value)>) -> [String; 3] {
     let (path, request) = loop {
         let next = in_time("request to weaved", weaved.recv()).await.unwrap();
-        if next.0 != routes::SET_LABELS.path {
+        if next.0 != routes::CHANGE_LABELS.path {
             break next;
         }
     };

@@ -32,7 +32,7 @@ pub(super) async fn prepare(shared: &Shared, container: &str) {
             continue;
         };
         // Otherwise they follow after the start.
-        let _isolated_meanwhile = labels::send(weaved, &container, inspected.labels(), true).await;
+        let _isolated_meanwhile = labels::send(weaved, &container, inspected.labeled(), true).await;
         if !allocates {
             continue;
         }

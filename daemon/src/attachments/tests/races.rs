@@ -169,7 +169,7 @@ impl Host {
         let kernel = attached.map(|container| ((*container).to_owned(), sorted(self.addresses(container))));
         let kernel: BTreeSet<_> = kernel.collect();
         let entry = |record: &Record| (record.id.to_string(), sorted(texts(&record.addresses)));
-        assert_eq!(kernel, self.attachments.records().values().map(entry).collect());
+        assert_eq!(kernel, self.attachments.records().iter().map(entry).collect());
         assert_eq!(
             kernel,
             self.store.attachments().unwrap().iter().map(entry).collect()

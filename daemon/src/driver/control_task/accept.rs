@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use diagnosis::PerfGate;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::Input;
 use crate::port_guard::PortGuard;
-use crate::trace::PerfGate;
 
 /// Pause of the control port before it accepts again after the process ran out of descriptors
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);

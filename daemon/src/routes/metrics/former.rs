@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use api::{Connection, StatusReport};
+use dns_server::Counters;
 
 use super::families::Families;
-use crate::dns_server::Counters;
 
 pub(super) fn add(
     families: &mut Families,

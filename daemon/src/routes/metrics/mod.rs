@@ -15,6 +15,8 @@ use api::{
     RepairKind, StatusReport, StoreState,
 };
 use dataplane::VXLAN_PREFIXES;
+use diagnosis::kernel_drops::Place;
+use dns_server::Counters;
 use link::HOST_END_PREFIX;
 use model::PathKind;
 use prometheus_client::registry::Registry;
@@ -22,8 +24,6 @@ use prometheus_client::registry::Registry;
 use self::families::Families;
 pub(crate) use self::handlers::{policy_routes, routes};
 pub(crate) use self::policies::register_blocked;
-use crate::dns_server::Counters;
-use crate::kernel_drops::Place;
 use crate::latency::Latencies;
 
 /// Values of path labels; the last one for connections without a path
@@ -60,8 +60,7 @@ pub(crate) fn registry(
     latencies.register(&mut registry);
     if let Some(dns) = dns {
         let help = "Time until upstream servers respond to forwarded DNS queries";
-        dns.forwards
-            .register(&mut registry, "weave_dns_forward_seconds", help);
+        registry.register("weave_dns_forward_seconds", help, dns.forwards.0.clone());
     }
     registry
 }
@@ -106,7 +105,8 @@ fn host(families: &mut Families, status: &StatusReport) {
             uptime as f64,
         );
     }
-    let problems = ProblemKind::ALL.map(|kind| {
+    let of_docker = [ProblemKind::WeaveDocker, ProblemKind::Docker];
+    let problems = ProblemKind::ALL.into_iter().chain(of_docker).map(|kind| {
         let count = status
             .problems
             .iter()

@@ -15,7 +15,6 @@
 
 mod apply;
 mod detach;
-pub(crate) mod names;
 mod pending;
 mod plan;
 mod repair;

@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
+use netlink::Message;
 use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_EXCL};
 use rtnetlink::packet_route::route::{
     RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
@@ -16,7 +17,6 @@ use crate::devices::links::Links;
 use crate::error::{NetlinkError, Tolerant as _};
 use crate::rtnl::Checks;
 use crate::rtnl::state;
-use netlink::Message;
 
 /// Number of routes that are read: a container with more is a router, which restores its own
 const MAX_ROUTES: usize = 256;

@@ -9,12 +9,12 @@ use nix::sys::socket::{ControlMessageOwned, MsgFlags, NetlinkAddr, UnknownCmsg, 
 use rtnetlink::MulticastGroup;
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{Socket, SocketAddr};
+use sys::set_receive_buffer;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use crate::events::cache::TYPE_OFFSET;
 use crate::frames::packet::{ACCEPT, DROP, IF_EQUAL, LOAD_BYTE, LOAD_HALF, RETURN, attach_filter, step};
-use sys::set_receive_buffer;
 
 /// Watches devices, addresses and default routes in all namespaces that have an id in this one
 ///

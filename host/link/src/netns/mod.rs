@@ -7,6 +7,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+pub use model::NetnsId;
 use nix::errno::Errno;
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::statfs::{FsType, fstatfs};
@@ -94,20 +95,6 @@ impl fmt::Display for NetnsRef {
     }
 }
 
-/// Identity of a namespace; equal for all references to the same namespace
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct NetnsId {
-    device: u64,
-    inode: u64,
-}
-
-impl NetnsId {
-    /// Returns the inode number, as `ls -L -i /proc/PID/ns/net` and `lsns` print it
-    pub const fn inode(self) -> u64 {
-        self.inode
-    }
-}
-
 /// Open network namespace; it exists at least as long as this handle
 #[derive(Debug)]
 pub struct Netns {
@@ -130,10 +117,7 @@ impl Netns {
     /// Wraps an open namespace file
     pub(crate) fn of_file(file: File) -> io::Result<Self> {
         let meta = file.metadata()?;
-        let id = NetnsId {
-            device: meta.dev(),
-            inode: meta.ino(),
-        };
+        let id = NetnsId::new(meta.dev(), meta.ino());
         Ok(Self { file, id })
     }
 

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeSet;
 
+use netlink::{Message, attribute};
 use rtnetlink::packet_core::NetlinkSerializable;
 use rtnetlink::packet_route::route::{RouteAttribute, RouteMessage};
 
 use crate::error::NetlinkError;
 use crate::rtnl::RequestSocket;
-use netlink::{Message, attribute};
 
 /// Multicast group of their events
 pub(crate) const RTNLGRP_NEXTHOP: u32 = 32;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
+use netlink::{Message, attribute};
 use rtnetlink::packet_route::address::AddressMessage;
 use rtnetlink::packet_route::link::{LinkAttribute, LinkExtentMask, LinkMessage};
 use rtnetlink::packet_route::route::{RouteHeader, RouteMessage};
@@ -13,7 +14,6 @@ use crate::error::NetlinkError;
 use crate::routing::nexthops;
 use crate::rtnl::state::{self, LinkState, RouteState};
 use crate::rtnl::{Checks, RequestSocket};
-use netlink::{Message, attribute};
 
 /// Unicast routes of the main table
 #[derive(Debug, Default)]

@@ -255,8 +255,8 @@ fn changes_of_policies_give_the_tables_of_a_new_start() {
             "{}",
             listing()
         );
-        // A host may load a saved ruleset at its next boot.
-        sh("nft list ruleset | unshare --net nft --file -");
+        // nft reads the rules as it prints them. Not every version knows the flags of a locked table.
+        sh("nft list ruleset | sed '/^\tflags /d' | unshare --net nft --file -");
         handles.dedup();
         assert_eq!(handles.len(), 1, "a change has replaced the table");
     });

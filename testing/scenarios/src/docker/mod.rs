@@ -1,6 +1,7 @@
 //! Containers of a real Docker, with and without weave-docker.
 
 pub(crate) mod adopted;
+pub(crate) mod agent_health;
 pub(crate) mod aliases;
 pub(crate) mod as_weave_net;
 pub(crate) mod attach_by_pid;
@@ -19,6 +20,7 @@ pub(crate) mod flags;
 pub(crate) mod forgotten;
 pub(crate) mod image;
 pub(crate) mod joint_upgrade;
+pub(crate) mod labels;
 pub(crate) mod names;
 pub(crate) mod networks;
 pub(crate) mod power_cut;

@@ -34,7 +34,7 @@ struct Stage {
 }
 
 /// Routes with the method POST that leave nothing to compare
-fn without_rows() -> [&'static str; 8] {
+fn without_rows() -> [&'static str; 10] {
     [
         routes::LOOKUP.path,
         routes::TRACE.path,
@@ -44,6 +44,9 @@ fn without_rows() -> [&'static str; 8] {
         routes::PREPARE_ENDPOINT.path,
         // Counters start from zero in each run.
         routes::DOCKER_CALLS.path,
+        // The scenario `docker-agent-health` shows what lasts of these.
+        routes::AGENT_HEALTH.path,
+        routes::DISMISS_AGENT.path,
         // These end weaved: see the scenarios `state-of-releases` and `reset`.
         routes::STOP.path,
         routes::RESET.path,
@@ -63,6 +66,8 @@ fn rows() -> Vec<Row> {
         row(routes::REMOVE_NAMES.path, |_| Ok(json!({"container": "c", "name": "one"}))),
         row(routes::CHANGE_POLICIES.path, |_| Ok(json!({"changes": [{"policy": {"namespace": "default", "name": "p"}, "spec": {"podSelector": {"matchLabels": {"a": "b"}}, "ingress": [{}]}}]}))),
         row(routes::SET_LABELS.path, |_| Ok(json!({"container": "c", "labels": {"a": "b"}}))),
+        row(routes::CHANGE_LABELS.path, |_| Ok(json!({"container": "c", "writer": "administrator", "labels": {"a": "c"}}))),
+        row(routes::CHANGE_LABELS.path, |_| Ok(json!({"container": "c", "writer": "administrator"}))),
         row(routes::CHANGE_POLICIES.path, |_| Ok(json!({"changes": [{"policy": {"namespace": "default", "name": "p"}}]}))),
         row(routes::UPDATE_CLUSTER.path, |_| Ok(json!({"objects": {"policy/shop/p": {"policy": {"spec": {}}}}}))),
         row(routes::UPDATE_CLUSTER.path, |_| Ok(json!({"replaces": true}))),
@@ -137,6 +142,7 @@ fn snapshot(host: &Host) -> Result<Value> {
     snapshot["exposed"] = json!([status["host"]["exposed"], status["host"]["exposed_to"]]);
     snapshot["networks"] = status["ipam"]["networks"].clone();
     snapshot["policies"] = call(host, routes::POLICIES.path, None)?;
+    snapshot["labels"] = call(host, routes::LABELS.path, None)?;
     snapshot["password"] = status["security"]["password"].clone();
     snapshot["bans"] = project(&status["security"]["banned"], &["/key"]).into();
     Ok(snapshot)

@@ -13,11 +13,11 @@ use aya::programs::tc::{SchedClassifierLink, TcAttachOptions};
 use aya::programs::{LinkOrder, SchedClassifier, TcAttachType};
 use aya::{Ebpf, EbpfLoader};
 use model::{IfName, Mac};
+use netlink::netfilter::{Connection, Transport};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use crate::bpf::{returning_memory, to_io_error};
-use netlink::netfilter::{Connection, Transport};
 
 /// `union key`
 type Key = [u8; 56];

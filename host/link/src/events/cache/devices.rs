@@ -6,11 +6,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use netlink::Message;
+
 use crate::error::NetlinkError;
 use crate::rtnl::RequestSocket;
 use crate::rtnl::state::{LinkKind, LinkState};
 use crate::rtnl::tables;
-use netlink::Message;
 
 /// Number of changed devices above which a dump replaces their requests
 const MAX_CHANGED: usize = 4096;

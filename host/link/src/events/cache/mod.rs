@@ -18,10 +18,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnetwork::IpNetwork;
+use netlink::DATAGRAM;
+use netlink::Messages;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{Socket, SocketAddr};
+use sys::{set_receive_buffer, socket_drops};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::Mutex;
@@ -36,9 +39,6 @@ use crate::frames::packet::{ACCEPT, DROP, IF_EQUAL, LOAD_BYTE, LOAD_HALF, RETURN
 use crate::routing::nexthops::RTNLGRP_NEXTHOP;
 use crate::rtnl::state::{LinkState, RouteState};
 use crate::rtnl::{RequestSocket, with_blocking};
-use netlink::DATAGRAM;
-use netlink::Messages;
-use sys::{set_receive_buffer, socket_drops};
 
 /// Handle of the cache; dropping it closes the sockets
 #[derive(Debug)]

@@ -4,6 +4,7 @@
 //! the main table.
 
 use ipnetwork::IpNetwork;
+use netlink::Message;
 use rtnetlink::packet_core::NLM_F_REPLACE;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 
@@ -13,7 +14,6 @@ use crate::routing::nexthops;
 use crate::rtnl::state::RouteState;
 use crate::rtnl::tables::{self, FoundRoutes};
 use crate::rtnl::{RequestSocket, decode};
-use netlink::Message;
 
 /// Limits above which the cache starts again
 const MAX_NETWORKS: usize = 1024;

@@ -16,12 +16,12 @@ use std::task::{Context, Poll};
 use futures_util::Stream;
 use ipnetwork::IpNetwork;
 use model::IfName;
+use netlink::Message;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use tokio::sync::mpsc;
 
 use crate::rtnl::decode;
 use crate::rtnl::state::{self, LinkState, RouteState};
-use netlink::Message;
 
 /// Event in a network namespace
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,8 +1,8 @@
+use netlink::Messages;
 use proptest::prelude::*;
 
 use super::*;
 use crate::testing::{ethernet_card, ip_batch, many_addresses, name, run, with_test_host};
-use netlink::Messages;
 
 #[test]
 #[cfg_attr(not(has_root), ignore = "needs root")]

@@ -8,6 +8,7 @@ use model::{IfName, Vni};
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockProtocol, SockType, SockaddrStorage};
 use path::checksum::{complement, fold, sum};
 use path::headers::{IPPROTO_UDP, IPV4, ipv4, udp, word};
+use sys::set_option;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -15,7 +16,6 @@ use super::{
     ACCEPT, DROP, IF_EQUAL, LOAD_WORD, PACKET_IGNORE_OUTGOING, PACKET_VNET_HDR, PacketSocket, RETURN,
     attach_filter, bind, receive, step,
 };
-use sys::set_option;
 
 /// Raw socket for VXLAN packets of one host, with an identifier that no device has
 #[derive(Debug)]

@@ -2,14 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::life_cycle::model::{Model, Phase};
-use crate::life_cycle::step::{ContainerEvent, ContainerId, HostEvent, HostId, Step};
+use crate::life_cycle::model::Model;
+use crate::life_cycle::step::{ContainerId, HostEvent, HostId, Step};
 
 /// The events so far
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    /// Containers of Docker that have restarted, or have seen a restart of their weaved or their weave-docker
-    pub(super) reloaded: BTreeSet<ContainerId>,
     /// Containers of Docker that have ended while their weaved was away
     pub(super) ended_unseen: BTreeSet<ContainerId>,
     /// Hosts that have removed their peers while they were cut off, and still have that state
@@ -25,11 +23,8 @@ impl History {
     pub(crate) fn record(&mut self, step: Step, model: &Model) {
         self.started_afresh = None;
         self.completed = None;
-        if let Step::Container(event, container) = step {
+        if let Step::Container(_event, container) = step {
             let spec = model.containers[&container].spec;
-            if spec.way.is_docker() && event != ContainerEvent::Remove {
-                self.reloaded.insert(container);
-            }
             if spec.way.is_docker() && !model.hosts[&spec.host].runs_weaved {
                 self.ended_unseen.insert(container);
             }
@@ -41,35 +36,20 @@ impl History {
 
     fn record_for_host(&mut self, event: HostEvent, host: HostId, model: &Model) {
         match event {
-            HostEvent::StartWeaved | HostEvent::StartAgent => {
-                self.completed = Some(host);
-                self.reload(host, model);
-            }
-            HostEvent::RestartWeaved => self.reload(host, model),
-            HostEvent::PowerOn => {
-                self.started_afresh = model.hosts[&host].has_damaged_state.then_some(host);
-                self.reload(host, model);
-            }
+            HostEvent::StartWeaved | HostEvent::StartAgent => self.completed = Some(host),
+            HostEvent::PowerOn => self.started_afresh = model.hosts[&host].has_damaged_state.then_some(host),
             HostEvent::LoseState | HostEvent::Replace | HostEvent::DamageState => {
                 self.removers.remove(&host);
-                self.reload(host, model);
             }
             HostEvent::FollowAdvice => self.removers.extend([host]),
-            HostEvent::StopWeaved
+            HostEvent::RestartWeaved
+            | HostEvent::StopWeaved
             | HostEvent::KillWeaved
             | HostEvent::StopAgent
             | HostEvent::KillAgent
             | HostEvent::CutOff
             | HostEvent::Reconnect
             | HostEvent::PowerOff => {}
-        }
-    }
-
-    fn reload(&mut self, host: HostId, model: &Model) {
-        for (container, state) in &model.containers {
-            if state.spec.host == host && state.spec.way.is_docker() && state.phase != Phase::Removed {
-                self.reloaded.insert(*container);
-            }
         }
     }
 }

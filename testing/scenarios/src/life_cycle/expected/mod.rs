@@ -9,7 +9,7 @@ use lab::backend::Backend;
 
 pub(crate) use self::history::History;
 use super::model::Model;
-use super::model::promises::{Age, HIGH_PORT, Route};
+use super::model::promises::HIGH_PORT;
 use super::step::{ContainerEvent, ContainerId, HostEvent, Step, Way};
 use super::symptom::{Connection, Kind, Symptom};
 
@@ -92,15 +92,6 @@ pub(crate) const ALL: &[ExpectedFailure] = &[
                 start box972 host1 attach db active; delete-policy host1 job ingress",
         is_quick: true,
         matches: has_diverted_replies,
-        cure: None,
-    },
-    ExpectedFailure {
-        behavior: "a container of Docker loses the labels of policy label when it, weaved or weave-docker restarts",
-        backend: None,
-        steps: "apply-policy host1 db ingress job all-ports; start box941 host1 proxy web active; \
-                start box942 host2 attach web active; label box941 db; restart box941",
-        is_quick: true,
-        matches: has_labels_of_docker,
         cure: None,
     },
     ExpectedFailure {
@@ -190,25 +181,6 @@ fn has_diverted_replies(symptom: &Symptom, scene: &Scene<'_>) -> bool {
 fn may_be_swapped(connection: Connection) -> bool {
     connection.route.port == HIGH_PORT
         && matches!(connection.kind, Kind::Old(habit) if habit.predates_policies)
-}
-
-/// With the label that Docker has for one end, or for both, the model would not make the promise
-fn has_labels_of_docker(symptom: &Symptom, scene: &Scene<'_>) -> bool {
-    let Some(Connection { route, .. }) = connection_of(symptom) else {
-        return false;
-    };
-    let promise = |model: &Model| model.promise(route, Age::Established, scene.backend);
-    let Route { client, server, .. } = route;
-    let candidates: [&[ContainerId]; 3] = [&[client], &[server], &[client, server]];
-    candidates.into_iter().any(|ends| {
-        let mut reverted = scene.model.clone();
-        for (container, state) in &mut reverted.containers {
-            if ends.contains(container) && scene.history.reloaded.contains(container) {
-                state.app = state.spec.app;
-            }
-        }
-        promise(&reverted) != promise(scene.model)
-    })
 }
 
 fn stays_down(symptom: &Symptom, scene: &Scene<'_>) -> bool {

@@ -1,0 +1,81 @@
+//! Signs of life for weaved, with the state of Docker.
+
+use std::time::Duration;
+
+use api::{Agent, AgentHealth, routes};
+use api_client::Client;
+use tokio::sync::watch;
+
+use crate::body::error_line;
+use crate::dockerd::Dockerd;
+
+/// Time limit for Docker's response, which a busy host keeps too
+const DOCKER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Number of failed requests in a row that are a fault; Docker takes a moment to restart
+const FAILURES: u32 = 2;
+
+/// Tells weaved that this program runs; gives up after an interval
+pub(crate) async fn report(weaved: &Client, fault: Option<String>) {
+    let health = AgentHealth::new(Agent::WeaveDocker, fault);
+    let sent = weaved.call_with(&routes::AGENT_HEALTH, &health);
+    if let Ok(Err(error)) = tokio::time::timeout(AgentHealth::INTERVAL, sent).await {
+        log::trace!("weaved does not take the sign of life: {error}");
+    }
+}
+
+/// Reports until it is dropped; a Docker that hangs delays no report
+pub(crate) async fn keep_reporting(weaved: Client, docker: Dockerd) {
+    let (fault, mut faults) = watch::channel(None);
+    let reports = async {
+        loop {
+            let _or_due = tokio::time::timeout(AgentHealth::INTERVAL, faults.changed()).await;
+            let fault = faults.borrow_and_update().clone();
+            report(&weaved, fault).await;
+        }
+    };
+    tokio::join!(reports, watch_docker(&docker, &fault));
+}
+
+async fn watch_docker(docker: &Dockerd, fault: &watch::Sender<Option<String>>) {
+    let mut failures: u32 = 0;
+    loop {
+        let found = fault_of(docker).await;
+        failures = if found.is_some() {
+            failures.saturating_add(1)
+        } else {
+            0
+        };
+        let found = found.filter(|_fault| failures >= FAILURES);
+        if *fault.borrow() != found {
+            fault.send_replace(found);
+        }
+        // The problem should end as soon as Docker is back.
+        let pause = if failures >= FAILURES {
+            AgentHealth::INTERVAL / 4
+        } else {
+            AgentHealth::INTERVAL
+        };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Returns the reason for which Docker does not work, with the remedy
+async fn fault_of(docker: &Dockerd) -> Option<String> {
+    let address = docker.host();
+    match tokio::time::timeout(DOCKER_TIMEOUT, docker.ping()).await {
+        // A plugin for authorization may refuse the request, although Docker works.
+        Ok(Ok(status)) if !status.is_server_error() => None,
+        Ok(Ok(status)) => Some(format!(
+            "responds at {address} with the status {status}; restart it with: systemctl restart docker"
+        )),
+        Ok(Err(error)) => Some(format!(
+            "{}; start it with: systemctl start docker",
+            error_line(&error)
+        )),
+        Err(_elapsed) => Some(format!(
+            "not reachable at {address}: no response within {} s; restart it with: systemctl restart docker",
+            DOCKER_TIMEOUT.as_secs()
+        )),
+    }
+}

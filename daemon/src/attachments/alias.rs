@@ -1,0 +1,125 @@
+//! The identity of a container in the alias of its host end, where it outlives a lost state.
+
+use api::Labels;
+use link::Links;
+use serde::{Deserialize, Serialize};
+
+use super::{InterfaceId, Record};
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Alias {
+    #[serde(flatten)]
+    id: InterfaceId,
+    /// None if the container has no name, or a very long one
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    /// Namespace and name of its pod; a very long name is cut off, and then policies isolate it
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pod: Option<String>,
+    #[serde(default, skip_serializing_if = "Labels::is_empty")]
+    labels: Labels,
+    /// Its labels are not known, or too long
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    unlabeled: bool,
+    /// The labels are an administrator's
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    overrides: bool,
+}
+
+impl Alias {
+    /// Returns the text, without as few parts as possible
+    fn text(mut self) -> Option<String> {
+        let cuts: [fn(&mut Self); 4] = [
+            |_whole| {},
+            |it| it.unlabeled |= !std::mem::take(&mut it.labels).is_empty(),
+            |it| it.name = None,
+            |it| {
+                it.pod
+                    .iter_mut()
+                    .for_each(|pod| pod.truncate(pod.find('/').map_or(0, |at| at + 1)))
+            },
+        ];
+        cuts.into_iter().find_map(|cut| {
+            cut(&mut self);
+            serde_json::to_string(&self)
+                .ok()
+                .filter(|text| text.len() <= Links::MAX_ALIAS)
+        })
+    }
+}
+
+/// Writes the alias of a container's host end; a failure costs nothing while the state exists
+pub(super) async fn write(record: &Record, links: &Links) {
+    let labels = record.labels.effective();
+    let alias = Alias {
+        id: record.id.clone(),
+        name: record.name.clone(),
+        pod: record.pod.clone(),
+        labels: labels.cloned().unwrap_or_default(),
+        unlabeled: labels.is_none(),
+        overrides: record.labels.administrator.is_some(),
+    };
+    let Some(text) = alias.text() else { return };
+    if let Err(error) = links.set_alias(&record.host_if, text).await {
+        log::debug!(
+            "container {}: cannot label {}: {error}",
+            record.id,
+            record.host_if
+        );
+    }
+}
+
+/// Takes the identity from the alias, if the host end has one
+pub(super) async fn read(record: &mut Record, links: &Links) {
+    let text = links.alias(&record.host_if).await.ok().flatten();
+    let alias = text.and_then(|text| serde_json::from_str::<Alias>(&text).ok());
+    let Some(alias) = alias.filter(|alias| alias.id.host_end() == record.host_if) else {
+        return;
+    };
+    record.id = alias.id;
+    record.name = alias.name;
+    record.pod = alias.pod;
+    let labels = (!alias.unlabeled).then_some(alias.labels);
+    match alias.overrides && labels.is_some() {
+        true => record.labels.administrator = labels,
+        false => record.labels.runtime = labels,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_does_not_fit_leaves_the_container_isolated() {
+        let read_back = |pod: Option<String>, value: &str| {
+            let label = Alias {
+                id: InterfaceId::of("c".repeat(64).parse().unwrap()),
+                name: None,
+                labels: pod
+                    .is_none()
+                    .then(|| ("app".to_owned(), value.to_owned()))
+                    .into_iter()
+                    .collect(),
+                pod,
+                unlabeled: false,
+                overrides: false,
+            };
+            let label: Alias = serde_json::from_str(&label.text().unwrap()).unwrap();
+            json!([label.pod, label.labels, label.unlabeled])
+        };
+        let long = "x".repeat(200);
+        assert_eq!(read_back(None, "db"), json!([null, {"app": "db"}, false]));
+        assert_eq!(read_back(None, &long), json!([null, {}, true]));
+        assert_eq!(
+            read_back(Some("shop/db".to_owned()), ""),
+            json!(["shop/db", {}, false])
+        );
+        assert_eq!(
+            read_back(Some(format!("shop/{long}")), ""),
+            json!(["shop/", {}, false])
+        );
+    }
+}

@@ -1,0 +1,57 @@
+//! Calls between hosts: JSON over the control connections ([`control::ControlPlane::answer`]).
+//!
+//! A host accepts the calls of every member of the network; they change no setting. `routes::peers` answers them, and
+//! those of the crate `diagnosis`.
+
+use api::{ApiError, ErrorKind};
+use model::{ContainerId, PeerName};
+use policy::Subject;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::driver::control_client::ControlClient;
+
+/// Call of one host to another
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(tag = "query", rename_all = "snake_case")]
+pub(crate) enum Call {
+    /// List your containers: list of [`api::Attachment`]
+    Containers,
+    /// List those of your containers that follow this one and fit an answer
+    ContainersAfter { after: Option<ContainerId> },
+    /// Answer once a record about policies is in force: the reason if it is not, or null
+    AwaitPolicies(AwaitedRecord),
+    /// Describe yourself: [`api::PeerStatus`]
+    Status,
+}
+
+/// A version of a record about policies
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct AwaitedRecord {
+    pub(crate) subject: Subject,
+    pub(crate) version: u64,
+}
+
+impl Call {
+    pub(crate) fn encode(&self) -> Result<Vec<u8>, ApiError> {
+        serde_json::to_vec(self).map_err(internal)
+    }
+
+    /// Sends the call to another host, and returns its answer
+    pub(crate) async fn send<T: DeserializeOwned>(
+        &self,
+        control: &ControlClient,
+        peer: PeerName,
+    ) -> Result<T, ApiError> {
+        decode(&control.ask(peer, self.encode()?).await?)
+    }
+}
+
+/// Returns the result in an answer
+pub(crate) fn decode<T: DeserializeOwned>(answer: &[u8]) -> Result<T, ApiError> {
+    serde_json::from_slice::<Result<T, ApiError>>(answer).map_err(internal)?
+}
+
+fn internal(error: serde_json::Error) -> ApiError {
+    ApiError::new(ErrorKind::Internal, error.to_string())
+}

@@ -1,0 +1,145 @@
+//! Search for containers on all hosts.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
+use api::{ApiError, ErrorKind, TraceEnd, TraceRequest, ipv4_networks};
+use futures_util::StreamExt as _;
+use futures_util::stream;
+use ipnetwork::Ipv4Network;
+use model::PeerName;
+use serde::{Deserialize, Serialize};
+
+use super::{Query, Tracer};
+
+/// Number of hosts that are asked at a time
+const AT_ONCE: usize = 32;
+
+/// A container, with all its addresses
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Found {
+    end: TraceEnd,
+    networks: Vec<Ipv4Network>,
+    /// The address was part of the search
+    is_address_given: bool,
+}
+
+impl Found {
+    pub(super) const fn address(&self) -> Ipv4Addr {
+        self.end.address
+    }
+
+    /// Returns both containers with addresses in the same subnet, if they have such
+    pub(super) fn pair(from: Self, to: Self) -> (TraceEnd, TraceEnd) {
+        let own = |found: &Self| -> Vec<Ipv4Network> {
+            let is_wanted =
+                |network: &&Ipv4Network| !found.is_address_given || network.ip() == found.end.address;
+            found.networks.iter().filter(is_wanted).copied().collect()
+        };
+        let (senders, receivers) = (own(&from), own(&to));
+        let pairs = senders
+            .iter()
+            .flat_map(|one| receivers.iter().map(move |other| (one, other)));
+        let common = pairs.into_iter().find(|(one, other)| one.contains(other.ip()));
+        let with = |end: TraceEnd, network: Option<&Ipv4Network>| TraceEnd {
+            address: network.map_or(end.address, |network| network.ip()),
+            ..end
+        };
+        let (one, other) = common.unzip();
+        (with(from.end, one), with(to.end, other))
+    }
+}
+
+impl Tracer {
+    /// Finds both containers of a request
+    pub(super) async fn ends(&self, request: &TraceRequest) -> Result<(Found, Found), ApiError> {
+        tokio::try_join!(self.find(&request.from), self.find(&request.to))
+    }
+
+    pub(super) async fn find(&self, text: &str) -> Result<Found, ApiError> {
+        if let Some(found) = self.locate(text).await?.into_iter().next() {
+            return Ok(found);
+        }
+        // The names of all hosts are known here; only containers without one need a question to all.
+        let own = self.parts.host.directory().await?.own().name;
+        let names = self.parts.host.names().await?.unwrap_or_default();
+        let named = names.iter().filter(|entry| self.is_same_name(&entry.name, text));
+        let named: BTreeSet<PeerName> = named
+            .map(|entry| entry.peer.name)
+            .filter(|name| *name != own)
+            .collect();
+        let peers = self.parts.host.peers().await?;
+        let others = peers.iter().map(|peer| peer.name);
+        let others: BTreeSet<PeerName> = others
+            .filter(|name| *name != own && !named.contains(name))
+            .collect();
+        let mut silent = BTreeSet::new();
+        for peers in [named, others] {
+            let answers = stream::iter(peers).map(|peer| async move {
+                let query = Query::Locate {
+                    text: text.to_owned(),
+                };
+                (peer, self.ask::<Vec<Found>>(peer, &query).await)
+            });
+            let mut answers = std::pin::pin!(answers.buffer_unordered(AT_ONCE));
+            while let Some((peer, found)) = answers.next().await {
+                if found.is_err() {
+                    silent.insert(peer);
+                }
+                if let Some(found) = found.unwrap_or_default().into_iter().next() {
+                    return Ok(found);
+                }
+            }
+        }
+        let owners = self.parts.host.ipam_status().await.map(|ipam| ipam.owners);
+        let owners = owners.into_iter().flatten().filter(|owner| !owner.reachable);
+        silent.extend(owners.map(|owner| owner.peer.name));
+        let about = format!("no container of the network has the id, DNS name or address {text:?}");
+        if silent.is_empty() {
+            return Err(ApiError::new(ErrorKind::NotFound, about));
+        }
+        let directory = self.parts.host.directory().await?;
+        let silent = silent
+            .into_iter()
+            .map(|peer| directory.peer(peer).nickname.to_string());
+        let text = format!(
+            "{about}, except perhaps on a host that does not answer: {} (see weavectl status connections)",
+            silent.collect::<Vec<_>>().join(", ")
+        );
+        Err(ApiError::new(ErrorKind::NotReady, text))
+    }
+
+    /// Returns the containers of this host with this id, name or address
+    pub(super) async fn locate(&self, text: &str) -> Result<Vec<Found>, ApiError> {
+        let own = self.parts.host.directory().await?.own();
+        let containers = self.parts.host.named_containers().await?;
+        let address = text.parse::<Ipv4Addr>().ok();
+        let found = containers.into_iter().filter_map(|container| {
+            let networks = ipv4_networks(&container.addresses);
+            let is_address_given = networks.iter().any(|network| Some(network.ip()) == address);
+            let is_found = is_address_given
+                || container.is_called(text)
+                || container.names.iter().any(|name| self.is_same_name(name, text));
+            let first = networks.first().filter(|_| is_found)?.ip();
+            Some(Found {
+                end: TraceEnd {
+                    peer: own.clone(),
+                    name: container.names.into_iter().next().or(container.pod),
+                    container: container.container,
+                    address: address.filter(|_| is_address_given).unwrap_or(first),
+                    mac: container.mac,
+                },
+                networks,
+                is_address_given,
+            })
+        });
+        Ok(found.collect())
+    }
+
+    /// Returns true if `text` is this name, with or without the domain
+    fn is_same_name(&self, name: &str, text: &str) -> bool {
+        let text = text.trim_end_matches('.');
+        let host = self.parts.dns_domain.host(text).unwrap_or(text);
+        name.eq_ignore_ascii_case(host)
+    }
+}

@@ -1,0 +1,186 @@
+//! The DNS server: it responds from the published zone, and forwards other queries.
+//!
+//! The crate `dns` decides about responses; this one has the sockets and the clock. There is one task for each
+//! listening socket, for each connection, and for each forwarded datagram. Their numbers are limited; at a limit, the
+//! client that has the most gives way. Clients that are neither on this host, nor containers, nor in an allowed network
+//! get REFUSED.
+#![forbid(unsafe_code)]
+
+mod clients;
+mod datagrams;
+mod docker_servers;
+mod forward;
+mod framing;
+mod inside;
+mod listeners;
+mod responder;
+mod shares;
+mod subnets;
+mod tcp;
+#[cfg(test)]
+mod tests;
+mod udp;
+mod upstream_servers;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{Problem, ProblemKind};
+use dns::Zone;
+use rand::rngs::StdRng;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+pub use self::clients::Clients;
+pub use self::listeners::BindError;
+use self::listeners::Listeners;
+pub use self::responder::{Counters, LATENCY_BOUNDS, Latency, LocalEndpoints, Settings, max_forwarded};
+use self::responder::{Responder, Task};
+pub use self::upstream_servers::Upstreams;
+
+/// Interval of attempts to bind an address
+const RETRY: Duration = Duration::from_secs(5);
+
+/// The DNS server with its first sockets
+#[derive(Debug)]
+pub struct Server {
+    responder: Arc<Responder>,
+    wanted: watch::Receiver<Vec<SocketAddr>>,
+    listeners: Listeners,
+    endpoints: Option<LocalEndpoints>,
+    problems: watch::Sender<Vec<Problem>>,
+    inside_problems: watch::Sender<Vec<Problem>>,
+    rng: StdRng,
+}
+
+/// Status of a DNS server
+#[derive(Debug, Clone)]
+pub struct View {
+    responder: Arc<Responder>,
+    problems: watch::Receiver<Vec<Problem>>,
+    inside_problems: watch::Receiver<Vec<Problem>>,
+}
+
+impl View {
+    /// Returns the addresses of the server
+    pub fn listening(&self) -> Vec<SocketAddr> {
+        self.responder.listening()
+    }
+
+    /// Returns a problem for each address that the server cannot bind
+    pub fn problems(&self) -> Vec<Problem> {
+        [&self.problems.borrow()[..], &self.inside_problems.borrow()].concat()
+    }
+
+    /// Returns the servers for other names
+    pub fn upstreams(&self) -> Vec<SocketAddr> {
+        self.responder.upstreams()
+    }
+
+    /// Returns the time to live of responses in seconds
+    pub fn ttl(&self) -> u32 {
+        self.responder.ttl()
+    }
+
+    /// Returns the counters
+    pub fn counters(&self) -> &Counters {
+        &self.responder.counters
+    }
+}
+
+impl Server {
+    /// Binds the first addresses
+    ///
+    /// Addresses may change while the server runs. An address can be bound before this host has it.
+    pub fn bind(
+        settings: Settings,
+        zone: watch::Receiver<Zone>,
+        mut wanted: watch::Receiver<Vec<SocketAddr>>,
+        is_required: impl Fn(SocketAddr) -> bool,
+        rng: StdRng,
+    ) -> Result<Self, BindError> {
+        let mut listeners = Listeners::default();
+        let errors = listeners.bind(&wanted.borrow_and_update());
+        if !errors.is_empty() {
+            // The server tries again, and reports the problems.
+            wanted.mark_changed();
+        }
+        if let Some(error) = errors.into_iter().find(|error| is_required(error.address())) {
+            return Err(error);
+        }
+        Ok(Self {
+            endpoints: settings.endpoints.clone(),
+            responder: Arc::new(Responder::new(settings, zone)),
+            wanted,
+            listeners,
+            problems: watch::Sender::default(),
+            inside_problems: watch::Sender::default(),
+            rng,
+        })
+    }
+
+    /// Returns the bound addresses
+    #[cfg(test)]
+    fn addresses(&self) -> Vec<SocketAddr> {
+        self.listeners.addresses()
+    }
+
+    /// Returns the status of the server
+    pub fn view(&self) -> View {
+        View {
+            responder: Arc::clone(&self.responder),
+            problems: self.problems.subscribe(),
+            inside_problems: self.inside_problems.subscribe(),
+        }
+    }
+
+    /// Serves the wanted addresses until `stop`
+    pub async fn serve(mut self, stop: CancellationToken) {
+        let tasks = TaskTracker::new();
+        let mut main = Task {
+            responder: Arc::clone(&self.responder),
+            tasks: tasks.clone(),
+            closed: stop.clone(),
+            rng: self.rng,
+            inside: None,
+        };
+        if let Some(endpoints) = self.endpoints {
+            tasks.spawn(inside::serve(
+                main.child(&stop, None),
+                endpoints,
+                self.inside_problems,
+            ));
+        }
+        let mut errors = Vec::new();
+        loop {
+            self.responder.set_listening(self.listeners.addresses());
+            for (address, udp, tcp, closed) in self.listeners.start(&stop) {
+                log::info!("DNS server listening on {address}");
+                tasks.spawn(udp::serve(main.child(&closed, None), udp));
+                tasks.spawn(tcp::serve(main.child(&closed, None), tcp));
+            }
+            tokio::select! {
+                () = stop.cancelled() => break,
+                Ok(()) = self.wanted.changed() => errors.clear(),
+                () = tokio::time::sleep(RETRY), if !errors.is_empty() => {}
+            }
+            let wanted = self.wanted.borrow_and_update().clone();
+            let remaining = self.listeners.bind(&wanted);
+            for error in remaining.iter().filter(|_| errors.is_empty()) {
+                log::warn!("{error:#}; weaved tries again every {} s", RETRY.as_secs());
+            }
+            let problem = |error: &BindError| Problem {
+                kind: ProblemKind::DnsAddress,
+                subject: "DNS server".to_owned(),
+                message: error.to_string(),
+            };
+            self.problems
+                .send_replace(remaining.iter().map(problem).collect());
+            errors = remaining;
+        }
+        tasks.close();
+        tasks.wait().await;
+    }
+}

@@ -1,0 +1,360 @@
+//! Responses to DNS queries, and the state that all tasks share.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use dns::{Answer, Authority, Forward, Transport, Zone};
+use endpoints::Records;
+use ipnetwork::Ipv4Network;
+use link::Links;
+use nix::sys::resource::{Resource, getrlimit};
+use prometheus_client::metrics::histogram::Histogram;
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::clients::{Asker, Client, Clients, Forwarding, account};
+use super::docker_servers::DockerServers;
+use super::forward::{self, History};
+use super::shares::{Share, Shares};
+use super::subnets::Subnets;
+use super::upstream_servers::{Servers, Upstreams};
+
+/// Maximum number of forwarded queries at a time, if the process has the file descriptors
+const MAX_FORWARDED: usize = 4096;
+
+/// File descriptors of the process for each forwarded query, which takes one for each upstream server
+const DESCRIPTORS: usize = 2 * dns::MAX_SERVERS;
+
+/// Time in which a query does not end for a later one of its client: by then, all servers have been asked
+const PROTECTED: Duration = Duration::from_millis(2500);
+
+/// Configuration of the DNS server
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// Resolves names of the zone
+    pub authority: Authority,
+    /// Servers for other names
+    pub upstreams: Upstreams,
+    /// Servers of dockerd take their place for its containers
+    pub follows_docker: bool,
+    /// Accepted clients
+    pub clients: Clients,
+    /// Containers of this host, whose subnets come first in responses
+    pub endpoints: Option<LocalEndpoints>,
+    /// Maximum number of forwarded queries at a time
+    pub max_forwarded: usize,
+}
+
+/// The containers of this host
+#[derive(Debug, Clone)]
+pub struct LocalEndpoints {
+    /// Their records
+    pub records: watch::Receiver<Arc<Records>>,
+    /// Gets each version of the records once its containers have the name servers that they need inside
+    pub served: watch::Sender<u64>,
+    /// Devices of this host
+    pub links: Links,
+}
+
+/// Upper bounds of the classes of response times, in seconds
+pub const LATENCY_BOUNDS: [f64; 10] = [0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0];
+
+/// Distribution of a response time, in seconds
+#[derive(Debug)]
+pub struct Latency(pub Histogram);
+
+impl Default for Latency {
+    fn default() -> Self {
+        Self(Histogram::new(LATENCY_BOUNDS))
+    }
+}
+
+/// Returns the number of queries that this process can forward at a time
+pub fn max_forwarded() -> usize {
+    let descriptors = getrlimit(Resource::RLIMIT_NOFILE).map_or(1024, |(soft, _hard)| soft);
+    MAX_FORWARDED.min(usize::try_from(descriptors).unwrap_or(usize::MAX) / DESCRIPTORS)
+}
+
+/// Counters of the DNS server
+#[derive(Debug, Default)]
+pub struct Counters {
+    /// Received queries
+    pub queries: AtomicU64,
+    /// Queries forwarded to upstream servers
+    pub forwarded: AtomicU64,
+    /// Time until upstream servers respond
+    pub forwards: Latency,
+    /// Forwarded queries without a response, also those that met the limit
+    pub failed: AtomicU64,
+    /// Queries of refused clients
+    pub refused: AtomicU64,
+    /// Connections closed for newer ones
+    pub closed: AtomicU64,
+    /// Malformed queries, and responses that did not fit into a socket buffer
+    pub dropped: AtomicU64,
+    /// Queries that did not fit into a socket buffer
+    pub overflowed: AtomicU64,
+}
+
+impl Counters {
+    pub(super) fn count(counter: &AtomicU64) {
+        counter.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// State shared by all tasks
+#[derive(Debug)]
+pub(super) struct Responder {
+    authority: Authority,
+    zone: watch::Receiver<Zone>,
+    servers: Servers,
+    docker_servers: Option<DockerServers>,
+    history: History,
+    listening: ArcSwap<Vec<SocketAddr>>,
+    clients: Clients,
+    subnets: Option<Subnets>,
+    forwarded: Shares,
+    pub(super) counters: Arc<Counters>,
+}
+
+/// State of one task
+#[derive(Debug)]
+pub(super) struct Task {
+    pub(super) responder: Arc<Responder>,
+    /// Tasks that must end before the server does
+    pub(super) tasks: TaskTracker,
+    /// Cancelled when the socket is to be closed
+    pub(super) closed: CancellationToken,
+    pub(super) rng: StdRng,
+    /// The container in which the socket is
+    pub(super) inside: Option<Asker>,
+}
+
+impl Task {
+    /// Returns the task for a socket
+    pub(super) fn child(&mut self, closed: &CancellationToken, inside: Option<Asker>) -> Self {
+        Self {
+            responder: Arc::clone(&self.responder),
+            tasks: self.tasks.clone(),
+            closed: closed.clone(),
+            rng: StdRng::from_rng(&mut self.rng),
+            inside,
+        }
+    }
+
+    /// Returns the sender of a query from this address
+    pub(super) fn asker(&self, from: IpAddr) -> Asker {
+        self.inside.unwrap_or_else(|| self.responder.clients.asker(from))
+    }
+}
+
+/// Result of a query
+#[derive(Debug)]
+pub(super) enum Outcome {
+    /// The response
+    Reply(Vec<u8>),
+    /// The response needs more time; the share is held meanwhile, and ends the wait if it is revoked
+    Pending(Pending, Share),
+    /// No response
+    Drop,
+}
+
+/// Reason for a delayed response
+#[derive(Debug)]
+pub(super) enum Pending {
+    /// Upstream servers resolve the query
+    Forward(Box<Forward>),
+    /// The subnets of the container with this address are read
+    Subnets(Asker, Ipv4Addr),
+}
+
+impl Responder {
+    pub(super) fn new(settings: Settings, zone: watch::Receiver<Zone>) -> Self {
+        Self {
+            authority: settings.authority,
+            zone,
+            servers: Servers::new(settings.upstreams),
+            docker_servers: settings.follows_docker.then(DockerServers::default),
+            history: History::default(),
+            listening: ArcSwap::default(),
+            clients: settings.clients,
+            subnets: settings
+                .endpoints
+                .map(|local| Subnets::new(local.records, local.links)),
+            forwarded: Shares::new(settings.max_forwarded, PROTECTED),
+            counters: Arc::default(),
+        }
+    }
+
+    /// Sets the addresses of this server, to which no query is forwarded
+    pub(super) fn set_listening(&self, addresses: Vec<SocketAddr>) {
+        self.listening.store(Arc::new(addresses));
+    }
+
+    pub(super) fn listening(&self) -> Vec<SocketAddr> {
+        self.listening.load().to_vec()
+    }
+
+    pub(super) fn upstreams(&self) -> Vec<SocketAddr> {
+        self.servers.current(&self.listening(), Instant::now())
+    }
+
+    pub(super) const fn ttl(&self) -> u32 {
+        self.authority.ttl
+    }
+
+    /// Handles a query from a client
+    pub(super) fn handle(
+        &self,
+        query: &[u8],
+        from: Asker,
+        transport: Transport,
+        rng: &mut StdRng,
+    ) -> Outcome {
+        Counters::count(&self.counters.queries);
+        if !from.is_accepted() {
+            Counters::count(&self.counters.refused);
+            return dns::refused(query).map_or(Outcome::Drop, Outcome::Reply);
+        }
+        match self.answer((query, transport), from, None, rng) {
+            Answer::Reply(reply) => Outcome::Reply(reply),
+            Answer::Forward => self.forward(query, from, transport, rng),
+            Answer::NeedsSubnets => match self.subnets(from) {
+                Ok(subnets) => {
+                    let reply = self.respond_in(from, &subnets, query, transport, rng);
+                    reply.map_or(Outcome::Drop, Outcome::Reply)
+                }
+                Err(container) => match self.forwarded.take(account(from.address), Instant::now()) {
+                    Some(share) => Outcome::Pending(Pending::Subnets(from, container), share),
+                    None => {
+                        let reply = self.respond_in(from, &[], query, transport, rng);
+                        reply.map_or(Outcome::Drop, Outcome::Reply)
+                    }
+                },
+            },
+            Answer::Drop => {
+                Counters::count(&self.counters.dropped);
+                Outcome::Drop
+            }
+        }
+    }
+
+    /// Waits for a delayed response; returns none if there is no response
+    pub(super) async fn finish(
+        &self,
+        pending: Pending,
+        share: Share,
+        query: &[u8],
+        transport: Transport,
+        rng: &mut StdRng,
+    ) -> Option<Vec<u8>> {
+        match pending {
+            Pending::Forward(forward) => {
+                let begun = Instant::now();
+                let response = tokio::select! {
+                    () = share.revoked() => None,
+                    response = forward::resolve(*forward, transport, &self.history) => response,
+                };
+                if response.is_some() {
+                    self.counters.forwards.0.observe(begun.elapsed().as_secs_f64());
+                }
+                response.or_else(|| self.failure(query))
+            }
+            Pending::Subnets(from, container) => {
+                let found = async {
+                    match &self.subnets {
+                        Some(subnets) => subnets.find(container).await,
+                        None => Vec::new(),
+                    }
+                };
+                let subnets = tokio::select! {
+                    () = share.revoked() => Vec::new(),
+                    subnets = found => subnets,
+                };
+                self.respond_in(from, &subnets, query, transport, rng)
+            }
+        }
+    }
+
+    fn answer(
+        &self,
+        (query, transport): (&[u8], Transport),
+        from: Asker,
+        subnets: Option<&[Ipv4Network]>,
+        rng: &mut StdRng,
+    ) -> Answer {
+        let zone = self.zone.borrow();
+        match from.kind {
+            Client::Container => self
+                .authority
+                .answer_container(query, transport, subnets, &zone, rng),
+            Client::ThisHost | Client::Allowed | Client::Unknown => {
+                self.authority.answer(query, transport, subnets, &zone, rng)
+            }
+        }
+    }
+
+    /// Returns the subnets of a client, or the address of a container whose subnets must be read first
+    fn subnets(&self, from: Asker) -> Result<Vec<Ipv4Network>, Ipv4Addr> {
+        match (from.kind, from.address.to_canonical(), &self.subnets) {
+            (Client::ThisHost, ..) => Ok(self.clients.exposed()),
+            (Client::Container, IpAddr::V4(container), Some(subnets)) => {
+                subnets.known(container).ok_or(container)
+            }
+            (Client::Container | Client::Allowed | Client::Unknown, ..) => Ok(Vec::new()),
+        }
+    }
+
+    /// Returns the response for a client in these subnets
+    fn respond_in(
+        &self,
+        from: Asker,
+        subnets: &[Ipv4Network],
+        query: &[u8],
+        transport: Transport,
+        rng: &mut StdRng,
+    ) -> Option<Vec<u8>> {
+        match self.answer((query, transport), from, Some(subnets), rng) {
+            Answer::Reply(reply) => Some(reply),
+            Answer::Forward | Answer::NeedsSubnets | Answer::Drop => self.failure(query),
+        }
+    }
+
+    /// Returns the response to a query that could not be resolved
+    fn failure(&self, query: &[u8]) -> Option<Vec<u8>> {
+        Counters::count(&self.counters.failed);
+        dns::servfail(query)
+    }
+
+    fn forward(&self, query: &[u8], from: Asker, transport: Transport, rng: &mut StdRng) -> Outcome {
+        let now = Instant::now();
+        let own = self.listening.load();
+        let of_docker = match from.forwarding {
+            Forwarding::Never => return dns::refused(query).map_or(Outcome::Drop, Outcome::Reply),
+            Forwarding::AsDocker => self.docker_servers.as_ref().and_then(|it| it.current(&own, now)),
+            Forwarding::AsHost => None,
+        };
+        let mut servers = of_docker.unwrap_or_else(|| self.servers.current(&own, now));
+        let silent = self.history.lock().rank(&mut servers, now);
+        let is_lossy = transport == Transport::Udp;
+        if let Some(copy) = silent.and_then(|server| Forward::new(query, &[server], false, rng, now)) {
+            // It outlasts the query, and ends by its own time limit.
+            let history = self.history.clone();
+            tokio::spawn(async move { forward::resolve(copy, transport, &history).await });
+        }
+        let forward = Forward::new(query, &servers, is_lossy, rng, now);
+        match forward.and_then(|forward| Some((forward, self.forwarded.take(account(from.address), now)?))) {
+            Some((forward, share)) => {
+                Counters::count(&self.counters.forwarded);
+                Outcome::Pending(Pending::Forward(Box::new(forward)), share)
+            }
+            None => self.failure(query).map_or(Outcome::Drop, Outcome::Reply),
+        }
+    }
+}

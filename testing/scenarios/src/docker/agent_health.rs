@@ -1,0 +1,66 @@
+//! The health of weave-docker and Docker, as Prometheus and other hosts see it.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use api::routes;
+use lab::docker::Docker;
+use lab::topology::{Host, Lab};
+use lab::wait::{PATIENCE, promised, wait_until};
+use lab::weave::{Launch, launch_mesh, usual_path};
+use nix::sys::signal::Signal;
+
+use crate::faults::reports::recovers;
+use crate::scenario::{Scenario, Timed};
+use crate::state::call;
+
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "docker-agent-health",
+    "a killed weave-docker and a stopped Docker raise weave_problems, and other hosts see it",
+    act,
+)
+.timed(Timed::InAll);
+
+/// Time limit from the end of weave-docker to the problem
+const NOTICED: Duration = Duration::from_secs(15);
+
+fn act(lab: &mut Lab) -> Result<()> {
+    let [host1, host2] = lab.hosts_on_segment(["host1", "host2"])?;
+    let [mut docker] = Docker::boot([&host1])?;
+    let launch = Launch::plain().flag("--metrics-address=127.0.0.1:6782");
+    launch_mesh(&[&host1, &host2], &launch, usual_path())?;
+    docker.start_agent(&[])?;
+    wait_problems(&host1, "weave_docker", 0, PATIENCE)?;
+
+    docker.end_dockerd(Signal::SIGTERM)?;
+    wait_problems(&host1, "docker", 1, PATIENCE)?;
+    docker.start_dockerd()?;
+    wait_problems(&host1, "docker", 0, PATIENCE)?;
+
+    docker.end_agent(Signal::SIGKILL)?;
+    let took = wait_problems(&host1, "weave_docker", 1, promised(NOTICED))?;
+    println!("weave_problems has the killed weave-docker after {took:.1?}");
+    let name = host1.status()?.router.name;
+    let seen = call(&host2, &format!("{}?peer={name}", routes::PEER_STATUS.path), None)?;
+    ensure!(seen.to_string().contains("weave_docker"), "host2 sees {seen}");
+    docker.start_agent(&[])?;
+    wait_problems(&host1, "weave_docker", 0, PATIENCE)?;
+
+    // The other remedy: the lab launches with --no-docker.
+    docker.end_agent(Signal::SIGTERM)?;
+    wait_problems(&host1, "weave_docker", 1, PATIENCE)?;
+    host1.launch(&launch)?;
+    wait_problems(&host1, "weave_docker", 0, PATIENCE)?;
+    recovers(&host1)
+}
+
+/// Waits until the metrics of a host have this number of problems of a kind
+fn wait_problems(host: &Host, kind: &str, count: u32, deadline: Duration) -> Result<Duration> {
+    let sample = format!("weave_problems{{kind=\"{kind}\"}} {count}");
+    wait_until(&sample, deadline, || {
+        let metrics = host
+            .namespace()
+            .output(&["curl", "-fsS", "http://127.0.0.1:6782/metrics"])?;
+        Ok(metrics.lines().any(|line| line == sample))
+    })
+}
