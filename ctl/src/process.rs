@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -14,7 +15,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::Pid;
 
-use crate::conf;
+use crate::{conf, print};
 
 /// A process, identified by its id and start time because ids are reused
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -139,6 +140,13 @@ pub(crate) fn output(program: &str, arguments: &[&str]) -> Result<String, String
         .stdin(Stdio::null())
         .output();
     let output = output.map_err(|error| error.to_string())?;
+    if let Some(Ok(signal)) = output.status.signal().map(Signal::try_from) {
+        // Most callers go on without the output, as they do if the program is not installed.
+        print::warning(&format!(
+            "{program} was ended by the signal {signal}, so its output is missing"
+        ));
+        return Err(format!("ended by the signal {signal}"));
+    }
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         false => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),

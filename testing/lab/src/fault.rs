@@ -8,6 +8,7 @@ pub mod clock;
 pub mod disk;
 mod preload;
 pub mod program;
+pub mod table_lock;
 pub mod wire;
 
 use std::net::Ipv4Addr;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use api::{Datapath, PathReason, RepairKind};
 use lab::fault::program::precede;
+use lab::fault::table_lock::TableLock;
 use lab::judge::transfer::Ear;
 use lab::ordinary;
 use lab::requirement::Kernel;
@@ -55,12 +56,6 @@ pub(crate) const RULES_REFUSED: Scenario = Scenario::new(
 
 /// Search path of most systems
 const USUAL_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-const NFT_ERROR: &str = "Operation not supported";
-/// Script before `nft` that refuses rules with sources of VXLAN packets
-const NFT_WITHOUT_TUNNELS: &str = "input=$(cat)
-case $input in *saddr*) echo 'Error: Operation not supported' >&2; exit 1;; esac
-printf '%s\\n' \"$input\" | nft \"$@\"
-exit";
 
 /// Time limit for weaved to revert a change
 const HAIRPIN: Duration = Duration::from_secs(2);
@@ -168,7 +163,7 @@ fn port_in_use(lab: &mut Lab) -> Result<()> {
 fn rules_refused(lab: &mut Lab) -> Result<()> {
     let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
     let [site1, site2] = &sites;
-    let nft = precede(&site2.host, "nft", NFT_WITHOUT_TUNNELS)?;
+    let lock = TableLock::take(site2.host.namespace(), "inet weave")?;
     // As slow as one that waits for a lock
     precede(&site2.host, "iptables", "sleep 0.3")?;
     let path = format!("{}:{USUAL_PATH}", site2.host.files().display());
@@ -185,13 +180,15 @@ fn rules_refused(lab: &mut Lab) -> Result<()> {
     let filter_error = || anyhow::Ok(site2.host.status()?.host.and_then(|host| host.filter_error));
     let error = filter_error()?;
     ensure!(
-        error.as_ref().is_some_and(|error| error.contains(NFT_ERROR)),
+        error
+            .as_ref()
+            .is_some_and(|error| error.contains("another program has locked the table")),
         "the status has no cause: {error:?}"
     );
     sites.iter().try_for_each(Site::attach)?;
     let witness = site1.witness(site2)?;
-    status_names(&site2.host, "no kernel path: nft refuses")?;
-    std::fs::remove_file(nft)?;
+    status_names(&site2.host, "no kernel path: nftables refuses")?;
+    drop(lock);
     witness.follows(&site2.host, PathKind::Fastdp)?;
     let error = filter_error()?;
     ensure!(error.is_none(), "the status keeps the cause: {error:?}");

@@ -36,6 +36,7 @@ mod kubernetes;
 mod language;
 mod lint;
 mod newest;
+mod nft_versions;
 mod package;
 mod previous;
 mod purity;

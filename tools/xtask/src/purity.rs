@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use crate::command::{cargo, output};
 
 /// Crates without I/O
-const PURE: [&str; 16] = [
+const PURE: [&str; 17] = [
     "openvswitch-sys",
     "model",
     "api",
@@ -17,6 +17,7 @@ const PURE: [&str; 16] = [
     "dns",
     "ipam",
     "policy",
+    "endpoints",
     "docker",
     "cni",
     "control",

@@ -11,7 +11,7 @@ use crate::apt::DEBIAN_KEYS;
 use crate::command::{is_installed, run, run_quietly};
 use crate::guest::UserMode;
 use crate::runs::has_open_vswitch;
-use crate::{cni_callers, guest, kubernetes, newest, package, previous, python, systems};
+use crate::{cni_callers, guest, kubernetes, newest, nft_versions, package, previous, python, systems};
 
 /// A requirement: the program or file that proves its presence, the package, and its purpose
 pub(crate) type Needed = (&'static str, &'static str, &'static str);
@@ -131,6 +131,9 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
     let includes = |slow: &str| all || named.iter().any(|name| slow.contains(name.as_str()));
     if includes("cni-callers") || includes("kubernetes-gc") {
         cni_callers::download()?;
+    }
+    if includes("nft-versions") {
+        nft_versions::download()?;
     }
     if includes("kubernetes-stock-kernel") {
         guest::KernelOf::Bookworm.fetch()?;

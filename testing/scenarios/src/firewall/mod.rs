@@ -2,10 +2,11 @@
 
 mod bridged;
 mod managers;
+mod nft_programs;
 mod order;
 mod traffic;
 
-use lab::requirement::Kernel::{Own, Plain};
+use lab::requirement::Kernel::{Any, Own, Plain};
 
 use crate::faults::fault;
 use crate::scenario::{Scenario, Timed};
@@ -22,6 +23,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "expose and hide wait for their rules, and failed writes are repeated",
         Own,
         order::in_force,
+    ),
+    fault(
+        "nft-crash",
+        "an nft that crashes is named, and costs neither masquerading nor policies",
+        Own,
+        nft_programs::crash,
     ),
     fault(
         "firewall-nat",
@@ -48,8 +55,14 @@ pub(crate) const SLOW: &[Scenario] = &[
     )
     .timed(Timed::InAll),
     fault(
+        "nft-versions",
+        "the nft of each release of Debian lists weaved's tables, and weaved works with it beside a set of the newest",
+        Any,
+        nft_programs::versions,
+    ),
+    fault(
         "firewall-fallback",
-        "no outdated table stays, and one failure does not select iptables-legacy for good",
+        "iptables replaces a table that cannot be written, and one failure does not select iptables-legacy for good",
         Own,
         order::fallback,
     ),

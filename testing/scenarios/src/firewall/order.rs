@@ -4,6 +4,7 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use lab::fault::program::precede;
+use lab::fault::table_lock::TableLock;
 use lab::judge::nft;
 use lab::requirement::Skip;
 use lab::site::{Site, on_one_network};
@@ -143,13 +144,20 @@ pub(super) fn in_force(lab: &mut Lab) -> Result<()> {
     fs::remove_file(failing)?;
     host.weavectl(&EXPOSE)?.ok()?;
 
-    let failing = precede(&place.site.host, "nft", "exit 1")?;
-    host.weavectl(&["hide"])?.refused()?;
-    fs::remove_file(failing)?;
-    wait_until("masquerading ends", PATIENCE, || {
-        Ok(!ruleset()?.contains("masquerade"))
-    })
-    .map(drop)
+    host.weavectl(&["hide"])?.ok()?;
+    let lock = TableLock::take(host.namespace(), "ip weave")?;
+    let refusal = host.weavectl(&EXPOSE)?.refused()?;
+    ensure!(
+        refusal.contains("another program has locked the table"),
+        "{refusal}"
+    );
+    drop(lock);
+    wait_until("expose succeeds", PATIENCE, || {
+        Ok(host.weavectl(&EXPOSE)?.status.success())
+    })?;
+    let rules = ruleset()?;
+    ensure!(rules.contains("masquerade"), "after the lock: {rules}");
+    Ok(())
 }
 
 pub(super) fn fallback(lab: &mut Lab) -> Result<()> {
@@ -163,20 +171,19 @@ pub(super) fn fallback(lab: &mut Lab) -> Result<()> {
         place.reaches_outside()
     })?;
 
-    let refuse =
-        r#"[ "$2" != -f ] || { s=$(cat); case $s in *6783*) exit 1; esac; echo "$s" | nft "$@"; exit; }"#;
-    precede(&place.site.host, "nft", refuse)?;
+    let lock = TableLock::take(host.namespace(), "inet weave")?;
     host.weavectl(&["hide"])?.ok()?;
     ensure!(
         place.has_chain("iptables", "weave-input")?,
         "no chain replaces the table"
     );
-    ensure!(
-        !nft::tables(host.namespace())?.contains("inet weave"),
-        "the outdated table stays"
-    );
     host.weavectl(&EXPOSE)?.ok()?;
     wait_until("the chains pass packets", PATIENCE, || place.reaches_outside())?;
     sh(host.namespace(), "iptables -A FORWARD -i weave -j REJECT")?;
-    wait_until("a later rule holds", PATIENCE, || Ok(!place.reaches_outside()?)).map(drop)
+    wait_until("a later rule holds", PATIENCE, || Ok(!place.reaches_outside()?))?;
+    drop(lock);
+    wait_until("the table replaces the chain", PATIENCE, || {
+        Ok(!place.has_chain("iptables", "weave-input")?)
+    })
+    .map(drop)
 }
