@@ -30,7 +30,7 @@ impl Agent {
         let proxy = self.proxy.iter().filter(|_| !docker_hangs);
         let silent = proxy.chain(&self.driver).find(|test| test.hangs)?;
         Some(format!(
-            "runs, but is {silent}, so commands of Docker hang; kill its process, then run weavectl launch"
+            "runs, but is {silent}, so commands of Docker hang; end its process with kill -9, then run weavectl launch"
         ))
     }
 }

@@ -2,12 +2,14 @@
 
 use std::ffi::OsStr;
 use std::fmt::Display;
+use std::io;
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -139,6 +141,28 @@ pub(crate) fn output(program: &str, arguments: &[&str]) -> Result<String, String
         .args(arguments)
         .stdin(Stdio::null())
         .output();
+    text_of(program, output)
+}
+
+/// Runs a program, and kills it at the time limit, which is an error of the kind `TimedOut`
+pub(crate) fn run_within(program: &str, arguments: &[&str], limit: Duration) -> io::Result<Output> {
+    let child = Command::new(program)
+        .args(arguments)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()?;
+    let pid = Pid::from_raw(child.id().cast_signed());
+    let (sender, finished) = mpsc::channel();
+    std::thread::spawn(move || sender.send(child.wait_with_output()));
+    finished.recv_timeout(limit).unwrap_or_else(|_elapsed| {
+        let _has_just_ended = kill(pid, Signal::SIGKILL);
+        Err(io::ErrorKind::TimedOut.into())
+    })
+}
+
+/// Returns the output of a program that has succeeded, or else its error message
+pub(crate) fn text_of(program: &str, output: io::Result<Output>) -> Result<String, String> {
     let output = output.map_err(|error| error.to_string())?;
     if let Some(Ok(signal)) = output.status.signal().map(Signal::try_from) {
         // Most callers go on without the output, as they do if the program is not installed.

@@ -42,7 +42,7 @@ fn weaved(facts: &Facts) -> Check {
         }
         (None, Some(error)) if facts.is_hanging => Check::failed(
             "weaved",
-            format!("{error}; see weavectl logs, kill its process, then run weavectl launch"),
+            format!("{error}; see weavectl logs, end its process with kill -9, then run weavectl launch"),
         ),
         (None, Some(error)) => Check::warning("weaved", error.clone()),
         (None, None) => Check::skipped("weaved", "unknown state"),

@@ -5,7 +5,6 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use ::docker::connected::{Connected, Network, Networks};
 use ::docker::names::{ContainerNames, in_domain};
@@ -15,7 +14,7 @@ use model::ContainerId;
 use serde::Deserialize;
 
 use super::files::Files;
-use super::{CLIENT, SOCKET, docker};
+use super::{SOCKET, docker, run_client};
 use crate::netns;
 
 /// Name of our network driver in Docker
@@ -147,11 +146,7 @@ fn may_have_docker() -> bool {
 
 /// Returns the output of `docker inspect`; nothing without Docker, or without such a container
 fn inspect(name: &str) -> Result<Option<String>> {
-    let output = Command::new(CLIENT)
-        .args(["inspect", "--type=container", "--format={{json .}}", "--", name])
-        .stdin(Stdio::null())
-        .output();
-    let output = match output {
+    let output = match run_client(&["inspect", "--type=container", "--format={{json .}}", "--", name]) {
         Ok(output) => output,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error).context("cannot run docker"),
@@ -187,12 +182,9 @@ fn networks(of: &Inspected) -> Result<Networks> {
     if ids.is_empty() {
         return Ok(Networks::default());
     }
-    let output = Command::new(CLIENT)
-        .args(["network", "inspect", "--"])
-        .args(&ids)
-        .stdin(Stdio::null())
-        .output()
-        .context("cannot run docker")?;
+    let mut line = vec!["network", "inspect", "--"];
+    line.extend(ids.iter().map(AsRef::<str>::as_ref));
+    let output = run_client(&line).context("cannot run docker")?;
     // If a network was removed meanwhile, docker fails but prints the others.
     let all: Vec<Network> = serde_json::from_slice(&output.stdout)
         .with_context(|| format!("unexpected output of docker network inspect {}", ids.join(" ")))?;

@@ -14,7 +14,7 @@ use super::files::Replaced;
 use super::launch_files::WEAVE_DOCKER;
 use super::log::Log;
 use super::record::{DOCKER_FLAGS, FILE_FLAGS, environment};
-use super::{start, systemd};
+use super::{find_agent, start, systemd};
 use crate::conf;
 use crate::docker::{connect, listen_addresses};
 use crate::process::{self, Process, wait_until};
@@ -49,6 +49,9 @@ impl Docker {
             Some(arguments) => self.has_flags(&arguments) && self.has_variables(running),
         };
         if running.as_ref().is_some_and(has_same_options) {
+            if let Some(hang) = find_agent(&self.args.socket.socket).and_then(|agent| agent.hang()) {
+                bail!("weave-docker {hang}");
+            }
             return Ok(Some(format!("weave-docker is already running; {use_it}")));
         }
         let result = match running {

@@ -114,8 +114,9 @@ enum Condition {
     Reported(Option<String>),
 }
 
-const SILENT_DOCKER: &str = "has ended or hangs, so Docker containers cannot join the network; kill it if it \
-                             runs, then run weavectl launch, with --no-docker if this host no longer needs it";
+const SILENT_DOCKER: &str = "has ended or hangs, so Docker containers cannot join the network; end it with \
+                             kill -9 if it runs, then run weavectl launch, with --no-docker if this host no longer \
+                             needs it";
 const SILENT_KUBE: &str = "hangs, so this node does not follow the cluster; delete its pod of weave-net";
 
 #[cfg(test)]

@@ -201,6 +201,7 @@ const DOCKER_BY_ONE: &[Scenario] = &[
 
 /// Scenarios that run only if selected by name, or with `--all`
 const DOCKER_NAMED: &[Scenario] = &[
+    docker::agent_health::FROZEN,
     docker::flags::SCENARIO,
     docker::aliases::SCENARIO,
     docker::fifty_containers::SCENARIO,

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use api::routes;
 use lab::docker::Docker;
 use lab::topology::{Host, Lab};
 use lab::wait::{PATIENCE, promised, wait_until};
 use lab::weave::{Launch, launch_mesh, usual_path};
-use nix::sys::signal::Signal;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use crate::faults::reports::recovers;
 use crate::scenario::{Scenario, Timed};
@@ -20,6 +21,12 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     act,
 )
 .timed(Timed::InAll);
+
+pub(crate) const FROZEN: Scenario = Scenario::new(
+    "docker-frozen",
+    "commands fail if weave-docker or Docker hangs, and the printed remedy works",
+    frozen,
+);
 
 /// Time limit from the end of weave-docker to the problem
 const NOTICED: Duration = Duration::from_secs(15);
@@ -52,6 +59,35 @@ fn act(lab: &mut Lab) -> Result<()> {
     host1.launch(&launch)?;
     wait_problems(&host1, "weave_docker", 0, PATIENCE)?;
     recovers(&host1)
+}
+
+fn frozen(lab: &mut Lab) -> Result<()> {
+    let host = lab.host("host1")?;
+    let [docker] = Docker::boot([&host])?;
+    let launch = format!(
+        "weavectl launch --no-systemd --state-dir {} --log-file {}",
+        host.state_dir().display(),
+        host.log_file().display()
+    );
+    docker.sh(&launch)?;
+    docker.proxied().sleeper("db", &[])?;
+
+    let processes = host.namespace().processes()?;
+    let agent = processes.iter().find(|process| process.name == "weave-docker");
+    let agent = Pid::from_raw(agent.context("weave-docker does not run")?.pid);
+    kill(agent, Signal::SIGSTOP)?;
+    let refusal = docker.shell(&launch)?.refused()?;
+    ensure!(refusal.contains("kill -9, then run weavectl launch"), "{refusal}");
+    kill(agent, Signal::SIGKILL)?;
+    docker.sh(&launch)?;
+    docker.proxied().sleeper("web", &[])?;
+
+    docker.signal_dockerd(Signal::SIGSTOP)?;
+    let labeled = docker.shell("weavectl policy label db app=db");
+    docker.signal_dockerd(Signal::SIGCONT)?;
+    let refusal = labeled?.refused()?;
+    ensure!(refusal.contains("no response within 60 s"), "{refusal}");
+    docker.sh("weavectl policy label db app=db").map(drop)
 }
 
 /// Waits until the metrics of a host have this number of problems of a kind
