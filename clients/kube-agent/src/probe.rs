@@ -5,7 +5,7 @@
 use std::fs;
 use std::io::Write as _;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use api::{AgentHealth, routes};
@@ -23,6 +23,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Seconds without a new file after which the agent counts as hanging
 const STALE: i64 = 30;
 
+/// Time after a start of weaved for which a node that is not ready is no problem yet
+const STARTING: Duration = Duration::from_secs(10);
+
 /// Success, or the reason for people
 pub(crate) type Verdict = Result<(), String>;
 
@@ -36,11 +39,16 @@ pub(crate) struct State {
 
 /// Keeps the file current; ends only if it cannot
 pub(crate) async fn publish(agent: &Agent) -> Result<()> {
+    let mut last_without_weaved = Instant::now();
     loop {
         let run = *agent.run.borrow();
         let readiness = agent.readiness.borrow().clone();
         let alive = match run {
-            Run::Starting | Run::Lent => Ok(()),
+            Run::Starting | Run::Lent => {
+                last_without_weaved = Instant::now();
+                Ok(())
+            }
+            Run::Running { .. } if last_without_weaved.elapsed() < STARTING => report(agent, &Ok(())).await,
             Run::Running { .. } => report(agent, &readiness).await,
         };
         let ready = alive.clone().and(readiness);
