@@ -8,11 +8,13 @@ imagePullSecrets: []
 # Addresses of all pods; kube-proxy needs the same as its clusterCIDR
 range: 10.32.0.0/12
 
-# Secret and key with the password that admits nodes and encrypts their traffic. Both are weave-passwd by default.
-# If you set either, no pod starts without that password. Otherwise, a new cluster without the Secret is unencrypted.
+# Secret and key with the password that admits nodes and encrypts their traffic
 password:
-  secret: ""
-  key: ""
+  secret: weave-passwd
+  key: weave-passwd
+  # No pod starts without that password; another secret or key implies this. Otherwise a new cluster without the
+  # Secret is unencrypted.
+  required: false
 
 # Directories of the container runtime
 cni:

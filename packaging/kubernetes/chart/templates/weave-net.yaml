@@ -95,11 +95,11 @@ spec:
               value: {{ quote .Values.range }}
             - name: WEAVE_PASSWORD
               valueFrom:
-                {{- $secret := .Values.password.secret | default "weave-passwd" }}
-                {{- $key := .Values.password.key | default "weave-passwd" }}
+                {{- $secret := .Values.password.secret }}
+                {{- $key := .Values.password.key }}
                 {{- /* A typing error in a name must not start an unencrypted cluster. */}}
-                {{- $optional := not (or .Values.password.secret .Values.password.key) }}
-                secretKeyRef: {name: {{ quote $secret }}, key: {{ quote $key }}, optional: {{ $optional }}}
+                {{- $required := or .Values.password.required (ne $secret "weave-passwd") (ne $key "weave-passwd") }}
+                secretKeyRef: {name: {{ quote $secret }}, key: {{ quote $key }}, optional: {{ not $required }}}
             {{- range $name, $value := .Values.env }}
             - name: {{ quote $name }}
               value: {{ quote $value }}
