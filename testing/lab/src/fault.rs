@@ -6,6 +6,7 @@
 
 pub mod clock;
 pub mod disk;
+pub mod no_nftables;
 mod preload;
 pub mod program;
 pub mod table_lock;

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use lab::backend::is_openvswitch;
+use lab::fault::no_nftables::without_nftables;
 use lab::ordinary;
 use lab::topology::Lab;
 use lab::wait::wait_until;
@@ -9,7 +10,6 @@ use lab::weave::{Launch, MEETING, VXLAN_PORT};
 use model::PathKind::{Fastdp, Sleeve};
 
 use crate::faults::reports::{check_names, checks, pair, sh, status_names, well};
-use crate::ports::without_filters;
 
 pub(super) fn offloads(lab: &mut Lab) -> Result<()> {
     let [near, far] = &ordinary::mesh(lab, ["host1", "host2"])?;
@@ -47,11 +47,8 @@ pub(super) fn back_ends(lab: &mut Lab) -> Result<()> {
     let launch = Launch::plain().peer(near.host.address()?);
     let witness = near.witness(far)?;
     far.host.stop()?;
-    let without_nft = launch
-        .clone()
-        .flag("--fastdp=bridge")
-        .path(&without_filters(&lab.files())?);
-    far.host.launch(&without_nft)?;
+    let on_a_bridge = launch.clone().flag("--fastdp=bridge");
+    far.host.launch(&without_nftables(&far.host, &on_a_bridge)?)?;
     status_names(&far.host, "no kernel path: VXLAN on a bridge needs nftables")?;
     check_names(&far.host, &[], "kernel_path", "nftables")?;
     witness.follows(&far.host, Sleeve)?;
@@ -60,7 +57,7 @@ pub(super) fn back_ends(lab: &mut Lab) -> Result<()> {
     far.host.stop()?;
     if is_openvswitch() {
         // VXLAN devices of a bridge hold the UDP port.
-        far.host.launch(&launch.clone().flag("--fastdp=bridge"))?;
+        far.host.launch(&on_a_bridge)?;
         witness.flows()?;
         far.host.stop()?;
     }

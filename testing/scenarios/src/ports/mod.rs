@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use api::{DropReason, PacketFilter};
+use lab::fault::no_nftables::without_nftables;
 use lab::judge::nft;
 use lab::requirement::Kernel;
 use lab::topology::{Container, Host, Lab};
@@ -284,7 +285,7 @@ impl Place {
             .flag(METRICS)
             .peer(peer)
             .path(&without_filters(&lab.files())?);
-        self.near.launch(&launch)?;
+        self.near.launch(&without_nftables(&self.near, &launch)?)?;
         self.near.wait_path(&self.far, openvswitch_or_sleeve(), MEETING)?;
         let status = self.near.status()?.host.context("weaved reports no filter")?;
         ensure!(
@@ -360,7 +361,7 @@ fn remove_rules(host: &Host) -> Result<()> {
 }
 
 /// Creates a directory with the programs that a launch needs, except those of packet filters
-pub(crate) fn without_filters(files: &Path) -> Result<PathBuf> {
+fn without_filters(files: &Path) -> Result<PathBuf> {
     let directory = files.join("bin");
     fs::create_dir_all(&directory)?;
     for program in ["nsenter", "ip", "modprobe"] {
