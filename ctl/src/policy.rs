@@ -118,7 +118,9 @@ fn set_labels(container: ContainerSpec, labels: Option<&Labels>, daemon: &Daemon
             change_labels(change, &daemon)
         };
         // weaved may never have had them, if the container is older than its state.
-        if let (None, Some(found)) = (labels, &found) {
+        if labels.is_none()
+            && let Some(found) = &found
+        {
             change_by(LabelWriter::Runtime, Some(found.labels.clone()))?;
         }
         change_by(LabelWriter::Administrator, labels.cloned())?;

@@ -36,8 +36,11 @@ impl Attachments {
             self.delete_interface(id, record.as_ref()).await?;
         }
         let mut erased = None;
-        if let (Some(record), Some(ending)) = (&record, transition.ending) {
-            if let (Ending::Release, Some(owner)) = (ending, record.owner())
+        if let Some(record) = &record
+            && let Some(ending) = transition.ending
+        {
+            if ending == Ending::Release
+                && let Some(owner) = record.owner()
                 && self.is_last_of_its_owner(record)
             {
                 self.0.kept_labels.forget(&owner, &self.0.store);
