@@ -18,7 +18,7 @@ pub(super) struct Survey {
     pub(super) drops: bool,
     /// Others have chains that translate addresses
     pub(super) translates: bool,
-    /// The kernel tracks connections for some rule
+    /// The kernel tracks connections, for some rule or for Open vSwitch
     pub(super) tracks: bool,
     /// A rule may accept or translate VXLAN packets only if they are tracked
     pub(super) needs_tracking: bool,
@@ -32,7 +32,10 @@ pub(super) struct Survey {
 impl Survey {
     /// Reads the rules of nftables, and of both kinds of iptables
     pub(super) async fn read(device: &IfName, vxlan: u16) -> Result<Self, SubprocessError> {
-        let mut survey = Self::default();
+        let mut survey = Self {
+            tracks: open_vswitch_tracks(),
+            ..Self::default()
+        };
         let ruleset = match nft::run(&["-s", "-t", "list", "ruleset"]).await {
             Err(error) if error.is_missing() => {
                 survey.assume_the_worst();
@@ -129,6 +132,11 @@ impl Survey {
             has(&["snat"]) || (has(&["masquerade", "dnat", "redirect"]) && has(&[&vxlan.to_string()]));
         self.needs_tracking |= (by_state || by_address) && !is_optional && !is_other_protocol;
     }
+}
+
+/// Returns true if Open vSwitch is loaded and connections are tracked: on older kernels the module alone turns that on
+fn open_vswitch_tracks() -> bool {
+    std::path::Path::new("/sys/module/openvswitch").exists() && netlink::netfilter::tracked_connections() > 0
 }
 
 #[cfg(test)]
