@@ -14,7 +14,7 @@ fn miss_unicast(bencher: Bencher<'_, '_>) {
     let mut host = Host::new();
     bencher.bench_local(|| {
         let verdict = host.miss_unicast();
-        debug_assert!(verdict.install.is_some());
+        debug_assert!(!verdict.actions.is_empty());
         verdict
     });
 }

@@ -68,5 +68,5 @@ pub use routes::TopologyRoutes;
 pub use session::{Ends, Session, Traffic};
 pub use status::{
     AcceleratedFlow, Card, CounterSample, FlowDump, KernelShare, MacLocation, PathAudit, SpeedFacts,
-    TrafficMeter, TunnelCounters, flow_entries, mac_entries,
+    TrafficMeter, TunnelCounters, flow_entries, mac_entries, staged_flow_entries,
 };

@@ -65,7 +65,7 @@ pub(crate) const STOP: &str = "\
 Traffic between the containers of this host continues. Traffic with other hosts depends on the path, which \
 weavectl status connections shows:
   sleeve                  pauses until weavectl launch; encrypted traffic always takes this path
-  fastdp, Open vSwitch    continues between containers that exchanged packets recently
+  fastdp, Open vSwitch    continues, also for new connections, with the containers known so far
   fastdp, bridge          continues; for only 5 s if the kernel lacks sch_ingress, cls_u32 or
                           act_mirred
 The other hosts end fastdp after their --stop-grace. This host answers no DNS queries until weavectl launch.
@@ -185,6 +185,7 @@ EXAMPLES:
   weavectl flows dump
   weavectl flows dump --format json
 
+Flows are in the order of their stages; goto(STAGE) leads to the next flow of a packet.
 Tunnel peers are shown as nickname(short id).";
 
 pub(crate) const ATTACH: &str = "\

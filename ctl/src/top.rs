@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use api::{Flow, routes};
+use api::{Flow, PairsRequest, routes};
 use clap::Args;
 use model::Mac;
 use serde::Serialize;
@@ -16,6 +16,9 @@ use crate::events::unix_ms;
 use crate::net_devices;
 use crate::print::{self, Format};
 use crate::text;
+
+/// Seconds by which a measurement may be late before weaved stops counting the traffic of pairs
+const LATENESS_S: u64 = 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct TopArgs {
@@ -76,11 +79,12 @@ impl<'a> From<&'a Rate> for Row<'a> {
 
 pub(crate) fn top(args: &TopArgs, daemon: &Daemon) -> Result<()> {
     let mut remote = RemoteNames::default();
-    let (mut before, mut at) = (counters(daemon, &mut remote)?, Instant::now());
+    let pairs = PairsRequest::new(u16::try_from(args.interval + LATENESS_S).unwrap_or(u16::MAX));
+    let (mut before, mut at) = (counters(daemon, pairs, &mut remote)?, Instant::now());
     let mut left = args.count;
     while left != Some(0) {
         thread::sleep(Duration::from_secs(args.interval));
-        let (after, now) = (counters(daemon, &mut remote)?, Instant::now());
+        let (after, now) = (counters(daemon, pairs, &mut remote)?, Instant::now());
         let rates = rates(&before, &after, now.saturating_duration_since(at));
         let measurement = Measurement {
             unix_ms: unix_ms(),
@@ -99,7 +103,7 @@ pub(crate) fn top(args: &TopArgs, daemon: &Daemon) -> Result<()> {
     Ok(())
 }
 
-fn counters(daemon: &Daemon, remote: &mut RemoteNames) -> Result<Counters> {
+fn counters(daemon: &Daemon, pairs: PairsRequest, remote: &mut RemoteNames) -> Result<Counters> {
     let containers = daemon.call(&routes::CONTAINERS)?;
     let mut all = Counters::new();
     // Peers and containers with the same name share a row.
@@ -129,7 +133,11 @@ fn counters(daemon: &Daemon, remote: &mut RemoteNames) -> Result<Counters> {
         }
     }
     // A bridge counts only the packets of its accelerator's flows.
-    let flows = daemon.call(&routes::FLOWS)?;
+    let flows = match daemon.call_with(&routes::PAIR_FLOWS, &pairs) {
+        // All flows of release 0.3.0 are those of pairs.
+        Err(error) if error.is_not_found() => daemon.call(&routes::FLOWS)?,
+        other => other?,
+    };
     remote.look_up(&flows, daemon);
     let local: BTreeMap<Mac, &str> = containers
         .iter()

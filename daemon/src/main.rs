@@ -16,6 +16,7 @@ mod credentials;
 mod dns_addresses;
 mod driver;
 mod host_leg;
+mod host_routes;
 mod latency;
 mod neighbor_tables;
 mod own_addresses;

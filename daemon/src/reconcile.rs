@@ -22,6 +22,7 @@ use crate::address_pool;
 use crate::attachments::{Attachments, Scope};
 use crate::big_tcp::PacketSizer;
 use crate::host_leg::HostLeg;
+use crate::host_routes::HostRoutes;
 
 /// Delay after a change, because changes come in bursts
 const BURST_DELAY: Duration = Duration::from_millis(50);
@@ -63,8 +64,9 @@ impl Reconciler {
         let (mut scope, mut is_complete) = (Scope::All, true);
         let mut next_complete = Instant::now() + CHECK_INTERVAL;
         let mut last_audited = -1;
+        let mut routes = HostRoutes::default();
         loop {
-            let is_done = self.check(&scope, is_complete).await;
+            let is_done = self.check(&scope, is_complete, &mut routes).await;
             self.packet_sizer.devices_checked();
             // Ends with the next complete check, or with the end of a burst of changes.
             let mut deadline = next_complete;
@@ -77,7 +79,7 @@ impl Reconciler {
                 tokio::select! {
                     () = stop.cancelled() => return,
                     () = tokio::time::sleep_until(deadline) => break,
-                    change = next_change(&mut host, &self.tap) => match change {
+                    change = next_change(&mut host, &self.tap, &mut routes) => match change {
                         Some(urgency) => deadline = deadline.min(Instant::now() + urgency),
                         None => return,
                     },
@@ -126,11 +128,15 @@ impl Reconciler {
     }
 
     /// Returns false if the check has to be repeated
-    async fn check(&self, scope: &Scope, is_complete: bool) -> bool {
+    async fn check(&self, scope: &Scope, is_complete: bool, routes: &mut HostRoutes) -> bool {
         let name = self.host_leg.device();
         match self.restore_switch(is_complete).await {
             Ok(devices) => {
                 self.repairs.set_problem(ProblemKind::Switch, name, None);
+                let host = (devices.switch, self.host_leg.addresses());
+                if let Err(error) = routes.reconcile(&self.links, host, &self.repairs).await {
+                    log::debug!("cannot read the routes through {name}: {error}");
+                }
                 self.check_range(&devices);
                 self.check_dns_address(&devices);
                 return self.attachments.reconcile(&devices, scope, &self.repairs).await;
@@ -191,9 +197,13 @@ impl Reconciler {
 
 /// Waits for a change of a device of the host; returns the delay for the rest of the burst, or none if the kernel
 /// reports no more changes
-async fn next_change(watch: &mut Watch, tap: &IfName) -> Option<Duration> {
+async fn next_change(watch: &mut Watch, tap: &IfName, routes: &mut HostRoutes) -> Option<Duration> {
     loop {
-        match watch.next().await? {
+        let event = watch.next().await?;
+        if routes.observe(&event) {
+            return Some(BURST_DELAY);
+        }
+        match event {
             // In hairpin mode, broadcasts return to their source, and MAC addresses seem to move.
             LinkEvent::BridgePort { name } if name == *tap => return Some(Duration::ZERO),
             LinkEvent::Address { .. }

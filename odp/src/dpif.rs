@@ -5,7 +5,8 @@ use std::os::fd::AsFd;
 
 use model::IfName;
 use openvswitch_sys::{
-    Action, Datapath as DatapathState, Flow, FlowKey, PortNo, Ufid, Upcall, UserFeatures, Vport, VportKind,
+    Action, Datapath as DatapathState, Flow, FlowChange, FlowKey, PortNo, Ufid, Upcall, UserFeatures, Vport,
+    VportKind,
 };
 
 use crate::error::{DatapathError, DelVportError, ItemError, RequestError, VportError};
@@ -138,6 +139,25 @@ pub trait Dpif {
 
     /// Lists all flows with their statistics
     fn dump_flows(&mut self, dp: &Datapath) -> Result<Vec<Flow>, RequestError>;
+}
+
+/// Requests for flows with any [`Pattern`](openvswitch_sys::Pattern); [`Odp`](crate::Odp) outside tests
+pub trait FlowTable {
+    /// Changes flows in the given order, then sends packets; one system call for a batch of usual size
+    ///
+    /// A change also succeeds if it is wrong about the existence of its flow, but then takes effect last.
+    fn change_flows(
+        &mut self,
+        dp: &Datapath,
+        changes: &[FlowChange],
+        packets: &[Execute<'_>],
+    ) -> Result<BatchResults, RequestError>;
+
+    /// Returns those of these flows that exist, with their statistics
+    fn get_flows(&mut self, dp: &Datapath, flows: &[Ufid]) -> Result<Vec<Flow>, RequestError>;
+
+    /// Passes one flow after another to `take`; while the table changes, the kernel may skip or repeat flows
+    fn stream_flows(&mut self, dp: &Datapath, take: impl FnMut(Flow)) -> Result<(), RequestError>;
 }
 
 /// Socket that receives upcalls; [`UpcallSocket`](crate::UpcallSocket) outside tests

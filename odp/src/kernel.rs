@@ -2,6 +2,7 @@
 
 mod datapath;
 mod flow;
+mod flow_table;
 mod vport;
 
 use model::IfName;

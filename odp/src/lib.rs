@@ -6,7 +6,8 @@
 //! | [`UpcallSocket`] | one for tunnel ports, several for all others | packets without a flow |
 //! | [`VportEvents`] | one | notifications about changed ports |
 //!
-//! The traits [`Dpif`] and [`Upcalls`] are the parts that the switch thread uses, so that its tests need no kernel.
+//! The traits [`Dpif`], [`FlowTable`] and [`Upcalls`] are the parts that the switch thread uses, so that its tests need
+//! no kernel.
 //!
 //! Not here: the decision which flows should exist (crate `overlay`), the encoding of messages (`openvswitch-sys`),
 //! other devices than those of VXLAN ports (`link`). There is no async and no thread: the caller owns the sockets and
@@ -43,7 +44,8 @@ mod upcall;
 mod vxlan;
 
 pub use dpif::{
-    BatchResults, Datapath, Dpif, Execute, PacketKey, UpcallPid, Upcalls, UpcallsReceived, VportSpec,
+    BatchResults, Datapath, Dpif, Execute, FlowTable, PacketKey, UpcallPid, Upcalls, UpcallsReceived,
+    VportSpec,
 };
 pub use error::{DatapathError, DelVportError, ItemError, OpenError, RequestError, VportError};
 pub use events::VportEvents;

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use api::{Flow, FlowAction, FlowConnection, MacEntry, Tunnel};
+use api::{Flow, FlowAction, FlowConnection, MacEntry, StagedFlow, Tunnel};
 use model::{IfName, Mac, ShortId, Vni, unspecified_like};
-use openvswitch_sys::{Action, Check, FlowMatch, PortNo, Stage};
+use openvswitch_sys::uapi::OVS_ACTION_ATTR_CT;
+use openvswitch_sys::{Action, FlowMatch, Pattern, PortNo};
+use overlay::Stage;
 
 use crate::directory::Directory;
 
@@ -89,20 +91,52 @@ pub fn mac_entries(locations: &[MacLocation], directory: &Directory) -> Vec<MacE
     locations.iter().filter_map(view).collect()
 }
 
-/// Returns flows with the names of peers and ports
+/// Returns flows with the names of peers and ports; their stages are among their further fields
 pub fn flow_entries(dump: &FlowDump, directory: &Directory) -> Vec<Flow> {
-    let now = dump.monotonic_ms;
-    let view = |flow: &openvswitch_sys::Flow| Flow {
-        used_ms_ago: flow.used.map(|used| now.saturating_sub(used)),
-        ..view_flow(flow, &dump.ports, directory)
+    let flatten = |staged: StagedFlow| {
+        let stage = staged.stage.map(|stage| format!("stage={stage}"));
+        let next = (!staged.next.is_empty()).then(|| format!("next={}", staged.next.join(",")));
+        let fields = Vec::from_iter([staged.flow.checked, stage, next].into_iter().flatten());
+        Flow {
+            checked: (!fields.is_empty()).then(|| fields.join(" ")),
+            ..staged.flow
+        }
     };
+    staged_flow_entries(dump, directory)
+        .into_iter()
+        .map(flatten)
+        .collect()
+}
+
+/// Returns flows with the names of peers, ports and stages
+pub fn staged_flow_entries(dump: &FlowDump, directory: &Directory) -> Vec<StagedFlow> {
     let by_tunnels = dump
         .tunnels
         .iter()
         .flat_map(|tunnel| view_tunnel(tunnel, directory));
-    let accelerated = dump.accelerated.iter().map(|flow| view_accelerated(flow, now));
-    let all = dump.flows.iter().map(view).chain(by_tunnels);
-    all.chain(accelerated).collect()
+    let accelerated = dump.accelerated.iter();
+    let accelerated = accelerated.map(|flow| view_accelerated(flow, dump.monotonic_ms));
+    let of_bridge = by_tunnels.chain(accelerated).map(StagedFlow::from);
+    let of_datapath = dump.flows.iter().map(|flow| view_flow(flow, dump, directory));
+    of_datapath.chain(of_bridge).collect()
+}
+
+impl FlowDump {
+    /// Orders the flows of a datapath as a packet passes them, and those of other programs last
+    pub fn sort_by_stage(&mut self) {
+        self.flows.sort_by_cached_key(|flow| {
+            let pattern = pattern_of(flow);
+            let rank = pattern.as_ref().and_then(Stage::of).map_or(u8::MAX, Stage::rank);
+            (rank, pattern)
+        });
+    }
+}
+
+fn pattern_of(flow: &openvswitch_sys::Flow) -> Option<Pattern> {
+    match &flow.matches {
+        FlowMatch::Canonical(key) => Some(key.into()),
+        FlowMatch::Other { .. } => Pattern::of_flow(flow),
+    }
 }
 
 fn view_accelerated(flow: &AcceleratedFlow, now: u64) -> Flow {
@@ -168,49 +202,61 @@ fn view_tunnel(counters: &TunnelCounters, directory: &Directory) -> [Flow; 2] {
 
 type Ports = BTreeMap<PortNo, String>;
 
-fn view_flow(flow: &openvswitch_sys::Flow, ports: &Ports, directory: &Directory) -> Flow {
-    let ufid = flow.ufid.map_or_else(String::new, |ufid| {
-        ufid.0.iter().map(|byte| format!("{byte:02x}")).collect()
-    });
-    let mut view = Flow {
-        ufid,
-        in_port: "?".to_owned(),
-        src: None,
-        dst: None,
-        tunnel: None,
-        tags: Vec::new(),
-        ethertype: None,
-        is_reply: None,
-        connection: None,
-        checked: None,
-        actions: actions(&flow.actions, ports, directory),
-        packets: flow.stats.packets,
-        bytes: flow.stats.bytes,
-        used_ms_ago: None,
-    };
-    if let FlowMatch::Canonical(key) = &flow.matches {
-        view.in_port = port(key.in_port, ports);
-        match key.stage {
-            Stage::Only => {}
-            Stage::First(ethertype) => view.ethertype = Some(ethertype),
-            Stage::Checked(check) => view.checked = Some(check.to_string()),
-            Stage::Delivery { is_reply } => {
-                view.is_reply = Some(is_reply);
-                return view;
-            }
-        }
-        view.src = Some(key.src);
-        view.dst = Some(key.dst);
-        view.tunnel = key
+fn view_flow(flow: &openvswitch_sys::Flow, dump: &FlowDump, directory: &Directory) -> StagedFlow {
+    let ports = &dump.ports;
+    let known = pattern_of(flow);
+    let pattern = known.unwrap_or_default();
+    let details = pattern.details();
+    let mut view = StagedFlow::from(Flow {
+        ufid: flow.ufid.map_or_else(String::new, |ufid| ufid.to_string()),
+        in_port: match (known, pattern.in_port) {
+            (None, _) => "?".to_owned(),
+            (Some(_), None) => "any".to_owned(),
+            (Some(_), Some(number)) => port(number, ports),
+        },
+        src: pattern.src,
+        dst: pattern.exact_dst(),
+        tunnel: pattern
             .tunnel
-            .map(|outer| tunnel(outer.id, outer.src, outer.dst, directory));
-        view.tags = match key.vlans {
+            .map(|outer| tunnel(outer.id, outer.src, outer.dst, directory)),
+        tags: match pattern.vlans {
             openvswitch_sys::Vlans::None => Vec::new(),
             openvswitch_sys::Vlans::One(one) => vec![tag(one)],
             openvswitch_sys::Vlans::Two(outer, inner) => vec![tag(outer), tag(inner)],
-        };
+        },
+        ethertype: pattern.ethertype,
+        is_reply: None,
+        connection: None,
+        checked: (!details.is_empty()).then(|| details.join(",")),
+        actions: actions(&flow.actions, ports, directory),
+        packets: flow.stats.packets,
+        bytes: flow.stats.bytes,
+        used_ms_ago: flow.used_ms_ago(dump.monotonic_ms),
+    });
+    // A flow of release 0.2.0 matches in all stages.
+    let staged = known.filter(|pattern| !pattern.recirc_id.is_any());
+    view.stage = staged.map(|pattern| stage_name(pattern.recirc_id.value(), ports));
+    for action in &flow.actions {
+        if let Action::Recirculate(id) = action {
+            view.next.push(stage_name(*id, ports));
+        }
     }
     view
+}
+
+/// Returns the name of a stage, with that of its port instead of the number
+fn stage_name(id: u32, ports: &Ports) -> String {
+    let Some(stage) = Stage::from_id(id) else {
+        return format!("other:{id:#x}");
+    };
+    let name = stage.to_string();
+    match (
+        name.split_once(':'),
+        stage.port().and_then(|port| ports.get(&port)),
+    ) {
+        (Some((kind, _number)), Some(port)) => format!("{kind}:{port}"),
+        (_, _) => name,
+    }
 }
 
 fn actions(list: &[Action], ports: &Ports, directory: &Directory) -> Vec<FlowAction> {
@@ -235,10 +281,14 @@ fn actions(list: &[Action], ports: &Ports, directory: &Directory) -> Vec<FlowAct
         },
         Action::Conntrack => FlowAction::Conntrack,
         Action::Commit => FlowAction::Commit,
-        Action::Recirculate(Check::SOURCE | Check::CONNECTION) => FlowAction::CheckPolicy,
-        Action::Recirculate(to) => FlowAction::Recirculate {
-            port: port(PortNo(*to), ports),
+        // Clients of release 0.2.0 know no other form of it.
+        Action::Recirculate(_) => FlowAction::Other {
+            attribute: StagedFlow::STEP,
         },
+        Action::Other(OVS_ACTION_ATTR_CT, _) if *action == Action::translate() => FlowAction::Conntrack,
+        Action::Other(OVS_ACTION_ATTR_CT, _) if *action == Action::commit_and_translate() => {
+            FlowAction::Commit
+        }
         Action::SetDestination(mac) => FlowAction::SetDestination { mac: *mac },
         Action::Other(kind, _bytes) => FlowAction::Other { attribute: *kind },
     };

@@ -8,8 +8,8 @@ use std::net::IpAddr;
 
 use api::Traffic;
 use model::{PeerName, ShortId, Vni};
-use openvswitch_sys::{Action, Flow, FlowMatch, FlowStats, Ufid};
-use overlay::ECHO;
+use openvswitch_sys::{Action, Flow, FlowStats, Pattern, Ufid};
+use overlay::{ECHO, Stage};
 
 /// Value of a counter of the kernel
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,27 +29,59 @@ impl CounterSample<Ufid> {
     ///
     /// `neighbor` gets the remote address of a tunnel, and the remote short id in its VNI.
     pub fn of_flow(flow: &Flow, neighbor: impl Fn(IpAddr, ShortId) -> Option<PeerName>) -> Option<Self> {
-        let key = match &flow.matches {
-            FlowMatch::Canonical(key) if key.dst != ECHO => key,
-            FlowMatch::Canonical(_) | FlowMatch::Other { .. } => return None,
-        };
+        let pattern = Pattern::of_flow(flow)?;
+        Self::of_pattern(flow.ufid?, &pattern, &flow.actions, flow.stats, neighbor)
+    }
+
+    /// Returns the same from the parts of a flow
+    pub fn of_pattern(
+        ufid: Ufid,
+        pattern: &Pattern,
+        actions: &[Action],
+        stats: FlowStats,
+        neighbor: impl Fn(IpAddr, ShortId) -> Option<PeerName>,
+    ) -> Option<Self> {
+        if pattern.exact_dst() == Some(ECHO) {
+            return None;
+        }
         let vni = |id: u64| Vni::truncated(id as u32);
-        let to = flow.actions.iter().flat_map(within_mtu).filter_map(|action| {
+        let to = actions.iter().flat_map(within_mtu).filter_map(|action| {
             let Action::SetTunnel(tunnel) = action else {
                 return None;
             };
             neighbor(tunnel.dst, vni(tunnel.id).destination())
         });
+        // Later stages see the same frames again.
+        let arrival = pattern
+            .tunnel
+            .filter(|_tunnel| Stage::of(pattern) == Some(Stage::Source));
         Some(Self {
-            key: flow.ufid?,
-            stats: flow.stats,
-            from: key
-                .tunnel
-                // The first flow has counted these frames.
-                .filter(|_tunnel| !matches!(key.stage, openvswitch_sys::Stage::Checked(_)))
-                .and_then(|tunnel| neighbor(tunnel.src, vni(tunnel.id).source())),
+            key: ufid,
+            stats,
+            from: arrival.and_then(|tunnel| neighbor(tunnel.src, vni(tunnel.id).source())),
             to: to.collect(),
         })
+    }
+}
+
+impl<K> CounterSample<K> {
+    /// Adds its frames and bytes to the totals of its neighbors
+    pub fn add_to(&self, totals: &mut BTreeMap<PeerName, Traffic>) {
+        let FlowStats { packets, bytes } = self.stats;
+        if let Some(peer) = self.from {
+            totals.entry(peer).or_default().add(Traffic {
+                received_packets: packets,
+                received_bytes: bytes,
+                ..Traffic::default()
+            });
+        }
+        for peer in &self.to {
+            totals.entry(*peer).or_default().add(Traffic {
+                sent_packets: packets,
+                sent_bytes: bytes,
+                ..Traffic::default()
+            });
+        }
     }
 }
 
@@ -82,27 +114,19 @@ impl<K: Ord> TrafficMeter<K> {
     /// Adds the growth since the last call; `samples` are all counters that exist
     pub fn record(&mut self, samples: impl IntoIterator<Item = CounterSample<K>>) {
         let last = std::mem::take(&mut self.last);
-        for CounterSample { key, stats, from, to } in samples {
+        for mut sample in samples {
+            let stats = sample.stats;
             // A smaller value belongs to a new counter with the same identifier.
-            let before = last.get(&key).filter(|before| before.packets <= stats.packets);
+            let before = last
+                .get(&sample.key)
+                .filter(|before| before.packets <= stats.packets);
             let before = before.copied().unwrap_or_default();
-            let packets = stats.packets.saturating_sub(before.packets);
-            let bytes = stats.bytes.saturating_sub(before.bytes);
-            self.last.insert(key, stats);
-            if let Some(peer) = from {
-                self.totals.entry(peer).or_default().add(Traffic {
-                    received_packets: packets,
-                    received_bytes: bytes,
-                    ..Traffic::default()
-                });
-            }
-            for peer in to {
-                self.totals.entry(peer).or_default().add(Traffic {
-                    sent_packets: packets,
-                    sent_bytes: bytes,
-                    ..Traffic::default()
-                });
-            }
+            sample.stats = FlowStats {
+                packets: stats.packets.saturating_sub(before.packets),
+                bytes: stats.bytes.saturating_sub(before.bytes),
+            };
+            sample.add_to(&mut self.totals);
+            self.last.insert(sample.key, stats);
         }
     }
 
@@ -120,7 +144,7 @@ impl<K: Ord> TrafficMeter<K> {
 #[cfg(test)]
 mod tests {
     use model::Mac;
-    use openvswitch_sys::{FlowKey, PortNo, SetTunnel, TunnelKey, Vlans};
+    use openvswitch_sys::{FlowKey, FlowMatch, PortNo, SetTunnel, TunnelKey, Vlans};
 
     use super::*;
 

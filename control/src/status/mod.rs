@@ -25,7 +25,9 @@ use model::PathKind;
 
 use self::allocation::address_problems;
 pub(crate) use self::allocation::{ipam, name_entry, other_range, wait_reason};
-pub use self::flows::{AcceleratedFlow, FlowDump, MacLocation, TunnelCounters, flow_entries, mac_entries};
+pub use self::flows::{
+    AcceleratedFlow, FlowDump, MacLocation, TunnelCounters, flow_entries, mac_entries, staged_flow_entries,
+};
 pub use self::kernel_share::KernelShare;
 pub use self::meter::{CounterSample, TrafficMeter};
 pub use self::path_audit::PathAudit;

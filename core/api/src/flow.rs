@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub struct Flow {
     /// Unique id, in hexadecimal
     pub ufid: String,
-    /// Input port: its name, or `port N` for a removed port
+    /// Input port: its name, `port N` for a removed port, or `any`
     pub in_port: String,
     /// Ethernet source; absent if any matches
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -36,7 +36,7 @@ pub struct Flow {
     /// For a flow of a bridge's accelerator: the packets that it matches
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connection: Option<FlowConnection>,
-    /// For a flow after `check_policy`: the further fields that it matches, for people
+    /// The further fields that it matches, for people
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checked: Option<String>,
     /// Actions on matching frames; an empty list drops them
@@ -48,6 +48,56 @@ pub struct Flow {
     /// Time since the last packet, in milliseconds; absent if there was none
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used_ms_ago: Option<u64>,
+}
+
+/// One flow, with its place among the stages of an Open vSwitch datapath
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct StagedFlow {
+    /// Its fields, actions and counters
+    #[serde(flatten)]
+    pub flow: Flow,
+    /// Its stage, as `KIND` or `KIND:DETAIL`; absent on a bridge, and for the flow of another program
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage: Option<String>,
+    /// The stages to which it passes packets: one for each action `other` with the attribute 7, in their order
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub next: Vec<String>,
+}
+
+impl StagedFlow {
+    /// Attribute of the [`FlowAction::Other`] that passes a packet to another stage
+    pub const STEP: u16 = 7;
+    /// Stage whose flows only count the packets of pairs of stations
+    pub const PAIRS: &str = "pairs";
+}
+
+impl From<Flow> for StagedFlow {
+    fn from(flow: Flow) -> Self {
+        Self {
+            flow,
+            stage: None,
+            next: Vec::new(),
+        }
+    }
+}
+
+/// Request for the flows that count the packets of pairs of stations
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PairsRequest {
+    /// Time for which an Open vSwitch datapath goes on counting, in seconds; at most two hours
+    pub keep_s: u16,
+}
+
+impl PairsRequest {
+    /// Maximum of `keep_s`; a higher value counts as this one
+    pub const MAX_KEEP_S: u16 = 7200;
+
+    /// Returns the request that keeps the counters for this many seconds
+    pub const fn new(keep_s: u16) -> Self {
+        Self { keep_s }
+    }
 }
 
 /// One direction of a connection
@@ -197,7 +247,7 @@ pub enum FlowAction {
         /// The new destination
         mac: Mac,
     },
-    /// Action unknown to this version
+    /// Any other action, such as the step to another stage
     Other {
         /// Its `OVS_ACTION_ATTR_` number
         attribute: u16,

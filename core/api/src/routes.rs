@@ -21,6 +21,7 @@ use crate::{
     AgentHealth, AgentRequest, ClusterUpdate, Denial, InterfaceLabels, LabelChange, LabelRequest,
     ListedPolicy, PoliciesChanged, PoliciesRequest, PolicyVerdict, VerdictRequest,
 };
+use crate::{PairsRequest, StagedFlow};
 use model::Target;
 
 /// HTTP method and path of a request, with the types of its body and of the response
@@ -76,6 +77,9 @@ macro_rules! schema {
     };
 }
 
+/// [`FLOWS`] with the stage of each flow
+pub static STAGED_FLOWS: Route<(), Vec<StagedFlow>> = Route::new(Method::GET, "/v1/flows");
+
 routes! {
     /// Readiness and process of weaved
     ///
@@ -108,7 +112,9 @@ routes! {
     /// Removes targets, known or not; returns all targets
     FORGET: POST "/v1/forget", ForgetRequest => Vec<Target>;
     /// Flows of the kernel's datapath; empty on a host without one
-    FLOWS: GET "/v1/flows", () => Vec<Flow>;
+    FLOWS: GET "/v1/flows", () => Vec<Flow> as Vec<StagedFlow>;
+    /// Flows that count the packets between two MAC addresses; Open vSwitch has them from the first request on
+    PAIR_FLOWS: GET "/v1/flows/pairs", PairsRequest => Vec<Flow>;
     /// MAC addresses that this host has learned, with their peers
     MACS: GET "/v1/macs", () => Vec<MacEntry>;
     /// Attached containers

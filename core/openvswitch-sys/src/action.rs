@@ -47,7 +47,7 @@ pub enum Action {
     Recirculate(u32),
     /// Set the destination MAC address
     SetDestination(Mac),
-    /// Unknown action: `nla_type` and value
+    /// Any other action: `nla_type` and value
     Other(u16, Vec<u8>),
 }
 
@@ -71,6 +71,28 @@ pub struct SetTunnel {
 }
 
 impl Action {
+    /// Returns [`Action::Conntrack`] that also applies the NAT of the packet's connection
+    pub fn translate() -> Self {
+        Self::conntrack_with(|w| w.nest(OVS_CT_ATTR_NAT, |_w| {}))
+    }
+
+    /// Returns [`Action::Commit`] that also applies the NAT of the packet's connection
+    ///
+    /// A new connection gets another source port if its replies could be taken for those of another one.
+    pub fn commit_and_translate() -> Self {
+        Self::conntrack_with(|w| {
+            w.put_flag(OVS_CT_ATTR_COMMIT);
+            w.put(OVS_CT_ATTR_MARK, MASKED_MARK.as_flattened());
+            w.nest(OVS_CT_ATTR_NAT, |w| w.put_flag(OVS_NAT_ATTR_SRC));
+        })
+    }
+
+    fn conntrack_with(fill: impl FnOnce(&mut AttrWriter<'_>)) -> Self {
+        let mut attributes = Vec::new();
+        fill(&mut AttrWriter::new(&mut attributes));
+        Self::Other(OVS_ACTION_ATTR_CT, attributes)
+    }
+
     /// Encodes the attributes of `OVS_FLOW_ATTR_ACTIONS` or `OVS_PACKET_ATTR_ACTIONS`
     pub fn encode_all(actions: &[Self]) -> Vec<u8> {
         let mut buf = vec![];
@@ -261,6 +283,15 @@ fn decode(attr: Attr<'_>, depth: usize) -> Option<Action> {
                 [] => Some(Action::Conntrack),
                 [(OVS_CT_ATTR_COMMIT, []), (OVS_CT_ATTR_MARK, mark)] => {
                     (mark == MASKED_MARK.as_flattened()).then_some(Action::Commit)
+                }
+                [(OVS_CT_ATTR_NAT, [])] => Some(Action::translate()),
+                [
+                    (OVS_CT_ATTR_COMMIT, []),
+                    (OVS_CT_ATTR_MARK, mark),
+                    (OVS_CT_ATTR_NAT, nat),
+                ] => {
+                    let is_source_nat = Attrs::new(nat).map(|a| a.kind).eq([OVS_NAT_ATTR_SRC]);
+                    (is_source_nat && mark == MASKED_MARK.as_flattened()).then(Action::commit_and_translate)
                 }
                 _ => None,
             }

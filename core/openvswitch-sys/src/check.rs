@@ -234,7 +234,7 @@ impl fmt::Display for Check {
     }
 }
 
-const fn ports_attribute(protocol: u8) -> Option<u16> {
+pub(crate) const fn ports_attribute(protocol: u8) -> Option<u16> {
     match protocol {
         TCP => Some(OVS_KEY_ATTR_TCP),
         UDP => Some(OVS_KEY_ATTR_UDP),
@@ -244,8 +244,9 @@ const fn ports_attribute(protocol: u8) -> Option<u16> {
 }
 
 const STATES: u32 = OVS_CS_F_NEW | OVS_CS_F_RELATED | OVS_CS_F_REPLY_DIR | OVS_CS_F_INVALID;
-const SYN: u16 = 0x02;
-const ICMP: u8 = 1;
-const TCP: u8 = 6;
+/// Flag of the first segments of a TCP connection
+pub const SYN: u16 = 0x02;
+pub(crate) const ICMP: u8 = 1;
+pub(crate) const TCP: u8 = 6;
 const UDP: u8 = 17;
 const SCTP: u8 = 132;

@@ -112,6 +112,10 @@ impl fmt::Display for Action {
             Self::Commit => write!(f, "ct(commit,mark={DIRECT_MARK:#x}/{DIRECT_MARK:#x})"),
             Self::Recirculate(id) => write!(f, "recirc({id:#x})"),
             Self::SetDestination(mac) => write!(f, "set(eth(dst={mac}))"),
+            Self::Other(..) if *self == Self::translate() => f.write_str("ct(nat)"),
+            Self::Other(..) if *self == Self::commit_and_translate() => {
+                write!(f, "ct(commit,mark={DIRECT_MARK:#x}/{DIRECT_MARK:#x},nat(src))")
+            }
             Self::Other(kind, value) => {
                 write!(f, "action{kind}(")?;
                 value.iter().try_for_each(|b| write!(f, "{b:02x}"))?;

@@ -5,6 +5,7 @@ use crate::attr::{AttrWriter, Attrs};
 use crate::datapath::{bytes, u64s};
 use crate::key::{FlowKey, Ufid};
 use crate::netlink::DecodeError;
+use crate::pattern::Pattern;
 use crate::uapi::*;
 
 /// Flow with its state
@@ -25,9 +26,9 @@ pub struct Flow {
 /// Key and mask of a flow
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FlowMatch {
-    /// Canonical key, as this project installs it
+    /// Key of a pair of stations
     Canonical(FlowKey),
-    /// Key and mask of a foreign flow, as attributes
+    /// Any other key and mask, as attributes; see [`Pattern::of_flow`](crate::Pattern::of_flow)
     Other {
         /// `OVS_FLOW_ATTR_KEY`
         key: Vec<u8>,
@@ -110,6 +111,44 @@ impl Flow {
             );
         }
         w.nest(OVS_FLOW_ATTR_ACTIONS, |w| Action::write_all(&self.actions, w));
+    }
+}
+
+/// Change of one flow
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FlowChange {
+    /// Id of the flow
+    pub ufid: Ufid,
+    /// Pattern and actions after the change; none to delete the flow
+    pub flow: Option<(Pattern, Vec<Action>)>,
+    /// The kernel is expected to have the flow before the change
+    pub exists: bool,
+}
+
+impl FlowChange {
+    /// Returns the change that installs a flow, or replaces the actions of one that exists
+    pub const fn put(ufid: Ufid, pattern: Pattern, actions: Vec<Action>, exists: bool) -> Self {
+        let flow = Some((pattern, actions));
+        Self { ufid, flow, exists }
+    }
+
+    /// Returns the change that deletes a flow
+    pub const fn delete(ufid: Ufid) -> Self {
+        Self {
+            ufid,
+            flow: None,
+            exists: true,
+        }
+    }
+
+    /// Appends the attributes of `OVS_FLOW_CMD_NEW`, `OVS_FLOW_CMD_SET` or `OVS_FLOW_CMD_DEL`
+    pub fn write(&self, w: &mut AttrWriter<'_>) {
+        if let Some((pattern, actions)) = &self.flow {
+            pattern.write(w);
+            w.nest(OVS_FLOW_ATTR_ACTIONS, |w| Action::write_all(actions, w));
+        }
+        w.put(OVS_FLOW_ATTR_UFID, &self.ufid.0);
     }
 }
 

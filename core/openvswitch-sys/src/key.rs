@@ -1,7 +1,7 @@
 //! Flow keys, which select the packets of a flow.
 //!
 //! The key of a packet in an upcall lists all parsed fields, up to the ports. A [`FlowKey`] is the small
-//! canonical key that this project installs: input port, Ethernet addresses, the tunnel for the VXLAN port,
+//! canonical key of a pair of stations: input port, Ethernet addresses, the tunnel for the VXLAN port,
 //! and VLAN tags. The Ethernet type under the tags and all higher layers are wildcards, so there are few
 //! masks and lookups are fast. Only a [`Stage`] adds to them.
 //!
@@ -217,14 +217,7 @@ impl FlowKey {
         }
         w.put(OVS_KEY_ATTR_IN_PORT, &side.of(self.in_port.0.to_ne_bytes()));
         if let Some(tunnel) = self.tunnel {
-            w.nest(OVS_KEY_ATTR_TUNNEL, |w| {
-                w.put(OVS_TUNNEL_KEY_ATTR_ID, &side.of(tunnel.id.to_be_bytes()));
-                write_source(w, side.address(tunnel.src));
-                write_destination(w, side.address(tunnel.dst));
-                if side == Side::Key {
-                    w.put_u8(OVS_TUNNEL_KEY_ATTR_TTL, 0);
-                }
-            });
+            write_tunnel(w, side, tunnel);
         }
         w.put(OVS_KEY_ATTR_ETHERNET, &side.of(ethernet(self.src, self.dst)));
         let payload = |w: &mut AttrWriter<'_>| {
@@ -250,6 +243,18 @@ impl FlowKey {
     }
 }
 
+/// Appends the key or the mask of a tunnel
+pub(crate) fn write_tunnel(w: &mut AttrWriter<'_>, side: Side, tunnel: TunnelKey) {
+    w.nest(OVS_KEY_ATTR_TUNNEL, |w| {
+        w.put(OVS_TUNNEL_KEY_ATTR_ID, &side.of(tunnel.id.to_be_bytes()));
+        write_source(w, side.address(tunnel.src));
+        write_destination(w, side.address(tunnel.dst));
+        if side == Side::Key {
+            w.put_u8(OVS_TUNNEL_KEY_ATTR_TTL, 0);
+        }
+    });
+}
+
 /// Appends the outer source address of a tunnel
 pub(crate) fn write_source(w: &mut AttrWriter<'_>, address: IpAddr) {
     match address {
@@ -266,7 +271,12 @@ pub(crate) fn write_destination(w: &mut AttrWriter<'_>, address: IpAddr) {
     }
 }
 
-fn write_tag(w: &mut AttrWriter<'_>, side: Side, tag: Tag, inside: impl FnOnce(&mut AttrWriter<'_>)) {
+pub(crate) fn write_tag(
+    w: &mut AttrWriter<'_>,
+    side: Side,
+    tag: Tag,
+    inside: impl FnOnce(&mut AttrWriter<'_>),
+) {
     w.put(OVS_KEY_ATTR_ETHERTYPE, &side.of(tag.tpid.to_be_bytes()));
     let tci = match side {
         Side::Key => tag.tci(),

@@ -6,9 +6,10 @@
 //! | [`uapi`] | constants with the kernel's names |
 //! | [`attr`] | netlink attributes: reader and writer |
 //! | [`netlink`] | message framing, acknowledgments, lookup of families |
-//! | [`key`] | [`FlowKey`], the only form of flow key that this project installs, with its mask |
-//! | [`stage`] | [`Stage`], the place of a flow before or after conntrack |
-//! | [`check`] | [`Check`], the further fields of a flow for network policies |
+//! | [`pattern`] | [`Pattern`], the key and mask of the flows that this project installs |
+//! | [`key`] | [`FlowKey`], the key of all frames between two MAC addresses |
+//! | [`stage`] | [`Stage`], the place of such a key before or after conntrack |
+//! | [`check`] | [`Check`], its further fields for network policies |
 //! | [`action`] | [`Action`] lists |
 //! | [`datapath`], [`vport`], [`flow`], [`upcall`] | messages of the four families |
 //!
@@ -46,6 +47,7 @@ mod display;
 pub mod flow;
 pub mod key;
 pub mod netlink;
+pub mod pattern;
 #[cfg(test)]
 mod samples;
 pub mod stage;
@@ -58,9 +60,10 @@ pub use attr::{Attr, AttrWriter, Attrs, TooLong};
 pub use check::{Check, PortPrefix, Tracked};
 pub use datapath::{Datapath, DatapathStats, UserFeatures};
 pub use display::ActionList;
-pub use flow::{Flow, FlowMatch, FlowStats};
+pub use flow::{Flow, FlowChange, FlowMatch, FlowStats};
 pub use key::{FlowKey, PortNo, Tag, TunnelKey, Ufid, Vlans};
 pub use netlink::DecodeError;
+pub use pattern::{Masked, Pattern};
 pub use stage::Stage;
 pub use upcall::{Upcall, UpcallCommand, UpcallKey};
 pub use vport::{Vport, VportKind, VportStats};

@@ -175,10 +175,14 @@ pub const OVS_ACTION_ATTR_DEC_TTL: u16 = 23;
 pub const OVS_CT_ATTR_COMMIT: u16 = 1;
 pub const OVS_CT_ATTR_ZONE: u16 = 2;
 pub const OVS_CT_ATTR_MARK: u16 = 3;
+pub const OVS_CT_ATTR_NAT: u16 = 6;
+pub const OVS_NAT_ATTR_SRC: u16 = 1;
 pub const OVS_CS_F_NEW: u32 = 0x01;
 pub const OVS_CS_F_RELATED: u32 = 0x04;
 pub const OVS_CS_F_REPLY_DIR: u32 = 0x08;
 pub const OVS_CS_F_INVALID: u32 = 0x10;
+pub const OVS_CS_F_TRACKED: u32 = 0x20;
+pub const OVS_CS_F_SRC_NAT: u32 = 0x40;
 
 // `enum ovs_userspace_attr`
 pub const OVS_USERSPACE_ATTR_PID: u16 = 1;

@@ -3,6 +3,7 @@
 //! | type | one per | purpose |
 //! |---|---|---|
 //! | [`Switch`] | host with Open vSwitch | handles flow misses, and maintains the kernel's flows |
+//! | [`Stage`] | lookup of a packet | names a group of those flows |
 //! | [`Capabilities`] | back end | says what the kernel does with frames |
 //! | [`Forwarding`] | published topology | immutable forwarding table for the sleeve's threads |
 //! | [`MacTable`] | host | lock-free table of stations, read by the sleeve's threads |
@@ -50,6 +51,7 @@ pub use forwarding::{Forwarding, Inject, Mode, Neighbor};
 pub use mac_table::{LearnResult, MacTable, Station};
 pub use routes::{Carries, Path, Routes, Tunnel};
 pub use switch::{
-    Admission, Command, Config, Counters, Decision, DryRun, DryRunInput, ECHO, Event, Guards, Oversize,
-    Place, PortRole, Refusals, SeenFlow, Switch, SwitchOutput, Verdict,
+    Admission, Audience, Command, Config, Counters, Decision, DryRun, DryRunInput, DumpedFlow, ECHO, Event,
+    Exit, Guards, Lane, Oversize, Place, PortRole, Refusals, RuleId, SeenFlow, Shortage, Stage, Switch,
+    SwitchOutput, Verdict,
 };

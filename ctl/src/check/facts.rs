@@ -92,6 +92,8 @@ pub(super) struct Facts {
     pub(super) containers: Vec<Attachment>,
     /// Broadcast frames per second; none without flows for them, as on a bridge
     pub(super) broadcast_rate: Option<u64>,
+    /// Packets without a flow that were lost or limited while the other facts were read
+    pub(super) missed_in_vain: u64,
     /// Learned MAC addresses
     pub(super) macs: Vec<MacEntry>,
     /// Upstream DNS servers, each with its reply to a query
@@ -123,6 +125,7 @@ impl Facts {
             Ok(status) => (Some(status), None),
             Err(error) => (None, Some(error.to_string())),
         };
+        let missed_in_vain_before = status.as_ref().and_then(missed_in_vain);
         let is_running = status.is_some() || is_hanging;
         // Each further request would wait for its time limit.
         let responding = (!is_hanging).then_some(daemon);
@@ -186,6 +189,11 @@ impl Facts {
                 .map(|peer| (peer.clone(), remote::dial(peer, port)))
                 .collect(),
             checksum_errors: [checksum_errors_before, checksum_errors()],
+            missed_in_vain: missed_in_vain_before.map_or(0, |before| {
+                let after = daemon.call(&routes::STATUS).ok();
+                let after = after.as_ref().and_then(missed_in_vain);
+                after.map_or(0, |after| after.saturating_sub(before))
+            }),
             status,
         }
     }
@@ -339,11 +347,23 @@ fn offloads(daemon: &Daemon, connections: &[Connection]) -> Vec<(PeerRef, Result
         .collect()
 }
 
+/// Returns the number of packets without a flow that were lost or limited since the start; none on a bridge
+pub(super) fn missed_in_vain(status: &StatusReport) -> Option<u64> {
+    let Datapath::Fastdp { stats, .. } = &status.datapath else {
+        return None;
+    };
+    let limited = status.drops.get(&api::DropReason::SwitchRateLimited);
+    Some(stats.lost.saturating_add(limited.copied().unwrap_or(0)))
+}
+
 /// Measures the broadcast frames per second with the counters of the kernel's flows
 fn broadcast_rate(daemon: &Daemon) -> Option<u64> {
     let counters = || -> BTreeMap<String, u64> {
-        let flows = daemon.call(&routes::FLOWS).unwrap_or_default().into_iter();
+        let flows = daemon.call(&routes::STAGED_FLOWS).unwrap_or_default().into_iter();
         flows
+            // These count the same frames again.
+            .filter(|staged| staged.stage.as_deref() != Some(api::StagedFlow::PAIRS))
+            .map(|staged| staged.flow)
             .filter(|flow| flow.dst == Some(Mac::BROADCAST))
             .map(|flow| (flow.ufid, flow.packets))
             .collect()

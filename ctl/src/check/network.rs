@@ -43,7 +43,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     if let Some(status) = &facts.status {
         checks.extend([
             packet_filter(status),
-            upcalls(status),
+            upcalls(facts, status),
             looped(facts, status),
             range(status),
             stations(facts),
@@ -256,24 +256,24 @@ fn big_tcp(state: &BigTcp) -> Option<Check> {
     Some(Check::skipped("big_tcp", text))
 }
 
-fn upcalls(status: &StatusReport) -> Check {
+/// Judges only the present: the totals also have the packets of each stop of weaved, and never fall
+fn upcalls(facts: &Facts, status: &StatusReport) -> Check {
     let id = "upcalls";
-    let limited = status
-        .drops
-        .get(&DropReason::SwitchRateLimited)
-        .copied()
-        .unwrap_or(0);
-    match &status.datapath {
-        Datapath::Fastdp { stats, .. } if stats.lost > 0 || limited > 0 => Check::warning(
+    match (super::facts::missed_in_vain(status), facts.missed_in_vain) {
+        (None, _) => Check::skipped(id, "only with Open vSwitch"),
+        (Some(0), 0) => Check::ok(id, "no packet of a new flow was lost"),
+        (Some(earlier), 0) => Check::ok(
+            id,
+            format!("no packet of a new flow is lost now; {earlier} were earlier"),
+        ),
+        (Some(_), now) => Check::warning(
             id,
             format!(
-                "{} of new flows lost and {limited} limited: a container uses very many MAC addresses; \
-                 find it with weavectl top",
-                counted(stats.lost, "packet")
+                "{} without a flow lost or limited during this check: more arrive than weaved accepts, as from or \
+                 to very many MAC addresses; weavectl top shows the busiest containers and peers",
+                counted(now, "packet")
             ),
         ),
-        Datapath::Fastdp { .. } => Check::ok(id, "no packet of a new flow was lost"),
-        Datapath::Bridge { .. } => Check::skipped(id, "only with Open vSwitch"),
     }
 }
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
-use api::{Attachment, Flow, FlowAction, Tag, Tunnel};
+use api::{Attachment, FlowAction, StagedFlow, Tag, Tunnel};
 
 use crate::exit::clean;
 
 /// Prints one line for each flow; the ports of these containers have their names: `vethwepl1a2b3c(web)`
-pub(crate) struct Flows<'a>(pub(crate) &'a [Flow], pub(crate) &'a [Attachment]);
+pub(crate) struct Flows<'a>(pub(crate) &'a [StagedFlow], pub(crate) &'a [Attachment]);
 
 impl Display for Flows<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -38,7 +38,21 @@ impl Display for Port<'_> {
     }
 }
 
-fn line(f: &mut fmt::Formatter<'_>, flow: &Flow, names: &Names<'_>) -> fmt::Result {
+/// `destination`, or `finish:vethwepl1a2b3c(web)`
+struct Stage<'a>(&'a str, &'a Names<'a>);
+
+impl Display for Stage<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(stage, names) = self;
+        match stage.split_once(':') {
+            Some((kind, detail)) => write!(f, "{}:{}", clean(kind), Port(detail, names)),
+            None => f.write_str(&clean(stage)),
+        }
+    }
+}
+
+fn line(f: &mut fmt::Formatter<'_>, staged: &StagedFlow, names: &Names<'_>) -> fmt::Result {
+    let flow = &staged.flow;
     let port = Port(&flow.in_port, names);
     match flow.is_reply {
         None => write!(f, "in={port}")?,
@@ -65,7 +79,10 @@ fn line(f: &mut fmt::Formatter<'_>, flow: &Flow, names: &Names<'_>) -> fmt::Resu
     if let Some(checked) = &flow.checked {
         write!(f, " {}", clean(checked))?;
     }
-    write!(f, " actions={}", Actions(&flow.actions, names))?;
+    if let Some(stage) = &staged.stage {
+        write!(f, " stage={}", Stage(stage, names))?;
+    }
+    write!(f, " actions={}", Actions(&flow.actions, names, &staged.next))?;
     write!(f, " packets={} bytes={}", flow.packets, flow.bytes)?;
     match flow.used_ms_ago {
         // Tunnels of a bridge have counters, but no time.
@@ -108,14 +125,15 @@ impl Display for Vlan<'_> {
     }
 }
 
-/// Prints actions, separated by commas without spaces
-struct Actions<'a>(&'a [FlowAction], &'a Names<'a>);
+/// Prints actions, separated by commas without spaces; the last field has the stages that they lead to
+struct Actions<'a>(&'a [FlowAction], &'a Names<'a>, &'a [String]);
 
 impl Display for Actions<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0.is_empty() {
             return f.write_str("drop");
         }
+        let mut stages = self.2.iter();
         for (at, action) in self.0.iter().enumerate() {
             if at > 0 {
                 f.write_str(",")?;
@@ -131,7 +149,7 @@ impl Display for Actions<'_> {
                     greater,
                     less_equal,
                 } => {
-                    let (greater, less_equal) = (Self(greater, self.1), Self(less_equal, self.1));
+                    let (greater, less_equal) = (Self(greater, self.1, &[]), Self(less_equal, self.1, &[]));
                     write!(f, "check_pkt_len({max},gt({greater}),le({less_equal}))")?;
                 }
                 FlowAction::Conntrack => f.write_str("ct")?,
@@ -139,6 +157,12 @@ impl Display for Actions<'_> {
                 FlowAction::CheckPolicy => f.write_str("check_policy")?,
                 FlowAction::Recirculate { port } => write!(f, "recirc({})", Port(port, self.1))?,
                 FlowAction::SetDestination { mac } => write!(f, "set_dst({mac})")?,
+                FlowAction::Other {
+                    attribute: StagedFlow::STEP,
+                } => match stages.next() {
+                    Some(stage) => write!(f, "goto({})", Stage(stage, self.1))?,
+                    None => f.write_str("goto")?,
+                },
                 FlowAction::Other { attribute } => write!(f, "action({attribute})")?,
             }
         }
@@ -151,7 +175,7 @@ mod tests {
     use super::*;
 
     fn flows(json: serde_json::Value) -> String {
-        let flows: Vec<Flow> = serde_json::from_value(json).unwrap();
+        let flows: Vec<StagedFlow> = serde_json::from_value(json).unwrap();
         let containers: Vec<Attachment> = serde_json::from_value(serde_json::json!([{
             "container": "c1", "names": ["web"], "mac": "02:00:00:00:00:0a", "addresses": [],
             "host_interface": "vethwepl4d5e6f",
@@ -194,6 +218,21 @@ mod tests {
              check_pkt_len(1464,gt(userspace),le(tunnel(host1(291)->host2(34),192.168.48.11->192.168.48.12),vxlan-6784)),\
              push_vlan(35),push_svlan(36),weave-sleeve,pop_vlan,action(30) \
              packets=12 bytes=3456 used=1.050s\n"
+        );
+    }
+
+    #[test]
+    fn names_the_stage_of_a_flow_and_those_that_it_leads_to() {
+        let step = serde_json::json!({ "action": "other", "attribute": 7 });
+        let text = flows(serde_json::json!([{
+            "ufid": "00", "in_port": "any", "dst": "02:00:00:00:00:0a", "ethertype": 2048,
+            "stage": "destination:from-peer", "next": ["pairs", "finish:vethwepl4d5e6f"],
+            "actions": [step, { "action": "conntrack" }, step], "packets": 0, "bytes": 0,
+        }]));
+        assert_eq!(
+            text,
+            "in=any dst=02:00:00:00:00:0a type=0x0800 stage=destination:from-peer \
+             actions=goto(pairs),ct,goto(finish:vethwepl4d5e6f(web)) packets=0 bytes=0 used=never\n"
         );
     }
 

@@ -144,7 +144,7 @@ fn flow(decision: &TraceDecision) -> String {
     let Some(flow) = &decision.flow else {
         return String::new();
     };
-    let note = match (decision.flow_differs, flow.dst) {
+    let note = match (decision.flow_differs, flow.dst.or(flow.src)) {
         (true, _) => " (other actions)",
         (false, None) => " (whole tunnel)",
         (false, Some(_)) => "",

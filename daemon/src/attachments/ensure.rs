@@ -72,11 +72,31 @@ impl InterfaceSpec {
     }
 }
 
+/// Has the switch forward for an interface before its first frame; otherwise that frame does it
+pub(super) async fn set_endpoint(datapath: &dataplane::Datapath, record: &Record) {
+    if let Err(error) = datapath.set_endpoint(&record.host_if, record.mac).await {
+        log::warn!("container {} has no flows yet: {}", record.id, error.message);
+    }
+}
+
 impl Attachments {
     /// Creates what is missing of an interface and its port, and corrects what differs; needs the interface's lock
     ///
     /// The record gets the MAC address, name and location that the interface has in the kernel.
     pub(super) async fn ensure(
+        &self,
+        record: &mut Record,
+        spec: InterfaceSpec,
+        purpose: Purpose<'_>,
+    ) -> Result<Change, EnsureError> {
+        let change = self.ensure_devices(record, spec, purpose).await?;
+        if !matches!(change, Change::None) {
+            set_endpoint(&self.0.datapath, record).await;
+        }
+        Ok(change)
+    }
+
+    async fn ensure_devices(
         &self,
         record: &mut Record,
         spec: InterfaceSpec,

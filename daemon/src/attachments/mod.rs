@@ -146,6 +146,7 @@ impl Attachments {
             if let Err(error) = datapath.add_port(&record.host_if).await {
                 log::error!("container {} is cut off: {}", record.id, error.message);
             }
+            ensure::set_endpoint(&datapath, record).await;
         }
         let records = Records::from_iter(records);
         let awaited = awaited::update(&store, &records, &gone)?;

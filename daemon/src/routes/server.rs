@@ -96,7 +96,8 @@ fn router(app: App) -> Router {
         STATUS => |app, ()| app.reporter.status().await,
         CONNECTIONS => |app, ()| app.reporter.connections().await,
         CONTAINERS => |app, ()| app.reporter.containers().await,
-        FLOWS => |app, ()| app.reporter.flows().await,
+        STAGED_FLOWS => |app, ()| app.reporter.staged_flows().await,
+        PAIR_FLOWS => |app, request| app.reporter.pair_flows(request).await,
         MACS => |app, ()| app.reporter.macs().await,
         REPORT => |app, page| app.report(page).await,
         AGENT_HEALTH => |app, health| {

@@ -11,13 +11,14 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use api::{
-    ApiError, Attachment, DnsStatus, DropReason, Flow, HostStatus, MacEntry, PeerStatus, Problem,
-    ProblemKind, RelayCause, StatusReport, StoreStatus,
+    ApiError, Attachment, DnsStatus, DropReason, Flow, HostStatus, MacEntry, PairsRequest, PeerStatus,
+    Problem, ProblemKind, RelayCause, StagedFlow, StatusReport, StoreStatus,
 };
 use control::KernelShare;
+use control::{Directory, FlowDump};
 use dataplane::{Datapath, Sleeve};
 use dns_server::View;
 use endpoints::{InterfaceId, Records};
@@ -106,6 +107,7 @@ impl Reporter {
             // Problems of this host first: they may be the cause of those with peers.
             problems: [
                 self.repairs.problems(),
+                self.datapath.problems().await?,
                 self.agents.problems(),
                 store_problems(&store),
                 self.dns.as_ref().map(View::problems).unwrap_or_default(),
@@ -138,9 +140,36 @@ impl Reporter {
     }
 
     pub(crate) async fn flows(&self) -> Result<Vec<Flow>, ApiError> {
+        self.describe(self.datapath.flows().await?, control::flow_entries)
+            .await
+    }
+
+    pub(crate) async fn staged_flows(&self) -> Result<Vec<StagedFlow>, ApiError> {
+        self.describe(self.datapath.flows().await?, control::staged_flow_entries)
+            .await
+    }
+
+    pub(crate) async fn pair_flows(&self, request: PairsRequest) -> Result<Vec<Flow>, ApiError> {
+        let keep = Duration::from_secs(request.keep_s.min(PairsRequest::MAX_KEEP_S).into());
+        let dump = self.datapath.pair_flows(keep).await?;
+        let mut flows = self.describe(dump, control::flow_entries).await?;
+        flows.retain(|flow| flow.src.is_some() && flow.dst.is_some());
+        Ok(flows)
+    }
+
+    /// Converts flows on another thread: there may be more than heartbeats can wait for
+    async fn describe<T: Send + 'static>(
+        &self,
+        mut dump: FlowDump,
+        entries: fn(&FlowDump, &Directory) -> Vec<T>,
+    ) -> Result<Vec<T>, ApiError> {
         let directory = self.control.directory().await?;
-        let dump = self.datapath.flows().await?;
-        Ok(control::flow_entries(&dump, &directory))
+        let described = tokio::task::spawn_blocking(move || {
+            dump.sort_by_stage();
+            entries(&dump, &directory)
+        });
+        let ending = |_cancelled| ApiError::new(api::ErrorKind::Internal, "weaved is ending");
+        described.await.map_err(ending)
     }
 
     pub(crate) async fn macs(&self) -> Result<Vec<MacEntry>, ApiError> {

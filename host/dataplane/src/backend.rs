@@ -5,11 +5,11 @@ use std::fmt::{Debug, Display};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ApiError, DropReason, ErrorKind, Traffic};
+use api::{ApiError, DropReason, ErrorKind, Problem, Traffic};
 use control::{Fastdp, FlowDump, MacLocation, OutgoingHeartbeat, Path, TopologyRoutes};
 use futures_util::future::BoxFuture;
 use link::LinkState;
-use model::{IfName, PeerName};
+use model::{IfName, Mac, PeerName};
 use netfilter::filter::TunnelGuard;
 use overlay::Capabilities;
 use service::repairs::Repairs;
@@ -90,6 +90,11 @@ pub trait Backend: Debug + Display + Send + Sync {
     /// A port ends with its device.
     fn add_port<'a>(&'a self, device: &'a IfName) -> Reply<'a, ()>;
 
+    /// Tells the switch the MAC address at the other end of a port, so that the kernel forwards for it from now on
+    fn set_endpoint(&self, _device: &IfName, _mac: Mac) -> Reply<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Creates the switch again if it was deleted, without ports of containers; returns whether it was
     fn restore_switch(&self) -> BoxFuture<'_, anyhow::Result<bool>>;
 
@@ -130,6 +135,16 @@ pub trait Backend: Debug + Display + Send + Sync {
 
     /// Returns the flows or tunnels with which the kernel forwards
     fn flows(&self) -> Reply<'_, FlowDump>;
+
+    /// Returns flows that count the frames between two stations; a switch that needs none has them for `keep`
+    fn pair_flows(&self, _keep: Duration) -> Reply<'_, FlowDump> {
+        self.flows()
+    }
+
+    /// Returns the problems that only the switch knows, such as limits that are reached
+    fn problems(&self) -> Reply<'_, Vec<Problem>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
 
     /// Returns the location of each station
     fn macs(&self) -> Reply<'_, Vec<MacLocation>>;

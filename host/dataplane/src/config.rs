@@ -36,7 +36,7 @@ pub struct DatapathConfig {
     pub accelerator: bool,
     /// MTU of containers
     pub overlay_mtu: u16,
-    /// Replies in connections that the host has translated return through the host; on a bridge, br_netfilter does it
+    /// The switch reverts the host's translations in replies; on a bridge, br_netfilter does it
     pub returns_replies: bool,
     /// An earlier run had policies, so no new flow leads to a container until they are set
     pub awaits_policies: bool,

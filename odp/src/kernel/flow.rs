@@ -22,6 +22,24 @@ impl Odp {
             let pushed = self.requests.push(put, 0, |w| flow::write_put(key, actions, w));
             results.pushed(i, pushed.is_ok());
         }
+        self.push_packets(dp, packets, flows.len(), &mut results)?;
+        results.flush(self)?;
+        self.replace(dp, flows, &mut results)?;
+        let packets = results.items.split_off(flows.len());
+        Ok(BatchResults {
+            flows: results.items,
+            packets,
+        })
+    }
+
+    /// Appends the requests for packets, whose results begin at the item `first`
+    pub(super) fn push_packets(
+        &mut self,
+        dp: &Datapath,
+        packets: &[Execute<'_>],
+        first: usize,
+        results: &mut Results,
+    ) -> Result<(), RequestError> {
         let execute = self.execute_call(dp);
         for (i, packet) in packets.iter().enumerate() {
             results.make_room(self)?;
@@ -42,15 +60,9 @@ impl Odp {
                     w.put_u64(OVS_PACKET_ATTR_HASH, hash);
                 }
             });
-            results.pushed(flows.len() + i, pushed.is_ok());
+            results.pushed(first + i, pushed.is_ok());
         }
-        results.flush(self)?;
-        self.replace(dp, flows, &mut results)?;
-        let packets = results.items.split_off(flows.len());
-        Ok(BatchResults {
-            flows: results.items,
-            packets,
-        })
+        Ok(())
     }
 
     /// Replaces the actions of flows that existed already
@@ -92,15 +104,15 @@ impl Odp {
 }
 
 /// Results of the items of several batches
-struct Results {
-    items: Vec<Result<(), ItemError>>,
-    errnos: Vec<i32>,
+pub(super) struct Results {
+    pub(super) items: Vec<Result<(), ItemError>>,
+    pub(super) errnos: Vec<i32>,
     /// Item of each request in the current batch
     in_batch: Vec<usize>,
 }
 
 impl Results {
-    fn new(items: usize) -> Self {
+    pub(super) fn new(items: usize) -> Self {
         Self {
             items: vec![Ok(()); items],
             errnos: vec![0; items],
@@ -109,12 +121,12 @@ impl Results {
     }
 
     /// Clears the result of an item before it is sent again
-    fn retry(&mut self, item: usize) {
+    pub(super) fn retry(&mut self, item: usize) {
         self.items[item] = Ok(());
         self.errnos[item] = 0;
     }
 
-    fn make_room(&mut self, odp: &mut Odp) -> Result<(), RequestError> {
+    pub(super) fn make_room(&mut self, odp: &mut Odp) -> Result<(), RequestError> {
         if odp.requests.is_full() {
             self.flush(odp)
         } else {
@@ -122,7 +134,7 @@ impl Results {
         }
     }
 
-    fn pushed(&mut self, item: usize, fitted: bool) {
+    pub(super) fn pushed(&mut self, item: usize, fitted: bool) {
         if fitted {
             self.in_batch.push(item);
         } else {
@@ -130,7 +142,7 @@ impl Results {
         }
     }
 
-    fn flush(&mut self, odp: &mut Odp) -> Result<(), RequestError> {
+    pub(super) fn flush(&mut self, odp: &mut Odp) -> Result<(), RequestError> {
         let items = std::mem::take(&mut self.in_batch);
         for (position, errno) in odp.requests.exchange(|_reply| Ok(()))? {
             if errno == EPERM {

@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 use fuzz::Chain;
 use model::fuzz::Input;
 use model::{Mac, PeerName};
-use openvswitch_sys::{Attrs, Flow, FlowMatch, PortNo, TunnelKey, UpcallKey, Vlans};
-use overlay::{Admission, Command, Config, MacTable, Path, PortRole, SeenFlow, Switch, SwitchOutput, Tunnel};
+use openvswitch_sys::{AttrWriter, Attrs, Flow, Pattern, PortNo, TunnelKey, UpcallKey, Vlans};
+use overlay::{
+    Admission, Command, Config, DumpedFlow, MacTable, Path, PortRole, Switch, SwitchOutput, Tunnel,
+};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let mut input = Input::new(bytes);
@@ -40,15 +42,20 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     while !input.is_empty() {
         act(&mut switch, &mut input, &mut now);
         while let Some(output) = switch.poll_output() {
-            if let SwitchOutput::Command(Command::PutFlow(key, actions)) = output {
-                let _bytes = (key.encode(), openvswitch_sys::Action::encode_all(&actions));
+            if let SwitchOutput::Command(Command::ChangeFlow(change)) = output {
+                change.write(&mut AttrWriter::new(&mut Vec::new()));
             }
         }
-        assert!(switch.flow_count() <= config.max_flows && switch.station_count() <= config.max_macs);
+        assert!(switch.station_count() <= config.max_macs);
     }
     switch.settle(now);
-    for (key, actions) in switch.flows() {
-        assert_eq!(switch.decide(key).actions, actions, "a flow does what is decided");
+    let patterns: Vec<&Pattern> = switch
+        .expected_flows()
+        .map(|(pattern, _actions)| pattern)
+        .collect();
+    for (at, pattern) in patterns.iter().enumerate() {
+        let other = patterns[..at].iter().find(|other| other.overlaps(pattern));
+        assert_eq!(other, None, "overlaps {pattern}");
     }
 });
 
@@ -60,12 +67,11 @@ fn act(switch: &mut Switch, input: &mut Input<'_>, now: &mut Instant) {
             let key = key(input);
             *now += Duration::from_millis(1);
             let verdict = switch.miss(&key, *now);
-            assert!(verdict.install.is_none() || verdict.dropped.is_none() || verdict.actions.is_empty());
+            assert!(verdict.dropped.is_none() || verdict.actions.is_empty());
         }
         1 => {
-            if let Ok(key) = UpcallKey::decode(Attrs::new(input.piece())) {
-                let _verdict = switch.miss(&key, *now);
-            }
+            let packet = Pattern::of_packet(Attrs::new(input.piece()));
+            let _verdict = switch.packet_missed(&packet, *now);
         }
         2 => change_path(switch, peer, op, *now),
         3 => {
@@ -86,17 +92,10 @@ fn act(switch: &mut Switch, input: &mut Input<'_>, now: &mut Instant) {
             let _oversize = switch.oversize(port, station(input.byte()), input.u64(), *now);
         }
         5 => {
-            let flow = Flow::decode(Attrs::new(input.piece()));
-            let seen = flow.ok().map(|flow| SeenFlow {
-                ufid: flow.ufid,
-                key: match flow.matches {
-                    FlowMatch::Canonical(key) => Some(key),
-                    FlowMatch::Other { .. } => None,
-                },
-                actions: flow.actions,
-                used_ago: flow.used.map(Duration::from_millis),
-            });
-            switch.flows_seen(seen, *now, *now);
+            if let Ok(flow) = Flow::decode(Attrs::new(input.piece())) {
+                switch.flow_seen(DumpedFlow::new(flow, 0), *now, *now);
+            }
+            switch.dump_ended(*now, *now);
         }
         6 => {
             *now += Duration::from_secs(input.byte().into());

@@ -12,6 +12,7 @@ mod cni;
 mod completion;
 mod cut;
 mod dashboard;
+mod datapath;
 mod direct;
 mod disk;
 mod docker;

@@ -36,7 +36,13 @@ fn act(lab: &mut Lab) -> Result<()> {
         .ctl(&["expose", "--without-masquerade", "10.32.0.100/24"])?;
     ping_all_pairs(&sites)?;
 
+    let host = site1.host.namespace();
+    let mac = host.mac("weave")?;
+    for network in ["192.0.2.0/24", "198.51.100.0/24"] {
+        host.ip(&["route", "add", network, "via", &site2.address.to_string()])?;
+    }
     let witness = site2.witness(site1)?;
+    host.ip(&["route", "del", "198.51.100.0/24"])?;
     for harm in harms(site1, &elsewhere)? {
         let silence = measure_silence(&sites, &harm).with_context(|| harm.clone())?;
         println!("{harm}: {silence:.0?} without a reply");
@@ -51,6 +57,13 @@ fn act(lab: &mut Lab) -> Result<()> {
         let told = site1.host.namespace().ip(&["address", "show", "dev", "weave"])?;
         Ok(told.contains("10.32.0.100/24"))
     })?;
+    let has_route = || Ok(host.ip(&["route"])?.contains("192.0.2.0/24"));
+    wait_until("the administrator's route is back", SILENCE_WHEN_BUSY, has_route)?;
+    ensure!(
+        !host.ip(&["route"])?.contains("198.51.100.0/24"),
+        "a deleted route is back"
+    );
+    ensure!(host.mac("weave")? == mac, "the host has another MAC address");
     let status = site1.host.status()?;
     ensure!(status.problems.is_empty(), "{:?}", status.problems);
     for kind in [

@@ -87,7 +87,7 @@ fn documentation_tests() -> Result<()> {
 }
 
 /// Scenarios that depend most on the kernel's datapath, for the kernels of releases
-const DATAPATH: [&str; 14] = [
+const DATAPATH: [&str; 17] = [
     "kernel-path",
     "three-hosts",
     "bridge-with-datapaths",
@@ -102,6 +102,9 @@ const DATAPATH: [&str; 14] = [
     "vxlan-sources",
     "lost-offloads",
     "change-of-back-end",
+    "first-packets-without-weaved",
+    "services-and-direct",
+    "slow-path",
 ];
 
 /// Runs the scenarios with these names, by default those about the datapath, on the kernel of a release

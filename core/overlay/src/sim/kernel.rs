@@ -1,145 +1,113 @@
-//! Simulation of the kernel: a flow table and an interpreter of actions.
+//! Simulation of the kernel's flow table, which refuses what the real one refuses.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use model::Mac;
-use openvswitch_sys::uapi::{ETH_P_8021AD, ETH_P_8021Q};
-use openvswitch_sys::{Action, FlowKey, PortNo, SetTunnel, Tag, TunnelKey, UpcallKey, Vlans};
+use openvswitch_sys::uapi::{ETH_P_IP, OVS_ACTION_ATTR_CT};
+use openvswitch_sys::{Action, FlowKey, Pattern, Ufid};
 
-use crate::{Command, SeenFlow};
+use crate::{Command, DumpedFlow};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Frame {
-    pub(crate) src: Mac,
-    pub(crate) dst: Mac,
-    /// Tags, outermost first
-    pub(crate) tags: Vec<Tag>,
-    /// Length with the Ethernet header
-    pub(crate) len: u16,
-    /// True for the DF flag
-    pub(crate) whole: bool,
-    /// True for an ICMP "too big" about another frame
-    pub(crate) too_big: Option<u16>,
-}
-
-impl Frame {
-    pub(crate) fn new(src: Mac, dst: Mac) -> Self {
-        Self {
-            src,
-            dst,
-            tags: vec![],
-            len: 100,
-            whole: false,
-            too_big: None,
-        }
-    }
-
-    /// Returns the key as the kernel parses it: at most two tags, the second only under a first
-    pub(crate) fn key(&self, in_port: PortNo, tunnel: Option<TunnelKey>) -> UpcallKey {
-        let vlans = match *self.tags.as_slice() {
-            [] => Vlans::None,
-            [outer] => Vlans::One(outer),
-            [outer, inner, ..] => Vlans::Two(outer, inner),
-        };
-        UpcallKey {
-            in_port,
-            src: self.src,
-            dst: self.dst,
-            tunnel,
-            vlans,
-            ethertype: Some(0x0800),
-            delivery: None,
-        }
-    }
-}
-
-/// Output of the interpreter
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Out {
-    Port(PortNo, Frame, Option<SetTunnel>),
-    Upcall(u64, Frame),
-}
-
-/// Executes actions; callers check that a tunnel or tag of one copy does not affect another
-pub(crate) fn execute(actions: &[Action], frame: &Frame) -> Vec<Out> {
-    let mut out = vec![];
-    run(actions, &mut frame.clone(), &mut None, &mut out);
-    out
-}
-
-fn run(actions: &[Action], frame: &mut Frame, tunnel: &mut Option<SetTunnel>, out: &mut Vec<Out>) {
-    for action in actions {
-        match action {
-            Action::Output(port) => out.push(Out::Port(*port, frame.clone(), *tunnel)),
-            Action::SetTunnel(set) => {
-                assert_ne!(set.ttl, 0, "the kernel rejects TTL 0");
-                *tunnel = Some(*set);
-            }
-            Action::PushVlan(tag) => {
-                assert!(matches!(tag.tpid, ETH_P_8021Q | ETH_P_8021AD));
-                frame.tags.insert(0, *tag);
-                frame.len += 4;
-            }
-            Action::PopVlan => {
-                assert!(!frame.tags.is_empty(), "a tag to pop");
-                frame.tags.remove(0);
-                frame.len -= 4;
-            }
-            Action::Userspace { pid, cookie } => {
-                assert_ne!(*pid, 0, "the kernel rejects port id 0");
-                out.push(Out::Upcall(*cookie, frame.clone()));
-            }
-            Action::CheckPktLen {
-                max,
-                greater,
-                less_equal,
-            } => {
-                let list = if frame.len > *max { greater } else { less_equal };
-                run(list, &mut frame.clone(), &mut tunnel.clone(), out);
-            }
-            Action::Conntrack
-            | Action::Commit
-            | Action::Recirculate(_)
-            | Action::SetDestination(_)
-            | Action::Other(..) => {
-                panic!("unknown action {action}")
-            }
-        }
-    }
+pub(crate) struct KernelFlow {
+    pub(crate) pattern: Pattern,
+    pub(crate) actions: Vec<Action>,
+    /// Only for a flow of release 0.3.0
+    pub(crate) key: Option<FlowKey>,
+    pub(crate) used: Option<Instant>,
 }
 
 /// Flow table
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Kernel {
-    pub(crate) flows: BTreeMap<FlowKey, (Vec<Action>, Option<Instant>)>,
+    pub(crate) flows: BTreeMap<Ufid, KernelFlow>,
+    /// Turns off the search for overlaps, for tables of many thousand flows
+    pub(crate) is_trusting: bool,
 }
 
 impl Kernel {
-    pub(crate) fn matching(&mut self, key: &UpcallKey, now: Instant) -> Option<Vec<Action>> {
-        let (actions, used) = self.flows.get_mut(&key.flow_key())?;
-        *used = Some(now);
-        Some(actions.clone())
+    /// Returns the actions for a packet; where a flow of release 0.3.0 overlaps another, the ids decide
+    pub(crate) fn matching(&mut self, packet: &Pattern, now: Instant) -> Option<Vec<Action>> {
+        // To the kernel, an 802.2 frame has a type that no flow names.
+        let packet = packet.of_type(packet.ethertype.unwrap_or_default());
+        let mut flows = self.flows.values_mut();
+        let flow = flows.find(|flow| {
+            flow.pattern.overlaps(&packet) && (flow.pattern.tunnel.is_none() || packet.tunnel.is_some())
+        })?;
+        flow.used = Some(now);
+        Some(flow.actions.clone())
     }
 
-    pub(crate) fn put(&mut self, key: FlowKey, actions: Vec<Action>) {
-        self.flows.entry(key).or_default().0 = actions;
+    /// Installs a flow as release 0.3.0 does
+    pub(crate) fn put_pair(&mut self, key: FlowKey, actions: Vec<Action>, used: Option<Instant>) {
+        let flow = KernelFlow {
+            pattern: Pattern::from(&key),
+            actions,
+            key: Some(key),
+            used,
+        };
+        self.flows.insert(key.ufid(), flow);
     }
 
     pub(crate) fn carry_out(&mut self, command: Command) {
-        match command {
-            Command::PutFlow(key, actions) => self.put(key, actions),
-            Command::DeleteFlow(ufid) => self.flows.retain(|key, _| key.ufid() != ufid),
+        let Command::ChangeFlow(change) = command else {
+            panic!("unexpected {command:?}");
+        };
+        let Some((pattern, actions)) = change.flow else {
+            self.flows.remove(&change.ufid);
+            return;
+        };
+        let tracks = |action: &Action| {
+            matches!(
+                action,
+                Action::Conntrack | Action::Commit | Action::Other(OVS_ACTION_ATTR_CT, _)
+            )
+        };
+        assert!(
+            pattern.ethertype == Some(ETH_P_IP) || !actions.iter().any(tracks),
+            "the kernel refuses ct in {pattern}"
+        );
+        let has_ports = !pattern.src_port.is_any() || !pattern.dst_port.is_any();
+        assert!(
+            !has_ports
+                || pattern.protocol.mask() == u8::MAX && [6, 17, 132].contains(&pattern.protocol.value()),
+            "the kernel refuses the ports of {pattern}"
+        );
+        let others = self.flows.iter().filter(|(ufid, _flow)| **ufid != change.ufid);
+        for (_ufid, other) in others.take_while(|_| !self.is_trusting) {
+            // The kernel looks up the new key, whose wildcards are zero.
+            let is_covered = other.pattern.src == pattern.src && other.pattern.dst() == pattern.dst();
+            let may_overlap = other.key.is_some() && !is_covered;
+            assert!(
+                may_overlap || !other.pattern.overlaps(&pattern),
+                "{pattern} overlaps {}",
+                other.pattern
+            );
         }
+        let used = self.flows.get(&change.ufid).and_then(|flow| flow.used);
+        let flow = KernelFlow {
+            pattern,
+            actions,
+            key: None,
+            used,
+        };
+        self.flows.insert(change.ufid, flow);
     }
 
-    pub(crate) fn dump(&self, now: Instant) -> Vec<SeenFlow> {
-        let seen = self.flows.iter().map(|(key, (actions, used))| SeenFlow {
-            ufid: Some(key.ufid()),
-            key: Some(*key),
-            actions: actions.clone(),
-            used_ago: used.map(|used| now.duration_since(used)),
+    pub(crate) fn dump(&self, now: Instant) -> Vec<DumpedFlow> {
+        let dumped = self.flows.iter().map(|(ufid, flow)| DumpedFlow {
+            ufid: Some(*ufid),
+            pattern: Some(flow.pattern),
+            key: flow.key,
+            actions: flow.actions.clone(),
+            used_ago: flow.used.map(|used| now.duration_since(used)),
         });
-        seen.collect()
+        dumped.collect()
+    }
+
+    /// Returns the patterns and actions of all flows
+    pub(crate) fn table(&self) -> BTreeMap<Pattern, Vec<Action>> {
+        let flows = self.flows.values();
+        flows.map(|flow| (flow.pattern, flow.actions.clone())).collect()
     }
 }

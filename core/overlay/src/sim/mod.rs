@@ -5,18 +5,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use model::{Mac, ShortId};
 use openvswitch_sys::PortNo;
 use proptest::prelude::*;
 
-use crate::{Admission, PortRole, Routes};
-use kernel::Frame;
+use crate::{Admission, PortRole};
+use frame::Frame;
 use net::{Graph, name};
-use world::{Ovs, TAP, VXLAN, World};
+use world::World;
 
-pub(crate) mod kernel;
+pub(crate) mod datapath;
+pub(crate) mod frame;
+mod kernel;
 pub(crate) mod net;
 mod world;
 
@@ -172,10 +173,7 @@ impl Lab {
                 let now = self.world.now;
                 for n in 0..hosts {
                     if self.world.is_ovs(n) {
-                        let ovs = self.world.ovs(n);
-                        let dump = ovs.kernel.dump(now);
-                        ovs.switch.flows_seen(dump, now, now);
-                        assert_eq!(ovs.switch.poll_output(), None, "all flows are correct");
+                        assert_eq!(self.world.ovs(n).audit(now), 0, "all flows are correct");
                     }
                 }
             }
@@ -221,10 +219,12 @@ impl Lab {
             whole,
             ..self.frame(src, dst, long)
         };
+        // A datapath returns such a frame, and a bridge drops it.
+        if from == to {
+            return;
+        }
         let delivered = self.world.send(host, port, frame.clone());
-        if (host, port) == (owner, owner_port) {
-            assert!(delivered.is_empty());
-        } else if delivered.iter().any(|(_, _, frame)| frame.too_big.is_some()) {
+        if delivered.iter().any(|(_, _, frame)| frame.too_big.is_some()) {
             assert!(long && whole, "only such a frame may be refused");
             let [(n, back, answer)] = delivered.as_slice() else {
                 panic!("expected one reply: {delivered:?}");
@@ -263,7 +263,7 @@ proptest! {
     }
 
     #[test]
-    fn restarted_switch_keeps_flows_until_settled(
+    fn restarted_switch_forwards_before_it_knows_its_peers(
         (mut ovs, parents, extra, kinds) in labs(),
         before in prop::collection::vec(steps(), 0..10),
         after in prop::collection::vec(steps(), 0..10),
@@ -277,41 +277,14 @@ proptest! {
             lab.broadcast(who, false);
             lab.unicast(0, who, false, false);
         }
-        let world = &mut lab.world;
-        let (flows, now) = (world.ovs(0).kernel.flows.clone(), world.now);
-
-        // It starts with ports and flows, and no known peers.
-        let alone: Arc<dyn Routes> = Arc::new(Graph { ids: [(0, world.graph.id(0))].into(), ..Graph::default() }.routes(0));
-        let ports = world.hosts[0].ports.clone();
-        let paths = world.paths.clone();
-        let graph = world.graph.clone();
-        let host = world.ovs(0);
-        let mut fresh = Ovs::new(&alone, Arc::clone(&host.shared), now);
-        for port in ports {
-            fresh.switch.port_added(port, PortRole::Container, now);
+        restart(&mut lab.world, 0);
+        // Its peers are still unknown.
+        for who in 1..lab.stations.len() {
+            lab.unicast(0, who, false, false);
         }
-        fresh.kernel = std::mem::take(&mut host.kernel);
-        let dump = fresh.kernel.dump(now);
-        fresh.switch.flows_seen(dump, now, now);
-        let later = now + Duration::from_secs(2);
-        fresh.switch.set_routes(Arc::new(graph.routes(0)), later);
-        for (_, to) in paths.keys().filter(|(from, _)| *from == 0) {
-            fresh.switch.set_ingress(name(*to), Admission::Pending, later);
-            fresh
-                .switch
-                .set_ingress(name(*to), Admission::From(world::address(*to)), later);
-            fresh.switch.set_path(name(*to), paths.get(&(0, *to)).copied(), later);
-        }
-        fresh.switch.handle_timeout(later);
-        prop_assert_eq!(fresh.switch.poll_output(), None, "no changes");
-        prop_assert_eq!(fresh.kernel.flows.len(), flows.len());
-
-        fresh.switch.settle(later);
-        fresh.drain();
-        *host = fresh;
-        lab.world.now = later;
+        lab.broadcast(0, false);
+        reconnect(&mut lab.world, 0);
         lab.world.check_flows();
-        // Correct flows survive; others are installed again by their next frame.
         for step in after {
             lab.apply(step);
             lab.world.check_flows();
@@ -319,54 +292,50 @@ proptest! {
     }
 }
 
+/// Starts a new switch on the ports and flows of a host, without any known peer
+fn restart(world: &mut World, n: usize) {
+    let alone = Graph {
+        ids: [(n, world.graph.id(n))].into(),
+        ..Graph::default()
+    };
+    let now = world.now;
+    let mut fresh = world::datapath(Arc::new(alone.routes(n)), now);
+    for port in &world.hosts[n].ports {
+        fresh.switch.port_added(*port, PortRole::Container, now);
+    }
+    fresh.kernel = std::mem::take(&mut world.ovs(n).kernel);
+    fresh.audit(now);
+    fresh.switch.end_adoption(now);
+    fresh.drain();
+    *world.ovs(n) = fresh;
+}
+
+/// Gives a restarted switch its peers; returns the number of commands until it has settled
+fn reconnect(world: &mut World, n: usize) -> usize {
+    let (routes, paths, now) = (world.graph.routes(n), world.paths.clone(), world.now);
+    let ovs = world.ovs(n);
+    ovs.switch.set_routes(Arc::new(routes), now);
+    for ((_from, to), path) in paths.range((n, 0)..(n + 1, 0)) {
+        for admission in [Admission::Pending, Admission::From(world::address(*to))] {
+            ovs.switch.set_ingress(name(*to), admission, now);
+        }
+        ovs.switch.set_path(name(*to), Some(*path), now);
+    }
+    ovs.switch.settle(now);
+    ovs.drain()
+}
+
 #[test]
-fn established_traffic_survives_restart() {
+fn a_restart_changes_no_flow() {
     let mut lab = Lab::new(&[true, true, true], &[0, 0, 1], &[], &[1]);
-    for (from, to) in [(0, 1), (1, 0), (2, 1), (1, 2), (0, 4), (4, 0)] {
+    for (from, to) in [(0, 1), (1, 0), (2, 1), (1, 2), (0, 4), (4, 0), (0, 2), (2, 0)] {
         lab.unicast(from, to, false, false);
     }
-    let world = &mut lab.world;
-    let now = world.now;
-    let before: Vec<_> = world
-        .ovs(1)
-        .kernel
-        .flows
-        .iter()
-        .map(|(key, (actions, _))| (*key, actions.clone()))
-        .collect();
-    let ports = world.hosts[1].ports.clone();
-    let routes: Arc<dyn Routes> = Arc::new(world.graph.routes(1));
-    let paths: Vec<_> = [0, 2].map(|to| (name(to), world.paths[&(1, to)])).into();
-    let host = world.ovs(1);
-    let mut fresh = Ovs::new(&routes, Arc::clone(&host.shared), now);
-    for port in ports {
-        fresh.switch.port_added(port, PortRole::Container, now);
-    }
-    fresh.kernel = std::mem::take(&mut host.kernel);
-    fresh.switch.flows_seen(fresh.kernel.dump(now), now, now);
-    for (to, path) in [0, 2].into_iter().zip(paths) {
-        let (peer, path) = path;
-        fresh.switch.set_ingress(peer, Admission::Pending, now);
-        fresh
-            .switch
-            .set_ingress(peer, Admission::From(world::address(to)), now);
-        fresh.switch.set_path(peer, Some(path), now);
-    }
-    fresh.switch.settle(now);
-    assert_eq!(fresh.switch.poll_output(), None, "every flow was correct");
-    let after: Vec<_> = fresh
-        .switch
-        .flows()
-        .map(|(key, actions)| (*key, actions.to_vec()))
-        .collect();
-    let sorted = |mut flows: Vec<_>| {
-        flows.sort();
-        flows
-    };
-    assert_eq!(sorted(after), sorted(before));
-    assert_eq!(
-        fresh.switch.counters().flows_adopted as usize,
-        fresh.switch.flow_count()
-    );
-    let _ports = (VXLAN, TAP);
+    let before = lab.world.ovs(1).kernel.table();
+    restart(&mut lab.world, 1);
+    assert_eq!(reconnect(&mut lab.world, 1), 0);
+    let ovs = lab.world.ovs(1);
+    assert_eq!(ovs.kernel.table(), before);
+    let counters = ovs.switch.counters();
+    assert_eq!((counters.flows_put, counters.flows_deleted), (0, 0));
 }

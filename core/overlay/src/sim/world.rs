@@ -10,11 +10,11 @@ use openvswitch_sys::uapi::{ETH_P_8021AD, ETH_P_8021Q};
 use openvswitch_sys::{PortNo, SetTunnel, Tag, TunnelKey};
 use path::vlan::PeerTags;
 
-use super::kernel::{Frame, Kernel, Out, execute};
+use super::datapath::{Out, Ovs};
+use super::frame::Frame;
 use super::net::{Graph, name};
 use crate::{
-    Admission, Config, Forwarding, Inject, MacTable, Mode, Neighbor, Path, PortRole, Routes, Switch,
-    SwitchOutput, Tunnel,
+    Admission, Config, Forwarding, Inject, MacTable, Mode, Neighbor, Path, PortRole, Routes, Switch, Tunnel,
 };
 
 pub(crate) const VXLAN: PortNo = PortNo(1);
@@ -22,12 +22,6 @@ pub(crate) const TAP: PortNo = PortNo(2);
 
 pub(crate) fn address(n: usize) -> IpAddr {
     Ipv4Addr::new(192, 0, 2, n as u8).into()
-}
-
-pub(crate) struct Ovs {
-    pub(crate) switch: Switch,
-    pub(crate) kernel: Kernel,
-    pub(crate) shared: Arc<MacTable>,
 }
 
 pub(crate) enum Plug {
@@ -65,8 +59,9 @@ impl World {
         let host = |n: usize| {
             let routes: Arc<dyn Routes> = Arc::new(graph.routes(n));
             let (plug, mode) = if ovs[n] {
-                let shared = Arc::new(MacTable::new(4096, n as u64));
-                (Plug::Ovs(Box::new(Ovs::new(&routes, shared, now))), Mode::Tagged)
+                let mut ovs = datapath(Arc::clone(&routes), now);
+                ovs.switch.end_adoption(now);
+                (Plug::Ovs(Box::new(ovs)), Mode::Tagged)
             } else {
                 (
                     Plug::Bridge(BTreeMap::new(), MacTable::new(4096, n as u64)),
@@ -223,23 +218,8 @@ impl World {
         delivered: &mut Vec<(usize, PortNo, Frame)>,
     ) {
         let now = self.now;
-        let key = frame.key(port, tunnel);
-        let ovs = self.ovs(n);
-        let lists = match ovs.kernel.matching(&key, now) {
-            Some(actions) => vec![actions],
-            None => {
-                let verdict = ovs.switch.miss(&key, now);
-                ovs.drain();
-                if let Some(key) = verdict.install {
-                    ovs.kernel.put(key, verdict.actions.clone());
-                }
-                std::iter::once(verdict.actions).chain(verdict.further).collect()
-            }
-        };
-        for actions in lists {
-            let out = execute(&actions, frame);
-            self.emit(n, port, out, todo, delivered);
-        }
+        let run = self.ovs(n).receive(port, tunnel, frame, now);
+        self.emit(n, port, run.out, todo, delivered);
     }
 
     fn emit(
@@ -277,7 +257,8 @@ impl World {
                         (_, Some(fragment)) => (frame, fragment),
                         (_, None) => continue,
                     };
-                    self.emit(n, in_port, execute(&actions, &frame), todo, delivered);
+                    let out = self.ovs(n).execute(&actions, &frame, now);
+                    self.emit(n, in_port, out, todo, delivered);
                 }
             }
         }
@@ -372,51 +353,26 @@ impl World {
         }
     }
 
-    /// Checks that the kernel has the expected flows, with the actions of new decisions
-    pub(crate) fn check_flows(&self) {
-        for (n, host) in self.hosts.iter().enumerate() {
-            let Plug::Ovs(ovs) = &host.plug else { continue };
-            let kernel: BTreeMap<_, _> = ovs
-                .kernel
-                .flows
-                .iter()
-                .map(|(key, (actions, _))| (*key, actions.as_slice()))
-                .collect();
-            let believed: BTreeMap<_, _> = ovs.switch.flows().map(|(key, actions)| (*key, actions)).collect();
-            assert_eq!(kernel, believed, "host {n}");
-            for (key, actions) in believed {
-                let decision = ovs.switch.decide(&key);
-                assert!(decision.cacheable, "host {n}: {key} must not be a flow");
-                assert_eq!(decision.actions, actions, "host {n}: {key}");
+    /// Checks that each kernel has the flows that its switch would plan now
+    pub(crate) fn check_flows(&mut self) {
+        for host in &mut self.hosts {
+            if let Plug::Ovs(ovs) = &mut host.plug {
+                ovs.check_flows(self.now);
             }
         }
     }
 }
 
-impl Ovs {
-    pub(crate) fn new(routes: &Arc<dyn Routes>, shared: Arc<MacTable>, now: Instant) -> Self {
-        let config = Config {
-            mtu: 1450,
-            oversize_pid: Some(7),
-            ..Config::default()
-        };
-        let mut switch = Switch::new(config, Arc::clone(routes), Arc::clone(&shared), now);
-        switch.port_added(VXLAN, PortRole::Vxlan, now);
-        switch.port_added(TAP, PortRole::Tap, now);
-        Self {
-            switch,
-            kernel: Kernel::default(),
-            shared,
-        }
-    }
-
-    /// Executes the outputs of the switch
-    pub(crate) fn drain(&mut self) {
-        while let Some(output) = self.switch.poll_output() {
-            match output {
-                SwitchOutput::Command(command) => self.kernel.carry_out(command),
-                SwitchOutput::Event(_) => {}
-            }
-        }
-    }
+/// Returns a datapath with a VXLAN port and a TAP, whose switch has begun to adopt flows
+pub(crate) fn datapath(routes: Arc<dyn Routes>, now: Instant) -> Ovs {
+    let config = Config {
+        mtu: 1450,
+        oversize_pid: Some(7),
+        ..Config::default()
+    };
+    let mut ovs = Ovs::new(config, routes, now);
+    ovs.switch.begin_adoption();
+    ovs.switch.port_added(VXLAN, PortRole::Vxlan, now);
+    ovs.switch.port_added(TAP, PortRole::Tap, now);
+    ovs
 }

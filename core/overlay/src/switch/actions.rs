@@ -8,6 +8,7 @@ use model::{ShortId, Vni};
 use openvswitch_sys::{Action, PortNo, SetTunnel, Tag};
 
 use super::cookie::Cookie;
+use super::ingress::Ingress;
 use crate::Tunnel;
 
 /// Destinations of the copies of a frame
@@ -19,6 +20,8 @@ pub(super) struct Copies {
     /// Copies for the sleeve: TAP and tags
     pub(super) sleeve: Vec<(PortNo, PeerTag)>,
     pub(super) tunnels: Vec<TunnelCopy>,
+    /// Actions of an earlier process, which replace the copies for the sleeve and the tunnels
+    pub(super) held: Option<Vec<Action>>,
 }
 
 /// Peers in the tags of a copy for the TAP
@@ -92,8 +95,16 @@ impl TunnelCopy {
 }
 
 impl Copies {
+    /// Returns no copies of a frame with this origin
+    pub(super) fn of(from: &Ingress) -> Self {
+        Self {
+            pops: from.way.tag_count(),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
-        self.local.is_empty() && self.sleeve.is_empty() && self.tunnels.is_empty()
+        self.local.is_empty() && self.sleeve.is_empty() && self.tunnels.is_empty() && self.held.is_none()
     }
 
     /// Converts the copies to action lists that the kernel accepts; nearly always one
@@ -103,6 +114,11 @@ impl Copies {
         for port in &self.local {
             list.room(OUTPUT, &mut lists);
             list.actions.push(Action::Output(*port));
+        }
+        if let Some(held) = &self.held {
+            list.actions.extend_from_slice(held);
+            list.finish(&mut lists);
+            return lists;
         }
         for (port, tag) in &self.sleeve {
             list.room(TAP_COPY, &mut lists);
@@ -198,6 +214,7 @@ mod tests {
                     )),
                 })
                 .collect(),
+            held: None,
         }
     }
 

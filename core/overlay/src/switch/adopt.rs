@@ -1,66 +1,53 @@
-//! Dumps of the kernel's flows: adoption at the start, later expiry and repair.
+//! The start on the flows of an earlier process.
+//!
+//! ```text
+//!  begin_adoption ─► flow_seen … ─► end_adoption ──────────────► settle
+//!  │ the kernel's flows stay as they are │ flows follow their plans; │ all flows follow
+//!  │                                     │ ways and paths are held   │ the present topology
+//! ```
+//! The switch adopts what the flows know, not their form: stations, accepted ways, and paths. So the flows for pairs of
+//! stations that release 0.3.0 installs serve as well as stages do. They are deleted once the stages are in place.
 
-use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use model::{bump, later};
-use openvswitch_sys::{Action, FlowKey, Ufid};
+use model::{Mac, ShortId, Vni, bump};
+use openvswitch_sys::{Action, Pattern, Ufid};
 
-use super::decide::{Depends, Target};
+use super::audit::DumpedFlow;
 use super::flows::Installed;
-use super::replies::is_delivery;
-use super::{Place, PortRole, Switch};
-
-/// Flow in a dump
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SeenFlow {
-    /// Id; all flows of the switch have one
-    pub ufid: Option<Ufid>,
-    /// Key, if the switch may have installed the flow
-    pub key: Option<FlowKey>,
-    /// Actions
-    pub actions: Vec<Action>,
-    /// Time since its last frame; `None` if it never matched one
-    pub used_ago: Option<Duration>,
-}
+use super::held::Held;
+use super::ingress::Way;
+use super::stages::{Lane, Life, Stage, pair_key};
+use super::{Place, Switch};
 
 impl Switch {
-    /// Processes a complete dump of the kernel's flows, which was requested at `requested`
+    /// Leaves the kernel's flows alone until [`Switch::end_adoption`], and has [`Switch::flow_seen`] adopt them
     ///
-    /// Flows in use refresh the stations of their sources; idle flows are deleted. Unknown flows are adopted before
-    /// [`Switch::settle`] and deleted afterwards. A missing flow is forgotten, so that its next frame installs it
-    /// again; a changed flow is repaired.
-    pub fn flows_seen(&mut self, dump: impl IntoIterator<Item = SeenFlow>, requested: Instant, now: Instant) {
-        let mut missing: BTreeMap<Ufid, ()> = self
-            .flows
-            .iter()
-            .filter(|(_, flow)| later(flow.put, IN_FLIGHT) < requested)
-            .map(|(ufid, _)| (*ufid, ()))
-            .collect();
-        for seen in dump {
-            let used = seen.used_ago.and_then(|ago| requested.checked_sub(ago));
-            let ours = seen.key.zip(seen.ufid).filter(|(key, ufid)| key.ufid() == *ufid);
-            let Some((key, ufid)) = ours else {
-                self.foreign(seen.ufid);
-                continue;
-            };
-            missing.remove(&ufid);
-            if self.flows.get(&ufid).is_none() {
-                self.unknown_flow(ufid, key, seen.actions, used, requested, now);
-            } else {
-                self.known_flow(&ufid, &seen.actions, used, requested, now);
-            }
-        }
-        for ufid in missing.into_keys() {
-            bump(&mut self.counters.flows_repaired);
-            self.flows.remove(&ufid);
-        }
-        self.delete_idle(now);
-        self.delete_denials();
-        self.install_all_deliveries(now);
+    /// Call it before the first port is added.
+    pub const fn begin_adoption(&mut self) {
+        self.is_adopting = true;
     }
 
-    /// Ends the protection of adopted flows
+    /// Brings all flows to their plans; call it once the policies are known
+    pub fn end_adoption(&mut self, now: Instant) {
+        if !std::mem::take(&mut self.is_adopting) {
+            return;
+        }
+        let mut samples = Vec::new();
+        for ufid in std::mem::take(&mut self.pair_flows).into_keys() {
+            samples.extend(self.retire_pair_flow(ufid));
+        }
+        self.reconcile_all(now);
+        for sample in samples {
+            if let Ok(planned) = self.state.plan(&sample)
+                && planned.life < Life::Short
+            {
+                self.install(planned, self.owner(&sample), now);
+            }
+        }
+    }
+
+    /// Ends the trust in the ways and paths of the earlier process
     ///
     /// Call it when every neighbor has reconnected or timed out; without adopted flows, at once.
     pub fn settle(&mut self, now: Instant) {
@@ -68,23 +55,19 @@ impl Switch {
             return;
         }
         for ufid in std::mem::take(&mut self.foreign) {
-            self.delete(&ufid);
+            // A dump also has flows of the switch that it has just deleted, and may have installed again since.
+            if self.flows.get(&ufid).is_none() {
+                self.delete(ufid);
+            }
         }
-        let departed: Vec<_> = self
-            .state
-            .macs
-            .peers()
-            .filter(|id| self.state.routes.peer(*id).is_none())
-            .collect();
-        let mut gone = vec![];
+        self.state.held = Held::default();
+        let peers = self.state.macs.peers();
+        let departed: Vec<_> = peers.filter(|id| self.state.routes.peer(*id).is_none()).collect();
         for id in departed {
-            gone.extend(self.state.macs.forget_place(Place::Peer(id)));
+            let gone = self.state.macs.forget_place(Place::Peer(id));
+            self.stations_changed(&gone, now);
         }
-        self.macs_changed(&gone, now);
-        for ufid in self.flows.select(|flow| flow.adopted) {
-            self.flows.release(ufid);
-            self.reconsider(&ufid, now);
-        }
+        self.topology_changed(now);
     }
 
     /// Returns true after [`Switch::settle`]
@@ -92,138 +75,147 @@ impl Switch {
         self.settled
     }
 
-    fn foreign(&mut self, ufid: Option<Ufid>) {
-        // A flow without an id cannot be deleted; the counter makes it visible.
-        bump(&mut self.counters.flows_foreign);
-        match ufid {
-            Some(ufid) if self.settled => self.delete(&ufid),
-            Some(ufid) if self.foreign.len() < self.config.max_flows => {
-                self.foreign.insert(ufid);
-            }
-            Some(_) | None => {}
-        }
-    }
-
-    fn unknown_flow(
-        &mut self,
-        ufid: Ufid,
-        key: FlowKey,
-        mut actions: Vec<Action>,
-        used: Option<Instant>,
-        requested: Instant,
-        now: Instant,
-    ) {
-        if self.settled || self.flows.len() >= self.config.max_flows {
-            self.foreign(Some(ufid));
-            return;
-        }
+    /// Records a flow of the earlier process, and learns what it knows
+    pub(super) fn adopt(&mut self, ufid: Ufid, pattern: Pattern, flow: DumpedFlow, now: Instant) {
         bump(&mut self.counters.flows_adopted);
-        // The netlink socket of the previous process is closed, or its id is reused.
-        if self
+        let used = flow.used_ago.and_then(|ago| now.checked_sub(ago));
+        let mut actions = flow.actions;
+        // The netlink socket of the earlier process is closed, or its id is reused.
+        let is_redirected = self
             .state
             .oversize_pid
-            .is_some_and(|pid| redirect(&mut actions, pid))
-        {
-            self.put(key, actions.clone());
+            .is_some_and(|pid| redirect(&mut actions, pid));
+        // A flow that was never used is the weakest evidence.
+        let evidence = used.or_else(|| now.checked_sub(self.config.flow_idle));
+        if !self.settled {
+            self.learn_from(&pattern, &actions, evidence.unwrap_or(now));
         }
-        // A group's flow floods unless it drops, in any version of weaved.
-        let floods = key.dst.is_group() && !actions.is_empty();
-        self.flows.insert(
-            ufid,
-            Installed {
-                key,
-                actions,
-                depends: Depends {
-                    source: None,
-                    target: if floods { Target::Tree } else { Target::Here },
-                },
-                adopted: true,
-                used: used.unwrap_or(now),
-                created: now,
-                put: now,
-                owner: self.state.owner(&key),
-            },
-        );
-        // A flow that was never used was still installed for a frame, and idle flows are deleted.
-        if let Some(used) = used.or_else(|| requested.checked_sub(self.config.flow_idle)) {
-            self.learn_from_flow(&key, used);
+        if let Some(key) = flow.key.filter(|key| key.ufid() == ufid) {
+            self.pair_flows.insert(ufid, (key, actions.clone()));
+        }
+        let adopted = Installed {
+            pattern,
+            actions,
+            // Its plan gives it a longer one.
+            life: Life::Short,
+            owner: self.owner(&pattern),
+            created: now,
+            used: used.unwrap_or(now),
+            put: now,
+            dumped: None,
+        };
+        self.flows.insert(ufid, adopted);
+        if is_redirected && !self.pair_flows.contains_key(&ufid) {
+            self.put(ufid, true, now);
         }
     }
 
-    fn known_flow(
-        &mut self,
-        ufid: &Ufid,
-        actions: &[Action],
-        used: Option<Instant>,
-        requested: Instant,
-        now: Instant,
-    ) {
-        let Some(flow) = self.flows.get_mut(ufid) else {
+    /// Deletes a flow of release 0.3.0; returns a packet for the flow that replaces it in the first stage
+    fn retire_pair_flow(&mut self, ufid: Ufid) -> Option<Pattern> {
+        let mut pattern = self.flows.remove(&ufid)?.pattern;
+        let stage = Stage::of(&pattern);
+        pattern.recirc_id = Stage::Source.pattern().recirc_id;
+        // The kernel refuses the flow for an echo or for tagged frames while the old one covers it. All other old
+        // flows forward until the stages are complete.
+        let successor = self.state.plan(&pattern).ok().filter(|_planned| stage.is_some());
+        let is_in_the_way = successor.is_some_and(|planned| planned.pattern.exact_dst().is_some());
+        bump(&mut self.counters.flows_deleted);
+        match (stage, is_in_the_way) {
+            (Some(_first), true) => self.flows.send(ufid, Some(Stage::Source), true),
+            (Some(_first), false) => self.flows.send(ufid, None, true),
+            // After the flows that lead to it
+            (None, _) => self.flows.send(ufid, Some(Stage::Pairs), true),
+        }
+        stage.map(|_first| pattern)
+    }
+
+    fn learn_from(&mut self, pattern: &Pattern, actions: &[Action], used: Instant) {
+        let key = pair_key(pattern);
+        let own = self.state.routes.own_short_id();
+        let stage = Stage::of(pattern);
+        let way = match stage {
+            Some(Stage::Destination(Lane::Sleeve(peer))) => Way::of_sleeve(key.in_port, peer),
+            Some(_) | None => self.state.way(&key),
+        };
+        let is_local = pattern.in_port.is_none_or(|port| self.state.is_local(port));
+        let vni = self.state.vni(way).ok().filter(|_vni| !is_local);
+        if !is_local && (vni.is_none() || !self.state.ports.contains_key(&way.in_port)) {
+            return;
+        }
+        let is_relay = vni.is_some_and(|vni| vni.destination() != own);
+        if stage == Some(Stage::Source) {
+            self.state.held.ways.extend(vni.map(|_vni| way));
+            if !is_relay && !key.src.is_group() && key.src != Mac::ZERO {
+                let place = vni.map_or(Place::Port(key.in_port), |vni| Place::Peer(vni.source()));
+                self.adopt_station(key.src, place, used);
+            }
+        }
+        if let [Action::SetDestination(host), ..] = actions {
+            self.state.host_mac.get_or_insert(*host);
+        }
+        let departure = departure(actions);
+        let Some(first_hop) = departure.first().and_then(|action| own_vni(action, own)) else {
             return;
         };
-        let key = flow.key;
-        if let Some(used) = used {
-            flow.used = flow.used.max(used);
-        }
-        let changed = !flow.adopted && flow.actions != actions && later(flow.put, IN_FLIGHT) < requested;
-        let repaired = changed.then(|| {
-            flow.put = now;
-            flow.actions.clone()
-        });
-        // Repair first: learning from the flow may change or delete it.
-        if let Some(actions) = repaired {
-            bump(&mut self.counters.flows_repaired);
-            self.put(key, actions);
-        }
-        if let Some(used) = used {
-            self.learn_from_flow(&key, used);
-        }
-    }
-
-    /// Learns the location of a flow's source from the last use of the flow
-    fn learn_from_flow(&mut self, key: &FlowKey, used: Instant) {
-        let Some(place) = self.source_place(key) else {
-            return;
-        };
-        match (self.state.macs.place(key.src), self.state.macs.seen(key.src)) {
-            (Some(known), _) if known == place => self.learn(key.src, place, used),
-            // If two adopted flows disagree, the one used last is right; an upcall is better evidence than any
-            // older flow.
-            (Some(_), Some(seen)) if seen >= used => {}
-            (Some(_), _) if self.settled => {}
-            (Some(_) | None, _) => self.learn(key.src, place, used),
-        }
-    }
-
-    /// Returns the location of a flow's source; unlike for a frame, its peer may still be unknown
-    fn source_place(&self, key: &FlowKey) -> Option<Place> {
-        match self.state.ports.get(&key.in_port)? {
-            _ if key.src.is_group() || key.src == model::Mac::ZERO => None,
-            PortRole::Container | PortRole::Host => Some(Place::Port(key.in_port)),
-            PortRole::Vxlan | PortRole::Tap => {
-                let vni = self.state.vni(key).ok()?;
-                let own = self.state.routes.own_short_id();
-                (vni.destination() == own && vni.source() != own).then(|| Place::Peer(vni.source()))
+        let held = &mut self.state.held;
+        let is_flood = key.dst.is_group() || stage == Some(Stage::Tree);
+        match vni {
+            // The return of an echo
+            Some(_) if key.src == Mac::ZERO && key.dst == super::ECHO => {}
+            Some(vni) if is_relay => drop(held.unicasts.insert(vni, departure.to_vec())),
+            Some(_) => drop(held.trees.insert(Some(way), departure.to_vec())),
+            None if is_flood => drop(held.trees.insert(None, departure.to_vec())),
+            // The copies of a tagged frame to an unknown station tell nothing about that station.
+            None if has_local_copies(actions, departure) => {}
+            None => {
+                held.unicasts.insert(first_hop, departure.to_vec());
+                if self.state.macs.place(key.dst).is_none() {
+                    let long_ago = used.checked_sub(self.config.flow_idle).unwrap_or(used);
+                    self.learn(key.dst, Place::Peer(first_hop.destination()), long_ago);
+                }
             }
         }
     }
 
-    fn delete_idle(&mut self, now: Instant) {
-        let crowded = self.flows.len() > (self.config.max_flows / 4).saturating_mul(3);
-        let idle = if crowded {
-            self.config.flow_idle_crowded
-        } else {
-            self.config.flow_idle
-        };
-        let settled = self.settled;
-        let old = self.flows.select(|flow| {
-            (settled || !flow.adopted)
-                && !is_delivery(&flow.key)
-                && now.saturating_duration_since(flow.used) > idle
-        });
-        for ufid in old {
-            self.delete(&ufid);
+    /// If two flows disagree about a station, the one used last is right
+    fn adopt_station(&mut self, mac: Mac, place: Place, used: Instant) {
+        let is_known_elsewhere = self.state.macs.place(mac).is_some_and(|known| known != place);
+        if !is_known_elsewhere || self.state.macs.seen(mac).is_some_and(|seen| seen < used) {
+            self.learn(mac, place, used);
         }
+    }
+}
+
+/// Returns the last actions of a flow, which send its packets to other hosts
+fn departure(actions: &[Action]) -> &[Action] {
+    let leaves = |action: &Action| {
+        matches!(
+            action,
+            Action::SetTunnel(_) | Action::PushVlan(_) | Action::CheckPktLen { .. }
+        )
+    };
+    actions
+        .iter()
+        .position(leaves)
+        .map_or(&[], |first| &actions[first..])
+}
+
+/// Returns true if a flow sends to ports of this host before its departure
+fn has_local_copies(actions: &[Action], departure: &[Action]) -> bool {
+    let mut before = actions.iter().rev().skip(departure.len());
+    before.any(|action| matches!(action, Action::Output(_)))
+}
+
+/// Returns the VNI that the first action of a departure gives a frame of this host
+fn own_vni(action: &Action, own: ShortId) -> Option<Vni> {
+    if let Action::CheckPktLen { less_equal, .. } = action {
+        own_vni(less_equal.first()?, own)
+    } else if let Action::SetTunnel(tunnel) = action {
+        Some(Vni::truncated(tunnel.id as u32))
+    } else if let Action::PushVlan(tag) = action {
+        Some(Vni::new(own, ShortId::truncated(tag.vid)))
+    } else {
+        None
     }
 }
 
@@ -232,22 +224,11 @@ impl Switch {
 fn redirect(actions: &mut [Action], to: u32) -> bool {
     let mut changed = false;
     for action in actions {
-        match action {
-            Action::CheckPktLen { greater, .. } => changed |= redirect(greater, to),
-            Action::Userspace { pid, .. } => changed |= std::mem::replace(pid, to) != to,
-            Action::Output(_)
-            | Action::SetTunnel(_)
-            | Action::PushVlan(_)
-            | Action::PopVlan
-            | Action::Conntrack
-            | Action::Commit
-            | Action::Recirculate(_)
-            | Action::SetDestination(_)
-            | Action::Other(..) => {}
+        if let Action::CheckPktLen { greater, .. } = action {
+            changed |= redirect(greater, to);
+        } else if let Action::Userspace { pid, .. } = action {
+            changed |= std::mem::replace(pid, to) != to;
         }
     }
     changed
 }
-
-/// Maximum time until the kernel has executed a command: an earlier dump may not show its effect
-const IN_FLIGHT: Duration = Duration::from_secs(1);

@@ -1,17 +1,25 @@
 //! Changes of the topology, of paths and of ports; each updates only the dependent flows.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
 use model::{PeerName, ShortId};
-use openvswitch_sys::{Action, PortNo};
+use openvswitch_sys::{Action, Pattern, PortNo};
 
-use super::decide::{Depends, Target};
+use super::held::has_output;
+use super::ingress::Way;
 use super::proved::Admission;
+use super::stages::{Lane, Stage, is_flood, pair_key};
 use super::{Place, PortRole, Switch};
-use crate::{Carries, Path, Routes};
+use crate::{DropReason, Path, Routes};
+
+/// All that the flows of a peer's stations have from the topology
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct PeerView {
+    departure: Result<Vec<Action>, DropReason>,
+    expected_way: Option<Way>,
+}
 
 impl Switch {
     /// Sets the filter for a neighbor's frames on the VXLAN port
@@ -19,37 +27,24 @@ impl Switch {
     /// It is independent of the path that frames *to* the neighbor take: each side chooses its own path.
     pub fn set_ingress(&mut self, neighbor: PeerName, admission: Admission, now: Instant) {
         let address = admission.address();
-        let before = self.state.proved.set(neighbor, address);
-        if admission != Admission::Pending {
-            self.drop_adopted_from_elsewhere(neighbor, address);
-        }
-        if before == address {
-            return;
-        }
-        let depends_on = |outer: IpAddr| Some(outer) == before || Some(outer) == address;
-        let affected = self
-            .flows
-            .select(|flow| flow.key.tunnel.is_some_and(|tunnel| depends_on(tunnel.src)));
-        for ufid in affected {
-            self.reconsider(&ufid, now);
-        }
-    }
-
-    /// Deletes a neighbor's adopted flows, except those from its proved address
-    fn drop_adopted_from_elsewhere(&mut self, neighbor: PeerName, address: Option<IpAddr>) {
-        if self.settled {
-            return;
-        }
-        let Some(id) = self.state.routes.short_id(neighbor) else {
-            return;
+        let is_new = self.state.proved.set(neighbor, address) != address;
+        let id = self.state.routes.short_id(neighbor);
+        let is_disproved = |way: &&Way| {
+            let is_elsewhere = way.outer().is_some_and(|outer| Some(outer) != address);
+            let source = self.state.vni(**way).ok().map(model::Vni::source);
+            admission != Admission::Pending && is_elsewhere && source == id
         };
-        let elsewhere = self.flows.select(|flow| {
-            let from = flow.key.tunnel.filter(|_| flow.adopted);
-            from.is_some_and(|tunnel| Some(tunnel.src) != address)
-                && self.state.vni(&flow.key).is_ok_and(|vni| vni.source() == id)
-        });
-        for ufid in elsewhere {
-            self.delete(&ufid);
+        let disproved: Vec<Way> = self
+            .state
+            .held
+            .ways
+            .iter()
+            .filter(is_disproved)
+            .copied()
+            .collect();
+        self.state.held.ways.retain(|way| !disproved.contains(way));
+        if is_new || !disproved.is_empty() {
+            self.topology_changed(now);
         }
     }
 
@@ -58,17 +53,7 @@ impl Switch {
         let old = std::mem::replace(&mut self.state.routes, routes);
         let new = Arc::clone(&self.state.routes);
         self.follow_short_ids(&*old, &*new, now);
-        let mut difference = Difference {
-            old: &*old,
-            new: &*new,
-            all: old.own_short_id() != new.own_short_id() || old.own() != new.own(),
-            peers: BTreeMap::new(),
-            next_hops: BTreeMap::new(),
-            trees: BTreeMap::new(),
-        };
-        for ufid in self.flows.select(|flow| difference.touches(flow.depends)) {
-            self.reconsider(&ufid, now);
-        }
+        self.topology_changed(now);
     }
 
     /// Sets the path to a neighbor; `None` if none works
@@ -77,23 +62,29 @@ impl Switch {
             Some(path) => self.state.paths.insert(neighbor, path),
             None => self.state.paths.remove(&neighbor),
         };
-        if old == path {
-            return;
+        if old != path {
+            self.topology_changed(now);
         }
-        let routes = Arc::clone(&self.state.routes);
-        let mut next_hops = BTreeMap::new();
-        let mut trees = BTreeMap::new();
-        let affected = self.flows.select(|flow| match flow.depends.target {
-            Target::Here => false,
-            Target::Peer(id) => *next_hops
-                .entry(id)
-                .or_insert_with(|| routes.peer(id).and_then(|peer| routes.unicast(peer)) == Some(neighbor)),
-            Target::Tree => *trees
-                .entry(flow.depends.source)
-                .or_insert_with(|| tree(&*routes, flow.depends.source).contains(&neighbor)),
-        });
-        for ufid in affected {
-            self.reconsider(&ufid, now);
+    }
+
+    /// Sets the VXLAN port on which the frames of neighbors arrive, for hosts that have several
+    pub fn set_listening_port(&mut self, port: Option<PortNo>, now: Instant) {
+        if std::mem::replace(&mut self.state.listening_port, port) != port {
+            self.topology_changed(now);
+        }
+    }
+
+    /// Sets the longest IP packet that containers of this host send
+    pub fn set_mtu(&mut self, mtu: u16, now: Instant) {
+        if std::mem::replace(&mut self.state.mtu, mtu) != mtu {
+            self.topology_changed(now);
+        }
+    }
+
+    /// Sets the netlink port id for frames that are too long for their path
+    pub fn set_oversize_pid(&mut self, pid: Option<u32>, now: Instant) {
+        if std::mem::replace(&mut self.state.oversize_pid, pid) != pid {
+            self.topology_changed(now);
         }
     }
 
@@ -105,17 +96,8 @@ impl Switch {
             None => {}
         }
         self.state.ports.insert(port, role);
-        if role.is_local() {
-            self.install_deliveries(port, now);
-            self.join_adopted_floods(port, now);
-            if self.state.guards.is_some() {
-                self.review_adopted(|key| key.dst.is_group(), now);
-            }
-            self.reconsider_floods(now);
-        } else {
-            self.find_tap();
-            self.reconsider_all(now);
-        }
+        self.port_changed(port, role, now);
+        self.want_all(self.state.port_samples(port), now);
     }
 
     /// Removes a port
@@ -123,67 +105,92 @@ impl Switch {
         let Some(role) = self.state.ports.remove(&port) else {
             return;
         };
-        for ufid in self
-            .flows
-            .select(|flow| flow.key.in_port == port || flow.actions.ends_with(&[Action::Recirculate(port.0)]))
-        {
-            self.delete(&ufid);
-        }
-        self.leave_adopted(port, now);
+        self.state.endpoints.remove(&port);
+        self.state.held.forget_port(port);
         let gone = self.state.macs.forget_place(Place::Port(port));
-        self.macs_changed(&gone, now);
-        if role.is_local() {
-            self.reconsider_floods(now);
-        } else {
-            self.find_tap();
-            self.reconsider_all(now);
-        }
+        self.stations_changed(&gone, now);
+        self.port_changed(port, role, now);
     }
 
-    /// Sets the longest IP packet that containers of this host send
-    pub fn set_mtu(&mut self, mtu: u16, now: Instant) {
-        if self.state.mtu != mtu {
-            self.state.mtu = mtu;
-            self.reconsider_all(now);
-        }
-    }
-
-    /// Sets the netlink port id for frames that are too long for their path
-    pub fn set_oversize_pid(&mut self, pid: Option<u32>, now: Instant) {
-        if self.state.oversize_pid != pid {
-            self.state.oversize_pid = pid;
-            self.reconsider_all(now);
-        }
-    }
-
-    pub(super) fn reconsider_all(&mut self, now: Instant) {
-        for ufid in self.flows.select(|_| true) {
-            self.reconsider(&ufid, now);
-        }
-    }
-
-    /// Adapts the flooding flows to changed ports
-    ///
-    /// The announcement of each container leaves a flow with an output for each other one. With many ports, flows
-    /// without a known second frame are deleted instead, or each change would cost the square of the ports.
-    pub(super) fn reconsider_floods(&mut self, now: Instant) {
-        const MANY_PORTS: usize = 64;
-        for ufid in self.flows.flooding() {
-            let is_unused = self
+    fn port_changed(&mut self, port: PortNo, role: PortRole, now: Instant) {
+        let belongs_to_port = |pattern: &Pattern| {
+            pattern.in_port == Some(port) || Stage::of(pattern).and_then(Stage::port) == Some(port)
+        };
+        if self.is_adopting {
+            // The kernel reuses the number of a port at once.
+            let stale = self
                 .flows
-                .get(&ufid)
-                .is_some_and(|flow| !flow.adopted && flow.used <= flow.created);
-            if is_unused && self.state.ports.len() > MANY_PORTS {
-                self.delete(&ufid);
-            } else {
-                self.reconsider(&ufid, now);
+                .select(|flow| belongs_to_port(&flow.pattern) || has_output(&flow.actions, port));
+            stale.into_iter().for_each(|ufid| self.delete(ufid));
+        }
+        if role.is_local() {
+            self.revalidate_where(
+                |flow| belongs_to_port(&flow.pattern) || is_flood(&flow.pattern),
+                now,
+            );
+            self.want_all(self.state.shared_samples(), now);
+        } else {
+            let tap = self.state.ports.iter().find(|(_, role)| **role == PortRole::Tap);
+            self.state.tap = tap.map(|(port, _)| *port);
+            self.revalidate_where(|flow| belongs_to_port(&flow.pattern), now);
+            self.topology_changed(now);
+        }
+    }
+
+    /// Updates the flows that depend on other hosts: of those for stations, only the ones that have changed
+    pub(super) fn topology_changed(&mut self, now: Instant) {
+        let state = &self.state;
+        let mut places = BTreeMap::new();
+        let affected = self.flows.select(|flow| {
+            let pattern = &flow.pattern;
+            match Stage::of(pattern) {
+                Some(Stage::Source) if pattern.src.is_some() && pattern.dst_bits.is_any() => {
+                    let key = pair_key(pattern);
+                    let place = places.entry(state.way(&key)).or_insert_with_key(|way| {
+                        let origin = state.origin(*way).ok();
+                        origin.filter(|from| from.relay.is_none()).map(|from| from.place)
+                    });
+                    *place != state.macs.place(key.src)
+                }
+                Some(Stage::Source | Stage::Tree | Stage::Demand(_)) => true,
+                Some(Stage::Destination(Lane::Tunnel | Lane::Sleeve(_))) => is_flood(pattern),
+                Some(
+                    Stage::Destination(_)
+                    | Stage::Sender
+                    | Stage::Rules(_)
+                    | Stage::Peers(_)
+                    | Stage::Refused
+                    | Stage::Finish(_)
+                    | Stage::Deliver(_)
+                    | Stage::Ports(..)
+                    | Stage::Pairs,
+                )
+                | None => false,
+            }
+        });
+        for ufid in affected {
+            self.revalidate(ufid, now);
+        }
+        self.want_all(vec![Stage::Tree.pattern()], now);
+        self.want_all(self.state.echo_samples(), now);
+        let mut before = std::mem::take(&mut self.peer_views);
+        for peer in self.state.macs.peers().collect::<Vec<_>>() {
+            self.meet(peer, now);
+            if before.remove(&peer).as_ref() != self.peer_views.get(&peer) {
+                for mac in self.state.macs.at(Place::Peer(peer)).collect::<Vec<_>>() {
+                    self.refresh_station(mac, now);
+                }
             }
         }
     }
 
-    fn find_tap(&mut self) {
-        let tap = self.state.ports.iter().find(|(_, role)| **role == PortRole::Tap);
-        self.state.tap = tap.map(|(port, _)| *port);
+    /// Notes what the flows of a peer's stations depend on, and installs the flow for its broadcasts
+    pub(super) fn meet(&mut self, peer: ShortId, now: Instant) {
+        self.peer_views.entry(peer).or_insert_with(|| PeerView {
+            departure: self.state.departure(peer),
+            expected_way: self.state.expected_way(peer),
+        });
+        self.want_all(Vec::from_iter(self.state.peer_sample(peer)), now);
     }
 
     /// Moves stations with their peer if its short id changes, and removes those of peers that left
@@ -203,113 +210,6 @@ impl Switch {
             changes.insert(id, change.filter(|id| *id != new.own_short_id()));
         }
         let affected = self.state.macs.renumber(&changes);
-        self.macs_changed(&affected, now);
+        self.stations_changed(&affected, now);
     }
-
-    /// Adds a new port to the adopted flooding flows
-    fn join_adopted_floods(&mut self, port: PortNo, now: Instant) {
-        let floods = self
-            .flows
-            .select(|flow| flow.adopted && flow.key.dst.is_group() && flow.key.in_port != port);
-        for ufid in floods {
-            let Some(flow) = self.flows.get_mut(&ufid) else {
-                continue;
-            };
-            if flow.actions.contains(&Action::Output(port)) || flow.depends.target != Target::Tree {
-                continue;
-            }
-            let tags = flow
-                .actions
-                .iter()
-                .take_while(|action| **action == Action::PopVlan)
-                .count();
-            flow.actions.insert(tags, Action::Output(port));
-            flow.put = now;
-            let (key, actions) = (flow.key, flow.actions.clone());
-            self.put(key, actions);
-        }
-    }
-
-    /// Removes a port from adopted flows: its number may be reused at once
-    fn leave_adopted(&mut self, port: PortNo, now: Instant) {
-        let output = Action::Output(port);
-        for ufid in self
-            .flows
-            .select(|flow| flow.adopted && flow.actions.contains(&output))
-        {
-            let Some(flow) = self.flows.get_mut(&ufid) else {
-                continue;
-            };
-            flow.actions.retain(|action| *action != output);
-            flow.put = now;
-            let (key, actions) = (flow.key, flow.actions.clone());
-            if actions.iter().all(|action| *action == Action::PopVlan) {
-                self.delete(&ufid);
-            } else {
-                self.put(key, actions);
-            }
-        }
-    }
-}
-
-/// Returns the neighbors in the tree of a source; `None` is this peer
-fn tree(routes: &dyn Routes, source: Option<ShortId>) -> &[PeerName] {
-    match source {
-        None => routes.broadcast(routes.own()),
-        Some(id) => routes.peer(id).map_or(&[], |peer| routes.broadcast(peer)),
-    }
-}
-
-/// Differences between two topologies, cached by peer
-struct Difference<'a> {
-    old: &'a dyn Routes,
-    new: &'a dyn Routes,
-    all: bool,
-    peers: BTreeMap<ShortId, bool>,
-    next_hops: BTreeMap<ShortId, bool>,
-    trees: BTreeMap<Option<ShortId>, bool>,
-}
-
-impl Difference<'_> {
-    /// Returns true if a decision with these dependencies may have changed
-    fn touches(&mut self, depends: Depends) -> bool {
-        let (old, new) = (self.old, self.new);
-        let Depends { source, target } = depends;
-        if self.all {
-            return true;
-        }
-        let source_differs = source.is_some_and(|id| {
-            let differs = self.peers.entry(id);
-            *differs.or_insert_with(|| {
-                let direct =
-                    |routes: &dyn Routes| routes.peer(id).is_some_and(|peer| routes.comes_directly(peer));
-                old.peer(id) != new.peer(id) || direct(old) != direct(new)
-            })
-        });
-        source_differs
-            || match target {
-                Target::Here => false,
-                Target::Peer(id) => *self
-                    .next_hops
-                    .entry(id)
-                    .or_insert_with(|| next_hop(old, id) != next_hop(new, id)),
-                Target::Tree => *self.trees.entry(source).or_insert_with(|| {
-                    let (before, after) = (tree(old, source), tree(new, source));
-                    before != after
-                        || before
-                            .iter()
-                            .any(|peer| neighbor(old, *peer) != neighbor(new, *peer))
-                }),
-            }
-    }
-}
-
-/// Returns the part of the route to a peer that decisions use
-fn next_hop(routes: &dyn Routes, id: ShortId) -> Option<(PeerName, Option<ShortId>, Carries)> {
-    Some(neighbor(routes, routes.unicast(routes.peer(id)?)?))
-}
-
-/// Returns what decisions use of a neighbor
-fn neighbor(routes: &dyn Routes, name: PeerName) -> (PeerName, Option<ShortId>, Carries) {
-    (name, routes.short_id(name), routes.tunnel_carries(name))
 }

@@ -1,14 +1,15 @@
 //! The decision for a frame that is only described, for `weavectl why`; changes no state and no counter.
 
+use std::net::Ipv4Addr;
 use std::time::Instant;
 
 use model::{Mac, PeerName, Vni, unspecified_like};
 use openvswitch_sys::uapi::ETH_P_IP;
-use openvswitch_sys::{FlowKey, PortNo, Stage, Tag, TunnelKey, Vlans};
+use openvswitch_sys::{Action, FlowKey, Masked, Pattern, PortNo, Tag, TunnelKey, Ufid, Vlans};
 use path::vlan::PeerTags;
 
 use super::actions::PeerTag;
-use super::decide::Target;
+use super::stages::{Lane, Life, Stage};
 use super::{Decision, Place, PortRole, Switch};
 use crate::{DropReason, Path};
 
@@ -26,7 +27,7 @@ pub enum DryRunInput<P> {
 /// Result of [`Switch::dry_run`]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DryRun {
-    /// Key of the frame's flow
+    /// Key of the frame
     pub key: FlowKey,
     /// Decision for this key
     pub decision: Decision,
@@ -40,14 +41,16 @@ pub struct DryRun {
     pub tunnels: Vec<(PeerName, Vni)>,
     /// Copies for the sleeve
     pub tap: Vec<PeerTags>,
+    /// Flows that an allowed IPv4 packet passes outside of conntrack and the rules, in its order, with their actions
+    pub flows: Vec<(Ufid, Vec<Action>)>,
 }
 
 impl Switch {
     /// Returns the result of [`Switch::decide`] for a frame; fails if the switch has no such input
     pub fn dry_run(&self, input: DryRunInput<PortNo>, src: Mac, dst: Mac) -> Result<DryRun, DropReason> {
-        let key = self.state.staged(self.key_of(input, src, dst)?, ETH_P_IP);
+        let key = self.key_of(input, src, dst)?;
         let decision = self.decide(&key);
-        let copies = self.state.copies(&key).map(|(_from, copies, _outcome)| copies);
+        let copies = self.state.forward(&key).map(|forwarded| forwarded.copies);
         let copies = copies.unwrap_or_default();
         let tunnels = copies.tunnels.iter().filter_map(|copy| {
             let mut paths = self.state.paths.iter();
@@ -64,12 +67,45 @@ impl Switch {
         Ok(DryRun {
             key,
             station: self.state.macs.place(dst).zip(self.state.macs.seen(dst)),
-            is_flooded: decision.depends.target == Target::Tree,
+            is_flooded: decision.is_flooded,
+            flows: self.walk(&key),
             decision,
             tunnels: tunnels.collect(),
             tap: tap.collect(),
             ports: copies.local,
         })
+    }
+
+    /// Follows a packet between the first addresses of two stations through the stages
+    fn walk(&self, key: &FlowKey) -> Vec<(Ufid, Vec<Action>)> {
+        let address_of = |mac| match self.state.macs.place(mac)? {
+            Place::Port(port) => self.state.enforced_guard(port)?.addresses.first().copied(),
+            Place::Peer(_) => None,
+        };
+        let mut packet = Pattern::from(key);
+        packet.ip_src = Masked::exact(address_of(key.src).map_or(0, Ipv4Addr::to_bits));
+        packet.ip_dst = Masked::exact(address_of(key.dst).map_or(0, Ipv4Addr::to_bits));
+        let mut flows = Vec::new();
+        while let Ok(planned) = self.state.plan(&packet) {
+            let next = match planned.actions.last() {
+                Some(Action::Recirculate(id)) => Stage::from_id(*id),
+                Some(_) | None => None,
+            };
+            if planned.life != Life::Never {
+                flows.push((planned.pattern.ufid(), planned.actions));
+            }
+            let Some(next) = next else { break };
+            // The rules need a connection, and lead on to the destination.
+            let is_of_rules = matches!(next, Stage::Sender | Stage::Rules(_));
+            let next = if is_of_rules {
+                Stage::Destination(Lane::Cleared)
+            } else {
+                next
+            };
+            packet.recirc_id = next.pattern().recirc_id;
+            packet.vlans = Vlans::None;
+        }
+        flows
     }
 
     fn key_of(&self, input: DryRunInput<PortNo>, src: Mac, dst: Mac) -> Result<FlowKey, DropReason> {
@@ -79,7 +115,7 @@ impl Switch {
             dst,
             tunnel,
             vlans,
-            stage: Stage::Only,
+            stage: openvswitch_sys::Stage::First(ETH_P_IP),
         };
         match input {
             DryRunInput::Port(port) => Ok(key(port, None, Vlans::None)),
@@ -104,18 +140,19 @@ impl Switch {
                     Some(Path::Fastdp(tunnel)) => tunnel.local,
                     Some(Path::Sleeve) | None => unspecified_like(remote),
                 };
+                let mut ports = self.state.ports.iter();
+                let any_port = ports.find_map(|(port, role)| (*role == PortRole::Vxlan).then_some(*port));
                 let port = self
                     .state
-                    .ports
-                    .iter()
-                    .find(|(_port, role)| **role == PortRole::Vxlan);
-                let (port, _role) = port.ok_or(DropReason::UnknownPort)?;
+                    .listening_port
+                    .or(any_port)
+                    .ok_or(DropReason::UnknownPort)?;
                 let tunnel = TunnelKey {
                     id: u32::from(vni).into(),
                     src: remote,
                     dst: local,
                 };
-                Ok(key(*port, Some(tunnel), Vlans::None))
+                Ok(key(port, Some(tunnel), Vlans::None))
             }
         }
     }

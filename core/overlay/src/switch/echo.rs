@@ -7,7 +7,7 @@
 use model::Mac;
 use openvswitch_sys::{Action, FlowKey, SetTunnel};
 
-use super::decide::{Decision, Depends, State, Target};
+use super::decide::State;
 use super::port_role::PortRole;
 use crate::DropReason;
 
@@ -20,36 +20,27 @@ pub(super) fn is_echo(key: &FlowKey) -> bool {
 }
 
 impl State {
-    /// Decides the return of an echo; only a neighbor with a proved address gets one
-    pub(super) fn echo(&self, key: &FlowKey) -> Decision {
-        let refused = |reason| Decision::drop(reason, false);
+    /// Returns the actions that return an echo; only a neighbor with a proved address gets one
+    pub(super) fn echo(&self, key: &FlowKey) -> Result<Vec<Action>, DropReason> {
         let (Some(PortRole::Vxlan), Some(tunnel)) = (self.ports.get(&key.in_port), key.tunnel) else {
-            return refused(DropReason::BadSource);
+            return Err(DropReason::BadSource);
         };
-        let vni = match self.vni(key) {
-            Ok(vni) => vni,
-            Err(reason) => return refused(reason),
-        };
+        let way = self.way(key);
+        let vni = self.vni(way)?;
         let own = self.routes.own_short_id();
         if vni.source() == own {
-            return refused(DropReason::OwnSource);
+            return Err(DropReason::OwnSource);
         }
         if vni.destination() != own {
-            return refused(DropReason::UnknownDestination);
+            return Err(DropReason::UnknownDestination);
         }
-        let Some(source) = self.routes.peer(vni.source()) else {
-            return refused(DropReason::UnknownSource);
-        };
-        if !self.proved.is_at(source, tunnel.src) {
-            return refused(DropReason::UnprovedAddress);
+        if !self.held.accepts(way) {
+            let source = self.routes.peer(vni.source()).ok_or(DropReason::UnknownSource)?;
+            if !self.proved.is_at(source, tunnel.src) {
+                return Err(DropReason::UnprovedAddress);
+            }
         }
         let back = SetTunnel::unfragmented(tunnel.id, tunnel.dst, tunnel.src, true);
-        Decision {
-            depends: Depends {
-                source: Some(vni.source()),
-                target: Target::Here,
-            },
-            ..Decision::here(vec![Action::SetTunnel(back), Action::Output(key.in_port)], true)
-        }
+        Ok(vec![Action::SetTunnel(back), Action::Output(key.in_port)])
     }
 }

@@ -1,41 +1,85 @@
-//! Expected flows of the kernel.
+//! Expected flows of the kernel, and the order in which their changes reach it.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use model::Mac;
-use openvswitch_sys::{Action, FlowKey, Ufid};
+use openvswitch_sys::{Action, FlowChange, Pattern, Ufid};
 
-use super::decide::{Depends, Target};
 use super::macs::Place;
+use super::stages::{Life, Stage};
 
 /// Installed flow
 #[derive(Debug, Clone)]
 pub(super) struct Installed {
-    pub(super) key: FlowKey,
+    pub(super) pattern: Pattern,
     pub(super) actions: Vec<Action>,
-    pub(super) depends: Depends,
-    /// Found at the start, and protected until the switch settles
-    pub(super) adopted: bool,
+    pub(super) life: Life,
+    /// Port or peer whose frames caused the flow
+    pub(super) owner: Place,
     /// Time of its installation
     pub(super) created: Instant,
     /// Time of its installation or last frame
     pub(super) used: Instant,
     /// Time of the last command to install it
     pub(super) put: Instant,
-    /// Port or peer whose frames caused the flow, for the limits
-    pub(super) owner: Place,
+    /// Start of the last dump that had it
+    pub(super) dumped: Option<Instant>,
 }
 
-/// Flows by id, station and owner
+/// Budget that a flow on demand counts against
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Quota {
+    /// Flows that carry the traffic of a port or a peer
+    Traffic(Place),
+    /// Its flows to unknown stations, and those of denials
+    Short(Place),
+    /// All flows of [`Stage::Pairs`]
+    Pairs,
+}
+
+impl Quota {
+    pub(super) fn of(pattern: &Pattern, life: Life, owner: Place) -> Option<Self> {
+        match life {
+            Life::Ahead | Life::Never => None,
+            Life::Lasting | Life::WhileUsed if Stage::of(pattern) == Some(Stage::Pairs) => Some(Self::Pairs),
+            Life::Lasting | Life::WhileUsed => Some(Self::Traffic(owner)),
+            Life::Short => Some(Self::Short(owner)),
+        }
+    }
+}
+
+impl Installed {
+    pub(super) fn quota(&self) -> Option<Quota> {
+        Quota::of(&self.pattern, self.life, self.owner)
+    }
+
+    fn stations(&self) -> impl Iterator<Item = Mac> {
+        let dst = self.pattern.exact_dst().filter(|dst| !dst.is_group());
+        self.pattern.src.into_iter().chain(dst)
+    }
+}
+
+/// Flows by id, station and quota
 #[derive(Debug, Default)]
 pub(super) struct Flows {
     by_ufid: BTreeMap<Ufid, Installed>,
-    /// Without adopted flows, which do not follow moved stations
     by_mac: BTreeSet<(Mac, Ufid)>,
-    by_owner: BTreeMap<Place, BTreeSet<Ufid>>,
-    /// Owners by their number of flows
-    by_count: BTreeSet<(usize, Place)>,
+    by_quota: BTreeMap<Quota, BTreeSet<Ufid>>,
+    /// Quotas by their number of flows
+    by_count: BTreeSet<(usize, Quota)>,
+    on_demand: usize,
+    /// Flows that differ from those of the kernel
+    changed: BTreeMap<Ufid, Change>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Change {
+    /// None for a flow that may stay until all others are in place
+    stage: Option<Stage>,
+    /// The kernel has the flow
+    exists: bool,
 }
 
 impl Flows {
@@ -43,15 +87,20 @@ impl Flows {
         self.by_ufid.len()
     }
 
-    pub(super) fn count_of(&self, owner: Place) -> usize {
-        self.by_owner.get(&owner).map_or(0, BTreeSet::len)
+    /// Returns the number of flows that count against a quota
+    pub(super) const fn on_demand(&self) -> usize {
+        self.on_demand
     }
 
-    /// Returns the number of flows of the largest owner, and any one of them
-    pub(super) fn of_largest_owner(&self) -> Option<(usize, Ufid)> {
-        let (count, owner) = self.by_count.last()?;
+    pub(super) fn count_of(&self, quota: Quota) -> usize {
+        self.by_quota.get(&quota).map_or(0, BTreeSet::len)
+    }
+
+    /// Returns the number of flows of the fullest quota, and any one of them
+    pub(super) fn of_fullest_quota(&self) -> Option<(usize, Ufid)> {
+        let (count, quota) = self.by_count.last()?;
         // Ids are hashes, so the first one is as good as a random one.
-        let ufid = self.by_owner.get(owner)?.first()?;
+        let ufid = self.by_quota.get(quota)?.first()?;
         Some((*count, *ufid))
     }
 
@@ -59,15 +108,7 @@ impl Flows {
         self.by_ufid.get(ufid)
     }
 
-    /// Ends the protection of an adopted flow
-    pub(super) fn release(&mut self, ufid: Ufid) {
-        if let Some(flow) = self.by_ufid.get_mut(&ufid) {
-            flow.adopted = false;
-            self.by_mac.extend([(flow.key.src, ufid), (flow.key.dst, ufid)]);
-        }
-    }
-
-    /// Returns a flow for changes that do not affect its key or `adopted`
+    /// Returns a flow for changes of its times
     pub(super) fn get_mut(&mut self, ufid: &Ufid) -> Option<&mut Installed> {
         self.by_ufid.get_mut(ufid)
     }
@@ -76,33 +117,70 @@ impl Flows {
         self.by_ufid.iter()
     }
 
+    /// Records a flow, without a command to the kernel
     pub(super) fn insert(&mut self, ufid: Ufid, flow: Installed) {
-        let (key, owner) = (flow.key, flow.owner);
         self.remove(&ufid);
-        if !flow.adopted {
-            self.by_mac.extend([(key.src, ufid), (key.dst, ufid)]);
+        self.by_mac.extend(flow.stations().map(|mac| (mac, ufid)));
+        if let Some(quota) = flow.quota() {
+            self.on_demand = self.on_demand.saturating_add(1);
+            self.change_quota(quota, |flows| flows.insert(ufid));
         }
         self.by_ufid.insert(ufid, flow);
-        self.change_owned(owner, |owned| owned.insert(ufid));
     }
 
+    /// Forgets a flow, without a command to the kernel
     pub(super) fn remove(&mut self, ufid: &Ufid) -> Option<Installed> {
         let flow = self.by_ufid.remove(ufid)?;
-        self.by_mac.remove(&(flow.key.src, *ufid));
-        self.by_mac.remove(&(flow.key.dst, *ufid));
-        self.change_owned(flow.owner, |owned| owned.remove(ufid));
+        for mac in flow.stations() {
+            self.by_mac.remove(&(mac, *ufid));
+        }
+        if let Some(quota) = flow.quota() {
+            self.on_demand = self.on_demand.saturating_sub(1);
+            self.change_quota(quota, |flows| flows.remove(ufid));
+        }
         Some(flow)
     }
 
-    fn change_owned(&mut self, owner: Place, change: impl FnOnce(&mut BTreeSet<Ufid>) -> bool) {
-        let owned = self.by_owner.entry(owner).or_default();
-        self.by_count.remove(&(owned.len(), owner));
-        change(owned);
-        if owned.is_empty() {
-            self.by_owner.remove(&owner);
-        } else {
-            self.by_count.insert((owned.len(), owner));
+    /// Has the next changes bring a flow of the kernel to its recorded state, which may be that it is gone
+    pub(super) fn send(&mut self, ufid: Ufid, stage: Option<Stage>, exists: bool) {
+        let change = self.changed.entry(ufid).or_insert(Change { stage, exists });
+        change.exists &= exists;
+    }
+
+    /// Returns the changes since the last call, in an order in which packets find their way meanwhile
+    ///
+    /// A stage is complete before a flow leads to it, and is emptied only after none does. But the kernel refuses a
+    /// flow that another one covers, so a stage that gets new flows loses its old ones first; its packets miss in
+    /// between.
+    pub(super) fn take_changes(&mut self) -> Vec<FlowChange> {
+        let changed = std::mem::take(&mut self.changed);
+        let is_created = |ufid: &Ufid, change: &Change| !change.exists && self.by_ufid.contains_key(ufid);
+        let created = changed.iter().filter(|(ufid, change)| is_created(ufid, change));
+        let growing: BTreeSet<Stage> = created
+            .filter_map(|(_, change)| Some(change.stage?.table()))
+            .collect();
+        let mut building = Vec::new();
+        let mut clearing = Vec::new();
+        for (ufid, Change { stage, exists }) in changed {
+            let table = stage.map(Stage::table);
+            let place = (Reverse(table.map(Stage::rank)), table);
+            match self.by_ufid.get(&ufid) {
+                Some(flow) => {
+                    let put = FlowChange::put(ufid, flow.pattern, flow.actions.clone(), exists);
+                    building.push(((place, true), put));
+                }
+                None if table.is_some_and(|table| growing.contains(&table)) => {
+                    building.push(((place, false), FlowChange::delete(ufid)));
+                }
+                None => clearing.push((table.map(Stage::rank), FlowChange::delete(ufid))),
+            }
         }
+        building.sort_by_key(|(order, _change)| *order);
+        clearing.sort_by_key(|(rank, _change)| *rank);
+        let building = building.into_iter().map(|(_order, change)| change);
+        building
+            .chain(clearing.into_iter().map(|(_rank, change)| change))
+            .collect()
     }
 
     /// Returns the flows from or to a station
@@ -117,8 +195,14 @@ impl Flows {
         chosen.map(|(ufid, _)| *ufid).collect()
     }
 
-    /// Returns the flows that flood
-    pub(super) fn flooding(&self) -> Vec<Ufid> {
-        self.select(|flow| flow.depends.target == Target::Tree)
+    fn change_quota(&mut self, quota: Quota, change: impl FnOnce(&mut BTreeSet<Ufid>) -> bool) {
+        let flows = self.by_quota.entry(quota).or_default();
+        self.by_count.remove(&(flows.len(), quota));
+        change(flows);
+        if flows.is_empty() {
+            self.by_quota.remove(&quota);
+        } else {
+            self.by_count.insert((flows.len(), quota));
+        }
     }
 }

@@ -8,6 +8,9 @@ use openvswitch_sys::PortNo;
 
 use super::macs::Place;
 
+/// Budget of a peer, relative to that of a port; what its host lets one container send must not exhaust it
+const PORTS_OF_PEER: f64 = 10.0;
+
 /// Account of a rate limit
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Source {
@@ -15,18 +18,16 @@ pub(super) enum Source {
     At(Place),
     /// Frames without a valid origin
     Invalid(PortNo),
-    /// Frames from or to unknown stations
-    UnknownMacs(Place),
+    /// Frames from stations that are unknown at their input
+    UnknownSources(Place),
+    /// Frames to unknown stations
+    UnknownDestinations(Place),
     /// Frames to multicast groups without a flow
     Groups(Place),
     /// Reports of packets that policies forbid
     Denials(Place),
     /// Frames too long for their path
     Oversize(Place),
-    /// All flows installed before their first frame
-    Preinstalled,
-    /// All flows updated for moved stations
-    MovedFlow,
 }
 
 /// Token buckets of all accounts
@@ -34,8 +35,6 @@ pub(super) enum Source {
 pub(super) struct Limits {
     misses: Rate,
     unknown_macs: Rate,
-    preinstalls: Rate,
-    moved_flows: Rate,
     buckets: BTreeMap<Source, Bucket>,
 }
 
@@ -47,22 +46,27 @@ pub(super) fn rate(per_second: u32, burst: u32) -> Rate {
 }
 
 impl Limits {
-    pub(super) const fn new(misses: Rate, unknown_macs: Rate, preinstalls: Rate, moved_flows: Rate) -> Self {
+    pub(super) const fn new(misses: Rate, unknown_macs: Rate) -> Self {
         Self {
             misses,
             unknown_macs,
-            preinstalls,
-            moved_flows,
             buckets: BTreeMap::new(),
         }
     }
 
     const fn of(&self, source: Source) -> Rate {
         match source {
-            Source::UnknownMacs(_) | Source::Groups(_) | Source::Denials(_) => self.unknown_macs,
-            Source::Preinstalled => self.preinstalls,
-            Source::MovedFlow => self.moved_flows,
             Source::At(_) | Source::Invalid(_) | Source::Oversize(_) => self.misses,
+            Source::UnknownSources(Place::Peer(_))
+            | Source::UnknownDestinations(Place::Peer(_))
+            | Source::Groups(Place::Peer(_)) => Rate {
+                per_second: self.unknown_macs.per_second * PORTS_OF_PEER,
+                burst: self.unknown_macs.burst * PORTS_OF_PEER,
+            },
+            Source::UnknownSources(Place::Port(_))
+            | Source::UnknownDestinations(Place::Port(_))
+            | Source::Groups(Place::Port(_))
+            | Source::Denials(_) => self.unknown_macs,
         }
     }
 
@@ -73,12 +77,6 @@ impl Limits {
         bucket
             .or_insert_with(|| Bucket::full(limit, now))
             .take(limit, now)
-    }
-
-    /// Returns true if a token is available
-    pub(super) fn allows(&self, source: Source, now: Instant) -> bool {
-        let bucket = self.buckets.get(&source);
-        bucket.is_none_or(|bucket| !bucket.is_empty(self.of(source), now))
     }
 
     /// Drops full buckets, which are equivalent to missing ones
@@ -96,8 +94,7 @@ mod tests {
     use super::*;
 
     fn limits(misses: Rate) -> Limits {
-        let one = rate(1, 1);
-        Limits::new(misses, one, one, one)
+        Limits::new(misses, rate(1, 1))
     }
 
     #[test]

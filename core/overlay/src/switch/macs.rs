@@ -1,7 +1,7 @@
 //! Stations known to the switch.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use model::{Mac, ShortId};
 use openvswitch_sys::PortNo;
@@ -68,16 +68,10 @@ impl Macs {
             .map(|(mac, entry)| (*mac, entry.place, entry.seen))
     }
 
-    /// Returns all stations by location, those of local ports first
-    pub(super) fn by_place(&self) -> impl Iterator<Item = (Mac, Place)> {
-        let places = self.by_age.iter();
-        places.flat_map(|(place, stations)| stations.iter().map(|(_, mac)| (*mac, *place)))
-    }
-
-    /// Returns the stations of local ports
-    pub(super) fn local(&self) -> impl Iterator<Item = (Mac, Place)> {
-        self.by_place()
-            .take_while(|(_, place)| matches!(place, Place::Port(_)))
+    /// Returns the stations at `place`
+    pub(super) fn at(&self, place: Place) -> impl Iterator<Item = Mac> {
+        let stations = self.by_age.get(&place).into_iter().flatten();
+        stations.map(|(_seen, mac)| *mac)
     }
 
     pub(super) fn count_at(&self, place: Place) -> usize {
@@ -113,28 +107,9 @@ impl Macs {
         }
     }
 
-    /// Removes and returns the stations without a frame for longer than `age`
-    pub(super) fn expire(&mut self, age: Duration, now: Instant) -> Vec<Mac> {
-        let mut removed = vec![];
-        for stations in self.by_age.values() {
-            let old = stations
-                .iter()
-                .take_while(|(seen, _)| now.saturating_duration_since(*seen) > age);
-            removed.extend(old.map(|(_, mac)| *mac));
-        }
-        self.forget(&removed);
-        removed
-    }
-
     /// Removes and returns the stations at `place`
     pub(super) fn forget_place(&mut self, place: Place) -> Vec<Mac> {
-        let removed: Vec<Mac> = self
-            .by_age
-            .get(&place)
-            .into_iter()
-            .flatten()
-            .map(|(_, mac)| *mac)
-            .collect();
+        let removed: Vec<Mac> = self.at(place).collect();
         self.forget(&removed);
         removed
     }
@@ -174,7 +149,7 @@ impl Macs {
         affected
     }
 
-    fn forget(&mut self, macs: &[Mac]) {
+    pub(super) fn forget(&mut self, macs: &[Mac]) {
         for mac in macs {
             if let Some(entry) = self.entries.get(mac).copied() {
                 self.unlink(*mac, entry);
@@ -210,6 +185,8 @@ impl Macs {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn mac(n: u8) -> Mac {
@@ -248,14 +225,7 @@ mod tests {
         macs.learn(mac(1), QUIET, later);
         assert_eq!(macs.learn(mac(1), QUIET, start), Learned::Known);
         assert_eq!(macs.seen(mac(1)), Some(later));
-        assert_eq!(
-            macs.expire(Duration::from_secs(5), later + Duration::from_secs(5)),
-            []
-        );
-        assert_eq!(
-            macs.expire(Duration::from_secs(5), later + Duration::from_secs(6)),
-            [mac(1)]
-        );
+        assert_eq!(macs.forget_place(QUIET), [mac(1)]);
         assert!(macs.by_age.is_empty());
     }
 

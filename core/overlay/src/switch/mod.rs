@@ -1,96 +1,103 @@
 //! The switch of a host with Open vSwitch.
 //!
 //! ```text
-//!   upcall ──► miss ──► Verdict: actions for the frame, and the flow to install
-//!   change of topology, path, port or station ──► new decisions for the dependent flows
-//!                                                └──► PutFlow (actions replaced in place), DeleteFlow
-//!   dump ──► flows_seen ──► stations refreshed, idle flows deleted, differences repaired
+//!   upcall ──► packet_missed ──► Verdict: actions for the packet
+//!   change of topology, path, port, station or policy ──► new plans for the dependent flows
+//!   dump ──► flow_seen, dump_ended ──► stations refreshed, flows expired, differences repaired
+//!                                       all of them ──► poll_output: changes of flows, in a safe order
 //! ```
-//! One pure function, [`Switch::decide`], determines both the reply to a miss and the actions of each known flow.
-//! After [`Switch::settle`] the flows are always those that `decide` permits, with the actions that it returns.
-//!
-//! **Start.** Flows of the first dump are adopted: they stay unchanged until [`Switch::settle`], while neighbors
-//! reconnect, and their stations are learned. There are two exceptions: a new port is added to the adopted flooding
-//! flows, and a removed port is removed from all adopted flows, since its number may be reused at once.
-//!
-//! **Order.** Execute the queued outputs before installing the flow of a verdict, both in the given order: a flow
-//! may be deleted and installed again within one call.
+//! A packet passes several [stages](Stage), so the flows grow with the stations and not with their pairs. Those of
+//! known stations exist before their first packet, and stay for as long as they are right: the kernel then forwards
+//! without weaved. [`Switch::decide`] gives the result of all stages in one step.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use model::{Mac, PeerName, bump, later};
-use openvswitch_sys::{Action, FlowKey, Ufid, UpcallKey};
+use model::{Mac, PeerName, ShortId, later};
+use openvswitch_sys::{Action, FlowChange, FlowKey, Pattern, Ufid};
 
 mod actions;
 mod adopt;
+mod audit;
 mod changes;
+mod compat;
 mod cookie;
 mod decide;
 mod dry_run;
 mod echo;
 mod flows;
 mod gate;
+mod held;
+mod ingress;
 mod limit;
 mod macs;
+mod miss;
+mod observe;
 mod oversize;
 mod policies;
 mod port_role;
-mod preinstall;
 mod proved;
-mod relayed;
-mod replies;
+mod reconcile;
+mod stages;
 mod stations;
 
-pub use adopt::SeenFlow;
+pub use audit::DumpedFlow;
+pub use compat::SeenFlow;
 pub use decide::Decision;
 pub use dry_run::{DryRun, DryRunInput};
 pub use echo::ECHO;
 pub use gate::Guards;
 pub use macs::Place;
+pub use observe::Shortage;
 pub use oversize::Oversize;
 pub use policies::Refusals;
 pub use port_role::PortRole;
 pub use proved::Admission;
+pub use stages::{Audience, Exit, Lane, RuleId, Stage};
 
 use crate::{DropReason, Drops, MacTable, Path, Routes};
+use changes::PeerView;
 use decide::State;
-use flows::{Flows, Installed};
-use limit::{Limits, Source};
+use flows::Flows;
+use held::Held;
+use limit::Limits;
 use macs::Macs;
+use observe::Shortages;
 use proved::Proved;
+use stages::Rules;
 
 /// Settings and limits of the switch
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Config {
-    /// Time without a frame after which a station is removed
+    /// Time without a frame after which a station may be removed, while more than a quarter of `max_macs` exist
     pub mac_age: Duration,
     /// Maximum number of stations
     pub max_macs: usize,
-    /// Time without a frame after which a flow is deleted
+    /// Time without a frame after which a flow of a pair of stations or of a connection is deleted
     pub flow_idle: Duration,
-    /// The same while more than three quarters of `max_flows` exist
+    /// The same for all flows on demand while their table is three quarters full; also the life of flows to unknown
+    /// stations and of denials
     pub flow_idle_crowded: Duration,
-    /// Maximum number of flows; one local port or peer has at most a quarter of them
+    /// Maximum number of flows on demand; one local port or peer has at most a quarter of them
     pub max_flows: usize,
-    /// Number of flows below which flows are installed before their first frame; 0 disables this
+    /// Maximum number of flows that are installed ahead for the peers of policies
     pub preinstall_limit: usize,
-    /// Number of flows to install in advance per second
+    /// Has no effect: the limits of stations also limit their flows
     pub preinstalls_per_second: u32,
-    /// Burst of `preinstalls_per_second`
+    /// Has no effect
     pub preinstall_burst: u32,
-    /// Number of flows per second that are updated for moved stations; others are deleted
+    /// Has no effect: a station that moves has only a few flows
     pub moved_flows_per_second: u32,
-    /// Burst of `moved_flows_per_second`
+    /// Has no effect
     pub moved_flow_burst: u32,
     /// Misses per second of each local port and of each peer
     pub misses_per_second: u32,
     /// Burst of `misses_per_second`
     pub miss_burst: u32,
-    /// Misses per second of each port and peer with a source that is unknown there or a destination that is unknown
-    /// everywhere: containers are few, forged addresses many. Misses for new multicast groups have the same limit of
-    /// their own
+    /// Misses per second of each port with a source that is unknown there: containers are few, forged addresses many.
+    /// Unknown destinations, new multicast groups and denials each have the same limit of their own. A peer speaks
+    /// for many ports, and has ten times as much
     pub unknown_macs_per_second: u32,
     /// Burst of `unknown_macs_per_second`
     pub unknown_mac_burst: u32,
@@ -99,7 +106,7 @@ pub struct Config {
     /// Netlink port id for frames that are too long for their path; `None` if the kernel lacks
     /// `OVS_ACTION_ATTR_CHECK_PKT_LEN`. Must not be zero, even with per-CPU dispatch
     pub oversize_pid: Option<u32>,
-    /// Replies in connections that the host has translated return through the host
+    /// The datapath reverts the translations of the host, or returns the replies through the host
     pub returns_replies: bool,
 }
 
@@ -111,12 +118,11 @@ impl Default for Config {
             flow_idle: Duration::from_secs(300),
             flow_idle_crowded: Duration::from_secs(10),
             max_flows: 65_536,
-            preinstall_limit: 4096,
-            preinstalls_per_second: 100,
-            preinstall_burst: 1024,
-            // A service with thousands of clients can move without a miss.
-            moved_flows_per_second: 1000,
-            moved_flow_burst: 8192,
+            preinstall_limit: 65_536,
+            preinstalls_per_second: 0,
+            preinstall_burst: 0,
+            moved_flows_per_second: 0,
+            moved_flow_burst: 0,
             misses_per_second: 50_000,
             miss_burst: 50_000,
             unknown_macs_per_second: 200,
@@ -135,22 +141,10 @@ pub struct Verdict {
     pub actions: Vec<Action>,
     /// Further lists to execute, one after another; only on hosts with hundreds of neighbors
     pub further: Vec<Vec<Action>>,
-    /// Key of the flow to install with `actions`
+    /// Always none: the flow is among the outputs of the switch
     pub install: Option<FlowKey>,
     /// Reason for which the frame is dropped
     pub dropped: Option<DropReason>,
-}
-
-impl Verdict {
-    /// Returns the reply that installs no flow
-    const fn once(actions: Vec<Action>) -> Self {
-        Self {
-            actions,
-            further: vec![],
-            install: None,
-            dropped: None,
-        }
-    }
 }
 
 /// Output of the switch; the order matters
@@ -165,7 +159,9 @@ pub enum SwitchOutput {
 /// Change of the kernel's flows
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
-    /// Installs a flow, or replaces its actions
+    /// Installs a flow, replaces its actions, or deletes it; the switch gives no other command
+    ChangeFlow(Box<FlowChange>),
+    /// Installs a flow for a pair of stations, or replaces its actions
     PutFlow(FlowKey, Vec<Action>),
     /// Deletes a flow, which may be missing already
     DeleteFlow(Ufid),
@@ -226,7 +222,18 @@ pub struct Switch {
     start: Instant,
     flows: Flows,
     limits: Limits,
+    /// The flows of the kernel are those of an earlier process, and stay as they are
+    is_adopting: bool,
     settled: bool,
+    /// Adopted flows of release 0.3.0
+    pair_flows: BTreeMap<Ufid, (FlowKey, Vec<Action>)>,
+    /// Topology as the flows of each peer's stations have it
+    peer_views: BTreeMap<ShortId, PeerView>,
+    /// Peers of rules whose flows are not installed yet
+    missing_peers: Vec<(RuleId, u32)>,
+    counts_pairs_until: Option<Instant>,
+    suspects_loss: bool,
+    shortages: Shortages,
     /// Flows of other processes, to delete on settling
     foreign: BTreeSet<Ufid>,
     /// See [`Switch::take_relayed`]
@@ -248,14 +255,20 @@ impl Switch {
                 routes,
                 ports: BTreeMap::new(),
                 tap: None,
+                listening_port: None,
                 paths: BTreeMap::new(),
                 proved: Proved::default(),
+                held: Held::default(),
+                endpoints: BTreeMap::new(),
+                shared_ports: BTreeSet::new(),
                 macs: Macs::new(config.max_macs.max(1)),
                 mtu: config.mtu,
                 oversize_pid: config.oversize_pid,
                 returns_replies: config.returns_replies,
                 host_mac: None,
                 guards: None,
+                rules: Rules::default(),
+                counts_pairs: false,
             },
             shared,
             start: now,
@@ -263,10 +276,15 @@ impl Switch {
             limits: Limits::new(
                 limit::rate(config.misses_per_second, config.miss_burst),
                 limit::rate(config.unknown_macs_per_second, config.unknown_mac_burst),
-                limit::rate(config.preinstalls_per_second, config.preinstall_burst),
-                limit::rate(config.moved_flows_per_second, config.moved_flow_burst),
             ),
+            is_adopting: false,
             settled: false,
+            pair_flows: BTreeMap::new(),
+            peer_views: BTreeMap::new(),
+            missing_peers: Vec::new(),
+            counts_pairs_until: None,
+            suspects_loss: false,
+            shortages: Shortages::default(),
             foreign: BTreeSet::new(),
             relayed: BTreeSet::new(),
             next_sweep: later(now, SWEEP),
@@ -276,105 +294,41 @@ impl Switch {
         }
     }
 
-    /// Handles an upcall for a frame without a matching flow
-    ///
-    /// The caller must filter out fastdp heartbeats, which are frames from address zero to address zero.
-    pub fn miss(&mut self, key: &UpcallKey, now: Instant) -> Verdict {
-        bump(&mut self.counters.misses);
-        if let Some((port, is_reply)) = key.delivery {
-            return self.missed_delivery(FlowKey::delivery(port, is_reply), now);
-        }
-        let key = self
-            .state
-            .staged(key.flow_key(), key.ethertype.unwrap_or_default());
-        if echo::is_echo(&key) {
-            return self.echo(key, now);
-        }
-        let ingress = self.state.ingress(&key);
-        let account = match &ingress {
-            Ok(ingress) => ingress.account(),
-            // Any host of the underlay can cause these: they use no account's tokens, and no more work than this.
-            Err(reason @ DropReason::UnprovedAddress) => return self.refuse(*reason),
-            Err(_) => Source::Invalid(key.in_port),
-        };
-        if !self.limits.take(account, now) {
-            return self.refuse(DropReason::RateLimited);
-        }
-        let ingress = match ingress {
-            Ok(ingress) => ingress,
-            Err(reason) => return self.refuse(reason),
-        };
-        // Before the switch learns the source.
-        if self.state.has_forged_frame(&key) {
-            return self.forged(&key, now);
-        }
-        if ingress.relay.is_none() {
-            let is_source_unknown = self.state.macs.place(key.src) != Some(ingress.place);
-            let is_destination_unknown = !key.dst.is_group() && self.state.macs.place(key.dst).is_none();
-            let is_unknown = is_source_unknown || is_destination_unknown;
-            if is_unknown && !self.limits.take(Source::UnknownMacs(ingress.place), now) {
-                return self.refuse(DropReason::RateLimited);
-            }
-            self.learn(key.src, ingress.place, now);
-            if is_source_unknown {
-                self.preinstall_flows(key.src, ingress.place, now);
-            }
-        }
-        let ufid = key.ufid();
-        if let Some(flow) = self.flows.get(&ufid).filter(|flow| flow.adopted) {
-            // The frame was queued before the flow existed.
-            return Verdict::once(flow.actions.clone());
-        }
-        let decision = self.state.decide(&key);
-        // Containers can send to millions of groups without any capability, and each would need a flow on every
-        // host. With too many copies for a flow, every frame causes a miss, and a stream to one group must pass.
-        let is_new_group = decision.cacheable
-            && key.dst.is_group()
-            && key.dst != Mac::BROADCAST
-            && self.flows.get(&ufid).is_none();
-        if is_new_group && !self.limits.take(Source::Groups(ingress.place), now) {
-            return self.refuse(DropReason::RateLimited);
-        }
-        if let Some(reason) = decision.reason {
-            self.counters.drops.count(reason);
-        }
-        self.relayed.extend(self.state.relayed(decision.depends));
-        let owner = self.state.owner(&key);
-        let install = decision.cacheable && self.remember(&key, owner, &decision, now);
-        if install && decision.reason.is_none() {
-            self.preinstall_reply(&key, owner, now);
-        }
-        Verdict {
-            actions: decision.actions,
-            further: decision.further,
-            install: install.then_some(key),
-            dropped: decision.reason,
-        }
-    }
-
-    /// Decides the actions for the frames of a key
+    /// Decides where the frames of a key go, as all stages together do
     pub fn decide(&self, key: &FlowKey) -> Decision {
         self.state.decide(key)
     }
 
-    /// Removes expired stations
+    /// Installs flows that are still missing, ends the counting of pairs, and removes stations if there are too many
     pub fn handle_timeout(&mut self, now: Instant) {
-        if now < self.next_sweep {
-            return;
+        if !self.missing_peers.is_empty() {
+            self.install_missing_peers(now);
         }
-        self.next_sweep = later(now, SWEEP);
-        self.limits.sweep(now);
-        let gone = self.state.macs.expire(self.config.mac_age, now);
-        self.macs_changed(&gone, now);
+        if self.counts_pairs_until.is_some_and(|until| until <= now) {
+            self.count_pairs(None, now);
+        }
+        if now >= self.next_sweep {
+            self.next_sweep = later(now, SWEEP);
+            self.limits.sweep(now);
+            self.relieve_stations(now);
+        }
     }
 
     /// Returns the time of the next call of [`Switch::handle_timeout`], and the reason
     pub const fn poll_timeout(&self) -> Option<(Instant, &'static str)> {
-        Some((self.next_sweep, "expired stations are removed"))
+        Some(match self.missing_peers.is_empty() {
+            true => (self.next_sweep, "silent stations may be removed"),
+            false => (self.start, "flows of policies are missing"),
+        })
     }
 
     /// Returns the next output
     pub fn poll_output(&mut self) -> Option<SwitchOutput> {
+        if self.outputs.is_empty() {
+            let changes = self.flows.take_changes().into_iter();
+            let commands = changes.map(|change| Command::ChangeFlow(Box::new(change)));
+            self.outputs.extend(commands.map(SwitchOutput::Command));
+        }
         self.outputs.pop_front()
     }
 
@@ -389,10 +343,9 @@ impl Switch {
     }
 
     /// Returns the expected flows of the kernel
-    pub fn flows(&self) -> impl Iterator<Item = (&FlowKey, &[Action])> {
-        self.flows
-            .iter()
-            .map(|(_, flow)| (&flow.key, flow.actions.as_slice()))
+    pub fn expected_flows(&self) -> impl Iterator<Item = (&Pattern, &[Action])> {
+        let flows = self.flows.iter();
+        flows.map(|(_ufid, flow)| (&flow.pattern, flow.actions.as_slice()))
     }
 
     /// Returns the number of expected flows
@@ -409,116 +362,9 @@ impl Switch {
     pub fn path(&self, neighbor: PeerName) -> Option<Path> {
         self.state.paths.get(&neighbor).copied()
     }
-
-    /// Handles the miss of an echo
-    fn echo(&mut self, key: FlowKey, now: Instant) -> Verdict {
-        let decision = self.state.echo(&key);
-        if let Some(reason) = decision.reason {
-            return self.refuse(reason);
-        }
-        let owner = self.state.owner(&key);
-        if !self.limits.take(Source::At(owner), now) {
-            return self.refuse(DropReason::RateLimited);
-        }
-        let install = self.remember(&key, owner, &decision, now);
-        Verdict {
-            actions: decision.actions,
-            further: vec![],
-            install: install.then_some(key),
-            dropped: None,
-        }
-    }
-
-    fn refuse(&mut self, reason: DropReason) -> Verdict {
-        self.counters.drops.count(reason);
-        Verdict {
-            actions: vec![],
-            further: vec![],
-            install: None,
-            dropped: Some(reason),
-        }
-    }
-
-    /// Decides a flow again, and updates the kernel if the result changed
-    fn reconsider(&mut self, ufid: &Ufid, now: Instant) {
-        let Some(flow) = self.flows.get_mut(ufid) else {
-            return;
-        };
-        if flow.adopted {
-            return;
-        }
-        let decision = self.state.decide(&flow.key);
-        // The next packet of a connection that has just been forbidden is reported.
-        if !decision.cacheable || decision.denial.is_some() {
-            self.delete(ufid);
-            return;
-        }
-        flow.depends = decision.depends;
-        if flow.actions != decision.actions {
-            flow.actions = decision.actions;
-            flow.put = now;
-            let (key, actions) = (flow.key, flow.actions.clone());
-            self.put(key, actions);
-        }
-    }
-
-    /// Records a flow that the daemon is about to install, if its owner may have another
-    fn remember(&mut self, key: &FlowKey, owner: Place, decision: &Decision, now: Instant) -> bool {
-        let ufid = key.ufid();
-        if self.flows.get(&ufid).is_none() && !self.make_room(owner) {
-            bump(&mut self.counters.flows_refused);
-            return false;
-        }
-        bump(&mut self.counters.flows_put);
-        self.flows.insert(
-            ufid,
-            Installed {
-                key: *key,
-                actions: decision.actions.clone(),
-                depends: decision.depends,
-                adopted: false,
-                used: now,
-                created: now,
-                put: now,
-                owner,
-            },
-        );
-        true
-    }
-
-    /// Returns true if the owner may have another flow; if the table is full, deletes a flow of the largest owner
-    fn make_room(&mut self, owner: Place) -> bool {
-        let held = self.flows.count_of(owner);
-        if held >= self.config.max_flows / 4 {
-            return false;
-        }
-        if self.flows.len() < self.config.max_flows {
-            return true;
-        }
-        match self.flows.of_largest_owner() {
-            Some((most, ufid)) if most > held.saturating_add(1) => {
-                self.delete(&ufid);
-                true
-            }
-            Some(_) | None => false,
-        }
-    }
-
-    fn put(&mut self, key: FlowKey, actions: Vec<Action>) {
-        bump(&mut self.counters.flows_put);
-        self.outputs
-            .push_back(SwitchOutput::Command(Command::PutFlow(key, actions)));
-    }
-
-    fn delete(&mut self, ufid: &Ufid) {
-        self.flows.remove(ufid);
-        bump(&mut self.counters.flows_deleted);
-        self.outputs
-            .push_back(SwitchOutput::Command(Command::DeleteFlow(*ufid)));
-    }
 }
 
-/// Interval between searches for expired stations
+/// Interval between searches for silent stations
 const SWEEP: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

@@ -44,7 +44,14 @@ impl Datapath {
             events: context.events.clone(),
         };
         let backend: Arc<dyn Backend> = match kernel {
-            Kernel::Datapath(odp) => Arc::new(OpenVSwitch::start(*odp, &context, routes)?),
+            Kernel::Datapath(odp) => {
+                let is_new = links.index(&context.config.name).await?.is_none();
+                let backend = OpenVSwitch::start(*odp, &context, routes)?;
+                if is_new {
+                    ovs::name_host(&context).await?;
+                }
+                Arc::new(backend)
+            }
             Kernel::Bridge(fastdp, _) => Arc::new(Bridge::open(fastdp, &context, routes).await?),
         };
         let datapath = Self { backend, context };

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use odp::{Execute, PacketKey};
-use openvswitch_sys::{Action, FlowKey, PortNo, Ufid, Upcall};
+use openvswitch_sys::{Action, FlowChange, Pattern, PortNo, Upcall};
 use overlay::{Command, Switch, SwitchOutput};
 
 /// Memory that stays after a batch: enough for one of full frames at the MTU of Ethernet
@@ -14,11 +14,6 @@ const KEPT_BYTES: usize = 128 << 10;
 pub(super) struct Batch {
     pub(super) flows: Vec<FlowChange>,
     pub(super) packets: Packets,
-}
-
-pub(super) enum FlowChange {
-    Put(FlowKey, Vec<Action>),
-    Delete(Ufid),
 }
 
 /// Packets to execute actions on, in buffers that all of them and the next batches share
@@ -48,10 +43,12 @@ impl Batch {
     pub(super) fn append_outputs(&mut self, switch: &mut Switch) {
         while let Some(output) = switch.poll_output() {
             match output {
+                SwitchOutput::Command(Command::ChangeFlow(change)) => self.flows.push(*change),
                 SwitchOutput::Command(Command::PutFlow(key, actions)) => {
-                    self.flows.push(FlowChange::Put(key, actions));
+                    self.flows
+                        .push(FlowChange::put(key.ufid(), Pattern::from(&key), actions, false));
                 }
-                SwitchOutput::Command(Command::DeleteFlow(ufid)) => self.flows.push(FlowChange::Delete(ufid)),
+                SwitchOutput::Command(Command::DeleteFlow(ufid)) => self.flows.push(FlowChange::delete(ufid)),
                 SwitchOutput::Event(event) => log::debug!("{event:?}"),
             }
         }

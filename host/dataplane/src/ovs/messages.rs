@@ -16,7 +16,7 @@ pub(super) enum Message<W> {
 }
 
 /// A function that runs on the thread with the time of its turn, and sends its own reply
-type Request<W> = Box<dyn FnOnce(&mut W, Instant) + Send>;
+pub(super) type Request<W> = Box<dyn FnOnce(&mut W, Instant) + Send>;
 
 /// State shared by the switch thread and its handles
 #[derive(Debug)]
@@ -26,4 +26,12 @@ pub(super) struct Signals {
     pub(super) stopping: AtomicBool,
     /// Number of heartbeats dropped because the queue of messages was full
     pub(super) unsent_heartbeats: AtomicU64,
+}
+
+impl Signals {
+    /// Has the switch thread read its messages
+    pub(super) fn wake(&self) {
+        // Fails only after 2^64 wakes without a read.
+        let _readable_already = self.wake.write(1);
+    }
 }

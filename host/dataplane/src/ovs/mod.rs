@@ -1,11 +1,13 @@
 //! A datapath of Open vSwitch as the switch.
 //!
 //! One thread owns the datapath. It answers each upcall with a flow, and takes changes and requests from a queue.
+//! Another one dumps the flows.
 
 mod batch;
 mod counters;
 mod messages;
 mod moderation;
+mod reader;
 mod tunnels;
 mod upcall_handler;
 mod worker;
@@ -16,22 +18,24 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use api::{Dispatch, DropReason, RepairKind, Traffic};
+use api::{Dispatch, DropReason, Problem, RepairKind, Traffic};
 use control::{FlowDump, MacLocation, OutgoingHeartbeat, TopologyRoutes};
 use futures_util::future::BoxFuture;
 use link::{LinkKind, LinkState};
-use model::{IfName, PeerName};
+use model::{IfName, Mac, PeerName};
 use netfilter::filter::TunnelGuard;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use odp::{Dpif as _, Odp, OpenError, UpcallSocket, Upcalls as _, VportEvents};
+use openvswitch_sys::{Flow, Pattern};
 use overlay::{Capabilities, FastdpHere};
 use service::repairs::Repairs;
 use tokio::sync::oneshot;
 
-use self::messages::{Message, Signals};
+use self::messages::{Message, Request, Signals};
+use self::reader::Reader;
 pub(crate) use self::worker::{VXLAN_PREFIX, vxlan};
 use crate::backend::{Backend, Change, Enforcement, Refused, Reply, internal, port_refused};
 use crate::config::Context;
@@ -48,12 +52,17 @@ const RECEIVE_BUFFER: usize = 4 << 20;
 /// The first is for VXLAN ports, so that no container blocks heartbeats. Each other port uses one of the others, so
 /// that a container that fills its socket leaves most others alone.
 const UPCALL_SOCKETS: usize = 1 + 8;
+/// Age that the counters of traffic may have, for each flow; a dump takes about a tenth of it
+const TRAFFIC_AGE: Duration = Duration::from_micros(100);
+/// The same for the status, which many programs poll
+const STATUS_AGE: Duration = Duration::from_millis(1);
 
 /// Handle of the running thread
 #[derive(Debug)]
 pub(crate) struct OpenVSwitch {
     messages: SyncSender<Message<Worker>>,
     signals: Arc<Signals>,
+    reader: Reader,
     context: Arc<Context>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -96,14 +105,17 @@ impl OpenVSwitch {
             events.clone(),
             Instant::now(),
         )?;
+        let reader = Reader::start(messages.clone(), Arc::clone(&signals))?;
         let of_thread = Arc::clone(&signals);
+        let reader_of_thread = reader.clone();
         let thread = std::thread::Builder::new()
             .name("switch".into())
-            .spawn(move || worker.run(&of_thread, &mut port_events, &receiver))
+            .spawn(move || worker.run(&of_thread, &mut port_events, &receiver, &reader_of_thread))
             .context("cannot start the switch thread")?;
         Ok(Self {
             messages,
             signals,
+            reader,
             context: Arc::clone(context),
             thread: Mutex::new(Some(thread)),
         })
@@ -114,13 +126,51 @@ impl OpenVSwitch {
         &self,
         function: impl FnOnce(&mut Worker, Instant) -> anyhow::Result<T> + Send + 'static,
     ) -> Reply<'_, T> {
+        self.send_request(function, |request| request)
+    }
+
+    /// Runs a function on the thread once the counters of flows are no older than this time for each flow
+    fn request_with_counters<T: Send + 'static>(
+        &self,
+        age_per_flow: Duration,
+        function: impl FnOnce(&mut Worker, Instant) -> anyhow::Result<T> + Send + 'static,
+    ) -> Reply<'_, T> {
+        self.send_request(function, |request| {
+            Box::new(move |worker, now| worker.with_counters(age_per_flow, request, now))
+        })
+    }
+
+    /// Returns the flows that `keeps` selects
+    async fn dump(&self, keeps: fn(&Flow) -> bool) -> Result<FlowDump, api::ApiError> {
+        let (datapath, mut dump) = self.request(|worker, _now| Ok(worker.empty_dump())).await?;
         let (sender, reply) = oneshot::channel();
-        let message = Message::Request(Box::new(move |worker, now| {
+        if !self
+            .reader
+            .list(datapath, keeps, |flows| drop(sender.send(flows)))
+        {
+            return Err(internal("too many dumps of flows are waiting; try again"));
+        }
+        let flows = reply
+            .await
+            .map_err(|_closed| internal("the switch has stopped"))?;
+        dump.flows = flows.map_err(internal)?;
+        dump.monotonic_ms = odp::monotonic_ms();
+        Ok(dump)
+    }
+
+    /// Sends a function to the thread, after `schedule` has decided when it runs there
+    fn send_request<T: Send + 'static>(
+        &self,
+        function: impl FnOnce(&mut Worker, Instant) -> anyhow::Result<T> + Send + 'static,
+        schedule: impl FnOnce(Request<Worker>) -> Request<Worker>,
+    ) -> Reply<'_, T> {
+        let (sender, reply) = oneshot::channel();
+        let message = Message::Request(schedule(Box::new(move |worker, now| {
             let _requester_gone = sender.send(function(worker, now));
-        }));
+        })));
         Box::pin(async move {
             match self.messages.try_send(message) {
-                Ok(()) => self.wake(),
+                Ok(()) => self.signals.wake(),
                 Err(TrySendError::Full(_)) => return Err(internal("the switch is too busy; try again")),
                 // Dropping the message closes the channel of the reply.
                 Err(TrySendError::Disconnected(message)) => drop(message),
@@ -130,11 +180,6 @@ impl OpenVSwitch {
                 .map_err(|_closed| internal("the switch has stopped"))?;
             result.map_err(internal)
         })
-    }
-
-    fn wake(&self) {
-        // Fails only after 2^64 wakes without a read.
-        let _readable_already = self.signals.wake.write(1);
     }
 }
 
@@ -156,14 +201,14 @@ impl Backend for OpenVSwitch {
     fn apply(&self, change: Change) {
         // Waits if the queue is full. There is no deadlock: the thread never waits for the control task.
         let _stopping = self.messages.send(Message::Change(change));
-        self.wake();
+        self.signals.wake();
     }
 
     fn send_heartbeat(&self, heartbeat: OutgoingHeartbeat) -> Option<u16> {
         if self.messages.try_send(Message::Heartbeat(heartbeat)).is_err() {
             self.signals.unsent_heartbeats.fetch_add(1, Ordering::Relaxed);
         }
-        self.wake();
+        self.signals.wake();
         None
     }
 
@@ -181,8 +226,22 @@ impl Backend for OpenVSwitch {
         Box::pin(async move { added.await.map_err(|error| port_refused(device, error)) })
     }
 
+    fn set_endpoint(&self, device: &IfName, mac: Mac) -> Reply<'_, ()> {
+        let device = device.clone();
+        self.request(move |worker, now| {
+            worker.set_endpoint(&device, mac, now);
+            Ok(())
+        })
+    }
+
     fn restore_switch(&self) -> BoxFuture<'_, anyhow::Result<bool>> {
-        Box::pin(async { Ok(self.request(Worker::restore_datapath).await?) })
+        Box::pin(async {
+            let is_new = self.request(Worker::restore_datapath).await?;
+            if is_new {
+                name_host(&self.context).await?;
+            }
+            Ok(is_new)
+        })
     }
 
     fn set_up_tap(&self, _: &LinkState, _: Option<&Repairs>) -> BoxFuture<'_, anyhow::Result<()>> {
@@ -221,7 +280,8 @@ impl Backend for OpenVSwitch {
     fn status(&self) -> Reply<'_, (api::Datapath, BTreeMap<DropReason, u64>)> {
         Box::pin(async {
             // Without statistics while the datapath is missing, which the status reports as a problem of its own.
-            let status = self.request(|worker, _now| Ok(worker.status().unwrap_or_default()));
+            let status = self
+                .request_with_counters(STATUS_AGE, |worker, _now| Ok(worker.status().unwrap_or_default()));
             let (stats, mut drops) = status.await?;
             let unsent = self.signals.unsent_heartbeats.load(Ordering::Relaxed);
             if unsent > 0 {
@@ -246,11 +306,30 @@ impl Backend for OpenVSwitch {
     }
 
     fn refused(&self) -> Reply<'_, Refused> {
-        self.request(|worker, now| Ok(worker.refused(now)))
+        self.request_with_counters(TRAFFIC_AGE, |worker, _now| Ok(worker.refused()))
     }
 
     fn flows(&self) -> Reply<'_, FlowDump> {
-        self.request(|worker, _now| worker.dump())
+        Box::pin(self.dump(|_flow| true))
+    }
+
+    fn pair_flows(&self, keep: Duration) -> Reply<'_, FlowDump> {
+        let counting = self.request(move |worker, now| {
+            worker.count_pairs(keep, now);
+            Ok(())
+        });
+        let is_of_pair = |flow: &Flow| {
+            Pattern::of_flow(flow)
+                .is_some_and(|pattern| pattern.src.is_some() && pattern.exact_dst().is_some())
+        };
+        Box::pin(async move {
+            counting.await?;
+            self.dump(is_of_pair).await
+        })
+    }
+
+    fn problems(&self) -> Reply<'_, Vec<Problem>> {
+        self.request(|worker, now| Ok(worker.problems(now)))
     }
 
     fn macs(&self) -> Reply<'_, Vec<MacLocation>> {
@@ -258,7 +337,7 @@ impl Backend for OpenVSwitch {
     }
 
     fn traffic(&self) -> Reply<'_, BTreeMap<PeerName, Traffic>> {
-        self.request(|worker, now| Ok(worker.traffic(now)))
+        self.request_with_counters(TRAFFIC_AGE, |worker, _now| Ok(worker.traffic()))
     }
 
     fn dry_run(&self, frame: Frame) -> Reply<'_, SwitchDecision> {
@@ -267,7 +346,7 @@ impl Backend for OpenVSwitch {
 
     fn stop(&self) {
         self.signals.stopping.store(true, Ordering::SeqCst);
-        self.wake();
+        self.signals.wake();
         let thread = self
             .thread
             .lock()
@@ -278,6 +357,14 @@ impl Backend for OpenVSwitch {
             thread.join().expect("a thread that ends returns");
         }
     }
+}
+
+/// Gives the device of a new datapath the peer's name as its MAC address, as a bridge has it
+///
+/// With a random one, containers would lose their gateway each time another program deletes the datapath.
+pub(crate) async fn name_host(Context { config, links, .. }: &Context) -> anyhow::Result<()> {
+    let set = links.set_mac(&config.name, config.peer.mac()).await;
+    set.with_context(|| format!("cannot set the MAC address of {}", config.name))
 }
 
 /// Removes a datapath with its flows and VXLAN ports; succeeds if there is none

@@ -45,6 +45,11 @@ impl Tunnels {
         self.ports.get(&udp_port).copied()
     }
 
+    /// Returns the VXLAN port on which this host receives
+    pub(super) fn listening_port(&self) -> Option<PortNo> {
+        self.port(self.own)
+    }
+
     /// Returns the ports to remove, where `needed` are the UDP ports of the neighbors that may use fastdp
     ///
     /// Ports of an earlier process stay until its flows are reconciled, unless no neighbor can ever use them.

@@ -7,14 +7,15 @@ use control::{
     Fastdp, HEARTBEAT_ETHERTYPE, HeartbeatDrop, HeartbeatFilter, IncomingHeartbeat, TopologyRoutes,
 };
 use model::{Mac, PeerName, ShortId, Vni};
-use openvswitch_sys::{Attrs, Check, TunnelKey, Upcall, UpcallCommand, Vlans};
+use openvswitch_sys::uapi::{OVS_CS_F_TRACKED, OVS_KEY_ATTR_CT_STATE};
+use openvswitch_sys::{Action, Attrs, Pattern, TunnelKey, Upcall, UpcallCommand, Vlans};
 use overlay::{Routes as _, Switch};
 use path::headers::ETHERNET;
 use path::heartbeat::Heartbeat;
 use path::too_big::{TooBig, too_big};
 use tokio::sync::mpsc;
 
-use super::batch::{Batch, FlowChange};
+use super::batch::Batch;
 use super::counters::Counters;
 use crate::Event;
 
@@ -94,34 +95,30 @@ impl UpcallHandler<'_> {
     }
 
     fn miss(&mut self, upcall: &Upcall<'_>) {
-        let check = Check::of_packet(Attrs::new(upcall.raw_key));
-        let verdict = match check {
-            Some(check) => self.switch.checked_miss(&upcall.key, check, self.now),
-            None => self.switch.miss(&upcall.key, self.now),
-        };
-        // The kernel segments a packet before an upcall, so only conntrack makes one this long.
-        let is_tracked = matches!(check, Some(Check::Connection(_))) || upcall.key.delivery.is_some();
+        let packet = Pattern::of_packet(Attrs::new(upcall.raw_key));
+        let verdict = self.switch.packet_missed(&packet, self.now);
+        if let Some(reason) = verdict.dropped {
+            log::trace!("{packet}: {reason}");
+        }
+        let lists = std::iter::once(&verdict.actions).chain(&verdict.further);
+        for actions in lists.filter(|list| !list.is_empty()) {
+            self.send_on(upcall, actions);
+        }
+    }
+
+    /// Has the kernel execute actions on the packet of an upcall
+    fn send_on(&mut self, upcall: &Upcall<'_>, actions: &[Action]) {
         let tags = match upcall.key.vlans {
             Vlans::None => 0,
             Vlans::One(_) => 4,
             Vlans::Two(..) => 8,
         };
-        let is_reassembled = is_tracked && upcall.packet.len() > ETHERNET + tags + usize::from(self.mtu);
-        self.batch.append_outputs(self.switch);
-        if let Some(reason) = verdict.dropped {
-            log::trace!("{:?}: {reason}", upcall.key);
-        }
-        for actions in std::iter::once(&verdict.actions)
-            .chain(&verdict.further)
-            .filter(|list| !list.is_empty())
-        {
-            match is_reassembled {
-                true => self.batch.packets.push_reassembled(upcall, self.mtu, actions),
-                false => self.batch.packets.push_upcall(upcall, actions),
-            }
-        }
-        if let Some(key) = verdict.install {
-            self.batch.flows.push(FlowChange::Put(key, verdict.actions));
+        let state = Attrs::new(upcall.raw_key).u32(OVS_KEY_ATTR_CT_STATE);
+        let is_tracked = state.is_some_and(|state| state & OVS_CS_F_TRACKED != 0);
+        // The kernel segments a packet before an upcall, so only conntrack makes one this long.
+        match is_tracked && upcall.packet.len() > ETHERNET + tags + usize::from(self.mtu) {
+            true => self.batch.packets.push_reassembled(upcall, self.mtu, actions),
+            false => self.batch.packets.push_upcall(upcall, actions),
         }
     }
 
@@ -130,7 +127,6 @@ impl UpcallHandler<'_> {
         let Ok(outcome) = self.switch.oversize(key.in_port, key.dst, cookie, self.now) else {
             return;
         };
-        self.batch.append_outputs(self.switch);
         let answer = match &outcome.reply {
             Some(_) => too_big(upcall.packet, outcome.mtu),
             None => TooBig::MayFragment,
@@ -142,7 +138,7 @@ impl UpcallHandler<'_> {
             }
             (TooBig::MayFragment, _, Some(actions)) => {
                 self.counters.oversize_fragmented += 1;
-                self.batch.packets.push_upcall(upcall, &actions);
+                self.send_on(upcall, &actions);
             }
             (TooBig::Reply(_) | TooBig::MayFragment | TooBig::Nothing, _, _) => {
                 self.counters.oversize_dropped += 1;

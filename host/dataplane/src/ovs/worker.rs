@@ -4,6 +4,7 @@
 //! interface for the sake of its tests.
 
 mod dry_run;
+mod dumps;
 mod event_loop;
 mod flows;
 mod policies;
@@ -17,10 +18,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use control::{Fastdp, MacLocation, OutgoingHeartbeat, Path, TopologyRoutes, TrafficMeter};
+use control::{Fastdp, MacLocation, OutgoingHeartbeat, Path, TopologyRoutes};
 use model::{IfName, Mac, PeerName};
-use odp::{Datapath, Dpif, UpcallBuffer, Upcalls};
-use openvswitch_sys::{Action, PortNo, SetTunnel, Ufid};
+use odp::{Datapath, Dpif, FlowTable, UpcallBuffer, Upcalls};
+use openvswitch_sys::{Action, PortNo, SetTunnel};
 use overlay::{Admission, Config, Path as SwitchPath, Place, PortRole, Switch, Tunnel, TunnelFault};
 use tokio::sync::mpsc;
 
@@ -37,8 +38,6 @@ use crate::switch_drops::SwitchDrops;
 
 /// Interval of checks of the upcall dispatch, which `ovs-dpctl show` and other programs change
 const DISPATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval of flow dumps, which show the age of flows and changes by other programs
-const DUMP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// State of the switch thread
 pub(super) struct Worker<D, U> {
@@ -69,18 +68,19 @@ pub(super) struct Worker<D, U> {
     batch: Batch,
     drops: Arc<SwitchDrops>,
     counters: Counters,
+    /// Last time at which the kernel refused a flow, and its reason
+    last_refusal: Option<(Instant, odp::ItemError)>,
     moderation: Moderation,
     next_dispatch_check: Instant,
-    next_dump: Instant,
-    traffic: TrafficMeter<Ufid>,
-    next_traffic_read: Instant,
+    dumps: dumps::Dumps<Self>,
+    traffic: traffic::Totals,
     relayed_read_at: Instant,
-    policies: policies::Policies,
+    enforcement: Option<Enforcement>,
     /// Longest IP packet that containers of this host send
     mtu: u16,
 }
 
-impl<D: Dpif, U: Upcalls> Worker<D, U> {
+impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
     /// Adds the TAP to the datapath, and adopts the ports and flows of an earlier process
     pub(super) fn new(
         mut dpif: D,
@@ -120,24 +120,27 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             batch: Batch::default(),
             drops: Arc::clone(&tables.drops),
             counters: Counters::default(),
+            last_refusal: None,
             moderation: Moderation::new(now),
             next_dispatch_check: now + DISPATCH_INTERVAL,
-            next_dump: now + DUMP_INTERVAL,
-            traffic: TrafficMeter::default(),
-            next_traffic_read: now,
+            dumps: dumps::Dumps::new(now),
+            traffic: traffic::Totals::default(),
             relayed_read_at: now,
-            policies: policies::Policies::default(),
+            enforcement: config.awaits_policies.then(Enforcement::default),
             mtu: config.overlay_mtu,
         };
-        worker.policies.enforcement = config.awaits_policies.then(Enforcement::default);
+        worker.switch.begin_adoption();
         worker
             .read_ports(now)
             .context("cannot read the datapath's ports")?;
         worker
-            .compare_flows(now)
+            .adopt_flows(now)
             .context("cannot read the datapath's flows")?;
+        if !config.awaits_policies {
+            worker.switch.end_adoption(now);
+        }
         worker.reconcile_tunnels(now);
-        worker.flush();
+        worker.flush(now);
         Ok(worker)
     }
 
@@ -147,7 +150,6 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             Message::Heartbeat(heartbeat) => self.send_heartbeat(heartbeat),
             Message::Request(request) => request(self, now),
         }
-        self.take_outputs();
     }
 
     fn apply(&mut self, change: Change, now: Instant) {
@@ -230,6 +232,13 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
 
     pub(super) fn set_host_mac(&mut self, mac: Mac, now: Instant) {
         self.switch.set_host_mac(mac, now);
+        self.flush(now);
+    }
+
+    /// Has the datapath count the frames of pairs of stations for some time
+    pub(super) fn count_pairs(&mut self, time: Duration, now: Instant) {
+        self.switch.count_pairs(Some(now + time), now);
+        self.flush(now);
     }
 
     pub(super) fn macs(&self, now: Instant) -> Vec<MacLocation> {
@@ -252,20 +261,12 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
                 Err(error) => log::error!("cannot set upcall dispatch: {error}"),
             }
         }
-        if now >= self.next_dump {
-            self.next_dump = now + DUMP_INTERVAL;
-            if let Err(error) = self.compare_flows(now) {
-                log::error!("cannot read the datapath's flows: {error:#}");
-            }
+        if self.switch.take_suspected_loss() {
+            self.dumps.hasten(now);
         }
         self.report_relayed(now);
         self.report_denials();
         self.switch.handle_timeout(now);
-        self.take_outputs();
-    }
-
-    fn take_outputs(&mut self) {
-        self.batch.append_outputs(&mut self.switch);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Routes through the interface of a container.
+//! Routes through one interface, of a container or of the host.
 
 use std::cell::Cell;
 use std::fmt;
@@ -41,7 +41,7 @@ impl fmt::Display for Route {
 
 impl Links {
     /// Adds a route through a device; `false` if the destination has one with this priority
-    pub(super) async fn add_route(&self, index: u32, route: Route) -> Result<bool, NetlinkError> {
+    pub async fn add_route(&self, index: u32, route: Route) -> Result<bool, NetlinkError> {
         let mut message = request(route.destination.is_ipv4(), index);
         let header = &mut message.header;
         header.destination_prefix_length = route.destination.prefix();
@@ -64,7 +64,7 @@ impl Links {
     }
 
     /// Returns the routes through a device that were added by hand: neither by the kernel, nor by a routing daemon
-    pub(super) async fn static_routes(&self, index: u32) -> Result<Vec<Route>, NetlinkError> {
+    pub async fn static_routes(&self, index: u32) -> Result<Vec<Route>, NetlinkError> {
         let read = move |socket: &mut crate::rtnl::RequestSocket| {
             let mut routes = Vec::new();
             let room = Cell::new(MAX_ROUTES);

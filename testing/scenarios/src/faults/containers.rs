@@ -1,13 +1,17 @@
 //! Faults in containers.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, ensure};
 use api::TraceCauseKind as Cause;
 use lab::judge::frames::Injector;
 use lab::judge::ping::Ping;
 use lab::topology::{Container, Lab};
+use lab::wait::{PATIENCE, wait_until};
 use link::KernelDrops;
 
-use super::reports::{check_names, pair, sh, well, why_names};
+use super::reports::{check_names, checks, pair, sh, well, why_names};
 use crate::upcalls::strangers;
 use crate::why::why;
 
@@ -150,10 +154,26 @@ pub(super) fn second_bridge(lab: &mut Lab) -> Result<()> {
 
 pub(super) fn upcall_flood(lab: &mut Lab) -> Result<()> {
     let [from, to] = &pair(lab)?;
-    strangers(
-        &Injector::open(from.container.namespace(), Container::INTERFACE)?,
-        0..5000,
-    )?;
-    check_names(&from.host, &[], "upcalls", "very many MAC addresses")?;
+    let injector = Injector::open(from.container.namespace(), Container::INTERFACE)?;
+    let is_named = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let bursts = (0..).map(|burst| burst * 100..(burst + 1) * 100);
+            for burst in bursts.take_while(|_burst| !is_named.load(Ordering::Relaxed)) {
+                strangers(&injector, burst).ok();
+                std::thread::sleep(Duration::from_millis(50));
+            }
+        });
+        let named = check_names(&from.host, &[], "upcalls", "very many MAC addresses");
+        is_named.store(true, Ordering::Relaxed);
+        named
+    })?;
+    let is_over = || {
+        let checks = checks(&from.host, &[])?;
+        Ok(checks
+            .iter()
+            .any(|check| check.id == "upcalls" && !check.is_finding()))
+    };
+    wait_until("check no longer blames a container", PATIENCE, is_over)?;
     well(from, to)
 }

@@ -37,7 +37,9 @@ pub(super) fn flows_changed(lab: &mut Lab) -> Result<()> {
             .and_then(|flow| flow.split_once(", packets:"))
             .with_context(|| flows.clone())?;
         // ovs-dpctl cannot parse the fields that it prints with an empty mask.
-        let key: Vec<&str> = key.split(',').filter(|field| !field.contains('/')).collect();
+        let is_matched = |field: &&str| ["ufid:", "recirc_id("].iter().any(|name| field.contains(name));
+        let destination = format!("in_port(0/0),eth(dst={mac})");
+        let key: Vec<&str> = key.split(',').filter(is_matched).chain([&*destination]).collect();
         host.output(&["ovs-dpctl", "mod-flow", &key.join(","), "0"])?;
         let causes = why(from, from, to, None)?.causes;
         Ok(causes.first().is_some_and(|cause| cause.kind == Cause::WrongFlow))

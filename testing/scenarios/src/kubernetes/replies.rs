@@ -17,7 +17,7 @@ use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "replies-through-the-host",
-    "with --kubernetes, Open vSwitch returns the replies of a Service through the host; without, its flows are plain",
+    "with --kubernetes, Open vSwitch translates the replies of a Service; without, its flows ask no conntrack",
     act,
 )
 .on(Kernel::OpenVswitch);
@@ -58,7 +58,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         })
     };
     all_work()?;
-    ensure!(dump(&host1)?.contains("ct_state(+rpl)"), "no flow takes replies");
+    ensure!(dump(&host1)?.contains("nat("), "no flow translates");
     ensure!(
         !dump(&host2)?.contains("actions:ct"),
         "a host outside Kubernetes asks conntrack"
@@ -75,7 +75,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 
     let listed = host1.ctl(&["flows", "dump"])?;
     ensure!(
-        listed.contains("reply=true"),
+        listed.contains("stage=finish"),
         "weaved does not know its own flows: {listed}"
     );
 
@@ -104,7 +104,11 @@ fn act(lab: &mut Lab) -> Result<()> {
         .ip(&["link", "set", "weave", "address", "02:00:00:00:00:99"])?;
     client.ip(&["neighbor", "flush", "all"])?;
     let follows = || Ok(dump(&host1)?.contains("set(eth(dst=02:00:00:00:00:99))"));
-    wait_until("replies go to the new address of the host", PATIENCE, follows)?;
+    wait_until(
+        "the replies of IPVS go to the new address of the host",
+        PATIENCE,
+        follows,
+    )?;
     all_work()?;
     let log = std::fs::read_to_string(host1.log_file())?;
     ensure!(

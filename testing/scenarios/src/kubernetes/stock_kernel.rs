@@ -52,7 +52,7 @@ fn act(lab: &mut Lab) -> Result<()> {
             .any(|flow| flow.contains(part) && !flow.contains("packets:0,"))
     };
     ensure!(
-        is_used("ct_state(+rpl)") && is_used("set(tunnel("),
+        is_used("set(eth(dst=") && is_used("set(tunnel("),
         "the datapath has {flows}"
     );
 

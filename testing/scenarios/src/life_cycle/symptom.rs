@@ -57,8 +57,6 @@ pub(crate) enum Holder {
 pub(crate) struct Connection {
     pub(crate) route: Route,
     pub(crate) kind: Kind,
-    /// A connection with this route worked in the check before
-    pub(crate) worked_before: bool,
     /// One end lacks the MAC address of the other
     pub(crate) lacks_neighbor: bool,
 }
@@ -82,8 +80,6 @@ pub(crate) struct Habit {
     pub(crate) is_fed_by_server: bool,
     /// It existed while one of its hosts had no policy
     pub(crate) predates_policies: bool,
-    /// It existed while one of its hosts had a policy
-    pub(crate) has_met_policies: bool,
 }
 
 impl Symptom {

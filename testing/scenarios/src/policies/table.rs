@@ -177,7 +177,7 @@ fn pays_nothing(host: &Host) -> Result<()> {
     if lab::backend::is_openvswitch() {
         found += &host.sh("ovs-dpctl dump-flows weave")?;
     }
-    let parts = ["weave-policy", "weave-ports", "recirc("];
+    let parts = ["weave-policy", "weave-ports", "ct_state("];
     ensure!(
         !parts.iter().any(|part| found.contains(part)),
         "without policies, {host} has {found}"

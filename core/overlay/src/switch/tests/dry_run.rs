@@ -34,12 +34,11 @@ fn predicts_the_verdict_for_each_input_and_changes_nothing() {
             ),
         ] {
             let mut bench = Bench::new();
-            let run = bench.switch.dry_run(input, src, dst).unwrap();
-            assert_eq!(bench.shared.lookup(src), None);
-            let verdict = bench.miss(&upcall);
+            let run = bench.ovs.switch.dry_run(input, src, dst).unwrap();
+            assert_eq!(bench.ovs.shared.lookup(src), None);
             assert_eq!(
-                (run.key, run.decision.actions, run.decision.reason),
-                (upcall.flow_key(), verdict.actions, verdict.dropped)
+                bench.expect(&upcall, &run.decision.actions).dropped,
+                run.decision.reason
             );
         }
     }
@@ -50,6 +49,7 @@ fn names_the_recipient_of_each_copy() {
     let bench = Bench::new();
     let copies = |to| {
         let run = bench
+            .ovs
             .switch
             .dry_run(DryRunInput::Port(C1), station(1), station(to))
             .unwrap();
@@ -72,6 +72,22 @@ fn names_the_recipient_of_each_copy() {
 #[test]
 fn refuses_vxlan_of_a_neighbor_without_a_proved_address() {
     let input = DryRunInput::Tunnel(name(2), vni(2, 0));
-    let run = Bench::new().switch.dry_run(input, station(12), station(1));
+    let run = Bench::new().ovs.switch.dry_run(input, station(12), station(1));
     assert_eq!(run, Err(DropReason::UnprovedAddress));
+}
+
+#[test]
+fn names_the_flows_of_each_stage_outside_of_the_rules() {
+    let mut bench = Bench::new();
+    bench.set_guards([(C1, guard(1, Some(vec![]), None))]);
+    let run = bench
+        .ovs
+        .switch
+        .dry_run(DryRunInput::Port(C1), station(1), station(11));
+    let stages = run.unwrap().flows.into_iter().map(|(ufid, actions)| {
+        let flow = &bench.ovs.kernel.flows[&ufid];
+        assert_eq!(flow.actions, actions);
+        Stage::of(&flow.pattern).unwrap().to_string()
+    });
+    assert!(stages.eq(["source", "destination:from-isolated", "destination"]));
 }

@@ -1,316 +1,212 @@
-//! Dumps of flows: expiry, repair and adoption.
+//! Dumps of the kernel's flows: expiry, repair, and the start on the flows of an earlier process.
+
+use openvswitch_sys::uapi::ETH_P_IP;
+use openvswitch_sys::{Check, Ufid};
 
 use super::*;
 
-fn seen(key: &UpcallKey, actions: Vec<A>, used_ago: Option<u64>) -> SeenFlow {
-    let key = key.flow_key();
-    SeenFlow {
-        ufid: Some(key.ufid()),
-        key: Some(key),
-        actions,
-        used_ago: used_ago.map(Duration::from_secs),
-    }
-}
-
-impl Bench {
-    /// Returns a dump of the expected flows, with the time since the last use of each
-    fn dump(&self, used_ago: impl Fn(&FlowKey) -> Option<u64>) -> Vec<SeenFlow> {
-        let flows = self.switch.flows().map(|(key, actions)| SeenFlow {
-            ufid: Some(key.ufid()),
-            key: Some(*key),
-            actions: actions.to_vec(),
-            used_ago: used_ago(key).map(Duration::from_secs),
-        });
-        flows.collect()
-    }
-
-    /// Returns a switch that has just started, with ports and neighbors
-    fn restarted() -> Self {
-        Self::with(Config {
-            mtu: 1450,
-            ..Config::default()
-        })
+fn foreign() -> DumpedFlow {
+    DumpedFlow {
+        ufid: Some(Ufid([7; 16])),
+        pattern: None,
+        key: None,
+        actions: vec![],
+        used_ago: None,
     }
 }
 
 #[test]
-fn flows_in_use_refresh_stations_and_idle_flows_are_deleted() {
+fn flows_on_demand_end_by_their_kind() {
     let mut bench = Bench::new();
-    let busy = key(C1, station(1), station(11));
-    bench.miss(&busy);
-    bench.outputs();
-    let later = bench.now + Duration::from_secs(599);
-    let dump = bench.dump(|key| (*key == busy.flow_key()).then_some(3));
-    bench.switch.flows_seen(dump, later, later);
-    let left: Vec<_> = bench.switch.flows().map(|(key, _)| *key).collect();
-    assert_eq!(left, [busy.flow_key()]);
-    assert!(
-        bench
-            .commands()
-            .iter()
-            .all(|command| matches!(command, Command::DeleteFlow(_)))
+    bench.now += Duration::from_secs(400);
+    bench.ovs.audit(bench.now);
+    let before = bench.ovs.kernel.flows.len();
+    let tagged = UpcallKey {
+        vlans: Vlans::One(Tag::dot1q(5)),
+        ..key(C1, station(1), station(2))
+    };
+    let multicast = key(C1, station(1), Mac::new([1, 0, 0x5e, 0, 0, 1]));
+    for key in [key(C1, station(1), station(99)), tagged, multicast] {
+        bench.receive(&key);
+    }
+    for (seconds, left) in [(5, 3), (30, 2), (300, 1), (36_000, 1)] {
+        bench.now += Duration::from_secs(seconds);
+        bench.ovs.audit(bench.now);
+        assert_eq!(bench.ovs.kernel.flows.len() - before, left, "after {seconds} s");
+    }
+}
+
+#[test]
+fn lost_and_changed_flows_are_repaired() {
+    let mut bench = Bench::new();
+    let whole = bench.ovs.kernel.table();
+    bench.ovs.kernel.flows.clear();
+    assert_eq!(
+        bench.ovs.audit(bench.now - Duration::from_secs(1)),
+        0,
+        "the commands may be on their way"
     );
-
-    // Ten minutes after the first frames, only the station with a busy flow is known.
-    bench.switch.handle_timeout(later + Duration::from_secs(60));
-    assert_eq!(bench.switch.decide(&busy.flow_key()).reason, None);
-    let known: Vec<_> = bench.switch.stations().map(|(mac, ..)| mac).collect();
-    assert_eq!(known, [station(1)]);
-}
-
-#[test]
-fn crowded_table_deletes_idle_flows_sooner() {
-    let mut bench = Bench::with(Config {
-        max_flows: 8,
-        preinstall_limit: 0,
-        ..Config::default()
-    });
-    bench.switch.settle(bench.now);
-    bench.introduce();
-    bench.miss(&key(C2, station(2), station(11)));
-    assert_eq!(bench.switch.flow_count(), 7);
-    let later = bench.now + Duration::from_secs(11);
-    let dump = bench.dump(|key| (key.in_port == C2).then_some(1));
-    bench.switch.flows_seen(dump, later, later);
-    assert_eq!(bench.switch.flow_count(), 2);
-}
-
-#[test]
-fn forgets_lost_flows_and_repairs_changed_ones() {
-    let mut bench = Bench::new();
-    let flow = key(C1, station(1), station(11));
-    bench.miss(&flow);
-    bench.outputs();
-    let right = bench.actions_of(&flow).unwrap();
-    let later = bench.now + Duration::from_secs(5);
-
-    // The flow may have been installed after the dump.
-    bench.switch.flows_seen([], bench.now, bench.now);
-    assert!(bench.actions_of(&flow).is_some());
-
+    bench.now += Duration::from_secs(2);
+    bench.expect(&key(C1, station(1), station(2)), &[A::Output(C2)]);
+    assert!(bench.ovs.switch.take_suspected_loss());
     bench
-        .switch
-        .flows_seen([seen(&flow, vec![A::Output(C2)], Some(1))], later, later);
-    assert_eq!(bench.commands(), [Command::PutFlow(flow.flow_key(), right)]);
-    assert_eq!(bench.switch.flow_count(), 1, "missing flows are forgotten");
-
-    let later = later + Duration::from_secs(5);
-    bench.switch.flows_seen([], later, later);
-    assert_eq!(bench.switch.flow_count(), 0);
-    assert!(
-        bench.miss(&flow).install.is_some(),
-        "its next frame installs it again"
-    );
+        .ovs
+        .kernel
+        .flows
+        .values_mut()
+        .for_each(|flow| flow.actions.clear());
+    bench.now += Duration::from_secs(2);
+    bench.ovs.audit(bench.now);
+    assert_eq!(bench.ovs.kernel.table(), whole);
 }
 
 #[test]
 fn foreign_flows_are_deleted_after_settling() {
-    let foreign = SeenFlow {
-        ufid: Some(Ufid([7; 16])),
-        key: None,
-        actions: vec![],
-        used_ago: None,
-    };
-    let nameless = SeenFlow {
-        ufid: None,
-        ..foreign.clone()
-    };
-    let ours_by_another_name = SeenFlow {
-        ufid: Some(Ufid([8; 16])),
-        ..seen(&key(C1, station(1), station(2)), vec![], None)
-    };
-    let mut bench = Bench::restarted();
+    let mut bench = Bench::with(config());
     let now = bench.now;
-    bench
-        .switch
-        .flows_seen([foreign.clone(), nameless, ours_by_another_name], now, now);
-    assert_eq!(bench.commands(), []);
-    bench.switch.settle(now);
-    let deleted = [[7; 16], [8; 16]].map(|id| Command::DeleteFlow(Ufid(id)));
-    assert_eq!(bench.commands(), deleted);
-    assert_eq!(bench.switch.counters().flows_foreign, 3);
-
-    bench.switch.flows_seen(
-        [foreign, seen(&key(C1, station(1), station(2)), vec![], None)],
-        now,
-        now,
-    );
-    assert_eq!(bench.commands().len(), 2, "an unknown flow is foreign, too");
-}
-
-#[test]
-fn adopted_flows_stay_until_settled_and_their_stations_are_learned() {
-    let mut bench = Bench::restarted();
-    let now = bench.now;
-    let to_peer = key(C1, station(1), station(11));
-    let stale = key(C2, station(2), station(11));
-    let wrong = vec![A::Output(HOST)];
-    let dump = vec![
-        seen(&to_peer, tunneled(1, vni(0, 1)), Some(1)),
-        seen(&stale, wrong.clone(), Some(2)),
-        seen(
-            &vxlan(1, vni(1, 0), station(11), station(1)),
-            vec![A::Output(C1)],
-            Some(1),
-        ),
-        seen(
-            &tap(Vlans::One(one(2)), station(12), station(1)),
-            vec![A::PopVlan, A::Output(C1)],
-            None,
-        ),
-        // The station was used here first, then at the peer.
-        seen(&key(C2, station(9), station(1)), vec![A::Output(C1)], Some(30)),
-        seen(
-            &vxlan(1, vni(3, 0), station(9), station(1)),
-            vec![A::Output(C1)],
-            Some(20),
-        ),
-        // A relayed flow does not show the location of station 70.
-        seen(&vxlan(1, vni(1, 2), station(70), station(12)), vec![], Some(1)),
-    ];
-    bench.switch.flows_seen(dump, now, now);
-    let places: Vec<_> = bench
-        .switch
-        .stations()
-        .map(|(mac, place, _)| (mac, place))
-        .collect();
-    let wanted = [
-        (station(1), Place::Port(C1)),
-        (station(2), Place::Port(C2)),
-        (station(9), Place::Peer(id(3))),
-        (station(11), Place::Peer(id(1))),
-        (station(12), Place::Peer(id(2))),
-    ];
-    assert_eq!(places, wanted);
-    bench.outputs();
-
-    // Changes do not affect adopted flows.
-    bench.switch.set_path(name(1), None, now);
-    bench.switch.set_path(name(1), Some(fastdp(1, 1450)), now);
-    bench
-        .switch
-        .set_routes(Arc::new(Graph::new(1, &[]).routes(0)), now);
-    bench.switch.set_routes(Arc::new(graph().routes(0)), now);
-    let late = now + Duration::from_secs(400);
-    bench.switch.flows_seen(bench.dump(|_| None), late, late);
-    assert_eq!(bench.commands(), []);
-    let stray = bench.switch.miss(&stale, now);
+    bench.ovs.switch.flow_seen(foreign(), now, now);
+    assert_eq!(bench.ovs.drain(), 0);
+    bench.ovs.switch.settle(now);
+    assert_eq!(bench.ovs.drain(), 1);
+    bench.ovs.switch.flow_seen(foreign(), now, now);
     assert_eq!(
-        (stray.actions, stray.install),
-        (wrong, None),
-        "the frame was queued before the flow existed"
+        (bench.ovs.drain(), bench.ovs.switch.counters().flows_foreign),
+        (1, 2)
     );
-
-    bench.miss(&key(C1, station(1), Mac::BROADCAST));
-    bench.switch.flows_seen(
-        [
-            seen(&to_peer, tunneled(1, vni(0, 1)), Some(1)),
-            seen(&stale, vec![], Some(1)),
-        ],
-        now,
-        now,
-    );
-    bench.outputs();
-    bench.switch.settle(now);
-    let commands = bench.commands();
-    assert!(commands.contains(&Command::PutFlow(stale.flow_key(), tunneled(1, vni(0, 1)))));
-    let touched = |wanted: &UpcallKey| {
-        commands.iter().any(|command| match command {
-            Command::PutFlow(key, _) => *key == wanted.flow_key(),
-            Command::DeleteFlow(ufid) => *ufid == wanted.flow_key().ufid(),
-        })
-    };
-    assert!(!touched(&to_peer), "the flow was correct");
-    assert!(touched(&key(C2, station(9), station(1))), "the station has moved");
-    assert!(bench.switch.is_settled());
 }
 
 #[test]
-fn settling_removes_stations_of_missing_peers() {
-    let mut bench = Bench::restarted();
-    let now = bench.now;
-    let gone = vxlan(1, vni(50, 0), station(50), station(1));
-    bench
-        .switch
-        .flows_seen([seen(&gone, vec![A::Output(C1)], Some(1))], now, now);
-    assert_eq!(bench.switch.station_count(), 1);
-    bench.switch.settle(now);
-    assert_eq!(bench.switch.station_count(), 0);
-    assert_eq!(bench.commands(), [Command::DeleteFlow(gone.flow_key().ufid())]);
-}
-
-#[test]
-fn adopted_floods_follow_port_changes() {
-    let mut bench = Bench::restarted();
-    let now = bench.now;
-    let flood = key(C1, station(1), Mac::BROADCAST);
-    let flooded = [vec![A::Output(C2)], tunneled(1, vni(0, 1))].concat();
-    let tagged = tap(Vlans::One(one(2)), station(12), Mac::BROADCAST);
-    let to_c2 = key(C1, station(1), station(2));
-    let dump = vec![
-        seen(&flood, flooded.clone(), Some(1)),
-        seen(&tagged, vec![A::PopVlan, A::Output(C1)], Some(1)),
-        seen(&to_c2, vec![A::Output(C2)], Some(1)),
-    ];
-    bench.switch.flows_seen(dump, now, now);
-    let c3 = PortNo(12);
-    bench.switch.port_added(c3, PortRole::Container, now);
-    let commands = bench.commands();
-    assert_eq!(commands.len(), 2);
-    assert!(commands.contains(&Command::PutFlow(
-        flood.flow_key(),
-        [vec![A::Output(c3)], flooded].concat()
-    )));
-    assert!(commands.contains(&Command::PutFlow(
-        tagged.flow_key(),
-        vec![A::PopVlan, A::Output(c3), A::Output(C1)]
-    )));
-
-    bench.switch.port_removed(C2, now);
-    let commands = bench.commands();
-    assert!(commands.contains(&Command::DeleteFlow(to_c2.flow_key().ufid())));
-    assert!(commands.contains(&Command::PutFlow(
-        flood.flow_key(),
-        [vec![A::Output(c3)], tunneled(1, vni(0, 1))].concat()
-    )));
-    bench.switch.port_removed(C1, now);
-    assert!(
-        bench
-            .commands()
-            .contains(&Command::DeleteFlow(flood.flow_key().ufid()))
+fn a_restart_forwards_as_before_until_it_settles_without_the_peers() {
+    let mut bench = Bench::new();
+    bench.set_guards([(C2, guard(2, Some(vec![allow(80, [ip(11)])]), None))]);
+    bench.restart();
+    bench.ovs.is_stopped = true;
+    assert_eq!(bench.send(11, &request(11, 2, 80)).ports(), [C2]);
+    assert_eq!(bench.send(11, &request(11, 2, 81)).ports(), []);
+    assert_eq!(bench.send(2, &reply(2, 11, 80)).ports(), [VXLAN]);
+    assert_eq!(
+        bench.send(1, &arp(1, Mac::BROADCAST)).ports(),
+        [HOST, VXLAN, TAP, C2]
     );
+    // The peers are not needed for a new container, nor for a new policy.
+    bench.attach(PortNo(12), 3);
+    assert_eq!(
+        bench.send(11, &arp(11, Mac::BROADCAST)).ports(),
+        [HOST, TAP, C1, C2, PortNo(12)]
+    );
+    bench.set_guards([(C2, guard(2, Some(vec![]), None))]);
+    assert_eq!(bench.send(11, &request(11, 2, 80)).ports(), []);
+
+    bench.ovs.switch.settle(bench.now);
+    bench.ovs.check_flows(bench.now);
+    assert!(!bench.has_flows_of(station(11)));
 }
 
 #[test]
 fn adopted_flows_send_oversize_frames_to_this_process() {
-    let mut bench = Bench::with(Config {
-        oversize_pid: Some(8),
-        ..Config::default()
+    let mut bench = Bench::settled(Config {
+        oversize_pid: Some(7),
+        ..config()
     });
-    let flow = key(C1, station(1), station(11));
-    let checked = |pid| {
-        vec![A::CheckPktLen {
-            max: 1464,
-            greater: vec![A::Userspace { pid, cookie: 1 }],
-            less_equal: tunneled(1, vni(0, 1)),
-        }]
-    };
-    let dump = [seen(&flow, checked(7), Some(1))];
-    bench.switch.flows_seen(dump, bench.now, bench.now);
-    assert_eq!(bench.commands(), [Command::PutFlow(flow.flow_key(), checked(8))]);
-    assert_eq!(bench.actions_of(&flow), Some(checked(8)));
+    bench
+        .ovs
+        .switch
+        .set_path(name(1), Some(fastdp(1, 1300)), bench.now);
+    bench.ovs.drain();
+    bench.ovs.switch.config.oversize_pid = Some(8);
+    bench.restart();
+    let all = format!("{:?}", bench.ovs.kernel.table());
+    assert!(all.contains("pid: 8") && !all.contains("pid: 7"), "{all}");
 }
 
 #[test]
-fn with_many_ports_a_new_one_joins_only_floods_that_are_in_use() {
+fn a_port_that_changes_before_the_policies_are_known_leaves_no_flow_to_its_number() {
     let mut bench = Bench::new();
-    let [busy, unused] = [(C1, 1), (C2, 2)].map(|(port, n)| key(port, station(n), Mac::BROADCAST));
-    let later = bench.now + Duration::from_secs(30);
-    let dump = bench.dump(|key| (*key == busy.flow_key()).then_some(3));
-    bench.switch.flows_seen(dump, later, later);
-    for port in 100..200 {
-        bench.switch.port_added(PortNo(port), PortRole::Container, later);
+    bench.begin_restart();
+    bench.ovs.switch.port_removed(C2, bench.now);
+    bench.ovs.drain();
+    assert!(
+        !bench
+            .ovs
+            .kernel
+            .flows
+            .values()
+            .any(|flow| flow.actions.contains(&A::Output(C2)))
+    );
+}
+
+/// Returns the flows of release 0.3.0 for stations 1 and 11, with or without a policy
+fn pair_flows(has_policy: bool) -> Vec<(FlowKey, Vec<A>)> {
+    let directions = [
+        (
+            key(C1, station(1), station(11)),
+            request(1, 11, 80),
+            tunneled(1, vni(0, 1)),
+        ),
+        (
+            vxlan(1, vni(1, 0), station(11), station(1)),
+            reply(11, 1, 80),
+            vec![A::Output(C1)],
+        ),
+    ];
+    let mut flows = vec![(
+        vxlan(1, vni(1, 0), Mac::ZERO, ECHO).flow_key(),
+        tunneled(1, vni(1, 0)),
+    )];
+    for (key, frame, actions) in directions {
+        let staged = |stage| FlowKey {
+            stage,
+            ..key.flow_key()
+        };
+        let checked = Check::Connection(openvswitch_sys::Tracked {
+            addresses: frame.payload.addresses.map(Ipv4Addr::from_bits),
+            protocol: 6,
+            ports: Default::default(),
+            state: frame.payload.ct_state,
+            is_direct: frame.payload.ct_mark != 0,
+            is_midstream: false,
+        });
+        flows.extend(match has_policy {
+            false => vec![(key.flow_key(), actions)],
+            true => vec![
+                (
+                    staged(KeyStage::First(ETH_P_IP)),
+                    vec![A::Conntrack, A::Recirculate(Check::CONNECTION)],
+                ),
+                (staged(KeyStage::Checked(checked)), actions),
+            ],
+        });
     }
-    assert!(bench.actions_of(&busy).unwrap().contains(&A::Output(PortNo(199))));
-    assert_eq!(bench.actions_of(&unused), None);
+    flows
+}
+
+#[test]
+fn an_upgrade_from_flows_of_pairs_loses_no_packet_at_any_command() {
+    for has_policy in [false, true] {
+        let mut bench = Bench::with(config());
+        bench.ovs.kernel.flows.clear();
+        for (key, actions) in pair_flows(has_policy) {
+            bench.ovs.kernel.put_pair(key, actions, Some(bench.now));
+        }
+        bench.begin_restart();
+        assert_eq!(bench.ovs.switch.flows().count(), pair_flows(has_policy).len());
+        let guards = Guards {
+            ports: [(C1, guard(1, Some(vec![]), None))].into(),
+            ..Guards::default()
+        };
+        bench
+            .ovs
+            .switch
+            .set_guards(has_policy.then_some(guards), bench.now);
+        bench.ovs.switch.end_adoption(bench.now);
+        bench.ovs.is_stopped = true;
+        while let Some(SwitchOutput::Command(command)) = bench.ovs.switch.poll_output() {
+            bench.ovs.kernel.carry_out(command);
+            assert_eq!(bench.send(1, &request(1, 11, 80)).ports(), [VXLAN]);
+            assert_eq!(bench.send(11, &reply(11, 1, 80)).ports(), [C1]);
+            assert!(!has_policy || bench.send(11, &request(11, 1, 80)).out.is_empty());
+        }
+        assert!(bench.ovs.kernel.flows.values().all(|flow| flow.key.is_none()));
+        bench.expect(&vxlan(1, vni(1, 0), Mac::ZERO, ECHO), &tunneled(1, vni(1, 0)));
+    }
 }

@@ -11,14 +11,13 @@ fn echo(from: u8, vni: Vni) -> UpcallKey {
 fn flow_returns_echo_to_sender() {
     let mut bench = Bench::new();
     let key = echo(1, vni(1, 0));
-    let verdict = bench.miss(&key);
-    assert_eq!(verdict.actions, tunneled(1, vni(1, 0)));
-    assert_eq!(verdict.install, Some(key.flow_key()));
-    assert!(bench.switch.stations().all(|(mac, _, _)| mac != Mac::ZERO));
+    assert!(bench.has_flows_for(&key), "before the first echo");
+    bench.expect(&key, &tunneled(1, vni(1, 0)));
+    assert!(bench.ovs.switch.stations().all(|(mac, _, _)| mac != Mac::ZERO));
     // A returned echo is not returned again.
-    let returned = bench.miss(&echo(1, vni(0, 1)));
+    let returned = bench.receive(&echo(1, vni(0, 1)));
     assert_eq!(returned.dropped, Some(DropReason::OwnSource));
-    assert_eq!(returned.install, None);
+    assert!(returned.out.is_empty());
 }
 
 #[test]
@@ -31,9 +30,7 @@ fn drops_echoes_except_from_neighbors_at_proved_addresses() {
         (key(C1, Mac::ZERO, ECHO), DropReason::BadSource),
         (tap(Vlans::One(one(2)), Mac::ZERO, ECHO), DropReason::BadSource),
     ] {
-        let verdict = bench.miss(&key);
-        assert_eq!(verdict.dropped, Some(reason), "{key:?}");
-        assert!(verdict.actions.is_empty() && verdict.install.is_none());
+        assert_eq!(bench.expect(&key, &[]).dropped, Some(reason), "{key:?}");
     }
 }
 
@@ -41,25 +38,31 @@ fn drops_echoes_except_from_neighbors_at_proved_addresses() {
 fn echo_flow_depends_on_address_and_survives_restart() {
     let mut bench = Bench::new();
     let key = echo(1, vni(1, 0));
-    bench.miss(&key);
-    let now = bench.now;
+    bench.receive(&key);
+    bench.restart();
+    assert!(bench.has_flows_for(&key), "before the neighbor has reconnected");
+    bench.reconnect();
+    bench.ovs.switch.settle(bench.now);
+    assert!(bench.has_flows_for(&key));
     bench
+        .ovs
         .switch
-        .set_ingress(name(1), Admission::From(address(7)), now);
-    assert_eq!(bench.actions_of(&key), None);
+        .set_ingress(name(1), Admission::From(address(7)), bench.now);
+    assert!(!bench.has_flows_for(&key));
+}
 
-    let mut next = Bench::with(Config::default());
-    let now = next.now;
-    next.switch.flows_seen(
-        [SeenFlow {
-            ufid: Some(key.flow_key().ufid()),
-            key: Some(key.flow_key()),
-            actions: tunneled(1, vni(1, 0)),
-            used_ago: Some(Duration::ZERO),
-        }],
-        now,
-        now,
-    );
-    next.switch.settle(now);
-    assert_eq!(next.actions_of(&key), Some(tunneled(1, vni(1, 0))));
+#[test]
+fn no_flow_is_made_for_a_tunnel_without_a_local_address() {
+    let mut bench = Bench::new();
+    let Path::Fastdp(mut tunnel) = fastdp(1, 1438) else {
+        panic!("the path is no tunnel");
+    };
+    tunnel.local = Ipv4Addr::UNSPECIFIED.into();
+    let switch = &mut bench.ovs.switch;
+    switch.set_path(name(1), Some(Path::Fastdp(tunnel)), bench.now);
+    let unaddressed = switch.flows.select(|flow| {
+        let tunnel = flow.pattern.tunnel;
+        tunnel.is_some_and(|tunnel| tunnel.dst.is_unspecified())
+    });
+    assert!(unaddressed.is_empty(), "the kernel refuses such a flow");
 }

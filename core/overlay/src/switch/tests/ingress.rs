@@ -12,16 +12,14 @@ fn frame(from: u8, source: u16) -> UpcallKey {
 }
 
 fn dropped(bench: &mut Bench, key: &UpcallKey) -> Option<DropReason> {
-    let verdict = bench.miss(key);
-    let nothing = verdict.actions.is_empty() && verdict.install.is_none();
-    assert!(verdict.dropped.is_none() || nothing, "{verdict:?}");
-    verdict.dropped
+    let run = bench.receive(key);
+    assert_eq!(run.out.is_empty(), run.dropped.is_some());
+    run.dropped
 }
 
 #[test]
 fn frames_from_unknown_address_are_dropped_and_not_learned() {
     let mut bench = Bench::new();
-    bench.outputs();
     for source in 1..5 {
         for dst in [station(1), station(99), Mac::BROADCAST] {
             let key = vxlan(STRANGER, vni(source, 0), station(77), dst);
@@ -30,8 +28,8 @@ fn frames_from_unknown_address_are_dropped_and_not_learned() {
             assert_eq!(dropped(&mut bench, &relayed), Some(DropReason::UnprovedAddress));
         }
     }
-    assert!(bench.switch.stations().all(|(mac, _, _)| mac != station(77)));
-    assert_eq!(bench.commands(), [], "not even a flow that drops");
+    assert!(bench.ovs.switch.stations().all(|(mac, _, _)| mac != station(77)));
+    assert_eq!(bench.ovs.drain(), 0, "not even a flow that drops");
 }
 
 #[test]
@@ -61,6 +59,7 @@ fn drops_frames_of_neighbor_without_proved_address() {
         Some(DropReason::UnprovedAddress)
     );
     bench
+        .ovs
         .switch
         .set_ingress(name(2), Admission::From(address(2)), now);
     assert_eq!(
@@ -76,7 +75,10 @@ fn accepts_ipv6_frames_only_from_the_proved_address() {
     let mut bench = Bench::new();
     let [proved, other] = [1, 7].map(|last| IpAddr::from(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, last)));
     let now = bench.now;
-    bench.switch.set_ingress(name(1), Admission::From(proved), now);
+    bench
+        .ovs
+        .switch
+        .set_ingress(name(1), Admission::From(proved), now);
     for (src, reason) in [(proved, None), (other, Some(DropReason::UnprovedAddress))] {
         let key = UpcallKey {
             tunnel: frame(1, 1).tunnel.map(|tunnel| TunnelKey { src, ..tunnel }),
@@ -98,6 +100,7 @@ fn flows_depend_on_proved_address() {
     for (before, after) in moves {
         let now = bench.now;
         bench
+            .ovs
             .switch
             .set_ingress(name(1), Admission::From(address(before)), now);
         let keys = [direct, relayed].map(|key| UpcallKey {
@@ -109,17 +112,11 @@ fn flows_depend_on_proved_address() {
         });
         for key in &keys {
             assert_eq!(dropped(&mut bench, key), None);
-            assert!(bench.actions_of(key).is_some());
+            assert!(bench.has_flows_for(key));
         }
-        bench.outputs();
-        bench.switch.set_ingress(name(1), after, now);
-        let commands = bench.commands();
+        bench.ovs.switch.set_ingress(name(1), after, now);
         for key in &keys {
-            assert!(
-                commands.contains(&Command::DeleteFlow(key.flow_key().ufid())),
-                "{key:?}"
-            );
-            assert_eq!(bench.actions_of(key), None);
+            assert!(!bench.has_flows_for(key), "{key:?}");
             assert_eq!(dropped(&mut bench, key), Some(DropReason::UnprovedAddress));
         }
     }
@@ -130,12 +127,11 @@ fn relayed_flow_is_deleted_when_source_sends_directly() {
     let mut bench = Bench::new();
     let relayed = frame(1, 3);
     assert_eq!(dropped(&mut bench, &relayed), None);
-    bench.outputs();
     let mut graph = graph();
     graph.join(0, 3);
     let now = bench.now;
-    bench.switch.set_routes(Arc::new(graph.routes(0)), now);
-    assert_eq!(bench.actions_of(&relayed), None);
+    bench.ovs.switch.set_routes(Arc::new(graph.routes(0)), now);
+    assert!(!bench.has_flows_for(&relayed));
     assert_eq!(dropped(&mut bench, &relayed), Some(DropReason::WrongRelay));
 }
 
@@ -148,28 +144,22 @@ fn adopted_flows_stay_until_address_of_neighbor_is_known() {
         (Admission::Refused, false),
     ];
     for (admission, stays) in cases {
-        let mut bench = Bench::with(Config::default());
+        let mut bench = Bench::new();
         let now = bench.now;
-        let seen = |key: &UpcallKey| SeenFlow {
-            ufid: Some(key.flow_key().ufid()),
-            key: Some(key.flow_key()),
-            actions: vec![A::Output(C1)],
-            used_ago: Some(Duration::from_secs(1)),
-        };
-        let (of_it, of_another) = (frame(1, 1), frame(4, 4));
         bench
+            .ovs
             .switch
-            .flows_seen([seen(&of_it), seen(&of_another)], now, now);
-        bench.switch.set_ingress(name(1), admission, now);
-        assert_eq!(bench.actions_of(&of_it).is_some(), stays, "{admission:?}");
+            .set_ingress(name(2), Admission::From(address(2)), now);
+        let (of_it, of_another) = (frame(1, 1), frame(2, 2));
+        assert_eq!(dropped(&mut bench, &of_another), None);
+        bench.restart();
+        bench.ovs.switch.set_routes(Arc::new(graph().routes(0)), now);
+        bench.ovs.switch.set_ingress(name(1), admission, now);
+        assert_eq!(bench.has_flows_for(&of_it), stays, "{admission:?}");
+        assert!(bench.has_flows_for(&of_another), "the neighbor may still return");
+        bench.ovs.switch.settle(now);
         assert!(
-            bench.actions_of(&of_another).is_some(),
-            "the neighbor may still return"
-        );
-        bench.switch.settle(now);
-        assert_eq!(
-            bench.actions_of(&of_another),
-            None,
+            !bench.has_flows_for(&of_another),
             "the other neighbor did not return"
         );
     }
@@ -183,12 +173,12 @@ fn flood_from_unknown_addresses_does_not_limit_neighbors() {
         ..Config::default()
     });
     let now = bench.now;
-    bench.switch.settle(now);
+    bench.ovs.switch.settle(now);
     for n in 0..2000u16 {
         let key = vxlan((n % 200) as u8 + 30, vni(1, 0), station(n as u8), station(1));
-        assert!(bench.switch.miss(&key, now).dropped.is_some());
+        assert!(bench.ovs.switch.miss(&key, now).dropped.is_some());
     }
-    let drops = bench.switch.counters().drops;
+    let drops = bench.ovs.switch.counters().drops;
     assert_eq!(drops.of(DropReason::UnprovedAddress), 2000);
-    assert_eq!(bench.switch.miss(&frame(1, 1), now).dropped, None);
+    assert_eq!(bench.ovs.switch.miss(&frame(1, 1), now).dropped, None);
 }

@@ -2,42 +2,102 @@
 
 use super::*;
 
+fn invented(n: u32) -> Mac {
+    let [_, a, b, c] = n.to_be_bytes();
+    Mac::new([6, 6, 6, a, b, c])
+}
+
+/// Returns a bench for tables of many flows
+fn large(config: Config) -> Bench {
+    let mut bench = Bench::settled(config);
+    bench.ovs.kernel.is_trusting = true;
+    bench
+}
+
+/// Returns a frame from C1 with nested tags, each pair of which needs a flow
+fn tagged(n: u16, dst: Mac) -> UpcallKey {
+    UpcallKey {
+        vlans: Vlans::Two(Tag::dot1ad(n >> 8), Tag::dot1q(n & 0xff)),
+        ..key(C1, station(1), dst)
+    }
+}
+
 #[test]
 fn burst_of_random_addresses_does_not_starve_others() {
-    let mut bench = Bench::with(Config {
-        max_macs: 1000,
-        max_flows: 1200,
-        ..Config::default()
+    let mut bench = large(Config {
+        max_macs: 100,
+        ..config()
     });
-    let now = bench.now;
-    bench.switch.settle(now);
-    bench.introduce();
-    let mut passed = 0;
-    for n in 0..10_000u32 {
-        let [_, a, b, c] = n.to_be_bytes();
-        let made_up = Mac::new([6, 6, 6, a, b, c]);
-        let verdict = bench.switch.miss(&key(C1, made_up, station(2)), now);
-        passed += u32::from(verdict.dropped.is_none());
+    let frames = (0..2000).map(|n| key(C1, invented(n), station(2)));
+    let passed = frames.filter(|key| bench.receive_at_once(key).dropped.is_none());
+    assert_eq!(
+        passed.count(),
+        usize::try_from(config().unknown_mac_burst).unwrap()
+    );
+    assert_eq!(bench.ovs.switch.station_count(), 100);
+    assert!(bench.ovs.kernel.flows.len() < 400);
+    assert_eq!(
+        bench.ovs.switch.shortages(bench.now),
+        [Shortage::Stations { limit: 100 }]
+    );
+    assert_eq!(
+        bench.ovs.switch.shortages(bench.now + Duration::from_secs(60)),
+        []
+    );
+    assert!(bench.has_flows_for(&key(C2, station(2), station(11))));
+    assert_eq!(
+        bench.receive_at_once(&key(C2, station(7), station(11))).ports(),
+        [VXLAN]
+    );
+}
+
+#[test]
+fn frames_to_unknown_stations_delay_no_new_station() {
+    let mut bench = large(config());
+    let stream = vxlan(1, vni(1, 0), station(11), station(99));
+    let misses: usize = (0..1000).map(|_| bench.receive_at_once(&stream).misses).sum();
+    assert_eq!(misses, 1);
+    let scan = (0..1000).map(|n| key(C1, station(1), invented(n)));
+    let flooded = scan.filter(|key| bench.receive_at_once(key).dropped.is_none());
+    assert_eq!(
+        flooded.count(),
+        usize::try_from(config().unknown_mac_burst).unwrap()
+    );
+    for newcomer in [
+        key(C1, station(7), station(2)),
+        vxlan(1, vni(1, 0), station(8), station(2)),
+    ] {
+        assert_eq!(bench.receive_at_once(&newcomer).ports(), [C2]);
     }
-    let config = Config::default();
-    assert!(passed <= config.unknown_mac_burst, "{passed} passed");
-    let counters = *bench.switch.counters();
-    assert!(counters.drops.of(DropReason::RateLimited) >= 9500);
-    assert!(counters.flows_refused > 0);
-    assert!(bench.switch.station_count() <= 1000);
-    assert!(bench.switch.flow_count() <= 600, "limited share of a port");
-    // Other traffic continues.
-    assert_eq!(
-        bench.switch.miss(&key(C2, station(2), station(11)), now).actions,
-        tunneled(1, vni(0, 1))
-    );
-    let peer = bench
-        .switch
-        .miss(&vxlan(1, vni(1, 0), station(11), station(2)), now);
-    assert_eq!(
-        (peer.actions, peer.install.is_some()),
-        (vec![A::Output(C2)], true)
-    );
+    // The station appears while its flood has a flow.
+    bench.attach(PortNo(12), 99);
+    assert_eq!(bench.receive_at_once(&stream).ports(), [PortNo(12)]);
+}
+
+#[test]
+fn all_that_one_container_may_invent_leaves_room_at_other_hosts() {
+    let mut bench = large(config());
+    for n in 0..=2 * config().unknown_mac_burst {
+        let run = bench.receive_at_once(&vxlan(1, vni(1, 0), invented(n), station(1)));
+        assert_eq!(run.ports(), [C1]);
+    }
+}
+
+#[test]
+fn a_scan_of_forbidden_ports_takes_few_flows() {
+    let mut bench = large(config());
+    bench.set_guards([(C2, guard(2, Some(vec![allow(80, [ip(11)])]), None))]);
+    let before = bench.ovs.kernel.flows.len();
+    let way = Some(tunnel_key(1, vni(1, 0)));
+    let scan = (81..=u16::MAX).step_by(13).map(|port| request(11, 2, port));
+    let runs: Vec<Run> = scan
+        .map(|frame| bench.ovs.receive(VXLAN, way, &frame, bench.now))
+        .collect();
+    assert!(runs.iter().all(|run| run.out.is_empty()));
+    let misses: usize = runs.iter().map(|run| run.misses).sum();
+    assert!(misses < 600, "{misses} misses");
+    assert!(bench.ovs.kernel.flows.len() < before + 40);
+    assert_eq!(bench.ovs.switch.shortages(bench.now), []);
 }
 
 #[test]
@@ -47,20 +107,24 @@ fn peers_have_separate_miss_limits() {
         ..Config::default()
     });
     let now = bench.now;
-    bench.switch.settle(now);
+    bench.ovs.switch.settle(now);
     for n in 0..100 {
         bench
+            .ovs
             .switch
             .miss(&vxlan(1, vni(1, 0), station(n), station(200)), now);
         bench
+            .ovs
             .switch
             .miss(&vxlan(1, vni(40, 0), station(n), station(200)), now);
     }
     let noisy = bench
+        .ovs
         .switch
         .miss(&vxlan(1, vni(1, 0), station(1), station(200)), now);
     assert_eq!(noisy.dropped, Some(DropReason::RateLimited));
     let quiet = bench
+        .ovs
         .switch
         .miss(&vxlan(1, vni(3, 0), station(13), station(200)), now);
     assert_eq!(quiet.dropped, None);
@@ -96,8 +160,12 @@ fn copies_for_hundreds_of_neighbors_use_several_lists() {
     for name in &names[1..] {
         switch.set_path(*name, Some(fastdp(1, 1450)), now);
     }
-    let verdict = switch.miss(&key(C1, station(1), Mac::BROADCAST), now);
-    assert_eq!(verdict.install, None);
+    assert!(
+        !switch
+            .expected_flows()
+            .any(|(pattern, _actions)| Stage::of(pattern) == Some(Stage::Tree))
+    );
+    let verdict = switch.packet_missed(&Stage::Tree.pattern(), now);
     let lists: Vec<_> = std::iter::once(&verdict.actions)
         .chain(&verdict.further)
         .collect();
@@ -111,114 +179,104 @@ fn copies_for_hundreds_of_neighbors_use_several_lists() {
 }
 
 #[test]
-fn silent_stations_expire_with_their_flows() {
-    let mut bench = Bench::new();
-    let to_it = key(C2, station(2), station(11));
-    bench.miss(&to_it);
-    bench.outputs();
-    let later = bench.now + Duration::from_secs(601);
-    let (due, _) = bench.switch.poll_timeout().unwrap();
-    assert!(due < later);
-    bench.switch.miss(&key(C2, station(2), Mac::BROADCAST), later);
-    bench.switch.handle_timeout(later);
-    assert_eq!(bench.actions_of(&to_it), None);
-    let left: Vec<_> = bench.switch.stations().map(|(mac, ..)| mac).collect();
-    assert_eq!(left, [station(2)]);
-    assert_eq!(bench.shared.lookup(station(11)), None);
+fn silent_stations_leave_only_while_there_are_many() {
+    let mut bench = Bench::settled(Config {
+        max_macs: 4 * 6,
+        ..config()
+    });
+    bench.now += Duration::from_secs(601);
+    // Only the kernel sees this frame.
+    assert_eq!(bench.send(11, &request(11, 1, 80)).misses, 0);
+    bench.ovs.audit(bench.now);
+    bench.ovs.switch.handle_timeout(bench.now);
+    bench.ovs.check_flows(bench.now);
+    let left: Vec<_> = bench.ovs.switch.stations().map(|(mac, ..)| mac).collect();
+    assert_eq!(left, [1, 2, 4, 11, 13, 14].map(station));
+    assert_eq!(bench.ovs.shared.lookup(station(12)), None);
 }
 
 #[test]
 fn flapping_station_has_limited_cost() {
-    let mut bench = Bench::new();
-    let flows: u16 = 16_000;
-    for n in 0..flows {
-        // With nested VLAN tags, both stations are known and each pair of tags is a separate flow.
-        let vlans = Vlans::Two(Tag::dot1ad(n >> 8), Tag::dot1q(n & 0xff));
-        let tagged = UpcallKey {
-            vlans,
-            ..key(C1, station(1), station(2))
-        };
-        let verdict = bench.switch.miss(&tagged, bench.now);
-        assert!(verdict.install.is_some());
+    let mut bench = large(config());
+    for n in 0..2000 {
+        bench.receive(&tagged(n, station(2)));
     }
-    bench.outputs();
-
-    let mut most = 0;
-    let mut all = 0;
-    for _move in 0..32 {
-        for port in [C1, C2] {
-            let verdict = bench
-                .switch
-                .miss(&key(port, station(2), Mac::BROADCAST), bench.now);
-            assert_eq!(verdict.dropped, None, "a station moves at once");
-            let commands = bench.commands().len();
-            most = most.max(commands);
-            all += commands;
-        }
+    let changes = |bench: &Bench| {
+        let counters = bench.ovs.switch.counters();
+        counters.flows_put + counters.flows_deleted
+    };
+    let before = changes(&bench);
+    for port in [C1, C2].into_iter().cycle().take(64) {
+        let run = bench.receive_at_once(&key(port, station(2), Mac::BROADCAST));
+        assert_eq!(run.dropped, None, "a station moves at once");
     }
-    let moved_flows = usize::try_from(Config::default().moved_flow_burst).unwrap();
-    assert!(most <= usize::from(flows) + 100, "{most} commands for one frame");
-    assert!(all <= usize::from(flows) + moved_flows + 1000, "{all} commands");
-    // The last location counts.
-    let to_it = bench.miss(&key(C1, station(1), station(2)));
-    assert_eq!(to_it.actions, [A::Output(C2)]);
-}
-
-/// Returns the key of the first frame from a peer behind neighbor 1 to the `n`-th group
-fn to_group(peer: u16, n: u32) -> UpcallKey {
-    let [_, a, b, c] = n.to_be_bytes();
-    let group = Mac::new([1, 0, 0x5e, a, b, c]);
-    vxlan(1, vni(peer, 0), station(10 + peer as u8), group)
+    let all = changes(&bench) - before;
+    assert!(all <= 2000 + 64 * 8, "{all} commands");
+    bench.expect(&tagged(0, station(2)), &[A::Output(C2)]);
 }
 
 #[test]
-fn frames_to_new_groups_do_not_use_up_flows_of_others() {
-    let mut bench = Bench::new();
-    // Slightly above the limit, for longer than the idle time of flows
-    for n in 0..70_000 {
-        bench.now += Duration::from_millis(4);
-        bench.switch.miss(&to_group(1, n), bench.now);
-    }
-    let config = Config::default();
-    assert!(bench.switch.flow_count() <= config.max_flows / 4 + 100);
-    let other = vxlan(1, vni(3, 0), station(13), station(1));
-    assert!(bench.miss(&other).install.is_some());
-    assert!(bench.miss(&to_group(3, 1)).install.is_some());
+fn all_groups_of_ipv4_share_one_flow_and_other_new_groups_are_limited() {
+    let mut bench = large(config());
+    let ipv4 = (0..=255).map(|n| key(C1, station(1), Mac::new([1, 0, 0x5e, 0, n, n])));
+    let misses: usize = ipv4.map(|key| bench.receive_at_once(&key).misses).sum();
+    assert_eq!(misses, 1);
+    let group = |n: u16| {
+        let [high, low] = n.to_be_bytes();
+        key(C1, station(1), Mac::new([high << 1 | 0x41, low, 0, 0, 0, 0]))
+    };
+    let passed = (0..1000).filter(|n| bench.receive_at_once(&group(*n)).dropped.is_none());
+    assert_eq!(
+        passed.count() + 1,
+        usize::try_from(config().unknown_mac_burst).unwrap()
+    );
+    assert!(bench.has_flows_for(&group(0)));
+}
 
-    // At full speed most are dropped early, except those with a flow.
-    let before = bench.switch.counters().flows_refused;
-    let now = bench.now + Duration::from_secs(60);
-    let passed = (100_000..107_000).filter(|n| bench.switch.miss(&to_group(3, *n), now).dropped.is_none());
-    let burst = usize::try_from(config.unknown_mac_burst).unwrap();
-    assert_eq!(passed.count(), burst);
-    assert_eq!(bench.switch.counters().flows_refused, before);
-    assert_eq!(bench.switch.miss(&to_group(3, 1), now).dropped, None);
+#[test]
+fn a_port_beyond_its_flows_is_reported_and_leaves_room_for_others() {
+    let mut bench = Bench::settled(Config {
+        max_flows: 80,
+        ..config()
+    });
+    for n in 0..20 {
+        bench.receive(&tagged(n, station(2)));
+    }
+    assert_eq!(bench.ovs.switch.shortages(bench.now), []);
+    let beyond = tagged(20, station(2));
+    bench.expect(&beyond, &[A::Output(C2)]);
+    assert!(!bench.has_flows_for(&beyond));
+    let shortage = Shortage::Flows {
+        owner: Place::Port(C1),
+        limit: 20,
+    };
+    assert_eq!(bench.ovs.switch.shortages(bench.now), [shortage]);
+    // Its idle flows end early.
+    bench.now += Duration::from_secs(11);
+    bench.ovs.audit(bench.now);
+    bench.receive(&beyond);
+    assert!(bench.has_flows_for(&beyond));
 }
 
 #[test]
 fn full_table_has_room_for_small_owners() {
-    let mut bench = Bench::with(Config {
+    let mut bench = Bench::settled(Config {
         max_flows: 80,
-        preinstall_limit: 0,
-        ..Config::default()
+        ..config()
     });
-    bench.switch.settle(bench.now);
-    bench.introduce();
-    for n in 0..30 {
-        for from in [C1, C2] {
-            let own = if from == C1 { station(1) } else { station(2) };
-            bench.miss(&key(from, own, to_group(1, n).dst));
-        }
-        for peer in [1, 3] {
-            bench.miss(&to_group(peer, n));
-        }
+    let from = |n: u8, tags: u16| UpcallKey {
+        in_port: PortNo(n.into()),
+        src: station(n),
+        ..tagged(tags, station(2))
+    };
+    for n in 20..25 {
+        bench.attach(PortNo(n.into()), n);
     }
-    assert_eq!(bench.switch.flow_count(), 80);
-    bench.outputs();
-
-    let newcomer = key(HOST, station(50), Mac::BROADCAST);
-    assert_eq!(bench.miss(&newcomer).install, Some(newcomer.flow_key()));
-    assert_eq!(bench.switch.flow_count(), 80);
-    let commands = bench.commands();
-    assert!(matches!(commands[..], [Command::DeleteFlow(_)]), "{commands:?}");
+    for (n, tags) in (20..24).flat_map(|n| (0..30).map(move |tags| (n, tags))) {
+        bench.receive(&from(n, tags));
+    }
+    assert_eq!(bench.ovs.switch.flows.on_demand(), 80);
+    bench.receive(&from(24, 0));
+    assert!(bench.has_flows_for(&from(24, 0)));
+    assert_eq!(bench.ovs.switch.flows.on_demand(), 80);
 }

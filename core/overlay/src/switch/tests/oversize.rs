@@ -4,18 +4,15 @@ use super::*;
 
 #[test]
 fn checks_frame_length_on_narrow_paths() {
-    let mut bench = Bench::with(Config {
-        mtu: 1450,
+    let mut bench = Bench::settled(Config {
         oversize_pid: Some(7),
-        ..Config::default()
+        ..config()
     });
     let now = bench.now;
-    bench.switch.settle(now);
-    bench.introduce();
     let remote = key(C1, station(1), station(13));
-    assert_eq!(bench.miss(&remote).actions, tunneled(1, vni(0, 3)), "wide enough");
-    bench.switch.set_path(name(1), Some(fastdp(1, 1300)), now);
-    let measured = bench.actions_of(&remote).unwrap().pop();
+    assert_eq!(bench.actions_of(&remote), tunneled(1, vni(0, 3)), "wide enough");
+    bench.ovs.switch.set_path(name(1), Some(fastdp(1, 1300)), now);
+    let measured = bench.actions_of(&remote).pop();
     let Some(A::CheckPktLen {
         max,
         greater,
@@ -29,7 +26,7 @@ fn checks_frame_length_on_narrow_paths() {
         panic!("no upcall: {greater:?}");
     };
     assert!(Switch::is_oversize(cookie));
-    let answer = bench.switch.oversize(C1, station(13), cookie, now).unwrap();
+    let answer = bench.ovs.switch.oversize(C1, station(13), cookie, now).unwrap();
     assert_eq!(
         answer,
         Oversize {
@@ -39,16 +36,18 @@ fn checks_frame_length_on_narrow_paths() {
         }
     );
     // A larger MTU of local containers makes the wide path too narrow.
-    bench.switch.set_path(name(1), Some(fastdp(1, 1450)), now);
-    bench.switch.set_mtu(1500, now);
+    bench.ovs.switch.set_path(name(1), Some(fastdp(1, 1450)), now);
+    bench.ovs.switch.set_mtu(1500, now);
     assert!(matches!(
-        bench.actions_of(&remote).as_deref(),
-        Some([A::CheckPktLen { max: 1464, .. }])
+        bench.actions_of(&remote)[..],
+        [A::CheckPktLen { max: 1464, .. }]
     ));
-    bench.switch.set_oversize_pid(None, now);
+    bench.ovs.check_flows(now);
+    bench.ovs.switch.set_oversize_pid(None, now);
+    bench.ovs.check_flows(now);
     assert_eq!(
         bench.actions_of(&remote),
-        Some(tunneled(1, vni(0, 3))),
+        tunneled(1, vni(0, 3)),
         "the kernel does not support the check"
     );
 }
@@ -86,77 +85,70 @@ fn cookies(actions: &[A]) -> Vec<u64> {
 
 #[test]
 fn replies_to_oversize_frames_only_if_useful() {
-    let mut bench = Bench::with(Config {
-        mtu: 1450,
+    let mut bench = Bench::settled(Config {
         oversize_pid: Some(7),
-        ..Config::default()
+        ..config()
     });
     let now = bench.now;
-    bench.switch.settle(now);
-    bench.introduce();
-    bench.switch.set_path(name(1), Some(fastdp(1, 1300)), now);
+    bench.ovs.switch.set_path(name(1), Some(fastdp(1, 1300)), now);
 
     // Flooded frame: fragments for the neighbor on that path, no reply
     for key in [
         key(C1, station(1), Mac::BROADCAST),
         key(C1, station(1), station(99)),
     ] {
-        let actions = bench.switch.decide(&key.flow_key()).actions;
+        let actions = bench.ovs.switch.decide(&key.flow_key()).actions;
         let [cookie] = *cookies(&actions) else {
             panic!("expected one narrow copy: {actions:?}")
         };
-        let answer = bench.switch.oversize(C1, key.dst, cookie, now).unwrap();
+        let answer = bench.ovs.switch.oversize(C1, key.dst, cookie, now).unwrap();
         assert_eq!(answer.reply, None);
         assert_eq!(answer.fragment, Some(vec![A::PushVlan(one(1)), A::Output(TAP)]));
     }
 
     // Relayed from peer 4 by the sleeve to peer 3: the reply returns on the same route.
     let relayed = tap(Vlans::Two(outer(3), one(4)), station(14), station(13));
-    let [cookie] = *cookies(&bench.miss(&relayed).actions) else {
+    let [cookie] = *cookies(&bench.actions_of(&relayed)) else {
         panic!("no length check")
     };
-    let answer = bench.switch.oversize(TAP, station(13), cookie, now).unwrap();
+    let answer = bench.ovs.switch.oversize(TAP, station(13), cookie, now).unwrap();
     let back = vec![A::PushVlan(one(3)), A::PushVlan(outer(4)), A::Output(TAP)];
     assert_eq!(answer.reply, Some(back));
     let on = vec![A::PushVlan(one(4)), A::PushVlan(outer(3)), A::Output(TAP)];
     assert_eq!(answer.fragment, Some(on));
 
     // The path changed to the sleeve while the frame was queued.
-    bench.switch.set_path(name(1), Some(Path::Sleeve), now);
-    let answer = bench.switch.oversize(TAP, station(13), cookie, now).unwrap();
+    bench.ovs.switch.set_path(name(1), Some(Path::Sleeve), now);
+    let answer = bench.ovs.switch.oversize(TAP, station(13), cookie, now).unwrap();
     assert_eq!((answer.mtu, answer.reply), (1450, None));
 
     // No path at all
-    bench.switch.port_removed(TAP, now);
+    bench.ovs.switch.port_removed(TAP, now);
     assert_eq!(
-        bench.switch.oversize(TAP, station(13), cookie, now),
+        bench.ovs.switch.oversize(TAP, station(13), cookie, now),
         Err(DropReason::NoPath)
     );
     assert_eq!(
-        bench.switch.oversize(C1, station(13), 1, now),
+        bench.ovs.switch.oversize(C1, station(13), 1, now),
         Err(DropReason::BadTag)
     );
 }
 
 #[test]
 fn checks_length_of_relayed_frames_on_every_path() {
-    let mut bench = Bench::with(Config {
-        mtu: 1450,
+    let bench = Bench::settled(Config {
         oversize_pid: Some(7),
-        ..Config::default()
+        ..config()
     });
-    bench.switch.settle(bench.now);
-    bench.introduce();
     let relayed = tap(Vlans::Two(outer(3), one(4)), station(14), station(13));
     let flooded = tap(Vlans::One(one(4)), station(14), Mac::BROADCAST);
     for key in [relayed, flooded] {
-        let actions = bench.miss(&key).actions;
+        let actions = bench.actions_of(&key);
         assert_eq!(cookies(&actions).len(), 1, "{actions:?}");
     }
-    let own = bench.miss(&key(C1, station(1), Mac::BROADCAST));
+    let own = bench.actions_of(&key(C1, station(1), Mac::BROADCAST));
     assert!(
-        cookies(&own.actions).is_empty(),
-        "local containers know the MTU of the path: {:?}",
-        own.actions
+        cookies(&own).is_empty(),
+        "local containers know the MTU of the path: {own:?}"
     );
 }

@@ -8,27 +8,20 @@ struct Case {
     expected: Expected,
 }
 
-/// Relevant parts of a verdict
+/// Result for a frame
 struct Expected {
     actions: Vec<A>,
+    /// The next such frame needs no miss
     cached: bool,
     dropped: Option<DropReason>,
 }
 
-/// Executes and installs these actions
+/// Forwards by these actions
 fn flow(actions: impl Into<Vec<A>>) -> Expected {
     Expected {
         actions: actions.into(),
         cached: true,
         dropped: None,
-    }
-}
-
-/// Executes these actions without a flow
-fn once(actions: Vec<A>) -> Expected {
-    Expected {
-        cached: false,
-        ..flow(actions)
     }
 }
 
@@ -51,18 +44,13 @@ fn refuse(reason: DropReason) -> Expected {
 fn check(cases: impl IntoIterator<Item = Case>) {
     for Case { name, key, expected } in cases {
         let mut bench = Bench::new();
-        let count = |bench: &Bench| {
-            expected
-                .dropped
-                .map(|reason| bench.switch.counters().drops.of(reason))
-        };
-        let before = count(&bench);
-        let verdict = bench.miss(&key);
-        assert_eq!(verdict.actions, expected.actions, "{name}");
-        assert_eq!(verdict.install, expected.cached.then(|| key.flow_key()), "{name}");
-        assert_eq!(verdict.dropped, expected.dropped, "{name}");
-        assert!(verdict.further.is_empty());
-        assert_eq!(count(&bench), before.map(|count| count + 1), "{name}: counted");
+        let run = bench.expect(&key, &expected.actions);
+        assert_eq!(run.dropped, expected.dropped, "{name}");
+        assert_eq!(bench.actions_of(&key), expected.actions, "{name}");
+        if let Some(reason) = expected.dropped {
+            assert_eq!(bench.ovs.switch.counters().drops.of(reason), 1, "{name}: counted");
+        }
+        assert_eq!(bench.receive(&key).misses == 0, expected.cached, "{name}");
     }
 }
 
@@ -118,9 +106,9 @@ fn handles_frames_of_containers() {
             expected: flow([A::Output(C2)]),
         },
         Case {
-            name: "to the own port",
+            name: "to the own address",
             key: sends(station(1)),
-            expected: drop_flow(SamePort),
+            expected: flow([A::Output(C1)]),
         },
         Case {
             name: "to a fastdp neighbor",
@@ -155,7 +143,7 @@ fn handles_frames_of_containers() {
         Case {
             name: "unknown",
             key: key(C2, station(2), UNKNOWN),
-            expected: once(flood_from(C2)),
+            expected: flow(flood_from(C2)),
         },
         Case {
             name: "spanning tree",
@@ -175,7 +163,7 @@ fn handles_frames_of_containers() {
         Case {
             name: "to zero",
             key: sends(Mac::ZERO),
-            expected: refuse(BadDestination),
+            expected: drop_flow(BadDestination),
         },
         Case {
             name: "from zero",
@@ -219,12 +207,12 @@ fn handles_frames_from_vxlan_port() {
         Case {
             name: "unknown",
             key: from(1, 0, UNKNOWN),
-            expected: once(flood()),
+            expected: flow(flood()),
         },
         Case {
             name: "to a station at another peer: flooded, not forwarded",
             key: from(1, 0, station(12)),
-            expected: once(flood()),
+            expected: flow(flood()),
         },
         Case {
             name: "relayed to the sleeve",
@@ -312,12 +300,12 @@ fn handles_frames_from_tap() {
         Case {
             name: "unknown",
             key: single(4, UNKNOWN),
-            expected: once(flood(4)),
+            expected: flow(flood(4)),
         },
         Case {
             name: "to a station at another peer: flooded, not forwarded",
             key: single(4, station(12)),
-            expected: once(flood(4)),
+            expected: flow(flood(4)),
         },
         Case {
             name: "relayed to fastdp",
@@ -332,7 +320,7 @@ fn handles_frames_from_tap() {
         Case {
             name: "two tags, for this host",
             key: double(0, 2),
-            expected: once(untagged(2, [locals(None), tunneled(1, vni(2, 1))].concat())),
+            expected: refuse(BadTag),
         },
         Case {
             name: "from this host",
@@ -375,18 +363,18 @@ fn refuses_tunnel_ids_above_24_bits() {
         if let Some(tunnel) = &mut wide.tunnel {
             tunnel.id = bits;
         }
-        assert_eq!(bench.miss(&wide).dropped, Some(DropReason::BadTunnel));
+        assert_eq!(bench.receive(&wide).dropped, Some(DropReason::BadTunnel));
     }
 }
 
 #[test]
 fn learns_no_stations_from_invalid_sources() {
     let mut bench = Bench::new();
-    let known = bench.switch.station_count();
-    bench.miss(&vxlan(1, vni(40, 0), station(50), station(2)));
-    bench.miss(&key(C1, Mac::BROADCAST, station(2)));
-    bench.miss(&tap(Vlans::None, station(60), Mac::BROADCAST));
+    let known = bench.ovs.switch.station_count();
+    bench.receive(&vxlan(1, vni(40, 0), station(50), station(2)));
+    bench.receive(&key(C1, Mac::BROADCAST, station(2)));
+    bench.receive(&tap(Vlans::None, station(60), Mac::BROADCAST));
     // Sources of relayed frames are not learned.
-    bench.miss(&vxlan(1, vni(1, 2), station(70), station(2)));
-    assert_eq!(bench.switch.station_count(), known);
+    bench.receive(&vxlan(1, vni(1, 2), station(70), station(2)));
+    assert_eq!(bench.ovs.switch.station_count(), known);
 }

@@ -1,26 +1,33 @@
-//! The decision of the switch for a described frame, compared with the kernel's flow.
+//! The decision of the switch for a described frame, compared with the kernel's flows.
 
 use std::time::Instant;
 
 use api::StationTable;
-use odp::{Dpif, FlowMatch, Upcalls};
-use openvswitch_sys::{FlowKey, PortNo};
+use odp::{Dpif, FlowTable, Upcalls};
+use openvswitch_sys::{Flow, PortNo};
 use overlay::{DropReason, DryRun, DryRunInput};
 
 use super::{Worker, location};
 use crate::dry_run::{Frame, SwitchDecision};
 
-impl<D: Dpif, U: Upcalls> Worker<D, U> {
+impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
     pub(in crate::ovs) fn dry_run(&mut self, frame: &Frame, now: Instant) -> anyhow::Result<SwitchDecision> {
         let run = match self.ask_switch(frame) {
             Ok(run) => run,
             Err(reason) => return Ok(SwitchDecision::dropped(reason)),
         };
         // Changes that wait in the batch would look like differences.
-        self.flush();
-        let mut dump = self.dump()?;
-        dump.flows
-            .retain(|flow| matches!(&flow.matches, FlowMatch::Canonical(key) if is_same(key, &run.key)));
+        self.flush(now);
+        // The last flow has the destination.
+        let ufids = Vec::from_iter(run.flows.iter().rev().map(|(ufid, _actions)| *ufid));
+        let flows = self.dpif.get_flows(&self.datapath, &ufids)?;
+        let is_expected = |flow: &Flow| {
+            let mut expected = run.flows.iter();
+            expected.any(|(ufid, actions)| flow.ufid == Some(*ufid) && flow.actions == *actions)
+        };
+        let flow_differs = !flows.iter().all(is_expected);
+        let (_datapath, mut dump) = self.empty_dump();
+        dump.flows = flows;
         let name = |port: &PortNo| dump.ports.get(port).cloned();
         Ok(SwitchDecision {
             in_port: name(&run.key.in_port),
@@ -32,7 +39,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             tunnels: run.tunnels,
             tap: run.tap.into_iter().map(Some).collect(),
             dropped: run.decision.reason,
-            flow_differs: dump.flows.iter().any(|flow| flow.actions != run.decision.actions),
+            flow_differs,
             flow: dump,
         })
     }
@@ -40,26 +47,11 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
     fn ask_switch(&self, frame: &Frame) -> Result<DryRun, DropReason> {
         let input = match &frame.input {
             DryRunInput::Port(device) => {
-                let found = self
-                    .ports
-                    .iter()
-                    .find(|(_port, (name, _role))| name == device.as_str());
-                DryRunInput::Port(*found.ok_or(DropReason::UnknownPort)?.0)
+                DryRunInput::Port(self.port_of(device).ok_or(DropReason::UnknownPort)?)
             }
             DryRunInput::Tunnel(neighbor, vni) => DryRunInput::Tunnel(*neighbor, *vni),
             DryRunInput::Tap(tags) => DryRunInput::Tap(*tags),
         };
         self.switch.dry_run(input, frame.src, frame.dst)
     }
-}
-
-/// Compares keys without the local address and the port of a tunnel, which the neighbor chooses
-fn is_same(one: &FlowKey, other: &FlowKey) -> bool {
-    let origin = |key: &FlowKey| {
-        key.tunnel
-            .map(|tunnel| (tunnel.id, tunnel.src))
-            .ok_or(key.in_port)
-    };
-    let fields = |key: &FlowKey| (origin(key), key.src, key.dst, key.vlans, key.stage);
-    fields(one) == fields(other)
 }

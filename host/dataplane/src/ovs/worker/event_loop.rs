@@ -6,11 +6,13 @@ use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use odp::{Dpif, Upcalls, UpcallsReceived, Vport, VportEvents};
+use odp::{Dpif, FlowTable, RequestError, Upcalls, UpcallsReceived, Vport, VportEvents};
+use openvswitch_sys::uapi::EBUSY;
 use overlay::DropReason;
 
 use super::Worker;
 use crate::ovs::messages::{Message, Signals};
+use crate::ovs::reader::Reader;
 use crate::ovs::upcall_handler::UpcallHandler;
 
 /// Number of batches read from one socket before the next socket's turn
@@ -25,13 +27,14 @@ pub(super) struct Ready {
     pub(super) upcalls: Option<Vec<usize>>,
 }
 
-impl<D: Dpif, U: Upcalls> Worker<D, U> {
+impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
     /// Runs until the thread has to stop
     pub(in crate::ovs) fn run(
         &mut self,
         signals: &Signals,
         port_events: &mut VportEvents,
         messages: &Receiver<Message<Self>>,
+        reader: &Reader,
     ) {
         // The clock is read once a turn: on some kernels that is a system call.
         let mut now = Instant::now();
@@ -39,7 +42,16 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             let ready = self.wait(signals, port_events, now);
             now = Instant::now();
             self.turn(ready, messages, now);
+            if self
+                .begin_dump(now)
+                .is_some_and(|datapath| !reader.audit(datapath))
+            {
+                self.end_dump(Err(RequestError::Refused { errno: EBUSY }), now);
+            }
         }
+        // Nobody would end it, or answer its misses.
+        self.switch.count_pairs(None, now);
+        self.flush(now);
         if let Err(error) = self.dpif.disable_upcalls(&self.datapath) {
             log::warn!(
                 "the kernel keeps sending the first frames of new flows to netlink port ids that any program of \
@@ -61,11 +73,10 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
                 Err(error) => log::error!("cannot read the datapath's ports: {error:#}"),
             }
         }
-        self.read_traffic_before_changes(now);
-        self.flush();
+        self.flush(now);
         self.read_upcalls(ready.upcalls, now);
         self.housekeeping(now);
-        self.flush();
+        self.flush(now);
     }
 
     /// Waits for an event or the next timer
@@ -78,7 +89,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         if paused.is_none() {
             fds.extend(self.upcall_fds());
         }
-        let timers = [Some(self.next_dispatch_check), Some(self.next_dump), paused];
+        let timers = [Some(self.next_dispatch_check), self.dumps.due(), paused];
         let sweep = self.switch.poll_timeout().map(|(at, _why)| at);
         let due = timers.into_iter().chain([sweep]).flatten().min().unwrap_or(now);
         // Rounded up: a wait that ends a moment early would only be repeated.
@@ -149,7 +160,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             (0..ROUNDS).all(|_round| {
                 let received = self.read_batch(*at, now);
                 handled += received.count;
-                self.flush();
+                self.flush(now);
                 received.more
             })
         });

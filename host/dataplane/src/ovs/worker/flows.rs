@@ -1,103 +1,95 @@
-//! Flows of the datapath: installed, deleted, and compared with the switch's.
+//! Flows of the datapath: adopted at the start, and changed in batches.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use control::FlowDump;
-use odp::{Dpif, Execute, FlowMatch, Upcalls, monotonic_ms};
-use openvswitch_sys::{Action, FlowKey, Ufid};
-use overlay::SeenFlow;
+use odp::{Datapath, Dpif, FlowTable, ItemError, Upcalls, monotonic_ms};
+use openvswitch_sys::{FlowChange, Ufid};
 
 use super::Worker;
-use crate::ovs::batch::FlowChange;
+use crate::ovs::reader::CountedFlow;
 
-impl<D: Dpif, U: Upcalls> Worker<D, U> {
-    /// Has the switch compare the kernel's flows with its own: for their age, and for changes by other programs
-    pub(super) fn compare_flows(&mut self, requested: Instant) -> anyhow::Result<()> {
-        let flows = self.dpif.dump_flows(&self.datapath)?;
-        self.record_traffic(&flows);
-        let clock = monotonic_ms();
-        let seen = flows.into_iter().map(|flow| SeenFlow {
-            ufid: flow.ufid,
-            used_ago: flow.used_ms_ago(clock).map(Duration::from_millis),
-            key: match flow.matches {
-                FlowMatch::Canonical(key) => Some(key),
-                FlowMatch::Other { .. } => None,
-            },
-            actions: flow.actions,
-        });
-        self.switch.flows_seen(seen, requested, Instant::now());
-        self.take_outputs();
-        Ok(())
+/// Maximum number of flows whose counters a change waits for; each takes some microseconds
+const QUICK_READ: usize = 4096;
+
+impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
+    /// Passes the flows of an earlier process to the switch
+    pub(super) fn adopt_flows(&mut self, now: Instant) -> anyhow::Result<()> {
+        let switch = &mut self.switch;
+        let adopt = |flow| switch.flow_seen(CountedFlow::from(flow).flow, now, now);
+        Ok(self.dpif.stream_flows(&self.datapath, adopt)?)
     }
 
     /// Sends the batch to the kernel: flow changes in order, then the packets that match these flows
-    pub(super) fn flush(&mut self) {
-        let mut batch = std::mem::take(&mut self.batch);
-        let (mut put, mut deleted) = (Vec::with_capacity(batch.flows.len()), Vec::new());
-        for change in std::mem::take(&mut batch.flows) {
-            // The switch may delete a flow and put it again, so only adjacent changes of one kind are joined.
-            match change {
-                FlowChange::Put(key, actions) => {
-                    self.delete(&mut deleted);
-                    put.push((key, actions));
-                }
-                FlowChange::Delete(ufid) => {
-                    self.install(&mut put, &[]);
-                    deleted.push(ufid);
-                }
-            }
-        }
-        self.delete(&mut deleted);
-        self.install(&mut put, &batch.packets.executes());
-        batch.packets.clear();
-        self.batch = batch;
-    }
-
-    fn delete(&mut self, flows: &mut Vec<Ufid>) {
-        if !flows.is_empty()
-            && let Err(error) = self.dpif.del_flows(&self.datapath, flows)
-        {
-            log::error!("cannot delete flows: {:#}", anyhow::Error::from(error));
-        }
-        flows.clear();
-    }
-
-    fn install(&mut self, flows: &mut Vec<(FlowKey, Vec<Action>)>, packets: &[Execute<'_>]) {
-        if flows.is_empty() && packets.is_empty() {
+    pub(super) fn flush(&mut self, now: Instant) {
+        self.batch.append_outputs(&mut self.switch);
+        let changes = std::mem::take(&mut self.batch.flows);
+        self.count_before(&changes, now);
+        let packets = self.batch.packets.executes();
+        if changes.is_empty() && packets.is_empty() {
             return;
         }
-        match self.dpif.install_and_execute(&self.datapath, flows, packets) {
+        match self.dpif.change_flows(&self.datapath, &changes, &packets) {
             Ok(results) => {
-                for ((key, _), result) in flows.iter().zip(results.flows) {
-                    if let Err(error) = result {
-                        log::warn!("flow {key}: {error}");
-                        self.counters.flows_failed += 1;
+                for (change, result) in changes.iter().zip(results.flows) {
+                    match (result, &change.flow) {
+                        (Ok(()), _) => continue,
+                        // Its repair installs all flows again.
+                        (Err(ItemError::DatapathGone), _) => {}
+                        (Err(error), Some((pattern, _actions))) => {
+                            log::warn!("flow {pattern}: {error}");
+                            // The flow of another program is deleted soon.
+                            if error != ItemError::Overlaps {
+                                self.last_refusal = Some((now, error));
+                            }
+                        }
+                        (Err(error), None) => log::warn!("cannot delete flow {}: {error}", change.ufid),
                     }
+                    self.counters.flows_failed += 1;
                 }
                 for error in results.packets.into_iter().filter_map(Result::err) {
                     log::debug!("cannot send a packet: {error}");
                     self.counters.packets_failed += 1;
                 }
             }
-            Err(error) => log::error!("cannot install flows: {:#}", anyhow::Error::from(error)),
+            Err(error) => log::error!("cannot change flows: {:#}", anyhow::Error::from(error)),
         }
-        flows.clear();
+        self.batch.packets.clear();
     }
 
-    /// Returns all flows with the names of their ports
-    pub(in crate::ovs) fn dump(&mut self) -> anyhow::Result<FlowDump> {
-        let flows = self.dpif.dump_flows(&self.datapath)?;
+    /// Returns those of these flows that the kernel has
+    pub(super) fn read_flows(&mut self, flows: &[Ufid]) -> Vec<openvswitch_sys::Flow> {
+        self.dpif
+            .get_flows(&self.datapath, flows)
+            .unwrap_or_else(|error| {
+                log::debug!("cannot read the counters of flows: {error}");
+                Vec::new()
+            })
+    }
+
+    /// Returns the datapath, and a dump with the names of its ports but no flows yet
+    pub(in crate::ovs) fn empty_dump(&self) -> (Datapath, FlowDump) {
         let ports = self
             .ports
             .iter()
-            .map(|(port, (name, _))| (*port, name.clone()))
-            .collect();
-        Ok(FlowDump {
-            tunnels: Vec::new(),
-            flows,
-            ports,
-            accelerated: Vec::new(),
+            .map(|(port, (name, _role))| (*port, name.clone()));
+        let dump = FlowDump {
+            ports: ports.collect(),
             monotonic_ms: monotonic_ms(),
-        })
+            ..FlowDump::default()
+        };
+        (self.datapath.clone(), dump)
+    }
+
+    /// Reads the counters of flows that are about to be deleted or redirected
+    fn count_before(&mut self, changes: &[FlowChange], now: Instant) {
+        let existing = changes.iter().filter(|change| change.exists);
+        let ufids: Vec<Ufid> = existing.map(|change| change.ufid).take(QUICK_READ).collect();
+        for flow in self.read_flows(&ufids) {
+            self.count(&flow.into(), now);
+        }
+        for change in changes.iter().filter(|change| change.flow.is_none()) {
+            self.traffic.deleted(change.ufid, now);
+        }
     }
 }

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use model::IfName;
+use model::{IfName, Mac};
 use nix::errno::Errno;
-use odp::{Dpif, RequestError, Upcalls, Vport, VportError, VportKind, VportSpec};
+use odp::{Dpif, FlowTable, RequestError, Upcalls, Vport, VportError, VportKind, VportSpec};
 use openvswitch_sys::PortNo;
 use overlay::{PortRole, TunnelFault};
 
 use super::Worker;
 use crate::Event;
 
-impl<D: Dpif, U: Upcalls> Worker<D, U> {
+impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
     /// Makes a device a port
     pub(in crate::ovs) fn add_port(&mut self, device: &IfName, now: Instant) -> anyhow::Result<()> {
         let port = self.dpif.add_vport(&self.datapath, &netdev(device))?;
@@ -23,7 +23,21 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             }
             Some(_) | None => self.read_ports(now)?,
         }
+        self.flush(now);
         Ok(())
+    }
+
+    /// Installs the flows for the interface at the other end of a port
+    pub(in crate::ovs) fn set_endpoint(&mut self, device: &IfName, mac: Mac, now: Instant) {
+        if let Some(port) = self.port_of(device) {
+            self.switch.set_endpoint(port, mac, now);
+            self.flush(now);
+        }
+    }
+
+    pub(super) fn port_of(&self, device: &IfName) -> Option<PortNo> {
+        let mut ports = self.ports.iter();
+        ports.find_map(|(port, (name, _role))| (name == device.as_str()).then_some(*port))
     }
 
     /// Creates the datapath again if it was deleted; returns whether it was
@@ -42,8 +56,9 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             self.port_removed(port, now);
         }
         self.read_ports(now)?;
+        self.switch.flows_lost(now);
         self.reconcile_tunnels(now);
-        self.flush();
+        self.flush(now);
         Ok(true)
     }
 
@@ -79,7 +94,6 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             };
             self.port_added(port, vport.name, role, now);
         }
-        self.take_outputs();
         Ok(())
     }
 
@@ -87,13 +101,14 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         self.ports.insert(port, (name, role));
         self.update_guards(now);
         self.switch.port_added(port, role, now);
+        self.switch.set_listening_port(self.tunnels.listening_port(), now);
     }
 
     fn port_removed(&mut self, port: PortNo, now: Instant) {
         self.ports.remove(&port);
         self.tunnels.port_removed(port);
+        self.switch.set_listening_port(self.tunnels.listening_port(), now);
         self.switch.port_removed(port, now);
-        self.take_outputs();
     }
 
     /// Creates the VXLAN ports that neighbors need, and removes the others
@@ -137,7 +152,6 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             let path = self.switch_path(path);
             self.switch.set_path(peer, path, now);
         }
-        self.take_outputs();
     }
 
     /// Reports to the control task which VXLAN ports cannot be created; the status shows them as the reason for

@@ -4,23 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use model::PeerName;
-use odp::{Dpif, Upcalls, monotonic_ms};
-use openvswitch_sys::{Flow, Ufid};
+use odp::{Dpif, FlowTable, Upcalls, monotonic_ms};
+use openvswitch_sys::Ufid;
 
 use super::Worker;
 use crate::Event;
 
-/// Minimum interval between looks at the flows to relayed peers
+/// Interval between looks at the flows to relayed peers
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Further time for each flow of the datapath: upcalls wait during a dump
-const REST: Duration = Duration::from_millis(1);
 
-impl<D: Dpif, U: Upcalls> Worker<D, U> {
+impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
     pub(super) fn report_relayed(&mut self, now: Instant) {
         let mut peers = self.switch.take_relayed();
-        let interval = INTERVAL + REST * u32::try_from(self.switch.flow_count()).unwrap_or(u32::MAX);
         let since = now.saturating_duration_since(self.relayed_read_at);
-        if since >= interval {
+        if since >= INTERVAL {
             self.relayed_read_at = now;
             peers.extend(self.relayed_in_use(since));
         }
@@ -29,23 +26,19 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         }
     }
 
-    /// Returns the relayed peers whose flows had frames within this time
+    /// Returns the relayed peers whose flows had frames within this time, and deletes the flows of the others
     fn relayed_in_use(&mut self, time: Duration) -> BTreeSet<PeerName> {
-        let relayed: BTreeMap<Ufid, PeerName> = self.switch.relayed_flows().collect();
-        if relayed.is_empty() {
-            return BTreeSet::new();
-        }
-        let flows = self.dpif.dump_flows(&self.datapath).unwrap_or_else(|error| {
-            log::debug!("cannot read the flows to relayed peers: {error}");
-            Vec::new()
-        });
-        let clock = monotonic_ms();
-        let is_used = |flow: &&Flow| {
-            flow.used_ms_ago(clock)
-                .is_some_and(|ago| Duration::from_millis(ago) <= time)
+        let mut idle: BTreeMap<Ufid, PeerName> = self.switch.relayed_flows().collect();
+        let flows = self.read_flows(&Vec::from_iter(idle.keys().copied()));
+        let is_used = |flow: &&openvswitch_sys::Flow| {
+            let ago = flow.used_ms_ago(monotonic_ms());
+            ago.is_some_and(|ago| Duration::from_millis(ago) <= time)
         };
         let used = flows.iter().filter(is_used);
-        used.filter_map(|flow| relayed.get(&flow.ufid?).copied())
-            .collect()
+        let used = used.filter_map(|flow| idle.remove(&flow.ufid?)).collect();
+        for ufid in idle.into_keys() {
+            self.switch.relayed_flow_idle(ufid);
+        }
+        used
     }
 }

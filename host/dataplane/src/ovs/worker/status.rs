@@ -1,15 +1,18 @@
-//! Statistics of the datapath.
+//! Statistics of the datapath, and the limits that it has reached.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use anyhow::Context as _;
-use api::{DatapathStats, DropReason};
-use odp::{Dpif, Upcalls};
+use api::{DatapathStats, DropReason, Problem, ProblemKind};
+use odp::{Dpif, FlowTable, Upcalls};
+use overlay::{Place, Routes as _, Shortage};
 
 use super::Worker;
+use super::dumps::DUMP_INTERVAL;
 use crate::switch_drops::reason_of;
 
-impl<D: Dpif, U: Upcalls> Worker<D, U> {
+impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
     /// Returns the kernel's statistics of the datapath, and the number of drops by reason
     pub(in crate::ovs) fn status(&mut self) -> anyhow::Result<(DatapathStats, BTreeMap<DropReason, u64>)> {
         let found = self
@@ -17,7 +20,7 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
             .datapath(&self.datapath.name)?
             .context("the datapath was deleted")?;
         let stats = DatapathStats {
-            hit: found.stats.hit,
+            hit: self.traffic.hits,
             missed: found.stats.missed,
             lost: found.stats.lost,
             flows: found.stats.flows,
@@ -34,5 +37,71 @@ impl<D: Dpif, U: Upcalls> Worker<D, U> {
         }
         drops.retain(|_, count| *count > 0);
         Ok((stats, drops))
+    }
+
+    /// Returns a problem for each limit that is reached, and for flows that the kernel refuses
+    pub(in crate::ovs) fn problems(&self, now: Instant) -> Vec<Problem> {
+        let problem = |shortage| {
+            let (subject, message) = self.describe(shortage);
+            Problem {
+                kind: ProblemKind::TableFull,
+                subject: subject.to_owned(),
+                message,
+            }
+        };
+        // Each dump installs a missing flow again, so a refusal that lasts is a recent one.
+        let refusal = self
+            .last_refusal
+            .filter(|(time, _error)| now < *time + 2 * DUMP_INTERVAL);
+        let refusal = refusal.map(|(_time, error)| Problem {
+            kind: ProblemKind::Switch,
+            subject: format!("flows of {}", self.datapath.name),
+            message: format!(
+                "a flow is missing, so some containers may be cut off: {error}; the log names the flow, and dmesg \
+                 may have the cause; --fastdp bridge does without Open vSwitch"
+            ),
+        });
+        self.switch
+            .shortages(now)
+            .into_iter()
+            .map(problem)
+            .chain(refusal)
+            .collect()
+    }
+
+    fn describe(&self, shortage: Shortage) -> (&'static str, String) {
+        match shortage {
+            Shortage::Flows { owner, limit } => (
+                "flows",
+                format!(
+                    "{} has no room for more flows on demand (at most {limit}), so its other packets pass weaved \
+                     one by one; weavectl flows dump shows what fills them, such as VLANs or multicast groups",
+                    self.name_of(owner)
+                ),
+            ),
+            Shortage::Stations { limit } => (
+                "stations",
+                format!(
+                    "the datapath knows {limit} MAC addresses, and each new one replaces another; look for a \
+                     container with very many in weavectl report"
+                ),
+            ),
+            Shortage::PolicyFlows { needed, limit } => (
+                "flows of policies",
+                format!(
+                    "the peers of the policies need {needed} flows, and only {limit} are installed ahead, so some \
+                     new connections need a running weaved; select fewer peers, or use the same selector in more \
+                     rules"
+                ),
+            ),
+        }
+    }
+
+    fn name_of(&self, place: Place) -> String {
+        let name = match place {
+            Place::Port(port) => self.ports.get(&port).map(|(name, _role)| format!("port {name}")),
+            Place::Peer(id) => self.routes.peer(id).map(|name| format!("peer {name}")),
+        };
+        name.unwrap_or_else(|| "a removed port or peer".to_owned())
     }
 }

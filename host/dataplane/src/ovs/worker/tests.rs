@@ -5,12 +5,14 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use api::DropReason;
 use model::{Mac, Vni};
 use odp::UpcallPid;
-use openvswitch_sys::{FlowKey, UpcallKey, UserFeatures, Vlans};
+use openvswitch_sys::{Pattern, UpcallKey, UserFeatures, Vlans};
 
+use overlay::{Lane, Stage};
+
+use self::dumps::DUMP_INTERVAL;
 use self::event_loop::Ready;
 use self::fake::{FakeKernel, FakeUpcalls, Flows, Sent};
 use super::*;
-use crate::ovs::batch::FlowChange;
 use crate::testing::{NEIGHBOR, NEIGHBOR_PORT, OWN, OWN_PORT, config, fastdp, kernel_path, routes};
 
 type FakeWorker = Worker<FakeKernel, FakeUpcalls>;
@@ -72,6 +74,13 @@ impl Host {
             upcalls: None,
         };
         self.worker.turn(ready, &self.queue, self.now);
+        if let Some(datapath) = self.worker.begin_dump(self.now) {
+            let flows = self.kernel.dump_flows(&datapath).unwrap();
+            self.worker
+                .take_dumped(flows.into_iter().map(Into::into).collect(), self.now);
+            self.worker.end_dump(Ok(()), self.now);
+            self.worker.flush(self.now);
+        }
     }
 
     fn turn_after(&mut self, time: Duration) {
@@ -124,17 +133,18 @@ impl Host {
         self.kernel.port(&format!("vxlan-{udp_port}"))
     }
 
-    /// Returns the actions for broadcasts: to the host, and to the neighbor if its path is fastdp
-    fn flood(&self, to_neighbor: bool) -> Vec<Action> {
-        let mut actions = vec![Action::Output(PortNo::LOCAL)];
-        if to_neighbor {
-            actions.extend(self.tunnel(Vni::new(OWN.short_id(), NEIGHBOR.short_id())));
-        }
-        actions
+    /// Returns the actions of the flow that floods frames to the neighbors
+    fn tree(&self) -> Vec<Action> {
+        self.kernel.flows()[&Pattern::after(Stage::Tree.id())].clone()
+    }
+
+    fn port_name(&self, port: PortNo) -> Option<String> {
+        self.worker.empty_dump().1.ports.remove(&port)
     }
 
     /// Returns the actions that send a packet to the neighbor
-    fn tunnel(&self, vni: Vni) -> [Action; 2] {
+    fn tunnel(&self) -> [Action; 2] {
+        let vni = Vni::new(OWN.short_id(), NEIGHBOR.short_id());
         let (id, csum) = (u32::from(vni).into(), true);
         let tunnel = SetTunnel::unfragmented(id, OWN.address(), NEIGHBOR.address(), csum);
         [
@@ -144,69 +154,72 @@ impl Host {
     }
 }
 
-fn broadcast_key(in_port: PortNo) -> FlowKey {
-    FlowKey {
-        in_port,
-        src: STATION,
-        dst: Mac::BROADCAST,
-        tunnel: None,
-        vlans: Vlans::None,
-        stage: openvswitch_sys::Stage::Only,
-    }
+/// Returns the pattern of the flow for the frames of [`STATION`] on a port
+fn source(in_port: PortNo) -> Pattern {
+    let mut pattern = Pattern::after(Stage::Source.id());
+    pattern.in_port = Some(in_port);
+    pattern.src = Some(STATION);
+    pattern
 }
 
 #[test]
-fn sends_flow_changes_in_order_and_packets_last() {
+fn answers_a_miss_with_the_packet_after_all_flows_of_its_station() {
     let mut host = Host::new();
-    let [replaced, deleted] = [1, 2].map(|port| broadcast_key(PortNo(port)));
-    let [old, new] = [3, 4].map(|port| vec![Action::Output(PortNo(port))]);
-    host.worker.batch.flows = vec![
-        FlowChange::Put(replaced, old.clone()),
-        FlowChange::Delete(replaced.ufid()),
-        FlowChange::Put(replaced, new.clone()),
-        FlowChange::Put(deleted, old.clone()),
-        FlowChange::Delete(deleted.ufid()),
-    ];
-    host.worker.batch.packets.push(b"packet", PortNo::LOCAL, &old);
-    host.worker.flush();
-    // Finds nothing left to send.
-    host.worker.flush();
-    let flows = Flows::from([(replaced, new)]);
-    assert_eq!(host.kernel.flows(), flows);
+    let port = host.add_container("vethwepl1");
+    host.broadcast(port);
+    let flows = host.kernel.flows();
+    let step = Stage::Destination(Lane::Cleared).id();
+    assert_eq!(flows[&Pattern::after(step).to(STATION)], [Action::Output(port)]);
     let sent = Sent {
-        packet: b"packet".to_vec(),
-        actions: old,
+        packet: b"broadcast".to_vec(),
+        actions: flows[&source(port)].clone(),
         flows,
     };
     assert_eq!(host.kernel.take_sent(), [sent]);
 }
 
 #[test]
-fn answers_a_miss_with_the_packet_and_a_flow() {
+fn an_endpoint_has_its_flows_when_the_request_ends() {
     let mut host = Host::new();
     let port = host.add_container("vethwepl1");
-    host.broadcast(port);
-    let sent = Sent {
-        packet: b"broadcast".to_vec(),
-        actions: host.flood(false),
-        flows: Flows::from([(broadcast_key(port), host.flood(false))]),
-    };
-    assert_eq!(host.kernel.take_sent(), [sent]);
+    host.worker
+        .set_endpoint(&"vethwepl1".parse().unwrap(), STATION, host.now);
+    assert!(host.kernel.flows().contains_key(&source(port)));
 }
 
 #[test]
 fn replaces_a_renamed_port_and_deletes_its_flows() {
     let mut host = Host::new();
     let port = host.add_container("vethwepl1");
+    let without_station = host.kernel.flows();
     host.broadcast(port);
-    assert_eq!(host.kernel.flows().len(), 1);
 
     host.kernel.rename_device(port, "vethwepl2");
     host.turn(true);
 
-    assert_eq!(host.kernel.flows(), Flows::new());
-    let dump = host.worker.dump().unwrap();
-    assert_eq!(dump.ports.get(&port).map(String::as_str), Some("vethwepl2"));
+    assert_eq!(host.kernel.flows(), without_station);
+    assert_eq!(host.port_name(port).as_deref(), Some("vethwepl2"));
+}
+
+#[test]
+fn counts_each_packet_once_also_in_flows_that_end_between_dumps() {
+    let mut host = Host::new();
+    let port = host.add_container("vethwepl1");
+    host.add_neighbor();
+    host.broadcast(port);
+    let tree = Pattern::after(Stage::Tree.id());
+    let broadcast = |host: &Host, packets| [source(port), tree].map(|flow| host.kernel.count(flow, packets));
+    broadcast(&host, 3);
+    host.turn_after(DUMP_INTERVAL);
+    broadcast(&host, 4);
+    host.apply(Change::Path(NEIGHBOR.name(), Some(Path::Sleeve)));
+    broadcast(&host, 5);
+    host.kernel.rename_device(port, "vethwepl2");
+    host.turn(true);
+    host.turn_after(DUMP_INTERVAL);
+
+    assert_eq!(host.worker.traffic()[&NEIGHBOR.name()].sent_packets, 7);
+    assert_eq!(host.worker.status().unwrap().0.hit, 12);
 }
 
 #[test]
@@ -219,8 +232,7 @@ fn adds_a_port_without_a_dump_and_repeats_a_failed_dump() {
     host.turn(true);
     host.turn_after(DISPATCH_INTERVAL);
 
-    let dump = host.worker.dump().unwrap();
-    assert_eq!(dump.ports.get(&port).map(String::as_str), Some("vethwepl2"));
+    assert_eq!(host.port_name(port).as_deref(), Some("vethwepl2"));
 }
 
 #[test]
@@ -245,15 +257,28 @@ fn repairs_flows_that_differ_in_a_dump() {
     let port = host.add_container("vethwepl1");
     host.broadcast(port);
     let expected = host.kernel.flows();
-    assert_eq!(expected.len(), 1);
 
-    host.kernel.change_flows(|flows| {
-        flows.insert(broadcast_key(port), vec![]);
-        flows.insert(broadcast_key(PortNo(99)), vec![]);
+    host.kernel.tamper(|flows| {
+        flows.insert(source(port), vec![]);
+        flows.insert(source(PortNo(99)), vec![]);
     });
     host.turn_after(DUMP_INTERVAL);
 
     assert_eq!(host.kernel.flows(), expected);
+}
+
+#[test]
+fn a_refused_flow_is_a_problem_until_the_kernel_takes_it() {
+    let mut host = Host::new();
+    host.kernel.refuse_flows(true);
+    host.add_container("vethwepl1");
+    for (refuses, problems) in [(true, 1), (false, 0)] {
+        host.kernel.refuse_flows(refuses);
+        for _dump in 0..3 {
+            host.turn_after(DUMP_INTERVAL);
+        }
+        assert_eq!(host.worker.problems(host.now).len(), problems);
+    }
 }
 
 #[test]
@@ -270,11 +295,11 @@ fn restart() -> (Host, Flows) {
     let port = before.add_container("vethwepl1");
     before.add_neighbor();
     before.broadcast(port);
-    before.kernel.change_flows(|flows| {
-        flows.insert(broadcast_key(PortNo(99)), vec![Action::Output(PortNo::LOCAL)]);
-    });
+    assert_eq!(before.tree(), before.tunnel());
     let flows = before.kernel.flows();
-    assert_eq!(flows.get(&broadcast_key(port)), Some(&before.flood(true)));
+    before.kernel.tamper(|flows| {
+        flows.insert(source(PortNo(99)), vec![Action::Output(PortNo::LOCAL)]);
+    });
     (Host::start(before.kernel, 2), flows)
 }
 
@@ -286,8 +311,7 @@ fn adopts_the_datapath_of_an_earlier_process() {
     host.turn_after(DUMP_INTERVAL);
     assert_eq!(host.kernel.flows(), flows);
     assert!(host.vxlan_port(NEIGHBOR_PORT).is_some());
-    let dump = host.worker.dump().unwrap();
-    assert_eq!(dump.ports.get(&port).map(String::as_str), Some("vethwepl1"));
+    assert_eq!(host.port_name(port).as_deref(), Some("vethwepl1"));
 }
 
 #[test]
@@ -296,8 +320,8 @@ fn reconciles_adopted_flows_after_a_restart() {
     let port = host.kernel.port("vethwepl1").unwrap();
     host.apply(Change::Reconcile);
     // The neighbor has not connected again.
-    let flows = Flows::from([(broadcast_key(port), host.flood(false))]);
-    assert_eq!(host.kernel.flows(), flows);
+    assert_eq!(host.tree(), []);
+    assert!(host.kernel.flows().contains_key(&source(port)));
     assert_eq!(host.vxlan_port(NEIGHBOR_PORT), None);
 }
 
@@ -307,7 +331,7 @@ fn counts_overruns_and_handles_the_remaining_upcalls() {
     let port = host.add_container("vethwepl1");
     host.socket.overflow();
     host.broadcast(port);
-    assert_eq!(host.kernel.flows().len(), 1);
+    assert!(host.kernel.flows().contains_key(&source(port)));
     let (_stats, drops) = host.worker.status().unwrap();
     assert_eq!(drops, BTreeMap::from([(DropReason::UpcallOverrun, 1)]));
 }

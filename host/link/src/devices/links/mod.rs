@@ -226,6 +226,17 @@ impl Links {
             .await
     }
 
+    /// Sets the MAC address of a device
+    pub async fn set_mac(&self, name: &IfName, mac: Mac) -> Result<(), NetlinkError> {
+        let index = self.existing(name).await?;
+        self.set(
+            LinkUnspec::new_with_index(index)
+                .address(mac.octets().to_vec())
+                .build(),
+        )
+        .await
+    }
+
     /// Adds an alternative name to a device; `false` if the name is already in use
     pub async fn add_alternative_name(
         &self,

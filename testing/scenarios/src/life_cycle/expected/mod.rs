@@ -59,39 +59,12 @@ pub(crate) const ALL: &[ExpectedFailure] = &[
         }),
     },
     ExpectedFailure {
-        behavior: "a direct connection to the server of a Service hangs if one to the Service had its source port",
-        backend: Some(Backend::OpenVswitch),
-        steps: "start box911 host3 cni web active; start box912 host2 attach db active; \
-                set-service service1 box912; wait 0",
-        is_quick: true,
-        matches: is_taken_for_service,
-        cure: None,
-    },
-    ExpectedFailure {
-        behavior: "while weaved is away, connections fail that need a flow for ARP, or for another direction or port",
-        backend: Some(Backend::OpenVswitch),
-        steps: "apply-policy host1 job ingress web all-ports; start box921 host3 attach web active; \
-                start box922 host3 attach db standby; stop-weaved host3",
-        is_quick: true,
-        matches: lacks_flow,
-        cure: None,
-    },
-    ExpectedFailure {
         behavior: "the first policy takes the server of an old connection for its client if its port is high",
         backend: Some(Backend::OpenVswitch),
         steps: "start box931 host1 attach db active; start box932 host2 attach web active; \
                 apply-policy host1 db ingress job all-ports",
         is_quick: true,
         matches: has_swapped_ends,
-        cure: None,
-    },
-    ExpectedFailure {
-        behavior: "with --kubernetes, the deletion of the last policy sends replies of old connections to the host",
-        backend: Some(Backend::OpenVswitch),
-        steps: "apply-policy host1 job ingress web all-ports; start box971 host2 attach web active; \
-                start box972 host1 attach db active; delete-policy host1 job ingress",
-        is_quick: true,
-        matches: has_diverted_replies,
         cure: None,
     },
     ExpectedFailure {
@@ -139,42 +112,12 @@ fn is_split(symptom: &Symptom, scene: &Scene<'_>) -> bool {
         if scene.history.removers.contains(host))
 }
 
-fn is_taken_for_service(symptom: &Symptom, _scene: &Scene<'_>) -> bool {
-    matches!(symptom, Symptom::Blocked(connection) if connection.kind == Kind::FromUsedPort)
-}
-
-fn lacks_flow(symptom: &Symptom, scene: &Scene<'_>) -> bool {
-    let Symptom::Blocked(connection) = symptom else {
-        return false;
-    };
-    let is_away = |end| !scene.model.hosts[&scene.model.host_of(end)].runs_weaved;
-    let needs_new_flow = connection.lacks_neighbor || !connection.worked_before;
-    needs_new_flow && (is_away(connection.route.client) || is_away(connection.route.server))
-}
-
 fn has_swapped_ends(symptom: &Symptom, scene: &Scene<'_>) -> bool {
     connection_of(symptom).is_some_and(|connection| {
         let has_policies = |end| scene.model.hosts[&scene.model.host_of(end)].has_policies();
         may_be_swapped(connection)
             && (has_policies(connection.route.client) || has_policies(connection.route.server))
     })
-}
-
-/// The datapath has tracked the connection for the policies, and now takes its entry for that of a Service
-fn has_diverted_replies(symptom: &Symptom, scene: &Scene<'_>) -> bool {
-    let Symptom::Blocked(connection) = *symptom else {
-        return false;
-    };
-    let diverts = |end| {
-        let host = scene.model.host_of(end);
-        host.has_services() && !scene.model.hosts[&host].has_policies()
-    };
-    let route = connection.route;
-    let was_tracked = matches!(connection.kind, Kind::Old(habit) if habit.has_met_policies);
-    // Replies of a Service pass the client's host anyway.
-    let at_client = route.service.is_none() && diverts(route.client);
-    let at_server = may_be_swapped(connection) && diverts(route.server);
-    was_tracked && (at_client || at_server)
 }
 
 /// Both ports look like those of a client, and conntrack has not seen the start
@@ -252,14 +195,12 @@ mod tests {
             is_busy: true,
             is_fed_by_server: true,
             predates_policies: false,
-            has_met_policies: true,
         };
         for route in model.routes() {
             for kind in [Kind::New, Kind::Old(habit)] {
                 let connection = Connection {
                     route,
                     kind,
-                    worked_before: true,
                     lacks_neighbor: false,
                 };
                 for symptom in [Symptom::Blocked(connection), Symptom::Passed(connection)] {

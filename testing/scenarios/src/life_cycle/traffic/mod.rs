@@ -47,8 +47,6 @@ pub(crate) struct Traffic {
     fresh_streams: BTreeMap<Route, Stream>,
     /// Connections that have worked in this check
     answered: BTreeSet<(Route, Kind)>,
-    /// Routes that worked in the check before
-    worked_before: BTreeSet<Route>,
     next_source_port: u16,
 }
 
@@ -67,7 +65,6 @@ impl Traffic {
             streams: Streams::new(),
             fresh_streams: BTreeMap::new(),
             answered: BTreeSet::new(),
-            worked_before: BTreeSet::new(),
             next_source_port: SERVICE_SOURCE_PORTS.start,
         }
     }
@@ -96,10 +93,7 @@ impl Traffic {
             let hosts = [stream.route.client, stream.route.server].map(|end| before.host_of(end));
             let have_policies = hosts.map(|host| before.hosts[&host].has_policies());
             stream.habit.predates_policies |= have_policies.contains(&false);
-            stream.habit.has_met_policies |= have_policies.contains(&true);
         }
-        let routes = answered.into_iter().map(|(route, _kind)| route);
-        self.worked_before = routes.filter(outlasts).collect();
     }
 
     /// Returns the network namespace of a container with servers
@@ -249,7 +243,6 @@ impl Traffic {
         let mut connection = Connection {
             route,
             kind: outcome.kind,
-            worked_before: self.worked_before.contains(&route),
             lacks_neighbor: false,
         };
         if self.is_awaited(outcome, model) {

@@ -10,16 +10,17 @@ use model::IfName;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use odp::{
     BatchResults, Datapath, DatapathError, DatapathState, DelVportError, Dpif, Execute, Flow, FlowMatch,
-    ItemError, RequestError, Upcall, UpcallBuffer, UpcallPid, Upcalls, UpcallsReceived, Vport, VportError,
-    VportKind, VportSpec, monotonic_ms,
+    FlowTable, ItemError, RequestError, Upcall, UpcallBuffer, UpcallPid, Upcalls, UpcallsReceived, Vport,
+    VportError, VportKind, VportSpec, monotonic_ms,
 };
 use openvswitch_sys::datapath::MegaflowStats;
+use openvswitch_sys::uapi::{OVS_FLOW_ATTR_KEY, OVS_FLOW_ATTR_MASK};
 use openvswitch_sys::{
-    Action, DatapathStats, FlowKey, FlowStats, PortNo, Ufid, UpcallCommand, UpcallKey, UserFeatures,
-    VportStats,
+    Action, AttrWriter, Attrs, DatapathStats, FlowChange, FlowKey, FlowStats, Pattern, PortNo, Ufid,
+    UpcallCommand, UpcallKey, UserFeatures, VportStats,
 };
 
-pub(super) type Flows = BTreeMap<FlowKey, Vec<Action>>;
+pub(super) type Flows = BTreeMap<Pattern, Vec<Action>>;
 
 /// Handle of the kernel: the worker and its test have one each
 #[derive(Clone, Default)]
@@ -32,6 +33,7 @@ struct Kernel {
     sent: Vec<Sent>,
     is_vxlan_blocked: bool,
     fails_next_port_dump: bool,
+    refuses_flows: bool,
 }
 
 struct Table {
@@ -41,6 +43,7 @@ struct Table {
     upcalls: Vec<UpcallPid>,
     ports: BTreeMap<PortNo, (String, VportKind)>,
     flows: Flows,
+    packets: BTreeMap<Pattern, u64>,
 }
 
 /// A packet that the worker sent
@@ -56,6 +59,11 @@ impl FakeKernel {
     /// Sets whether another program uses the UDP ports of VXLAN
     pub(super) fn block_vxlan(&self, is_blocked: bool) {
         self.0.borrow_mut().is_vxlan_blocked = is_blocked;
+    }
+
+    /// Sets whether the kernel considers each new flow invalid
+    pub(super) fn refuse_flows(&self, refuses: bool) {
+        self.0.borrow_mut().refuses_flows = refuses;
     }
 
     pub(super) fn fail_next_port_dump(&self) {
@@ -75,8 +83,13 @@ impl FakeKernel {
     }
 
     /// Changes flows as another program would
-    pub(super) fn change_flows(&self, change: impl FnOnce(&mut Flows)) {
+    pub(super) fn tamper(&self, change: impl FnOnce(&mut Flows)) {
         self.table(|table| change(&mut table.flows));
+    }
+
+    /// Counts packets of 100 bytes for a flow
+    pub(super) fn count(&self, pattern: Pattern, packets: u64) {
+        self.table(|table| *table.packets.entry(pattern).or_default() += packets);
     }
 
     pub(super) fn flows(&self) -> Flows {
@@ -144,6 +157,7 @@ impl Dpif for FakeKernel {
                 upcalls: vec![],
                 ports: BTreeMap::from([(PortNo::LOCAL, (name.to_string(), VportKind::Internal))]),
                 flows: Flows::new(),
+                packets: BTreeMap::new(),
             });
         }
         let table = kernel.datapath.as_mut().unwrap();
@@ -210,8 +224,66 @@ impl Dpif for FakeKernel {
         flows: &[(FlowKey, Vec<Action>)],
         packets: &[Execute<'_>],
     ) -> Result<BatchResults, RequestError> {
+        let put = |(key, actions): &(FlowKey, Vec<Action>)| {
+            FlowChange::put(key.ufid(), key.into(), actions.clone(), false)
+        };
+        self.change_flows(dp, &Vec::from_iter(flows.iter().map(put)), packets)
+    }
+
+    fn del_flows(&mut self, dp: &Datapath, flows: &[Ufid]) -> Result<(), RequestError> {
+        let changes = Vec::from_iter(flows.iter().copied().map(FlowChange::delete));
+        self.change_flows(dp, &changes, &[]).map(drop)
+    }
+
+    fn dump_flows(&mut self, dp: &Datapath) -> Result<Vec<Flow>, RequestError> {
+        self.checked(dp, |table| {
+            let flow = |(pattern, actions): (&Pattern, &Vec<Action>)| {
+                let mut attributes = Vec::new();
+                pattern.write(&mut AttrWriter::new(&mut attributes));
+                let value = |kind| Attrs::new(&attributes).value(kind).unwrap().to_vec();
+                let packets = table.packets.get(pattern).copied().unwrap_or(0);
+                Flow {
+                    ufid: Some(pattern.ufid()),
+                    matches: FlowMatch::Other {
+                        key: value(OVS_FLOW_ATTR_KEY),
+                        mask: value(OVS_FLOW_ATTR_MASK),
+                    },
+                    actions: actions.clone(),
+                    stats: FlowStats {
+                        packets,
+                        bytes: 100 * packets,
+                    },
+                    used: Some(monotonic_ms()),
+                }
+            };
+            table.flows.iter().map(flow).collect()
+        })
+    }
+}
+
+impl FlowTable for FakeKernel {
+    fn change_flows(
+        &mut self,
+        dp: &Datapath,
+        changes: &[FlowChange],
+        packets: &[Execute<'_>],
+    ) -> Result<BatchResults, RequestError> {
+        if self.0.borrow().refuses_flows {
+            return Ok(BatchResults {
+                flows: vec![Err(ItemError::Invalid); changes.len()],
+                packets: Vec::new(),
+            });
+        }
         let table = self.checked(dp, |table| {
-            table.flows.extend(flows.iter().cloned());
+            for change in changes {
+                match change.flow.clone() {
+                    Some((pattern, actions)) => drop(table.flows.insert(pattern, actions)),
+                    None => {
+                        table.flows.retain(|pattern, _| pattern.ufid() != change.ufid);
+                        table.packets.retain(|pattern, _| pattern.ufid() != change.ufid);
+                    }
+                }
+            }
             table.flows.clone()
         });
         let result = table.as_ref().map(drop).map_err(|_gone| ItemError::DatapathGone);
@@ -224,26 +296,20 @@ impl Dpif for FakeKernel {
             self.0.borrow_mut().sent.extend(sent);
         }
         Ok(BatchResults {
-            flows: vec![result; flows.len()],
+            flows: vec![result; changes.len()],
             packets: vec![result; packets.len()],
         })
     }
 
-    fn del_flows(&mut self, dp: &Datapath, flows: &[Ufid]) -> Result<(), RequestError> {
-        self.checked(dp, |table| {
-            table.flows.retain(|key, _| !flows.contains(&key.ufid()));
-        })
+    fn get_flows(&mut self, dp: &Datapath, ufids: &[Ufid]) -> Result<Vec<Flow>, RequestError> {
+        let mut flows = self.dump_flows(dp)?;
+        flows.retain(|flow| flow.ufid.is_some_and(|ufid| ufids.contains(&ufid)));
+        Ok(flows)
     }
 
-    fn dump_flows(&mut self, dp: &Datapath) -> Result<Vec<Flow>, RequestError> {
-        let flow = |(key, actions): (&FlowKey, &Vec<Action>)| Flow {
-            ufid: Some(key.ufid()),
-            matches: FlowMatch::Canonical(*key),
-            actions: actions.clone(),
-            stats: FlowStats::default(),
-            used: Some(monotonic_ms()),
-        };
-        self.checked(dp, |table| table.flows.iter().map(flow).collect())
+    fn stream_flows(&mut self, dp: &Datapath, take: impl FnMut(Flow)) -> Result<(), RequestError> {
+        self.dump_flows(dp)?.into_iter().for_each(take);
+        Ok(())
     }
 }
 

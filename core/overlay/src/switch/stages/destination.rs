@@ -1,0 +1,171 @@
+//! The stage by destination: one flow for each station and each [`Lane`] in use.
+//!
+//! It comes before conntrack, because packets for the host and for groups must not pass that: `ct` is no mere lookup.
+//! It ends a connection at its reset, before the host could revert its translation.
+
+use std::net::Ipv4Addr;
+
+use model::{Mac, ShortId};
+use openvswitch_sys::uapi::{ETH_P_ARP, ETH_P_IP};
+use openvswitch_sys::{Action, Masked, Pattern, PortNo};
+
+use super::stage::from_any_peer;
+use super::{Exit, Finding, Lane, Life, Planned, Stage};
+use crate::DropReason;
+use crate::switch::Place;
+use crate::switch::decide::State;
+
+impl State {
+    pub(super) fn destination_flow(&self, lane: Lane, packet: &Pattern) -> Result<Planned, DropReason> {
+        let is_in_use = match lane {
+            Lane::Cleared | Lane::Tunnel | Lane::Sleeve(_) => true,
+            Lane::Open => self.tracks(),
+            Lane::Isolated => self.guards.is_some(),
+            Lane::Unjudged => self.enforced().is_some(),
+        };
+        if !is_in_use {
+            return Ok(Planned::in_passing(vec![
+                Stage::Destination(Lane::Cleared).step(),
+            ]));
+        }
+        let dst = packet.dst();
+        let pattern = Stage::Destination(lane).pattern().to(dst);
+        if dst == Mac::ZERO {
+            let dropping = Planned::new(pattern, Vec::new(), Life::Short);
+            return Ok(dropping.dropping(Some(DropReason::BadDestination)));
+        }
+        let planned = match (self.macs.place(dst), lane) {
+            // Not the table of stations decides where a frame from a peer goes on to, so no frame can loop.
+            (Some(Place::Peer(_)) | None, Lane::Tunnel | Lane::Sleeve(_)) => self.flood_flow(lane, packet)?,
+            (Some(Place::Port(port)), Lane::Tunnel | Lane::Sleeve(_)) => {
+                self.counted(self.arrival_flow(port, packet))
+            }
+            (None, Lane::Isolated) if !dst.is_group() => {
+                let judging = Planned::new(pattern.of_type(ETH_P_IP), judge_sender(), Life::Short);
+                judging.finding(Finding::UnknownDestination)
+            }
+            (None, _) => self.flood_flow(lane, packet)?,
+            (Some(Place::Port(port)), _) => self.local_flow(pattern, lane, port, packet),
+            (Some(Place::Peer(peer)), _) => self.departure_flow(pattern, lane, peer),
+        };
+        Ok(match lane {
+            Lane::Unjudged => planned.at_most(Life::Lasting),
+            Lane::Cleared | Lane::Open | Lane::Isolated | Lane::Tunnel | Lane::Sleeve(_) => planned,
+        })
+    }
+
+    /// Returns the flow of [`Stage::Deliver`] for one input port
+    pub(super) fn deliver_flow(&self, port: PortNo, packet: &Pattern) -> Result<Planned, DropReason> {
+        let in_port = packet.in_port.filter(|in_port| self.ports.contains_key(in_port));
+        if in_port.is_none() || !self.is_local(port) {
+            return Err(DropReason::UnknownPort);
+        }
+        let mut pattern = Stage::Deliver(port).pattern();
+        pattern.in_port = in_port;
+        Ok(match in_port == Some(port) {
+            true => Planned::new(pattern, Vec::new(), Life::Lasting).dropping(Some(DropReason::SamePort)),
+            false => Planned::new(pattern, vec![Action::Output(port)], Life::Lasting),
+        })
+    }
+
+    /// Returns the flow from other hosts to a station of this host
+    fn arrival_flow(&self, port: PortNo, packet: &Pattern) -> Planned {
+        let pattern = from_any_peer().to(packet.dst());
+        if !self.tracks() || self.is_host(port) {
+            return Planned::new(pattern, vec![Action::Output(port)], Life::Ahead);
+        }
+        let output = vec![Action::Output(port)];
+        let planned = match packet.ethertype {
+            Some(ETH_P_IP) => self.tracked_flow(pattern, port, packet, self.finish(Exit::Port(port), true)),
+            Some(ETH_P_ARP) => Planned::new(pattern, output, Life::Ahead),
+            Some(_) | None if self.is_isolated(port) => Planned::new(pattern, Vec::new(), Life::Short),
+            Some(_) | None => Planned::new(pattern, output, Life::Lasting),
+        };
+        self.only_to_own_address(planned, port).for_type_of(packet)
+    }
+
+    /// Returns the flow from this host to one of its stations
+    fn local_flow(&self, pattern: Pattern, lane: Lane, port: PortNo, packet: &Pattern) -> Planned {
+        let is_stranger = self.is_stranger(port, packet.dst());
+        let delivery = match is_stranger {
+            true => Stage::Deliver(port).step(),
+            false => Action::Output(port),
+        };
+        let closes_host = self.enforced().is_some_and(|guards| guards.closes_host);
+        let planned = match lane {
+            Lane::Isolated if self.is_host(port) && closes_host => {
+                Planned::new(pattern, Vec::new(), Life::Ahead)
+            }
+            Lane::Unjudged if self.is_isolated(port) => Planned::new(pattern, Vec::new(), Life::Lasting),
+            Lane::Isolated if !self.is_host(port) => self.tracked_flow(pattern, port, packet, judge_sender()),
+            Lane::Open if !self.is_host(port) => {
+                let exit = if is_stranger { Exit::Any } else { Exit::Port(port) };
+                self.tracked_flow(pattern, port, packet, self.finish(exit, true))
+            }
+            Lane::Cleared | Lane::Open | Lane::Isolated | Lane::Unjudged | Lane::Tunnel | Lane::Sleeve(_) => {
+                Planned::new(pattern, vec![delivery], Life::Ahead)
+            }
+        };
+        self.only_to_own_address(planned, port)
+    }
+
+    /// Returns the flow of IPv4 to a container; `unless_isolated` are its actions if that has no rules
+    fn tracked_flow(
+        &self,
+        mut pattern: Pattern,
+        port: PortNo,
+        packet: &Pattern,
+        unless_isolated: Vec<Action>,
+    ) -> Planned {
+        pattern.ethertype = Some(ETH_P_IP);
+        if let Some(guard) = self.enforced_guard(port) {
+            let address = packet.ip_dst.value();
+            pattern.ip_dst = Masked::exact(address);
+            // The sender's rules have judged this address, so the packet must not reach the holder of another.
+            if !guard.addresses.contains(&Ipv4Addr::from_bits(address)) {
+                return Planned::new(pattern, Vec::new(), Life::Short).finding(Finding::UnknownDestination);
+            }
+        }
+        let actions = match self.rules.of_receiver(port) {
+            Some(rules) => vec![Action::Conntrack, Stage::Rules(rules).step()],
+            None => unless_isolated,
+        };
+        Planned::new(pattern, actions, Life::Ahead)
+    }
+
+    /// Drops the frames for a station that a guarded container had before the policies
+    fn only_to_own_address(&self, mut planned: Planned, port: PortNo) -> Planned {
+        if self
+            .enforced_guard(port)
+            .is_some_and(|guard| guard.mac != planned.pattern.dst())
+        {
+            planned.actions.clear();
+        }
+        planned
+    }
+
+    /// Returns the flow from this host to a station of a peer
+    fn departure_flow(&self, pattern: Pattern, lane: Lane, peer: ShortId) -> Planned {
+        let tracked = |actions| Planned::new(pattern.of_type(ETH_P_IP), actions, Life::Ahead);
+        match (lane, self.departure(peer)) {
+            (Lane::Isolated, _) => tracked(judge_sender()),
+            (Lane::Open, _) if !self.returns_replies => tracked(self.finish(Exit::Any, true)),
+            // With `--kubernetes`, conntrack has seen the start of each connection: that spares two lookups.
+            (Lane::Open, Ok(actions)) => tracked([vec![self.commit()], actions].concat()),
+            (Lane::Open, Err(reason)) => tracked(Vec::new()).dropping(Some(reason)),
+            (_, Ok(actions)) => Planned::new(pattern, actions, Life::Ahead),
+            (_, Err(reason)) => Planned::new(pattern, Vec::new(), Life::Ahead).dropping(Some(reason)),
+        }
+    }
+
+    /// Returns the actions that send a frame of this host to a peer
+    pub(in crate::switch) fn departure(&self, peer: ShortId) -> Result<Vec<Action>, DropReason> {
+        let copies = self.own_unicast(peer)?;
+        let demand = self.routes.relayed(peer).map(|_name| Stage::Demand(peer).step());
+        Ok(demand.into_iter().chain(copies.lists().concat()).collect())
+    }
+}
+
+fn judge_sender() -> Vec<Action> {
+    vec![Action::Conntrack, Stage::Sender.step()]
+}

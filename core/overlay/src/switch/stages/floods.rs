@@ -1,0 +1,177 @@
+//! Floods: one flow for each port and for each way from a peer, whichever station sends.
+//!
+//! The flow of an input lists only the other ports of its own group, and passes copies to the shared flows of the other
+//! groups and of the tree. A new port thus changes the flows of one group, and a new path one flow.
+//!
+//! The kernel runs three recirculations at once, and puts deeper ones and their length checks into a queue of nine.
+//! So a flood has to begin in the second lookup. Only an isolated container's frame to an unknown station begins later.
+
+use model::Mac;
+use openvswitch_sys::uapi::{ETH_P_ARP, ETH_P_IP};
+use openvswitch_sys::{Action, Masked, Pattern, PortNo};
+
+use super::{Audience, Finding, Lane, Life, Planned, Stage};
+use crate::DropReason;
+use crate::forwarding::is_link_local_group;
+use crate::switch::Place;
+use crate::switch::actions::Copies;
+use crate::switch::decide::State;
+use crate::switch::ingress::{Ingress, Way};
+
+/// Number of ports in a group of [`Stage::Ports`]
+const GROUP_SIZE: u32 = 32;
+/// Bits of a multicast address that one flow covers: all groups of IPv4 begin alike, and all of IPv6
+const MULTICAST_PREFIX: u64 = 0xffff_0000_0000;
+
+/// Returns true if a flow may copy frames to the ports of this host
+pub(in crate::switch) fn is_flood(pattern: &Pattern) -> bool {
+    match Stage::of(pattern) {
+        Some(Stage::Destination(_)) => pattern.in_port.is_some(),
+        Some(Stage::Source) => pattern.exact_dst().is_some(),
+        Some(Stage::Ports(..)) => true,
+        Some(
+            Stage::Sender
+            | Stage::Rules(_)
+            | Stage::Peers(_)
+            | Stage::Refused
+            | Stage::Finish(_)
+            | Stage::Deliver(_)
+            | Stage::Tree
+            | Stage::Demand(_)
+            | Stage::Pairs,
+        )
+        | None => false,
+    }
+}
+
+impl State {
+    /// Returns the flow for a frame to a group or to an unknown station
+    pub(super) fn flood_flow(&self, lane: Lane, packet: &Pattern) -> Result<Planned, DropReason> {
+        let from = self.flood_origin(lane, packet)?;
+        let dst = packet.dst();
+        let mut pattern = from.way.narrow(Stage::Destination(lane).pattern()).to(dst);
+        pattern.vlans = openvswitch_sys::Vlans::None;
+        if is_link_local_group(dst) {
+            let dropping = Planned::new(pattern, Vec::new(), Life::WhileUsed);
+            return Ok(dropping.dropping(Some(DropReason::LinkLocal)));
+        }
+        // The prefixes of the broadcast address and of the link-local groups would overlap their flows.
+        if dst.is_group() && !matches!(dst.octets(), [0xff, 0xff, ..] | [0x01, 0x80, ..]) {
+            pattern.dst_bits = Masked::new(dst.to_bits(), MULTICAST_PREFIX);
+        }
+        let lists = self.flood_lists(lane, &from, packet);
+        let mut planned = Planned::with_lists(pattern, lists, Life::Ahead);
+        if matches!(lane, Lane::Open | Lane::Isolated) {
+            planned.pattern.ethertype = Some(ETH_P_IP);
+        } else if self.enforced().is_some() {
+            planned = planned.for_type_of(packet);
+        }
+        if !dst.is_group() {
+            return Ok(planned.at_most(Life::Short).finding(Finding::UnknownDestination));
+        }
+        let carries_arp = planned.pattern.ethertype.is_none_or(|kind| kind == ETH_P_ARP);
+        Ok(match (dst == Mac::BROADCAST, from.place) {
+            (true, Place::Port(_)) if carries_arp => planned,
+            (true, Place::Peer(peer)) if carries_arp => planned.at_most(self.life_of(from.way, peer)),
+            (_, _) => planned.at_most(Life::Lasting).finding(Finding::Multicast),
+        })
+    }
+
+    /// Returns the flow that copies a frame to the ports of a group
+    pub(super) fn ports_flow(&self, audience: Audience, group: u16) -> Planned {
+        let outputs = self.group(group, audience).map(Action::Output);
+        let has_ports = self.group(group, Audience::All).next().is_some();
+        let is_in_use = has_ports && (audience == Audience::All || self.enforced().is_some());
+        let life = if is_in_use { Life::Ahead } else { Life::Never };
+        Planned::new(Stage::Ports(audience, group).pattern(), outputs.collect(), life)
+    }
+
+    /// Returns the flow that copies a frame of this host to the neighbors in its tree
+    pub(super) fn tree_flow(&self) -> Planned {
+        let mut copies = Copies::default();
+        self.add_tree(&self.own_ingress(PortNo::LOCAL), &mut copies);
+        Planned::with_lists(Stage::Tree.pattern(), copies.lists(), Life::Ahead)
+    }
+
+    /// Returns the numbers of all groups up to that of the last port
+    pub(super) fn groups(&self) -> impl Iterator<Item = u16> + use<> {
+        let last = self.ports.last_key_value();
+        0..=last.map_or(0, |(port, _role)| group_of(*port))
+    }
+
+    fn flood_origin(&self, lane: Lane, packet: &Pattern) -> Result<Ingress, DropReason> {
+        let in_port = packet.in_port.ok_or(DropReason::UnknownPort)?;
+        let from = self.origin(match lane {
+            Lane::Sleeve(peer) => Way::of_sleeve(in_port, peer),
+            Lane::Tunnel => Way::of_port(in_port).with_tunnel(packet.tunnel),
+            Lane::Cleared | Lane::Open | Lane::Isolated | Lane::Unjudged => Way::of_port(in_port),
+        })?;
+        let is_remote = matches!(lane, Lane::Tunnel | Lane::Sleeve(_));
+        // The number of a port, or a short id, has got another meaning.
+        if from.relay.is_some() || matches!(from.place, Place::Peer(_)) != is_remote {
+            return Err(DropReason::UnknownPort);
+        }
+        Ok(from)
+    }
+
+    fn flood_lists(&self, lane: Lane, from: &Ingress, packet: &Pattern) -> Vec<Vec<Action>> {
+        let in_port = from.way.in_port;
+        let is_group = packet.dst().is_group();
+        let sender = self.enforced_guard(in_port);
+        if lane == Lane::Isolated && sender.is_some_and(|guard| guard.egress.is_some()) {
+            return Vec::new();
+        }
+        let audience = match (lane, packet.ethertype) {
+            (_, _) if self.enforced().is_none() => Audience::All,
+            (_, _) if !is_group => Audience::Unguarded,
+            (Lane::Unjudged, _) => Audience::Unisolated,
+            (_, Some(ETH_P_ARP)) => Audience::All,
+            (_, Some(ETH_P_IP)) => Audience::Listening,
+            (_, _) => Audience::Unisolated,
+        };
+        // Otherwise conntrack would take the reply for the first packet.
+        let mut actions = Vec::from_iter((lane == Lane::Open && !is_group).then(|| self.commit()));
+        let own_group = self.is_local(in_port).then(|| group_of(in_port));
+        for group in self.groups() {
+            let mut ports = self.group(group, audience);
+            if Some(group) == own_group {
+                actions.extend(ports.filter(|port| *port != in_port).map(Action::Output));
+            } else if ports.next().is_some() {
+                actions.push(Stage::Ports(audience, group).step());
+            }
+        }
+        if own_group.is_some() {
+            actions.push(Stage::Tree.step());
+            return vec![actions];
+        }
+        let mut copies = Copies::default();
+        self.add_tree(from, &mut copies);
+        let mut lists = copies.lists();
+        if let Some(first) = lists.first_mut() {
+            first.splice(0..0, actions);
+        }
+        lists
+    }
+
+    /// Returns the local ports of a group that belong to an audience
+    fn group(&self, group: u16, audience: Audience) -> impl Iterator<Item = PortNo> {
+        let first = u32::from(group).saturating_mul(GROUP_SIZE);
+        let ports = self
+            .ports
+            .range(PortNo(first)..PortNo(first.saturating_add(GROUP_SIZE)));
+        let local = ports.filter(|(_port, role)| role.is_local());
+        local.map(|(port, _role)| *port).filter(move |port| {
+            self.enforced_guard(*port).is_none_or(|guard| match audience {
+                Audience::All => true,
+                Audience::Listening => guard.ingress.is_none(),
+                Audience::Unisolated => !guard.is_isolated(),
+                Audience::Unguarded => false,
+            })
+        })
+    }
+}
+
+/// The kernel has fewer than 65,536 ports
+const fn group_of(port: PortNo) -> u16 {
+    (port.0 / GROUP_SIZE) as u16
+}

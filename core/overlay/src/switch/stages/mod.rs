@@ -1,0 +1,167 @@
+//! The flow for a packet, in each [`Stage`].
+//!
+//! [`State::plan`] is a pure function of a packet and the state of the switch. It reads only the fields that it puts
+//! into the pattern of its flow, so all packets of that pattern get the same flow, and no two flows overlap. That one
+//! function answers a miss, makes flows ahead from sample packets, and tells whether an installed flow is still right.
+
+mod ahead;
+mod connections;
+mod destination;
+mod floods;
+mod rules;
+mod source;
+mod stage;
+mod verdicts;
+
+use api::Attempt;
+use openvswitch_sys::{Action, Pattern};
+
+pub(super) use self::floods::is_flood;
+pub(super) use self::rules::Rules;
+pub(super) use self::source::pair_key;
+pub use self::stage::{Audience, Exit, Lane, RuleId, Stage};
+use super::decide::State;
+use crate::DropReason;
+
+/// Flow for a packet
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Planned {
+    pub(super) pattern: Pattern,
+    pub(super) actions: Vec<Action>,
+    /// Further lists to execute, if one would be too long for the kernel
+    pub(super) further: Vec<Vec<Action>>,
+    pub(super) life: Life,
+    /// Reason for which the packet is dropped, other than a policy
+    pub(super) dropped: Option<DropReason>,
+    pub(super) finding: Option<Finding>,
+}
+
+/// Time for which the kernel has a flow
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Life {
+    /// From before its first packet, for as long as it is right; stations and ports limit the number of such flows
+    Ahead,
+    /// From its first packet until there are too many flows
+    Lasting,
+    /// From its first packet until it is idle
+    WhileUsed,
+    /// For some seconds, even if it is busy
+    Short,
+    /// There is no flow: weaved executes the actions for each packet
+    Never,
+}
+
+/// Something about a packet that has a budget of its own
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Finding {
+    /// Its source is not that of its sender
+    Forged,
+    /// The policies forbid its connection
+    Denied(Attempt),
+    UnknownDestination,
+    Multicast,
+}
+
+impl Planned {
+    const fn new(pattern: Pattern, actions: Vec<Action>, life: Life) -> Self {
+        Self {
+            pattern,
+            actions,
+            further: Vec::new(),
+            life,
+            dropped: None,
+            finding: None,
+        }
+    }
+
+    /// Returns the plan for a packet in a stage that is no longer in use
+    fn in_passing(actions: Vec<Action>) -> Self {
+        Self::new(Pattern::default(), actions, Life::Never)
+    }
+
+    /// Returns the plan with these lists of actions; a flow can have only one
+    fn with_lists(pattern: Pattern, lists: Vec<Vec<Action>>, life: Life) -> Self {
+        let mut lists = lists.into_iter();
+        let mut planned = Self::new(pattern, lists.next().unwrap_or_default(), life);
+        planned.further = lists.collect();
+        match planned.further.is_empty() {
+            true => planned,
+            false => planned.at_most(Life::Never),
+        }
+    }
+
+    /// Shortens its life
+    fn at_most(self, life: Life) -> Self {
+        let life = self.life.max(life);
+        Self { life, ..self }
+    }
+
+    fn dropping(self, dropped: Option<DropReason>) -> Self {
+        Self { dropped, ..self }
+    }
+
+    fn finding(self, finding: Finding) -> Self {
+        let finding = Some(finding);
+        Self { finding, ..self }
+    }
+
+    /// Limits it to the Ethernet type of the packet; the kernel has no such flow for 802.2 or a truncated tag
+    fn for_type_of(mut self, packet: &Pattern) -> Self {
+        self.pattern.ethertype = packet.ethertype;
+        let ethertype = packet.ethertype.unwrap_or_default();
+        match openvswitch_sys::Stage::First(ethertype).fits_a_flow() {
+            true => self,
+            false => self.at_most(Life::Never),
+        }
+    }
+}
+
+impl State {
+    /// Returns the flow for a packet; fails if its input is not, or no longer, one that this host accepts
+    pub(super) fn plan(&self, packet: &Pattern) -> Result<Planned, DropReason> {
+        let Some(stage) = Stage::of(packet) else {
+            // A flow of release 0.3.0 has recirculated the packet without changing it.
+            return Ok(self.source_flow(packet)?.at_most(Life::Never));
+        };
+        match stage {
+            Stage::Source => self.source_flow(packet),
+            Stage::Destination(lane) => self.destination_flow(lane, packet),
+            Stage::Sender => self.sender_flow(packet),
+            Stage::Rules(id) => Ok(self.rules_flow(id, packet)),
+            Stage::Peers(id) => Ok(self.peers_flow(id, packet)),
+            Stage::Refused => Ok(self.refused_flow(packet)),
+            Stage::Finish(exit) => self.finish_flow(exit, packet),
+            Stage::Deliver(port) => self.deliver_flow(port, packet),
+            Stage::Ports(audience, group) => Ok(self.ports_flow(audience, group)),
+            Stage::Tree => Ok(self.tree_flow()),
+            Stage::Demand(peer) => {
+                let is_relayed = self.routes.relayed(peer).is_some();
+                let life = if is_relayed { Life::WhileUsed } else { Life::Never };
+                Ok(Planned::new(stage.pattern(), Vec::new(), life))
+            }
+            Stage::Pairs => {
+                let mut pattern = stage.pattern().to(packet.dst());
+                pattern.src = packet.src;
+                let life = if self.counts_pairs {
+                    Life::WhileUsed
+                } else {
+                    Life::Never
+                };
+                Ok(Planned::new(pattern, Vec::new(), life))
+            }
+        }
+    }
+
+    /// Returns true if IPv4 between containers passes conntrack
+    const fn tracks(&self) -> bool {
+        self.returns_replies || self.guards.is_some()
+    }
+
+    /// Adds the copy for [`Stage::Pairs`] to a flow, while somebody watches
+    fn counted(&self, mut planned: Planned) -> Planned {
+        if self.counts_pairs && !planned.actions.is_empty() {
+            planned.actions.insert(0, Stage::Pairs.step());
+        }
+        planned
+    }
+}

@@ -1,0 +1,381 @@
+//! The rules of containers as tables without priorities, shared between all containers that have equal ones.
+//!
+//! A packet is matched by its service first, and then by the other end. In the opposite order, a rule for all
+//! addresses beside one for a few would need flows for all the gaps between those few.
+
+mod prefixes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use openvswitch_sys::{Masked, PortNo};
+use policy::{Allow, Guard, Peers, merge_ranges};
+
+use self::prefixes::{Span, prefix_around, prefixes};
+use super::RuleId;
+use crate::switch::Guards;
+
+/// The stages of rules that the guards of a datapath need
+#[derive(Debug, Default)]
+pub(in crate::switch) struct Rules {
+    entries: BTreeMap<(PortNo, End), RuleId>,
+    services: BTreeMap<RuleId, Services>,
+    peers: BTreeMap<RuleId, PeerList>,
+    /// Lists of peers beyond the budget, whose flows need a first packet
+    on_demand: BTreeSet<RuleId>,
+    /// Number of flows that all lists of peers need
+    peer_flows: usize,
+}
+
+/// End of a packet whose rules a stage has
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum End {
+    Sender,
+    Receiver,
+}
+
+/// Content of a [`Stage::Rules`](super::Stage::Rules)
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Services {
+    pub(super) end: End,
+    /// For packets from the client
+    pub(super) requests: ServiceTable,
+    /// For packets from the server
+    pub(super) replies: ServiceTable,
+}
+
+/// Allowed peers by protocol and port of the server
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct ServiceTable {
+    /// For each protocol that a rule names, the spans of its ports; they cover all ports
+    named: BTreeMap<u8, Vec<(Span, Allowed)>>,
+    others: Allowed,
+}
+
+/// The peers that may use a service
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Allowed {
+    Nobody,
+    Listed(RuleId),
+    All,
+}
+
+/// Content of a [`Stage::Peers`](super::Stage::Peers)
+#[derive(Debug, Clone)]
+pub(super) struct PeerList {
+    key: PeerKey,
+    /// Members of each set of the key
+    members: Vec<Arc<BTreeSet<Ipv4Addr>>>,
+}
+
+/// Identity of a list of peers, which stays while the members of its sets change
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct PeerKey {
+    end: End,
+    sets: Vec<String>,
+    /// Ascending and apart
+    ranges: Vec<Span>,
+}
+
+impl Rules {
+    /// Compiles guards; contents that `before` has keep their ids, and no other content gets one of these
+    pub(in crate::switch) fn compile(guards: Option<&Guards>, before: &Self, budget: usize) -> Self {
+        let mut compiler = Compiler {
+            rules: Self::default(),
+            service_ids: Ids::of(
+                before
+                    .services
+                    .iter()
+                    .map(|(id, services)| (services.clone(), *id)),
+            ),
+            peer_ids: Ids::of(before.peers.iter().map(|(id, list)| (list.key.clone(), *id))),
+        };
+        let mut compiled: Vec<(&Guard, [RuleId; 2])> = Vec::new();
+        let ports = guards.iter().flat_map(|guards| &guards.ports);
+        for (port, guard) in ports.filter(|(_port, guard)| guard.is_isolated()) {
+            let has_equal_rules =
+                |other: &Guard| other.ingress == guard.ingress && other.egress == guard.egress;
+            let known = compiled.iter().find(|(other, _ids)| has_equal_rules(other));
+            let ids = known.map(|(_other, ids)| *ids).unwrap_or_else(|| {
+                let ids = [End::Sender, End::Receiver].map(|end| compiler.services(guard, end));
+                compiled.push((guard, ids));
+                ids
+            });
+            let keys = [(*port, End::Sender), (*port, End::Receiver)];
+            compiler.rules.entries.extend(keys.into_iter().zip(ids));
+        }
+        compiler.rules.within(budget)
+    }
+
+    pub(super) fn of_sender(&self, port: PortNo) -> Option<RuleId> {
+        self.entries.get(&(port, End::Sender)).copied()
+    }
+
+    pub(super) fn of_receiver(&self, port: PortNo) -> Option<RuleId> {
+        self.entries.get(&(port, End::Receiver)).copied()
+    }
+
+    pub(super) const fn services(&self) -> &BTreeMap<RuleId, Services> {
+        &self.services
+    }
+
+    pub(super) const fn peers(&self) -> &BTreeMap<RuleId, PeerList> {
+        &self.peers
+    }
+
+    /// Returns true if a list of peers exists, and has its flows ahead
+    pub(in crate::switch) fn is_ahead(&self, id: RuleId) -> bool {
+        self.peers.contains_key(&id) && !self.on_demand.contains(&id)
+    }
+
+    /// Returns the number of flows that the lists of peers need, if that exceeds the budget
+    pub(in crate::switch) fn excess(&self) -> Option<usize> {
+        (!self.on_demand.is_empty()).then_some(self.peer_flows)
+    }
+
+    /// Leaves the longest lists to their first packets
+    fn within(mut self, budget: usize) -> Self {
+        let sizes = self.peers.iter().map(|(id, list)| (list.size(), *id));
+        for (size, id) in BTreeSet::from_iter(sizes) {
+            self.peer_flows = self.peer_flows.saturating_add(size);
+            if self.peer_flows > budget {
+                self.on_demand.insert(id);
+            }
+        }
+        self
+    }
+}
+
+impl ServiceTable {
+    /// Returns the widest protocols and ports that are treated like this service, and their peers
+    pub(super) fn lookup(&self, protocol: u8, port: u16) -> (Masked<u8>, Masked<u16>, Allowed) {
+        let Some(spans) = self.named.get(&protocol) else {
+            let below = self.named.range(..protocol).next_back();
+            let above = self.named.range(protocol..).next();
+            let gap = Span {
+                first: below.map_or(0, |(named, _)| u32::from(*named).saturating_add(1)),
+                last: above.map_or(u8::MAX, |(named, _)| named.saturating_sub(1)).into(),
+            };
+            let protocols = Masked::new(protocol, prefix_around(protocol.into(), gap) as u8);
+            return (protocols, Masked::default(), self.others);
+        };
+        let at = spans.partition_point(|(span, _allowed)| span.last < port.into());
+        let (span, allowed) = spans[at];
+        let ports = Masked::new(port, prefix_around(port.into(), span) as u16);
+        (Masked::exact(protocol), ports, allowed)
+    }
+
+    /// Returns a protocol and a port for each flow that allows something
+    pub(super) fn samples(&self) -> Vec<(u8, u16)> {
+        let unnamed = (0..=u8::MAX).filter(|protocol| !self.named.contains_key(protocol));
+        let mut samples: Vec<(u8, u16)> = unnamed
+            .filter(|protocol| {
+                self.others != Allowed::Nobody && self.lookup(*protocol, 0).0.value() == *protocol
+            })
+            .map(|protocol| (protocol, 0))
+            .collect();
+        for (protocol, spans) in &self.named {
+            let allowing = spans
+                .iter()
+                .filter(|(_span, allowed)| *allowed != Allowed::Nobody);
+            let ports = allowing.flat_map(|(span, _allowed)| prefixes(*span));
+            samples.extend(ports.map(|port| (*protocol, port as u16)));
+        }
+        samples
+    }
+}
+
+impl PeerList {
+    pub(super) const fn end(&self) -> End {
+        self.key.end
+    }
+
+    /// Returns the widest addresses that are treated like this one, and whether they are peers
+    pub(super) fn lookup(&self, address: u32) -> (Masked<u32>, bool) {
+        let ranges = &self.key.ranges;
+        let next = ranges.get(ranges.partition_point(|range| range.last < address));
+        if let Some(range) = next.filter(|range| range.first <= address) {
+            return (Masked::new(address, prefix_around(address, *range)), true);
+        }
+        // Members are not joined to prefixes, so that a new one changes no other flow.
+        let is_member = |set: &Arc<BTreeSet<Ipv4Addr>>| set.contains(&Ipv4Addr::from_bits(address));
+        (Masked::exact(address), self.members.iter().any(is_member))
+    }
+
+    /// Returns an address for each flow
+    pub(super) fn samples(&self) -> impl Iterator<Item = u32> {
+        let members = self.members.iter().flat_map(|set| set.iter());
+        self.range_samples().chain(members.map(|member| member.to_bits()))
+    }
+
+    /// Returns the addresses that have joined or left since an earlier state of this list
+    pub(super) fn changes<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = u32> {
+        let sets = self.members.iter().zip(&before.members);
+        let changed = sets.filter(|(now, before)| !Arc::ptr_eq(now, before));
+        let addresses = changed.flat_map(|(now, before)| now.symmetric_difference(before));
+        addresses.map(|address| address.to_bits())
+    }
+
+    fn range_samples(&self) -> impl Iterator<Item = u32> {
+        self.key.ranges.iter().flat_map(|range| prefixes(*range))
+    }
+
+    /// Returns at least the number of its flows
+    fn size(&self) -> usize {
+        let members: usize = self.members.iter().map(|set| set.len()).sum();
+        members.saturating_add(self.range_samples().count())
+    }
+}
+
+/// For each port, the rules of which a range begins there (1) or has ended just before (-1)
+type Borders = BTreeMap<u16, Vec<(usize, isize)>>;
+
+struct Compiler {
+    rules: Rules,
+    service_ids: Ids<Services>,
+    peer_ids: Ids<PeerKey>,
+}
+
+impl Compiler {
+    fn services(&mut self, guard: &Guard, end: End) -> RuleId {
+        let (for_requests, for_replies) = match end {
+            End::Sender => (&guard.egress, &guard.ingress),
+            End::Receiver => (&guard.ingress, &guard.egress),
+        };
+        let services = Services {
+            end,
+            requests: self.table(for_requests.as_deref(), end),
+            replies: self.table(for_replies.as_deref(), end),
+        };
+        let id = self.service_ids.get(&services);
+        self.rules.services.insert(id, services);
+        id
+    }
+
+    fn table(&mut self, allows: Option<&[Allow]>, end: End) -> ServiceTable {
+        let Some(allows) = allows else {
+            return ServiceTable {
+                named: BTreeMap::new(),
+                others: Allowed::All,
+            };
+        };
+        let mut borders = BTreeMap::<u8, Borders>::new();
+        for (rule, allow) in allows.iter().enumerate() {
+            for range in allow.ports.iter().flatten() {
+                let of_protocol = borders.entry(range.protocol as u8).or_default();
+                of_protocol.entry(range.first).or_default().push((rule, 1));
+                if let Some(after) = range.last.checked_add(1) {
+                    of_protocol.entry(after).or_default().push((rule, -1));
+                }
+            }
+        }
+        let named = borders
+            .into_iter()
+            .map(|(protocol, borders)| (protocol, self.spans(allows, borders, end)))
+            .collect();
+        let for_all_protocols = allows.iter().filter(|allow| allow.ports.is_none());
+        ServiceTable {
+            named,
+            others: self.allowed(for_all_protocols, end),
+        }
+    }
+
+    /// Divides the ports of a protocol at those where a rule begins or ends, if the peers change there
+    fn spans(&mut self, allows: &[Allow], mut borders: Borders, end: End) -> Vec<(Span, Allowed)> {
+        let for_all_ports = allows
+            .iter()
+            .enumerate()
+            .filter(|(_rule, allow)| allow.ports.is_none());
+        // The rules that have the present port, each with the number of its ranges that do
+        let mut open: BTreeMap<usize, isize> = for_all_ports.map(|(rule, _allow)| (rule, 1)).collect();
+        let mut spans: Vec<(Span, Allowed)> = Vec::new();
+        borders.entry(0).or_default();
+        for (port, changes) in borders {
+            for (rule, change) in changes {
+                let ranges = open.entry(rule).or_default();
+                *ranges = ranges.saturating_add(change);
+            }
+            open.retain(|_rule, ranges| *ranges > 0);
+            let allowed = self.allowed(open.keys().map(|rule| &allows[*rule]), end);
+            match spans.last_mut() {
+                Some((_span, before)) if *before == allowed => continue,
+                Some((span, _other)) => span.last = port.saturating_sub(1).into(),
+                None => {}
+            }
+            let rest = Span {
+                first: port.into(),
+                last: u16::MAX.into(),
+            };
+            spans.push((rest, allowed));
+        }
+        spans
+    }
+
+    /// Returns the peers of all these rules together
+    fn allowed<'a>(&mut self, allows: impl Iterator<Item = &'a Allow>, end: End) -> Allowed {
+        let mut sets = BTreeMap::new();
+        let mut ranges: Vec<(u64, u64)> = Vec::new();
+        for allow in allows {
+            let Some(all_peers) = &allow.peers else {
+                return Allowed::All;
+            };
+            for peers in all_peers {
+                match peers {
+                    Peers::Set(members) => drop(sets.insert(&members.name, &members.addresses)),
+                    Peers::Ranges(more) => ranges.extend(more.iter().map(|(first, last)| {
+                        (
+                            first.to_bits().into(),
+                            u64::from(last.to_bits()).saturating_add(1),
+                        )
+                    })),
+                }
+            }
+        }
+        if sets.is_empty() && ranges.is_empty() {
+            return Allowed::Nobody;
+        }
+        merge_ranges(&mut ranges);
+        let span = |(first, after): (u64, u64)| Span {
+            first: first as u32,
+            last: after.saturating_sub(1) as u32,
+        };
+        let key = PeerKey {
+            end,
+            sets: sets.keys().map(|name| (*name).clone()).collect(),
+            ranges: ranges.into_iter().map(span).collect(),
+        };
+        let id = self.peer_ids.get(&key);
+        let members = sets.into_values().cloned().collect();
+        self.rules.peers.insert(id, PeerList { key, members });
+        Allowed::Listed(id)
+    }
+}
+
+/// Ids of contents; each comes from a hash, so that the next weaved finds its flows in place
+struct Ids<K> {
+    by_content: BTreeMap<K, RuleId>,
+    taken: BTreeSet<RuleId>,
+}
+
+impl<K: Ord + Hash + Clone> Ids<K> {
+    fn of(known: impl Iterator<Item = (K, RuleId)>) -> Self {
+        let by_content: BTreeMap<K, RuleId> = known.collect();
+        let taken = by_content.values().copied().collect();
+        Self { by_content, taken }
+    }
+
+    fn get(&mut self, content: &K) -> RuleId {
+        if let Some(id) = self.by_content.get(content) {
+            return *id;
+        }
+        let mut hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(content);
+        while !self.taken.insert(RuleId::truncated(hash)) {
+            hash = hash.wrapping_add(1);
+        }
+        let id = RuleId::truncated(hash);
+        self.by_content.insert(content.clone(), id);
+        id
+    }
+}

@@ -1,0 +1,38 @@
+//! Spans of numbers as prefixes, which a flow can match.
+
+/// Numbers from the first to the last, inclusive
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Span {
+    pub(super) first: u32,
+    pub(super) last: u32,
+}
+
+/// Returns the mask of the widest prefix that contains a number and lies within its span
+pub(super) fn prefix_around(number: u32, span: Span) -> u32 {
+    let masks = (0..u32::BITS).map(|bits| !(u32::MAX >> bits));
+    let mut fitting = masks.filter(|mask| number & mask >= span.first && number | !mask <= span.last);
+    fitting.next().unwrap_or(u32::MAX)
+}
+
+/// Returns the first number of each prefix of a span
+pub(super) fn prefixes(span: Span) -> impl Iterator<Item = u32> {
+    std::iter::successors(Some(span.first), move |first| {
+        let last = first | !prefix_around(*first, span);
+        last.checked_add(1).filter(|next| *next <= span.last)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_span_is_covered_by_the_fewest_prefixes() {
+        let of = |first, last| prefixes(Span { first, last }).collect::<Vec<_>>();
+        assert_eq!(of(0, u32::MAX), [0]);
+        assert_eq!(of(80, 80), [80]);
+        assert_eq!(of(3, 17), [3, 4, 8, 16]);
+        assert_eq!(of(1, 65_534).len(), 30);
+        assert_eq!(of(1, u32::MAX).len(), 32);
+    }
+}

@@ -1,0 +1,226 @@
+//! The stages of network policies: flows for what the rules allow, and the verdict on all other packets.
+//!
+//! Each packet is judged as a part of its connection, before any NAT: a reply then names the real server. No flow
+//! that is installed ahead drops anything. A forbidden packet finds no flow, so it is reported while weaved runs, and
+//! lost while weaved is away.
+
+use std::net::Ipv4Addr;
+
+use openvswitch_sys::check::SYN;
+use openvswitch_sys::uapi::{ETH_P_IP, OVS_CS_F_INVALID, OVS_CS_F_NEW, OVS_CS_F_RELATED, OVS_CS_F_REPLY_DIR};
+use openvswitch_sys::{Action, Masked, Pattern, PortPrefix, Tracked};
+
+use super::connections::ICMP;
+use super::rules::{Allowed, End, Rules};
+use super::{Exit, Finding, Life, Planned, RuleId, Stage, pair_key};
+use crate::DropReason;
+use crate::switch::decide::State;
+
+/// The bits of a connection's state that a verdict depends on
+const JUDGED_STATES: u32 = OVS_CS_F_NEW | OVS_CS_F_RELATED | OVS_CS_F_REPLY_DIR | OVS_CS_F_INVALID;
+const TCP: u8 = 6;
+
+impl State {
+    pub(super) fn sender_flow(&self, packet: &Pattern) -> Result<Planned, DropReason> {
+        let port = packet.in_port.filter(|port| self.ports.contains_key(port));
+        let port = port.ok_or(DropReason::UnknownPort)?;
+        if self.guards.is_none() {
+            return Ok(Planned::in_passing(self.finish(Exit::Any, false)));
+        }
+        let mut pattern = Stage::Sender.pattern().of_type(ETH_P_IP);
+        pattern.in_port = Some(port);
+        let actions = match self.rules.of_sender(port) {
+            Some(rules) => vec![Stage::Rules(rules).step()],
+            None => self.accept(End::Sender),
+        };
+        Ok(Planned::new(pattern, actions, Life::Ahead))
+    }
+
+    pub(super) fn rules_flow(&self, id: RuleId, packet: &Pattern) -> Planned {
+        let Some(services) = self.rules.services().get(&id) else {
+            return Planned::in_passing(vec![Stage::Refused.step()]);
+        };
+        let mut pattern = Stage::Rules(id).pattern().of_type(ETH_P_IP);
+        let protocol = packet.protocol.value();
+        if packet.ct_state.value() & OVS_CS_F_RELATED != 0 {
+            pattern.ct_state = packet.ct_state.widened(OVS_CS_F_RELATED);
+            pattern.protocol = Masked::exact(protocol);
+            // Errors about a connection pass. A connection that a helper of conntrack has expected is rare.
+            return match protocol == ICMP {
+                true => Planned::new(pattern, self.accept(services.end), Life::Ahead),
+                false => Planned::new(pattern, vec![Stage::Refused.step()], Life::Lasting),
+            };
+        }
+        pattern.ct_state = packet.ct_state.widened(OVS_CS_F_RELATED | OVS_CS_F_REPLY_DIR);
+        let (table, server_port, port_field) = match pattern.ct_state.value() != 0 {
+            true => (&services.replies, packet.src_port, &mut pattern.src_port),
+            false => (&services.requests, packet.dst_port, &mut pattern.dst_port),
+        };
+        let (protocols, ports, allowed) = table.lookup(protocol, server_port.value());
+        *port_field = ports;
+        pattern.protocol = protocols;
+        match allowed {
+            Allowed::All => Planned::new(pattern, self.accept(services.end), Life::Ahead),
+            Allowed::Listed(peers) => Planned::new(pattern, vec![Stage::Peers(peers).step()], Life::Ahead),
+            Allowed::Nobody => self.unlisted(pattern),
+        }
+    }
+
+    pub(super) fn peers_flow(&self, id: RuleId, packet: &Pattern) -> Planned {
+        let Some(list) = self.rules.peers().get(&id) else {
+            return Planned::in_passing(vec![Stage::Refused.step()]);
+        };
+        let mut pattern = Stage::Peers(id).pattern().of_type(ETH_P_IP);
+        let (other_end, address_field) = match list.end() {
+            End::Sender => (packet.ip_dst, &mut pattern.ip_dst),
+            End::Receiver => (packet.ip_src, &mut pattern.ip_src),
+        };
+        let (addresses, is_peer) = list.lookup(other_end.value());
+        *address_field = addresses;
+        match (is_peer, self.rules.is_ahead(id)) {
+            (true, true) => Planned::new(pattern, self.accept(list.end()), Life::Ahead),
+            (true, false) => Planned::new(pattern, self.accept(list.end()), Life::WhileUsed),
+            (false, _) => self.unlisted(pattern),
+        }
+    }
+
+    /// Judges a packet by both of its ends, for the widest flow that has one verdict
+    ///
+    /// Not all packets here are forbidden: the server may be the first to speak in a connection that is new to
+    /// conntrack, and an audit lets everything pass.
+    pub(super) fn refused_flow(&self, packet: &Pattern) -> Planned {
+        let passing = self.finish(Exit::Any, false);
+        if self.guards.is_none() {
+            return Planned::in_passing(passing);
+        }
+        let connection = tracked(packet);
+        let judged = self.judge(&pair_key(packet), connection);
+        let mut pattern = Stage::Refused.pattern().to(packet.dst()).of_type(ETH_P_IP);
+        pattern.in_port = packet.in_port;
+        pattern.ct_state = packet.ct_state.widened(JUDGED_STATES);
+        pattern.ip_src = Masked::exact(packet.ip_src.value());
+        pattern.ip_dst = Masked::exact(packet.ip_dst.value());
+        pattern.protocol = Masked::exact(connection.protocol);
+        let [source_mask, destination_mask] = judged.port_bits.map(leading_bits);
+        pattern.src_port = packet.src_port.widened(source_mask);
+        pattern.dst_port = packet.dst_port.widened(destination_mask);
+        if connection.protocol == TCP && connection.is(OVS_CS_F_NEW) {
+            pattern.tcp_flags = packet.tcp_flags.widened(SYN);
+        }
+        let actions = if judged.passes { passing } else { Vec::new() };
+        match judged.denial {
+            Some(attempt) => Planned::new(pattern, actions, Life::Short).finding(Finding::Denied(attempt)),
+            None => Planned::new(pattern, actions, Life::WhileUsed),
+        }
+    }
+
+    /// Returns the actions for a packet that the rules of one end allow
+    fn accept(&self, end: End) -> Vec<Action> {
+        match end {
+            End::Receiver => vec![Stage::Sender.step()],
+            End::Sender => self.finish(Exit::Judged, false),
+        }
+    }
+
+    /// Returns the flow for packets that no rule allows
+    fn unlisted(&self, pattern: Pattern) -> Planned {
+        let life = match self.enforced() {
+            Some(_) => Life::Short,
+            None => Life::WhileUsed,
+        };
+        Planned::new(pattern, vec![Stage::Refused.step()], life)
+    }
+}
+
+impl Rules {
+    /// Returns a packet for each flow of the stages by service that `before` lacks
+    pub(in crate::switch) fn new_service_samples(&self, before: &Self) -> Vec<Pattern> {
+        let mut samples = Vec::new();
+        for (id, services) in self.services() {
+            if before.services().contains_key(id) {
+                continue;
+            }
+            let sample = |state, (protocol, port)| {
+                let mut packet = Stage::Rules(*id).pattern().of_type(ETH_P_IP);
+                packet.ct_state = Masked::exact(state);
+                packet.protocol = Masked::exact(protocol);
+                packet.src_port = Masked::exact(port);
+                packet.dst_port = Masked::exact(port);
+                packet
+            };
+            samples.push(sample(OVS_CS_F_RELATED, (ICMP, 0)));
+            for (state, table) in [(0, &services.requests), (OVS_CS_F_REPLY_DIR, &services.replies)] {
+                samples.extend(table.samples().into_iter().map(|service| sample(state, service)));
+            }
+        }
+        samples
+    }
+
+    /// Returns the peers of those lists that did not have their flows ahead in `before`, and have them now
+    pub(in crate::switch) fn new_peers(&self, before: &Self) -> Vec<(RuleId, u32)> {
+        let lists = self.peers().iter();
+        let new = lists.filter(|(id, _list)| self.is_ahead(**id) && !before.is_ahead(**id));
+        new.flat_map(|(id, list)| list.samples().map(|address| (*id, address)))
+            .collect()
+    }
+
+    /// Returns the addresses that have joined or left a list since `before`
+    pub(in crate::switch) fn changed_peers(&self, before: &Self) -> Vec<(RuleId, u32)> {
+        let mut changed = Vec::new();
+        for (id, list) in self.peers() {
+            let addresses = before
+                .peers()
+                .get(id)
+                .into_iter()
+                .flat_map(|old| list.changes(old));
+            changed.extend(addresses.map(|address| (*id, address)));
+        }
+        changed
+    }
+
+    /// Returns true if a stage of rules has ended or appeared since `before`, or has crossed the budget
+    pub(in crate::switch) fn is_replaced(&self, before: &Self, stage: Stage) -> bool {
+        let state = |rules: &Self| match stage {
+            Stage::Rules(id) => (rules.services().contains_key(&id), true),
+            Stage::Peers(id) => (rules.peers().contains_key(&id), rules.is_ahead(id)),
+            Stage::Source
+            | Stage::Destination(_)
+            | Stage::Sender
+            | Stage::Refused
+            | Stage::Finish(_)
+            | Stage::Deliver(_)
+            | Stage::Ports(..)
+            | Stage::Tree
+            | Stage::Demand(_)
+            | Stage::Pairs => (true, true),
+        };
+        state(self) != state(before)
+    }
+}
+
+impl Stage {
+    /// Returns a packet of a list of peers, with this address at its other end
+    pub(in crate::switch) fn peer_sample((id, address): (RuleId, u32)) -> Pattern {
+        let mut packet = Self::Peers(id).pattern().of_type(ETH_P_IP);
+        packet.ip_src = Masked::exact(address);
+        packet.ip_dst = Masked::exact(address);
+        packet
+    }
+}
+
+fn tracked(packet: &Pattern) -> Tracked {
+    let state = packet.ct_state.value() & JUDGED_STATES;
+    let protocol = packet.protocol.value();
+    Tracked {
+        addresses: [packet.ip_src, packet.ip_dst].map(|address| Ipv4Addr::from_bits(address.value())),
+        protocol,
+        ports: [packet.src_port, packet.dst_port].map(|port| PortPrefix::new(port.value(), 16)),
+        state,
+        is_direct: false,
+        is_midstream: protocol == TCP && state & OVS_CS_F_NEW != 0 && packet.tcp_flags.value() & SYN == 0,
+    }
+}
+
+fn leading_bits(bits: u8) -> u16 {
+    !u16::MAX.checked_shr(bits.into()).unwrap_or(0)
+}

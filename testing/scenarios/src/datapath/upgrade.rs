@@ -1,0 +1,100 @@
+//! The flows of the last release and the stages replace one another under traffic, with a policy.
+
+use std::net::{Ipv4Addr, UdpSocket};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use lab::judge::ovs;
+use lab::judge::ping::Ping;
+use lab::requirement::Kernel;
+use lab::topology::{Host, Lab};
+use lab::wait::{PATIENCE, wait_until};
+use lab::weave::{Launch, Version};
+use model::PathKind;
+
+use super::has_all_flows;
+use super::nodes::Nodes;
+use crate::policies::{apply, only};
+use crate::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "upgrade-of-flows",
+    "an upgrade under traffic with a policy loses no packet and opens nothing; the way back opens nothing either",
+    act,
+)
+.on(Kernel::OpenVswitch);
+
+const INTERVAL: Duration = Duration::from_millis(10);
+/// Part of each flow that leads to the stage by destination
+const OF_STAGES: &str = "recirc(0x1000000)";
+/// Part of the flows by which release 0.3.0 checks a connection
+const OF_PAIRS: &str = "recirc(0x10001)";
+
+fn act(lab: &mut Lab) -> Result<()> {
+    let nodes = Nodes::start(lab, Launch::plain().version(Version::Previous))?;
+    let [host1, host2] = &nodes.hosts;
+    apply(host2, &[only("client", "far")])?;
+    let listener = nodes
+        .far
+        .namespace()
+        .enter(|| Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 9))?))?;
+    listener.set_nonblocking(true)?;
+    let script = format!(
+        "while :; do echo > /dev/udp/{}/9; sleep 0.01; done",
+        nodes.far.address
+    );
+    let _forbidden = [&nodes.near, &nodes.other].map(|pod| pod.namespace().start(&["bash", "-c", &script]));
+    let is_denied = || Ok(host2.status()?.policy.is_some_and(|policy| policy.denied > 10));
+    wait_until("the forbidden datagrams are dropped", PATIENCE, is_denied)?;
+
+    for version in [Version::This, Version::Previous] {
+        let mut pings = Vec::new();
+        for address in [nodes.far.address, nodes.far.service, nodes.near.address] {
+            let ping = Ping::to(address)
+                .every(INTERVAL)
+                .start(nodes.client.namespace())?;
+            ping.wait_answers(20, PATIENCE)?;
+            pings.push(ping);
+        }
+        for (host, neighbor) in [(host2, host1), (host1, host2)] {
+            replace_weaved(host, neighbor, version)?;
+        }
+        for ping in pings {
+            ping.wait_answers(20, PATIENCE)?;
+            let result = ping.finish()?;
+            println!("{version}: {} of {} pings are lost", result.lost(), result.sent);
+            if version == Version::This {
+                result.all_answered().context("during the upgrade")?;
+                nodes.hosts.iter().try_for_each(has_all_flows)?;
+            }
+        }
+        ensure!(
+            listener.recv(&mut [0; 8]).is_err(),
+            "a forbidden datagram has passed on the way to {version}"
+        );
+    }
+    Ok(())
+}
+
+/// Restarts weaved with another version, and waits until only the flows of that one are left
+fn replace_weaved(host: &Host, neighbor: &Host, version: Version) -> Result<()> {
+    let state = host.state_dir().display().to_string();
+    host.weavectl_of(version, &["restart", "--state-dir", &state])?
+        .ok()?;
+    host.wait_path(neighbor, PathKind::Fastdp, PATIENCE)?;
+    let (new, old) = match version == Version::This {
+        true => (OF_STAGES, OF_PAIRS),
+        false => (OF_PAIRS, OF_STAGES),
+    };
+    let is_replaced = || {
+        let flows = ovs::flows(host.namespace())?;
+        let has = |part| flows.iter().any(|flow| flow.line.contains(part));
+        Ok(has(new) && !has(old))
+    };
+    wait_until(
+        &format!("{host} has the flows of {version}"),
+        PATIENCE,
+        is_replaced,
+    )
+    .map(drop)
+}
