@@ -15,7 +15,7 @@ use benches::figure::Measure;
 use benches::path::Way;
 use benches::plan::Plan;
 use benches::report::Report;
-use benches::{page, plot, run, scale, target};
+use benches::{page, plot, pods, run, scale, target};
 use clap::{Parser, Subcommand};
 use lab::topology::Lab;
 
@@ -68,6 +68,12 @@ enum Command {
         /// Write a chart of the results to this file
         #[arg(long, value_name = "FILE")]
         svg: Option<PathBuf>,
+    },
+    /// Count the instructions of a round trip; only in the guest of `cargo xtask bench --instructions`
+    Instructions {
+        /// Write the results to this file
+        #[arg(long, value_name = "FILE")]
+        json: Option<PathBuf>,
     },
     /// Show the results of runs, and compare them with the targets
     Report {
@@ -131,6 +137,7 @@ fn run(args: &Args) -> Result<()> {
             let setup = scale::Setup::new(*ring, *mixed);
             scale(hosts, &setup, *with_previous, json.as_deref(), svg.as_deref())
         }
+        Some(Command::Instructions { json }) => count_instructions(json.as_deref()),
         Some(Command::Report { runs, json, svg }) => show(&read(runs)?, json.as_deref(), svg.as_deref()),
         Some(Command::Publish { docs, runs, command }) => {
             page::publish(docs, read(runs)?, command.as_deref().unwrap_or_default())
@@ -149,6 +156,14 @@ fn measure(args: &Args) -> Result<()> {
     let report = run::run(&plan, |line| eprintln!("{line}"))?;
     write(args.json.as_deref(), serde_json::to_string_pretty(&report)?)?;
     show(&[report], None, None)
+}
+
+fn count_instructions(json: Option<&Path>) -> Result<()> {
+    prepare_lab()?;
+    let mut report = Report::here(1);
+    report.instructions = pods::instructions::measure(|line| eprintln!("{line}"))?;
+    println!("{report}");
+    write(json, serde_json::to_string_pretty(&report)?)
 }
 
 fn scale(

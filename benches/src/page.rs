@@ -22,7 +22,8 @@ const INTRODUCTION: &str = "\
 This page is generated from [the samples](benchmarks.json) of the runs below. [Measuring](measuring.md) has the method
 and the limits of each measurement. A cell shows the median, the lowest and the highest sample, and in bold the median
 ratio to the kernel's own VXLAN device on a bridge. *Native* is the machine's own kernel. *Guest* is User Mode Linux on
-it, with one CPU and slow system calls: compare its paths with each other, not with native ones.
+it, with one CPU and slow system calls: compare its paths with each other, not with native ones. Instructions are
+counted in another guest, a stock kernel under QEMU.
 ";
 
 /// Adds runs of a command to those in the directory `docs`, and rewrites the page and its chart

@@ -16,6 +16,7 @@ use crate::load::setups::{self, Setups};
 use crate::machine::Machine;
 use crate::names::{self, Names};
 use crate::path::{Conditions, Way};
+use crate::pods::instructions::{self, Instructions};
 use crate::pods::{Pods, Policies, PolicyCosts};
 use crate::scale::{self, Scale};
 use crate::series::Series;
@@ -35,6 +36,9 @@ pub struct Report {
     pub rounds: u16,
     /// One row for each path
     pub ways: Vec<Row>,
+    /// Instructions of each layout on a stock kernel, if counted
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub instructions: Vec<Instructions>,
     /// First pings of newly attached containers, in ms, if measured
     pub newcomers: Series,
     /// A stream during floods, one sample per round, if measured
@@ -73,6 +77,7 @@ pub struct Report {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Part {
     Paths,
+    Instructions,
     Newcomers,
     Flood,
     Setups,
@@ -86,8 +91,9 @@ pub(crate) enum Part {
 }
 
 /// All parts with their headings, in the order of the text
-pub(crate) const PARTS: [(Part, &str); 11] = [
+pub(crate) const PARTS: [(Part, &str); 12] = [
     (Part::Paths, "Paths"),
+    (Part::Instructions, "Instructions with Open vSwitch"),
     (Part::Newcomers, "New containers"),
     (Part::Flood, "Floods"),
     (Part::Setups, "Flow setups"),
@@ -181,6 +187,7 @@ impl Report {
                 let tables = TABLES.map(|(name, figures)| self.paths(name, figures));
                 tables.into_iter().chain([self.conditions()]).collect()
             }
+            Part::Instructions => vec![instructions::table(&self.instructions)],
             Part::Newcomers => vec![self.newcomers()],
             Part::Flood => vec![flood::table(&self.floods)],
             Part::Setups => vec![setups::table(&self.setups)],
@@ -213,6 +220,7 @@ impl Report {
     pub(crate) fn remove(&mut self, part: Part) {
         match part {
             Part::Paths => self.ways.clear(),
+            Part::Instructions => self.instructions.clear(),
             Part::Newcomers => self.newcomers = Series::default(),
             Part::Flood => self.floods.clear(),
             Part::Setups => self.setups.clear(),

@@ -42,7 +42,7 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
             // A failure here must not discard the earlier results.
             match setups::measure(&mut Lab::new()?) {
                 Ok(sample) => {
-                    log(&format!("  {:.0} flows a second", sample.per_second()));
+                    log(&format!("  {:.0} pairs a second", sample.per_second()));
                     report.setups.push(sample);
                 }
                 Err(error) => log(&format!("  failed: {error:#}")),

@@ -1,6 +1,6 @@
-//! Flow setups: pairs of stations without a flow, at the maximum rate of weaved.
+//! Flow setups: the first frames between known stations, which should need neither a flow nor weaved.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
@@ -21,7 +21,7 @@ const PORTS: usize = 4;
 const STATIONS: usize = 30;
 /// Invented stations on the container of the other host
 const FAR_STATIONS: usize = 100;
-/// Number of pairs of a local and a remote station, all without a flow
+/// Number of pairs of a local and a remote station
 const PAIRS: usize = 10_000;
 
 /// Frames in flight: more would only overflow the kernel's queues, one of which holds 1,000
@@ -50,10 +50,9 @@ pub struct Setups {
 }
 
 impl Setups {
-    /// Returns the number of flows per second on both hosts
+    /// Returns the number of pairs per second
     pub fn per_second(&self) -> f64 {
-        let flows: u64 = self.flows.iter().sum();
-        flows as f64 / self.seconds
+        self.pairs as f64 / self.seconds
     }
 }
 
@@ -62,7 +61,7 @@ pub(crate) fn table(rounds: &[Setups]) -> Option<Table> {
     let lines: &[Line<Setups>] = &[
         ("pairs of stations", |it| it.pairs as f64),
         ("until a packet of every pair arrived, s", |it| it.seconds),
-        ("flows per second, both hosts", Setups::per_second),
+        ("pairs per second", Setups::per_second),
         ("installed flows, sending host", |it| it.flows[0] as f64),
         ("installed flows, receiving host", |it| it.flows[1] as f64),
         ("misses, both hosts", |it| it.misses.iter().sum::<u64>() as f64),
@@ -99,21 +98,13 @@ pub fn measure(lab: &mut Lab) -> Result<Setups> {
     deliver(&[&far_end], vec![greetings], ends.first().context("no end")?)?;
     std::thread::sleep(SETTLED);
 
-    // Some pairs already have flows: weaved installs a few for announced stations.
-    let known: BTreeSet<(Mac, Mac)> = ovs::flows(near.namespace())?
-        .iter()
-        .filter_map(|flow| pair(&flow.line))
-        .collect();
     let pairs: Vec<Vec<(Mac, Mac)>> = sources
         .iter()
         .map(|own| {
             let pairs = destinations
                 .iter()
                 .flat_map(|to| own.iter().map(move |from| (*to, *from)));
-            pairs
-                .filter(|pair| !known.contains(pair))
-                .take(PAIRS / PORTS)
-                .collect()
+            pairs.take(PAIRS / PORTS).collect()
         })
         .collect();
     let count = pairs.iter().map(Vec::len).sum();
@@ -133,22 +124,6 @@ pub fn measure(lab: &mut Lab) -> Result<Setups> {
         lost: risen(|shown| shown.lost),
         resident_mb: resident_memory(near.weaved_pid()?)?,
     })
-}
-
-/// Parses the `(to, from)` of a flow in the output of `ovs-dpctl`
-fn pair(line: &str) -> Option<(Mac, Mac)> {
-    let (_before, tail) = line.split_once("eth(src=")?;
-    let (from, tail) = tail.split_once(",dst=")?;
-    let (to, _after) = tail.split_once(')')?;
-    Some((mac(to)?, mac(from)?))
-}
-
-fn mac(text: &str) -> Option<Mac> {
-    let bytes: Vec<u8> = text
-        .split(':')
-        .map_while(|byte| u8::from_str_radix(byte, 16).ok())
-        .collect();
-    bytes.try_into().ok()
 }
 
 fn counters(near: &Host, far: &Host) -> Result<[ovs::Shown; 2]> {
@@ -256,14 +231,6 @@ const GIVEN_UP: Duration = Duration::from_secs(30);
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn parses_addresses_of_flow() {
-        let line = "recirc_id(0),in_port(2),eth(src=02:be:00:00:00:0a,dst=02:be:00:00:00:0b), packets:3";
-        let expected = ([2, 0xbe, 0, 0, 0, 11], [2, 0xbe, 0, 0, 0, 10]);
-        assert_eq!(pair(line), Some(expected));
-        assert_eq!(pair("eth(src=02:be:00:00:00:0a,dst=ff:ff:ff:ff:ff:ff/00)"), None);
-    }
 
     #[test]
     fn alternates_batches_of_both_ends() {

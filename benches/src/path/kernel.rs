@@ -78,6 +78,23 @@ pub(crate) fn route_as_flannel(nodes: &[Host; 2], pods: &[Container; 2]) -> Resu
     Ok(())
 }
 
+/// Gives pod number N the address 10.32.N.2 and the gateway 10.32.N.1, with routes alone: no bridge and no tunnel
+pub(crate) fn route_plainly(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
+    for (own, other) in [(1, 2), (2, 1)] {
+        let remote = nodes[other - 1].address()?;
+        let pod = pods[own - 1].namespace().name();
+        nodes[own - 1].sh(&format!(
+            "set -e
+            ip route add 10.32.{other}.0/24 via {remote}
+            ip link add pod up type veth peer name eth0 netns {pod}
+            ip address add 10.32.{own}.1/24 dev pod
+            ip -netns {pod} address add 10.32.{own}.2/24 dev eth0
+            ip -netns {pod} link set eth0 up"
+        ))?;
+    }
+    Ok(())
+}
+
 /// Makes a host track all connections, by one rule for NAT as Docker has it
 pub(super) fn track_connections(host: &Host) -> Result<()> {
     host.sh("iptables --table nat --append POSTROUTING --source 172.17.0.0/16 --jump MASQUERADE")

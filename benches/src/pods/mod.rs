@@ -2,6 +2,7 @@
 
 mod adds;
 mod agent;
+pub mod instructions;
 pub(crate) mod policies;
 pub(crate) mod policy_costs;
 mod services;

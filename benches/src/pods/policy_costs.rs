@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 
 use anyhow::Result;
 use lab::namespace::Namespace;
-use lab::topology::Lab;
+use lab::topology::{Container, Host, Lab};
 use nix::sys::socket::{setsockopt, sockopt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -50,7 +50,15 @@ pub(super) fn policy(n: usize) -> Value {
 pub(crate) fn on_open_vswitch(lab: &mut Lab) -> Result<PolicyCosts> {
     let (nodes, with) = services::network(lab, "p", services::weave)?;
     let (_nodes, without) = services::network(lab, "n", services::weave)?;
-    for (node, pod) in nodes.iter().zip(&with) {
+    isolate(&nodes, &with)?;
+    compare(
+        [&with, &without].map(|[client, server]| (client.namespace(), server.namespace(), services::SERVER)),
+    )
+}
+
+/// Applies the policies that select both pods
+pub(super) fn isolate(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
+    for (node, pod) in nodes.iter().zip(pods) {
         node.ctl(&[
             "policy",
             "label",
@@ -65,9 +73,7 @@ pub(crate) fn on_open_vswitch(lab: &mut Lab) -> Result<PolicyCosts> {
         String::from_iter((0..SELECTING).map(|n| format!("---\n{}\n", policy(n)))),
     )?;
     nodes[0].ctl(&["policy", "apply", "-f", &file.to_string_lossy()])?;
-    compare(
-        [&with, &without].map(|[client, server]| (client.namespace(), server.namespace(), services::SERVER)),
-    )
+    Ok(())
 }
 
 /// Returns the times of the first path, relative to those of the second; they take turns

@@ -17,7 +17,7 @@ use crate::path::route_as_flannel;
 use crate::series::Series;
 use crate::table::{Line, Table};
 
-const SERVICE: &str = "10.96.0.1:80";
+pub(super) const SERVICE: &str = "10.96.0.1:80";
 pub(super) const SERVER: Ipv4Addr = Ipv4Addr::new(10, 32, 2, 2);
 
 /// The rules of each node; pod number N has the address 10.32.N.2, and the second one is the server
@@ -52,7 +52,7 @@ pub struct Costs {
 }
 
 /// The sockets of the client and of the server
-struct Ends {
+pub(super) struct Ends {
     udp: [UdpSocket; 2],
     tcp: [TcpStream; 2],
 }
@@ -74,7 +74,8 @@ pub(super) fn measure(lab: &mut Lab, rounds: u16) -> Result<Vec<[Costs; 2]>> {
     (0..rounds).map(|_round| round()).collect()
 }
 
-type Join = fn(&[Host; 2], &[Container; 2]) -> Result<()>;
+/// Function that connects two pods on two nodes
+pub(super) type Join = fn(&[Host; 2], &[Container; 2]) -> Result<()>;
 
 /// Returns two nodes with the rules, and their pods
 pub(super) fn network(lab: &mut Lab, tag: &str, join: Join) -> Result<([Host; 2], [Container; 2])> {
@@ -84,9 +85,10 @@ pub(super) fn network(lab: &mut Lab, tag: &str, join: Join) -> Result<([Host; 2]
         lab.container(&format!("{tag}c1"))?,
         lab.container(&format!("{tag}c2"))?,
     ];
+    // weaved would notice later rules of this kind only after a minute, and then stop the tracking of VXLAN.
+    nodes.iter().try_for_each(|node| node.sh(RULES).map(drop))?;
     join(&nodes, &pods)?;
-    for (number, (node, pod)) in (1..).zip(nodes.iter().zip(&pods)) {
-        node.sh(RULES)?;
+    for (number, pod) in (1..).zip(&pods) {
         pod.namespace()
             .ip(&["route", "add", "default", "via", &format!("10.32.{number}.1")])?;
     }
@@ -95,24 +97,15 @@ pub(super) fn network(lab: &mut Lab, tag: &str, join: Join) -> Result<([Host; 2]
 
 fn ends(lab: &mut Lab, tag: &str, join: Join) -> Result<Ends> {
     let (_nodes, pods) = network(lab, tag, join)?;
-    let [client, server] = pods.each_ref().map(Container::namespace);
-    lab::judge::translated::sees(client, SERVICE, server, "10.32.1.2")?;
-    let tcp = <[TcpStream; 2]>::from(connect(client, SERVICE, server)?);
-    let udp = [
-        client.enter(|| Ok(UdpSocket::bind(("0.0.0.0", PORT))?))?,
-        server.enter(|| Ok(UdpSocket::bind(("0.0.0.0", PORT))?))?,
-    ];
-    udp[0].connect(SERVICE)?;
-    udp[1].connect(("10.32.1.2", PORT))?;
-    for (udp, tcp) in udp.iter().zip(&tcp) {
-        udp.set_read_timeout(Some(Duration::from_secs(5)))?;
-        tcp.set_nodelay(true)?;
-    }
-    Ok(Ends { udp, tcp })
+    Ends::open(&pods, SERVICE)
 }
 
 pub(super) fn weave(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
-    let launch = Launch::plain().flag("--kubernetes").flag("--ipalloc-range=none");
+    weave_with(Launch::plain().flag("--kubernetes"), nodes, pods)
+}
+
+pub(super) fn weave_with(launch: Launch, nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
+    let launch = launch.flag("--ipalloc-range=none");
     launch_mesh(&nodes.each_ref(), &launch, PathKind::Fastdp)?;
     for (number, (node, pod)) in (1..).zip(nodes.iter().zip(pods)) {
         node.ctl(&["expose", &format!("10.32.{number}.1/12"), "--without-masquerade"])?;
@@ -122,7 +115,25 @@ pub(super) fn weave(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
 }
 
 impl Ends {
-    fn exchange(&self) -> std::io::Result<()> {
+    /// Connects the first pod to the second one, which it reaches at `target`
+    pub(super) fn open(pods: &[Container; 2], target: &str) -> Result<Self> {
+        let [client, server] = pods.each_ref().map(Container::namespace);
+        lab::judge::translated::sees(client, target, server, "10.32.1.2")?;
+        let tcp = <[TcpStream; 2]>::from(connect(client, target, server)?);
+        let udp = [
+            client.enter(|| Ok(UdpSocket::bind(("0.0.0.0", 0))?))?,
+            server.enter(|| Ok(UdpSocket::bind(("0.0.0.0", PORT))?))?,
+        ];
+        udp[0].connect(target)?;
+        udp[1].connect(udp[0].local_addr()?)?;
+        for (udp, tcp) in udp.iter().zip(&tcp) {
+            udp.set_read_timeout(Some(Duration::from_secs(5)))?;
+            tcp.set_nodelay(true)?;
+        }
+        Ok(Self { udp, tcp })
+    }
+
+    pub(super) fn exchange(&self) -> std::io::Result<()> {
         let mut datagram = [0; 64];
         for (from, to) in [(0, 1), (1, 0)] {
             self.udp[from].send(&datagram)?;
@@ -131,7 +142,7 @@ impl Ends {
         Ok(())
     }
 
-    fn stream(&mut self) -> std::io::Result<()> {
+    pub(super) fn stream(&mut self) -> std::io::Result<()> {
         let mut bytes = vec![0; WRITE];
         for (from, to) in [(0, 1), (1, 0)] {
             self.tcp[from].write_all(&bytes)?;

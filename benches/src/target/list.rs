@@ -123,8 +123,8 @@ fn others() -> impl Iterator<Item = Target> {
             )
         },
         target(
-            "flow setups per second, both hosts",
-            (OpenVswitch, AtLeast(20_000.0), "/s"),
+            "new pairs of stations per second",
+            (OpenVswitch, AtLeast(10_000.0), "/s"),
             |report| Some(report.setups.iter().map(Setups::per_second).collect()),
         ),
         target(

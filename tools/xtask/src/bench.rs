@@ -10,7 +10,7 @@ use clap::builder::PossibleValuesParser;
 
 use crate::build::{self, Workspace};
 use crate::command::{cargo, is_installed, quoted, run};
-use crate::guest::Guest;
+use crate::guest::{Guest, KernelOf};
 use crate::runs::has_open_vswitch;
 use crate::setup::{Needed, setup_with};
 use crate::stage::Stages;
@@ -50,6 +50,9 @@ pub(crate) struct Args {
     #[arg(long, value_name = "COUNT,...", num_args = 0..=1, require_equals = true, default_missing_value = "25,40,100,200",
         conflicts_with_all = ["quick", "rounds", "kernel", "only", "measure", "with_boringtun"])]
     scale: Option<String>,
+    /// Count the instructions of a round trip instead, with Open vSwitch on the stock kernel of Debian 13
+    #[arg(long, conflicts_with_all = ["quick", "rounds", "kernel", "only", "measure", "with_boringtun", "scale", "svg"])]
+    instructions: bool,
     /// Put the results into docs/benchmarks.json and docs/benchmarks.md; sections that are not measured stay
     #[arg(long)]
     publish: bool,
@@ -72,6 +75,7 @@ Examples:
   cargo xtask bench --measure idle --kernel native memory and CPU time of an idle weaved
   cargo xtask bench --programs ../old/target/release --json old.json
   cargo xtask bench --pieces                       components only, no network
+  cargo xtask bench --instructions                 the cost of Open vSwitch, on a stock kernel
   cargo xtask bench --scale                        networks of 25, 40, 100 and 200 hosts
   cargo xtask bench --scale=100 --publish";
 
@@ -150,7 +154,7 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
         return run(&mut publish);
     }
     stages.run("setup", || setup_with(PACKAGES))?;
-    let is_whole = args.measure.is_empty() && !args.quick && args.scale.is_none();
+    let is_whole = args.measure.is_empty() && !args.quick && !args.instructions && args.scale.is_none();
     if is_whole || args.measure.iter().any(|measure| measure == "pods") {
         stages.run("Kubernetes", kubernetes::download)?;
     }
@@ -179,6 +183,7 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
             stages.run("1,000 simulated hosts", || test::thousand_hosts("many_partners"))?;
             vec![driver.scale(hosts, args, &mut stages)?]
         }
+        None if args.instructions => vec![stages.run("instructions", || driver.count_instructions(args))?],
         None => driver.paths(args, &mut stages)?,
     };
     if args.publish {
@@ -231,6 +236,15 @@ impl Driver {
         Ok(json)
     }
 
+    /// Counts instructions in a guest; returns the file with the results
+    fn count_instructions(&self, args: &Args) -> Result<PathBuf> {
+        let default = || self.files.join("instructions.json");
+        let json = std::path::absolute(args.json.clone().unwrap_or_else(default))?;
+        let words = ["instructions".to_owned(), format!("--json={}", json.display())];
+        self.run_in(&Guest::new(args.limit()).counting_on(KernelOf::Trixie), &words)?;
+        Ok(json)
+    }
+
     /// Measures on each kernel, and prints one report of all; returns the files with the results
     fn paths(&self, args: &Args, stages: &mut Stages) -> Result<Vec<PathBuf>> {
         let boringtun = args.with_boringtun.then(|| {
@@ -270,6 +284,20 @@ impl Driver {
     }
 
     fn run(&self, kernel: Kernel, words: &[String], args: &Args) -> Result<()> {
+        match kernel {
+            Kernel::Guest => self.run_in(&Guest::new(args.limit()).with_debians_kernel(), words),
+            Kernel::Native | Kernel::Both => run(Command::new("env").args(self.arguments_of_env(words))),
+        }
+    }
+
+    fn run_in(&self, guest: &Guest, words: &[String]) -> Result<()> {
+        let arguments = self.arguments_of_env(words);
+        let line: Vec<String> = arguments.iter().map(|word| quoted(word)).collect();
+        guest.run(&format!("env {}", line.join(" ")))
+    }
+
+    /// Returns the variables, the program and the arguments of a run of weave-bench
+    fn arguments_of_env(&self, words: &[String]) -> Vec<String> {
         let mut line = vec![
             format!("WEAVE_BIN_DIR={}", self.programs.display()),
             format!("WEAVE_RIVALS={}", self.rivals.display()),
@@ -277,13 +305,7 @@ impl Driver {
             self.bench.display().to_string(),
         ];
         line.extend_from_slice(words);
-        if kernel != Kernel::Guest {
-            return run(Command::new("env").args(line));
-        }
-        let line: Vec<String> = line.iter().map(|word| quoted(word)).collect();
-        Guest::new(args.limit())
-            .with_debians_kernel()
-            .run(&format!("env {}", line.join(" ")))
+        line
     }
 }
 

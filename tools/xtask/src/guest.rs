@@ -61,6 +61,8 @@ pub(crate) struct Guest {
     label: String,
     user_mode: UserMode,
     kernel_of: Option<KernelOf>,
+    /// The clock of a release's kernel counts instructions
+    is_counting: bool,
 }
 
 impl Guest {
@@ -71,6 +73,7 @@ impl Guest {
             label: String::new(),
             user_mode: UserMode::Own,
             kernel_of: None,
+            is_counting: release_kernel::counts_instructions(),
         }
     }
 
@@ -92,13 +95,19 @@ impl Guest {
         self
     }
 
+    /// Selects the kernel of this release, with a clock that counts instructions even where KVM would be faster
+    pub(crate) fn counting_on(mut self, release: KernelOf) -> Self {
+        self.is_counting = true;
+        self.with_kernel_of(Some(release))
+    }
+
     /// Boots, runs a shell script, forwards its output, and powers off; fails unless the script succeeded
     pub(crate) fn run(&self, script: &str) -> Result<()> {
         // Mount point for the guest's kernel modules, on this machine's file system.
         fs::create_dir_all("/lib/modules").context("cannot create /lib/modules")?;
         let kernel = self.kernel_of.map(ReleaseKernel::of).transpose()?;
         let slowness = match &kernel {
-            Some(_) if !is_accelerated() => EMULATED,
+            Some(_) if self.is_counting || !is_accelerated() => EMULATED,
             Some(_) | None => 1,
         };
         let modules = match &kernel {
@@ -106,14 +115,14 @@ impl Guest {
             None => self.user_mode.modules()?,
         };
         let by_own_clock = match &kernel {
-            Some(_) if release_kernel::counts_instructions() => COUNTED,
+            Some(_) if self.is_counting => COUNTED,
             Some(_) | None => slowness,
         };
         let tools = kernel.as_ref().map(ReleaseKernel::tools).unwrap_or_default();
         let script = format!("export WEAVE_LAB_SLOWNESS={by_own_clock}\n{tools}{script}");
         let files = Files::create(&script, &modules)?;
         let command = match kernel {
-            Some(kernel) => kernel.command(&files),
+            Some(kernel) => kernel.command(&files, self.is_counting),
             None => self.user_mode.command(&files)?,
         };
         let mut guest = Running::start(&command)?;

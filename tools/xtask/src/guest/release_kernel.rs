@@ -42,7 +42,7 @@ pub(crate) fn is_accelerated() -> bool {
     Path::new("/dev/kvm").exists() && (has("vmx") || has("svm"))
 }
 
-/// Returns true if the guest's clock counts instructions instead of real time
+/// Returns true if the guest's clock counts instructions instead of real time, by default
 pub(super) fn counts_instructions() -> bool {
     !is_accelerated() && std::env::var_os("WEAVE_GUEST_SMP").is_none()
 }
@@ -51,13 +51,13 @@ pub(super) fn counts_instructions() -> bool {
 ///
 /// The clock of an emulated guest counts instructions, so the timers of weaved hold however busy this machine is.
 /// That leaves no parallelism; `WEAVE_GUEST_SMP` selects two CPUs in real time instead.
-fn processors() -> &'static str {
-    if is_accelerated() {
-        "-accel kvm -cpu max -smp 2"
-    } else if !counts_instructions() {
-        "-accel tcg,thread=multi -cpu Westmere -smp 2"
-    } else {
+fn processors(is_counting: bool) -> &'static str {
+    if is_counting {
         "-accel tcg -cpu Westmere -smp 1 -icount shift=1,sleep=on"
+    } else if is_accelerated() {
+        "-accel kvm -cpu max -smp 2"
+    } else {
+        "-accel tcg,thread=multi -cpu Westmere -smp 2"
     }
 }
 
@@ -156,10 +156,10 @@ impl ReleaseKernel {
     }
 
     /// Returns the command that runs the guest, with its console on standard output
-    pub(super) fn command(&self, files: &Files) -> Command {
+    pub(super) fn command(&self, files: &Files, is_counting: bool) -> Command {
         let mut command = Command::new("qemu-system-x86_64");
         command.args(["-machine", "q35", "-m", MEMORY]);
-        command.args(processors().split(' '));
+        command.args(processors(is_counting).split(' '));
         command.args([
             "-nodefaults",
             "-display",
