@@ -25,12 +25,15 @@ pub(super) fn of(
     let mut table = Table::default();
     let mut input = Vec::new();
     let mut unproved = Vec::new();
+    // VXLAN comes first, because these are most packets. Containers could send from the address of a neighbor.
+    let outside = || INPUT_DEVICE.is_not_in(policy::CONTAINER_DEVICES);
     if let Some((guard, sources)) = tunnels {
         let (from_neighbors, others) = guard.add_to(&mut table, ports.vxlan, sources);
-        // First, because these are most packets. Containers could send from the address of a neighbor.
-        let outside = || INPUT_DEVICE.is_not_in(policy::CONTAINER_DEVICES);
         input.extend(from_neighbors.map(|[port, lookup]| vec![port, outside(), lookup]));
         unproved.push(others);
+    } else if !is_bridge {
+        // The flows of Open vSwitch accept only the addresses of neighbors.
+        input.push(vec![to_port(Udp, ports.vxlan), outside(), ACCEPT]);
     }
     // Other packets to this host meet only these tests of the port.
     let jump = rule::jump(PORTS_CHAIN);
@@ -45,9 +48,8 @@ pub(super) fn of(
         rules(Clause(each, policy::Rule { traffic, ..rule }))
     });
     let to_ports = [by_device, unproved, by_address.concat()].concat();
-    let forward = policy::forward_clauses(host, is_bridge)
-        .into_iter()
-        .flat_map(rules);
+    // With Open vSwitch, requests to Services take the way between containers. An accept ends only this table.
+    let forward = policy::forward_clauses(host, true).into_iter().flat_map(rules);
     let forward: Vec<Rule> = forward.collect();
     table
         .chains

@@ -78,6 +78,7 @@ fn writes_each_rule_in_its_order() {
             "fd00::/64",
             "192.168.7.0/24",
             "hook forward priority filter - 10",
+            r#"iifname "weave" oifname "weave" accept"#,
             "tcp dport 6783 iifname @container-devices iifname . oifname != @same-device drop",
             r#"iifname != "weave" oifname "weave" ct state established,related accept"#,
             r#"iifname != "weave" oifname "weave" ip saddr @allowed4 accept"#,
@@ -102,6 +103,24 @@ fn writes_each_rule_in_its_order() {
         }
         // Administrators save the rules in this form.
         sh("rules=$(nft list ruleset); nft flush ruleset; echo \"$rules\" | nft -f -");
+    });
+}
+
+#[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
+fn vxlan_for_open_vswitch_meets_one_rule_unless_a_container_sends_it() {
+    on_a_host(|_links| async {
+        let host = Host::new();
+        let state = HostState {
+            device: host.tables.device(),
+            container_side: &host.side,
+            exposed: None,
+        };
+        let table = of(&state, PORTS, false, None);
+        host.tables.set_table(Purpose::Filter, Some(table)).await.unwrap();
+        let first = "hook input priority filter - 10; policy accept; \
+                     udp dport 6784 iifname != @container-devices accept tcp dport";
+        assert!(listing().contains(first), "{}", listing());
     });
 }
 
