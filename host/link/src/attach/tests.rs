@@ -39,6 +39,7 @@ fn configures_interface_and_sysctls() {
             ("ipv4/neigh/ethwe/base_reachable_time_ms", "5000"),
             ("ipv4/neigh/ethwe/delay_first_probe_time", "2"),
             ("ipv4/neigh/ethwe/ucast_solicit", "1"),
+            ("ipv4/conf/ethwe/arp_notify", "1"),
             ("ipv4/conf/ethwe/promote_secondaries", "1"),
         ] {
             assert_eq!(sysctl_in("c1", path), value, "{path}");

@@ -58,16 +58,19 @@ pub fn endpoint(device: &IfName) -> Vec<Sysctl> {
         value,
         ipv6: false,
     };
+    let enabled = |name: &str| Sysctl {
+        path: PathBuf::from(format!("{IPV4}/conf/{device}/{name}")),
+        value: "1",
+        ipv6: false,
+    };
     vec![
         neighbor("base_reachable_time_ms", "5000"),
         neighbor("delay_first_probe_time", "2"),
         neighbor("ucast_solicit", "1"),
         // Without it the kernel removes all addresses of a subnet together with the first one.
-        Sysctl {
-            path: PathBuf::from(format!("{IPV4}/conf/{device}/promote_secondaries")),
-            value: "1",
-            ipv6: false,
-        },
+        enabled("promote_secondaries"),
+        // The kernel announces a changed MAC address, so other hosts have its flows before its first packet.
+        enabled("arp_notify"),
         no_router_advertisements(device),
     ]
 }
@@ -187,7 +190,7 @@ mod tests {
     fn only_missing_ipv4_sysctls_cause_warnings() {
         let device: IfName = "nosuch0".parse().unwrap();
         let warnings = write(&endpoint(&device)).warnings;
-        assert_eq!(warnings.len(), 4);
+        assert_eq!(warnings.len(), 5);
         assert!(warnings.iter().all(|w| w.path.starts_with("/proc/sys/net/ipv4")));
         assert!(write(&port(&device)).warnings.is_empty());
     }
