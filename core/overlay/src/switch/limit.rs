@@ -1,11 +1,14 @@
 //! Rate limits of misses.
 
+mod overload;
+
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use model::{Bucket, Rate};
+use model::{Bucket, Mac, Rate};
 use openvswitch_sys::PortNo;
 
+use self::overload::Overload;
 use super::macs::Place;
 
 /// Budget of a peer, relative to that of a port; what its host lets one container send must not exhaust it
@@ -36,6 +39,7 @@ pub(super) struct Limits {
     misses: Rate,
     unknown_macs: Rate,
     buckets: BTreeMap<Source, Bucket>,
+    overloads: BTreeMap<Source, Overload>,
 }
 
 pub(super) fn rate(per_second: u32, burst: u32) -> Rate {
@@ -51,6 +55,7 @@ impl Limits {
             misses,
             unknown_macs,
             buckets: BTreeMap::new(),
+            overloads: BTreeMap::new(),
         }
     }
 
@@ -79,11 +84,22 @@ impl Limits {
             .take(limit, now)
     }
 
+    /// Takes a token for an unknown address; above the rate, only an address that has appeared before gets one
+    pub(super) fn take_for(&mut self, source: Source, mac: Mac, now: Instant) -> bool {
+        let limit = self.of(source);
+        let overload = self.overloads.entry(source);
+        let overload = overload.or_insert_with(|| Overload::new(limit, now));
+        overload.admits(mac, limit, now) && self.take(source, now)
+    }
+
     /// Drops full buckets, which are equivalent to missing ones
     pub(super) fn sweep(&mut self, now: Instant) {
         let mut buckets = std::mem::take(&mut self.buckets);
         buckets.retain(|source, bucket| !bucket.is_full(self.of(*source), now));
         self.buckets = buckets;
+        let mut overloads = std::mem::take(&mut self.overloads);
+        overloads.retain(|source, overload| !overload.is_over(self.of(*source), now));
+        self.overloads = overloads;
     }
 }
 

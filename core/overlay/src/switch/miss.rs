@@ -31,7 +31,7 @@ impl Switch {
     fn answer(&mut self, packet: &Pattern, now: Instant) -> Result<Verdict, DropReason> {
         let owner = self.owner(packet);
         match Stage::of(packet) {
-            Some(Stage::Source) | None => self.admit(packet, now)?,
+            Some(Stage::Source) | None => self.admit(packet, owner, now)?,
             // These stages get copies, and each miss installs its flow.
             Some(Stage::Demand(peer)) => self.relayed.extend(self.state.routes.relayed(peer)),
             Some(Stage::Pairs) => {}
@@ -58,10 +58,10 @@ impl Switch {
             }
             // A list too long for a flow has a miss for each frame, and a stream to one group must pass.
             Some(Finding::Multicast) if installed_at.is_none() && planned.life != Life::Never => {
-                self.charge(Source::Groups(owner), now)?;
+                self.charge_for(Source::Groups(owner), packet.dst(), now)?;
             }
             Some(Finding::UnknownDestination) if installed_at.is_none() => {
-                self.charge(Source::UnknownDestinations(owner), now)?;
+                self.charge_for(Source::UnknownDestinations(owner), packet.dst(), now)?;
             }
             Some(Finding::Denied(_) | Finding::Multicast | Finding::UnknownDestination) | None => {}
         }
@@ -90,11 +90,11 @@ impl Switch {
     }
 
     /// Checks the origin of a frame in the first stage, and learns its source
-    fn admit(&mut self, packet: &Pattern, now: Instant) -> Result<(), DropReason> {
+    fn admit(&mut self, packet: &Pattern, owner: Place, now: Instant) -> Result<(), DropReason> {
         let key = pair_key(packet);
         if is_echo(&key) {
             self.state.echo(&key)?;
-            return self.charge(Source::At(self.owner(packet)), now);
+            return self.charge(Source::At(owner), now);
         }
         let ingress = self.state.ingress(&key);
         let account = match ingress {
@@ -109,7 +109,7 @@ impl Switch {
             return Ok(());
         }
         if self.state.macs.place(key.src) != Some(ingress.place) {
-            self.charge(Source::UnknownSources(ingress.place), now)?;
+            self.charge_for(Source::UnknownSources(ingress.place), key.src, now)?;
         }
         self.learn(key.src, ingress.place, now);
         Ok(())
@@ -129,10 +129,13 @@ impl Switch {
     }
 
     fn charge(&mut self, account: Source, now: Instant) -> Result<(), DropReason> {
-        match self.limits.take(account, now) {
-            true => Ok(()),
-            false => Err(DropReason::RateLimited),
-        }
+        let has_token = self.limits.take(account, now);
+        has_token.then_some(()).ok_or(DropReason::RateLimited)
+    }
+
+    fn charge_for(&mut self, account: Source, unknown: Mac, now: Instant) -> Result<(), DropReason> {
+        let has_token = self.limits.take_for(account, unknown, now);
+        has_token.then_some(()).ok_or(DropReason::RateLimited)
     }
 }
 

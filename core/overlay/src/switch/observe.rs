@@ -27,9 +27,9 @@ pub enum Shortage {
         /// Number of stations that the switch keeps
         limit: usize,
     },
-    /// Some peers of policies get their flows only from a first packet
+    /// Some peers or ports of policies get their flows only from a first packet
     PolicyFlows {
-        /// Number of flows that all peers need
+        /// Number of flows that all of them need
         needed: usize,
         /// Number of those that are installed ahead
         limit: usize,

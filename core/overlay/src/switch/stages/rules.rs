@@ -14,7 +14,7 @@ use openvswitch_sys::{Masked, PortNo};
 use policy::{Allow, Guard, Peers, merge_ranges};
 
 use self::prefixes::{Span, prefix_around, prefixes};
-use super::RuleId;
+use super::{RuleId, Stage};
 use crate::switch::Guards;
 
 /// The stages of rules that the guards of a datapath need
@@ -23,10 +23,10 @@ pub(in crate::switch) struct Rules {
     entries: BTreeMap<(PortNo, End), RuleId>,
     services: BTreeMap<RuleId, Services>,
     peers: BTreeMap<RuleId, PeerList>,
-    /// Lists of peers beyond the budget, whose flows need a first packet
-    on_demand: BTreeSet<RuleId>,
-    /// Number of flows that all lists of peers need
-    peer_flows: usize,
+    /// Stages beyond the budget, whose flows need a first packet
+    on_demand: BTreeSet<Stage>,
+    /// Number of flows that all these stages need
+    flows: usize,
 }
 
 /// End of a packet whose rules a stage has
@@ -125,26 +125,45 @@ impl Rules {
         &self.peers
     }
 
-    /// Returns true if a list of peers exists, and has its flows ahead
-    pub(in crate::switch) fn is_ahead(&self, id: RuleId) -> bool {
-        self.peers.contains_key(&id) && !self.on_demand.contains(&id)
+    /// Returns true if this is a stage of rules or peers that exists
+    pub(super) fn has(&self, stage: Stage) -> bool {
+        matches!(stage, Stage::Rules(id) if self.services.contains_key(&id))
+            || matches!(stage, Stage::Peers(id) if self.peers.contains_key(&id))
     }
 
-    /// Returns the number of flows that the lists of peers need, if that exceeds the budget
+    /// Returns true if it also has its flows ahead
+    pub(in crate::switch) fn is_ahead(&self, stage: Stage) -> bool {
+        self.has(stage) && !self.on_demand.contains(&stage)
+    }
+
+    /// Returns the number of flows that all stages need, if that exceeds the budget
     pub(in crate::switch) fn excess(&self) -> Option<usize> {
-        (!self.on_demand.is_empty()).then_some(self.peer_flows)
+        (!self.on_demand.is_empty()).then_some(self.flows)
     }
 
-    /// Leaves the longest lists to their first packets
+    /// Leaves the largest stages to their first packets
     fn within(mut self, budget: usize) -> Self {
-        let sizes = self.peers.iter().map(|(id, list)| (list.size(), *id));
-        for (size, id) in BTreeSet::from_iter(sizes) {
-            self.peer_flows = self.peer_flows.saturating_add(size);
-            if self.peer_flows > budget {
-                self.on_demand.insert(id);
+        let of_services = self.services.iter();
+        let of_services = of_services.map(|(id, services)| (services.size(), Stage::Rules(*id)));
+        let of_peers = self
+            .peers
+            .iter()
+            .map(|(id, list)| (list.size(), Stage::Peers(*id)));
+        for (size, stage) in BTreeSet::from_iter(of_services.chain(of_peers)) {
+            self.flows = self.flows.saturating_add(size);
+            if self.flows > budget {
+                self.on_demand.insert(stage);
             }
         }
         self
+    }
+}
+
+impl Services {
+    /// Returns the number of its flows that allow a service
+    fn size(&self) -> usize {
+        let for_requests = self.requests.samples().len();
+        for_requests.saturating_add(self.replies.samples().len())
     }
 }
 

@@ -59,9 +59,10 @@ impl State {
         let (protocols, ports, allowed) = table.lookup(protocol, server_port.value());
         *port_field = ports;
         pattern.protocol = protocols;
+        let life = self.rules.life_of_allowing(Stage::Rules(id));
         match allowed {
-            Allowed::All => Planned::new(pattern, self.accept(services.end), Life::Ahead),
-            Allowed::Listed(peers) => Planned::new(pattern, vec![Stage::Peers(peers).step()], Life::Ahead),
+            Allowed::All => Planned::new(pattern, self.accept(services.end), life),
+            Allowed::Listed(peers) => Planned::new(pattern, vec![Stage::Peers(peers).step()], life),
             Allowed::Nobody => self.unlisted(pattern),
         }
     }
@@ -77,10 +78,10 @@ impl State {
         };
         let (addresses, is_peer) = list.lookup(other_end.value());
         *address_field = addresses;
-        match (is_peer, self.rules.is_ahead(id)) {
-            (true, true) => Planned::new(pattern, self.accept(list.end()), Life::Ahead),
-            (true, false) => Planned::new(pattern, self.accept(list.end()), Life::WhileUsed),
-            (false, _) => self.unlisted(pattern),
+        let life = self.rules.life_of_allowing(Stage::Peers(id));
+        match is_peer {
+            true => Planned::new(pattern, self.accept(list.end()), life),
+            false => self.unlisted(pattern),
         }
     }
 
@@ -133,11 +134,22 @@ impl State {
 }
 
 impl Rules {
-    /// Returns a packet for each flow of the stages by service that `before` lacks
+    fn life_of_allowing(&self, stage: Stage) -> Life {
+        match self.is_ahead(stage) {
+            true => Life::Ahead,
+            false => Life::WhileUsed,
+        }
+    }
+
+    fn is_newly_ahead(&self, before: &Self, stage: Stage) -> bool {
+        self.is_ahead(stage) && !before.is_ahead(stage)
+    }
+
+    /// Returns a packet for each flow of the stages by service that were not ahead in `before`
     pub(in crate::switch) fn new_service_samples(&self, before: &Self) -> Vec<Pattern> {
         let mut samples = Vec::new();
         for (id, services) in self.services() {
-            if before.services().contains_key(id) {
+            if !self.is_newly_ahead(before, Stage::Rules(*id)) {
                 continue;
             }
             let sample = |state, (protocol, port)| {
@@ -159,7 +171,7 @@ impl Rules {
     /// Returns the peers of those lists that did not have their flows ahead in `before`, and have them now
     pub(in crate::switch) fn new_peers(&self, before: &Self) -> Vec<(RuleId, u32)> {
         let lists = self.peers().iter();
-        let new = lists.filter(|(id, _list)| self.is_ahead(**id) && !before.is_ahead(**id));
+        let new = lists.filter(|(id, _list)| self.is_newly_ahead(before, Stage::Peers(**id)));
         new.flat_map(|(id, list)| list.samples().map(|address| (*id, address)))
             .collect()
     }
@@ -180,20 +192,7 @@ impl Rules {
 
     /// Returns true if a stage of rules has ended or appeared since `before`, or has crossed the budget
     pub(in crate::switch) fn is_replaced(&self, before: &Self, stage: Stage) -> bool {
-        let state = |rules: &Self| match stage {
-            Stage::Rules(id) => (rules.services().contains_key(&id), true),
-            Stage::Peers(id) => (rules.peers().contains_key(&id), rules.is_ahead(id)),
-            Stage::Source
-            | Stage::Destination(_)
-            | Stage::Sender
-            | Stage::Refused
-            | Stage::Finish(_)
-            | Stage::Deliver(_)
-            | Stage::Ports(..)
-            | Stage::Tree
-            | Stage::Demand(_)
-            | Stage::Pairs => (true, true),
-        };
+        let state = |rules: &Self| (rules.has(stage), rules.is_ahead(stage));
         state(self) != state(before)
     }
 }

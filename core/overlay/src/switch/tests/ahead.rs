@@ -108,24 +108,25 @@ fn a_new_peer_of_a_rule_changes_two_flows() {
 }
 
 #[test]
-fn peers_beyond_the_budget_get_their_flows_on_demand() {
-    for (preinstall_limit, is_ahead) in [(4, true), (1, false)] {
+fn rules_beyond_the_budget_get_their_flows_on_demand() {
+    // Each end of a connection has two flows for ports and two for peers.
+    for (preinstall_limit, first_misses) in [(8, 0), (4, 1), (1, 2)] {
         let mut bench = with_policy(Config {
             preinstall_limit,
             ..config()
         });
         let shortage = Shortage::PolicyFlows {
-            needed: 4,
+            needed: 8,
             limit: preinstall_limit,
         };
         assert_eq!(
             bench.ovs.switch.shortages(bench.now),
-            Vec::from_iter((!is_ahead).then_some(shortage))
+            Vec::from_iter((first_misses > 0).then_some(shortage))
         );
         let runs = [0; 2].map(|_round| bench.send(11, &request(11, 2, 80)));
         assert_eq!(
             runs.map(|run| (run.ports(), run.misses)),
-            [(vec![C2], usize::from(!is_ahead)), (vec![C2], 0)]
+            [(vec![C2], first_misses), (vec![C2], 0)]
         );
     }
 }

@@ -52,6 +52,33 @@ fn burst_of_random_addresses_does_not_starve_others() {
 }
 
 #[test]
+fn a_lasting_flood_gets_no_flows_and_a_station_beside_it_passes_at_its_second_frame() {
+    let mut bench = large(config());
+    let mut addresses = (0..).map(invented);
+    let mut flood_for_a_second = |bench: &mut Bench| {
+        let frames = addresses.by_ref().take(2000).map(|mac| key(C1, mac, station(2)));
+        let passed = frames.filter(|key| {
+            bench.now += Duration::from_micros(500);
+            bench.receive_at_once(key).dropped.is_none()
+        });
+        passed.count()
+    };
+    assert!(flood_for_a_second(&mut bench) < 600);
+    assert_eq!(flood_for_a_second(&mut bench), 0);
+
+    let real = key(C1, station(7), station(2));
+    assert_eq!(
+        bench.receive_at_once(&real).dropped,
+        Some(DropReason::RateLimited)
+    );
+    assert_eq!(bench.receive_at_once(&real).ports(), [C2]);
+
+    bench.now += Duration::from_secs(1);
+    let after_the_flood = key(C1, station(8), station(2));
+    assert_eq!(bench.receive_at_once(&after_the_flood).ports(), [C2]);
+}
+
+#[test]
 fn frames_to_unknown_stations_delay_no_new_station() {
     let mut bench = large(config());
     let stream = vxlan(1, vni(1, 0), station(11), station(99));

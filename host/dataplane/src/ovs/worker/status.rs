@@ -89,9 +89,9 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
             Shortage::PolicyFlows { needed, limit } => (
                 "flows of policies",
                 format!(
-                    "the peers of the policies need {needed} flows, and only {limit} are installed ahead, so some \
-                     new connections need a running weaved; select fewer peers, or use the same selector in more \
-                     rules"
+                    "the peers and ports of the policies need {needed} flows, and only {limit} are installed ahead, so \
+                     some new connections need a running weaved; select fewer peers or ports, or use the same \
+                     selector in more rules"
                 ),
             ),
         }
