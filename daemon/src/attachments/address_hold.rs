@@ -80,9 +80,7 @@ impl Attachments {
     pub(super) async fn end(&self, record: &Record) {
         let (network, id) = (&self.0.network, record.id.key());
         network.forget_names(&id).await;
-        if record.pod.is_some() {
-            self.0.ended_pods.add(ipv4_addresses(&record.addresses));
-        }
+        self.0.stale_connections.add(ipv4_addresses(&record.addresses));
         if self.0.hold.is_zero() {
             return network.release(&id, None).await;
         }

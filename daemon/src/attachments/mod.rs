@@ -51,7 +51,7 @@ use self::error::{detach_error, done_but, netns_error, store_error};
 use self::kept_labels::KeptLabels;
 use self::locks::{Guard, Key, Locks};
 pub(crate) use self::repair::Scope;
-use self::stale_connections::EndedPods;
+use self::stale_connections::StaleConnections;
 use self::transitions::not_attached;
 pub(crate) use self::unrecorded::correct_records;
 use crate::address_pool::refuse_routed;
@@ -84,7 +84,7 @@ struct Inner {
     served_by_dns: watch::Receiver<u64>,
     labels_ahead: Mutex<labels::Ahead>,
     kept_labels: KeptLabels,
-    ended_pods: EndedPods,
+    stale_connections: StaleConnections,
 }
 
 /// The readers of the records, and the signs by which a request knows that they have followed
@@ -182,7 +182,7 @@ impl Attachments {
             served_by_dns: subscribers.served_by_dns,
             labels_ahead: Mutex::default(),
             kept_labels,
-            ended_pods: EndedPods::start(),
+            stale_connections: StaleConnections::start(),
         }));
         for (id, number) in timers {
             attachments.release_after_hold(id, number);
@@ -349,6 +349,7 @@ impl Attachments {
         if detached.interface_removed && detached.removed.is_empty() {
             detached.removed.clone_from(&record.addresses);
         }
+        inner.stale_connections.add(ipv4_addresses(&detached.removed));
         let stays = |address: &IpNetwork| !detached.removed.contains(address);
         record.addresses.retain(stays);
         record.chosen.retain(stays);

@@ -1,4 +1,6 @@
-//! Translations for pods that have ended, which the next pod with such an address would inherit.
+//! Entries of conntrack for containers that have ended.
+//!
+//! The next container with such an address would inherit their translations, and the verdicts of policies on them.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -6,14 +8,14 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-/// Time in which further pods may end, to share a pass over the conntrack table
+/// Time in which further containers may end, to share a pass over the conntrack table
 const GATHER: Duration = Duration::from_secs(1);
 
-/// Addresses of pods that have ended since the last pass
+/// Addresses of containers that have ended since the last pass
 #[derive(Debug)]
-pub(super) struct EndedPods(watch::Sender<BTreeSet<Ipv4Addr>>);
+pub(super) struct StaleConnections(watch::Sender<BTreeSet<Ipv4Addr>>);
 
-impl EndedPods {
+impl StaleConnections {
     /// Starts a task that removes their entries for UDP
     pub(super) fn start() -> Self {
         let (sender, mut ended) = watch::channel(BTreeSet::new());
@@ -25,7 +27,7 @@ impl EndedPods {
                 let forget = move || netlink::netfilter::forget_datagrams(&addresses);
                 if let Ok(Err(error)) = tokio::task::spawn_blocking(forget).await {
                     log::warn!(
-                        "cannot remove the conntrack entries of pods that have ended ({error}); they expire when idle"
+                        "cannot remove the conntrack entries of ended containers ({error}); they expire when idle"
                     );
                 }
             }
@@ -34,6 +36,9 @@ impl EndedPods {
     }
 
     pub(super) fn add(&self, addresses: Vec<Ipv4Addr>) {
-        self.0.send_modify(|ended| ended.extend(addresses));
+        // A request would load the modules of conntrack on a host that uses none.
+        if netlink::netfilter::tracked_connections() > 0 {
+            self.0.send_modify(|ended| ended.extend(addresses));
+        }
     }
 }

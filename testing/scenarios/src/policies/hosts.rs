@@ -1,10 +1,12 @@
 //! Policies on hosts that join later, audit, or do not enforce them, and for containers that come later.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, UdpSocket};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use api::PortProtocol::Udp;
 use lab::judge::reach::{self, Probe, Station};
+use lab::namespace::Namespace;
 use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
 use lab::wait::wait_until;
@@ -19,6 +21,9 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     act,
 )
 .on(Kernel::Any);
+
+/// Port of both ends of an exchange of datagrams
+const EXCHANGE_PORT: u16 = 7777;
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [host1, host2] = lab.hosts_on_segment(["host1", "host2"])?;
@@ -61,6 +66,11 @@ fn act(lab: &mut Lab) -> Result<()> {
         stations.push(attach(&host1, &format!("client{round}"), app, 2)?);
         once(&stations, app == "web").with_context(|| format!("the first datagram of {app}"))?;
     }
+
+    let earlier = attach(&host2, "earlier", "db", 5)?;
+    let stranger = exchange_datagrams(&earlier, &stations[stations.len() - 1])?;
+    host2.ctl(&["detach", earlier.namespace.name()])?;
+    inherits_no_exchange(&attach(&host2, "later", "db", 5)?, &stranger)?;
 
     let near = attach(&host2, "near", "other", 4)?;
     detours::changes_open_nothing(&host2, &stations[0], &near)?;
@@ -106,6 +116,38 @@ fn act(lab: &mut Lab) -> Result<()> {
     let warns = || Ok(apply(&host1, &[only("web", "db")])?.contains("host2: it is not reachable"));
     wait_until("apply names the absent host", PATIENCE, warns)?;
     names_a_host_without_weaved(lab)
+}
+
+/// Has an isolated station begin an exchange with one that may not reach it; returns the socket of the latter
+fn exchange_datagrams(isolated: &Station, other: &Station) -> Result<UdpSocket> {
+    let asking = exchange_socket(&isolated.namespace, PATIENCE)?;
+    let answering = exchange_socket(&other.namespace, PATIENCE)?;
+    answering.connect((isolated.address, EXCHANGE_PORT))?;
+    asking.send_to(b"?", (other.address, EXCHANGE_PORT))?;
+    answering.recv(&mut [0]).context("no request")?;
+    answering.send(b"!")?;
+    asking.recv(&mut [0]).context("no reply")?;
+    Ok(answering)
+}
+
+fn inherits_no_exchange(later: &Station, stranger: &UdpSocket) -> Result<()> {
+    let socket = exchange_socket(&later.namespace, Duration::from_millis(300))?;
+    let is_closed = || {
+        stranger.send(b"!")?;
+        Ok(socket.recv(&mut [0]).is_err())
+    };
+    wait_until(
+        "the replies for an earlier container are dropped",
+        PATIENCE,
+        is_closed,
+    )
+    .map(drop)
+}
+
+fn exchange_socket(namespace: &Namespace, patience: Duration) -> Result<UdpSocket> {
+    let socket = namespace.enter(|| Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, EXCHANGE_PORT))?))?;
+    socket.set_read_timeout(Some(patience))?;
+    Ok(socket)
 }
 
 /// A host whose weaved ends before the first policy has sent no report, just as one of an old release
