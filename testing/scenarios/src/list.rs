@@ -137,6 +137,7 @@ const SLOW: &[Scenario] = &[
     crate::policies::hosts::SCENARIO,
     crate::kubernetes::first_steps::SCENARIO,
     crate::kubernetes::stock_kernel::SCENARIO,
+    crate::datapath::stopped::AFTER_A_PAUSE,
     crate::cni::callers::SCENARIO,
     crate::kubernetes::helm::SCENARIO,
     crate::kubernetes::collection::SCENARIO,

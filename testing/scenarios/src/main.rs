@@ -119,6 +119,9 @@ enum Command {
         /// Name of the scenario
         name: String,
     },
+    /// Act for a pod whose node is a virtual machine
+    #[command(hide = true, subcommand)]
+    InPod(datapath::echo_checks::InPod),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -177,6 +180,7 @@ fn main() -> ExitCode {
         Command::Demo => lab::demo::run(),
         Command::Hold { name } => run::act(&name, backend, true),
         Command::Act { name } => run::act(&name, backend, false),
+        Command::InPod(part) => part.run(),
     };
     done.unwrap_or_else(|error| {
         eprintln!("weave-lab: {error:#}");

@@ -1,5 +1,6 @@
 //! The stages of the Open vSwitch datapath, judged by packets and by `ovs-dpctl`.
 
+pub(crate) mod echo_checks;
 pub(crate) mod many;
 mod nodes;
 pub(crate) mod services;

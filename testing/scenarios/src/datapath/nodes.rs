@@ -11,6 +11,7 @@ use lab::weave::{Launch, launch_mesh};
 use model::PathKind;
 use serde_json::json;
 
+use super::echo_checks::Client;
 use crate::policies::{app, apply, only, policy};
 
 /// A container whose label `app` is its name
@@ -80,6 +81,15 @@ impl Nodes {
             far,
             other,
         })
+    }
+
+    /// Returns `client` with the addresses of a server
+    pub(super) fn client_of(&self, server: &Pod) -> Client {
+        Client {
+            namespace: self.client.namespace().path(),
+            service: server.service,
+            pod: server.address,
+        }
     }
 
     /// Lets only `client` reach `far`, and if the kernel can judge the host's packets, `client` reach only pods

@@ -1,5 +1,7 @@
 //! Containers that have never talked connect while no weaved runs, and policies hold meanwhile.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result};
 use api::PortProtocol::{Tcp, Udp};
 use lab::judge::reach::{self, Probe, Station};
@@ -8,6 +10,7 @@ use lab::topology::Lab;
 use lab::wait::PATIENCE;
 use lab::weave::Launch;
 
+use super::echo_checks::{Connection, serve};
 use super::has_all_flows;
 use super::nodes::Nodes;
 use crate::scenario::Scenario;
@@ -15,16 +18,37 @@ use crate::scenario::Scenario;
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "first-packets-without-weaved",
     "while no weaved runs, containers, Services and the host connect for the first time, unless a policy forbids it",
-    act,
+    |lab| act(lab, Duration::ZERO),
 )
 .on(Kernel::Any);
 
-fn act(lab: &mut Lab) -> Result<()> {
+pub(crate) const AFTER_A_PAUSE: Scenario = Scenario::new(
+    "idle-then-stopped",
+    "the same after ten minutes without a packet, and connections from before that pause go on",
+    |lab| act(lab, Duration::from_secs(600)),
+)
+.on(Kernel::Any)
+.within(Duration::from_secs(1200));
+
+fn act(lab: &mut Lab, idle: Duration) -> Result<()> {
     let nodes = Nodes::start(lab, Launch::plain())?;
     nodes.isolate()?;
+    let mut older = Vec::new();
+    // Without a pause, the containers must not have talked before.
+    for server in [&nodes.near, &nodes.far]
+        .into_iter()
+        .filter(|_server| !idle.is_zero())
+    {
+        serve(&server.namespace().path())?;
+        for address in [server.service, server.address] {
+            older.push(nodes.client_of(server).connect(0, address)?);
+        }
+    }
+    std::thread::sleep(idle);
     for host in &nodes.hosts {
         host.stop()?;
     }
+    older.iter_mut().try_for_each(Connection::talk)?;
     let pods = [&nodes.client, &nodes.near, &nodes.far, &nodes.other];
     let mut stations = Vec::new();
     for pod in pods {

@@ -1,5 +1,6 @@
 //! Kubernetes: the manifest on real clusters.
 
+mod clashes;
 pub(crate) mod collection;
 pub(crate) mod first_steps;
 pub(crate) mod helm;

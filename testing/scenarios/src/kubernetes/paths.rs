@@ -20,11 +20,13 @@ exec busybox httpd -f -p 0.0.0.0:80"#;
 const CURL: &str = "curl --noproxy '*' --silent --show-error --fail --connect-timeout 3 --max-time 30";
 
 /// A pod or a host, as a client
-struct Place<'a> {
-    host: &'a Host,
+pub(super) struct Place<'a> {
+    pub(super) host: &'a Host,
     /// Words before a command that runs there
     prefix: String,
-    address: Ipv4Addr,
+    /// Path of a pod's network namespace on its host
+    pub(super) namespace: String,
+    pub(super) address: Ipv4Addr,
 }
 
 /// Pods `a` and `b` on one node, and `c` on another, with Services and ports of their nodes
@@ -148,6 +150,11 @@ impl<'a> Paths<'a> {
 
     /// Lets only `a` and `c` talk, tries direct paths and Services, and removes the policies
     pub(super) fn check_policies(&self) -> Result<()> {
+        self.with_policies(|| Ok(()))
+    }
+
+    /// Like [`Self::check_policies`], with a further check while the policies are in force
+    pub(super) fn with_policies(&self, further: impl FnOnce() -> Result<()>) -> Result<()> {
         let [a, b, c] = &self.pods;
         let outside = &Place::of_host(&self.cluster.outside)?;
         let at_1 = a.host.address()?;
@@ -180,7 +187,13 @@ impl<'a> Paths<'a> {
                 .with_context(|| format!("with policies, {what}"))?;
         }
         println!("policies judge pods, ClusterIPs and NodePorts by their real ends");
+        further().context("with policies")?;
         self.cluster.sh("kubectl delete networkpolicies --all").map(drop)
+    }
+
+    /// Returns `a`, `b` and `c`
+    pub(super) const fn pods(&self) -> &[Place<'a>; 3] {
+        &self.pods
     }
 
     /// Repeats a command until its output has this text; kube-proxy may not have written its rules yet
@@ -217,6 +230,7 @@ impl<'a> Place<'a> {
         Ok(Self {
             host,
             prefix: String::new(),
+            namespace: String::new(),
             address: host.address()?,
         })
     }
@@ -228,16 +242,17 @@ impl<'a> Place<'a> {
         let search = format!(
             "for file in /run/netns/cni-*; do ! nsenter --net=$file ip address | grep -q ' {address}/' || echo $file; done"
         );
-        let prefix = format!("nsenter --net={} ", cluster.on(host, &search)?.trim());
+        let namespace = cluster.on(host, &search)?.trim().to_owned();
         Ok(Self {
             host,
-            prefix,
+            prefix: format!("nsenter --net={namespace} "),
+            namespace,
             address: address.parse()?,
         })
     }
 }
 
-fn service(name: &str, app: &str, mut spec: Value) -> Value {
+pub(super) fn service(name: &str, app: &str, mut spec: Value) -> Value {
     spec["selector"] = json!({"app": app});
     json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec})
 }

@@ -5,6 +5,7 @@ use lab::cluster::{Cluster, Proxy};
 use lab::requirement::Kernel;
 use lab::topology::Lab;
 
+use super::clashes::Clashes;
 use super::paths::Paths;
 use super::{LIMIT, update_under_pings};
 use crate::scenario::Scenario;
@@ -30,11 +31,19 @@ fn act(lab: &mut Lab) -> Result<()> {
     cluster.sh(INSTALL)?;
     cluster.wait_for_network()?;
     let paths = Paths::create(&cluster, [&guest, &plain])?;
+    let clashes = Clashes::create(&cluster, &paths)?;
     for mode in [Proxy::Iptables, Proxy::Nftables, Proxy::Ipvs] {
         println!("kube-proxy in the mode {mode:?}");
         cluster.change_proxy(&guest, mode)?;
         paths.check()?;
-        paths.check_policies()?;
+        // The other node has a bridge, whose results are the standard.
+        clashes.check_between_nodes()?;
+        clashes.check_within_a_node()?;
+        clashes.check_a_full_table()?;
+        paths.with_policies(|| {
+            clashes.check_between_nodes()?;
+            clashes.check_a_full_table()
+        })?;
     }
     let served = cluster.on(&guest, "cat /proc/net/ip_vs_stats")?;
     ensure!(
