@@ -70,12 +70,10 @@ pub(crate) fn route_as_flannel(nodes: &[Host; 2], pods: &[Container; 2]) -> Resu
             ip link add pods up mtu 1450 type bridge
             [ ! -e /proc/sys/net/bridge ] || echo 1 >/proc/sys/net/bridge/bridge-nf-call-iptables
             ip address add 10.32.{own}.1/24 dev pods
-            ip link add pod up mtu 1450 master pods type veth peer name eth0 mtu 1450 netns {pod}
-            ip -netns {pod} address add 10.32.{own}.2/24 dev eth0
-            ip -netns {pod} link set eth0 up"
+            ip link add pod up mtu 1450 master pods type veth peer name eth0 mtu 1450 netns {pod}"
         ))?;
     }
-    Ok(())
+    address_pods(pods)
 }
 
 /// Gives pod number N the address 10.32.N.2 and the gateway 10.32.N.1, with routes alone: no bridge and no tunnel
@@ -87,10 +85,17 @@ pub(crate) fn route_plainly(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<
             "set -e
             ip route add 10.32.{other}.0/24 via {remote}
             ip link add pod up type veth peer name eth0 netns {pod}
-            ip address add 10.32.{own}.1/24 dev pod
-            ip -netns {pod} address add 10.32.{own}.2/24 dev eth0
-            ip -netns {pod} link set eth0 up"
+            ip address add 10.32.{own}.1/24 dev pod"
         ))?;
+    }
+    address_pods(pods)
+}
+
+fn address_pods(pods: &[Container; 2]) -> Result<()> {
+    for (number, pod) in (1..).zip(pods) {
+        let address = format!("10.32.{number}.2/24");
+        pod.namespace().ip(&["address", "add", &address, "dev", "eth0"])?;
+        pod.namespace().ip(&["link", "set", "eth0", "up"])?;
     }
     Ok(())
 }

@@ -82,7 +82,12 @@ fn line(f: &mut fmt::Formatter<'_>, staged: &StagedFlow, names: &Names<'_>) -> f
     if let Some(stage) = &staged.stage {
         write!(f, " stage={}", Stage(stage, names))?;
     }
-    write!(f, " actions={}", Actions(&flow.actions, names, &staged.next))?;
+    let actions = Actions {
+        list: &flow.actions,
+        names,
+        next_stages: &staged.next,
+    };
+    write!(f, " actions={actions}")?;
     write!(f, " packets={} bytes={}", flow.packets, flow.bytes)?;
     match flow.used_ms_ago {
         // Tunnels of a bridge have counters, but no time.
@@ -125,21 +130,26 @@ impl Display for Vlan<'_> {
     }
 }
 
-/// Prints actions, separated by commas without spaces; the last field has the stages that they lead to
-struct Actions<'a>(&'a [FlowAction], &'a Names<'a>, &'a [String]);
+/// Prints actions, separated by commas without spaces
+struct Actions<'a> {
+    list: &'a [FlowAction],
+    names: &'a Names<'a>,
+    /// Stages to which the steps in the list lead
+    next_stages: &'a [String],
+}
 
 impl Display for Actions<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.is_empty() {
+        if self.list.is_empty() {
             return f.write_str("drop");
         }
-        let mut stages = self.2.iter();
-        for (at, action) in self.0.iter().enumerate() {
+        let mut stages = self.next_stages.iter();
+        for (at, action) in self.list.iter().enumerate() {
             if at > 0 {
                 f.write_str(",")?;
             }
             match action {
-                FlowAction::Output { port } => write!(f, "{}", Port(port, self.1))?,
+                FlowAction::Output { port } => write!(f, "{}", Port(port, self.names))?,
                 FlowAction::Tunnel(tunnel) => write!(f, "{}", In(tunnel))?,
                 FlowAction::PushTag(tag) => write!(f, "push_{}", Vlan(tag))?,
                 FlowAction::PopTag => f.write_str("pop_vlan")?,
@@ -149,18 +159,24 @@ impl Display for Actions<'_> {
                     greater,
                     less_equal,
                 } => {
-                    let (greater, less_equal) = (Self(greater, self.1, &[]), Self(less_equal, self.1, &[]));
+                    let branch = |list| Self {
+                        list,
+                        names: self.names,
+                        next_stages: &[],
+                    };
+                    let greater = branch(greater);
+                    let less_equal = branch(less_equal);
                     write!(f, "check_pkt_len({max},gt({greater}),le({less_equal}))")?;
                 }
                 FlowAction::Conntrack => f.write_str("ct")?,
                 FlowAction::Commit => f.write_str("ct(commit)")?,
                 FlowAction::CheckPolicy => f.write_str("check_policy")?,
-                FlowAction::Recirculate { port } => write!(f, "recirc({})", Port(port, self.1))?,
+                FlowAction::Recirculate { port } => write!(f, "recirc({})", Port(port, self.names))?,
                 FlowAction::SetDestination { mac } => write!(f, "set_dst({mac})")?,
                 FlowAction::Other {
                     attribute: StagedFlow::STEP,
                 } => match stages.next() {
-                    Some(stage) => write!(f, "goto({})", Stage(stage, self.1))?,
+                    Some(stage) => write!(f, "goto({})", Stage(stage, self.names))?,
                     None => f.write_str("goto")?,
                 },
                 FlowAction::Other { attribute } => write!(f, "action({attribute})")?,
