@@ -343,6 +343,9 @@ fn lines(rule: &Rule, ports: Ports, family: Family) -> Vec<String> {
             "{matches}-m conntrack --ctstate RELATED,ESTABLISHED {verdict}"
         )],
         Traffic::Translated => vec![format!("{matches}-m conntrack --ctstate DNAT {verdict}")],
+        Traffic::UntrackedResets => vec![format!(
+            "{matches}-p tcp -m tcp --tcp-flags RST RST -m conntrack --ctstate INVALID {verdict}"
+        )],
         Traffic::Dns => vec![
             format!("{matches}-p tcp -m tcp --dport {DOMAIN_PORT} {verdict}"),
             format!("{matches}-p udp -m udp --dport {DOMAIN_PORT} {verdict}"),

@@ -71,6 +71,8 @@ pub(super) enum Traffic {
     Replies,
     /// Packets of connections whose destination a rule has translated
     Translated,
+    /// TCP resets without an entry of conntrack
+    UntrackedResets,
     /// DNS queries
     Dns,
 }
@@ -217,6 +219,9 @@ pub(super) fn forward_clauses(host: &HostState<'_>, bridged: bool) -> Vec<Clause
     if exposed.has(ExposeScope::Published) {
         let translated = Rule::between(Device::Any, is.clone(), Traffic::Translated, Verdict::Accept);
         clauses.push(Clause(Each::Once, translated));
+        // A refusal that IPVS has to translate: the lookup of Open vSwitch has already ended its connection.
+        let refusal = Rule::between(is.clone(), is.clone(), Traffic::UntrackedResets, Verdict::Accept);
+        clauses.extend((!bridged).then_some(Clause(Each::Once, refusal)));
     }
     clauses.extend([
         Clause(Each::Once, inward(Traffic::Replies, Verdict::Accept)),

@@ -5,7 +5,9 @@ use api::PortProtocol::{Tcp, Udp};
 use super::policy::{self, Clause, Device, Each, HostState, Traffic, Verdict};
 use super::ports::{DOMAIN_PORT, Ports};
 use super::{TunnelGuard, TunnelSources};
-use crate::tables::rule::{self, ACCEPT, DROP, INPUT_DEVICE, Ip, OUTPUT_DEVICE, Rule, State, to_port};
+use crate::tables::rule::{
+    self, ACCEPT, DROP, INPUT_DEVICE, Ip, OUTPUT_DEVICE, Rule, State, TCP_FLAGS, to_port,
+};
 use crate::tables::{Chain, ChainKind, Hook, Set, Table};
 
 /// Priority before the rules of others, which may accept packets that this table drops
@@ -14,6 +16,8 @@ const PRIORITY: i32 = -10;
 const PORTS_CHAIN: &str = "ports";
 /// Set with the input and output devices of packets that stay on their device
 const SAME_DEVICE: &str = "same-device";
+/// The flag RST of TCP
+const RESET: u8 = 0x04;
 
 /// Returns the table
 pub(super) fn of(
@@ -125,6 +129,10 @@ fn traffic(traffic: Traffic, ports: Ports) -> Vec<Rule> {
         Traffic::All => vec![vec![]],
         Traffic::Replies => vec![vec![rule::has_state(&[State::Established, State::Related])]],
         Traffic::Translated => vec![vec![rule::is_translated()]],
+        Traffic::UntrackedResets => vec![vec![
+            TCP_FLAGS.has_any_bit_of(&RESET),
+            rule::has_state(&[State::Invalid]),
+        ]],
         Traffic::Dns => vec![vec![to_port(Tcp, DOMAIN_PORT)], vec![to_port(Udp, DOMAIN_PORT)]],
         Traffic::Ports | Traffic::HostPorts => {
             let tcp = ports.tcp(traffic).into_iter().map(|port| to_port(Tcp, port));
