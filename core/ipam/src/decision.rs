@@ -159,6 +159,18 @@ pub(crate) struct Decision {
 }
 
 impl Decision {
+    pub(crate) fn removals(&self) -> &[Removal] {
+        match &self.value {
+            Value::First { .. } => &[],
+            Value::Next { remove, .. } => remove,
+        }
+    }
+
+    /// Returns true if the two differ at most in their ballots and signatures
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.slot == other.slot && self.value == other.value
+    }
+
     pub(crate) fn signers(&self) -> BTreeSet<Owner> {
         self.signatures.iter().map(|(owner, _)| *owner).collect()
     }

@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use crate::allocation::Allocation;
+use crate::allocation::{Allocation, reserve_in};
+use crate::blocks::{Free, Tier, next_block, usable};
 use crate::cluster::Cluster;
+use crate::inheritance::take_last_resort;
 use crate::output::Why;
 use crate::owner::Owner;
 use crate::ownership::MAX_PIECES_OF_WRITER;
-use crate::range::{Span, free_of};
-use crate::record::{MAX_REFUSALS, Record, TransferRefusal, TransferRequest};
-use crate::register::Register;
+use crate::range::Span;
+use crate::record::{MAX_REFUSALS, Need, Record, TransferRefusal, TransferRequest};
+use crate::register::{Piece, Register};
 
 /// The number of used addresses that one step reads; the next step reads on
 const MAX_USES_PER_STEP: usize = 4096;
@@ -21,6 +23,13 @@ const MAX_SCATTERED_PER_OWNER: usize = 512;
 /// The number of pieces of this peer's writing up to which it donates single addresses. Others store
 /// [`MAX_PIECES_OF_WRITER`] of them: the rest is for blocks of free addresses, which every owner needs.
 const MAX_SCATTERED: usize = MAX_PIECES_OF_WRITER / 4 * 3;
+
+/// The number of addresses in a donated block: a reserve, and some more
+const BLOCK: u64 = 256;
+/// The number of pieces of this peer's writing above which it saves pieces: returned blocks are donated first
+const MANY_PIECES: usize = 256;
+/// The part of a large subnet, from its beginning, that is donated last: people choose narrower subnets there
+const CHOSEN_PART: u64 = 16;
 
 /// This peer as a donor
 #[derive(Debug, Default)]
@@ -64,7 +73,7 @@ impl Donations {
 
     /// Donates addresses that containers elsewhere use, and answers the requests of other owners
     ///
-    /// Requests for addresses of `inherited`, removed owners that this peer inherits from, wait.
+    /// Requests that only the addresses of `inherited` can serve wait for them; this peer inherits from these owners.
     pub(crate) fn step(
         &mut self,
         cluster: &mut Cluster,
@@ -73,11 +82,11 @@ impl Donations {
         now: Instant,
     ) {
         self.forget_withdrawn(cluster);
-        if cluster.has_left() || !cluster.holds_lease(now) {
+        if cluster.has_left() || !cluster.may_write(now) {
             return;
         }
         self.donate_used(cluster, allocation);
-        self.answer_requests(cluster, allocation, inherited);
+        self.answer_requests(cluster, allocation, inherited, now);
     }
 
     /// Forgets answers to requests that no longer stand
@@ -132,7 +141,13 @@ impl Donations {
         uses
     }
 
-    fn answer_requests(&mut self, cluster: &mut Cluster, allocation: &Allocation, inherited: &[Owner]) {
+    fn answer_requests(
+        &mut self,
+        cluster: &mut Cluster,
+        allocation: &Allocation,
+        inherited: &[Owner],
+        now: Instant,
+    ) {
         let others = cluster
             .records()
             .notable()
@@ -144,19 +159,32 @@ impl Donations {
         let requests: Vec<(Owner, TransferRequest)> = requests.filter(is_open).collect();
         let mut scattered = None;
         for (to, want) in requests {
+            // Earlier releases do not say what they need.
+            let is_earlier = cluster
+                .records()
+                .get(to)
+                .is_some_and(|record| record.notes().is_none());
+            let need = if is_earlier { Need::LastResort } else { want.need() };
             let block = if want.exact {
                 let mut has_room = || {
                     scattered
                         .get_or_insert_with(|| Scattered::of(cluster))
                         .take_one(to)
                 };
-                single(cluster, allocation, want.span).filter(|_| has_room())
+                single(cluster, allocation, want.span).filter(|_| cluster.is_sure(now) && has_room())
             } else {
-                share_of(cluster, allocation, want.span)
+                let own = share_of(cluster, allocation, want.span, need);
+                let is_last = own.is_none() && need == Need::LastResort;
+                own.or_else(|| is_last.then(|| take_last_resort(cluster, allocation, want.span))?)
+            };
+            let is_coming = |piece: Piece| {
+                let owner = piece.register.owner;
+                inherited.contains(&owner) && !cluster.last_resort().contains(&owner)
             };
             match block {
                 Some(block) => self.grant(cluster, to, want.number, block),
-                None => self.refuse(cluster, allocation, inherited, to, want),
+                None if need == Need::LastResort && cluster.space().within(want.span).any(is_coming) => {}
+                None => self.refuse(cluster, allocation, to, want),
             }
         }
     }
@@ -175,16 +203,11 @@ impl Donations {
         &mut self,
         cluster: &Cluster,
         allocation: &Allocation,
-        inherited: &[Owner],
         to: Owner,
         TransferRequest {
             number, span, exact, ..
         }: TransferRequest,
     ) {
-        let mut pieces = cluster.space().within(span);
-        if pieces.any(|piece| inherited.contains(&piece.register.owner)) {
-            return;
-        }
         let in_use = exact && allocation.is_used(cluster, span.first);
         let is_known = |known: &TransferRefusal| (known.requester, known.number) == (to, number);
         if !self.refused.iter().any(is_known) && self.refused.len() < MAX_REFUSALS {
@@ -241,47 +264,45 @@ fn single(cluster: &Cluster, allocation: &Allocation, span: Span) -> Option<Span
     is_free.then_some(span)
 }
 
-/// Returns the largest aligned block of free addresses in a span that is at most half of them, or the last
-/// free address
-fn share_of(cluster: &Cluster, allocation: &Allocation, span: Span) -> Option<Span> {
-    let free = free_within(cluster, allocation, span);
-    let is_end = |address: u32| address == span.first || address == span.last;
-    let usable = |block: &Span| {
-        let ends = [span.first, span.last]
-            .into_iter()
-            .filter(|end| block.contains(*end));
-        block.len().saturating_sub(ends.count() as u64)
-    };
-    let total: u64 = free.iter().map(usable).sum();
-    if total == 0 {
-        return None;
-    }
-    let mut len = 1 << (total / 2).max(1).ilog2();
-    while len > 1 {
-        let blocks = free.iter().filter_map(|free| free.aligned(len));
-        if let Some(block) = blocks.rev().find(|block| usable(block) > 0) {
-            return Some(block);
+/// Returns the block for a request: at most half of this peer's free addresses in the subnet, or the last one
+fn share_of(cluster: &Cluster, allocation: &Allocation, subnet: Span, need: Need) -> Option<Span> {
+    let free = allocation.free_in(cluster, cluster.me(), subnet);
+    let total = usable(&free, subnet);
+    let written = cluster.space().written_by(cluster.me());
+    // Larger blocks make further donors, before this one has written as many pieces as others accept.
+    let doublings = (written / MANY_PIECES).saturating_sub(3).min(24);
+    let mut most = (BLOCK << doublings).min(total / 2);
+    if need == Need::Reserve {
+        let reserve = reserve_in(cluster, subnet);
+        most = most.min(reserve.next_power_of_two() << doublings);
+        most = most.min(total.saturating_sub(reserve));
+        if most < reserve / 4 || reserve == 0 {
+            return None;
         }
-        len /= 2;
     }
-    let ends = |free: &Span| [free.last, free.last.saturating_sub(1), free.first];
-    let is_usable = |address: &u32| free.iter().any(|free| free.contains(*address)) && !is_end(*address);
-    free.iter().flat_map(ends).find(is_usable).map(Span::one)
+    let mut tiers = Tier::ALL;
+    if written > MANY_PIECES {
+        tiers.reverse();
+    }
+    let unchosen = above_chosen_part(&free, subnet);
+    let has_plenty = usable(&unchosen, subnet) >= total / 2;
+    next_block(if has_plenty { &unchosen } else { &free }, tiers, most, subnet)
 }
 
-fn free_within(cluster: &Cluster, allocation: &Allocation, span: Span) -> Vec<Span> {
-    let open = allocation.subnets.open(span, span);
-    let own = open.iter().flat_map(|open| cluster.own_within(*open));
-    own.flat_map(|(own, _)| {
-        let uses = cluster.records().uses().within(own);
-        let elsewhere = uses.filter(|(_, user)| *user != cluster.me());
-        let elsewhere = elsewhere.map(|(address, _)| address);
-        let mut taken: Vec<u32> = allocation.held_within(own).chain(elsewhere).collect();
-        taken.sort_unstable();
-        taken.dedup();
-        free_of(own, taken)
-    })
-    .collect()
+/// Leaves out the beginning of a large subnet
+fn above_chosen_part(free: &[Free], subnet: Span) -> Vec<Free> {
+    let chosen = subnet.len() / CHOSEN_PART;
+    let skipped = if chosen < BLOCK.saturating_mul(CHOSEN_PART) {
+        0
+    } else {
+        chosen
+    };
+    let rest = Span {
+        first: subnet.first.saturating_add(skipped as u32),
+        ..subnet
+    };
+    let above = |free: &Free| free.span.meet(rest).map(|span| Free { span, ..*free });
+    free.iter().filter_map(above).collect()
 }
 
 #[cfg(test)]

@@ -251,3 +251,14 @@ impl Record {
         self
     }
 }
+
+/// Returns the kind of a part that an honest peer has encoded
+pub fn kind_of(part: &[u8]) -> &'static str {
+    use crate::wire::{Body, Part};
+    match Part::parse(part).map(|part| part.body) {
+        Ok(Body::Space(_)) => "space",
+        Ok(Body::Ledger(_)) => "ledger",
+        Ok(Body::Records(_)) => "records",
+        Ok(Body::Nothing) | Err(_) => "nothing",
+    }
+}

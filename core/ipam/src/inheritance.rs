@@ -6,12 +6,17 @@
 //! announces all donations of the removed owner that it knows of, and accepts no later ones: it passes them on
 //! to the heir. Then the heir writes itself into the registers, which also overrides donations that no
 //! peer announced.
+//!
+//! The heir does not wait for an owner that was gone before the removed one: the two have not met since, unless both
+//! went on in a partition. Of a [contested](crate::cluster::Cluster::is_contested) owner, it takes only single blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use model::later;
 
+use crate::allocation::Allocation;
+use crate::blocks::{Tier, usable, usable_in};
 use crate::cluster::Cluster;
 use crate::output::Why;
 use crate::owner::Owner;
@@ -24,6 +29,15 @@ use crate::register::Piece;
 /// by its containers show once it is back.
 const ACK_TIMEOUT: Duration = Duration::from_secs(600);
 
+/// The number of [`Timers::settle`](crate::Timers::settle) by which two hosts may notice the same failure apart
+const NOTICE_TIME: u32 = 3;
+/// The part of the free addresses of a contested owner that its heir takes at once
+const LAST_RESORT_PART: u64 = 8;
+/// The most addresses that it takes at once
+const MAX_LAST_RESORT: u64 = 256;
+/// The number of contested owners of one heir; it takes over the oldest, so that its record has room for others
+const MAX_CONTESTED: usize = MAX_LISTED_OWNERS / 2;
+
 /// This peer as an heir, and as a peer that acknowledges removals to other heirs
 #[derive(Debug, Default)]
 pub(crate) struct Inheritance {
@@ -35,6 +49,8 @@ pub(crate) struct Inheritance {
     waiting_since: BTreeMap<Owner, Instant>,
     /// Time at which the addresses can be taken over, by removed owner that all other owners acknowledged
     take_over_at: BTreeMap<Owner, Instant>,
+    /// Owners for which that time is over, and whose addresses are contested
+    contested: BTreeSet<Owner>,
     /// Time at which this peer stops waiting for the next owner that does not acknowledge
     ack_timeout: Option<Instant>,
 }
@@ -65,6 +81,7 @@ impl Inheritance {
         self.owners.clear();
         self.acks.clear();
         self.take_over_at.clear();
+        self.contested.clear();
     }
 
     /// Returns when to call [`Inheritance::step`] although nothing changed
@@ -80,16 +97,25 @@ impl Inheritance {
         self.take_over_at.retain(|owner, _| self.owners.contains(owner));
         self.waiting_since.retain(|owner, _| self.owners.contains(owner));
         self.ack_timeout = None;
-        if self.owners.is_empty() {
-            return;
-        }
-        if !cluster.holds_lease(now) {
+        // When a contest ends, the owner may have returned with donations that are still on their way.
+        self.contested
+            .retain(|owner| self.owners.contains(owner) && cluster.is_contested(*owner));
+        if !cluster.may_write(now) {
             self.take_over_at.clear();
-            return;
+            self.contested.clear();
         }
         for owner in self.owners.clone() {
-            self.inherit(cluster, owner, now);
+            if cluster.may_write(now) && !self.contested.contains(&owner) {
+                self.inherit(cluster, owner, now);
+            }
         }
+        if self.contested.len() > MAX_CONTESTED {
+            let absence = |owner: &Owner| cluster.detector().unreachable_for(*owner, now);
+            if let Some(oldest) = self.contested.iter().copied().max_by_key(absence) {
+                take_over(cluster, oldest, now);
+            }
+        }
+        cluster.set_last_resort(self.contested.iter().copied().collect());
     }
 
     fn acknowledge(&mut self, cluster: &mut Cluster) {
@@ -131,7 +157,10 @@ impl Inheritance {
             .or_insert_with(|| later(now, settle));
         if *take_over_at <= now {
             self.take_over_at.remove(&owner);
-            take_over(cluster, owner);
+            match cluster.is_contested(owner) {
+                true => _ = self.contested.insert(owner),
+                false => take_over(cluster, owner, now),
+            }
         }
     }
 
@@ -143,8 +172,13 @@ impl Inheritance {
             let record = cluster.records().get(owner);
             record.is_some_and(|record| record.acks.contains(&removed))
         };
+        let notice_time = cluster.config().timers.settle.saturating_mul(NOTICE_TIME);
+        let is_unrelated = |owner: Owner| {
+            !cluster.local().is_strict() && cluster.detector().outlasted(removed, owner, notice_time)
+        };
         let is_missing = |owner: &Owner| {
             *owner != cluster.me()
+                && !is_unrelated(*owner)
                 && ack_timeout(cluster, *owner).is_none_or(|timeout| waited < timeout)
                 && !cluster.is_dead(*owner)
                 && !has_acknowledged(*owner)
@@ -179,7 +213,28 @@ fn ack_timeout(cluster: &Cluster, owner: Owner) -> Option<Duration> {
     timeout.into_iter().chain(cluster.config().lease).min()
 }
 
-fn take_over(cluster: &mut Cluster, removed: Owner) {
+/// Takes over a small block in a subnet from the contested owner with most free addresses, at the far end of its space
+pub(crate) fn take_last_resort(cluster: &mut Cluster, allocation: &Allocation, subnet: Span) -> Option<Span> {
+    let estates = cluster.last_resort().iter();
+    let estates = estates.map(|owner| allocation.free_in(cluster, *owner, subnet));
+    let free = estates.max_by_key(|free| usable(free, subnet))?;
+    let wanted = (usable(&free, subnet) / LAST_RESORT_PART).clamp(1, MAX_LAST_RESORT);
+    let block = Tier::ALL.into_iter().rev().find_map(|tier| {
+        let end = tier.far_end();
+        let mut spans = tier.spans(&free, end).into_iter();
+        let farthest = spans.find(|span| usable_in(*span, subnet) > 0)?;
+        let ends = [wanted, wanted.saturating_add(1)].map(|len| end.of(farthest, len));
+        ends.into_iter().find(|block| usable_in(*block, subnet) > 0)
+    })?;
+    let pieces: Vec<Piece> = cluster.space().within(block).collect();
+    for Piece { span, register, .. } in pieces {
+        cluster.write(span, register.taken_over_by(cluster.me()), Why::Inherited, true);
+    }
+    Some(block)
+}
+
+fn take_over(cluster: &mut Cluster, removed: Owner, now: Instant) {
+    cluster.note_takeover(now);
     let pieces: Vec<Piece> = cluster.space().of_owner(removed, cluster.range()).collect();
     for Piece { span, register, .. } in pieces {
         cluster.write(span, register.taken_over_by(cluster.me()), Why::Inherited, true);

@@ -13,6 +13,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, clippy::arithmetic_side_effects))]
 
 mod allocation;
+mod blocks;
 mod cluster;
 mod config;
 mod configuration;
@@ -32,6 +33,7 @@ mod lease;
 mod local;
 mod machine;
 mod membership;
+mod notes;
 mod outbox;
 mod output;
 mod owner;
@@ -57,7 +59,9 @@ pub use owner::{Incarnation, Owner};
 pub use rejection::Rejection;
 pub use relay::Relay;
 pub use state::{Change, Held, State};
-pub use status::{Budget, Conflict, Entry, Inheriting, OwnerStatus, Pending, Phase, Status, Waits, Wanted};
+pub use status::{
+    Budget, Conflict, Contest, Entry, Inheriting, OwnerStatus, Pending, Phase, Status, Supply, Waits, Wanted,
+};
 pub use subnets::{Subnets, Use, choose_subnet};
 
 /// The number of owners that are stored

@@ -10,6 +10,9 @@ use crate::config::{Config, Init};
 use crate::owner::{Incarnation, Owner};
 use crate::range::Span;
 
+/// The number of [`Timers::settle`](crate::Timers::settle) in which running voters answer a peer that starts
+const ANSWER_TIME: u32 = 3;
+
 /// This peer
 #[derive(Debug)]
 pub(crate) struct Local {
@@ -22,8 +25,8 @@ pub(crate) struct Local {
     me: Owner,
     /// Time at which the state of this owner was made
     created: Incarnation,
-    /// Another peer knows a record of this owner that this peer does not know
-    has_lost_state: bool,
+    /// Another peer knows a record of this owner that this peer does not know, or of a later one
+    lost_state: Option<Owner>,
     has_left: bool,
     /// This peer only passes the replicated state on, and has no record
     is_passive: bool,
@@ -31,6 +34,10 @@ pub(crate) struct Local {
     hold_until: Instant,
     /// This peer received a record of another one, now or in an earlier run
     has_met_peers: bool,
+    /// This peer allocates and donates only while it is sure that it was not removed
+    is_strict: bool,
+    /// The subnet in which this peer keeps a reserve
+    default_subnet: Span,
 }
 
 impl Local {
@@ -41,13 +48,15 @@ impl Local {
         };
         Self {
             range: Span::of(config.range),
+            default_subnet: Span::of(config.range),
+            is_strict: false,
             config,
             rng,
             started_at: now,
             started_unix_ms: unix_ms,
             me,
             created: me.incarnation,
-            has_lost_state: false,
+            lost_state: None,
             has_left: false,
             is_passive: false,
             hold_until: now,
@@ -88,8 +97,9 @@ impl Local {
         self.created
     }
 
-    pub(crate) const fn has_lost_state(&self) -> bool {
-        self.has_lost_state
+    /// Returns the last owner of this peer that has signed a record which this peer does not know
+    pub(crate) const fn lost_state(&self) -> Option<Owner> {
+        self.lost_state
     }
 
     pub(crate) const fn has_left(&self) -> bool {
@@ -116,9 +126,33 @@ impl Local {
         self.config.identity.key()
     }
 
-    /// Returns true if this peer takes part in the first decision
+    /// Returns true if this peer may vote
     pub(crate) const fn is_elector(&self) -> bool {
-        matches!(self.config.init, Init::Consensus { .. })
+        !matches!(self.config.init, Init::Observer)
+    }
+
+    pub(crate) const fn is_strict(&self) -> bool {
+        self.is_strict
+    }
+
+    pub(crate) const fn set_strict(&mut self, is_strict: bool) {
+        self.is_strict = is_strict;
+    }
+
+    pub(crate) const fn default_subnet(&self) -> Span {
+        self.default_subnet
+    }
+
+    pub(crate) const fn set_default_subnet(&mut self, subnet: Span) {
+        self.default_subnet = subnet;
+    }
+
+    /// Returns the time until which running voters may still tell that the stored state is outdated
+    pub(crate) fn answered_by(&self) -> Instant {
+        later(
+            self.started_at,
+            self.config.timers.settle.saturating_mul(ANSWER_TIME),
+        )
     }
 
     /// Returns the time of day, whoever sets the clock since the start
@@ -129,8 +163,8 @@ impl Local {
     }
 
     /// Allocates nothing until then
-    pub(crate) const fn hold(&mut self, until: Instant) {
-        self.hold_until = until;
+    pub(crate) fn hold(&mut self, until: Instant) {
+        self.hold_until = self.hold_until.max(until);
     }
 
     pub(crate) const fn leave(&mut self) {
@@ -138,8 +172,8 @@ impl Local {
     }
 
     /// Notes that another peer knows a later record of this owner
-    pub(crate) const fn lose_state(&mut self) {
-        self.has_lost_state = true;
+    pub(crate) fn lose_state(&mut self, owner: Owner) {
+        self.lost_state = self.lost_state.max(Some(owner));
     }
 
     /// Notes a record of another peer; returns true if it is the first one
@@ -156,6 +190,6 @@ impl Local {
         let unix_ms = self.unix_ms(now);
         self.me.incarnation = Incarnation::draw(unix_ms, Some(last), &mut self.rng);
         self.created = self.me.incarnation;
-        self.has_lost_state = false;
+        self.lost_state = None;
     }
 }

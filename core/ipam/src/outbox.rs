@@ -15,6 +15,8 @@ pub(crate) struct Outbox {
     announce: Announce,
     /// Address ranges whose registers neighbors have to receive
     spans: Vec<Span>,
+    /// Those of them whose superseded registers neighbors have to receive too
+    histories: Vec<Span>,
     has_changes: bool,
     /// Outputs that have to wait until the changes are durable
     deferred: Vec<Output>,
@@ -72,6 +74,16 @@ impl Outbox {
 
     pub(crate) fn announce_space(&mut self, span: Span) {
         self.spans.push(span);
+    }
+
+    /// Announces registers together with the superseded ones that lead to them
+    pub(crate) fn announce_history(&mut self, span: Span) {
+        self.announce_space(span);
+        self.histories.push(span);
+    }
+
+    pub(crate) fn take_histories(&mut self) -> Vec<Span> {
+        std::mem::take(&mut self.histories)
     }
 
     pub(crate) fn announce_ledger(&mut self) {

@@ -96,7 +96,10 @@ pub enum Refusal {
     #[error("this peer has left the network; restart weaved to join again")]
     Left,
     /// The peer runs: only dead peers can be removed
-    #[error("peer {0} can be reached: stop it first, 'weavectl reset' there gives its addresses away")]
+    #[error(
+        "peer {0} can be reached, or its kernel still forwards: run 'weavectl reset' there, which gives its addresses \
+         away; if its weaved has stopped, run 'weavectl reset --force' there, and then rmpeer again"
+    )]
     Reachable(PeerName),
     /// This peer cannot remove itself
     #[error("{0} is this peer: 'weavectl reset' gives its addresses away")]

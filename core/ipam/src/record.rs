@@ -24,7 +24,7 @@ pub(crate) struct Record {
     pub(crate) created: Incarnation,
     /// The number of changes
     pub(crate) version: u64,
-    /// The owner takes part in the first decision
+    /// The owner is no observer; releases before 0.4.0 also clear it if a seed names the founders
     pub(crate) elector: bool,
     /// The owner requests the first decision
     pub(crate) requests_start: bool,
@@ -68,6 +68,37 @@ pub(crate) struct TransferRequest {
     pub(crate) span: Span,
     /// All of the span, a single address, rather than a part of it
     pub(crate) exact: bool,
+}
+
+/// The purpose of a request; the upper bits of its number have it, where release 0.2.0 ignores it
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Need {
+    /// A container waits
+    Container = 0,
+    /// The same, and no reachable owner has free addresses except those of removed owners
+    LastResort = 1,
+    /// No container waits, so the donor keeps its own reserve
+    Reserve = 2,
+}
+
+/// The number of bits below the need of a request
+const NUMBER_BITS: u32 = 62;
+
+impl Need {
+    /// Returns the number of a request with this need
+    pub(crate) const fn mark(self, number: u64) -> u64 {
+        ((self as u64) << NUMBER_BITS) | (number % (1 << NUMBER_BITS))
+    }
+}
+
+impl TransferRequest {
+    pub(crate) const fn need(&self) -> Need {
+        match self.number >> NUMBER_BITS {
+            1 => Need::LastResort,
+            2 => Need::Reserve,
+            _ => Need::Container,
+        }
+    }
 }
 
 /// The answer to a request that the donor cannot grant
@@ -147,6 +178,11 @@ impl Record {
             || self.nonce > 0
             || !self.requests.is_empty()
             || lists.iter().any(|list| !list.is_empty())
+    }
+
+    /// Returns true if the owner may become a voter, and should become an heir
+    pub(crate) fn is_permanent(&self) -> bool {
+        self.elector || (self.notes().is_none() && self.owner.incarnation == Incarnation::SEED)
     }
 
     /// Returns true if the owner is about to stop, or has stopped

@@ -190,3 +190,27 @@ pub struct Conflict {
     /// The other peer
     pub peer: PeerName,
 }
+
+/// The addresses of the default subnet that new containers can get
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Supply {
+    /// The number of its addresses
+    pub size: u64,
+    /// About the number of those that no container of any host has
+    pub free: u64,
+    /// The number of those that this host has without another host
+    pub own: u64,
+    /// The reason for which a new container of this host would get none
+    pub shortage: Option<Waits>,
+}
+
+/// The reason for which another host may give an address to a container at the same time
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Contest {
+    /// This peer owned it, and was removed only because it was unreachable for a lease
+    AbsentOwner(PeerName),
+    /// This host has not reached these voters for most of a lease, so they may have removed it
+    AbsentVoters(Vec<PeerName>),
+}

@@ -24,6 +24,11 @@ impl InUse {
         std::mem::take(&mut self.has_own_changed).then(|| self.own.clone())
     }
 
+    /// Returns the subnets of this host's addresses and requests that are narrower than the range
+    pub(crate) const fn own(&self) -> &BTreeSet<Ipv4Network> {
+        &self.own
+    }
+
     pub(crate) fn set_reported(&mut self, subnets: BTreeSet<Ipv4Network>) {
         self.all = &subnets | &self.own;
         self.reported = Some(subnets);

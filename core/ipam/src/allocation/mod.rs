@@ -4,6 +4,7 @@ mod dormant;
 mod in_use;
 mod request;
 mod search;
+mod supply;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -16,13 +17,14 @@ pub use self::dormant::Dormant;
 use self::request::Request;
 pub(crate) use self::request::{Kind, Removal};
 use self::search::Search;
+pub(crate) use self::supply::reserve_in;
+use crate::blocks::{Free, next_address};
 use crate::cluster::Cluster;
 use crate::output::{Event, Output, Refusal, Ticket};
 use crate::range::Span;
-use crate::record::{MAX_USES, Record, TransferRequest};
-use crate::register::Register;
+use crate::record::{MAX_USES, Need, Record, TransferRequest};
 use crate::state::Held;
-use crate::status::{Conflict, Pending, Waits};
+use crate::status::{Conflict, Contest, Pending, Waits};
 
 /// The number of requests that may wait at once
 const MAX_REQUESTS: usize = 4096;
@@ -45,9 +47,10 @@ pub(crate) struct Allocation {
     pub(crate) subnets: in_use::InUse,
 }
 
-/// Addresses that a request lacks
+/// Addresses that a request or a reserve lacks; those for containers are first in the order
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Wanted {
+    need: Need,
     span: Span,
     /// All of them, a single address, rather than some
     exact: bool,
@@ -249,6 +252,9 @@ impl Allocation {
             }
             self.requests.push(request);
         }
+        if lacking.is_empty() && !cluster.has_left() && cluster.may_allocate(now) {
+            lacking.extend(self.lacking_reserves(cluster));
+        }
         self.search(cluster, &lacking, now);
     }
 
@@ -256,6 +262,10 @@ impl Allocation {
         let ticket = request.ticket;
         match (&request.kind, &request.container) {
             (Kind::First, _) if cluster.configuration().is_some() => Outcome::Done(Output::Primed { ticket }),
+            (Kind::Removal(removal), _) if cluster.detector().reaches(removal.name) => {
+                let why = Refusal::Reachable(removal.name);
+                Outcome::Done(Output::Refused { ticket, why })
+            }
             (Kind::Removal(removal), _) => {
                 if !removal
                     .owners
@@ -274,7 +284,7 @@ impl Allocation {
             _ if !cluster.may_allocate(now) => Outcome::Waits(Waits::Fence),
             (Kind::Subnet(subnet), Some(container)) => self.serve_subnet(cluster, ticket, container, *subnet),
             (Kind::Address(address), Some(container)) => {
-                self.serve_address(cluster, ticket, container, *address)
+                self.serve_address(cluster, ticket, container, *address, now)
             }
             (Kind::Subnet(_) | Kind::Address(_) | Kind::First, _) => Outcome::Waits(Waits::Consensus),
         }
@@ -294,9 +304,12 @@ impl Allocation {
             let why = Refusal::TooSmall(subnet);
             return Outcome::Done(Output::Refused { ticket, why });
         };
-        match self.lowest_free(cluster, &self.subnets.open(hosts, Span::of(subnet))) {
+        let free = self.free_in(cluster, cluster.me(), Span::of(subnet)).into_iter();
+        let usable = free.filter_map(|free| free.span.meet(hosts).map(|span| Free { span, ..free }));
+        match next_address(&Vec::from_iter(usable)) {
             Some(address) => Outcome::Done(self.grant(cluster, ticket, container, address, subnet.prefix())),
             None => Outcome::Lacks(Wanted {
+                need: Need::Container,
                 span: Span::of(subnet),
                 exact: false,
             }),
@@ -309,9 +322,11 @@ impl Allocation {
         ticket: Ticket,
         container: &ContainerId,
         address: Ipv4Network,
+        now: Instant,
     ) -> Outcome {
         let at = u32::from(address.ip());
         let wanted = Wanted {
+            need: Need::Container,
             span: Span::one(at),
             exact: true,
         };
@@ -325,7 +340,18 @@ impl Allocation {
             let why = Refusal::OwnedByPeer { address, peer };
             return Outcome::Done(Output::Refused { ticket, why });
         }
+        let rival = cluster.contest(at, now).and_then(|contest| match contest {
+            Contest::AbsentOwner(peer) => Some(peer),
+            Contest::AbsentVoters(peers) => peers.first().copied(),
+        });
+        if let Some(peer) = rival {
+            let why = Refusal::OwnedByPeer { address, peer };
+            return Outcome::Done(Output::Refused { ticket, why });
+        }
         if cluster.own(at).is_some() {
+            if !cluster.is_sure(now) {
+                return Outcome::Waits(Waits::Fence);
+            }
             return Outcome::Done(self.grant(cluster, ticket, container, at, address.prefix()));
         }
         Outcome::Lacks(wanted)
@@ -340,20 +366,6 @@ impl Allocation {
             held.find(|(address, held)| held.container == *container && !is_fixed(address))?;
         self.dormant.remove(&address);
         Ipv4Network::new(Ipv4Addr::from(address), subnet.prefix()).ok()
-    }
-
-    /// Returns the lowest free address; or, if there are only addresses of removed owners, the highest:
-    /// containers of the removed owner may still run, and have the lowest ones
-    fn lowest_free(&self, cluster: &Cluster, open: &[Span]) -> Option<u32> {
-        let is_free = |address: &u32| !self.is_used(cluster, *address);
-        let (original, inherited): (Vec<_>, Vec<_>) = open
-            .iter()
-            .flat_map(|open| cluster.own_within(*open))
-            .partition(|(_, register)| register.epoch == 0);
-        let lowest = |(span, _): &(Span, Register)| (span.first..=span.last).find(is_free);
-        let highest = |(span, _): &(Span, Register)| (span.first..=span.last).rfind(is_free);
-        let original = original.iter().find_map(lowest);
-        original.or_else(|| inherited.iter().rev().find_map(highest))
     }
 
     fn grant(
@@ -397,11 +409,6 @@ impl Allocation {
         } else {
             self.foreign_uses(cluster)
         };
-    }
-
-    fn has_free(&self, cluster: &Cluster) -> bool {
-        let mut own = cluster.own_within(cluster.range());
-        own.any(|(span, _)| (self.held_within(span).count() as u64) < span.len())
     }
 
     /// Returns addresses of containers here that another peer owns, or that containers elsewhere use as well

@@ -6,24 +6,30 @@ use std::time::Instant;
 use model::{PeerName, later};
 use rand::RngExt;
 
+use super::supply::reserve_in;
 use super::{Allocation, Wanted};
 use crate::cluster::Cluster;
+use crate::inheritance::take_last_resort;
 use crate::owner::Owner;
 use crate::range::Span;
-use crate::record::{MAX_TRANSFER_REQUESTS, TransferRefusal, TransferRequest};
+use crate::record::{MAX_TRANSFER_REQUESTS, Need, Record, TransferRefusal, TransferRequest};
 use crate::register::Piece;
 use crate::status::Waits;
 
 /// The number of times that the wait between two rounds doubles
 const MAX_DOUBLINGS: u32 = 4;
+/// The same for a reserve, for which no container waits
+const MAX_DOUBLINGS_FOR_RESERVE: u32 = 8;
 
 /// The search for a donor
 #[derive(Debug, Default)]
 pub(super) struct Search {
-    /// The owner that received the request, and the number of the request
-    requested: Option<(Owner, u64)>,
+    /// The request that has no answer yet
+    requested: Option<TransferRequest>,
     /// Requests that were refused: they stand, so that the owner donates as soon as it can
-    refused: Vec<(Owner, u64)>,
+    refused: Vec<TransferRequest>,
+    /// Owners that did not answer in time; the mesh reaches a host for minutes after its weaved has stopped
+    silent: BTreeSet<Owner>,
     /// Time to send the request to another owner, or to all again
     retry_at: Option<Instant>,
     /// The number of times that all owners received the request
@@ -34,7 +40,7 @@ pub(super) struct Search {
 
 impl Search {
     pub(super) fn requested_from(&self) -> Option<Owner> {
-        self.requested.map(|(owner, _)| owner)
+        self.requested.map(|request| request.donor)
     }
 
     pub(super) const fn retry_at(&self) -> Option<Instant> {
@@ -50,25 +56,30 @@ impl Search {
         self.requested.is_none() && self.rounds > 0
     }
 
-    fn has_refused(&self, owner: Owner) -> bool {
-        self.refused.iter().any(|(refused, _)| *refused == owner)
-    }
-
-    /// Reads the refusal of the last request, if there is one
-    fn read_answer(&mut self, cluster: &mut Cluster, exact: bool) {
-        let Some((donor, number)) = self.requested else {
+    /// Reads the refusal of the last request, or notes that its time is over
+    fn read_answer(&mut self, cluster: &mut Cluster, now: Instant) {
+        let is_due = self.retry_at.is_some_and(|at| at <= now);
+        let Some(request) = self.requested else {
+            if is_due {
+                self.refused.clear();
+                self.retry_at = None;
+            }
             return;
         };
-        let is_answer =
-            |refusal: &&TransferRefusal| refusal.requester == cluster.me() && refusal.number == number;
+        let donor = request.donor;
+        let is_answer = |refusal: &&TransferRefusal| {
+            refusal.requester == cluster.me() && refusal.number == request.number
+        };
         let record = cluster.records().get(donor);
-        let refused = record.and_then(|record| record.refusals.iter().find(is_answer));
-        if let Some(refused) = refused {
-            if refused.in_use && exact {
+        let refusal = record.and_then(|record| record.refusals.iter().find(is_answer));
+        if let Some(refusal) = refusal {
+            if refusal.in_use && request.exact {
                 self.used_by = Some(donor.name);
                 cluster.outbox().mark_changed();
             }
-            self.refused.push((donor, number));
+            self.refused.push(request);
+        } else if is_due {
+            self.silent.insert(donor);
         } else if cluster.reaches(donor) && !cluster.is_dead(donor) {
             return;
         }
@@ -76,45 +87,35 @@ impl Search {
         self.retry_at = None;
     }
 
-    /// Asks another owner, if there is one and it is time
-    fn ask_next(&mut self, cluster: &mut Cluster, wanted: Wanted, last_number: &mut u64, now: Instant) {
-        if self.retry_at.is_some_and(|at| at <= now) {
-            if self.requested.take().is_none() {
-                self.refused.clear();
-            }
-            self.retry_at = None;
-        }
-        if self.requested.is_some() {
-            return;
-        }
-        let donor = self.choose_donor(cluster, wanted);
-        if donor.is_none() && self.retry_at.is_some() {
-            return;
-        }
-        let retry = cluster.config().timers.retry;
-        let wait = if let Some(donor) = donor {
-            *last_number = last_number.saturating_add(1);
-            self.requested = Some((donor, *last_number));
-            retry
-        } else {
-            self.rounds = self.rounds.saturating_add(1).min(MAX_DOUBLINGS);
-            retry.saturating_mul(1 << self.rounds.saturating_sub(1))
+    /// Returns a random owner that may donate for this need, weighted by the number of its addresses
+    fn choose_donor(&self, cluster: &mut Cluster, wanted: Wanted, need: Need) -> Option<Owner> {
+        let least = match need {
+            Need::Reserve => reserve_in(cluster, wanted.span).saturating_mul(2),
+            Need::Container | Need::LastResort => 1,
         };
-        self.retry_at = Some(later(now, wait));
-    }
-
-    /// Returns a random owner that may donate, weighted by the number of its addresses
-    fn choose_donor(&self, cluster: &mut Cluster, Wanted { span, exact }: Wanted) -> Option<Owner> {
-        let has_free = |owner| cluster.records().get(owner).is_some_and(|record| record.has_free);
-        let may_donate = |owner: &Owner| {
+        let may_donate = |(owner, count): &(Owner, u64)| {
+            let is_same = |refused: &TransferRequest| refused.donor == *owner && refused.need() == need;
+            // Release 0.2.0 donates an address that it has just received for a container of its own.
+            let has_to_spare = |record: &Record| {
+                need != Need::Reserve || record.notes().is_some() || record.requests.is_empty()
+            };
+            let record = cluster.records().get(*owner);
+            let has_free = record.is_some_and(|record| record.has_free && has_to_spare(record));
             *owner != cluster.me()
-                && !self.has_refused(*owner)
+                && *count >= least
+                && !self.refused.iter().any(is_same)
+                && !self.silent.contains(owner)
                 && !cluster.is_dead(*owner)
                 && cluster.reaches(*owner)
-                && (exact || has_free(*owner))
+                && (wanted.exact || has_free)
         };
-        let owners = owners_of(cluster, span).into_iter();
-        let owners: Vec<(Owner, u64)> = owners.filter(|(owner, _)| may_donate(owner)).collect();
+        let is_estate = |piece: &Piece| cluster.removed().contains(piece.register.owner);
+        let pieces = cluster.space().within(wanted.span);
+        let pieces = pieces.filter(|piece| is_estate(piece) == (need == Need::LastResort));
+        let owners: Vec<(Owner, u64)> = owners_of(cluster, pieces)
+            .into_iter()
+            .filter(may_donate)
+            .collect();
         let total: u64 = owners.iter().map(|(_, count)| count).sum();
         if total == 0 {
             return None;
@@ -128,69 +129,114 @@ impl Search {
         }
         None
     }
+
+    /// Returns the next owner to ask; the addresses of removed owners come last
+    fn next_donor(&self, cluster: &mut Cluster, wanted: Wanted) -> Option<(Owner, Need)> {
+        let needs: &[Need] = match wanted.need {
+            Need::Reserve => &[Need::Reserve],
+            Need::Container | Need::LastResort => &[Need::Container, Need::LastResort],
+        };
+        let with_donor = |need: &Need| Some((self.choose_donor(cluster, wanted, *need)?, *need));
+        needs.iter().find_map(with_donor)
+    }
+
+    /// Ends a round in which nobody has donated
+    fn pause(&mut self, cluster: &Cluster, need: Need, now: Instant) {
+        let most = match need {
+            Need::Reserve => MAX_DOUBLINGS_FOR_RESERVE,
+            Need::Container | Need::LastResort => MAX_DOUBLINGS,
+        };
+        self.rounds = self.rounds.saturating_add(1).min(most);
+        let retry = cluster.config().timers.retry;
+        let wait = retry.saturating_mul(1 << self.rounds.saturating_sub(1));
+        self.retry_at = Some(later(now, wait));
+    }
 }
 
 impl Allocation {
     /// Goes on with the searches for these addresses, and ends all others
     pub(super) fn search(&mut self, cluster: &mut Cluster, lacking: &BTreeSet<Wanted>, now: Instant) {
-        self.searches.retain(|wanted, _| lacking.contains(wanted));
-        for wanted in lacking {
-            if self.searches.len() < MAX_TRANSFER_REQUESTS {
-                self.searches.entry(*wanted).or_default();
-            }
-        }
-        let each = MAX_TRANSFER_REQUESTS
-            .checked_div(self.searches.len())
-            .unwrap_or(MAX_TRANSFER_REQUESTS);
+        let lacking: Vec<Wanted> = lacking.iter().copied().take(MAX_TRANSFER_REQUESTS).collect();
+        let each = MAX_TRANSFER_REQUESTS.checked_div(lacking.len()).unwrap_or(0);
+        let mut before = std::mem::take(&mut self.searches);
         self.transfers.clear();
-        for (wanted, search) in &mut self.searches {
-            search.read_answer(cluster, wanted.exact);
-            search.ask_next(cluster, *wanted, &mut self.last_number, now);
-            let requests = search.requested.iter().chain(search.refused.iter().rev());
-            self.transfers
-                .extend(requests.take(each).map(|(donor, number)| TransferRequest {
-                    number: *number,
-                    donor: *donor,
-                    span: wanted.span,
-                    exact: wanted.exact,
-                }));
-        }
-        let in_vain = self
-            .searches
-            .iter()
-            .filter(|(wanted, search)| !wanted.exact && search.is_in_vain());
-        let spans: Vec<Span> = in_vain.map(|(wanted, _)| wanted.span).collect();
-        for span in spans {
-            if !self.dormant.is_empty() && waits_without_donor(cluster, span) == Waits::Full {
-                self.yield_one(cluster, span);
+        for wanted in lacking {
+            let mut search = before.remove(&wanted).unwrap_or_default();
+            search.read_answer(cluster, now);
+            if search.requested.is_none() {
+                self.ask_next(cluster, wanted, &mut search, now);
             }
+            // All donors would grant a standing request for a reserve at once.
+            let standing = search.refused.iter().filter(|_| wanted.need != Need::Reserve);
+            let requests = search.requested.iter().chain(standing.rev());
+            self.transfers.extend(requests.take(each));
+            let is_for_any = !wanted.exact && wanted.need == Need::Container;
+            if is_for_any && search.is_in_vain() && waits_without_donor(cluster, wanted.span) == Waits::Full {
+                self.yield_one(cluster, wanted.span);
+            }
+            self.searches.insert(wanted, search);
         }
+    }
+
+    /// Asks another owner, or takes addresses of a removed one if nothing else is left
+    fn ask_next(&mut self, cluster: &mut Cluster, wanted: Wanted, search: &mut Search, now: Instant) {
+        let mut next = search.next_donor(cluster, wanted);
+        let is_for_container = wanted.need == Need::Container;
+        if next.is_none_or(|(_donor, need)| need == Need::LastResort)
+            && is_for_container
+            && !wanted.exact
+            && take_last_resort(cluster, self, wanted.span).is_some()
+        {
+            return;
+        }
+        if next.is_none() && !std::mem::take(&mut search.silent).is_empty() && is_for_container {
+            next = search.next_donor(cluster, wanted);
+        }
+        let Some((donor, need)) = next else {
+            if search.retry_at.is_none() {
+                search.pause(cluster, wanted.need, now);
+            }
+            return;
+        };
+        self.last_number = self.last_number.saturating_add(1);
+        search.requested = Some(TransferRequest {
+            number: need.mark(self.last_number),
+            donor,
+            span: wanted.span,
+            exact: wanted.exact,
+        });
+        search.retry_at = Some(later(now, cluster.config().timers.retry));
     }
 }
 
 /// Returns the reason for which a request waits without a donor
 pub(super) fn waits_without_donor(cluster: &Cluster, span: Span) -> Waits {
     let is_unreachable = |owner: &&Owner| **owner != cluster.me() && !cluster.reaches(**owner);
-    let owners = owners_of(cluster, span);
+    let owners = owners_of(cluster, cluster.space().within(span));
     let unreachable: BTreeSet<PeerName> = owners
         .keys()
         .filter(is_unreachable)
         .map(|owner| owner.name)
         .collect();
-    let is_inherited = |piece: &Piece| cluster.removed().contains(piece.register.owner);
+    let is_awaited = |piece: &Piece| {
+        let owner = piece.register.owner;
+        let heir = cluster.records().get(cluster.removed().resolve(owner));
+        let is_used_up = cluster.is_contested(owner) && heir.is_some_and(|heir| !heir.has_free);
+        cluster.removed().contains(owner) && !(is_used_up && piece.span.len() <= 2)
+    };
     if !unreachable.is_empty() {
         Waits::Unreachable(unreachable.into_iter().collect())
-    } else if cluster.space().within(span).any(|piece| is_inherited(&piece)) {
+    } else if cluster.space().within(span).any(|piece| is_awaited(&piece)) {
         Waits::Inheritance
     } else {
         Waits::Full
     }
 }
 
-/// Returns the number of addresses of each owner in a span, heirs in place of removed owners
-fn owners_of(cluster: &Cluster, span: Span) -> BTreeMap<Owner, u64> {
+/// Returns the number of addresses of each owner, heirs in place of removed owners
+fn owners_of(cluster: &Cluster, pieces: impl Iterator<Item = Piece>) -> BTreeMap<Owner, u64> {
     let mut owners = BTreeMap::new();
-    for piece in cluster.space().within(span) {
+    for piece in pieces {
         let owner = cluster.removed().resolve(piece.register.owner);
         let count: &mut u64 = owners.entry(owner).or_default();
         *count = count.saturating_add(piece.span.len());

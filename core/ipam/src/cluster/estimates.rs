@@ -1,20 +1,15 @@
 //! Contacts of an earlier boot, whose age only the time of day tells.
 //!
-//! That clock can be wrong, so these contacts are kept apart from the others. They let this peer allocate addresses
-//! that it owns, and nothing else: no donation, no inheritance, no report about the lease of another owner.
+//! That clock can be wrong, so these contacts are kept apart from the others. They show that this peer's own
+//! addresses are not contested, and nothing else: they lead to no report about the lease of another owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
-
-use model::later;
 
 use super::Cluster;
 use crate::configuration::is_quorum;
 use crate::owner::Owner;
 use crate::time::sure_for;
-
-/// The number of [`Timers::settle`](crate::Timers::settle) in which running voters answer a peer that starts
-const ANSWER_TIME: u32 = 3;
 
 /// The least step of the time of day that is told from the drift of two clocks
 const MIN_STEP: Duration = Duration::from_secs(1);
@@ -23,26 +18,20 @@ const MIN_STEP: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Estimates {
     contacts: BTreeMap<Owner, Instant>,
-    /// Until this time, voters may still tell that the state is outdated: it may come from a backup
-    used_from: Option<Instant>,
     /// The sum of the forward steps of the time of day since the start
     stepped: Duration,
 }
 
 impl Cluster {
     /// Continues with estimated contacts
-    pub(crate) fn restore_estimates(&mut self, contacts: Vec<(Owner, Instant)>, now: Instant) {
-        if !contacts.is_empty() {
-            let wait = self.config().timers.settle.saturating_mul(ANSWER_TIME);
-            self.estimates.used_from = Some(later(now, wait));
-            self.estimates.contacts.extend(contacts);
-        }
+    pub(crate) fn restore_estimates(&mut self, contacts: Vec<(Owner, Instant)>) {
+        self.estimates.contacts.extend(contacts);
     }
 
     /// Turns all restored contacts into estimates
-    pub(crate) fn doubt_contacts(&mut self, now: Instant) {
+    pub(crate) fn doubt_contacts(&mut self) {
         let contacts = self.peers.take_contacts();
-        self.restore_estimates(contacts, now);
+        self.restore_estimates(contacts);
     }
 
     /// Returns the estimates that no contact of this boot has replaced, to store them
@@ -67,25 +56,8 @@ impl Cluster {
         true
     }
 
-    /// Returns the time at which the estimates begin to count
-    pub(crate) const fn estimates_used_from(&self) -> Option<Instant> {
-        self.estimates.used_from
-    }
-
-    /// Returns true if this peer may give addresses that it owns to its containers
-    pub(crate) fn may_allocate(&self, now: Instant) -> bool {
-        let has_waited = self.estimates.used_from.is_some_and(|from| from <= now);
-        let has_waited = has_waited && self.local.hold_until() <= now;
-        self.holds_lease(now) || (has_waited && self.has_estimated_lease(now))
-    }
-
-    /// Returns true if this peer saw too few voters lately, also by the time of day
-    pub(crate) fn is_suspended(&self, now: Instant) -> bool {
-        self.is_fenced(now) && !self.has_estimated_lease(now)
-    }
-
     /// Returns true if this peer saw a quorum lately by the time of day, and no voter contradicts that
-    fn has_estimated_lease(&self, now: Instant) -> bool {
+    pub(super) fn has_estimated_lease(&self, now: Instant) -> bool {
         let (Some(configuration), Some(lease)) = (self.configuration(), self.config().lease) else {
             return false;
         };

@@ -95,7 +95,10 @@ impl Cluster {
         }
         let may_shrink = voters.len() > MIN_VOTERS && staying.len() > MIN_VOTERS / 2;
         let mut holders = self.space().holdings().keys();
-        if !may_shrink && !holders.any(|owner| !voters.contains(owner) && self.stays(*owner)) {
+        let may_vote = |owner: &Owner| self.records().get(*owner).is_some_and(Record::is_permanent);
+        if !may_shrink
+            && !holders.any(|owner| !voters.contains(owner) && self.stays(*owner) && may_vote(owner))
+        {
             return vec![];
         }
         let outgoing = voters.difference(&staying).copied();

@@ -1,7 +1,7 @@
 //! Owners that are alive, reachable or removed, and this peer's own lease.
 //!
-//! An owner that a quorum did not see for a lease is removed, and others allocate its addresses. So this peer
-//! allocates only while it is sure that it was not removed: it saw a quorum of the voters within four fifths of the
+//! An owner that a quorum did not see for a lease is removed, and its addresses are [contested](super::contest).
+//! This peer is sure that it was not removed while it saw a quorum of the voters within four fifths of the
 //! lease, and none of them reports its lease as expired or took part in a decision that this peer does not know.
 //! Two quorums have a voter in common, so an owner that one quorum saw was not removed by another. The
 //! last fifth allows for clocks that differ, and for messages that are on their way.
@@ -13,7 +13,7 @@ use model::later;
 
 use super::Cluster;
 use crate::config::Init;
-use crate::configuration::{Configuration, Slot, is_quorum};
+use crate::configuration::{Configuration, is_quorum};
 use crate::owner::Owner;
 use crate::record::Record;
 use crate::time::{part, sure_for};
@@ -40,27 +40,8 @@ impl Cluster {
         self.records().is_succeeded(owner) && !self.has_stake(owner) && !self.estates().iter().any(is_heir_of)
     }
 
-    /// Returns true if the record is of a reachable owner that follows another ledger, of another lineage or of a
-    /// fork, where it may not be removed
-    ///
-    /// Without its record this peer would count less support for the other ledger than others do, and the two
-    /// ledgers would never be merged.
-    pub(super) fn follows_another_ledger(&self, record: &Record) -> bool {
-        let own = self
-            .configuration()
-            .map_or(Slot::NONE, |configuration| configuration.slot);
-        let slot = record.slot;
-        let is_other = slot.lineage != own.lineage || slot.index >= own.index;
-        let latest = self.records().latest(record.owner.name);
-        slot.lineage != Slot::NONE.lineage
-            && is_other
-            && !record.left
-            && self.detector().reaches(record.owner.name)
-            && latest.is_none_or(|latest| latest <= record.owner)
-    }
-
     /// Returns the owner that inherits from another: the peer whose operator declared that dead, its peer's present
-    /// owner, or the owner with the fewest addresses
+    /// owner, or the owner with the fewest addresses, if possible no observer
     pub(crate) fn heir(&self, of: Option<Owner>) -> Option<Owner> {
         let is_fit = |owner: &Owner| {
             !self.is_dead(*owner)
@@ -79,8 +60,9 @@ impl Cluster {
         };
         let successor = |of: Owner| self.records().latest(of.name).filter(is_fit);
         let smallest = || {
-            let all = self.records().iter().map(|record| record.owner).filter(is_fit);
-            all.min_by_key(|owner| (self.space().addresses_of(*owner), *owner))
+            let fit = self.records().iter().filter(|record| is_fit(&record.owner));
+            let order = |record: &&Record| (!record.is_permanent(), self.space().addresses_of(record.owner));
+            fit.min_by_key(order).map(|record| record.owner)
         };
         of.and_then(declarer)
             .or_else(|| of.and_then(successor))

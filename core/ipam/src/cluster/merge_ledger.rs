@@ -7,26 +7,33 @@
 //! | a removal by a decision of a fork | with the signatures of a quorum of the voters of its slot; by fewer, as a forced removal |
 //! | a forced removal | with the signature of the heir, which was an owner or a voter, if the owner is dead or has been unreachable for longer than a restart takes |
 //! | a later configuration without the decisions that lead to it | if less than a quorum of the known voters is reachable and follows the known one, and at least as many voters support the received one |
-//! | a configuration of a fork | if more voters follow it than the known one; of equally many, the later one |
+//! | a configuration of a fork, or an earlier one that voters stay with | if more voters follow it than the known one; of equally many, the later one |
 //! | the first configuration that this peer hears of | if one of its founders or voters supports it |
 //! | a configuration of another lineage | if more owners support it; of equally many, the older lineage |
 //! | this peer's own removal | also without a proof, in the run that migrated its state: migrations drop decisions |
-//! | removed owners | with the configuration, except reachable ones |
+//! | removed owners | with the configuration, except reachable ones; [void removals](super::revival) are taken back |
 //!
-//! An owner counts if it is reachable, and supports the lineage that its signed record names.
+//! An owner counts if it is reachable, and supports the lineage that its signed record names. For the known
+//! configuration it also counts while it may be about to connect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use model::later;
 use replica::Keys;
 
 use super::Cluster;
-use crate::configuration::{Configuration, Lineage, is_quorum};
+use crate::configuration::{Configuration, is_quorum};
 use crate::decision::{Accepted, Decision, ForcedRemoval, Heir, Removal, Value};
 use crate::electorate::Electorate;
 use crate::owner::Owner;
 use crate::rejection::Rejection;
 use crate::wire::{Hints, Ledger, MAX_REMOVED, hint};
+
+/// The number of heirs of one owner that this peer may have missed
+const MAX_SKIPPED_GENERATIONS: u64 = 16;
+/// The number of [`Timers::settle`](crate::Timers::settle) in which voters catch up with the decisions of this peer
+const CATCH_UP_TIME: u32 = 3;
 
 impl Cluster {
     /// Accepts what is proved of a ledger; returns true if anything was new
@@ -50,11 +57,16 @@ impl Cluster {
             }
         }
         if let Some(configuration) = &ledger.configuration {
-            if self.merge_configuration(configuration, ledger, now) {
+            if self.merge_configuration(configuration, ledger, false, now) {
                 is_news = true;
-            } else if self.membership.is_rival(configuration) {
-                self.reject(Rejection::NoSupport);
-                self.membership.add_rival(ledger.clone());
+            } else if self.configuration() != Some(configuration) {
+                if self.membership.is_rival(configuration) {
+                    self.reject(Rejection::NoSupport);
+                    self.note_early_part();
+                }
+                let catch_up_time = self.config().timers.settle.saturating_mul(CATCH_UP_TIME);
+                self.membership
+                    .add_rival(ledger.clone(), later(now, catch_up_time));
             }
         }
         is_news |= self.merge_removed(ledger) | self.merge_own_removal(ledger);
@@ -71,14 +83,15 @@ impl Cluster {
         if rivals.is_empty() {
             return;
         }
-        for rival in rivals {
+        for (rival, lasts_from) in rivals {
             let Some(configuration) = rival.configuration.clone() else {
                 continue;
             };
-            if self.merge_configuration(&configuration, &rival, now) {
+            let has_lasted = lasts_from <= now;
+            if self.merge_configuration(&configuration, &rival, has_lasted, now) {
                 self.outbox.announce_ledger();
-            } else if self.membership.is_rival(&configuration) {
-                self.membership.add_rival(rival);
+            } else if self.membership.is_rival(&configuration) || !has_lasted {
+                self.membership.add_rival(rival, lasts_from);
             }
         }
         self.plan_early_request();
@@ -144,22 +157,20 @@ impl Cluster {
     /// Accepts the removals of a decision beside the known ones: two parts of a network without a quorum may each
     /// have decided
     fn merge_removals(&mut self, decision: &Decision, hints: &Hints, keys: &dyn Keys) -> bool {
-        let Value::Next { remove, .. } = &decision.value else {
-            return false;
-        };
-        let news = remove.iter().filter_map(|removal| self.new_heir(removal));
-        let news: Vec<(Owner, Heir)> = news.collect();
+        let news = decision
+            .removals()
+            .iter()
+            .filter_map(|removal| self.new_heir(removal));
+        let news: Vec<(Owner, Heir)> = news.filter(|(owner, _heir)| !self.lives_on(*owner)).collect();
         if news.is_empty() || self.configuration().is_none() || decision.slot >= self.membership.next_slot() {
             return false;
         }
         let past_voters = self.membership.past_voters();
-        let before = decision.slot.index.checked_sub(1);
-        let voters = before.and_then(|before| past_voters.get(&before)).cloned();
         let mut known = self.known().clone();
         known.extend(past_voters.values().flatten());
         let verified = self.verify(decision, hints, keys, |voter| known.contains(&voter));
         let by = verified.signers();
-        let is_decided = is_quorum(&voters.unwrap_or_default(), &by);
+        let is_decided = self.membership.is_decided(&verified);
         let accepted_another = |owner: &Owner| self.membership.accepted_another(*owner, decision);
         let is_single = !by.is_empty() && !by.iter().any(accepted_another);
         let mut is_news = false;
@@ -198,8 +209,8 @@ impl Cluster {
     }
 
     /// Returns true if another owner is dead, or has been unreachable for longer than a restart takes
-    fn is_away(&self, owner: Owner) -> bool {
-        owner.name != self.me().name && (self.is_dead(owner) || self.detector().is_absent(owner))
+    pub(super) fn is_away(&self, owner: Owner) -> bool {
+        self.is_dead(owner) || (owner.name != self.me().name && self.detector().is_absent(owner))
     }
 
     /// Returns true if it is, or was, an owner or a voter
@@ -209,7 +220,14 @@ impl Cluster {
             || self.membership.was_voter(owner)
     }
 
-    fn merge_configuration(&mut self, other: &Configuration, ledger: &Ledger, now: Instant) -> bool {
+    /// Follows another configuration; `has_lasted` if its voters have had the time to follow the known one
+    fn merge_configuration(
+        &mut self,
+        other: &Configuration,
+        ledger: &Ledger,
+        has_lasted: bool,
+        now: Instant,
+    ) -> bool {
         let is_followed = match self.configuration() {
             None => {
                 let mut parties = other.founders.union(&other.voters);
@@ -220,7 +238,9 @@ impl Cluster {
             }
             Some(own) => {
                 let is_later = own.order() < other.order() && self.may_have_missed(own, other);
-                is_later || (self.membership.is_fork(other) && self.is_outweighed(own, other))
+                // Voters that stay with an earlier configuration refuse the decisions after it.
+                let is_fork = self.membership.is_fork(other) || (has_lasted && own != other);
+                is_later || (is_fork && self.is_outweighed(own, other))
             }
         };
         if !is_followed {
@@ -228,9 +248,15 @@ impl Cluster {
         }
         if self.membership.lineage() != Some(other.slot.lineage) {
             self.membership.clear_decisions();
+        } else {
+            let left = self.membership.leave_fork(other, &ledger.decisions);
+            self.keep_titles(&left);
+            self.note_cut_off();
         }
+        self.has_changed_chain = true;
         self.add_decisions(ledger.decisions.iter().cloned());
         self.set_configuration(other.clone(), false, now);
+        self.membership.recall_voters();
         // Nothing proves the removals, so reachable owners are not removed.
         for (owner, heir) in &ledger.removed {
             if self.reaches(*owner) {
@@ -239,29 +265,37 @@ impl Cluster {
                 self.remove(*owner, *heir);
             }
         }
+        // Before the election, which would repeat a decision of the fork while the other voters count as dead
+        self.revive_living();
         true
     }
 
-    /// Accepts removals by the known configuration of owners that were reachable when this peer received it
+    /// Accepts removals of the known configuration without a proof, of owners that are away
     fn merge_removed(&mut self, ledger: &Ledger) -> bool {
         if ledger.configuration.is_none() || ledger.configuration.as_ref() != self.configuration() {
             return false;
         }
         let mut is_news = false;
         for (owner, heir) in &ledger.removed {
-            // No decision will bring a removal from before a migration, and so few are never pruned.
-            let is_migrated = self.membership.lineage().is_some_and(Lineage::is_migrated);
-            let is_missing =
-                is_migrated && self.removed().len() < MAX_REMOVED / 2 && !self.removed().contains(*owner);
-            if !self.known().contains(owner) && !is_missing {
+            // So few are never pruned, and would not come back again and again.
+            let has_room = self.removed().len() < MAX_REMOVED / 2 || self.known().contains(owner);
+            let is_later = match self.removed().get(*owner) {
+                Some(known) => known.is_less(*heir),
+                None => has_room,
+            };
+            if !is_later {
                 continue;
             }
-            if self.may_be_removed(*owner, *heir) {
-                self.membership.add_missed(*owner);
-                is_news |= self.remove(*owner, *heir);
-            } else {
+            // The decisions with the generations in between may have been those of a fork.
+            let generation = heir.generation.saturating_sub(MAX_SKIPPED_GENERATIONS);
+            if !self.may_be_removed(*owner, Heir { generation, ..*heir }) {
                 self.note_early_part();
+                continue;
             }
+            if self.known().contains(owner) {
+                self.membership.add_missed(*owner);
+            }
+            is_news |= self.remove(*owner, *heir);
         }
         is_news
     }
@@ -321,37 +355,56 @@ impl Cluster {
         let count = |configuration: &Configuration| {
             let follows = |owner: &&Owner| {
                 let record = self.records().get(**owner);
-                record.is_some_and(|record| record.slot == configuration.slot) && self.reaches(**owner)
+                let is_own = self.configuration() == Some(configuration);
+                record.map_or(is_own, |record| record.slot == configuration.slot)
+                    && self.counts_for(**owner, configuration)
             };
             configuration.voters.iter().filter(follows).count()
         };
-        let me = usize::from(own.voters.contains(&self.me()));
-        (count(own).saturating_add(me), own.order()) < (count(other), other.order())
+        // Records name only the slot, so the others count this peer for each configuration of its slot.
+        let weight = |configuration: &Configuration| {
+            let has_me = configuration.slot == own.slot && configuration.voters.contains(&self.me());
+            count(configuration).saturating_add(has_me.into())
+        };
+        (weight(own), own.order()) < (weight(other), other.order())
     }
 
     /// Returns the number of reachable owners that support the lineage
     fn support(&self, configuration: &Configuration) -> usize {
-        let owners = self.records().iter().map(|record| record.owner);
+        let mut owners: BTreeSet<Owner> = self.records().iter().map(|record| record.owner).collect();
+        owners.extend(&configuration.voters);
         owners
+            .into_iter()
             .filter(|owner| self.is_supporter(*owner, configuration))
             .count()
     }
 
     fn is_supporter(&self, owner: Owner, configuration: &Configuration) -> bool {
-        (owner == self.me() || self.reaches(owner)) && self.supports(owner, configuration)
+        (owner == self.me() || self.counts_for(owner, configuration)) && self.supports(owner, configuration)
+    }
+
+    /// Returns true if the owner is reachable; for the known configuration also if it may be about to connect
+    ///
+    /// Otherwise the first neighbor of a host that has just started would outweigh all others.
+    fn counts_for(&self, owner: Owner, configuration: &Configuration) -> bool {
+        let may_connect =
+            || owner != self.me() && !self.is_away(owner) && !self.detector().reaches(owner.name);
+        self.reaches(owner) || (self.configuration() == Some(configuration) && may_connect())
     }
 
     fn supports(&self, owner: Owner, configuration: &Configuration) -> bool {
         let record = self.records().get(owner);
-        record.is_some_and(|record| record.slot.lineage == configuration.slot.lineage)
+        // Records of others are stored only from time to time.
+        let is_own = self.configuration() == Some(configuration);
+        record.map_or(is_own, |record| record.slot.lineage == configuration.slot.lineage)
     }
 
     /// Returns true if the voters may have decided without this peer: no quorum follows the known configuration
     fn may_have_missed(&self, own: &Configuration, later: &Configuration) -> bool {
         let follows = |owner: &&Owner| {
             let record = self.records().get(**owner);
-            let follows = record.is_some_and(|record| record.slot <= own.slot) && !self.is_dead(**owner);
-            **owner == self.me() || (self.reaches(**owner) && follows)
+            let follows = record.is_none_or(|record| record.slot <= own.slot) && !self.is_dead(**owner);
+            **owner == self.me() || (self.counts_for(**owner, own) && follows)
         };
         let followers: BTreeSet<Owner> = own.voters.iter().filter(follows).copied().collect();
         let supporters = later

@@ -28,6 +28,10 @@ impl Cluster {
         let mut news = Vec::new();
         for record in records {
             if !self.is_relevant(&record) {
+                // The mesh may be about to reach a removed owner.
+                if self.removed().contains(record.owner) && !self.detector().reaches(record.owner.name) {
+                    self.note_early_part();
+                }
                 continue;
             }
             match self.check(&record, keys, now) {
@@ -56,14 +60,14 @@ impl Cluster {
         let (owner, me) = (record.owner, self.me());
         // A later owner of this peer's own name shows that this peer lost a state.
         let is_own = owner.name == me.name && owner > me;
-        let is_removed = self.removed().contains(owner) && !is_own && !self.follows_another_ledger(record);
+        let is_removed = self.removed().contains(owner) && !is_own && !self.may_live(record);
         !is_removed && !self.is_obsolete_owner(owner) && self.records().is_news(record)
     }
 
     /// Stores the record; returns false if it is one of this owner that this peer lost
     fn receive(&mut self, record: &Record, now: Instant) -> bool {
-        if record.owner.name == self.me().name {
-            self.local.lose_state();
+        if record.owner.name == self.me().name && record.owner >= self.me() {
+            self.local.lose_state(record.owner);
             if record.owner == self.me() {
                 return false;
             }

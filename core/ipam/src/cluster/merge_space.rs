@@ -22,6 +22,9 @@ const MAX_REPLACED: usize = 4 * MAX_PIECES_OF_WRITER;
 /// The number of known pieces that postponed ones are compared with in one step
 const MAX_RECHECKED: usize = 65_536;
 
+/// The number of rivals of one message that are passed on; the next comparison brings the others
+const MAX_DISPUTED: usize = 256;
+
 /// The work that one message may still cause
 struct Budget {
     compared: usize,
@@ -32,8 +35,15 @@ impl Cluster {
     /// Accepts registers that are authorized; returns the pieces of which something was new
     ///
     /// The pieces are returned as they were received, so that neighbors receive no more than this peer did.
-    pub(crate) fn merge_pieces(&mut self, pieces: Vec<Piece>, hints: &Hints, keys: &dyn Keys) -> Vec<Piece> {
+    pub(crate) fn merge_pieces(
+        &mut self,
+        pieces: &[Piece],
+        hints: &Hints,
+        keys: &dyn Keys,
+        now: Instant,
+    ) -> Vec<Piece> {
         let mut news = Vec::new();
+        let mut disputed = Vec::new();
         let mut budget = Budget {
             compared: MAX_COMPARED,
             replaced: MAX_REPLACED,
@@ -44,13 +54,60 @@ impl Cluster {
                 self.reject(Rejection::OtherLineage);
                 continue;
             }
-            match self.authorize(&piece, hints, keys, &mut budget) {
-                Ok(spans) if self.accept(&piece, &spans) => news.push(piece),
+            match self.authorize(piece, hints, keys, &mut budget) {
+                Ok(spans) if self.accept(piece, &spans) => news.push(*piece),
                 Ok(_) => {}
-                Err(why) => self.reject(why),
+                Err(why) => {
+                    self.reject(why);
+                    if why != Rejection::NoTitle {
+                        continue;
+                    }
+                }
+            }
+            // A writer may have a title to some of the addresses only.
+            if disputed.len() < MAX_DISPUTED && self.has_met(piece.register.writer) && self.is_rival(piece) {
+                disputed.push(piece.span);
             }
         }
+        let is_history = |piece: &&Piece| disputed.iter().any(|span| span.meet(piece.span).is_some());
+        let history = pieces
+            .iter()
+            .filter(|piece| Some(piece.register.lineage) == lineage);
+        for piece in history.filter(is_history) {
+            if self.note_disputed(piece, hints, keys, now) && !news.contains(piece) {
+                news.push(*piece);
+            }
+        }
+        let own_lineage = pieces
+            .iter()
+            .filter(|piece| Some(piece.register.lineage) == lineage);
+        for piece in own_lineage.take(MAX_PIECES_OF_WRITER) {
+            let unreleased = self.unreleased(piece);
+            if unreleased.is_empty() || !self.note_disputed(piece, hints, keys, now) {
+                continue;
+            }
+            match self.removed().resolve(piece.register.owner) == self.me() {
+                true => unreleased.iter().for_each(|present| self.release(present)),
+                false => news.push(*piece),
+            }
+        }
+        news.sort_by_key(|piece| piece.register);
         news
+    }
+
+    fn is_rival(&self, piece: &Piece) -> bool {
+        let mut known = self.space().within(piece.span).take(MAX_DISPUTED);
+        known.any(|known| known.register < piece.register)
+    }
+
+    /// Keeps a rival or a piece of its history, if it is signed; returns true if neighbors should get it
+    fn note_disputed(&mut self, piece: &Piece, hints: &Hints, keys: &dyn Keys, now: Instant) -> bool {
+        let writer = piece.register.writer;
+        let is_valid = self.disputes.get(piece) == Some(*piece)
+            || (self.disputes.has_room_for(writer)
+                && self.has_met(writer)
+                && self.verify_piece(piece, hints, keys).is_ok());
+        is_valid && self.keep_disputed(*piece, now)
     }
 
     /// Returns the parts of a piece, each of one known piece, that are new and authorized
@@ -162,7 +219,7 @@ impl Cluster {
     }
 
     /// Accepts parts of a piece as far as there is room; returns true if anything was new
-    fn accept(&mut self, piece: &Piece, spans: &[Span]) -> bool {
+    pub(super) fn accept(&mut self, piece: &Piece, spans: &[Span]) -> bool {
         let (mut is_news, mut is_full) = (false, false);
         for span in spans {
             let piece = Piece {
@@ -296,7 +353,9 @@ mod tests {
 
     fn receive(test: &mut TestCluster, piece: Piece) {
         let hints = [(owner(1).name, identity(1).key())];
-        let news = test.cluster.merge_pieces(vec![piece], &hints, &DerivedKeys);
+        let news = test
+            .cluster
+            .merge_pieces(&[piece], &hints, &DerivedKeys, test.now);
         assert_eq!(news, [piece]);
     }
 

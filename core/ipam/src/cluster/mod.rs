@@ -8,6 +8,9 @@
 //!  Outbox       changes to persist and to announce
 //! ```
 
+mod contest;
+mod disagreement;
+mod dispute;
 mod doubt;
 mod estimates;
 mod handover;
@@ -17,6 +20,7 @@ mod merge_records;
 mod merge_space;
 mod reconfigure;
 mod references;
+mod revival;
 #[cfg(test)]
 pub(crate) mod testing;
 
@@ -29,6 +33,8 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use replica::{IdentityKey, Keys};
 
+use self::disagreement::Disagreements;
+use self::dispute::Disputes;
 use self::estimates::Estimates;
 use self::handover::Handover;
 use self::references::References;
@@ -62,12 +68,20 @@ pub(crate) struct Cluster {
     follows_references: bool,
     /// Addresses that this peer came to own since the last call of [`Cluster::take_gained`]
     gained: Vec<Span>,
+    /// This peer has taken a configuration without its decision, or a removal back, since [`Cluster::take_new_chain`]
+    has_changed_chain: bool,
     /// The stored state may be outdated
     is_doubtful: bool,
     rejections: Rejections,
     early: EarlyParts,
     estimates: Estimates,
     handover: Handover,
+    disputes: Disputes,
+    disagreements: Disagreements,
+    /// Owners whose removal was void, and had made this peer their heir; other hosts may still accept it
+    revived: BTreeSet<Owner>,
+    /// Contested owners whose addresses this peer may take
+    last_resort: Vec<Owner>,
     outbox: Outbox,
 }
 
@@ -98,12 +112,17 @@ impl Cluster {
             ownership: Ownership::default(),
             references: OnceCell::new(),
             follows_references: false,
+            has_changed_chain: false,
             is_doubtful: false,
             gained: vec![],
             rejections: Rejections::default(),
             early: EarlyParts::default(),
             estimates: Estimates::default(),
             handover: Handover::default(),
+            disputes: Disputes::default(),
+            disagreements: Disagreements::default(),
+            revived: BTreeSet::new(),
+            last_resort: vec![],
             outbox: Outbox::default(),
         }
     }
@@ -162,6 +181,10 @@ impl Cluster {
 
     pub(crate) const fn local(&self) -> &Local {
         &self.local
+    }
+
+    pub(crate) const fn local_mut(&mut self) -> &mut Local {
+        &mut self.local
     }
 
     pub(crate) const fn me(&self) -> Owner {
@@ -307,10 +330,17 @@ impl Cluster {
         self.membership.take_changed()
     }
 
+    /// Returns true, once, after this peer has taken a configuration without its decision, or a removal back
+    pub(crate) const fn take_new_chain(&mut self) -> bool {
+        std::mem::replace(&mut self.has_changed_chain, false)
+    }
+
     /// Returns the number of addresses that owners have, also as heirs
     pub(crate) fn addresses_of(&self, owners: &BTreeSet<Owner>) -> u64 {
         let holdings = self.space().holdings().iter();
-        let theirs = holdings.filter(|(owner, _)| owners.contains(&self.removed().resolve(**owner)));
+        let is_theirs =
+            |owner: Owner| owners.contains(&owner) || owners.contains(&self.removed().resolve(owner));
+        let theirs = holdings.filter(|(owner, _)| is_theirs(**owner));
         theirs.map(|(_, count)| count).sum()
     }
 
@@ -323,8 +353,14 @@ impl Cluster {
     }
 
     /// Returns when to call [`Cluster::advance`] although nothing changed
-    pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
-        self.early.absent_at
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        let due = [
+            self.early.absent_at,
+            self.membership.next_rival_after(self.detector().last_run()),
+            self.disputes.poll_timeout(),
+            self.disagreements.poll_timeout(),
+        ];
+        due.into_iter().flatten().min()
     }
 
     /// Requests the parts again that were rejected too early
@@ -358,6 +394,8 @@ impl Cluster {
         self.outbox.persist_peers();
         if self.holds_lease(now) {
             self.peers.confirm_older(self.config().tick(), now);
+        }
+        if self.may_write(now) {
             self.tidy();
         }
     }
@@ -367,8 +405,8 @@ impl Cluster {
         let me = self.me();
         // With a later owner of this name, this peer lost that state, and its clock was set back.
         let later = self.records().latest(me.name).max(self.last_own_voter());
-        let last = later.unwrap_or(me).max(me);
-        let has_lost_state = self.local.has_lost_state() || last > me;
+        let last = later.max(self.local.lost_state()).unwrap_or(me).max(me);
+        let has_lost_state = self.local.lost_state().is_some() || last > me;
         if self.has_left() || !(self.removed().contains(me) || has_lost_state) {
             return None;
         }
@@ -425,10 +463,10 @@ impl Cluster {
 
     /// Gives all addresses to an heir, if this peer may; returns the heir
     pub(crate) fn leave(&mut self, now: Instant) -> Option<Owner> {
-        let is_sure = self.holds_lease(now);
+        let may_write = self.may_write(now);
         self.local.leave();
         let heir = self.heir(Some(self.me()));
-        if let Some(heir) = heir.filter(|_| is_sure) {
+        if let Some(heir) = heir.filter(|_| may_write) {
             let own: Vec<(Span, Register)> = self.own_within(self.range()).collect();
             for (span, register) in own {
                 self.write(span, register.donated_to(heir), Why::Given, true);
@@ -441,7 +479,7 @@ impl Cluster {
     pub(crate) fn forget_removed(&mut self) {
         let is_obsolete = |record: &&Record| {
             let owner = record.owner;
-            let is_removed = self.removed().contains(owner) && !self.follows_another_ledger(record);
+            let is_removed = self.removed().contains(owner) && !self.may_live(record);
             owner != self.me() && (is_removed || self.is_obsolete_owner(owner))
         };
         let suspects = self.suspects().into_iter();
@@ -459,8 +497,10 @@ impl Cluster {
         if is_pruned || !obsolete.is_empty() {
             self.forget_references();
         }
-        let (me, removed) = (self.local.me(), self.membership.removed());
-        self.peers.forget(&obsolete, me, |owner| removed.contains(owner));
+        // A declaration also ends the contest for the addresses of a removed owner.
+        let removed = self.membership.removed();
+        let is_gone = |owner| removed.contains(owner) && self.ownership.space().addresses_of(owner) == 0;
+        self.peers.forget(&obsolete, self.local.me(), is_gone);
     }
 
     /// Forgets sightings and keys of owners that nothing refers to
@@ -476,6 +516,7 @@ impl Cluster {
         self.follows_references = true;
         let mut known = self.known().clone();
         known.extend(self.records().iter().map(|record| record.owner));
+        known.extend(self.estates());
         self.peers.follow(&known, now);
         if self.peers.keys().len() > known.len() {
             let mut names: BTreeSet<PeerName> = known.iter().map(|owner| owner.name).collect();
@@ -524,5 +565,6 @@ impl Cluster {
     fn reject(&mut self, why: Rejection) {
         let count = self.rejections.entry(why).or_default();
         *count = count.saturating_add(1);
+        self.disagreements.note(why);
     }
 }

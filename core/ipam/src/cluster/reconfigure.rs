@@ -166,6 +166,9 @@ impl Cluster {
         if self.is_cut_off() {
             self.membership.add_missed(owner);
         }
+        if self.revived.remove(&owner) {
+            self.sign_removal(owner);
+        }
         self.forget_references();
         self.ownership.recheck(self.range());
         let heir = heir.heir;
@@ -183,11 +186,26 @@ impl Cluster {
         };
         for owner in owners {
             if self.remove(*owner, heir) {
-                let removal =
-                    ForcedRemoval::sign(*owner, heir.generation, heir.heir, &self.config().identity);
-                self.add_forced_removal(removal);
-                self.outbox.announce_ledger();
+                self.sign_removal(*owner);
             }
+        }
+    }
+
+    /// Signs the removals of abandoned decisions that made this peer an heir
+    pub(super) fn keep_titles(&mut self, abandoned: &[Decision]) {
+        let me = self.me();
+        let removals = abandoned.iter().flat_map(Decision::removals);
+        for removal in removals.filter(|removal| removal.heir.heir == me && !removal.expired) {
+            self.sign_removal(removal.owner);
+        }
+    }
+
+    /// Proves to others that this peer is an heir of a removed owner, and so the writer of what it has taken over
+    fn sign_removal(&mut self, owner: Owner) {
+        let me = self.me();
+        if self.removed().contains(owner) && !self.membership.has_forced_removal(owner, me) {
+            self.add_forced_removal(ForcedRemoval::sign(owner, 0, me, &self.config().identity));
+            self.outbox.announce_ledger();
         }
     }
 

@@ -7,6 +7,7 @@
 mod admissible;
 mod proposal;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
@@ -61,8 +62,8 @@ impl Election {
         self.promises.clear();
     }
 
-    /// Forgets the vote: this peer became another owner
-    pub(crate) fn handle_renewal(&mut self) {
+    /// Forgets the vote: this peer became another owner, or follows another chain of configurations
+    pub(crate) fn forget_vote(&mut self) {
         self.vote = None;
         self.propose_at = None;
     }
@@ -242,13 +243,17 @@ fn decided(cluster: &Cluster, slot: Slot, electorate: &Electorate) -> Option<Dec
 
 /// Returns the value that was accepted in the greatest ballot, of those that this peer finds admissible
 fn last_accepted(cluster: &Cluster, slot: Slot, electorate: &Electorate) -> Option<(Ballot, Value)> {
-    let accepted = votes(cluster, slot, electorate).filter_map(|(owner, vote)| {
-        let accepted = vote.accepted.as_ref()?;
-        let counts = owner == cluster.me() || admissible::is_admissible(cluster, &accepted.value, electorate);
-        counts.then_some((accepted.ballot, &accepted.value))
-    });
-    let last = accepted.max_by_key(|(ballot, _)| *ballot);
-    last.map(|(ballot, value)| (ballot, value.clone()))
+    let accepted =
+        votes(cluster, slot, electorate).filter_map(|(owner, vote)| Some((owner, vote.accepted.as_ref()?)));
+    let mut accepted: Vec<(Owner, &Accepted)> = accepted.collect();
+    // Most voters have accepted the same value, and the test of a first configuration reads all its founders.
+    accepted.sort_by_key(|(owner, accepted)| Reverse((accepted.ballot, *owner == cluster.me())));
+    accepted
+        .dedup_by(|(_, later), (_, earlier)| later.ballot == earlier.ballot && later.value == earlier.value);
+    let (_owner, last) = accepted.into_iter().find(|(owner, accepted)| {
+        *owner == cluster.me() || admissible::is_admissible(cluster, &accepted.value, electorate)
+    })?;
+    Some((last.ballot, last.value.clone()))
 }
 
 #[cfg(test)]

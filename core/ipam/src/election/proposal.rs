@@ -101,7 +101,7 @@ fn next_voters(
     voters
 }
 
-/// Returns reachable owners without a vote, those with the most addresses first: most depends on them
+/// Returns reachable owners without a vote that are no observers, those with the most addresses first: most depends on them
 fn candidates(
     cluster: &Cluster,
     configuration: &Configuration,
@@ -114,6 +114,7 @@ fn candidates(
             || cluster.is_stopping(*owner)
             || (cluster.has_left() && *owner == cluster.me()))
             && (*owner == cluster.me() || cluster.reaches(*owner))
+            && cluster.records().get(*owner).is_some_and(Record::is_permanent)
     };
     let holders = cluster.space().holdings().iter();
     let mut candidates: Vec<(Reverse<u64>, Owner)> = holders

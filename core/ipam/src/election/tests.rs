@@ -98,6 +98,6 @@ fn forgets_vote_as_another_owner() {
     test.receive(1, |record| record.vote = Some(promise(ballot(5, 1))));
     test.advance(Duration::from_secs(1));
     step(&mut election, &mut test);
-    election.handle_renewal();
+    election.forget_vote();
     assert_eq!((election.vote(), election.poll_timeout()), (None, None));
 }

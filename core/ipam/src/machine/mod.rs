@@ -28,6 +28,7 @@ use crate::inheritance::Inheritance;
 use crate::lease::Lease;
 use crate::output::{Event, Output, Refusal, Ticket};
 use crate::owner::Owner;
+use crate::range::Span;
 use crate::state::{Held, State};
 
 /// One peer's part in allocating the addresses of a range
@@ -80,6 +81,20 @@ impl Ipam {
         let mut ipam = Self::new(config, None, None, unix_ms, rng, now);
         ipam.cluster.set_passive();
         ipam
+    }
+
+    /// Lets this peer allocate and donate only while it is sure that the voters have not removed it
+    pub fn set_strict(&mut self, is_strict: bool, now: Instant) {
+        self.cluster.local_mut().set_strict(is_strict);
+        self.react_soon(now);
+    }
+
+    /// Sets the subnet in which this peer keeps a reserve of free addresses; at first it is the range
+    pub fn set_default_subnet(&mut self, subnet: Ipv4Network, now: Instant) {
+        if let Some(subnet) = Span::of(subnet).meet(self.cluster.range()) {
+            self.cluster.local_mut().set_default_subnet(subnet);
+        }
+        self.react_soon(now);
     }
 
     /// Requests the lowest free host address of the subnet; the same container gets the same one again
@@ -151,7 +166,10 @@ impl Ipam {
 
     /// Updates the peers that the mesh reaches: at each change, and as often as the driver likes
     pub fn reachable(&mut self, peers: &BTreeSet<PeerName>, now: Instant) {
-        if self.cluster.set_reachable(peers, now) {
+        // A driver may list this peer too, which would then count twice among the voters that follow a ledger.
+        let mut others = peers.clone();
+        others.remove(&self.cluster.me().name);
+        if self.cluster.set_reachable(&others, now) {
             self.react_soon(now);
         }
     }
@@ -183,13 +201,14 @@ impl Ipam {
 
     /// Returns true if the peer owns addresses, or may come to own some
     pub fn knows(&self, name: PeerName) -> bool {
-        self.cluster.known().iter().any(|owner| owner.name == name)
+        let mut owners = self.cluster.known().iter().chain(self.cluster.estates());
+        owners.any(|owner| owner.name == name)
     }
 
     /// Removes a dead peer by an operator's decision
     pub fn remove_peer(&mut self, ticket: Ticket, name: PeerName, now: Instant) {
         let cluster = &mut self.cluster;
-        let known = cluster.known().iter().copied();
+        let known = cluster.known().iter().chain(cluster.estates()).copied();
         let owners: BTreeSet<Owner> = known.filter(|owner| owner.name == name).collect();
         let refusal = if name == cluster.me().name {
             Some(Refusal::Itself(name))
@@ -252,7 +271,7 @@ impl Ipam {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let holds = [
             Some(self.cluster.local().hold_until()),
-            self.cluster.estimates_used_from(),
+            Some(self.cluster.local().answered_by()),
         ];
         let is_ahead = |until: &Instant| *until > self.cluster.detector().last_run();
         let hold = holds.into_iter().flatten().filter(is_ahead).min();
@@ -263,7 +282,7 @@ impl Ipam {
             self.election.poll_timeout(),
             self.inheritance.poll_timeout(),
             self.allocation.poll_timeout(),
-            hold.filter(|_| self.allocation.has_requests()),
+            hold,
         ];
         due.into_iter().flatten().min()
     }

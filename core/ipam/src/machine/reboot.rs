@@ -13,7 +13,7 @@ impl Ipam {
     /// Creates the machine of a peer whose host has booted since the last [`Output::Keep`](crate::Output::Keep)
     ///
     /// `stored_unix_ms` is the time of day of that output, and `unix_ms` the present one. If they show that the lease
-    /// still runs, the peer allocates from its own addresses without an answer of the voters.
+    /// still runs, the addresses of the peer are not contested.
     pub fn rebooted(
         config: Config,
         state: Option<State>,
@@ -24,7 +24,7 @@ impl Ipam {
     ) -> Self {
         let away = time_away(stored_unix_ms, unix_ms, config.tick());
         let mut ipam = Self::new(config, state, away, unix_ms, rng, now);
-        ipam.cluster.doubt_contacts(now);
+        ipam.cluster.doubt_contacts();
         ipam
     }
 

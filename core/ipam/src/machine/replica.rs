@@ -25,7 +25,11 @@ impl Replica for Ipam {
         // Who hears of a vote, or of an heir, has to have heard of the addresses before.
         let cluster = &mut self.cluster;
         let spans = cluster.outbox().take_spans().into_iter();
-        let pieces: Vec<Piece> = spans.flat_map(|span| cluster.space().within(span)).collect();
+        let histories = cluster.outbox().take_histories().into_iter();
+        let superseded = histories.flat_map(|span| cluster.ownership().superseded().within(span));
+        let mut pieces: Vec<Piece> = superseded.collect();
+        pieces.sort_by_key(|piece| piece.register);
+        pieces.extend(spans.flat_map(|span| cluster.space().within(span)));
         let mut parts = parts::space_parts(cluster, &pieces);
         let announce = cluster.outbox().take_announce();
         let ledger = announce.ledger.then(|| parts::ledger_part(cluster));
@@ -88,7 +92,7 @@ impl Replica for Ipam {
 
     fn merge(
         &mut self,
-        _neighbor: PeerName,
+        neighbor: PeerName,
         part: &[u8],
         keys: &dyn Keys,
         now: Instant,
@@ -108,7 +112,7 @@ impl Replica for Ipam {
         let news = match body {
             Body::Nothing => None,
             Body::Space(pieces) => {
-                let news = self.cluster.merge_pieces(pieces, &hints, keys);
+                let news = self.cluster.merge_pieces(&pieces, &hints, keys, now);
                 (!news.is_empty()).then_some(Body::Space(news))
             }
             Body::Ledger(ledger) => {
@@ -120,7 +124,11 @@ impl Replica for Ipam {
                 (!news.is_empty()).then_some(Body::Records(news))
             }
         };
-        if news.is_some() || self.cluster.local().has_lost_state() || self.cluster.outbox().has_changes() {
+        self.cluster.blame(neighbor, now);
+        if news.is_some()
+            || self.cluster.local().lost_state().is_some()
+            || self.cluster.outbox().has_changes()
+        {
             self.react_soon(now);
         } else {
             self.cluster.advance(now);

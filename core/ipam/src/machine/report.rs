@@ -1,8 +1,8 @@
 //! The status for operators.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ipnetwork::Ipv4Network;
 use model::PeerName;
@@ -15,7 +15,9 @@ use crate::owner::Owner;
 use crate::ownership::{MAX_PIECES, MAX_SUPERSEDED, MAX_UNPROVEN};
 use crate::peers::MAX_RECORD_BYTES;
 use crate::rejection::Rejection;
-use crate::status::{Budget, Conflict, Entry, Inheriting, OwnerStatus, Pending, Phase, Status, Waits};
+use crate::status::{
+    Budget, Conflict, Contest, Entry, Inheriting, OwnerStatus, Pending, Phase, Status, Supply, Waits,
+};
 use crate::wire::{MAX_DECISIONS, MAX_REMOVED};
 
 impl Ipam {
@@ -66,6 +68,42 @@ impl Ipam {
         }
         let unreachable = self.cluster.unreachable_voters().into_iter();
         unreachable.map(|owner| owner.name).collect()
+    }
+
+    /// Returns the supply of addresses in the default subnet; none before the first configuration
+    pub fn supply(&self) -> Option<Supply> {
+        let allocates = self.cluster.configuration().is_some() && !self.cluster.has_left();
+        allocates.then(|| self.allocation.supply(&self.cluster))
+    }
+
+    /// Returns the reason for which an address that a user has chosen is refused although no container is known there
+    pub fn contest(&self, address: Ipv4Addr, now: Instant) -> Option<Contest> {
+        self.cluster.contest(address.into(), now)
+    }
+
+    /// Returns the peers that were removed by their lease and may still run, each with its number of addresses
+    pub fn contested(&self) -> Vec<(PeerName, u64)> {
+        let estates = self.cluster.estates().iter();
+        let contested = estates.filter(|owner| self.cluster.is_contested(**owner));
+        let addresses = |owner: &Owner| (owner.name, self.cluster.space().addresses_of(*owner));
+        contested.map(addresses).collect()
+    }
+
+    /// Returns the reachable peers that run with another lease, each with that lease
+    pub fn other_leases(&self) -> Vec<(PeerName, Option<Duration>)> {
+        let milliseconds = |lease: Option<Duration>| lease.map(|lease| lease.as_millis());
+        let own = milliseconds(self.cluster.config().lease);
+        let records = self.cluster.records().iter();
+        let reachable = records.filter(|record| self.cluster.reaches(record.owner));
+        let leases = reachable.filter_map(|record| Some((record.owner.name, record.notes()?.lease)));
+        leases
+            .filter(|(_peer, lease)| milliseconds(*lease) != own)
+            .collect()
+    }
+
+    /// Returns the neighbors whose statements this peer has rejected again and again, each with the last reason
+    pub fn disagreements(&self) -> impl Iterator<Item = (PeerName, Rejection)> {
+        self.cluster.lasting_disagreements()
     }
 
     /// Returns the addresses that containers of this host and of another one have
@@ -146,7 +184,16 @@ impl Ipam {
             addresses: *addresses,
             reachable: *owner == self.cluster.me() || self.cluster.reaches(*owner),
         };
-        let mut owners: Vec<OwnerStatus> = self.cluster.space().holdings().iter().map(status).collect();
+        let mut holdings: BTreeMap<Owner, u64> = BTreeMap::new();
+        for (owner, addresses) in self.cluster.space().holdings() {
+            let holder = match self.cluster.is_contested(*owner) {
+                true => self.cluster.removed().resolve(*owner),
+                false => *owner,
+            };
+            let sum = holdings.entry(holder).or_default();
+            *sum = sum.saturating_add(*addresses);
+        }
+        let mut owners: Vec<OwnerStatus> = holdings.iter().map(status).collect();
         owners.sort_by_key(|status| (status.owner != self.cluster.me(), status.owner));
         owners
     }
@@ -155,7 +202,7 @@ impl Ipam {
         let inheriting = self.cluster.estates().iter().map(|owner| {
             let owner = *owner;
             let heir = self.cluster.removed().resolve(owner);
-            let unheard = if heir == self.cluster.me() {
+            let unheard = if heir == self.cluster.me() && !self.cluster.last_resort().contains(&owner) {
                 self.inheritance.missing_acks(&self.cluster, owner, now)
             } else {
                 BTreeSet::new()

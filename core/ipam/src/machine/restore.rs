@@ -253,12 +253,17 @@ fn restore(cluster: &mut Cluster, stored: Stored, away: Option<Duration>, now: I
     };
     let (seen, estimated): (Vec<_>, Vec<_>) =
         peers.seen.into_iter().partition(|(_, ago)| ago & ESTIMATED == 0);
-    cluster.restore_estimates(estimated.into_iter().filter_map(last_seen).collect(), now);
+    cluster.restore_estimates(estimated.into_iter().filter_map(last_seen).collect());
     let seen = seen.into_iter().filter_map(last_seen).collect();
     // A migration drops the records of others: without any, this peer has met none since then.
     let is_migrated = cluster.membership().lineage().is_some_and(Lineage::is_migrated);
     if is_earlier || (is_migrated && peers.records.is_empty()) {
         cluster.set_migrated();
+    }
+    let was_absent = away.is_none_or(|away| away >= cluster.config().timers.retry);
+    // An earlier release may have left a dispute, which it could not settle.
+    if was_absent || record.notes().is_none_or(|notes| notes.yields) {
+        cluster.note_cut_off();
     }
     cluster.restore_peers(record, peers.records, keys, seen);
     // Neighbors that did not receive the last change receive it now.

@@ -6,6 +6,7 @@ use model::later;
 
 use super::Ipam;
 use crate::configuration::Slot;
+use crate::notes::Notes;
 use crate::output::Event;
 use crate::record::Record;
 
@@ -27,6 +28,7 @@ impl Ipam {
             }
         }
         self.cluster.forget_strangers(now);
+        self.cluster.review_disagreements(now);
         self.lease.report_fence(&mut self.cluster, now);
         self.allocation.report_conflicts(&mut self.cluster);
         self.cluster.answer_stop();
@@ -42,10 +44,13 @@ impl Ipam {
     fn react(&mut self, now: Instant) {
         self.cluster.review_doubt(now);
         self.cluster.retry_rivals(now);
+        self.cluster.revive_living();
         self.cluster.retry_postponed();
         self.cluster.forget_removed();
         self.follow_configuration();
         self.renew_if_removed(now);
+        self.cluster.review_contact(now);
+        self.cluster.settle_disputes(now);
         self.lease.confirm(&mut self.cluster, now);
         self.election.step(&mut self.cluster, now);
         self.follow_configuration();
@@ -66,6 +71,11 @@ impl Ipam {
 
     /// Tells the machines of a new configuration
     fn follow_configuration(&mut self) {
+        if self.cluster.take_new_chain() {
+            self.election.forget_vote();
+            // The election reads this peer's vote from its record, like all others.
+            self.publish();
+        }
         if self.cluster.take_new_configuration() {
             let slot = self
                 .cluster
@@ -80,7 +90,7 @@ impl Ipam {
     fn renew_if_removed(&mut self, now: Instant) {
         if let Some(before) = self.cluster.renew_if_removed(now) {
             self.lease.handle_renewal();
-            self.election.handle_renewal();
+            self.election.forget_vote();
             self.inheritance.handle_renewal();
             self.donations.handle_renewal();
             let now = self.cluster.me();
@@ -98,6 +108,11 @@ impl Ipam {
         self.inheritance.report(&mut record);
         self.donations.report(&mut record);
         self.allocation.report(cluster, &mut record);
+        record.set_notes(Notes {
+            lease: cluster.config().lease,
+            used: self.allocation.used_roughly(cluster),
+            yields: cluster.yields(),
+        });
         self.cluster.publish(record);
     }
 }

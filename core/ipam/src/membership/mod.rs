@@ -12,7 +12,7 @@ use replica::encoding::encode;
 use self::forced::ForcedRemovals;
 use self::heirs::Heirs;
 pub(crate) use self::removed::Removed;
-use crate::configuration::{Configuration, Lineage, Slot};
+use crate::configuration::{Configuration, Lineage, Slot, is_quorum};
 use crate::decision::{Decision, ForcedRemoval, Heir, Value};
 use crate::owner::Owner;
 use crate::wire::{Ledger, MAX_DECISION_BYTES, MAX_DECISIONS, MAX_REMOVED};
@@ -36,11 +36,13 @@ pub(crate) struct Membership {
     forced: ForcedRemovals,
     removed: Removed,
     heirs: Heirs,
+    /// Owners that were removed only because their lease ended
+    expired: BTreeSet<Owner>,
     /// Owners that were removed while this peer was cut off from a quorum: it may know of donations that the
     /// heirs did not receive
     missed: BTreeSet<Owner>,
-    /// Ledgers that too few voters support so far
-    rivals: VecDeque<Ledger>,
+    /// Ledgers that too few voters support so far, each with the time from which it has lasted
+    rivals: VecDeque<(Ledger, Instant)>,
 }
 
 impl Membership {
@@ -55,6 +57,7 @@ impl Membership {
             forced: ForcedRemovals::default(),
             removed: Removed::default(),
             heirs: Heirs::default(),
+            expired: BTreeSet::new(),
             missed: BTreeSet::new(),
             rivals: VecDeque::new(),
         }
@@ -215,6 +218,60 @@ impl Membership {
         is_new
     }
 
+    /// Takes back a removal that its owner has refused
+    pub(crate) fn revive(&mut self, owner: Owner) {
+        self.removed.revive(owner);
+        self.missed.remove(&owner);
+        self.forced.retain(|removed| removed != owner);
+        self.list_heirs();
+    }
+
+    /// Returns true if a quorum of the voters of its time has signed the decision
+    pub(crate) fn is_decided(&self, decision: &Decision) -> bool {
+        let before = decision.slot.index.checked_sub(1);
+        let voters = before.and_then(|before| self.past_voters.get(&before));
+        voters.is_some_and(|voters| is_quorum(voters, &decision.signers()))
+    }
+
+    /// Returns true if the known decisions remove the owner because its lease ended, and for no other reason
+    pub(crate) fn is_removed_by_lease(&self, owner: Owner) -> bool {
+        self.expired.contains(&owner)
+    }
+
+    /// Takes the voters of the configurations that this peer has skipped from the decisions, where these agree
+    pub(crate) fn recall_voters(&mut self) {
+        let last = self.next_slot().index;
+        for of_slot in self.decisions.chunk_by(|one, other| one.slot == other.slot) {
+            if let [first, others @ ..] = of_slot
+                && let Value::Next { voters, .. } = &first.value
+                && first.slot.index < last
+                && others.iter().all(|other| other.is_same(first))
+            {
+                let past = self.past_voters.entry(first.slot.index);
+                past.or_insert_with(|| voters.iter().copied().collect());
+            }
+        }
+    }
+
+    /// Forgets the own branch of the chain, before this peer follows another one with these decisions; returns
+    /// the decisions of that branch
+    pub(crate) fn leave_fork(&mut self, other: &Configuration, theirs: &[Decision]) -> Vec<Decision> {
+        let is_own = |decision: &&Decision| !theirs.iter().any(|their| their.is_same(decision));
+        let known_to_them = theirs.first().map_or(0, |first| first.slot.index);
+        let own = self
+            .decisions
+            .iter()
+            .filter(is_own)
+            .map(|decision| decision.slot.index);
+        let first_own = own.filter(|index| *index >= known_to_them).min();
+        let from = first_own.unwrap_or(u64::MAX).min(other.next_slot().index);
+        self.past_voters.retain(|index, _voters| *index < from);
+        let of_branch = self
+            .decisions
+            .extract_if(.., |decision| decision.slot.index >= from);
+        of_branch.collect()
+    }
+
     /// Notes that this peer was cut off from a quorum when an owner was removed
     pub(crate) fn add_missed(&mut self, owner: Owner) {
         self.missed.insert(owner);
@@ -294,20 +351,24 @@ impl Membership {
     }
 
     /// Stores a ledger that too few voters support: their records, or the contact to them, may follow
-    pub(crate) fn add_rival(&mut self, ledger: Ledger) {
-        let lineage = |of: &Ledger| {
-            of.configuration
-                .as_ref()
-                .map(|configuration| configuration.slot.lineage)
-        };
-        self.rivals.retain(|rival| lineage(rival) != lineage(&ledger));
-        self.rivals.push_back(ledger);
+    pub(crate) fn add_rival(&mut self, ledger: Ledger, lasts_from: Instant) {
+        let is_same = |(rival, _lasts_from): &(Ledger, Instant)| rival.configuration == ledger.configuration;
+        let known = self.rivals.iter().position(is_same);
+        let known = known.and_then(|at| self.rivals.remove(at));
+        self.rivals
+            .push_back((ledger, known.map_or(lasts_from, |(_rival, earlier)| earlier)));
         while self.rivals.len() > MAX_RIVALS {
             self.rivals.pop_front();
         }
     }
 
-    pub(crate) fn take_rivals(&mut self) -> VecDeque<Ledger> {
+    /// Returns the next time at which a rival has lasted
+    pub(crate) fn next_rival_after(&self, time: Instant) -> Option<Instant> {
+        let times = self.rivals.iter().map(|(_rival, lasts_from)| *lasts_from);
+        times.filter(|lasts_from| *lasts_from > time).min()
+    }
+
+    pub(crate) fn take_rivals(&mut self) -> VecDeque<(Ledger, Instant)> {
         std::mem::take(&mut self.rivals)
     }
 
@@ -326,11 +387,18 @@ impl Membership {
     }
 
     fn list_heirs(&mut self) {
-        let removals = self.decisions.iter().flat_map(|decision| match &decision.value {
-            Value::First { .. } => &[][..],
-            Value::Next { remove, .. } => remove,
-        });
-        let decided = removals.map(|removal| (removal.owner, removal.heir.heir));
+        let removals = || self.decisions.iter().flat_map(Decision::removals);
+        let by_lease = removals().filter(|removal| removal.expired);
+        self.expired = by_lease.map(|removal| removal.owner).collect();
+        let for_other_reasons = removals().filter(|removal| !removal.expired);
+        let forced_owners = self.forced.iter().map(|removal| removal.owner);
+        for owner in for_other_reasons
+            .map(|removal| removal.owner)
+            .chain(forced_owners)
+        {
+            self.expired.remove(&owner);
+        }
+        let decided = removals().map(|removal| (removal.owner, removal.heir.heir));
         let forced = self.forced.iter().map(|removal| (removal.owner, removal.signer));
         self.heirs = Heirs::new(&self.removed, decided.chain(forced));
     }

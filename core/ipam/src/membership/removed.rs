@@ -43,6 +43,11 @@ impl Removed {
         }
     }
 
+    /// Takes back a removal
+    pub(crate) fn revive(&mut self, owner: Owner) {
+        self.0.remove(&owner);
+    }
+
     /// Returns the last heir of an owner: itself, if it is not removed
     ///
     /// Of owners that are heirs of each other, all of them removed, it is the lowest.

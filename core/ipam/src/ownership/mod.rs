@@ -18,6 +18,7 @@
 //! A peer that was away receives the superseded registers first, which lead from the owner that it knows to the
 //! present one.
 
+pub(crate) mod descent;
 mod pieces;
 mod space;
 mod superseded;

@@ -254,6 +254,13 @@ impl FailureDetector {
         self.last_seen.get(&owner).is_some_and(is_recent)
     }
 
+    /// Returns true if this peer saw one owner for some time after the other one had become unreachable
+    pub(crate) fn outlasted(&self, owner: Owner, other: Owner, by: Duration) -> bool {
+        let other_lost_at = self.last_seen.get(&other).max(self.known_since.get(&other));
+        let times = other_lost_at.zip(self.last_seen.get(&owner));
+        !self.reaches(other.name) && times.is_some_and(|(lost_at, seen_at)| later(*lost_at, by) <= *seen_at)
+    }
+
     /// Returns for how long the owner has been unreachable; zero if it is reachable
     pub(crate) fn unreachable_for(&self, owner: Owner, now: Instant) -> Duration {
         if self.reachable.contains(&owner.name) {

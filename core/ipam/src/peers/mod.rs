@@ -100,11 +100,15 @@ impl Peers {
     }
 
     /// Drops records and declarations that no longer matter
-    pub(crate) fn forget(&mut self, obsolete: &[Owner], me: Owner, is_removed: impl Fn(Owner) -> bool) {
+    pub(crate) fn forget(&mut self, obsolete: &[Owner], me: Owner, is_gone: impl Fn(Owner) -> bool) {
         for owner in obsolete {
             self.records.remove(*owner);
         }
-        self.declared_dead.retain(|owner| !is_removed(*owner));
+        let lives = |owner: Owner| {
+            self.detector.reaches(owner.name) && self.records.latest(owner.name) == Some(owner)
+        };
+        self.declared_dead
+            .retain(|owner| !is_gone(*owner) && !lives(*owner));
         let declared = self.records.notable().flat_map(|record| &record.declared_dead);
         self.all_declared_dead = declared.chain(&self.declared_dead).copied().collect();
         self.all_declared_dead.remove(&me);

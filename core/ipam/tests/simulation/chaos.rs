@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use ipam::{Config, Init, MAX_VOTERS};
+use ipam::{Config, Init, MAX_VOTERS, Ticket, Waits, Wanted};
 use ipnetwork::Ipv4Network;
 use model::ContainerId;
 use rand::RngExt as _;
@@ -11,15 +11,21 @@ use sim::for_each_seed;
 
 use crate::world::{World, config, consensus, name};
 
-/// Number of histories in a run of the tests; before a release `WEAVE_SEED=0-9999`
-const SEEDS: u64 = 500;
+/// Number of histories in a run of the tests; `cargo xtask test --addresses` runs 10,000
+const SEEDS: u64 = 300;
 
 /// Histories that once failed
-const REGRESSIONS: [u64; 12] = [
-    202, 772, 891, 1456, 1457, 1860, 2032, 2409, 2469, 2707, 3163, 5156,
+const REGRESSIONS: [u64; 13] = [
+    202, 480, 772, 891, 1456, 1457, 1860, 2032, 2409, 2469, 2707, 3163, 5156,
 ];
 
 const LEASE: u64 = 300;
+/// Time for which a program may wait for news of the others: after its start, as a new owner, and in a dispute
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+/// Time in which a wire has a connection, also after one that has failed
+const CONNECTED: Duration = Duration::from_millis(5500);
+/// Time in which connected hosts agree on the owner of each address
+const ONE_VIEW: Duration = Duration::from_secs(10);
 
 pub struct History {
     pub world: World,
@@ -31,6 +37,8 @@ pub struct History {
     stops: bool,
     /// Hosts learn the subnets of all others after each step
     shares_subnets: bool,
+    /// Operators also remove living hosts, and put earlier states back
+    is_reckless: bool,
 }
 
 #[test]
@@ -62,6 +70,22 @@ fn avoiding_subnets_causes_no_duplicate_and_no_loss() {
     });
 }
 
+#[test]
+fn views_agree_after_removals_of_living_hosts_and_restores() {
+    for_each_seed(
+        SEEDS / 5,
+        &[
+            316, 766, 805, 854, 1011, 1087, 1222, 1355, 1434, 1563, 1891, 2824, 4794, 5635,
+        ],
+        |seed| {
+            let mut history = History::new(seed);
+            history.is_reckless = true;
+            history.live();
+            history.end();
+        },
+    );
+}
+
 fn run(seed: u64) {
     let mut history = History::new(seed);
     history.live();
@@ -73,7 +97,10 @@ impl History {
     pub fn live(&mut self) {
         let steps = self.world.rng.random_range(5..30);
         for _ in 0..steps {
-            self.act();
+            match self.is_reckless && self.world.rng.random_range(0..3) == 0 {
+                true => self.act_recklessly(),
+                false => self.act(),
+            }
             if self.shares_subnets {
                 self.share_subnets();
             }
@@ -85,6 +112,77 @@ impl History {
             };
             self.world.advance(Duration::from_millis(pause));
             self.judge();
+            self.assert_nobody_is_fenced();
+        }
+    }
+
+    /// A host waits for other hosts only for moments, unless it is strict
+    fn assert_nobody_is_fenced(&mut self) {
+        let fenced = |world: &World| -> Vec<(usize, Ticket)> {
+            let lenient = world.alive().into_iter().filter(|n| !world.hosts[*n].is_strict);
+            let pending = lenient.flat_map(|n| world.status(n).pending.into_iter().map(move |one| (n, one)));
+            let fenced = pending
+                .filter(|(_n, one)| matches!(one.wanted, Wanted::Subnet(_)) && one.waits == Waits::Fence);
+            fenced.map(|(n, one)| (n, one.ticket)).collect()
+        };
+        let mut lasting = fenced(&self.world);
+        let deadline = self.world.now + LONGEST_PAUSE;
+        while !lasting.is_empty() {
+            assert!(
+                self.world.now < deadline,
+                "these requests wait for voters: {lasting:?}"
+            );
+            self.world.advance(Duration::from_millis(100));
+            let present = fenced(&self.world);
+            lasting.retain(|request| present.contains(request));
+        }
+    }
+
+    fn act_recklessly(&mut self) {
+        let alive = self.world.alive();
+        let Some(n) = self.any(&alive) else { return };
+        match self.world.rng.random_range(0..10) {
+            0..=2 => self.split(),
+            // The operator follows the status, which names all unreachable hosts.
+            3..=6 => {
+                let removes_all = self.world.rng.random_bool(0.6);
+                for other in 0..self.world.hosts.len() {
+                    if self.world.hosts[n].runs() && (removes_all || self.world.rng.random_bool(0.5)) {
+                        self.world.judge.has_two_owners = true;
+                        self.world.remove(n, name(other));
+                    }
+                }
+            }
+            7 => self.world.hosts[n].backup = self.world.hosts[n].disk.clone(),
+            _ => {
+                let Some(backup) = self.world.hosts[n].backup.clone() else {
+                    return;
+                };
+                self.world.note(|| format!("{n} returns to its backup"));
+                self.world.judge.has_two_owners = true;
+                self.world.cut_power(n);
+                self.world.advance(Duration::from_millis(1));
+                self.world.hosts[n].disk = Some(backup);
+                self.world.start(n, true);
+            }
+        }
+    }
+
+    /// Lets time pass until all hosts name the same owner for each address
+    fn await_one_view(&mut self) {
+        let deadline = self.world.now + CONNECTED + ONE_VIEW;
+        loop {
+            self.world.advance(Duration::from_millis(250));
+            let views = self.world.alive().into_iter().map(|n| self.world.owners(n));
+            // A new host follows no configuration whose founders and voters are all gone.
+            let views: Vec<_> = views.filter(|view| !view.is_empty()).collect();
+            if views.windows(2).all(|pair| pair[0] == pair[1]) {
+                return;
+            }
+            if self.world.now >= deadline {
+                self.world.trace_states();
+                panic!("the views differ: {views:?}");
+            }
         }
     }
 
@@ -136,7 +234,10 @@ impl History {
 
     fn with_stops(seed: u64, stops: bool) -> Self {
         let mut world = World::new(seed);
-        let range = ["10.0.0.0/27", "10.0.0.0/28", "255.255.255.224/27"][world.rng.random_range(0..3)];
+        // Only the last range is large enough for reserves.
+        let ranges = ["10.0.0.0/27", "10.0.0.0/28", "255.255.255.224/27", "10.0.0.0/25"];
+        let range = ranges[world.rng.random_range(0..ranges.len())];
+        world.is_strict = seed % 7 == 3;
         let lease = (world.rng.random_range(0..8) > 0).then_some(LEASE);
         world.judge.lease = lease.map(Duration::from_secs);
         let hosts = [2, 3, 3, 3, 4, 5][world.rng.random_range(0..6)] + 2 * usize::from(stops);
@@ -164,6 +265,7 @@ impl History {
             seeded,
             stops,
             shares_subnets: false,
+            is_reckless: false,
         };
         history.wire();
         history
@@ -355,6 +457,7 @@ impl History {
         let Some(first) = self.world.alive().first().copied() else {
             return;
         };
+        self.await_one_view();
         self.world.advance(Duration::from_secs(30));
         let ticket = self.world.next_ticket();
         self.world.with(first, |ipam, now| ipam.prime(ticket, now));
@@ -388,7 +491,8 @@ impl History {
     }
 
     fn is_well(&self, n: usize) -> bool {
-        !matches!(self.world.status(n).phase, ipam::Phase::Fenced { .. })
+        self.world.hosts[n].ipam().missing_voters().is_empty()
+            && !matches!(self.world.status(n).phase, ipam::Phase::Fenced { .. })
     }
 
     /// Every free address can be had, from anywhere

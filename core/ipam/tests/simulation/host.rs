@@ -41,6 +41,10 @@ pub struct Host {
     pub wakes: Option<Duration>,
     /// It never comes back
     pub buried: bool,
+    /// Its program allocates only while it is sure of its lease
+    pub is_strict: bool,
+    /// Its disk at an earlier time
+    pub backup: Option<State>,
 }
 
 impl Host {
@@ -61,6 +65,8 @@ impl Host {
             heard_links: BTreeMap::new(),
             wakes: None,
             buried: false,
+            is_strict: false,
+            backup: None,
         }
     }
 
@@ -101,6 +107,7 @@ impl Host {
             true => Ipam::rebooted(config, disk, self.kept_day, day, rng, at),
             false => Ipam::new(config, disk, away, day, rng, at),
         };
+        ipam.set_strict(self.is_strict, at);
         let held: Vec<(ContainerId, Ipv4Addr)> = {
             let state = self.disk.iter().flat_map(|state| state.addresses.iter());
             state

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use ipam::{Owner, State};
+use model::PeerName;
 use rand::RngExt as _;
 use sim::for_each_seed;
 
@@ -38,7 +39,7 @@ fn hosts_keep_their_ranges_and_convince_a_newcomer() {
         world.join_all();
         world.advance(MINUTE);
         for n in 1..=newcomer {
-            assert_eq!(owners(&world, n), before, "host {n}");
+            assert_kept(&world, n, &before, name(newcomer));
         }
         allocate(&mut world, &[5, 4, 3, 2, 1], "10.32.0.0/27");
         assert_healed(&mut world);
@@ -68,7 +69,7 @@ fn host_that_missed_donations_and_its_own_removal_follows_the_others() {
     }
     world.advance(3 * MINUTE);
     for n in 0..4 {
-        assert_eq!(owners(&world, n), before, "host {n}");
+        assert_kept(&world, n, &before, name(0));
     }
     allocate(&mut world, &[0, 1], "10.32.0.0/27");
     assert_healed(&mut world);
@@ -154,6 +155,20 @@ fn owners(world: &World, n: usize) -> BTreeMap<Ipv4Addr, Owner> {
     let entries = world.status(n).entries.into_iter();
     let addresses = |entry: ipam::Entry| (entry.first..=entry.last).map(move |at| (at, entry.owner));
     entries.flat_map(addresses).collect()
+}
+
+/// Checks that the owners are those of `before`, apart from the reserve that a peer without addresses has got
+fn assert_kept(world: &World, n: usize, before: &BTreeMap<Ipv4Addr, Owner>, newcomer: PeerName) {
+    let present = owners(world, n);
+    let moved = before
+        .iter()
+        .filter(|(address, owner)| present[address] != **owner);
+    let recipients: Vec<PeerName> = moved.map(|(address, _owner)| present[address].name).collect();
+    assert!(recipients.len() < before.len() / 4, "host {n}: {recipients:?}");
+    assert!(
+        recipients.iter().all(|to| *to == newcomer),
+        "host {n}: {recipients:?}"
+    );
 }
 
 fn assert_healed(world: &mut World) {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use ipam::hostile::kind_of;
 use replica::Replica as _;
 
 use crate::host::Host;
@@ -25,6 +26,8 @@ pub struct Judge {
     pub born: BTreeMap<usize, Duration>,
     pub lineages: BTreeSet<u64>,
     pub lease: Option<Duration>,
+    /// An operator has removed a living host, or a host has returned to an earlier state
+    pub has_two_owners: bool,
     pub excused: u64,
     pub violations: Vec<String>,
 }
@@ -89,7 +92,9 @@ impl Judge {
         hosts: &[Host],
         now: Duration,
     ) -> bool {
-        let Some(lease) = self.lease else { return true };
+        let Some(lease) = self.lease.filter(|_| hosts[n].is_strict) else {
+            return true;
+        };
         let young = self
             .born
             .get(&n)
@@ -131,7 +136,9 @@ impl Judge {
             // What a host has that was cut off goes to others; one that was cut off gives nothing itself.
             let lost = inherited && self.may_have_lost(other, *since, hosts.len(), now);
             let lost = lost || self.was_cut_off(other, &voters, now) || !self.met_lately(n, other, now);
-            if (lost && self.may_grant(n, address, &voters, hosts, now)) || self.lineages.len() > 1 {
+            let lost = lost || (!hosts[n].is_strict && self.may_have_lost(n, *since, hosts.len(), now));
+            let has_two_owners = self.has_two_owners || self.lineages.len() > 1;
+            if (lost && self.may_grant(n, address, &voters, hosts, now)) || has_two_owners {
                 self.excused += 1;
                 continue;
             }
@@ -152,8 +159,12 @@ impl Judge {
                     println!("{n}: {:#?}", host.ipam());
                     println!("{}: {:#?}", alive[0].0, first.ipam());
                 }
+                let (lacks, has) = (host.ipam(), first.ipam());
+                let parts = [lacks.missing(&has.summary()), has.missing(&lacks.summary())];
+                let kinds =
+                    parts.map(|parts| Vec::from_iter(parts.unwrap().iter().map(|part| kind_of(part))));
                 self.violations
-                    .push(format!("{n} knows something else than {}", alive[0].0));
+                    .push(format!("{n} and {} differ in {kinds:?}", alive[0].0));
             }
             let status = host.ipam().status(host.local(now));
             for owner in status

@@ -1,7 +1,7 @@
 //! Many allocators on one virtual clock.
 //!
-//! `WEAVE_SEED` selects random histories, as described in the crate `sim`. Before a release:
-//! `WEAVE_SEED=0-9999 cargo test -p ipam --test simulation -- --nocapture chaos:: byzantine::`
+//! `WEAVE_SEED` selects random histories, as described in the crate `sim`. `cargo xtask test --addresses`
+//! runs 10,000.
 #![allow(
     clippy::disallowed_methods,
     reason = "the first instant of a virtual clock has to come from somewhere"
@@ -14,9 +14,11 @@
     reason = "a test"
 )]
 
+mod absence;
 mod attacks;
 mod byzantine;
 mod chaos;
+mod churn;
 mod crashes;
 mod exhaustion;
 mod host;

@@ -1,11 +1,11 @@
-//! A host that boots without the others, with a right or a wrong time of day.
+//! A strict host that boots without the others, with a right or a wrong time of day.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use ipam::{Dormant, Phase, Ticket};
 
-use crate::world::{World, config, consensus, container};
+use crate::world::{World, config, consensus, container, name};
 
 const RANGE: &str = "10.0.0.0/26";
 const LEASE: Duration = Duration::from_secs(3600);
@@ -17,6 +17,7 @@ const AT_1970: i64 = -1_800_000_000_000;
 /// Three hosts with a container each, of which the last has lost its power and its wires
 fn network(day_off: i64) -> World {
     let mut world = World::new(3);
+    world.is_strict = true;
     world.judge.lease = Some(LEASE);
     for n in 0..3 {
         world.add(config(n, RANGE, consensus(3), Some(LEASE.as_secs())));
@@ -268,6 +269,8 @@ fn kept_address_yields_to_every_need_and_to_time() {
 fn kept_address_yields_to_container_that_got_it_meanwhile() {
     let mut world = network(0);
     let (_, address) = boot_and_keep(&mut world, 3 * LEASE);
+    world.remove(0, name(2));
+    world.advance(SOON);
     let ticket = world.claim(0, address);
     world.advance(SOON);
     assert_eq!(world.hosts[0].containers[&container(ticket.0)].0, address);

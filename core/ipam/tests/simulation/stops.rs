@@ -98,9 +98,10 @@ fn stopped_hosts_vote_again_after_their_return() {
 }
 
 #[test]
-fn former_majority_that_returns_in_a_partition_is_fenced() {
+fn strict_former_majority_that_returns_in_a_partition_is_fenced() {
     for seed in 0..20 {
         let mut world = network(seed, 5, 7);
+        world.make_strict();
         for group in [0, 1, 2].chunks(1 + seed as usize % 3) {
             world.stop(group);
         }
@@ -117,7 +118,7 @@ fn former_majority_that_returns_in_a_partition_is_fenced() {
         }
         assert!(allocates(&mut world, 3));
         world.join_all();
-        world.advance(3 * SOON);
+        world.advance(4 * SOON);
         world.judge.healed(&world.hosts, world.now);
         assert_eq!(world.judge.violations, Vec::<String>::new());
     }

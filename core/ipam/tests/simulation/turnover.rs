@@ -124,8 +124,9 @@ fn state_lost_during_allocations_causes_no_duplicate() {
 }
 
 #[test]
-fn peer_away_for_longer_than_lease_allocates_nothing_before_contact() {
+fn strict_peer_away_for_longer_than_lease_allocates_nothing_before_contact() {
     let mut world = world(3, HOUR);
+    world.make_strict();
     for n in 0..3 {
         fill(&mut world, n, 10);
     }

@@ -79,6 +79,8 @@ pub struct World {
     pub compares_early: bool,
     /// The keys of all hosts are known from the start
     pub pinned: bool,
+    /// Hosts that are added allocate only while they are sure of their lease
+    pub is_strict: bool,
 }
 
 /// Knows the keys of hosts, if they are pinned, and of names that are derived from theirs
@@ -148,6 +150,7 @@ impl World {
             shows_topology: true,
             compares_early: true,
             pinned: false,
+            is_strict: false,
         }
     }
 
@@ -163,8 +166,24 @@ impl World {
         let n = self.hosts.len();
         self.names.insert(config.name, n);
         self.hosts.push(Host::new(config, rate, self.base));
+        self.hosts[n].is_strict = self.is_strict;
         self.start(n, false);
         n
+    }
+
+    /// Lets the programs of all hosts allocate only while they are sure of their lease
+    pub fn make_strict(&mut self) {
+        for n in self.alive() {
+            self.hosts[n].is_strict = true;
+            self.with(n, |ipam, now| ipam.set_strict(true, now));
+        }
+    }
+
+    /// Puts a new host in the place of one that is gone, with its wires
+    pub fn replace(&mut self, n: usize, config: Config) {
+        self.names.insert(config.name, n);
+        self.hosts[n] = Host::new(config, 1.0, self.base);
+        self.start(n, false);
     }
 
     pub fn start(&mut self, n: usize, rebooted: bool) {
@@ -331,7 +350,8 @@ impl World {
             Due::View { at } => {
                 if self.hosts[at].runs() && self.shows_topology {
                     let view = self.network.view(at, &self.running());
-                    let hosts = view.iter().map(|n| name_of(&self.hosts, *n));
+                    // Like the mesh, which lists this host too
+                    let hosts = view.iter().chain([&at]).map(|n| name_of(&self.hosts, *n));
                     let names: BTreeSet<PeerName> = hosts.chain(self.strangers.iter().copied()).collect();
                     self.note(|| format!("{at} reaches {view:?}"));
                     self.doubt(at);

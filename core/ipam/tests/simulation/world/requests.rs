@@ -90,6 +90,23 @@ impl World {
         self.hosts[n].ipam().status(self.hosts[n].local(self.now))
     }
 
+    /// Returns the first address of each stretch with one owner, in the view of a host
+    pub fn owners(&self, n: usize) -> Vec<(Ipv4Addr, String)> {
+        let entries = self.status(n).entries.into_iter();
+        let mut owners: Vec<_> = entries
+            .map(|entry| (entry.first, entry.owner.to_string()))
+            .collect();
+        owners.dedup_by(|later, earlier| later.1 == earlier.1);
+        owners
+    }
+
+    /// Prints the whole state of each running host, if the history is traced
+    pub fn trace_states(&self) {
+        for n in self.alive().into_iter().filter(|_| sim::is_traced()) {
+            println!("{n}: {:#?}", self.hosts[n].ipam());
+        }
+    }
+
     /// Returns the number of rejections at a host for this reason
     pub fn rejected(&self, n: usize, why: ipam::Rejection) -> u64 {
         let mut all = self.hosts[n].ipam().rejections();

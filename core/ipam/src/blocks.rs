@@ -1,0 +1,172 @@
+//! The end of its space from which an owner takes addresses, and the blocks that it takes there.
+//!
+//! ```text
+//!  first address                                                        last address
+//!  │ the owner's containers, its donations ──►      free      ◄── those of its heir │
+//! ```
+//!
+//! Each takeover raises the epoch by one, and the direction changes with the epoch. So an owner that was removed while
+//! it ran and its heir begin at opposite ends, and meet only when nothing is left between them.
+
+use crate::range::Span;
+use crate::register::Register;
+
+/// Kinds of addresses, in the order in which their owner uses them; an heir takes them in the opposite order
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Tier {
+    /// No heir has ever taken them over; used from the lowest address
+    Original,
+    /// Taken over an even number of times; used from the lowest address
+    Even,
+    /// Taken over an odd number of times; used from the highest address
+    Odd,
+}
+
+/// End of a span
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum End {
+    Low,
+    High,
+}
+
+/// Adjacent addresses that no container has
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Free {
+    pub(crate) span: Span,
+    pub(crate) tier: Tier,
+}
+
+impl Tier {
+    pub(crate) const ALL: [Self; 3] = [Self::Original, Self::Even, Self::Odd];
+
+    pub(crate) const fn of(register: &Register) -> Self {
+        match register.epoch {
+            0 => Self::Original,
+            epoch if epoch.is_multiple_of(2) => Self::Even,
+            _ => Self::Odd,
+        }
+    }
+
+    /// Returns the end at which the owner begins
+    pub(crate) const fn near_end(self) -> End {
+        match self {
+            Self::Original | Self::Even => End::Low,
+            Self::Odd => End::High,
+        }
+    }
+
+    /// Returns the end at which an heir begins
+    pub(crate) const fn far_end(self) -> End {
+        match self.near_end() {
+            End::Low => End::High,
+            End::High => End::Low,
+        }
+    }
+
+    /// Returns the spans of this tier, beginning at one end; `free` ascends
+    pub(crate) fn spans(self, free: &[Free], from: End) -> Vec<Span> {
+        let of_tier = free.iter().filter(|free| free.tier == self);
+        let mut spans: Vec<Span> = of_tier.map(|free| free.span).collect();
+        if from == End::High {
+            spans.reverse();
+        }
+        spans
+    }
+}
+
+impl End {
+    /// Returns so many addresses at this end of a span, or all of it
+    pub(crate) fn of(self, span: Span, len: u64) -> Span {
+        let more = u32::try_from(len.saturating_sub(1)).unwrap_or(u32::MAX);
+        match self {
+            Self::Low => Span {
+                last: span.first.saturating_add(more).min(span.last),
+                ..span
+            },
+            Self::High => Span {
+                first: span.last.saturating_sub(more).max(span.first),
+                ..span
+            },
+        }
+    }
+
+    /// Returns the block of this length, a power of two, that is aligned and nearest to this end of a span
+    fn aligned(self, span: Span, len: u64) -> Option<Span> {
+        let lowest = span.aligned(len)?;
+        let after = u64::from(span.last).saturating_add(1);
+        let excess = after.checked_rem(len)? as u32;
+        let last = span.last.saturating_sub(excess);
+        Some(match self {
+            Self::Low => lowest,
+            Self::High => self.of(Span { last, ..span }, len),
+        })
+    }
+}
+
+/// Returns the number of addresses, without the first and the last one of their subnet
+pub(crate) fn usable(free: &[Free], subnet: Span) -> u64 {
+    free.iter().map(|free| usable_in(free.span, subnet)).sum()
+}
+
+pub(crate) fn usable_in(span: Span, subnet: Span) -> u64 {
+    let ends = [subnet.first, subnet.last].into_iter();
+    let ends = ends.filter(|end| span.contains(*end));
+    span.len().saturating_sub(ends.count() as u64)
+}
+
+/// Returns the address that an owner gives to its next container
+pub(crate) fn next_address(free: &[Free]) -> Option<u32> {
+    let tier = free.iter().map(|free| free.tier).min()?;
+    let end = tier.near_end();
+    let nearest = tier.spans(free, end).into_iter().next()?;
+    Some(end.of(nearest, 1).first)
+}
+
+/// Returns the largest aligned block of at most `most` addresses in the first of these tiers that has any
+pub(crate) fn next_block(free: &[Free], tiers: [Tier; 3], most: u64, subnet: Span) -> Option<Span> {
+    let lengths = std::iter::successors(Some(1_u64 << most.max(1).ilog2()), |len| {
+        (*len > 1).then_some(len / 2)
+    });
+    tiers.into_iter().find_map(|tier| {
+        let end = tier.near_end();
+        let spans = tier.spans(free, end);
+        lengths.clone().find_map(|len| {
+            // A single address has to be usable; a larger block may begin or end its subnet.
+            let inner = Span::new(subnet.first.saturating_add(1), subnet.last.saturating_sub(1));
+            let bounds = if len > 1 { Some(subnet) } else { inner };
+            let mut within = spans.iter().filter_map(|span| span.meet(bounds?));
+            within.find_map(|span| end.aligned(span, len))
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SUBNET: Span = Span { first: 0, last: 255 };
+
+    fn free(first: u32, last: u32, tier: Tier) -> Free {
+        let span = Span { first, last };
+        Free { span, tier }
+    }
+
+    #[test]
+    fn original_addresses_come_first_and_inherited_ones_from_the_top() {
+        let inherited = [free(1, 9, Tier::Odd), free(20, 29, Tier::Odd)];
+        assert_eq!(next_address(&inherited), Some(29));
+        let both = [inherited[0], free(40, 49, Tier::Original)];
+        assert_eq!(next_address(&both), Some(40));
+        assert_eq!(next_address(&[]), None);
+    }
+
+    #[test]
+    fn block_is_aligned_and_at_the_near_end() {
+        let block = |free: Free, most| next_block(&[free], Tier::ALL, most, SUBNET);
+        assert_eq!(block(free(3, 100, Tier::Original), 20), Span::new(16, 31));
+        assert_eq!(block(free(3, 100, Tier::Odd), 20), Span::new(80, 95));
+        assert_eq!(block(free(3, 6, Tier::Even), 16), Span::new(4, 5));
+        assert_eq!(block(free(0, 1, Tier::Original), 1), Span::new(1, 1));
+        assert_eq!(block(free(255, 255, Tier::Odd), 1), None);
+    }
+}
