@@ -21,7 +21,7 @@ pub(crate) fn lint() -> Result<()> {
         for separate in ["tools/book/Cargo.toml", "testing/fuzz/Cargo.toml"] {
             run(cargo().args(["fmt", "--check", "--manifest-path", separate]))?;
         }
-        Ok(())
+        run(Command::new("rustfmt").args(["--check", "--edition=2024", "testing/mixed/main.rs"]))
     });
     stages.attempt("language", || language::check(&workspace));
     stages.attempt("spelling", || language::spelling(&workspace));

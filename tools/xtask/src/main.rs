@@ -19,6 +19,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
+mod addresses;
 mod apt;
 mod bench;
 mod bpf;
@@ -77,8 +78,8 @@ enum Task {
         /// Run only scenarios whose names contain one of these, and no unit tests
         #[arg(value_name = "SCENARIO")]
         scenarios: Vec<String>,
-        /// Include slow scenarios, those about the datapath on the kernels of releases, --installed, and a minute of
-        /// each fuzz target
+        /// Include slow scenarios, those about the datapath on the kernels of releases, --installed, --addresses,
+        /// and a minute of each fuzz target
         #[arg(long, conflicts_with = "scenarios")]
         all: bool,
         /// Run scenarios in a virtual machine with the kernel of this release, by default those about the datapath
@@ -93,6 +94,9 @@ enum Task {
         /// Run the main job with the programs that `cargo install` makes of the last commit
         #[arg(long, exclusive = true)]
         installed: bool,
+        /// Simulate 10,000 histories of the address allocation, also beside the code of earlier releases
+        #[arg(long, exclusive = true)]
+        addresses: bool,
     },
     /// Measure every path between two hosts, compared with the kernel's own VXLAN
     Bench(bench::Args),
@@ -147,6 +151,7 @@ fn main() -> ExitCode {
             topic: Some(demo::Topic::Kubernetes),
         } => demo::kubernetes(),
         Task::Test { installed: true, .. } => installed::test(),
+        Task::Test { addresses: true, .. } => addresses::simulate(),
         Task::Test {
             scenarios,
             all,

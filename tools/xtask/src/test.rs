@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::Result;
 use clap::ValueEnum as _;
 
+use crate::addresses;
 use crate::build::{self, Workspace};
 use crate::command::{cargo, is_installed, quoted, run, run_labeled, supervised};
 use crate::docs;
@@ -53,6 +54,7 @@ pub(crate) fn test(selection: Selection<'_>, lint: bool) -> Result<()> {
     if all {
         stages.attempt("the documentation as a website", docs::docs);
         stages.attempt("programs of cargo install", installed::test);
+        stages.attempt("histories of the address allocation", addresses::simulate);
         stages.attempt("a network of a thousand simulated hosts", || {
             thousand_hosts("many_hosts")
         });
@@ -180,7 +182,8 @@ pub(crate) fn thousand_hosts(filter: &str) -> Result<()> {
 }
 
 /// Simulations of large networks that take a quarter of a minute or more; they run only with `--all`
-const LONG_SIMULATIONS: [&str; 7] = [
+const LONG_SIMULATIONS: [&str; 8] = [
+    "churn::ten_thousand_nodes_come_and_go",
     "scale::halves_find_each_other",
     "scale::a_connection_limit_leaves_nobody_alone",
     "scale::a_third_of_all_hosts_may_fail_at_once",
