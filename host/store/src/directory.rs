@@ -6,6 +6,7 @@
 //! | `weaved.redb.new` | a file that is not complete yet |
 //! | `weaved.redb.format-N` | the state before its migration |
 //! | `weaved.redb.replaced` | the file that another program put in the place of the state |
+//! | `peers.json` | a copy of the value that leads back to the network, for a start without the state |
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -16,6 +17,7 @@ use super::error::StoreError;
 use super::tables::FORMAT;
 
 const STATE: &str = "weaved.redb";
+const WAY_BACK: &str = "peers.json";
 
 /// The state directory, which may not exist yet
 #[derive(Debug)]
@@ -49,7 +51,7 @@ impl Directory {
     /// Returns the paths of all files that a store may have created
     pub fn files(&self) -> Vec<PathBuf> {
         let copies = (1..=FORMAT).map(|format| self.copy(format));
-        let others = [self.incomplete(), self.replaced(), self.state()];
+        let others = [self.incomplete(), self.replaced(), self.way_back(), self.state()];
         copies.chain(others).collect()
     }
 
@@ -63,6 +65,10 @@ impl Directory {
 
     pub(super) fn copy(&self, format: u32) -> PathBuf {
         self.path.join(format!("{STATE}.format-{format}"))
+    }
+
+    pub(super) fn way_back(&self) -> PathBuf {
+        self.path.join(WAY_BACK)
     }
 
     fn incomplete(&self) -> PathBuf {
@@ -130,12 +136,12 @@ impl Directory {
         let _absent = fs::remove_file(self.incomplete());
     }
 
-    /// Stores the content of a state file before its migration from this format
-    pub(super) fn keep_copy(&self, format: u32, content: &[u8]) -> io::Result<()> {
+    /// Replaces a file beside the state as a whole
+    pub(super) fn replace(&self, path: &Path, content: &[u8]) -> io::Result<()> {
         let mut file = self.begin()?;
         let written = file.write_all(content).and_then(|()| file.sync_all());
         written
-            .and_then(|()| self.complete(&self.copy(format)))
+            .and_then(|()| self.complete(path))
             .inspect_err(|_| self.discard())
     }
 

@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 use super::directory::{Directory, is_same_file};
 use super::error::{Cause, StoreError, disk_reason};
 use super::examine::{Unfit, examine, is_unused};
-use super::image::{Bytes, Image, Key};
+use super::image::{Bytes, Image, Key, bytes};
 use super::tables::{ADDRESSES, ATTACHMENTS, IPAM, Slot, VALUES};
 use super::{migration, origin};
 
@@ -125,7 +125,25 @@ impl StateFile {
         };
         let written = self.write_to(open, changes);
         self.open = Some(written.inspect_err(|_| self.directory.discard())?);
+        let way_back = changes.iter().find(|(key, _value)| *key == Slot::WAY_BACK.key());
+        if let Some((_key, Some(value))) = way_back
+            && let Err(error) = self.directory.replace(&self.directory.way_back(), value)
+        {
+            log::warn!("cannot write {}: {error}", self.directory.way_back().display());
+        }
         Ok(())
+    }
+
+    /// Marks the last transaction as complete
+    ///
+    /// Until then, redb takes damage to its pages for a write that a power cut has interrupted, and goes back to the
+    /// transaction before. Marking each transaction at once would double the time of every acknowledged change.
+    pub(super) fn seal(&mut self) {
+        if self.is_open()
+            && let Err(error) = self.write(&[])
+        {
+            log::debug!("the last change is not sealed: {error}");
+        }
     }
 
     /// Closes the file if another program deleted, replaced or overwrote it; returns true then
@@ -176,12 +194,16 @@ impl StateFile {
     fn begin(&mut self) -> Result<Found, StoreError> {
         let file = self.directory.begin().map_err(|error| self.unopened(&error));
         let writable = file.map(|file| self.open = Some(Open::new(file, None)));
-        self.found(Image::new(), writable)
+        let mut found = self.found(Image::new(), writable)?;
+        let way_back = fs::read(self.directory.way_back()).ok();
+        let way_back = way_back.map(|content| (Slot::WAY_BACK.key(), bytes(content)));
+        found.migrated.extend(way_back);
+        Ok(found)
     }
 
     fn keep_copy(&self, format: u32, content: &[u8]) -> Result<(), StoreError> {
         let copy = self.directory.copy(format);
-        let kept = self.directory.keep_copy(format, content);
+        let kept = self.directory.replace(&copy, content);
         kept.map_err(|error| StoreError::of_file(&copy, &error))?;
         log::info!(
             "migrating the state of an earlier version; {} is a copy of it",
@@ -282,7 +304,8 @@ const fn is_of_the_disk(error: &redb::Error) -> bool {
 }
 
 fn write(database: &Database, changes: &[(Key, Option<Bytes>)], origin: &[u8]) -> Result<(), redb::Error> {
-    let write = database.begin_write()?;
+    let mut write = database.begin_write()?;
+    write.set_two_phase_commit(changes.is_empty());
     {
         let mut values = write.open_table(VALUES)?;
         let mut attachments = write.open_table(ATTACHMENTS)?;

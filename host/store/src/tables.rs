@@ -40,6 +40,8 @@ impl Slot {
     pub const NEIGHBORS: Self = Self("neighbours");
     /// `Vec<(PeerName, SocketAddr)>`: the same for peers with a direct path on demand
     pub const DIRECT_PATHS: Self = Self("direct-paths");
+    /// `WayBack`: targets and some neighbors, which have a copy in a file of their own that outlives a lost state
+    pub const WAY_BACK: Self = Self("way-back");
     /// `u64`: time of the last orderly end, in milliseconds of Unix time
     pub const ENDED_AT: Self = Self("ended-at");
     /// `bool`: the last run ended by a stop request
@@ -56,6 +58,8 @@ impl Slot {
     pub const BANS: Self = Self("bans");
     /// `Ipv4Network`: automatically selected allocation range
     pub const RANGE: Self = Self("range");
+    /// `Vec<Ipv4Network>`: the default subnet, after the narrower ones that it has replaced
+    pub const DEFAULT_SUBNETS: Self = Self("default-subnets");
     /// `Vec<AwaitedAddress>`: addresses of containers that have not returned since the boot
     pub const AWAITED: Self = Self("awaited");
     /// `Vec<Exposure>`: addresses of this host on the network

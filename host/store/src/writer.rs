@@ -17,6 +17,8 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_
 const MIN_RETRY: Duration = Duration::from_millis(100);
 /// Minimum interval of transactions without a waiting task, because peers can cause changes at any rate
 const WRITE_INTERVAL: Duration = Duration::from_millis(750);
+/// Time without a change after which the last transaction is sealed
+const SEAL_AFTER: Duration = Duration::from_millis(100);
 /// Interval of checks that the file is still there
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -93,8 +95,13 @@ impl Shared {
     }
 
     /// Waits until there is something to do
-    fn wait(&self, last_failure: Option<&Failure>, last_written: Option<Instant>) -> Next {
-        let check_at = Instant::now() + CHECK_INTERVAL;
+    fn wait(
+        &self,
+        last_failure: Option<&Failure>,
+        last_written: Option<Instant>,
+        check_after: Duration,
+    ) -> Next {
+        let check_at = Instant::now() + check_after;
         let mut state = self.lock();
         loop {
             let now = Instant::now();
@@ -148,18 +155,24 @@ struct Failure {
 pub(super) fn run(mut file: StateFile, shared: &Arc<Shared>) {
     let mut failure: Option<Failure> = None;
     let mut last_written = None;
+    let mut is_sealed = true;
     loop {
-        let next = shared.wait(failure.as_ref(), last_written);
+        let check_after = if is_sealed { CHECK_INTERVAL } else { SEAL_AFTER };
+        let next = shared.wait(failure.as_ref(), last_written, check_after);
         if file.close_if_lost() {
             shared.with(|journal| journal.reconcile(&Image::new(), Instant::now()));
         } else if next == Next::End {
             break;
         } else if next == Next::Check {
+            if !std::mem::replace(&mut is_sealed, true) {
+                file.seal();
+            }
             continue;
         }
         failure = match attempt(&mut file, shared) {
             Ok(()) => {
                 last_written = Some(Instant::now());
+                is_sealed = false;
                 None
             }
             Err(latest) => {
