@@ -72,8 +72,10 @@ pub struct IpamConfig {
     pub default_subnet: Ipv4Network,
     /// Initial owners of the range
     pub init: ipam::Init,
-    /// Time after which the addresses of an unreachable host are reassigned; none for never
+    /// Time after which other hosts may use the addresses of an unreachable host; none for never
     pub lease: Option<Duration>,
+    /// This host allocates only while it is sure of its lease
+    pub is_strict: bool,
 }
 
 impl ControlConfig {

@@ -35,6 +35,8 @@ impl ControlPlane {
                 self.handle_mesh_output(output, now);
             } else if let Some(output) = self.neighbors.poll_output() {
                 self.handle_neighbor_output(output, now);
+            } else if self.is_duplicate != self.mesh.is_duplicate() {
+                self.follow_duplicate(now);
             } else if !self.advance_replicated(now) {
                 return None;
             }
@@ -75,7 +77,7 @@ impl ControlPlane {
             return true;
         }
         if let Some((ticket, reply)) = self.durability.take_reply() {
-            self.reply_to_ticket(ticket, Ok(reply));
+            self.reply_to_ticket(ticket, Ok(reply), now);
             return true;
         }
         if let Some(ipam) = &mut self.ipam {
@@ -131,7 +133,7 @@ impl ControlPlane {
                 }
             }
             // A refusal promises nothing, so it does not wait for the disk.
-            IpamOutput::Refused { ticket, why } => self.reply_to_ticket(ticket, Err(why)),
+            IpamOutput::Refused { ticket, why } => self.reply_to_ticket(ticket, Err(why), now),
             IpamOutput::Event(event) => self.log_ipam_event(event),
         }
     }
@@ -258,7 +260,10 @@ impl ControlPlane {
     pub(crate) fn update_reachability(&mut self, now: Instant) {
         let peers: BTreeSet<PeerName> = self.topology.peers.keys().copied().collect();
         if let Some(ipam) = &mut self.ipam {
-            ipam.state.reachable(&peers, now);
+            // The mesh holds the neighbors of the last run, which know only the original.
+            let nobody = BTreeSet::new();
+            ipam.state
+                .reachable(if self.is_duplicate { &nobody } else { &peers }, now);
         }
         self.names.state.set_reachable(&peers, now);
         self.auxiliary.reachable(&peers, now);

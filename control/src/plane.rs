@@ -89,6 +89,8 @@ pub struct ControlPlane {
     pub(crate) commands: VecDeque<Command>,
     /// Containers with addresses in the state of the previous run, until [`Self::restore_containers`]
     pub(crate) unconfirmed: BTreeSet<ContainerId>,
+    /// Other hosts refuse this one because another host runs under its name, and so has its addresses
+    pub(crate) is_duplicate: bool,
     /// Neighbors as last persisted
     pub(crate) persisted_neighbors: Option<Vec<(PeerName, SocketAddr)>>,
     /// Direct paths as last persisted
@@ -161,12 +163,15 @@ impl ControlPlane {
                 timers: ipam::Timers::default(),
             };
             let rng = StdRng::from_rng(&mut rng);
-            match (persisted.ipam_age, persisted.ipam_unix_ms) {
+            let mut state = match (persisted.ipam_age, persisted.ipam_unix_ms) {
                 (None, Some(stored_at)) => {
                     Ipam::rebooted(config, persisted.ipam, stored_at, unix_ms, rng, now)
                 }
                 (age, _) => Ipam::new(config, persisted.ipam, age, unix_ms, rng, now),
-            }
+            };
+            state.set_strict(ipam.is_strict, now);
+            state.set_default_subnet(ipam.default_subnet, now);
+            state
         });
         let names = Names::new(
             config.name,
@@ -193,6 +198,7 @@ impl ControlPlane {
             persisted_neighbors: None,
             persisted_direct_paths: None,
             unconfirmed,
+            is_duplicate: false,
             durability: DurabilityQueue::default(),
             pending: PendingRequests::default(),
             ownership_history: OwnershipHistory::default(),

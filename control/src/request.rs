@@ -150,6 +150,8 @@ pub enum IpamRequest {
     Held,
     /// [`Response::Ipam`]
     Status,
+    /// [`Response::Supply`]
+    Supply,
     /// [`Response::OwnershipHistory`]
     History,
 }
@@ -225,6 +227,8 @@ pub enum Response {
     Held(Option<Vec<(ContainerId, Ipv4Network)>>),
     /// Status of the address allocation; none if it is disabled
     Ipam(Option<Box<IpamStatus>>),
+    /// Free addresses of the default subnet; none before the initial allocation, or without one
+    Supply(Option<ipam::Supply>),
     /// Latest changes of address ownership
     OwnershipHistory(Vec<OwnershipChange>),
     /// The new entries

@@ -11,6 +11,15 @@ impl ControlPlane {
         self.mesh.await_held();
     }
 
+    /// Allocates no address while the state is a copy of that of a running host
+    pub(crate) fn follow_duplicate(&mut self, now: Instant) {
+        self.is_duplicate = self.mesh.is_duplicate();
+        self.update_reachability(now);
+        if self.is_duplicate {
+            self.doubt_addresses(now);
+        }
+    }
+
     /// Allocates no address until another owner could tell what happened since the state was stored
     pub fn doubt_addresses(&mut self, now: Instant) {
         if let Some(ipam) = &mut self.ipam {

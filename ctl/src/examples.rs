@@ -228,8 +228,8 @@ EXAMPLES:
   weavectl status ipam";
 
 pub(crate) const RMPEER: &str = "\
-A host releases its addresses with `weavectl reset`, and loses them when it is unreachable for longer \
-than the lease (--ipalloc-lease). Use rmpeer for a lost host without waiting for the lease.
+A host releases its addresses with `weavectl reset`, and others use them as a last resort when it has been \
+unreachable for the lease (--ipalloc-lease). Use rmpeer for a host that is gone for good: its addresses are free at once.
 
 EXAMPLES:
   weavectl rmpeer host3

@@ -33,6 +33,8 @@ mod status;
 #[cfg(test)]
 mod testing;
 mod underlay_watch;
+mod way_back;
+mod widening;
 
 use std::process::ExitCode;
 

@@ -271,11 +271,11 @@ mod tests {
         let reject = OURS.check(&theirs).unwrap_err();
         assert_eq!(
             reject.text(true),
-            "the remote belongs to network staging, this host to weave; see --network-name"
+            "the remote belongs to network staging, this host to weave; see --network"
         );
         assert_eq!(
             reject.text(false),
-            "the remote belongs to network weave, this host to staging; see --network-name"
+            "the remote belongs to network weave, this host to staging; see --network"
         );
     }
 

@@ -93,7 +93,7 @@ impl Reject {
                     theirs: ours,
                 },
                 false,
-            ) => format!("the remote belongs to network {theirs}, this host to {ours}; see --network-name"),
+            ) => format!("the remote belongs to network {theirs}, this host to {ours}; see --network"),
             (Self::Banned, true) => "the key of the remote is banned".to_owned(),
             (Self::Banned, false) => "the key of this host is banned from the network".to_owned(),
             (Self::NameCollision(name), _) => format!("duplicate peer name: another host is {name}"),

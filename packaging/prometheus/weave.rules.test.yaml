@@ -13,6 +13,8 @@ tests:
         values: "0 0 1 1 1 1"
       - series: 'weave_ipam_unreachable_ratio{instance="host2"}'
         values: "0.5x70"
+      - series: 'weave_ipam_free_ratio{instance="host2"}'
+        values: "0.1x20 0.09x20"
     alert_rule_test:
       - eval_time: 0m
         alertname: WeaveDown
@@ -43,3 +45,12 @@ tests:
           - exp_labels: { instance: host2 }
             exp_annotations:
               summary: "unreachable hosts own a quarter of all addresses; connect them, or weavectl rmpeer"
+      - eval_time: 20m
+        alertname: WeaveAddressesLow
+        exp_alerts: []
+      - eval_time: 35m
+        alertname: WeaveAddressesLow
+        exp_alerts:
+          - exp_labels: { instance: host2 }
+            exp_annotations:
+              summary: "less than a tenth of all addresses is free; detach containers, or widen --ipalloc-range"

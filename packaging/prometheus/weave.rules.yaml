@@ -31,3 +31,8 @@ groups:
         for: 1h
         annotations:
           summary: "unreachable hosts own a quarter of all addresses; connect them, or weavectl rmpeer"
+      - alert: WeaveAddressesLow
+        expr: weave_ipam_free_ratio < 0.1
+        for: 10m
+        annotations:
+          summary: "less than a tenth of all addresses is free; detach containers, or widen --ipalloc-range"

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
@@ -23,6 +24,9 @@ use crate::supervisor::Run;
 pub(crate) const CONDITION: &str = "NetworkUnavailable";
 
 const INTERVAL: Duration = Duration::from_secs(3);
+
+/// Interval until weaved answers: it takes its first addresses at once, and they return only if it is registered
+const SOON: Duration = Duration::from_millis(100);
 
 /// Time limit of one round
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -81,7 +85,8 @@ pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Infallible {
             log::warn!("{failure}; trying again");
         }
         last_failure = failure;
-        tokio::time::sleep(INTERVAL).await;
+        let is_starting = !agent.has_tried_to_register.load(Ordering::Relaxed);
+        tokio::time::sleep(if is_starting { SOON } else { INTERVAL }).await;
     }
 }
 
@@ -108,6 +113,7 @@ impl Cluster<'_> {
         };
         // One that fails must not keep the others from their turn.
         let registered = self.register(&entry).await;
+        agent.has_tried_to_register.store(true, Ordering::Relaxed);
         let reported = self.report(&entry, &status).await;
         let reclaimed = match &status.ipam {
             Some(ipam) if leader(&nodes, ipam) == Some(&entry.node) => self.reclaim(&nodes, ipam).await,

@@ -84,6 +84,9 @@ async fn set_up(agent: &Agent, expected: Option<usize>, done: &mut Done) -> Resu
     }
     allocates(&ipam)?;
     if !done.is_exposed {
+        // A node that has addresses in use was registered by an earlier run, and needs no API server.
+        let may_allocate = ipam.active > 0 || agent.has_tried_to_register.load(Ordering::Relaxed);
+        ensure!(may_allocate, "waiting for the API server to register this node");
         expose(agent)
             .await
             .context("the node has no address on the network")?;

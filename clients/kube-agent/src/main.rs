@@ -65,6 +65,8 @@ struct Agent {
     readiness: watch::Sender<Verdict>,
     /// weaved has had the policies of the cluster, or knows that there are none
     has_sent_policies: AtomicBool,
+    /// The attempt to enter this peer into the registry has ended
+    has_tried_to_register: AtomicBool,
 }
 
 fn main() -> ExitCode {
@@ -91,6 +93,7 @@ async fn run() -> Result<()> {
         run: watch::Sender::new(Run::Starting),
         readiness: watch::Sender::new(Err("weave-kube starts".to_owned())),
         has_sent_policies: AtomicBool::new(false),
+        has_tried_to_register: AtomicBool::new(false),
     };
     if agent.settings.uninstalls {
         return tokio::select! {

@@ -24,6 +24,7 @@ impl ControlPlane {
                 let status = status::ipam(self, now);
                 Ok(Response::Ipam(status.map(Box::new)))
             }
+            (IpamRequest::Supply, ipam) => Ok(Response::Supply(ipam.and_then(|ipam| ipam.supply()))),
             (IpamRequest::Held, ipam) => Ok(Response::Held(ipam.map(|ipam| {
                 let held = ipam.active().map(|held| (held.container.clone(), held.network));
                 held.collect()
@@ -128,7 +129,12 @@ impl ControlPlane {
     }
 
     /// Replies to a request with the reply of the allocator
-    pub(crate) fn reply_to_ticket(&mut self, ticket: Ticket, reply: Result<IpamReply, Refusal>) {
+    pub(crate) fn reply_to_ticket(
+        &mut self,
+        ticket: Ticket,
+        reply: Result<IpamReply, Refusal>,
+        now: Instant,
+    ) {
         if !self.pending.remove(ticket) {
             return;
         }
@@ -136,9 +142,24 @@ impl ControlPlane {
             Ok(IpamReply::Granted(address)) => Ok(Response::Address(address)),
             Ok(IpamReply::Removed(addresses)) => Ok(Response::PeerRemoved(addresses)),
             Ok(IpamReply::Done) => Ok(Response::Done),
-            Err(refusal) => Err(refused(&refusal, &self.directory())),
+            Err(refusal) => Err(self
+                .contested(&refusal, now)
+                .unwrap_or_else(|| refused(&refusal, &self.directory()))),
         };
         self.reply(RequestId(ticket.0), result);
+    }
+
+    /// Returns the error for an address that is refused only because another host may give it out as well
+    fn contested(&self, refusal: &Refusal, now: Instant) -> Option<ApiError> {
+        let Refusal::OwnedByPeer { address, .. } = refusal else {
+            return None;
+        };
+        let contest = self.ipam.as_ref()?.state.contest(address.ip(), now)?;
+        let reason = status::contest_reason(&contest, &self.directory());
+        Some(ApiError::new(
+            ErrorKind::Conflict,
+            format!("{address} may be in use: {reason}"),
+        ))
     }
 
     /// Returns true if requests wait for the allocator or the disk
@@ -189,7 +210,7 @@ impl ControlPlane {
         ipam.state.cancel(ticket, now);
         let pending = status.pending.iter().find(|pending| pending.ticket == ticket);
         let cause = match pending {
-            Some(pending) => status::wait_reason(&pending.waits, &status, &self.directory()),
+            Some(pending) => status::wait_reason(self, &pending.waits, &status),
             None => "no reply yet".to_owned(),
         };
         self.reply(id, Err(ApiError::new(ErrorKind::NotReady, cause)));
@@ -249,11 +270,15 @@ impl ControlPlane {
                 let ours = ours.unwrap_or(range);
                 log::error!("{} {}", peer(other), status::other_range(range, ours));
             }
+            Event::Fenced if !self.config.ipam.as_ref().is_some_and(|ipam| ipam.is_strict) => log::warn!(
+                "too few peers were reachable for too long, so other hosts may use the addresses of this host when they \
+                 have no others; it goes on allocating, but grants no fixed addresses"
+            ),
             Event::Fenced => log::warn!(
                 "address allocation is suspended: too few peers were reachable for too long, and other hosts may have \
                  taken over the addresses of this host; see 'weavectl status ipam'"
             ),
-            Event::Unfenced => log::info!("enough peers are reachable: address allocation continues"),
+            Event::Unfenced => log::info!("enough peers are reachable again for the address allocation"),
             Event::Ready { voters } => {
                 let voters: Vec<String> = voters.iter().map(|owner| peer(owner.name)).collect();
                 log::info!(

@@ -1,20 +1,29 @@
-//! Status of the address allocation, and its problems.
+//! Status of the address allocation, and the reasons for which requests wait.
 
 use std::time::Instant;
 
-use api::{
-    AddressOwner, AddressSpec, IpamState, IpamStatus, NameEntry, PendingAddress, Problem, ProblemKind,
-};
-use ipam::{Budget, Inheriting, OwnerStatus, Phase, Status, Waits, Wanted};
+use api::{AddressOwner, AddressSpec, IpamState, IpamStatus, NameEntry, PendingAddress};
+use ipam::{Budget, Contest, Inheriting, OwnerStatus, Phase, Status, Supply, Waits, Wanted};
 use ipnetwork::Ipv4Network;
 use model::PeerName;
 
 use crate::directory::Directory;
 use crate::plane::ControlPlane;
 
+/// Cause and cure on a host that others refuse for its name
+pub(super) const DUPLICATE: &str = "another host runs under the peer name of this one, which therefore allocates no \
+    addresses; if this host is a copy of that one, run 'weavectl reset --force' here, and launch it again; \
+    otherwise give it another --name";
+
+/// The part of the default subnet below which its free addresses are reported
+const LOW_PART: u64 = 10;
+
 /// Returns the response for `status ipam`; none if the allocation is disabled
 pub(crate) fn ipam(plane: &ControlPlane, now: Instant) -> Option<IpamStatus> {
-    let status = plane.ipam.as_ref()?.state.status(now);
+    let ipam = &plane.ipam.as_ref()?.state;
+    let status = ipam.status(now);
+    let supply = ipam.supply();
+    let default_subnet = plane.config.ipam.as_ref()?.default_subnet;
     let directory = plane.directory();
     let owners = status.owners.iter().map(|owner| AddressOwner {
         peer: directory.peer(owner.owner.name),
@@ -40,15 +49,22 @@ pub(crate) fn ipam(plane: &ControlPlane, now: Instant) -> Option<IpamStatus> {
             directory.peer(conflict.peer)
         )
     });
+    let contested = ipam.contested().into_iter().map(|(peer, addresses)| {
+        let peer = directory.peer(peer);
+        format!(
+            "the {addresses} addresses of {peer}, only when no others are free, because it may still run; if it is \
+             gone for good, run 'weavectl rmpeer {}'",
+            peer.name
+        )
+    });
+    let low_supply = supply
+        .as_ref()
+        .and_then(|supply| low_supply(supply, default_subnet));
     Some(IpamStatus {
-        state: state(status.phase),
-        why: reason(&status, &directory),
+        state: state(status.phase, supply.as_ref()),
+        why: reason(plane, &status),
         range: status.range,
-        default_subnet: plane
-            .config
-            .ipam
-            .as_ref()
-            .map_or(status.range, |ipam| ipam.default_subnet),
+        default_subnet,
         active: u32::try_from(status.active).unwrap_or(u32::MAX),
         owners: owners.collect(),
         pending: pending.collect(),
@@ -57,6 +73,7 @@ pub(crate) fn ipam(plane: &ControlPlane, now: Instant) -> Option<IpamStatus> {
             .inheriting
             .iter()
             .filter_map(|inheriting| pending_inheritance(inheriting, &directory))
+            .chain(contested)
             .collect(),
         networks: plane.networks.clone(),
         overlaps: plane.overlaps(),
@@ -65,37 +82,44 @@ pub(crate) fn ipam(plane: &ControlPlane, now: Instant) -> Option<IpamStatus> {
         } else {
             None
         },
-        limits: status.budgets.iter().filter_map(limit).collect(),
+        limits: status
+            .budgets
+            .iter()
+            .filter_map(limit)
+            .chain(low_supply)
+            .collect(),
     })
 }
 
-/// Returns a problem for each peer that allocates from another range, and one if too few voters are reachable
-pub(super) fn address_problems(plane: &ControlPlane) -> Vec<Problem> {
-    let Some(ipam) = &plane.ipam else {
-        return Vec::new();
+/// Returns a message if less than a tenth of the default subnet is free
+fn low_supply(supply: &Supply, subnet: Ipv4Network) -> Option<String> {
+    let (free, size) = (supply.free, supply.size);
+    let text = || {
+        format!(
+            "about {free} of the {size} addresses of {subnet} are free; at 0, no container starts: {WIDEN}"
+        )
     };
-    let directory = plane.directory();
-    let other_range = |(peer, range)| Problem {
-        kind: ProblemKind::AddressRange,
-        subject: directory.peer(peer).to_string(),
-        message: other_range(range, ipam.state.range()),
-    };
-    let missing = ipam.state.missing_voters();
-    let few_voters = (!missing.is_empty()).then(|| Problem {
-        kind: ProblemKind::AddressVoters,
-        subject: "addresses".to_owned(),
-        message: format!(
-            "too few of the hosts that vote on the removal of others are reachable; missing: {}. Connect them, or \
-            remove lost ones with 'weavectl rmpeer'; otherwise all hosts stop allocating addresses within the time \
-            of --ipalloc-lease",
-            listed(&missing, &directory)
+    (free * LOW_PART < size).then(text)
+}
+
+/// The cure for a default subnet that is full
+pub(super) const WIDEN: &str = "detach containers, or widen --ipalloc-range on all hosts (docs/addresses.md)";
+
+/// Returns the reason for which an address that a user has chosen is refused, and the cure
+pub(crate) fn contest_reason(contest: &Contest, directory: &Directory) -> String {
+    match contest {
+        Contest::AbsentOwner(peer) => format!(
+            "its owner {} is unreachable, and may still run; choose another address, or if that host is gone for \
+             good, run 'weavectl rmpeer {peer}'",
+            directory.peer(*peer)
         ),
-    });
-    ipam.state
-        .other_ranges()
-        .map(other_range)
-        .chain(few_voters)
-        .collect()
+        Contest::AbsentVoters(peers) => format!(
+            "this host has not reached {} for most of the lease, so they may use its addresses; connect them, or \
+             remove those that are gone for good with 'weavectl rmpeer'",
+            listed(peers, directory)
+        ),
+        _ => "another host may give it to a container; choose another address".to_owned(),
+    }
 }
 
 /// Returns the message about a peer that allocates from `theirs`
@@ -121,7 +145,7 @@ fn pending_inheritance(
 }
 
 /// Returns the names of some peers, and the number of the others
-fn listed(peers: &[PeerName], directory: &Directory) -> String {
+pub(super) fn listed(peers: &[PeerName], directory: &Directory) -> String {
     let named = peers.iter().take(MAX_LISTED);
     let mut named: Vec<String> = named.map(|peer| directory.peer(*peer).to_string()).collect();
     if let Some(more) = peers.len().checked_sub(MAX_LISTED).filter(|more| *more > 0) {
@@ -164,8 +188,10 @@ fn limit(&Budget { name, used, most }: &Budget) -> Option<String> {
     }
 }
 
-const fn state(phase: Phase) -> IpamState {
+fn state(phase: Phase, supply: Option<&Supply>) -> IpamState {
     match phase {
+        // Runtimes start no container at all in the state `Unreachable`.
+        Phase::AllUnreachable if supply.is_some_and(|supply| supply.shortage.is_none()) => IpamState::Waiting,
         Phase::Idle => IpamState::Idle,
         Phase::AwaitingConsensus { .. } => IpamState::AwaitingConsensus,
         Phase::Priming => IpamState::Priming,
@@ -177,7 +203,8 @@ const fn state(phase: Phase) -> IpamState {
     }
 }
 
-fn reason(status: &Status, directory: &Directory) -> Option<String> {
+fn reason(plane: &ControlPlane, status: &Status) -> Option<String> {
+    let directory = &plane.directory();
     match status.phase {
         Phase::AwaitingConsensus { .. } => missing_hosts(status, directory),
         Phase::Fenced { since } => Some(format!(
@@ -187,7 +214,7 @@ fn reason(status: &Status, directory: &Directory) -> Option<String> {
         )),
         Phase::Waiting | Phase::AllUnreachable => {
             let first = status.pending.first()?;
-            Some(wait_reason(&first.waits, status, directory))
+            Some(wait_reason(plane, &first.waits, status))
         }
         Phase::Idle | Phase::Priming | Phase::Ready | Phase::Left => None,
     }
@@ -206,7 +233,7 @@ fn voters_cure(status: &Status, directory: &Directory) -> String {
 }
 
 /// Returns the number of known hosts, and the cure, while there are too few for the initial allocation
-fn missing_hosts(status: &Status, directory: &Directory) -> Option<String> {
+pub(super) fn missing_hosts(status: &Status, directory: &Directory) -> Option<String> {
     let Phase::AwaitingConsensus { quorum, known } = status.phase else {
         return None;
     };
@@ -214,28 +241,28 @@ fn missing_hosts(status: &Status, directory: &Directory) -> Option<String> {
         Some((peer, range)) => {
             format!("{} {}", directory.peer(*peer), other_range(*range, status.range))
         }
-        None => "start weaved on the others, or see weavectl status connections".to_owned(),
+        None => {
+            "start weaved on the others, or see weavectl status connections; if they are gone for good, run \
+                 'weavectl restart --ipalloc-init consensus=1' on one host"
+                .to_owned()
+        }
     };
     Some(format!("{known} of at least {quorum} hosts have met; {cure}"))
 }
 
 /// Returns the reason for which a request waits
-pub(crate) fn wait_reason(waits: &Waits, status: &Status, directory: &Directory) -> String {
+pub(crate) fn wait_reason(plane: &ControlPlane, waits: &Waits, status: &Status) -> String {
+    let directory = &plane.directory();
     match waits {
+        Waits::Fence if plane.is_duplicate => DUPLICATE.to_owned(),
         Waits::Answer(peer) => format!(
             "{} has not replied to a request for addresses",
             directory.peer(*peer)
         ),
-        Waits::Unreachable(peers) => {
-            let peers: Vec<String> = peers
-                .iter()
-                .map(|peer| directory.peer(*peer).to_string())
-                .collect();
-            format!(
-                "all IP ranges there are owned by unreachable peers ({}); use 'weavectl rmpeer' if they are dead",
-                peers.join(", ")
-            )
-        }
+        Waits::Unreachable(peers) => format!(
+            "all IP ranges there are owned by unreachable peers ({}); use 'weavectl rmpeer' if they are dead",
+            listed(peers, directory)
+        ),
         Waits::Consensus => missing_hosts(status, directory).unwrap_or_else(|| waits.to_string()),
         Waits::Fence if !matches!(status.phase, Phase::Fenced { .. }) => format!(
             "other hosts have not confirmed the addresses of this host yet; if this lasts, {}",

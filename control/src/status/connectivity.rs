@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use api::{Connection, ConnectionState, IpamStatus, PathReason, Problem, ProblemKind};
 
+use super::allocation::DUPLICATE;
 use crate::plane::ControlPlane;
 
 /// Returns a problem for each connected peer without a path or with a high loss, and one if no peer is connected at all
@@ -21,8 +22,16 @@ pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Ins
         problems.extend(connections.iter().find_map(without_tunnel));
     }
     problems.extend(connections.iter().filter_map(lossy));
-    problems.extend(alone(&connections));
-    problems.extend(ipam.filter(|_| connections.is_empty()).and_then(deserted));
+    if plane.is_duplicate {
+        problems.push(Problem {
+            kind: ProblemKind::Peers,
+            subject: "duplicate peer name".to_owned(),
+            message: DUPLICATE.to_owned(),
+        });
+    } else {
+        problems.extend(alone(&connections));
+        problems.extend(ipam.filter(|_| connections.is_empty()).and_then(deserted));
+    }
     problems
 }
 
@@ -80,7 +89,11 @@ fn alone(connections: &[Connection]) -> Option<Problem> {
     Some(Problem {
         kind: ProblemKind::Peers,
         subject: format!("0 of {} peers connected", failed.len()),
-        message: format!("{}: {}", first.address, first.error.clone().unwrap_or_default()),
+        message: format!(
+            "{}: {}; 'weavectl forget' drops a target that is gone for good",
+            first.address,
+            first.error.clone().unwrap_or_default()
+        ),
     })
 }
 

@@ -79,7 +79,7 @@ const fn of_names(reason: Refused) -> Option<DropReason> {
     })
 }
 
-const fn of_addresses(reason: Rejection) -> DropReason {
+pub(super) const fn of_addresses(reason: Rejection) -> DropReason {
     match reason {
         Rejection::ForeignKey => DropReason::AddressesForeignKey,
         Rejection::BadSignature => DropReason::AddressesBadSignature,

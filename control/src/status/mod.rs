@@ -1,5 +1,6 @@
 //! Status of the control plane, in the types of the API.
 
+mod address_problems;
 mod allocation;
 mod connectivity;
 mod drops;
@@ -23,8 +24,7 @@ use api::{
 use gossip::{ConnectionStatus, Topology, Versions};
 use model::PathKind;
 
-use self::allocation::address_problems;
-pub(crate) use self::allocation::{ipam, name_entry, other_range, wait_reason};
+pub(crate) use self::allocation::{contest_reason, ipam, name_entry, other_range, wait_reason};
 pub use self::flows::{
     AcceleratedFlow, FlowDump, MacLocation, TunnelCounters, flow_entries, mac_entries, staged_flow_entries,
 };
@@ -54,7 +54,7 @@ impl ControlPlane {
             name_count: self.names.state.count(),
             problems: [
                 connectivity::problems(self, ipam.as_ref(), now),
-                address_problems(self),
+                address_problems::problems(self, now),
                 duplicates::problems(self),
                 names::problems(self),
                 Vec::from_iter(relays::problem(self, &router.direct_paths)),

@@ -36,6 +36,7 @@ fn restart(world: &mut World, host: usize, range: Option<&str>) {
         default_subnet: range,
         init: Init::Consensus { peers: Some(2) },
         lease: Some(Duration::from_secs(3600)),
+        is_strict: false,
     });
     world.hosts[host].has_disk = true;
     world.kill(host);

@@ -22,6 +22,7 @@ fn only_addresses_wait_for_the_disk() {
         default_subnet: range,
         init,
         lease: None,
+        is_strict: false,
     });
     world.kill(0);
     world.boot(0);

@@ -186,11 +186,14 @@ pub struct IpallocOptions {
     /// a vote
     #[arg(long, value_name = "METHOD", default_value = "consensus")]
     pub ipalloc_init: IpallocInit,
-    /// Time after which the addresses of an unreachable host are reassigned; 0 for never
+    /// Time after which other hosts may use the addresses of an unreachable host, the same on all hosts; 0 for never
     #[arg(long, value_name = "DURATION", default_value = "24h",
         // A twentieth of it has to be longer than peers take to detect a failed host.
         value_parser = or_number_of("s", zero_or_between(MINUTE, YEAR)))]
     pub ipalloc_lease: Period,
+    /// Allocate no addresses once this host has been cut off from most others for four fifths of the lease
+    #[arg(long)]
+    pub ipalloc_strict: bool,
     /// Time to keep an allocated address for a container that ended; 0 to release it at once
     #[arg(long, value_name = "DURATION", default_value = "30s",
         value_parser = or_number_of("s", zero_or_between(Period::from_secs(1), HOUR)))]

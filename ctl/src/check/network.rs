@@ -308,6 +308,7 @@ fn range(status: &StatusReport) -> Check {
         (Some(problem), _) => Check::failed(id, problem),
         (None, Some(ipam)) => match &ipam.why {
             Some(reason) => Check::warning(id, format!("{}: {reason}", ipam.state)),
+            None if !ipam.limits.is_empty() => Check::warning(id, ipam.limits.join("; ")),
             None => Check::ok(id, format!("addresses of {} are allocated", ipam.range)),
         },
         (None, None) => Check::skipped(id, "address allocation is disabled"),

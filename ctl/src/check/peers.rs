@@ -219,7 +219,7 @@ fn handshakes(facts: &Facts) -> Vec<Check> {
                 HandshakeFailure::Version => {
                     "the versions of weaved are too far apart: update the older host"
                 }
-                HandshakeFailure::OtherNetwork => "the network names differ: see --network-name",
+                HandshakeFailure::OtherNetwork => "the network names differ: see --network",
                 HandshakeFailure::Banned => "its key is banned: weavectl rmpeer --unban accepts it again",
                 HandshakeFailure::ConnectionLimit => "the limit of connections is reached: see --conn-limit",
                 HandshakeFailure::Timeout

@@ -14,9 +14,11 @@ use super::docker_settings::{Docker, Variables};
 use super::record::{FILE_FLAGS, Record};
 
 /// Settings of the network, which stay when a later launch omits them; weaved itself stores the peers
-const KEPT: [&str; 8] = [
+const KEPT: [&str; 10] = [
     "ipalloc-range",
     "ipalloc-default-subnet",
+    "ipalloc-lease",
+    "ipalloc-strict",
     "network",
     PASSWORD,
     "password-file",

@@ -24,6 +24,17 @@ struct Alias {
     /// The labels are an administrator's
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     overrides: bool,
+    /// A hash of labels that are too long
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    digest: Option<u32>,
+}
+
+fn digest(labels: &Labels) -> u32 {
+    let hash = blake3::hash(&serde_json::to_vec(labels).unwrap_or_default());
+    hash.as_bytes()
+        .first_chunk()
+        .copied()
+        .map_or(0, u32::from_be_bytes)
 }
 
 impl Alias {
@@ -31,7 +42,12 @@ impl Alias {
     fn text(mut self) -> Option<String> {
         let cuts: [fn(&mut Self); 4] = [
             |_whole| {},
-            |it| it.unlabeled |= !std::mem::take(&mut it.labels).is_empty(),
+            |it| {
+                if !it.labels.is_empty() {
+                    it.unlabeled = true;
+                    it.digest = Some(digest(&std::mem::take(&mut it.labels)));
+                }
+            },
             |it| it.name = None,
             |it| {
                 it.pod
@@ -58,6 +74,7 @@ pub(super) async fn write(record: &Record, links: &Links) {
         labels: labels.cloned().unwrap_or_default(),
         unlabeled: labels.is_none(),
         overrides: record.labels.administrator.is_some(),
+        digest: None,
     };
     let Some(text) = alias.text() else { return };
     if let Err(error) = links.set_alias(&record.host_if, text).await {
@@ -69,20 +86,44 @@ pub(super) async fn write(record: &Record, links: &Links) {
     }
 }
 
+async fn find(record: &Record, links: &Links) -> Option<Alias> {
+    let text = links.alias(&record.host_if).await.ok()??;
+    let alias: Alias = serde_json::from_str(&text).ok()?;
+    (alias.id.host_end() == record.host_if).then_some(alias)
+}
+
 /// Takes the identity from the alias, if the host end has one
 pub(super) async fn read(record: &mut Record, links: &Links) {
-    let text = links.alias(&record.host_if).await.ok().flatten();
-    let alias = text.and_then(|text| serde_json::from_str::<Alias>(&text).ok());
-    let Some(alias) = alias.filter(|alias| alias.id.host_end() == record.host_if) else {
-        return;
+    if let Some(alias) = find(record, links).await {
+        take_labels(record, &alias);
+        record.id = alias.id;
+        record.name = alias.name;
+        record.pod = alias.pod;
+    }
+}
+
+/// Gives a record of a backup the labels that its container has got since; returns true if they differ
+pub(super) async fn correct_labels(record: &mut Record, links: &Links) -> bool {
+    let Some(alias) = find(record, links).await else {
+        return false;
     };
-    record.id = alias.id;
-    record.name = alias.name;
-    record.pod = alias.pod;
-    let labels = (!alias.unlabeled).then_some(alias.labels);
-    match alias.overrides && labels.is_some() {
-        true => record.labels.administrator = labels,
-        false => record.labels.runtime = labels,
+    let stored = record.labels.effective();
+    let is_current = match alias.digest {
+        Some(present) => stored.map(digest) == Some(present),
+        None => alias.unlabeled || stored == Some(&alias.labels),
+    };
+    if !is_current {
+        take_labels(record, &alias);
+    }
+    !is_current
+}
+
+/// Labels that the alias does not have become unknown, so that policies isolate the container
+fn take_labels(record: &mut Record, alias: &Alias) {
+    let labels = (!alias.unlabeled).then(|| alias.labels.clone());
+    record.labels.administrator = labels.clone().filter(|_labels| alias.overrides);
+    if record.labels.administrator.is_none() {
+        record.labels.runtime = labels;
     }
 }
 
@@ -106,6 +147,7 @@ mod tests {
                 pod,
                 unlabeled: false,
                 overrides: false,
+                digest: None,
             };
             let label: Alias = serde_json::from_str(&label.text().unwrap()).unwrap();
             json!([label.pod, label.labels, label.unlabeled])

@@ -92,6 +92,7 @@ impl Attachments {
         let change = self.ensure_devices(record, spec, purpose).await?;
         if !matches!(change, Change::None) {
             set_endpoint(&self.0.datapath, record).await;
+            self.0.widening.connect_container(record).await;
         }
         Ok(change)
     }

@@ -56,6 +56,7 @@ use self::transitions::not_attached;
 pub(crate) use self::unrecorded::correct_records;
 use crate::address_pool::refuse_routed;
 use crate::driver::control_client::ControlClient;
+use crate::widening::Widening;
 
 /// Number of interfaces that are set up at once; each takes a thread and some descriptors
 const PARALLEL_SETUPS: usize = 16;
@@ -73,6 +74,7 @@ struct Inner {
     mtu: u16,
     /// Time for which addresses are held for a container that ended
     hold: Duration,
+    widening: Widening,
     /// Only the task with the lock of an interface changes its record; readers take snapshots
     records: watch::Sender<Arc<Records>>,
     locks: Locks,
@@ -85,6 +87,15 @@ struct Inner {
     labels_ahead: Mutex<labels::Ahead>,
     kept_labels: KeptLabels,
     stale_connections: StaleConnections,
+}
+
+/// The settings of all interfaces
+#[derive(Debug)]
+pub(crate) struct Settings {
+    pub(crate) mtu: u16,
+    /// Time for which addresses are held for a container that ended
+    pub(crate) hold: Duration,
+    pub(crate) widening: Widening,
 }
 
 /// The readers of the records, and the signs by which a request knows that they have followed
@@ -112,10 +123,10 @@ impl Attachments {
         datapath: Datapath,
         store: Arc<Store>,
         network: ControlClient,
-        mtu: u16,
-        hold: Duration,
+        settings: Settings,
         subscribers: Subscribers,
     ) -> anyhow::Result<Self> {
+        let Settings { mtu, hold, widening } = settings;
         let kept_labels = KeptLabels::read(&store)?;
         let mut records = Vec::new();
         let mut gone = Vec::new();
@@ -147,6 +158,7 @@ impl Attachments {
                 log::error!("container {} is cut off: {}", record.id, error.message);
             }
             ensure::set_endpoint(&datapath, record).await;
+            widening.connect_container(record).await;
         }
         let records = Records::from_iter(records);
         let awaited = awaited::update(&store, &records, &gone)?;
@@ -173,6 +185,7 @@ impl Attachments {
             network,
             mtu,
             hold,
+            widening,
             records: subscribers.records,
             locks: Locks::default(),
             kernel_work: Semaphore::new(PARALLEL_SETUPS),

@@ -440,8 +440,11 @@ impl Host {
             datapath.clone(),
             Arc::clone(&store),
             network,
-            1400,
-            Duration::ZERO,
+            super::Settings {
+                mtu: 1400,
+                hold: Duration::ZERO,
+                widening: crate::widening::Widening::default(),
+            },
             Subscribers {
                 records: watch::Sender::default(),
                 admission: Box::new(WithoutPolicies),

@@ -17,7 +17,8 @@ use model::IfName;
 use store::Store;
 
 use super::container::{container, default_name};
-use super::{InterfaceId, Record, alias, record};
+use super::kept_labels::KeptLabels;
+use super::{InterfaceId, Record, Records, alias, record};
 
 /// Directory with the names of `ip netns`
 const NAMED: &str = "/run/netns";
@@ -51,16 +52,20 @@ pub(super) async fn find(links: &Links, known: &BTreeSet<IfName>) -> Result<Vec<
 }
 
 /// Corrects the records of a restored backup by the kernel: containers that ended or changed since then must not get
-/// their former addresses, which others may have by now
+/// their former addresses, which others may have by now, nor their former labels
 pub(crate) async fn correct_records(links: &Links, store: &Store) -> anyhow::Result<()> {
     let running = find(links, &BTreeSet::new()).await?;
-    for record in store.attachments::<Record>()? {
+    let kept_labels = KeptLabels::read(store)?;
+    for mut record in store.attachments::<Record>()? {
         let is_same = |found: &Record| {
             let addresses = |of: &Record| of.addresses.iter().copied().collect::<BTreeSet<_>>();
             found.host_if == record.host_if && addresses(found) == addresses(&record)
         };
         if !running.iter().any(is_same) {
             record::erase(&record, store).later();
+        } else if alias::correct_labels(&mut record, links).await {
+            kept_labels.keep(&record, &Records::default(), store);
+            record::write(&record, store).later();
         }
     }
     Ok(())

@@ -307,6 +307,11 @@ impl ControlClient {
         })
     }
 
+    /// Returns the free addresses of the default subnet; none before the initial allocation, or without one
+    pub(crate) async fn address_supply(&self) -> Result<Option<ipam::Supply>, ApiError> {
+        expect!(self.call(IpamRequest::Supply).await?, Response::Supply)
+    }
+
     /// Returns the latest changes of address ownership
     pub(crate) async fn ownership_history(&self) -> Result<Vec<OwnershipChange>, ApiError> {
         expect!(self.call(IpamRequest::History).await?, Response::OwnershipHistory)

@@ -30,6 +30,7 @@ use crate::credentials::network::{self, Keys};
 use crate::driver::connections::Connections;
 use crate::driver::dial;
 use crate::shutdown::{Ending, Shutdown};
+use crate::way_back;
 
 /// Maximum length of the queues of inputs; TCP readers wait when theirs is full, packet threads count a drop
 pub(crate) const INPUT_QUEUE: usize = 1024;
@@ -305,8 +306,14 @@ impl Control {
     fn persist(&mut self, change: Persist) {
         let written = match change {
             Persist::ShortId(short_id) => self.store.put(Slot::SHORT_ID, &short_id),
-            Persist::Targets(targets) => self.store.put(Slot::TARGETS, &targets),
-            Persist::Neighbors(neighbors) => self.store.put(Slot::NEIGHBORS, &neighbors),
+            Persist::Targets(targets) => {
+                way_back::note_targets(&self.store, &targets);
+                self.store.put(Slot::TARGETS, &targets)
+            }
+            Persist::Neighbors(neighbors) => {
+                way_back::note_neighbors(&self.store, &neighbors);
+                self.store.put(Slot::NEIGHBORS, &neighbors)
+            }
             Persist::DirectPaths(paths) => self.store.put(Slot::DIRECT_PATHS, &paths),
             Persist::Nicknames(nicknames) => self.store.put(Slot::NICKNAMES, &nicknames),
             Persist::Pins(pins) => self.store.put(Slot::PINS, &pins),

@@ -328,6 +328,10 @@ impl App {
             &drops.unwrap_or_default(),
             &self.latencies,
         );
+        if let Some(supply) = self.control.address_supply().await? {
+            let free_ratio = supply.free as f64 / supply.size.max(1) as f64;
+            metrics::register_supply(&mut registry, free_ratio, supply.own);
+        }
         metrics::register_blocked(&mut registry, &self.reporter.policies);
         Ok(registry)
     }

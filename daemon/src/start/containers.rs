@@ -20,13 +20,14 @@ use tokio::sync::watch;
 
 use super::resources::Resources;
 use super::restore;
-use crate::attachments::{Admission, Attachments, Subscribers};
+use crate::attachments::{Admission, Attachments, Settings, Subscribers};
 use crate::container_side;
 use crate::dns_addresses::ListenAddresses;
 use crate::driver::control_client::ControlClient;
 use crate::host_leg::HostLeg;
 use crate::policies::Policies;
 use crate::port_guard::PortGuard;
+use crate::widening::Widening;
 
 /// Time limit for the packet filter: a restart that takes seconds costs paths, and `iptables` takes some tens of
 /// milliseconds
@@ -71,13 +72,17 @@ impl Containers {
             !options.dns.no_dns && options.dns.dns_listen_address.is_none(),
         );
         let reserved = restore::reserved(store, range.is_some())?;
+        let widening = Widening::load(store, pool.map(|pool| pool.default_subnet))?;
         let attachments = Attachments::open(
             links.clone(),
             datapath.clone(),
             Arc::clone(store),
             client.clone(),
-            overlay_mtu,
-            options.ipalloc.ipalloc_hold.get(),
+            Settings {
+                mtu: overlay_mtu,
+                hold: options.ipalloc.ipalloc_hold.get(),
+                widening: widening.clone(),
+            },
             subscribers,
         )
         .await?;
@@ -94,6 +99,9 @@ impl Containers {
             },
         )
         .await?;
+        widening
+            .connect(links, host_leg.device(), &host_leg.addresses())
+            .await;
         let side = container_side::read(links, &options.datapath, range).await?;
         let metrics = resources.listeners.metrics.as_ref();
         let metrics_port = metrics.and_then(|listener| listener.closed_port(&side));

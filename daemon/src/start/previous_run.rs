@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use store::{Slot, Store, StoreError};
 
+use crate::way_back;
+
 /// The previous run
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct PreviousRun {
@@ -81,6 +83,11 @@ impl PreviousRun {
         }
         store.put(Slot::GIVEN, given).later();
         let last = store.value::<u64>(Slot::EPOCH)?.unwrap_or(0);
+        if last == 0 && targets.is_empty() {
+            targets = way_back::of_lost_state(store);
+            store.put(Slot::TARGETS, &targets).later();
+        }
+        way_back::note_targets(store, &targets);
         let epoch = last.saturating_add(1).max(now_ms);
         // Needs no wait, because the time of day is greater anyway if a kill precedes the write.
         store.put(Slot::EPOCH, &epoch).later();

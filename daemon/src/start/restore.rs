@@ -86,6 +86,7 @@ pub(super) fn config(options: &WeavedOptions, host: Host) -> anyhow::Result<Cont
             default_subnet: pool.default_subnet,
             init: options.ipalloc.ipalloc_init.0.clone(),
             lease: options.ipalloc.ipalloc_lease.non_zero(),
+            is_strict: options.ipalloc.ipalloc_strict,
         }),
         dns_domain: options.dns.dns_domain.clone(),
         has_names: !options.dns.no_dns,

@@ -55,8 +55,11 @@ fn refuses_a_state_with_any_part_that_cannot_be_read() {
         "ipam heard",
         "ipam mark",
     ];
-    // Each transaction writes its origin anew.
-    for name in slots.chain(parts).filter(|name| *name != "origin") {
+    // Each transaction writes its origin anew, and each start the way back.
+    for name in slots
+        .chain(parts)
+        .filter(|name| !["origin", "way-back"].contains(name))
+    {
         let dir = tempdir().unwrap();
         fs::copy(sound.path().join("weaved.redb"), dir.path().join("weaved.redb")).unwrap();
         let store = Store::open(dir.path()).unwrap();

@@ -152,6 +152,7 @@ impl Mesh {
         }
         self.buffered = self.buffered.saturating_sub(connection.counted_bytes);
         self.handshake_limits.remove(conn);
+        self.note_refusal(ended);
         if ended == CloseReason::Rejected(Reject::PasswordWrong) {
             self.handshake_limits.wrong_password(connection.remote.ip(), now);
         }

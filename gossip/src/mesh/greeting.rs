@@ -252,6 +252,7 @@ impl Mesh {
             return;
         };
         connection.peer = Some(hello.name);
+        self.is_duplicate = false;
         self.handshake_limits.remove(conn);
         self.pin(hello.name, hello.identity, now);
         let Some(connection) = self.connections.get(&conn) else {

@@ -121,6 +121,8 @@ pub struct Mesh {
     password_attempts: BTreeMap<SocketAddr, usize>,
     pins: Pins,
     twins: twins::Twins,
+    /// A host has refused this one for its name, and none has accepted it since
+    is_duplicate: bool,
     bans: Bans,
     ban_limits: BanLimits,
     /// Budget for replies to each neighbor, by its key
@@ -204,6 +206,7 @@ impl Mesh {
             password_attempts: BTreeMap::new(),
             pins,
             twins: twins::Twins::new(),
+            is_duplicate: false,
             bans,
             ban_limits: BanLimits::new(now),
             replies: RateLimiter::new(REPLIES, MAX_REPLY_DELAY),

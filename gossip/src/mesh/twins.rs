@@ -13,6 +13,7 @@ use model::{PeerName, Uid, later};
 
 use super::Mesh;
 use crate::message::Hello;
+use crate::{CloseReason, Reject};
 
 /// Maximum number of refused runs that are remembered
 const MAX_TWINS: usize = 1024;
@@ -30,6 +31,22 @@ pub(super) enum Twin {
 }
 
 impl Mesh {
+    /// Returns true while other hosts refuse this one because another host runs under its name
+    pub const fn is_duplicate(&self) -> bool {
+        self.is_duplicate
+    }
+
+    /// Notes the end of a connection that may show this host to be the twin
+    pub(super) fn note_refusal(&mut self, ended: CloseReason) {
+        let is_about_us = ended == CloseReason::Refused(Reject::NameCollision(self.config.name));
+        let is_connected = || {
+            self.connections
+                .values()
+                .any(|connection| connection.peer.is_some())
+        };
+        self.is_duplicate |= is_about_us && !is_connected();
+    }
+
     /// Returns true if the key of a peer at this address belongs to another host
     pub(super) fn is_twin(&self, hello: &Hello, remote: IpAddr) -> bool {
         match self.twins.get(&(hello.name, hello.uid)) {

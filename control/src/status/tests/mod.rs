@@ -98,15 +98,11 @@ fn waiting_request_reports_missing_hosts_and_the_cure() {
         budgets: vec![],
         other_ranges: vec![],
     };
-    let text = wait_reason(&ipam::Waits::Consensus, &status, &directory);
+    let text = allocation::missing_hosts(&status, &directory).unwrap();
     assert!(text.starts_with("1 of at least 2 hosts have met; "), "{text}");
-    assert!(text.ends_with("see weavectl status connections"), "{text}");
+    assert!(text.contains("see weavectl status connections"), "{text}");
     status.phase = ipam::Phase::Priming;
-    let text = wait_reason(&ipam::Waits::Consensus, &status, &directory);
-    assert_eq!(
-        text,
-        "the hosts have met, and are about to agree on who owns which addresses; try again"
-    );
+    assert_eq!(allocation::missing_hosts(&status, &directory), None);
 }
 
 #[test]

@@ -141,6 +141,7 @@ fn prints_every_option_as_an_argument() {
         "--ipalloc-init=consensus=3",
         "--ipalloc-lease=0",
         "--ipalloc-range=10.48.0.0/16",
+        "--ipalloc-strict",
         "--kubernetes",
         "--mesh=sparse",
         "--metrics-address=127.0.0.1:6782",

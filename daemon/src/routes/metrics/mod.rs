@@ -333,6 +333,22 @@ fn addresses(families: &mut Families, ipam: &IpamStatus) {
     }
 }
 
+/// Adds the free addresses of the default subnet, which the status report does not have
+pub(crate) fn register_supply(registry: &mut Registry, free_ratio: f64, reserve: u64) {
+    let mut families = Families::default();
+    families.gauge(
+        "weave_ipam_free_ratio",
+        "Share of the default subnet that no container of any host uses, from 0 to 1.",
+        free_ratio,
+    );
+    families.gauge(
+        "weave_ipam_reserve_ips",
+        "Containers of the default subnet that this host can still start without another host.",
+        reserve as f64,
+    );
+    registry.register_collector(Box::new(families));
+}
+
 fn names(families: &mut Families, status: &StatusReport, counters: Option<&Counters>) {
     if let Some(dns) = &status.dns {
         families.gauge(

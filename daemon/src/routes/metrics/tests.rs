@@ -96,13 +96,14 @@ fn all() -> String {
         ((place, "NETFILTER_DROP".to_owned()), 3)
     });
     let dns = Counters::default();
-    let registry = registry(
+    let mut registry = registry(
         &status,
         (&connections, Some(0.75)),
         Some(&dns),
         &BTreeMap::from(drops),
         &latencies,
     );
+    register_supply(&mut registry, 0.5, 250);
     let mut text = String::new();
     prometheus_text::encode(&mut text, &registry).unwrap();
     text

@@ -1,11 +1,15 @@
 //! Automatic allocation: one address per container, no duplicates, no losses.
 
+pub(crate) mod alone;
 pub(crate) mod chosen;
+pub(crate) mod cures;
 pub(crate) mod first;
+pub(crate) mod full;
 pub(crate) mod gone;
 pub(crate) mod imported;
 pub(crate) mod lost_state;
 pub(crate) mod narrower;
+pub(crate) mod parting;
 pub(crate) mod partition;
 pub(crate) mod relayed;
 pub(crate) mod replaced;
@@ -18,7 +22,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use api::{AddressOwner, IpamState};
+use api::{AddressOwner, IpamState, ProblemKind};
 use lab::judge::ping::Ping;
 use lab::topology::{Container, Host, Lab};
 use lab::wait::{Look, PATIENCE, wait_for};
@@ -120,4 +124,78 @@ fn wait_unreachable(host: &Host, gone: &Host) -> Result<()> {
         })
     })?;
     Ok(())
+}
+
+/// Waits until the status of a host has a problem of this kind that contains the text
+fn wait_problem(host: &Host, kind: ProblemKind, text: &str) -> Result<()> {
+    wait_for(
+        &format!("{host} reports {kind:?} with {text:?}"),
+        PATIENCE,
+        || {
+            let problems = host.status()?.problems;
+            let is_it = |problem: &api::Problem| problem.kind == kind && problem.message.contains(text);
+            Ok(match problems.iter().any(is_it) {
+                true => Look::Done(()),
+                false => Look::NotYet(format!("{problems:?}")),
+            })
+        },
+    )?;
+    Ok(())
+}
+
+/// Waits until the hosts agree on the owners and have no problem; then each starts a container, and these reach each other
+fn ends_healthy(lab: &mut Lab, hosts: &[&Host], name: &str) -> Result<()> {
+    hosts[0].ctl(&["ipam", "prime"])?;
+    wait_agreed(hosts)?;
+    let mut given = BTreeSet::new();
+    for host in hosts {
+        wait_for(&format!("{host} has no problem"), PATIENCE, || {
+            let problems = host.status()?.problems;
+            Ok(match problems.is_empty() {
+                true => Look::Done(()),
+                false => Look::NotYet(format!("{problems:?}")),
+            })
+        })?;
+        let attached = host
+            .attachments()?
+            .into_iter()
+            .flat_map(|attachment| attachment.addresses);
+        for address in attached.filter_map(|address| api::ipv4_addresses(&[address]).pop()) {
+            ensure!(given.insert(address), "two containers have {address}");
+        }
+    }
+    let mut started = Vec::new();
+    for host in hosts {
+        let new = containers(lab, &format!("{name}-{}", host.name()), 1)?;
+        let addresses = attach_all(host, &new, &mut given)?;
+        started.extend(new.into_iter().zip(addresses));
+    }
+    for ((from, _own), (_other, to)) in started.iter().zip(started.iter().skip(1)) {
+        wait_for("the new containers reach each other", PATIENCE, || {
+            ping(from, *to).map(Look::Done)
+        })?;
+    }
+    Ok(())
+}
+
+/// Removes hosts, as soon as the remaining one has noticed their loss
+fn remove(at: &Host, gone: &[&Host]) -> Result<()> {
+    for host in gone {
+        wait_unreachable(at, host)?;
+        // A former peer may have had the same nickname.
+        let owners = at.ipam()?.owners;
+        for owner in owners
+            .iter()
+            .filter(|owner| owner.peer.nickname.as_str() == host.name())
+        {
+            at.ctl(&["rmpeer", &owner.peer.name.to_string()])?;
+        }
+    }
+    Ok(())
+}
+
+/// Ends a host without a word to the others
+fn destroy(host: &Host) -> Result<()> {
+    host.kill_weaved()?;
+    host.end_forwarding()
 }

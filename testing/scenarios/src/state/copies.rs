@@ -50,6 +50,9 @@ fn cloned(lab: &mut Lab) -> Result<()> {
         let owners = host.ipam()?.owners.into_iter();
         Ok(owners.map(|owner| (owner.peer.name, owner.addresses)).collect())
     };
+    wait_until("both hosts have their reserve", PATIENCE, || {
+        Ok(owners(&other.host)?.len() == 2)
+    })?;
     let before = owners(&other.host)?;
     let unharmed = || -> Result<()> {
         Ping::to(address)
@@ -59,10 +62,11 @@ fn cloned(lab: &mut Lab) -> Result<()> {
             let status = host.status()?;
             ensure!(status.problems.is_empty(), "{host}: {:?}", status.problems);
             ensure!(status.router.terminations == 0, "{host} has lost a connection");
+            // A new peer takes a reserve.
+            let present = owners(host)?;
             ensure!(
-                owners(host)? == before,
-                "{host}: {:?}, not {before:?}",
-                owners(host)?
+                present == before || present.len() > before.len(),
+                "{host}: {present:?}, not {before:?}"
             );
         }
         Ok(())
@@ -73,8 +77,19 @@ fn cloned(lab: &mut Lab) -> Result<()> {
         let connections = clone.host.weavectl(&["status", "connections"])?.stdout;
         Ok(connections.contains("duplicate peer name"))
     })?;
+    let refused = clone
+        .host
+        .weavectl(&["attach", clone.container.namespace().name()])?
+        .refused()?;
+    ensure!(refused.contains("run 'weavectl reset --force' here"), "{refused}");
+    let problems = format!("{:?}", clone.host.status()?.problems);
+    ensure!(
+        problems.contains("reset --force") && !problems.contains("rmpeer"),
+        "{problems}"
+    );
     unharmed().context("a clone with the same machine-id")?;
-    clone.host.ctl(&["reset"])?;
+    clone.host.ctl(&["reset", "--force"])?;
+    unharmed().context("the reset of a clone")?;
 
     snapshot(&original.host, &clone.host.state_dir())?;
     launch_on(&clone.host, "b", "", &target)?;
@@ -98,14 +113,13 @@ fn cloned(lab: &mut Lab) -> Result<()> {
 fn restored(lab: &mut Lab) -> Result<()> {
     let [site1, site2] = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
     let (host1, host2) = (&site1.host, &site2.host);
-    // Without a lease, nothing else keeps a host that is cut off from allocating.
-    let launch = Launch::plain()
-        .flag("--ipalloc-lease=0")
-        .flag("--ipalloc-range=10.40.0.0/24");
+    let launch = Launch::plain().flag("--ipalloc-range=10.40.0.0/24");
     let at = |last| format!("10.40.0.{last}/24");
     host1.launch(&launch)?;
     host1.attach(&site1.container, &[&at(1)])?;
     host1.ctl(&["expose", &at(2), &at(20)])?;
+    let relabeled = lab.container("relabeled")?;
+    host1.attach(&relabeled, &[&at(40)])?;
     host2.launch(&launch.clone().peer(host1.address()?))?;
     host2.wait_path(host1, usual_path(), PATIENCE)?;
     host2.attach(&site2.container, &[&at(200)])?;
@@ -119,6 +133,7 @@ fn restored(lab: &mut Lab) -> Result<()> {
     host1.ctl(&["detach", &at(1), container])?;
     host1.ctl(&["hide"])?;
     host2.attach(&site2.container, &[&at(1), &at(2), &at(3)])?;
+    host1.ctl(&["policy", "label", relabeled.namespace().name(), "app=db"])?;
     let apart = cut(host1, host2, Traffic::All)?;
     host1.kill_weaved()?;
     std::thread::sleep(AGE.saturating_sub(made.elapsed()));
@@ -144,6 +159,11 @@ fn restored(lab: &mut Lab) -> Result<()> {
         Ok(host1.exposed()? == free)
     })?;
     ensure_only(&site1, &at(30))?;
+    let listed = host1.ctl(&["ps", "-o", "wide"])?;
+    ensure!(
+        listed.contains("app=db (administrator)"),
+        "a later label is lost: {listed}"
+    );
     for host in [host1, host2] {
         let conflicts = host.ipam()?.conflicts;
         ensure!(conflicts.is_empty(), "{host}: {conflicts:?}");
@@ -162,13 +182,13 @@ fn ensure_only(site: &Site, address: &str) -> Result<()> {
 }
 
 /// Copies the state of a running host at one instant, as a snapshot of its disk does
-fn snapshot(host: &Host, to: &Path) -> Result<()> {
+pub(crate) fn snapshot(host: &Host, to: &Path) -> Result<()> {
     host.signal_weaved(Signal::SIGSTOP)?;
     let copied = copy(&host.state_dir(), to);
     host.signal_weaved(Signal::SIGCONT).and(copied)
 }
 
-fn copy(from: &Path, to: &Path) -> Result<()> {
+pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
     let (from, to) = (from.to_string_lossy(), to.to_string_lossy());
     run_here(&["cp", "--archive", "--no-target-directory", &from, &to])?
         .ok()

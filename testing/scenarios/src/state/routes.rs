@@ -117,6 +117,11 @@ fn act(lab: &mut Lab) -> Result<()> {
                 // The heir takes the addresses over a second later.
                 wait_until("one owner", PATIENCE, || Ok(host.ipam()?.owners.len() == 1))?;
             }
+            if path == routes::CONNECT.path {
+                wait_until("the peer has its reserve", PATIENCE, || {
+                    Ok(host.ipam()?.owners.len() == 2)
+                })?;
+            }
             let acknowledged = snapshot(host)?;
             host.kill_weaved()?;
             ensure!(acknowledged != before, "no effect on {before}");

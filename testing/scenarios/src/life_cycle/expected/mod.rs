@@ -10,7 +10,7 @@ use lab::backend::Backend;
 pub(crate) use self::history::History;
 use super::model::Model;
 use super::model::promises::HIGH_PORT;
-use super::step::{ContainerEvent, ContainerId, HostEvent, Step, Way};
+use super::step::{ContainerEvent, ContainerId, Step, Way};
 use super::symptom::{Connection, Kind, Symptom};
 
 /// A known fault
@@ -40,24 +40,6 @@ pub(crate) struct Scene<'a> {
 
 /// All expected failures
 pub(crate) const ALL: &[ExpectedFailure] = &[
-    ExpectedFailure {
-        behavior: "a host whose damaged state file was moved away, as the error says, founds a second network",
-        backend: None,
-        steps: "power-off host3; damage-state host3; power-on host3",
-        is_quick: false,
-        matches: is_second_network,
-        cure: Some(|_symptom, scene| Some(Step::Host(HostEvent::Replace, scene.history.started_afresh?))),
-    },
-    ExpectedFailure {
-        behavior: "a host that ran rmpeer while cut off, as its status says, disagrees about addresses for good",
-        backend: None,
-        steps: "cut-off host3; follow-advice host3; reconnect host3",
-        is_quick: false,
-        matches: is_split,
-        cure: Some(|_symptom, scene| {
-            Some(Step::Host(HostEvent::LoseState, *scene.history.removers.first()?))
-        }),
-    },
     ExpectedFailure {
         behavior: "the first policy takes the server of an old connection for its client if its port is high",
         backend: Some(Backend::OpenVswitch),
@@ -100,16 +82,6 @@ impl ExpectedFailure {
     pub(crate) fn is_on(&self, backend: Backend) -> bool {
         self.backend.is_none_or(|only| only == backend)
     }
-}
-
-fn is_second_network(symptom: &Symptom, scene: &Scene<'_>) -> bool {
-    matches!(symptom, Symptom::Granted { host, .. } if scene.history.started_afresh == Some(*host))
-}
-
-/// The host owns the addresses of the others, or waits for them to confirm their removal
-fn is_split(symptom: &Symptom, scene: &Scene<'_>) -> bool {
-    matches!(symptom, Symptom::Granted { host, .. } | Symptom::Undecided { host, .. }
-        if scene.history.removers.contains(host))
 }
 
 fn has_swapped_ends(symptom: &Symptom, scene: &Scene<'_>) -> bool {

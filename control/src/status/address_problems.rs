@@ -1,0 +1,133 @@
+//! Problems of the address allocation.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use api::{Problem, ProblemKind};
+use ipam::{Ipam, Phase, Status, Waits, Wanted};
+use ipnetwork::Ipv4Network;
+
+use super::allocation::{WIDEN, listed, other_range, wait_reason};
+use super::drops::of_addresses;
+use crate::config::IpamConfig;
+use crate::directory::Directory;
+use crate::plane::ControlPlane;
+
+/// Maximum number of problems of one sort
+const MAX_PROBLEMS: usize = 5;
+
+pub(super) fn problems(plane: &ControlPlane, now: Instant) -> Vec<Problem> {
+    let (Some(ipam), Some(config)) = (&plane.ipam, &plane.config.ipam) else {
+        return Vec::new();
+    };
+    // Its one problem has the cure; the others would advise the removal of healthy hosts.
+    if plane.is_duplicate {
+        return Vec::new();
+    }
+    let ipam = &ipam.state;
+    let directory = plane.directory();
+    let status = ipam.status(now);
+    [
+        other_settings(ipam, config, &directory),
+        Vec::from_iter(few_voters(ipam, config, &directory)),
+        Vec::from_iter(few_founders(plane, &status)),
+        shortages(plane, ipam, config, &status),
+        disagreements(ipam, &directory),
+    ]
+    .concat()
+}
+
+/// Returns a problem for each setting of a peer that has to be the same on all hosts
+fn other_settings(ipam: &Ipam, config: &IpamConfig, directory: &Directory) -> Vec<Problem> {
+    let ranges = ipam
+        .other_ranges()
+        .map(|(peer, range)| (peer, other_range(range, ipam.range())));
+    let leases = ipam.other_leases().into_iter().take(MAX_PROBLEMS).map(|(peer, lease)| {
+        let seconds = |lease: Option<Duration>| lease.unwrap_or_default().as_secs();
+        let message = format!(
+            "has --ipalloc-lease {}s, this host {}s, so both may give out the same addresses in a partition: restart \
+             weaved on all hosts with the same --ipalloc-lease",
+            seconds(lease),
+            seconds(config.lease)
+        );
+        (peer, message)
+    });
+    let problem = |(peer, message)| Problem {
+        kind: ProblemKind::AddressRange,
+        subject: directory.peer(peer).to_string(),
+        message,
+    };
+    ranges.chain(leases).map(problem).collect()
+}
+
+fn few_voters(ipam: &Ipam, config: &IpamConfig, directory: &Directory) -> Option<Problem> {
+    let missing = ipam.missing_voters();
+    let consequence = match config.is_strict {
+        true => "this host stops allocating addresses",
+        false => "this host goes on with its own addresses, but stops granting fixed ones",
+    };
+    (!missing.is_empty()).then(|| Problem {
+        kind: ProblemKind::AddressVoters,
+        subject: "addresses".to_owned(),
+        message: format!(
+            "too few of the hosts that vote on the removal of others are reachable; missing: {}. Connect them, or \
+             remove those that are gone for good with 'weavectl rmpeer'; otherwise {consequence} within the time of \
+             --ipalloc-lease",
+            listed(&missing, directory)
+        ),
+    })
+}
+
+/// Returns the problem of a container that waits for the initial allocation
+fn few_founders(plane: &ControlPlane, status: &Status) -> Option<Problem> {
+    let has_container = status.pending.iter().any(|pending| pending.container.is_some());
+    let is_waiting = matches!(status.phase, Phase::AwaitingConsensus { .. });
+    (has_container && is_waiting).then(|| Problem {
+        kind: ProblemKind::AddressVoters,
+        subject: "addresses".to_owned(),
+        message: format!(
+            "no container gets one: {}",
+            wait_reason(plane, &Waits::Consensus, status)
+        ),
+    })
+}
+
+/// Returns a problem for the default subnet if it has no address for this host, and for others that are requested in vain
+fn shortages(plane: &ControlPlane, ipam: &Ipam, config: &IpamConfig, status: &Status) -> Vec<Problem> {
+    let mut short: BTreeMap<Ipv4Network, Waits> = BTreeMap::new();
+    for pending in &status.pending {
+        if let (Wanted::Subnet(subnet), Waits::Full | Waits::Unreachable(_)) =
+            (pending.wanted, &pending.waits)
+        {
+            short.insert(subnet, pending.waits.clone());
+        }
+    }
+    let of_default = ipam.supply().and_then(|supply| supply.shortage);
+    short.extend(of_default.map(|waits| (config.default_subnet, waits)));
+    let problem = |(subnet, waits): (Ipv4Network, Waits)| {
+        let reason = match waits == Waits::Full && subnet == config.range {
+            true => format!("all are in use; {WIDEN}"),
+            false => wait_reason(plane, &waits, status),
+        };
+        Problem {
+            kind: ProblemKind::AddressRange,
+            subject: subnet.to_string(),
+            message: format!("a new container of this host gets no address: {reason}"),
+        }
+    };
+    short.into_iter().take(MAX_PROBLEMS).map(problem).collect()
+}
+
+/// Returns a problem for each neighbor whose statements are rejected for good
+fn disagreements(ipam: &Ipam, directory: &Directory) -> Vec<Problem> {
+    let problem = |(peer, why)| Problem {
+        kind: ProblemKind::AddressConflict,
+        subject: directory.peer(peer).to_string(),
+        message: format!(
+            "has another view of who owns the addresses ({}), so both hosts may give out the same ones; upgrade all \
+             hosts, and if this stays, run 'weavectl reset' on the hosts of the smaller side, and launch them again",
+            of_addresses(why).id()
+        ),
+    };
+    ipam.disagreements().take(MAX_PROBLEMS).map(problem).collect()
+}
