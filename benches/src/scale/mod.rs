@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 pub use self::direct::Direct;
 pub use self::network::Setup;
 use self::network::{
-    LIMIT, cpu_time, create, for_all, sent_bytes, set_partition, start, start_all, wait_known,
+    LIMIT, allocate_on_all, cpu_time, create, for_all, sent_bytes, set_partition, start, start_all,
+    wait_known,
 };
 use crate::idle::resident_memory;
 use crate::table::Table;
@@ -56,6 +57,9 @@ pub struct Scale {
     pub many_killed_s: f64,
     /// Time until all hosts agreed after a partition into halves, in seconds
     pub healed_s: f64,
+    /// Time from the first request for an address until each host had one, in seconds
+    #[serde(default)]
+    pub first_allocation_s: Option<f64>,
     /// Pairs that were relayed, and then had traffic; none in a full mesh
     #[serde(default)]
     pub direct: Option<Direct>,
@@ -187,6 +191,13 @@ pub fn measure(lab: &mut Lab, count: u8, setup: &Setup, mut log: impl FnMut(&str
     let healed = Instant::now();
     set_partition(near, far, false)?;
     wait_known(&hosts, number)?;
+    let healed_s = healed.elapsed().as_secs_f64();
+
+    log("the first allocation of addresses");
+    let first_allocation_s = allocate_on_all(&hosts)?.as_secs_f64();
+    log(&format!(
+        "  each host has an address after {first_allocation_s:.1} s"
+    ));
     Ok(Scale {
         hosts: number,
         start_s,
@@ -198,7 +209,8 @@ pub fn measure(lab: &mut Lab, count: u8, setup: &Setup, mut log: impl FnMut(&str
         joined_s,
         name_s,
         many_killed_s,
-        healed_s: healed.elapsed().as_secs_f64(),
+        healed_s,
+        first_allocation_s: Some(first_allocation_s),
         direct,
         growth: None,
         previous: None,
@@ -255,6 +267,10 @@ pub fn table(networks: &[Scale]) -> Table {
     row("partition into halves ends, until all agree", &|it| {
         format!("{:.1} s", it.healed_s)
     });
+    row(
+        "first allocation, until each host has an address, relative to the start",
+        &|it| or_dash(it.first_allocation_s, |time| format!("{:.2}", time / it.start_s)),
+    );
     for (label, value) in direct::ROWS {
         row(label, &|it| or_dash(it.direct.as_ref(), value));
     }
@@ -299,6 +315,7 @@ mod tests {
             name_s: 0.1,
             many_killed_s: 6.0,
             healed_s: 3.0,
+            first_allocation_s: Some(6.0),
             direct: None,
             growth: Some([900, 0]),
             previous: Some(Previous {
@@ -308,7 +325,7 @@ mod tests {
         };
         let text = table(&[scale(100), scale(200)]).to_string();
         assert!(text.contains("100 hosts") && text.contains("200 hosts"), "{text}");
-        assert_eq!(text.lines().count(), 21);
+        assert_eq!(text.lines().count(), 22);
         assert!(
             text.contains("| 0.25") && text.contains("less than 0.25"),
             "{text}"

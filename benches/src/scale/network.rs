@@ -73,7 +73,7 @@ pub(super) fn is_odd(host: &Host) -> bool {
 pub(super) fn create(lab: &mut Lab, count: usize) -> Result<(Vec<Site>, Vec<Host>)> {
     let sites = (1..=count).map(|n| Site::create(lab, &format!("n{n}")));
     let mut sites: Vec<Site> = sites.collect::<Result<_>>()?;
-    // Outside the allocation: its first agreement, in which all hosts vote, would overload this machine.
+    // Outside the allocation, whose first agreement is measured by itself.
     for site in &mut sites {
         site.address = Ipv4Addr::new(10, 99, 0, site.address.octets()[3]);
     }
@@ -108,6 +108,18 @@ pub(super) fn start_all(hosts: &[Host], setup: &Setup) -> Result<bool> {
         }
     }
     Ok(is_in_time())
+}
+
+/// Returns the time until each host has reserved an address
+pub(super) fn allocate_on_all(hosts: &[Host]) -> Result<Duration> {
+    let request = serde_json::json!({ "address": "net:default" });
+    let route = format!("POST {}", api::routes::RESERVE_ADDRESS.path);
+    let begun = Instant::now();
+    for_all(hosts, |host| {
+        let reserve = || lab::http::call(&host.socket(), &route, Some(&request), LIMIT).map(Look::Done);
+        wait_for("an address", LIMIT, reserve).map(drop)
+    })?;
+    Ok(begun.elapsed())
 }
 
 /// Starts weaved on a host; `weavectl launch` may give up waiting for the connection while many others start
