@@ -3,6 +3,7 @@
 //! New containers have the wider prefix, and so reach the old ones. An old container keeps its prefix, which its runtime
 //! remembers, and gets a route for the way back.
 
+use api::AddressSpec;
 use endpoints::Record;
 use ipnetwork::{IpNetwork, Ipv4Network};
 use link::{Links, NetnsRef, Route};
@@ -31,19 +32,43 @@ impl Widening {
         Ok(Self(subnets))
     }
 
-    /// Returns the route that an interface with these addresses needs
-    fn route(&self, addresses: &[IpNetwork]) -> Option<Route> {
+    /// Returns the replaced default subnet of an interface with these addresses, unless it has the present one too
+    fn earlier_subnet(&self, addresses: &[IpNetwork]) -> Option<Ipv4Network> {
         let (present, earlier) = self.0.split_last()?;
         let is_in = |subnet: &Ipv4Network| {
             let has =
                 |address: &IpNetwork| address.network() == subnet.ip() && address.prefix() == subnet.prefix();
             addresses.iter().any(has)
         };
-        (earlier.iter().any(is_in) && !is_in(present)).then_some(Route {
+        earlier
+            .iter()
+            .copied()
+            .find(is_in)
+            .filter(|_subnet| !is_in(present))
+    }
+
+    /// Returns the route that an interface with these addresses needs
+    fn route(&self, addresses: &[IpNetwork]) -> Option<Route> {
+        let present = self.earlier_subnet(addresses).and(self.0.last())?;
+        Some(Route {
             destination: (*present).into(),
             gateway: None,
             metric: 0,
         })
+    }
+
+    /// Returns a request in which the default subnet is the one that an interface with these addresses has
+    pub(crate) fn for_interface(
+        &self,
+        requested: &[AddressSpec],
+        addresses: &[IpNetwork],
+    ) -> Vec<AddressSpec> {
+        let own = self.earlier_subnet(addresses).map(AddressSpec::Subnet);
+        let replaced = |spec: &AddressSpec| {
+            own.filter(|_own| *spec == AddressSpec::DefaultSubnet)
+                .unwrap_or(*spec)
+        };
+        requested.iter().map(replaced).collect()
     }
 
     /// Adds the route to a container that needs it

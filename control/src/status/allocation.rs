@@ -11,9 +11,9 @@ use crate::directory::Directory;
 use crate::plane::ControlPlane;
 
 /// Cause and cure on a host that others refuse for its name
-pub(super) const DUPLICATE: &str = "another host runs under the peer name of this one, which therefore allocates no \
-    addresses; if this host is a copy of that one, run 'weavectl reset --force' here, and launch it again; \
-    otherwise give it another --name";
+pub(super) const DUPLICATE: &str = "other hosts know another one by the peer name of this host, which therefore \
+    allocates no addresses; if this host is a copy of that one, run 'weavectl reset --force' here, and launch it again; \
+    if it has lost its state, run 'weavectl rmpeer' with its name on the other hosts; otherwise give it another --name";
 
 /// The part of the default subnet below which its free addresses are reported
 const LOW_PART: u64 = 10;

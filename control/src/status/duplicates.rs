@@ -16,14 +16,20 @@ const MAX_PROBLEMS: usize = 5;
 pub(super) fn problems(plane: &ControlPlane) -> Vec<Problem> {
     let duplicates = duplicates(plane);
     let directory = plane.directory();
-    let problem = |((address, peer), container): (&(IpAddr, PeerName), &ContainerId)| Problem {
-        kind: ProblemKind::AddressConflict,
-        subject: address.to_string(),
-        message: format!(
-            "in use by container {container} here and by a container on {}; stop the younger one, or give it \
-             another address",
-            directory.peer(*peer)
-        ),
+    let problem = |((address, peer), container): (&(IpAddr, PeerName), &ContainerId)| {
+        let peer = directory.peer(*peer);
+        let condition = match peer.nickname == plane.config.nickname {
+            true => "if that is this host before it lost its state, this ends within a minute; otherwise ",
+            false => "",
+        };
+        Problem {
+            kind: ProblemKind::AddressConflict,
+            subject: address.to_string(),
+            message: format!(
+                "in use by container {container} here and by a container on {peer}; {condition}stop the younger \
+                 one, or give it another address"
+            ),
+        }
     };
     let mut problems: Vec<Problem> = duplicates.iter().take(MAX_PROBLEMS).map(problem).collect();
     let more = duplicates.len() - problems.len();

@@ -53,7 +53,7 @@ use self::locks::{Guard, Key, Locks};
 pub(crate) use self::repair::Scope;
 use self::stale_connections::StaleConnections;
 use self::transitions::not_attached;
-pub(crate) use self::unrecorded::correct_records;
+pub(crate) use self::unrecorded::{correct_records, is_assigned};
 use crate::address_pool::refuse_routed;
 use crate::driver::control_client::ControlClient;
 use crate::widening::Widening;

@@ -2,10 +2,10 @@
 //! was on disk.
 //!
 //! The name of a host end depends on the id of the container, so all possible ids are tried: the names of `ip netns`
-//! and the processes. For the remaining host ends, the namespaces of all processes are searched, because only a
+//! and the processes. For the remaining host ends, all these namespaces are searched, because only a
 //! container runtime knows the ids of its containers. Such a container gets the id that Docker gave its control
 //! group, if there is one, or that of a process. The alias of the host end has the true id and the name,
-//! unless an earlier version made it. Containers without a process are not found.
+//! unless an earlier version made it. Containers with neither a process nor such a name are not found.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -40,7 +40,7 @@ pub(super) async fn find(links: &Links, known: &BTreeSet<IfName>) -> Result<Vec<
         }
     }
     if !ends.is_empty() {
-        found.extend(find_by_process(links, &mut ends, &devices).await);
+        found.extend(find_by_namespace(links, &mut ends, &devices).await);
     }
     for end in ends {
         log::warn!("{end} belongs to an unknown container: attach the container again, or remove {end}");
@@ -120,12 +120,13 @@ async fn find_by_id(links: &Links, ends: &mut BTreeSet<IfName>, spec: &Container
     })
 }
 
-/// Returns containers with the other ends, from the namespaces of all processes
-async fn find_by_process(links: &Links, ends: &mut BTreeSet<IfName>, devices: &[LinkState]) -> Vec<Record> {
+/// Returns containers with the other ends, from the namespaces of all processes and those of `ip netns`
+async fn find_by_namespace(links: &Links, ends: &mut BTreeSet<IfName>, devices: &[LinkState]) -> Vec<Record> {
     let mut seen = BTreeSet::from([links.netns().id()]);
     let mut found = Vec::new();
-    for pid in processes() {
-        let reference = NetnsRef::Pid(pid);
+    let of_processes = processes().map(|pid| (NetnsRef::Pid(pid), pid.to_string()));
+    let named = entries(Path::new(NAMED)).map(|name| (NetnsRef::Path(Path::new(NAMED).join(&name)), name));
+    for (reference, name) in of_processes.chain(named) {
         let Ok(netns) = reference.open_container(links.netns().id()) else {
             continue;
         };
@@ -146,7 +147,12 @@ async fn find_by_process(links: &Links, ends: &mut BTreeSet<IfName>, devices: &[
             let (Ok(true), Some(mac), Ok(path)) = (is_pair, device.mac, reference.path()) else {
                 continue;
             };
-            let mut id = runtime_id(pid).unwrap_or_else(|| pid.to_string());
+            let of_runtime = if let NetnsRef::Pid(pid) = reference {
+                runtime_id(pid)
+            } else {
+                None
+            };
+            let mut id = of_runtime.unwrap_or_else(|| name.clone());
             if found
                 .iter()
                 .any(|other: &Record| other.id.container.as_str() == id)
@@ -182,7 +188,7 @@ fn id_in(groups: &str) -> Option<String> {
 }
 
 /// Returns false for link-local addresses, which the kernel assigns itself
-fn is_assigned(address: &ipnetwork::IpNetwork) -> bool {
+pub(crate) fn is_assigned(address: &ipnetwork::IpNetwork) -> bool {
     match address.ip() {
         std::net::IpAddr::V4(_) => true,
         std::net::IpAddr::V6(address) => !address.is_unicast_link_local(),

@@ -1,4 +1,4 @@
-//! The start from a restored backup, whose addresses other hosts may have by now.
+//! The start from a restored backup, whose addresses other hosts may have by now, or without the last state.
 //!
 //! Only the addresses that the kernel still has count as this host's. Exposed addresses that it no longer has are
 //! allocated again like new ones, and no address is allocated before another owner has been met.
@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use api::{AddressSpec, ConnectionState, ErrorKind, ExposeRequest};
+use ipnetwork::IpNetwork;
 use model::IfName;
 use store::{Restored, Slot};
 
@@ -37,6 +38,25 @@ pub(super) async fn correct(resources: &Resources, device: &IfName) -> anyhow::R
     store.put(Slot::EXPOSURES, &exposures).later();
     store.put(Slot::RESTORED, &Restored::Corrected).later();
     Ok(true)
+}
+
+/// Keeps the addresses that this host had on the network when it lost its state; containers use them as gateways
+pub(super) async fn adopt_exposures(resources: &Resources, device: &IfName) -> anyhow::Result<()> {
+    if resources.standing.is_member() {
+        return Ok(());
+    }
+    let present = resources.links.link(device).await?.map(|device| device.addresses);
+    let assigned = present.into_iter().flatten().filter(attachments::is_assigned);
+    let exposure = |address: IpNetwork| Exposure {
+        address,
+        masquerade: address.is_ipv4(),
+    };
+    let exposures: Vec<Exposure> = assigned.map(exposure).collect();
+    if !exposures.is_empty() {
+        log::warn!("{device} keeps its addresses; repeat 'weavectl expose' if you had given it options");
+        resources.store.put(Slot::EXPOSURES, &exposures).later();
+    }
+    Ok(())
 }
 
 /// Completes the start from a restored backup, if it is one

@@ -56,6 +56,10 @@ fn act(lab: &mut Lab) -> Result<()> {
     wait_problem(&host1, ProblemKind::AddressRange, "with the same --ipalloc-range")?;
     host1.ctl(&["restart", "--ipalloc-range", "10.2.0.0/24"])?;
     ends_healthy(lab, &hosts, "widened")?;
+    ensure!(
+        host1.attach_any(&old[0], &[])? == addresses[..1],
+        "a repeated attach changes the address"
+    );
     for host in hosts {
         let new = lab.container(&format!("new-{}", host.name()))?;
         let address = only(&host.attach_any(&new, &[])?)?;

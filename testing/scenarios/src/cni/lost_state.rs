@@ -1,6 +1,6 @@
 //! A host loses its state while a container of CNI runs.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use lab::topology::Lab;
 use lab::weave::Launch;
 use serde_json::json;
@@ -26,8 +26,19 @@ fn act(lab: &mut Lab) -> Result<()> {
     let address = address_of(&result)?.parse()?;
     wait_name(&host, "web", &[address], PATIENCE)?;
 
+    let gateways = host.exposed()?;
     host.kill_weaved()?;
     std::fs::remove_dir_all(host.state_dir())?;
     host.launch(&Launch::plain())?;
-    wait_name(&host, "web", &[address], PATIENCE).map(drop)
+    wait_name(&host, "web", &[address], PATIENCE)?;
+    ensure!(
+        !gateways.is_empty() && host.exposed()? == gateways,
+        "the gateway {gateways:?} is forgotten"
+    );
+    let next = host.attach_any(&lab.container("next")?, &[])?[0];
+    ensure!(
+        next != address && !gateways.contains(&next.into()),
+        "{next} is in use"
+    );
+    Ok(())
 }
