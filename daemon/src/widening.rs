@@ -1,7 +1,7 @@
 //! Routes by which addresses of an earlier, narrower default subnet reach the present one.
 //!
-//! New containers have the wider prefix, and so reach the old ones. An old container keeps its prefix, which its runtime
-//! remembers, and gets a route for the way back.
+//! New containers have the wider prefix, and so reach the old ones. An old container keeps its prefix, which its
+//! runtime remembers, and gets a route for the way back.
 
 use api::AddressSpec;
 use endpoints::Record;

@@ -271,8 +271,8 @@ impl ControlPlane {
                 log::error!("{} {}", peer(other), status::other_range(range, ours));
             }
             Event::Fenced if !self.config.ipam.as_ref().is_some_and(|ipam| ipam.is_strict) => log::warn!(
-                "too few peers were reachable for too long, so other hosts may use the addresses of this host when they \
-                 have no others; it goes on allocating, but grants no fixed addresses"
+                "too few peers were reachable for too long, so other hosts may use the addresses of this host when \
+                 they have no others; it goes on allocating, but grants no fixed addresses"
             ),
             Event::Fenced => log::warn!(
                 "address allocation is suspended: too few peers were reachable for too long, and other hosts may have \

@@ -92,7 +92,7 @@ fn few_founders(plane: &ControlPlane, status: &Status) -> Option<Problem> {
     })
 }
 
-/// Returns a problem for the default subnet if it has no address for this host, and for others that are requested in vain
+/// Returns a problem for the default subnet if it has no address for this host, and for others requested in vain
 fn shortages(plane: &ControlPlane, ipam: &Ipam, config: &IpamConfig, status: &Status) -> Vec<Problem> {
     let mut short: BTreeMap<Ipv4Network, Waits> = BTreeMap::new();
     for pending in &status.pending {

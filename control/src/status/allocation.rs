@@ -12,8 +12,9 @@ use crate::plane::ControlPlane;
 
 /// Cause and cure on a host that others refuse for its name
 pub(super) const DUPLICATE: &str = "other hosts know another one by the peer name of this host, which therefore \
-    allocates no addresses; if this host is a copy of that one, run 'weavectl reset --force' here, and launch it again; \
-    if it has lost its state, run 'weavectl rmpeer' with its name on the other hosts; otherwise give it another --name";
+    allocates no addresses; if this host is a copy of that one, run 'weavectl reset --force' here, and launch it \
+    again; if it has lost its state, run 'weavectl rmpeer' with its name on the other hosts; otherwise give it another \
+    --name";
 
 /// The part of the default subnet below which its free addresses are reported
 const LOW_PART: u64 = 10;

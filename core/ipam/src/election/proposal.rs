@@ -101,7 +101,7 @@ fn next_voters(
     voters
 }
 
-/// Returns reachable owners without a vote that are no observers, those with the most addresses first: most depends on them
+/// Returns reachable owners that have no vote and are no observers, those with the most addresses first
 fn candidates(
     cluster: &Cluster,
     configuration: &Configuration,

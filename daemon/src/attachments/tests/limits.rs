@@ -44,7 +44,8 @@ fn finds_unrecorded_containers_whose_interfaces_have_the_same_index() {
         let _process = netns.run(start).await.unwrap().unwrap();
         let found = unrecorded::find(&host.links, &BTreeSet::new()).await.unwrap();
         let addresses: Vec<_> = found.iter().flat_map(|record| texts(&record.addresses)).collect();
-        assert_eq!(addresses, ["10.1.0.2/24"]);
+        // The second one has no process.
+        assert_eq!(addresses, ["10.1.0.2/24", "10.1.0.1/24"]);
     });
 }
 

@@ -143,7 +143,7 @@ fn wait_problem(host: &Host, kind: ProblemKind, text: &str) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the hosts agree on the owners and have no problem; then each starts a container, and these reach each other
+/// Waits until the hosts agree on the owners and have no problem; then new containers of all reach each other
 fn ends_healthy(lab: &mut Lab, hosts: &[&Host], name: &str) -> Result<()> {
     hosts[0].ctl(&["ipam", "prime"])?;
     wait_agreed(hosts)?;
