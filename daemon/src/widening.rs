@@ -49,7 +49,8 @@ impl Widening {
 
     /// Returns the route that an interface with these addresses needs
     fn route(&self, addresses: &[IpNetwork]) -> Option<Route> {
-        let present = self.earlier_subnet(addresses).and(self.0.last())?;
+        self.earlier_subnet(addresses)?;
+        let present = self.0.last()?;
         Some(Route {
             destination: (*present).into(),
             gateway: None,

@@ -440,10 +440,10 @@ impl Host {
             datapath.clone(),
             Arc::clone(&store),
             network,
-            super::Settings {
+            Settings {
                 mtu: 1400,
                 hold: Duration::ZERO,
-                widening: crate::widening::Widening::default(),
+                widening: Widening::default(),
             },
             Subscribers {
                 records: watch::Sender::default(),

@@ -59,8 +59,9 @@ impl Cluster {
         let configuration = self.configuration()?;
         if self.has_lost_lease(now) && self.has_waited(now) {
             let missing = self.unreachable_voters();
+            let present = configuration.voters.difference(&missing).copied().collect();
             // Voters that have just returned confirm the lease in a moment.
-            if !is_quorum(&configuration.voters, &(&configuration.voters - &missing)) && !self.can_decide() {
+            if !is_quorum(&configuration.voters, &present) && !self.can_decide() {
                 let names = missing.into_iter().map(|voter| voter.name);
                 return Some(Contest::AbsentVoters(names.collect()));
             }
