@@ -15,7 +15,7 @@ pub(crate) struct Outbox {
     announce: Announce,
     /// Address ranges whose registers neighbors have to receive
     spans: Vec<Span>,
-    /// Those of them whose superseded registers neighbors have to receive too
+    /// The ranges among these whose superseded registers neighbors have to receive too
     histories: Vec<Span>,
     has_changes: bool,
     /// Outputs that have to wait until the changes are durable

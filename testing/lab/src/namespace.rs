@@ -246,6 +246,9 @@ pub fn sweep_process(process: u32) -> Result<()> {
 
 /// Removes the remains of killed processes
 pub fn sweep_dead() -> Result<()> {
+    // The runners of one test start together, and would remove the same remains.
+    let turn = File::open(std::env::current_exe()?)?;
+    turn.lock()?;
     let mut owners = BTreeSet::new();
     for (name, _path) in entries(Path::new(NAMED))? {
         owners.extend(name.strip_prefix(PREFIX).and_then(owner_of));

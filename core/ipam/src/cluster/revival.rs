@@ -15,7 +15,7 @@ use crate::record::Record;
 impl Cluster {
     /// Returns true if the record is of a removed owner whose peer is reachable, and has not succeeded it
     ///
-    /// Such a record is kept. Without it, this peer would also count less support for another ledger than others do.
+    /// The record is kept then. Without it, this peer would also count less support for another ledger than others do.
     pub(super) fn may_live(&self, record: &Record) -> bool {
         let owner = record.owner;
         let latest = self.records().latest(owner.name);
