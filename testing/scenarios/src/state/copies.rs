@@ -84,7 +84,7 @@ fn cloned(lab: &mut Lab) -> Result<()> {
     ensure!(refused.contains("run 'weavectl reset --force' here"), "{refused}");
     let problems = format!("{:?}", clone.host.status()?.problems);
     ensure!(
-        problems.contains("reset --force") && !problems.contains("rmpeer"),
+        problems.contains("if this host is a copy of that one, run 'weavectl reset --force' here"),
         "{problems}"
     );
     unharmed().context("a clone with the same machine-id")?;
