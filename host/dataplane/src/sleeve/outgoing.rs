@@ -28,6 +28,9 @@ use super::socket::UdpSocket;
 /// Length of the Ethernet addresses, after which tags begin
 const ADDRESSES: usize = 12;
 
+/// Longest batch that a card takes whole: with Ethernet, a tag, IPv6 and UDP, it stays below the usual `gso_max_size`
+const LONGEST_BATCH: usize = (1 << 16) - 1 - (14 + 4 + 40 + 8);
+
 /// Socket and shared state of a packet thread
 #[derive(Debug, Clone)]
 pub(super) struct Wire {
@@ -177,7 +180,7 @@ impl Outgoing {
                 len,
                 ..
             } = self.batch;
-            let end = (of_batch * most).min(MAX_LEN);
+            let end = batch_limit(of_batch, most);
             let Some(room) = self.datagrams.get_mut(len..end) else {
                 return self.wire.shared.drops.count(Drop::Malformed);
             };
@@ -372,6 +375,11 @@ impl Batch {
     const fn is_closed(&self) -> bool {
         !self.len.is_multiple_of(self.stride)
     }
+}
+
+/// Returns the room of a batch with at most this number of datagrams of this length
+fn batch_limit(stride: usize, datagrams: usize) -> usize {
+    (stride * datagrams).min(LONGEST_BATCH).max(stride).min(MAX_LEN)
 }
 
 fn strip_tags(frame: &[u8], strip: usize) -> Vec<u8> {

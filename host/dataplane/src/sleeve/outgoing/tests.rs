@@ -270,3 +270,13 @@ fn counts_frames_without_a_key_that_exceed_the_memory_for_waiting_ones() {
     let drops = loopback.wire.shared.drops.by_reason();
     assert_eq!(drops, [(DropReason::SleeveNoKey, 1)].into());
 }
+
+#[test]
+fn batch_with_its_headers_stays_below_the_gso_size_of_a_card() {
+    // 46 datagrams of this length fit into one IP packet, but not with an Ethernet header.
+    assert_eq!(batch_limit(1424, 64) / 1424, 45);
+    for stride in 100..9000 {
+        assert!(batch_limit(stride, 64) + 14 + 40 + 8 < 1 << 16, "{stride}");
+    }
+    assert_eq!(batch_limit(MAX_LEN, 64), MAX_LEN);
+}
