@@ -1,14 +1,15 @@
 //! BIG TCP: containers and tunnels take packets above 64 KiB exactly while the underlay does.
 //!
 //! A smaller device on the way splits such packets into single frames in software, which is several times slower than
-//! packets of 64 KiB. So the smallest device that may lead to another host decides.
+//! packets of 64 KiB. So the smallest device that may lead to another host decides. The switch's own device is such
+//! a device for packets to Services, unless the accelerator takes them past it; its size cannot be raised.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use api::{BigTcp, SmallDevice};
+use api::{AcceleratorState, BigTcp, SmallDevice};
 use dataplane::Datapath;
 use endpoints::Records;
 use link::{LinkKind, LinkState, Links, NetlinkError, NetnsRef, PacketSizes, sysctl};
@@ -16,6 +17,9 @@ use tokio::sync::{Notify, watch};
 
 /// Interval of checks while packets are large, since the kernel reports no new size; else checks of devices suffice
 const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Device on which kube-proxy has the addresses of Services in its mode IPVS
+const IPVS_DEVICE: &str = "kube-ipvs0";
 
 /// Keeps the sizes of the switch's ports
 #[derive(Debug, Clone)]
@@ -113,7 +117,9 @@ impl Ports {
         let ports = || devices.iter().filter(|device| self.datapath.has_port(device));
         let tunnels = || ports().filter(|port| port.kind == LinkKind::Vxlan);
         let status = match tunnels().next() {
-            Some(tunnel) if !self.has_password => self.underlay(tunnel).await?,
+            Some(tunnel) if !self.has_password && !self.splits_for_services(&devices) => {
+                self.underlay(tunnel).await?
+            }
             Some(_) | None => BigTcp::default(),
         };
         let before = std::mem::take(raised);
@@ -129,6 +135,12 @@ impl Ports {
             raised.extend((has > PacketSizes::USUAL).then_some((port.index, has)));
         }
         Ok(status)
+    }
+
+    fn splits_for_services(&self, devices: &[LinkState]) -> bool {
+        let accelerator = self.datapath.accelerator().unwrap_or_default();
+        let has_ipvs = devices.iter().any(|device| device.name.as_str() == IPVS_DEVICE);
+        self.datapath.has_services() && (accelerator.state != AcceleratorState::On || has_ipvs)
     }
 
     async fn underlay(&self, tunnel: &LinkState) -> Result<BigTcp, NetlinkError> {

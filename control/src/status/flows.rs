@@ -19,7 +19,7 @@ pub struct FlowDump {
     pub flows: Vec<openvswitch_sys::Flow>,
     /// VXLAN devices of a bridge
     pub tunnels: Vec<TunnelCounters>,
-    /// Flows of a bridge's accelerator
+    /// Flows of the accelerator
     pub accelerated: Vec<AcceleratedFlow>,
     /// Names of the ports
     pub ports: BTreeMap<PortNo, String>,
@@ -46,7 +46,7 @@ pub struct TunnelCounters {
     pub sent: (u64, u64),
 }
 
-/// A flow that skips the bridge
+/// A flow that skips the switch
 #[derive(Debug)]
 pub struct AcceleratedFlow {
     /// Ports by which its frames arrive and leave
@@ -55,6 +55,8 @@ pub struct AcceleratedFlow {
     pub macs: [Mac; 2],
     /// Its packets
     pub connection: FlowConnection,
+    /// The same after NAT, if this host translates them
+    pub translated: Option<FlowConnection>,
     /// Packets and bytes
     pub counted: (u64, u64),
     /// Time of a recent frame, on the clock of [`FlowDump::monotonic_ms`]
@@ -116,9 +118,9 @@ pub fn staged_flow_entries(dump: &FlowDump, directory: &Directory) -> Vec<Staged
         .flat_map(|tunnel| view_tunnel(tunnel, directory));
     let accelerated = dump.accelerated.iter();
     let accelerated = accelerated.map(|flow| view_accelerated(flow, dump.monotonic_ms));
-    let of_bridge = by_tunnels.chain(accelerated).map(StagedFlow::from);
+    let others = by_tunnels.chain(accelerated).map(StagedFlow::from);
     let of_datapath = dump.flows.iter().map(|flow| view_flow(flow, dump, directory));
-    of_datapath.chain(of_bridge).collect()
+    of_datapath.chain(others).collect()
 }
 
 impl FlowDump {
@@ -151,7 +153,7 @@ fn view_accelerated(flow: &AcceleratedFlow, now: u64) -> Flow {
         ethertype: None,
         is_reply: None,
         connection: Some(flow.connection),
-        checked: None,
+        checked: flow.translated.map(|translated| format!("nat={translated}")),
         actions: vec![FlowAction::Output { port: to.to_string() }],
         packets,
         bytes,

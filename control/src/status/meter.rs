@@ -130,6 +130,11 @@ impl<K: Ord> TrafficMeter<K> {
         }
     }
 
+    /// Adds frames that none of the counters has seen
+    pub fn add(&mut self, frames: &CounterSample<()>) {
+        frames.add_to(&mut self.totals);
+    }
+
     /// Removes the totals of peers that have left the network
     pub fn retain(&mut self, is_member: impl Fn(PeerName) -> bool) {
         self.totals.retain(|peer, _total| is_member(*peer));

@@ -33,7 +33,7 @@ pub struct Flow {
     /// connections that the host knows, or all other packets
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_reply: Option<bool>,
-    /// For a flow of a bridge's accelerator: the packets that it matches
+    /// For a flow of the accelerator: the packets that it matches
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connection: Option<FlowConnection>,
     /// The further fields that it matches, for people

@@ -68,7 +68,7 @@ pub struct StatusReport {
     /// Packets above 64 KiB
     #[serde(default)]
     pub big_tcp: BigTcp,
-    /// The accelerator of a bridge; absent with Open vSwitch
+    /// The accelerator; absent from a version that has none for this back end
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accelerator: Option<AcceleratorStatus>,
     /// Network policies; absent from a version without them
@@ -76,15 +76,15 @@ pub struct StatusReport {
     pub policy: Option<crate::PolicyStatus>,
 }
 
-/// The BPF programs that let busy flows skip the bridge
+/// The BPF programs that let busy flows skip the switch and the kernel's VXLAN
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AcceleratorStatus {
     /// Its state
     pub state: AcceleratorState,
-    /// Reason why it is not available, for people
+    /// Reason why it is not available, or why some busy flows take the usual way; for people
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// Number of ports that are busy enough to have the programs
+    /// Number of ports and cards that are busy enough to have the programs
     pub ports: usize,
     /// Number of flows; a connection has one for each direction
     pub flows: usize,

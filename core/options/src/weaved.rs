@@ -125,7 +125,7 @@ pub struct WeavedOptions {
     /// UDP checksum of VXLAN packets over IPv4; packets over IPv6 always have one
     #[arg(long, value_name = "STATE", value_enum, default_value_t = OnOff::On)]
     pub vxlan_csum: OnOff,
-    /// BPF programs that let busy connections skip the bridge, on a host without Open vSwitch
+    /// BPF programs that let busy connections skip the switch, the packet filter and the kernel's VXLAN
     #[arg(long, value_name = "STATE", value_enum, default_value_t = OnOff::On)]
     pub accelerator: OnOff,
     /// Number of sleeve send threads, and of receive threads, 1 to 64 [default: half the number of CPUs, 4 at most]

@@ -63,6 +63,8 @@ pub(super) struct Facts {
     pub(super) has_vxlan: bool,
     /// This host has a VRF
     pub(super) has_vrf: bool,
+    /// IPsec protects packets in transport mode, and the kernel segments them after the encryption
+    pub(super) has_esp_offload: bool,
     pub(super) ip_forward: Option<bool>,
     pub(super) bridge_calls_iptables: Option<bool>,
     /// Packets that reverse path filters dropped since the start of the host
@@ -167,6 +169,10 @@ impl Facts {
             has_vxlan: Path::new("/sys/module/vxlan").exists(),
             has_vrf: crate::process::output("ip", &["-o", "link", "show", "type", "vrf"])
                 .is_ok_and(|devices| !devices.trim().is_empty()),
+            has_esp_offload: Path::new("/sys/module/esp4_offload").exists()
+                && crate::process::output("ip", &["-o", "xfrm", "policy"]).is_ok_and(|policies| {
+                    policies.contains("proto esp") && policies.contains("mode transport")
+                }),
             ip_forward: flag("/proc/sys/net/ipv4/ip_forward"),
             bridge_calls_iptables: flag("/proc/sys/net/bridge/bridge-nf-call-iptables"),
             dropped_by_rp_filter: counter("/proc/net/netstat", "TcpExt:", "IPReversePathFilter"),

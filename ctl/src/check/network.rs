@@ -6,6 +6,7 @@ use api::{
     AcceleratorState, AcceleratorStatus, BigTcp, Datapath, DropReason, PacketFilter, PasswordState, PeerRef,
     ProblemKind, StatusReport,
 };
+use model::{PathKind, Target};
 use options::{DEFAULT_RANGE, LOCAL_DNS};
 
 use super::facts::device;
@@ -50,7 +51,8 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
             dns(facts, status),
             password(status),
         ]);
-        checks.extend(status.accelerator.as_ref().map(accelerator));
+        checks.extend(status.accelerator.as_ref().map(|state| accelerator(facts, state)));
+        checks.extend(esp_offload(facts));
         checks.extend(big_tcp(&status.big_tcp));
         checks.extend(leases(status));
         checks.extend(facts.resolvers.iter().map(resolver));
@@ -215,19 +217,49 @@ fn packet_filter(status: &StatusReport) -> Check {
     }
 }
 
-fn accelerator(status: &AcceleratorStatus) -> Check {
+/// Returns the addresses of the neighbors whose frames take VXLAN
+fn fastdp_addresses(facts: &Facts) -> impl Iterator<Item = &Target> {
+    let on_fastdp = facts
+        .connections
+        .iter()
+        .filter(|it| it.path == Some(PathKind::Fastdp));
+    on_fastdp.map(|connection| &connection.address)
+}
+
+/// The kernel reads a part of the VNI as the length of a TCP header, so only some neighbors are affected
+fn esp_offload(facts: &Facts) -> Option<Check> {
+    let is_exposed = facts.has_esp_offload && fastdp_addresses(facts).next().is_some();
+    is_exposed.then(|| {
+        Check::warning(
+            "esp_offload",
+            "this host has IPsec in transport mode and the module esp4_offload, with which Linux 6.12 drops large VXLAN \
+             packets to some neighbors; if streams are slow, keep that module from loading, or use Linux 7.2",
+        )
+    })
+}
+
+fn accelerator(facts: &Facts, status: &AcceleratorStatus) -> Check {
     let (id, AcceleratorStatus { ports, flows, .. }) = ("accelerator", status);
     match status.state {
-        AcceleratorState::On => Check::ok(
-            id,
-            format!("busy flows skip the bridge: {flows} now, on {ports} ports"),
-        ),
+        AcceleratorState::On => {
+            let is_ipv6 = |target: &Target| target.address(0).is_some_and(|address| address.is_ipv6());
+            let by_ipv6 = fastdp_addresses(facts)
+                .any(is_ipv6)
+                .then_some("a neighbor is reached by IPv6");
+            let limits = status.reason.as_deref().or(by_ipv6);
+            let limits = limits.map(|reason| format!("; others take the usual way, because {reason}"));
+            let limits = limits.unwrap_or_default();
+            Check::ok(
+                id,
+                format!("busy flows skip the switch: {flows} now, on {ports} devices{limits}"),
+            )
+        }
         AcceleratorState::Off => Check::skipped(id, "turned off by --accelerator=off"),
         AcceleratorState::Unavailable => {
             let reason = status.reason.as_deref().unwrap_or_default();
             Check::skipped(
                 id,
-                format!("all frames pass the bridge, which is slower: {reason}"),
+                format!("all frames pass the switch, which is slower: {reason}"),
             )
         }
     }

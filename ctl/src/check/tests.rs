@@ -95,7 +95,10 @@ fn a_healthy_host_has_neither_warnings_nor_failures() {
 #[test]
 fn each_fault_has_its_check() {
     type Change = fn(&mut Facts);
-    let changes: [(&str, Outcome, Change); 31] = [
+    let changes: [(&str, Outcome, Change); 32] = [
+        ("esp_offload", Outcome::Warning, |facts| {
+            facts.has_esp_offload = true
+        }),
         ("weave_docker", Outcome::Failed, |facts| {
             facts.agent = agent(None, Some("hangs"))
         }),

@@ -1,16 +1,17 @@
 //! The interface of all back ends of the switch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Display};
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::{ApiError, DropReason, ErrorKind, Problem, Traffic};
-use control::{Fastdp, FlowDump, MacLocation, OutgoingHeartbeat, Path, TopologyRoutes};
+use control::{CounterSample, Fastdp, FlowDump, MacLocation, OutgoingHeartbeat, Path, TopologyRoutes};
 use futures_util::future::BoxFuture;
-use link::LinkState;
-use model::{IfName, Mac, PeerName};
+use link::{Counter, LinkState, RemoteEnd};
+use model::{IfName, Mac, PeerName, ShortId};
 use netfilter::filter::TunnelGuard;
+use openvswitch_sys::FlowStats;
 use overlay::Capabilities;
 use service::repairs::Repairs;
 
@@ -52,6 +53,46 @@ pub struct Refused {
     pub denied: u64,
     /// Frames with a foreign source
     pub forged: u64,
+}
+
+/// Frames of one neighbor in one direction that the accelerator has carried
+#[derive(Debug, Clone, Copy)]
+pub struct Bypassed {
+    /// The other end of their tunnel
+    pub remote: RemoteEnd,
+    /// True if they came from there
+    pub is_received: bool,
+    /// All of them, which the flows of the switch have missed
+    pub switch: Counter,
+    /// The part that the device of the tunnel has missed too
+    pub tunnel: Counter,
+}
+
+impl Bypassed {
+    /// Returns the short id of the other host, as the VNI has it
+    pub(crate) const fn remote_id(&self) -> ShortId {
+        match self.is_received {
+            true => self.remote.vni.source(),
+            false => self.remote.vni.destination(),
+        }
+    }
+
+    /// Returns frames in the direction of these as traffic of a neighbor
+    pub(crate) fn sample(
+        &self,
+        neighbor: Option<PeerName>,
+        Counter { packets, bytes }: Counter,
+    ) -> CounterSample<()> {
+        CounterSample {
+            key: (),
+            stats: FlowStats { packets, bytes },
+            from: neighbor.filter(|_neighbor| self.is_received),
+            to: neighbor
+                .filter(|_neighbor| !self.is_received)
+                .into_iter()
+                .collect(),
+        }
+    }
 }
 
 /// Future reply to a request, whose error is for clients of the API
@@ -118,9 +159,24 @@ pub trait Backend: Debug + Display + Send + Sync {
     /// Returns the type and statistics of the switch, and the number of drops by reason
     fn status(&self) -> Reply<'_, (api::Datapath, BTreeMap<DropReason, u64>)>;
 
-    /// Returns the state of the accelerator, if the back end has one
+    /// Returns none: the accelerator belongs to [`crate::Datapath`]
     fn accelerator(&self) -> Option<api::AcceleratorStatus> {
         None
+    }
+
+    /// Returns true if one VXLAN device serves all neighbors, and the switch gives each frame a tunnel key
+    fn shares_tunnel(&self) -> bool {
+        false
+    }
+
+    /// Returns the stations among these whose frames the switch does not flood
+    fn known_stations(&self, _stations: BTreeSet<Mac>) -> Reply<'_, BTreeSet<Mac>> {
+        Box::pin(async { Ok(BTreeSet::new()) })
+    }
+
+    /// Adds frames that the accelerator has carried to [`Self::traffic`]
+    fn count_bypassed(&self, _frames: Vec<Bypassed>) -> Reply<'_, ()> {
+        Box::pin(async { Ok(()) })
     }
 
     /// Puts policies into force, or removes them; a switch whose frames pass netfilter leaves them to its rules

@@ -32,7 +32,7 @@ pub struct DatapathConfig {
     pub clear_neighbors: bool,
     /// True for a checksum in outer UDP headers
     pub csum: bool,
-    /// Busy flows may skip a bridge
+    /// Busy flows may skip the switch
     pub accelerator: bool,
     /// MTU of containers
     pub overlay_mtu: u16,

@@ -9,11 +9,13 @@
 //! | `datapath/` | [`Kernel`] selects a back end; [`Datapath`] is its handle, and keeps the devices that all have |
 //! | `ovs/` | back end: a datapath of Open vSwitch, whose flows a thread installs on upcalls |
 //! | `bridge/` | back end: a Linux bridge, with a VXLAN device for each neighbor or without any |
+//! | `accelerator/` | BPF programs that let busy flows skip either back end |
 //! | `sleeve/` | [`Sleeve`] carries the frames that the kernel does not |
 //! | `backend.rs` | [`Backend`], which each back end implements; `contract.rs` tests it with all |
 //!
 //! Decisions come in as a [`Change`], and reports go out as an [`Event`].
 
+mod accelerator;
 mod backend;
 mod bridge;
 mod cipher;
@@ -31,7 +33,7 @@ mod switch_drops;
 #[cfg(test)]
 mod testing;
 
-pub use self::backend::{Backend, Change, Enforcement, Refused, Reply};
+pub use self::backend::{Backend, Bypassed, Change, Enforcement, Refused, Reply};
 pub use self::cipher::fastest_cipher;
 pub use self::config::DatapathConfig;
 pub use self::datapath::{Datapath, Devices, Kernel, VXLAN_PREFIXES, is_tunnel, remove};

@@ -58,7 +58,10 @@ pub use attach::{
     DetachPlan, DetachStep, Detached, End, FailedUndo, PendingPair, PendingPairError, Route, Step, StepError,
     UndoStep, Warning, are_pair,
 };
-pub use bpf::accelerator::{AcceleratedPort, Accelerator, BusyFlows, FlowKey, FlowState};
+pub use bpf::accelerator::{
+    AcceleratedPort, AcceleratedTunnels, Accelerator, BusyFlows, DeviceRole, FlowKey, FlowRoute, FlowState,
+    RemoteEnd,
+};
 pub use bpf::kernel_drops::{KernelDrop, KernelDrops};
 pub use devices::features::{Feature, features};
 pub use devices::links::Links;

@@ -1,4 +1,4 @@
-//! Check that each committed BPF object is compiled from its source, `NAME.bpf.c` beside it.
+//! Check that each committed BPF object is compiled from its source: `NAME.bpf.c` and the headers beside it.
 //!
 //! Each version of clang emits other code. So the object records the version, as all debug information does, and the
 //! hash of its source, in the place of the source's directory. The same clang must reproduce it byte for byte; with
@@ -21,7 +21,10 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     let version = version.lines().next().context("clang prints no version")?;
     let git = |args: &[&str]| output(Command::new("git").args(args).current_dir(&workspace.root));
     for path in git(&["ls-files", "*.bpf.c"])?.lines() {
-        let hash = git(&["hash-object", path])?;
+        let headers = Path::new(path).with_file_name("*.h");
+        let headers = git(&["ls-files", &headers.to_string_lossy()])?;
+        let sources = ["hash-object", path].into_iter().chain(headers.lines());
+        let hash = git(&Vec::from_iter(sources))?.replace('\n', "");
         let source = workspace.root.join(path);
         let (committed, compiled) = (
             source.with_extension("o"),

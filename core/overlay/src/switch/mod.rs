@@ -337,6 +337,11 @@ impl Switch {
         self.state.macs.iter()
     }
 
+    /// Returns the location of a station; none if frames to it are flooded
+    pub fn place_of(&self, mac: Mac) -> Option<Place> {
+        self.state.macs.place(mac)
+    }
+
     /// Returns the number of stations
     pub fn station_count(&self) -> usize {
         self.state.macs.len()

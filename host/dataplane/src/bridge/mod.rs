@@ -10,7 +10,6 @@
 //! The kernel learns the stations, and [`steering`] keeps them on the chosen path. It forwards no frame from one
 //! neighbor to another; the sleeve does that.
 
-mod accelerator;
 mod dry_run;
 mod echoes;
 mod faults;
@@ -39,7 +38,6 @@ use service::repairs::Repairs;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
-use self::accelerator::Accelerator;
 use self::faults::{FaultReporter, Faults};
 use self::heartbeats::HeartbeatSender;
 pub(crate) use self::neighbors::PREFIX;
@@ -50,7 +48,7 @@ use self::traffic::{OwnFrames, TunnelMeter};
 pub(crate) use self::tunnels::remove_tunnels;
 use self::tunnels::{Check, Tunnels};
 use crate::Event;
-use crate::backend::{Backend, Change, RETRY, Reply, internal, port_refused};
+use crate::backend::{Backend, Bypassed, Change, RETRY, Reply, internal, port_refused};
 use crate::config::Context;
 use crate::dry_run::{Frame, SwitchDecision};
 use crate::kernel_traffic::DeviceCounters;
@@ -65,7 +63,6 @@ pub(crate) struct Bridge {
     context: Arc<Context>,
     /// None if fastdp is disabled, or not possible on this host
     kernel_paths: Option<KernelPaths>,
-    accelerator: Accelerator,
 }
 
 /// VXLAN devices of the bridge
@@ -111,7 +108,6 @@ impl Bridge {
             fastdp,
             context: Arc::clone(context),
             kernel_paths: None,
-            accelerator: Accelerator::start(context),
         };
         if fastdp != FastdpHere::Bridge || !config.clear_neighbors {
             remove_tunnels(links).await?;
@@ -197,15 +193,6 @@ impl Bridge {
             Some(shared) => shared.tunnels.lock().await.flows().await,
             None => Ok(FlowDump::default()),
         }
-    }
-
-    /// Returns the tunnels and the accelerator's flows
-    async fn dump(&self) -> anyhow::Result<FlowDump> {
-        Ok(FlowDump {
-            accelerated: self.accelerator.flows().await?,
-            monotonic_ms: odp::monotonic_ms(),
-            ..self.tunnel_counters().await?
-        })
     }
 }
 
@@ -324,12 +311,29 @@ impl Backend for Bridge {
         Box::pin(async { Ok((datapath, self.drops())) })
     }
 
-    fn accelerator(&self) -> Option<api::AcceleratorStatus> {
-        Some(self.accelerator.status())
+    fn known_stations(&self, stations: BTreeSet<Mac>) -> Reply<'_, BTreeSet<Mac>> {
+        Box::pin(async move {
+            let mut known = BTreeSet::new();
+            for mac in stations {
+                let station = self.context.links.station(self.context.switch(), mac).await;
+                known.extend(station.map_err(internal)?.map(|_station| mac));
+            }
+            Ok(known)
+        })
+    }
+
+    fn count_bypassed(&self, frames: Vec<Bypassed>) -> Reply<'_, ()> {
+        Box::pin(async move {
+            if let Some(shared) = self.shared() {
+                let routes = shared.neighbors().routes().clone();
+                shared.meter.lock().await.add_bypassed(&frames, &routes);
+            }
+            Ok(())
+        })
     }
 
     fn flows(&self) -> Reply<'_, FlowDump> {
-        Box::pin(async { self.dump().await.map_err(internal) })
+        Box::pin(async { self.tunnel_counters().await.map_err(internal) })
     }
 
     fn macs(&self) -> Reply<'_, Vec<MacLocation>> {
@@ -368,7 +372,6 @@ impl Backend for Bridge {
     }
 
     fn stop(&self) {
-        self.accelerator.stop();
         if let Some(paths) = &self.kernel_paths {
             paths.tasks.iter().for_each(AbortHandle::abort);
         }

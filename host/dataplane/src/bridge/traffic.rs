@@ -11,6 +11,10 @@ use openvswitch_sys::FlowStats;
 use overlay::Routes as _;
 
 use super::neighbors::PREFIX;
+use crate::backend::Bypassed;
+
+/// Bytes of a frame that a VXLAN device does not count
+const ETHERNET_HEADER: u64 = 14;
 
 /// Counter of the device with this index
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -113,6 +117,16 @@ impl TunnelMeter {
         self.record(|id| routes.peer(id)).await;
         self.meter.retain(|peer| routes.short_id(peer).is_some());
         self.meter.totals()
+    }
+
+    /// Adds the frames that have skipped the devices
+    pub(super) fn add_bypassed(&mut self, all: &[Bypassed], routes: &TopologyRoutes) {
+        for frames in all {
+            let mut missed = frames.tunnel;
+            missed.bytes = missed.bytes.saturating_sub(ETHERNET_HEADER * missed.packets);
+            self.meter
+                .add(&frames.sample(routes.peer(frames.remote_id()), missed));
+        }
     }
 
     async fn record(&mut self, peer: impl Fn(ShortId) -> Option<PeerName>) {

@@ -179,6 +179,11 @@ impl Datapath {
         device.master == Some(self.context.switch())
     }
 
+    /// Returns true if this host translates the addresses of Services for containers
+    pub fn has_services(&self) -> bool {
+        self.context.config.returns_replies
+    }
+
     /// Makes a device a port again if it is none
     pub async fn restore_port(&self, device: &LinkState, repairs: &Repairs) -> anyhow::Result<()> {
         if self.has_port(device) {

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 
 use super::Datapath;
 use super::selection::Kernel;
+use crate::accelerator::Accelerator;
 use crate::backend::Backend;
 use crate::bridge::{self, Bridge};
 use crate::config::{Context, DatapathConfig, Tables};
@@ -54,7 +55,11 @@ impl Datapath {
             }
             Kernel::Bridge(fastdp, _) => Arc::new(Bridge::open(fastdp, &context, routes).await?),
         };
-        let datapath = Self { backend, context };
+        let datapath = Self {
+            accelerator: Arc::new(Accelerator::start(&context, &backend)),
+            backend,
+            context,
+        };
         let set_up = datapath.set_up(true, None).await;
         set_up.context("cannot set up the devices of the network")?;
         Ok((datapath, port))

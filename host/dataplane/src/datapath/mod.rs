@@ -1,5 +1,6 @@
 //! The host's switch, whichever back end it has.
 
+mod accelerated;
 mod devices;
 mod lifecycle;
 mod selection;
@@ -7,6 +8,7 @@ mod selection;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use crate::accelerator::Accelerator;
 use crate::backend::Backend;
 use crate::config::Context;
 
@@ -18,6 +20,7 @@ pub use self::selection::{Kernel, VXLAN_PREFIXES, is_tunnel};
 #[derive(Debug, Clone)]
 pub struct Datapath {
     backend: Arc<dyn Backend>,
+    accelerator: Arc<Accelerator>,
     context: Arc<Context>,
 }
 

@@ -12,7 +12,7 @@ mod tunnels;
 mod upcall_handler;
 mod worker;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
@@ -37,7 +37,7 @@ use tokio::sync::oneshot;
 use self::messages::{Message, Request, Signals};
 use self::reader::Reader;
 pub(crate) use self::worker::{VXLAN_PREFIX, vxlan};
-use crate::backend::{Backend, Change, Enforcement, Refused, Reply, internal, port_refused};
+use crate::backend::{Backend, Bypassed, Change, Enforcement, Refused, Reply, internal, port_refused};
 use crate::config::Context;
 use crate::dry_run::{Frame, SwitchDecision};
 
@@ -295,6 +295,24 @@ impl Backend for OpenVSwitch {
                 stats,
             };
             Ok((datapath, drops))
+        })
+    }
+
+    fn shares_tunnel(&self) -> bool {
+        true
+    }
+
+    fn known_stations(&self, mut stations: BTreeSet<Mac>) -> Reply<'_, BTreeSet<Mac>> {
+        self.request(move |worker, _now| {
+            stations.retain(|mac| worker.knows(*mac));
+            Ok(stations)
+        })
+    }
+
+    fn count_bypassed(&self, frames: Vec<Bypassed>) -> Reply<'_, ()> {
+        self.request(move |worker, _now| {
+            worker.count_bypassed(&frames);
+            Ok(())
         })
     }
 

@@ -248,6 +248,10 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
             .collect()
     }
 
+    pub(super) fn knows(&self, mac: Mac) -> bool {
+        self.switch.place_of(mac).is_some()
+    }
+
     /// Does periodic work that is due
     fn housekeeping(&mut self, now: Instant) {
         if now >= self.next_dispatch_check {

@@ -1,9 +1,10 @@
-//! Filters of traffic control for the frames that a device receives.
+//! The filters and queues of traffic control that other programs have put on a device.
 
 use std::fmt;
 use std::io;
 
 use rtnetlink::packet_route::RouteNetlinkMessage;
+use rtnetlink::packet_route::link::LinkAttribute;
 use rtnetlink::packet_route::tc::{TcHandle, TcMessage};
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
@@ -28,6 +29,12 @@ impl Links {
             matches!(reply, RouteNetlinkMessage::NewTrafficFilter(filter)
                 if types.contains(&u16::from_be(filter.header.info as u16).into()))
         }))
+    }
+
+    /// Returns true if the device with this index has a queue for the frames that it sends
+    pub async fn has_queue(&self, index: u32) -> Result<bool, NetlinkError> {
+        let is_queue = |attribute: &LinkAttribute| matches!(attribute, LinkAttribute::Qdisc(kind) if kind != "noqueue" && kind != "noop");
+        Ok(self.link_attributes(index).await?.iter().any(is_queue))
     }
 }
 

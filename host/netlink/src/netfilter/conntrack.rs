@@ -52,22 +52,35 @@ impl Conntrack {
     /// Conntrack then does not check the TCP window of this connection, as for those of a flowtable. Repeat the call
     /// after each gigabyte, and after the last such packet: it also discards what conntrack concluded from the gaps.
     pub fn allow_gaps(&self, connection: &Connection) -> io::Result<bool> {
-        let Some([ipv4, ipv6]) = &self.sockets else {
-            return Ok(true);
-        };
-        let (socket, program) = match connection.source {
-            SocketAddr::V4(_) => (ipv4, "iptables"),
-            SocketAddr::V6(_) => (ipv6, "ip6tables"),
+        self.allow_gaps_between(connection, connection, true)
+    }
+
+    /// The same for packets that enter the host as `connection` and leave it as `translated`, by any switch
+    ///
+    /// Returns false unless the NAT of conntrack makes exactly this change.
+    pub fn allow_gaps_between(
+        &self,
+        connection: &Connection,
+        translated: &Connection,
+        is_bridged: bool,
+    ) -> io::Result<bool> {
+        let is_unchanged = connection == translated;
+        let Some(socket) = self.socket_for(connection) else {
+            return Ok(is_unchanged);
         };
         let tuple = encode(CTA_TUPLE_ORIG | NLA_F_NESTED, &connection.tuple());
-        let mut entry = None;
-        socket.ask(CT_GET, NLM_F_ACK, &tuple, |found| entry = Some(found.to_vec()))?;
         let is_udp = connection.transport == Transport::Udp;
-        let Some(entry) = entry else {
+        let Some(entry) = find(socket, &tuple)? else {
+            let program = if connection.source.is_ipv4() {
+                "iptables"
+            } else {
+                "ip6tables"
+            };
             // A bridge that is tracked may have the entry in a zone of another program.
-            return Ok(is_udp || setting(&format!("bridge/bridge-nf-call-{program}")) == 0);
+            let is_tracked = is_bridged && setting(&format!("bridge/bridge-nf-call-{program}")) != 0;
+            return Ok(is_unchanged && (is_udp || !is_tracked));
         };
-        if !is_plain(&entry) {
+        if !is_plain(&entry) || translates(&entry, connection, translated) != Some(true) {
             return Ok(false);
         }
         if !is_udp {
@@ -75,9 +88,62 @@ impl Conntrack {
         }
         Ok(true)
     }
+
+    /// Removes the entry of an established TCP connection whose reset has passed after a gap
+    ///
+    /// Conntrack closes one only for a reset with the very sequence number that it expects. The entry would lead the
+    /// next connection from the same port to the old backend of a Service.
+    pub fn forget_after_reset(&self, connection: &Connection) -> io::Result<()> {
+        let Some(socket) = self.socket_for(connection) else {
+            return Ok(());
+        };
+        let tuple = encode(CTA_TUPLE_ORIG | NLA_F_NESTED, &connection.tuple());
+        if find(socket, &tuple)?.is_some_and(|entry| is_plain(&entry)) {
+            socket.ask(CT_DELETE, NLM_F_ACK, &tuple, |_none| {})?;
+        }
+        Ok(())
+    }
+
+    fn socket_for(&self, connection: &Connection) -> Option<&Nfnetlink> {
+        let [ipv4, ipv6] = self.sockets.as_ref()?;
+        Some(if connection.source.is_ipv4() { ipv4 } else { ipv6 })
+    }
+}
+
+fn find(socket: &Nfnetlink, tuple: &[u8]) -> io::Result<Option<Vec<u8>>> {
+    let mut entry = None;
+    socket.ask(CT_GET, NLM_F_ACK, tuple, |found| entry = Some(found.to_vec()))?;
+    Ok(entry)
 }
 
 impl Connection {
+    const fn reversed(&self) -> Self {
+        Self {
+            transport: self.transport,
+            source: self.destination,
+            destination: self.source,
+        }
+    }
+
+    /// Reads the ends of a tuple, and takes the protocol from this connection
+    fn with_ends_of(&self, tuple: &[u8]) -> Option<Self> {
+        let addresses = attribute(tuple, CTA_TUPLE_IP)?;
+        let ports = attribute(tuple, CTA_TUPLE_PROTO)?;
+        let end = |at: u16| {
+            let ip = match attribute(addresses, CTA_IP_V4_SRC + at) {
+                Some(ipv4) => IpAddr::from(<[u8; 4]>::try_from(ipv4).ok()?),
+                None => IpAddr::from(<[u8; 16]>::try_from(attribute(addresses, CTA_IP_V6_SRC + at)?).ok()?),
+            };
+            let port = attribute(ports, CTA_PROTO_SRC_PORT + at)?.try_into().ok()?;
+            Some(SocketAddr::new(ip, u16::from_be_bytes(port)))
+        };
+        Some(Self {
+            transport: self.transport,
+            source: end(0)?,
+            destination: end(1)?,
+        })
+    }
+
     fn tuple(&self) -> Vec<u8> {
         let address = |at: u16, end: SocketAddr| match end.ip() {
             IpAddr::V4(ip) => encode(CTA_IP_V4_SRC + at, &ip.octets()),
@@ -97,10 +163,23 @@ impl Connection {
     }
 }
 
-/// Returns true for an entry without NAT or a helper, which with TCP is established
+/// Returns true if the entry's NAT turns packets of one connection into those of the other, or keeps them equal
+///
+/// IPVS writes its translations into the tuples, but has no bit of NAT set for them.
+fn translates(entry: &[u8], from: &Connection, to: &Connection) -> Option<bool> {
+    let original = from.with_ends_of(attribute(entry, CTA_TUPLE_ORIG)?)?;
+    let reply = from.with_ends_of(attribute(entry, CTA_TUPLE_REPLY)?)?;
+    let status = status(entry)?;
+    let is_nat = (original.source == reply.destination || status & IPS_SRC_NAT != 0)
+        && (original.destination == reply.source || status & IPS_DST_NAT != 0);
+    let tuples = [*from, to.reversed()];
+    Some(is_nat && (tuples == [original, reply] || tuples == [reply, original]))
+}
+
+/// Returns true for an entry without a helper or shifted sequence numbers, which with TCP is established
 fn is_plain(entry: &[u8]) -> bool {
     let tcp = attribute(entry, CTA_PROTOINFO).and_then(|info| attribute(info, CTA_PROTOINFO_TCP));
-    status(entry).is_some_and(|status| status & IPS_NAT_MASK_OR_SEQ_ADJUST == 0)
+    status(entry).is_some_and(|status| status & IPS_SEQ_ADJUST == 0)
         && attribute(entry, CTA_HELP).is_none()
         && tcp.is_none_or(|tcp| attribute(tcp, CTA_PROTOINFO_TCP_STATE) == Some(&[TCP_CONNTRACK_ESTABLISHED]))
 }
@@ -234,7 +313,9 @@ const CTA_PROTOINFO_TCP_FLAGS: [u16; 2] = [4, 5];
 
 // linux/netfilter/nf_conntrack_common.h and nf_conntrack_tcp.h
 const IPS_SEEN_REPLY: u32 = 0x02;
-const IPS_NAT_MASK_OR_SEQ_ADJUST: u32 = 0x70;
+const IPS_SRC_NAT: u32 = 0x10;
+const IPS_DST_NAT: u32 = 0x20;
+const IPS_SEQ_ADJUST: u32 = 0x40;
 const TCP_CONNTRACK_ESTABLISHED: u8 = 3;
 const IP_CT_TCP_FLAG_BE_LIBERAL: u8 = 0x08;
 const IP_CT_TCP_FLAG_DATA_UNACKNOWLEDGED: u8 = 0x10;

@@ -1,16 +1,18 @@
 //! Totals from the counters of the kernel's flows, which come and go.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Instant;
 
 use api::Traffic;
 use control::CounterSample;
-use model::PeerName;
+use model::{PeerName, ShortId};
 use odp::{Dpif, FlowTable, Upcalls};
 use openvswitch_sys::{FlowStats, Ufid};
 use overlay::{Routes as _, Stage};
 
 use super::Worker;
+use crate::backend::Bypassed;
 use crate::ovs::reader::CountedFlow;
 
 /// Totals, and the counters that they include
@@ -85,17 +87,31 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
         } else if stage == Some(Stage::Refused) && flow.actions.is_empty() {
             self.traffic.denied += growth.packets;
         }
-        let (routes, fastdp) = (&self.routes, &self.fastdp);
-        // Neighbors behind NAT share an address, and the VNI of a relayed frame does not name the neighbor.
-        let neighbor = |address, id| {
-            let mut candidates = routes.peer(id).into_iter().chain(fastdp.keys().copied());
-            candidates.find(|peer| {
-                let found = fastdp.get(peer);
-                found.is_some_and(|found| found.remote == address || found.proved == Some(address))
-            })
-        };
+        let neighbor = |address, id| self.neighbor_at(address, id);
         if let Some(sample) = CounterSample::of_pattern(ufid, &pattern, &flow.actions, growth, neighbor) {
             sample.add_to(&mut self.traffic.by_neighbor);
         }
+    }
+
+    /// Adds frames that no flow has seen to the totals
+    pub(in crate::ovs) fn count_bypassed(&mut self, all: &[Bypassed]) {
+        for frames in all {
+            let neighbor = self.neighbor_at(frames.remote.address.into(), frames.remote_id());
+            let sample = frames.sample(neighbor, frames.switch);
+            sample.add_to(&mut self.traffic.by_neighbor);
+        }
+    }
+
+    /// Neighbors behind NAT share an address, and the VNI of a relayed frame does not name the neighbor
+    fn neighbor_at(&self, address: IpAddr, id: ShortId) -> Option<PeerName> {
+        let mut candidates = self
+            .routes
+            .peer(id)
+            .into_iter()
+            .chain(self.fastdp.keys().copied());
+        candidates.find(|peer| {
+            let found = self.fastdp.get(peer);
+            found.is_some_and(|found| found.remote == address || found.proved == Some(address))
+        })
     }
 }

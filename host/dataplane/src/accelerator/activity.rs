@@ -1,4 +1,4 @@
-//! The choice of the ports that get the programs.
+//! The ranking of devices by their recent traffic.
 //!
 //! Adding or removing them holds the kernel's lock for devices, also at the end of weaved. So only busy ports get them,
 //! and never while a container starts.
