@@ -28,6 +28,7 @@ pub struct Lab {
     scope: Scope,
     hosts: Vec<Host>,
     containers: Vec<Container>,
+    last_switch: Option<Namespace>,
     segments: u8,
     docker: Release,
 }
@@ -50,6 +51,7 @@ impl Lab {
             scope,
             hosts: Vec::new(),
             containers: Vec::new(),
+            last_switch: None,
             segments: 0,
             docker,
         })
@@ -147,7 +149,13 @@ impl Lab {
             switch.ip(&["link", "set", "dev", host.name(), "master", "bridge"])?;
             host.join(&device, segment, mtu)?;
         }
+        self.last_switch = Some(switch);
         Ok(())
+    }
+
+    /// Returns the namespace of the bridge that [`Self::segment`] has made last
+    pub fn last_switch(&self) -> Option<&Namespace> {
+        self.last_switch.as_ref()
     }
 
     /// Creates a container for the weaved of any host: a namespace with a process in it

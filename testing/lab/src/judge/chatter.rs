@@ -19,6 +19,10 @@ const PAUSE: Duration = Duration::from_millis(4);
 /// Time after which a thread looks whether it has to end, and a datagram is sent again
 const TICK: Duration = Duration::from_millis(50);
 
+/// Length of the time at the start of each message, and the greatest length of one
+const SHORTEST: usize = 8;
+const LONGEST: usize = 1500;
+
 /// Protocol of a connection
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
@@ -69,7 +73,7 @@ impl EchoServer {
             Ok(())
         });
         repeat(Arc::downgrade(&alive), move |_alive| {
-            let mut message = [0; 8];
+            let mut message = [0; LONGEST];
             let (length, from) = udp.recv_from(&mut message)?;
             udp.send_to(&message[..length], from).map(drop)
         });
@@ -80,7 +84,17 @@ impl EchoServer {
 impl Chatter {
     /// Connects from a namespace to an [`EchoServer`]
     pub fn start(namespace: &Namespace, protocol: Protocol, server: SocketAddr) -> Result<Self> {
-        type Call = Box<dyn FnMut(&mut [u8; 8]) -> io::Result<()> + Send>;
+        Self::with_length(namespace, protocol, server, SHORTEST)
+    }
+
+    /// The same with messages of this length, from 8 to 1,500 bytes
+    pub fn with_length(
+        namespace: &Namespace,
+        protocol: Protocol,
+        server: SocketAddr,
+        length: usize,
+    ) -> Result<Self> {
+        type Call = Box<dyn FnMut(&mut [u8]) -> io::Result<()> + Send>;
         let (local, mut send, mut receive): (_, Call, Call) = namespace.enter(|| {
             Ok(match protocol {
                 Protocol::Tcp => {
@@ -93,7 +107,7 @@ impl Chatter {
                     (
                         local,
                         send,
-                        Box::new(move |message: &mut [u8; 8]| stream.read_exact(message)) as Call,
+                        Box::new(move |message: &mut [u8]| stream.read_exact(message)) as Call,
                     )
                 }
                 Protocol::Udp => {
@@ -106,7 +120,7 @@ impl Chatter {
                     (
                         local,
                         send,
-                        Box::new(move |message: &mut [u8; 8]| socket.recv(message).map(drop)) as Call,
+                        Box::new(move |message: &mut [u8]| socket.recv(message).map(drop)) as Call,
                     )
                 }
             })
@@ -114,10 +128,14 @@ impl Chatter {
         let (heard, begun) = (Arc::default(), Instant::now());
         repeat(Arc::downgrade(&heard), move |heard| {
             for _ in 0..BURST {
-                let mut message = (begun.elapsed().as_nanos() as u64).to_be_bytes();
+                let now = (begun.elapsed().as_nanos() as u64).to_be_bytes();
+                let mut message = now.repeat(length.div_ceil(SHORTEST));
+                message.truncate(length);
                 send(&mut message)?;
                 receive(&mut message)?;
-                let (sent, mut heard) = (Duration::from_nanos(u64::from_be_bytes(message)), lock(heard));
+                let sent = message.first_chunk().copied().unwrap_or_default();
+                let sent = Duration::from_nanos(u64::from_be_bytes(sent));
+                let mut heard = lock(heard);
                 if sent > begun.elapsed() {
                     heard.foreign += 1;
                 } else {

@@ -77,14 +77,34 @@ fn start_with(
     lasts: Duration,
     options: &[&str],
 ) -> Result<Stream> {
+    start_towards(from, to, [address; 2], lasts, options)
+}
+
+/// Starts an endless stream to a Service, whose backend has this address
+pub fn start_to_service(
+    from: &Namespace,
+    to: &Namespace,
+    service: Ipv4Addr,
+    address: Ipv4Addr,
+) -> Result<Stream> {
+    start_towards(from, to, [service, address], ENDLESS, &[])
+}
+
+fn start_towards(
+    from: &Namespace,
+    to: &Namespace,
+    ends: [Ipv4Addr; 2],
+    lasts: Duration,
+    options: &[&str],
+) -> Result<Stream> {
     let port = PORTS.fetch_add(1, Ordering::Relaxed).to_string();
-    let address = address.to_string();
+    let [target, address] = ends.map(|address| address.to_string());
     let server = to.start(&["iperf3", "-s", "-1", "-B", &address, "-p", &port])?;
     wait_until("iperf3 listens", PATIENCE, || listens(to, &port))?;
     let seconds = lasts.as_secs().max(1);
     // A client with a refused or silent connection must end, too.
     let seconds = seconds.to_string();
-    let mut client = vec!["iperf3", "-J", "-c", &address, "-p", &port, "-t", &seconds];
+    let mut client = vec!["iperf3", "-J", "-c", &target, "-p", &port, "-t", &seconds];
     client.extend(["-i", "0.2", "--connect-timeout", "30000"]);
     client.extend(options);
     let client = from.start(&client)?;

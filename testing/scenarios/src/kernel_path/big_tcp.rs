@@ -1,5 +1,6 @@
 //! BIG TCP, judged by counters of nftables in the sending container.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -20,6 +21,8 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     act,
 )
 .on(Kernel::OwnFirst);
+
+const SERVICE: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
 
 const USUAL: u32 = 1 << 16;
 const LARGE: u32 = 3 << 16;
@@ -81,6 +84,35 @@ fn act(lab: &mut Lab) -> Result<()> {
     has_large_packets(near, true)?;
     host.set_packet_size("eth0", USUAL)?;
     has_large_packets(near, false)?;
+    stream.stop_after(Duration::ZERO)?;
+    to_a_service(&sites)
+}
+
+/// The switch's own device cannot take large packets, so they have to skip it or must not arise
+fn to_a_service(sites: &[Site; 2]) -> Result<()> {
+    let [near, far] = sites;
+    let launch = ordinary::launch(sites)?.flag("--kubernetes");
+    near.host.kill_weaved()?;
+    near.host.namespace().set_packet_size("eth0", LARGE)?;
+    near.host.launch(&launch)?;
+    near.host
+        .ctl(&["expose", "10.32.0.100/24", "--without-masquerade"])?;
+    near.host.sh(&format!(
+        "iptables -t nat -A PREROUTING -d {SERVICE} -j DNAT --to {}",
+        far.address
+    ))?;
+    let client = near.container.namespace();
+    client.ip(&["route", "add", &SERVICE.to_string(), "via", "10.32.0.100"])?;
+    nft::apply(
+        far.container.namespace(),
+        &COUNTERS.replace("hook output", "hook input"),
+    )?;
+    let stream = iperf::start_to_service(client, far.container.namespace(), SERVICE, far.address)?;
+    has_large_packets(far, true)?;
+    near.host.kill_weaved()?;
+    near.host.launch(&launch.flag("--accelerator=off"))?;
+    has_large_packets(near, false)?;
+    has_large_packets(far, false)?;
     stream.stop_after(Duration::ZERO).map(drop)
 }
 

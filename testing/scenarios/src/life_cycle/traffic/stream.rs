@@ -11,6 +11,9 @@ use crate::life_cycle::symptom::Habit;
 /// Pause between the bytes of a busy stream
 const PACE: Duration = Duration::from_millis(300);
 
+/// Bytes of the oldest busy stream in that time: enough for the accelerator, which therefore meets each step
+const FAST_BYTES: u32 = 75;
+
 /// An established connection with both of its ends
 #[derive(Debug)]
 pub(super) struct Stream {
@@ -76,12 +79,18 @@ impl Streams {
         let streams = Arc::new(Mutex::new(Vec::new()));
         let watched = Arc::downgrade(&streams);
         std::thread::spawn(move || {
-            loop {
-                std::thread::sleep(PACE);
+            for tick in (0..FAST_BYTES).cycle() {
+                std::thread::sleep(PACE / FAST_BYTES);
                 let Some(streams) = watched.upgrade().map(Self) else {
                     return;
                 };
-                for stream in streams.lock().iter_mut().filter(|stream| stream.habit.is_busy) {
+                let due = if tick == 0 { usize::MAX } else { 1 };
+                for stream in streams
+                    .lock()
+                    .iter_mut()
+                    .filter(|stream| stream.habit.is_busy)
+                    .take(due)
+                {
                     stream.feed();
                     stream.pump();
                 }

@@ -1,0 +1,112 @@
+//! Full load from all CPUs: the order of datagrams that take different ways, and the content of streams.
+
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, UdpSocket};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use lab::judge::stream;
+use lab::parallel::at_once;
+use lab::topology::Lab;
+use lab::weave::MEETING;
+use nix::sched::{CpuSet, sched_setaffinity};
+use nix::sys::socket::{setsockopt, sockopt};
+use nix::unistd::Pid;
+
+use super::stage::{Part, SERVICES, Stage};
+
+/// Time of the load for each setting of the cards
+const LASTS: Duration = Duration::from_secs(20);
+
+/// Lengths of consecutive messages: most skip the tunnel, one is sent in fragments, and one as a GSO packet
+const LENGTHS: [usize; 8] = [8, 200, 8, 1200, 3000, 8, 8, SEGMENTS * SEGMENT];
+const SEGMENTS: usize = 5;
+const SEGMENT: usize = 1000;
+
+/// Number of messages with the shortest length between two rounds of [`LENGTHS`]
+const SHORT_ONES: usize = 200;
+
+/// Bytes of one stream
+const STREAM: u64 = 32 << 20;
+
+pub(super) fn act(lab: &mut Lab) -> Result<()> {
+    let stage = Stage::create(lab, true)?;
+    let [near, far, _] = &stage.sites;
+    let cpus = std::thread::available_parallelism()?.get();
+    // With GRO and without TSO, a veth pair segments and merges packets as a card does.
+    for offloads in [
+        "tx on",
+        "gro on tso off tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off",
+    ] {
+        for site in [near, far] {
+            site.host.sh(&format!("ethtool -K eth0 {offloads} >/dev/null"))?;
+        }
+        let until = Instant::now() + LASTS;
+        let load = |number: &usize| match [far.address, SERVICES[0]].get(*number) {
+            Some(address) => keep_order(&stage, *address, number % cpus, until),
+            None => {
+                while Instant::now() < until {
+                    let [from, to] = [near, far].map(|site| site.container.namespace());
+                    stream::tcp(from, to, far.address, (*number as u64, STREAM), MEETING)?;
+                }
+                Ok(())
+            }
+        };
+        at_once(&[0, 1, 2], load)?;
+    }
+    Ok(())
+}
+
+/// Sends numbered datagrams from one CPU; fails if one overtakes another, or if few have skipped the tunnel
+fn keep_order(stage: &Stage, address: Ipv4Addr, cpu: usize, until: Instant) -> Result<()> {
+    let [near, far, _] = &stage.sites;
+    let bind = || Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?);
+    let sender = near.container.namespace().enter(bind)?;
+    let receiver = far.container.namespace().enter(bind)?;
+    sender.connect((address, receiver.local_addr()?.port()))?;
+    receiver.set_nonblocking(true)?;
+    stage.count_requests(sender.local_addr()?)?;
+    let mut own = CpuSet::new();
+    own.set(cpu)?;
+    sched_setaffinity(Pid::from_raw(0), &own)?;
+
+    let (mut sent, mut received, mut latest) = (0_u64, 0_u64, 0_u64);
+    let mut buffer = [0; SEGMENTS * SEGMENT];
+    while Instant::now() < until {
+        for length in LENGTHS.into_iter().chain([LENGTHS[0]; SHORT_ONES]) {
+            let segment = if length == buffer.len() { SEGMENT } else { length };
+            for datagram in buffer[..length].chunks_mut(segment) {
+                sent += 1;
+                datagram[..8].copy_from_slice(&sent.to_be_bytes());
+            }
+            if segment < length {
+                setsockopt(&sender, sockopt::UdpGsoSegment, &(SEGMENT as i32))?;
+                sender.send(&buffer[..length])?;
+                setsockopt(&sender, sockopt::UdpGsoSegment, &0)?;
+            } else {
+                sender.send(&buffer[..length])?;
+            }
+        }
+        loop {
+            let mut number = [0; 8];
+            match receiver.recv(&mut number) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+                other => other?,
+            };
+            let number = u64::from_be_bytes(number);
+            ensure!(
+                number > latest,
+                "to {address}, datagram {number} came after {latest}"
+            );
+            (latest, received) = (number, received + 1);
+        }
+    }
+    let seen = stage.seen(Part::Tunnel, sender.local_addr()?)?;
+    println!("to {address}: {received} of {sent} datagrams, all in order; the tunnels saw {seen:?}");
+    ensure!(2 * received > sent, "most datagrams to {address} are lost");
+    ensure!(
+        seen.iter().all(|seen| 2 * seen < sent),
+        "most datagrams to {address} took the usual way"
+    );
+    Ok(())
+}

@@ -1,0 +1,259 @@
+//! The same steps with and without the accelerator, under busy flows.
+
+mod changes;
+mod load;
+mod stage;
+mod wire;
+
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use lab::judge::chatter::{Chatter, EchoServer, Protocol};
+use lab::judge::path::carried;
+use lab::judge::translated;
+use lab::parallel::at_once;
+use lab::requirement::Kernel;
+use lab::site::Site;
+use lab::topology::{Container, Lab};
+use lab::wait::wait_until;
+use lab::weave::{Launch, MEETING};
+use socket2::{Domain, Socket, Type};
+
+use self::stage::{Flows, PORT, SERVICES, Stage};
+use crate::scenario::{Scenario, Timed, is_guest};
+
+pub(crate) const VERDICTS: Scenario = Scenario::new(
+    "accelerator",
+    "busy flows skip the tunnel and are counted; a rule, a policy and a Service's backend apply within 10 ms",
+    verdicts,
+)
+.on(Kernel::Any)
+.timed(Timed::Always);
+
+pub(crate) const DIFFERENCES: Scenario = Scenario::new(
+    "with-and-without-bpf",
+    "Services, rules, policies, shaping, ECN, MTU, checksums, kill -9: the same with and without the accelerator",
+    differences,
+)
+.on(Kernel::Any)
+.timed(Timed::Always);
+
+pub(crate) const CONNTRACK: Scenario = Scenario::new(
+    "bpf-and-conntrack",
+    "after gigabytes that conntrack has not seen, an idle connection keeps its entry, and its reset is valid",
+    conntrack,
+)
+.on(Kernel::Any);
+
+pub(crate) const LOAD: Scenario = Scenario::new(
+    "bpf-under-load",
+    "datagrams of all sizes keep their order, and streams their content, while all CPUs send",
+    load::act,
+)
+.on(Kernel::Any);
+
+type Step = (&'static str, fn(&Stage, &Flows) -> Result<()>);
+
+const CHANGES_OF_VERDICTS: [Step; 4] = [
+    ("reports", Stage::reports),
+    ("deny rule", Stage::deny_rule),
+    ("deny policy", Stage::deny_policy),
+    ("other backend of a Service", Stage::other_backend),
+];
+
+const SLOW_STEPS: [Step; 6] = [
+    ("changed header", Stage::changed_header),
+    ("ECN", Stage::ecn),
+    ("shaping", Stage::shaping),
+    ("stranger", Stage::stranger),
+    ("change of path", Stage::change_of_path),
+    ("checksums", Stage::checksums_and_kill),
+];
+
+fn verdicts(lab: &mut Lab) -> Result<()> {
+    let stage = Stage::create(lab, true)?;
+    stage.take(&CHANGES_OF_VERDICTS, &stage.flows()?)
+}
+
+fn differences(lab: &mut Lab) -> Result<()> {
+    let stages = [Stage::create(lab, true)?, Stage::create(lab, false)?];
+    let lone = Site::create(lab, "lone")?;
+    let chatter = alone(&lone, &lab.container("local")?)?;
+    wait_until("a host without peers has a flow", MEETING, || {
+        Ok(lone.host.flows()?.iter().any(|flow| flow.connection.is_some()))
+    })?;
+    drop(chatter);
+    let run = |stage: &Stage| {
+        stage
+            .run()
+            .with_context(|| format!("accelerator on: {}", stage.is_on))
+    };
+    match is_guest() {
+        true => stages.iter().try_for_each(run),
+        false => at_once(&stages, run).map(drop),
+    }
+}
+
+/// Starts traffic between two containers of a host without peers, whose weaved has nothing else to do
+fn alone(site: &Site, other: &Container) -> Result<(EchoServer, Chatter)> {
+    site.host.launch(&Launch::plain())?;
+    site.attach()?;
+    site.host.attach(other, &["10.32.0.200/24"])?;
+    let address = SocketAddr::from((site.address, PORT));
+    let server = EchoServer::start(site.container.namespace(), address)?;
+    Ok((server, Chatter::start(other.namespace(), Protocol::Udp, address)?))
+}
+
+impl Stage {
+    fn run(&self) -> Result<()> {
+        let flows = self.flows()?;
+        self.take(&CHANGES_OF_VERDICTS, &flows)?;
+        self.take(&SLOW_STEPS, &flows)?;
+        self.sites[1].host.launch(&self.launch)?;
+        self.smaller_mtu(&flows).context("smaller MTU")?;
+        self.moved_mac(&flows).context("moved MAC")
+    }
+
+    fn take(&self, steps: &[Step], flows: &Flows) -> Result<()> {
+        for (name, step) in steps {
+            self.wait_usual(flows)
+                .with_context(|| format!("before: {name}"))?;
+            step(self, flows).context(*name)?;
+        }
+        Ok(())
+    }
+
+    fn reports(&self, flows: &Flows) -> Result<()> {
+        let [near, far, _] = &self.sites;
+        let host = &near.host;
+        wait_until("the dump has each flow, if any", MEETING, || {
+            let dump = host.ctl(&["flows", "dump"])?;
+            let is_right = |client: &Chatter| dump.contains(&format!("({}->", client.local)) == self.is_on;
+            Ok(flows.clients.iter().all(is_right))
+        })?;
+        if self.is_on {
+            let top = host.ctl(&["top", "--count=1", "--interval=1"])?;
+            ensure!(top.contains("pair"), "{top}");
+        }
+        let liberal = host.sh("cat /proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal")?;
+        ensure!(liberal.trim() == "0", "a setting of the host has changed");
+
+        // The container talks to nobody else, so its counters enclose those of the neighbor.
+        let of_container = || carried(near.container.namespace(), Container::INTERFACE, "packets");
+        let least = of_container()?;
+        wait_until("the traffic of the neighbor has all packets", MEETING, || {
+            let connections = host.connections()?;
+            let counts = connections
+                .iter()
+                .map(|it| it.traffic.sent_packets + it.traffic.received_packets);
+            let counted: u64 = counts.sum();
+            let most = of_container()?;
+            ensure!(
+                counted <= most + most / 20,
+                "{} has {counted} of {most} packets",
+                far.host
+            );
+            Ok(counted >= least)
+        })
+        .map(drop)
+    }
+}
+
+fn conntrack(lab: &mut Lab) -> Result<()> {
+    let stage = Stage::create(lab, true)?;
+    port_is_free_after_a_reset(&stage)?;
+    let [near, far, _] = &stage.sites;
+    let (mut client, mut server) = translated::connect(
+        near.container.namespace(),
+        &format!("{}:{}", SERVICES[0], translated::PORT),
+        far.container.namespace(),
+    )?;
+    let local = client.local_addr()?;
+    let has_flow = |site: &Site| has_flow_from(site, local);
+    let mut block = vec![0; 1 << 16];
+    let mut exchange = |length: usize| {
+        client.write_all(&block[..length])?;
+        server.read_exact(&mut block[..length])
+    };
+    wait_until("both hosts accelerate the connection", MEETING, || {
+        (0..1000).try_for_each(|_time| exchange(1))?;
+        Ok(has_flow(near)? && has_flow(far)?)
+    })?;
+    // Sequence numbers that are 3 GiB ahead seem to be 1 GiB behind.
+    (0..3 << 15).try_for_each(|_time| exchange(1 << 15))?;
+    for site in [near, far] {
+        wait_until("the idle flow is removed", 2 * MEETING, || Ok(!has_flow(site)?))?;
+        // The kernels of guests lack this file.
+        if is_guest() {
+            continue;
+        }
+        let entry = site.host.sh("grep 'tcp .* dport=80 ' /proc/net/nf_conntrack")?;
+        let timeout = entry.split_whitespace().nth(4).context("no timeout")?;
+        ensure!(timeout.parse::<u32>()? > 300, "the entry ends soon: {entry}");
+    }
+    // With unread data, the end of a socket is a reset.
+    server.write_all(&[0])?;
+    client.peek(&mut [0])?;
+    drop(client);
+    server.set_read_timeout(Some(MEETING))?;
+    let read = server.read(&mut [0]).map_err(|error| error.kind());
+    ensure!(
+        read == Err(ErrorKind::ConnectionReset),
+        "the reset is lost: {read:?}"
+    );
+    Ok(())
+}
+
+fn has_flow_from(site: &Site, source: SocketAddr) -> Result<bool> {
+    let flows = site.host.flows()?;
+    let mut connections = flows.iter().filter_map(|flow| flow.connection);
+    Ok(connections.any(|connection| connection.source == source))
+}
+
+/// A busy connection to a Service ends with a reset, and the next one from its port reaches the new backend
+fn port_is_free_after_a_reset(stage: &Stage) -> Result<()> {
+    let [near, far, _] = &stage.sites;
+    let old_backend = Ipv4Addr::new(10, 32, 0, 150);
+    let change_address = |verb| {
+        let address = format!("{old_backend}/24");
+        far.container
+            .namespace()
+            .ip(&["address", verb, &address, "dev", Container::INTERFACE])
+    };
+    change_address("add")?;
+    stage.point_service_to(old_backend)?;
+    let listener = far
+        .container
+        .namespace()
+        .enter(|| Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT))?))?;
+    let local = SocketAddr::from((near.address, 20_000));
+    let service = SocketAddr::from((SERVICES[1], PORT));
+    let connect = || {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+        socket.bind(&local.into())?;
+        socket.set_linger(Some(Duration::ZERO))?;
+        socket.connect_timeout(&service.into(), MEETING)?;
+        Ok(TcpStream::from(socket))
+    };
+    let client = near.container.namespace().enter(connect)?;
+    let (server, _from) = listener.accept()?;
+    let talk = || {
+        for (mut from, mut to) in [(&client, &server), (&server, &client)].repeat(500) {
+            from.write_all(&[0])?;
+            to.read_exact(&mut [0])?;
+        }
+        anyhow::Ok(())
+    };
+    wait_until("the connection is accelerated", MEETING, || {
+        talk()?;
+        has_flow_from(near, local)
+    })?;
+    talk()?;
+    drop(client);
+    change_address("delete")?;
+    stage.point_service_to(far.address)?;
+    let again = near.container.namespace().enter(connect);
+    again.map(drop).context("the port still leads to the old backend")
+}
