@@ -75,6 +75,15 @@ enum Command {
         #[arg(long, value_name = "FILE")]
         json: Option<PathBuf>,
     },
+    /// Measure the costs of busy, slow and new flows, with and without the accelerator
+    Accelerator {
+        /// Number of turns of each measurement
+        #[arg(long, default_value_t = 41)]
+        rounds: u16,
+        /// Write the results to this file
+        #[arg(long, value_name = "FILE")]
+        json: Option<PathBuf>,
+    },
     /// Show the results of runs, and compare them with the targets
     Report {
         /// Files written by --json
@@ -138,6 +147,7 @@ fn run(args: &Args) -> Result<()> {
             scale(hosts, &setup, *with_previous, json.as_deref(), svg.as_deref())
         }
         Some(Command::Instructions { json }) => count_instructions(json.as_deref()),
+        Some(Command::Accelerator { rounds, json }) => measure_accelerator(*rounds, json.as_deref()),
         Some(Command::Report { runs, json, svg }) => show(&read(runs)?, json.as_deref(), svg.as_deref()),
         Some(Command::Publish { docs, runs, command }) => {
             page::publish(docs, read(runs)?, command.as_deref().unwrap_or_default())
@@ -162,6 +172,14 @@ fn count_instructions(json: Option<&Path>) -> Result<()> {
     prepare_lab()?;
     let mut report = Report::here(1);
     report.instructions = pods::instructions::measure(|line| eprintln!("{line}"))?;
+    println!("{report}");
+    write(json, serde_json::to_string_pretty(&report)?)
+}
+
+fn measure_accelerator(rounds: u16, json: Option<&Path>) -> Result<()> {
+    prepare_lab()?;
+    let mut report = Report::here(rounds);
+    report.accelerator = pods::accelerator::measure(rounds)?;
     println!("{report}");
     write(json, serde_json::to_string_pretty(&report)?)
 }

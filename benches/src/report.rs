@@ -16,6 +16,7 @@ use crate::load::setups::{self, Setups};
 use crate::machine::Machine;
 use crate::names::{self, Names};
 use crate::path::{Conditions, Way};
+use crate::pods::accelerator::{self, AcceleratorCosts};
 use crate::pods::instructions::{self, Instructions};
 use crate::pods::{Pods, Policies, PolicyCosts};
 use crate::scale::{self, Scale};
@@ -39,6 +40,9 @@ pub struct Report {
     /// Instructions of each layout on a stock kernel, if counted
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub instructions: Vec<Instructions>,
+    /// Costs of each layout with and without the accelerator, if measured
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accelerator: Vec<AcceleratorCosts>,
     /// First pings of newly attached containers, in ms, if measured
     pub newcomers: Series,
     /// A stream during floods, one sample per round, if measured
@@ -77,6 +81,7 @@ pub struct Report {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Part {
     Paths,
+    Accelerator,
     Instructions,
     Newcomers,
     Flood,
@@ -91,8 +96,9 @@ pub(crate) enum Part {
 }
 
 /// All parts with their headings, in the order of the text
-pub(crate) const PARTS: [(Part, &str); 12] = [
+pub(crate) const PARTS: [(Part, &str); 13] = [
     (Part::Paths, "Paths"),
+    (Part::Accelerator, "The accelerator"),
     (Part::Instructions, "Instructions with Open vSwitch"),
     (Part::Newcomers, "New containers"),
     (Part::Flood, "Floods"),
@@ -187,6 +193,7 @@ impl Report {
                 let tables = TABLES.map(|(name, figures)| self.paths(name, figures));
                 tables.into_iter().chain([self.conditions()]).collect()
             }
+            Part::Accelerator => accelerator::tables(&self.accelerator),
             Part::Instructions => vec![instructions::table(&self.instructions)],
             Part::Newcomers => vec![self.newcomers()],
             Part::Flood => vec![flood::table(&self.floods)],
@@ -220,6 +227,7 @@ impl Report {
     pub(crate) fn remove(&mut self, part: Part) {
         match part {
             Part::Paths => self.ways.clear(),
+            Part::Accelerator => self.accelerator.clear(),
             Part::Instructions => self.instructions.clear(),
             Part::Newcomers => self.newcomers = Series::default(),
             Part::Flood => self.floods.clear(),

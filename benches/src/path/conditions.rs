@@ -5,7 +5,7 @@ use lab::judge::path::carried;
 use lab::namespace::Namespace;
 use serde::{Deserialize, Serialize};
 
-use super::{Path, Way};
+use super::{Path, TAP, Way};
 
 /// Settings of the sender's host that change the figures
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,9 +93,11 @@ impl<'a> Tally<'a> {
 
     fn count(&self) -> Result<[u64; 2]> {
         let (path, (unit, _percent)) = (self.path, self.share);
-        Ok([
-            carried(self.host, &self.tunnel, unit)?,
-            carried(&path.to, &path.device, unit)?,
-        ])
+        // The accelerator skips the tunnel's device, so count all that the card has and the sleeve has not.
+        let tunneled = match self.tunnel != TAP && self.host.devices()?.contains(TAP) {
+            true => carried(self.host, "eth0", unit)?.saturating_sub(carried(self.host, TAP, unit)?),
+            false => carried(self.host, &self.tunnel, unit)?,
+        };
+        Ok([tunneled, carried(&path.to, &path.device, unit)?])
     }
 }

@@ -19,28 +19,39 @@ pub(super) fn underlay(near: &Host, far: &Host) -> Result<Path> {
 pub(super) fn vxlan(lab: &mut Lab, tag: &str, near: &Host, far: &Host) -> Result<Path> {
     let (one, other) = containers(lab, tag)?;
     for (host, peer, container, address) in [(near, far, &one, NEAR), (far, near, &other, FAR)] {
-        let inside = container.namespace();
-        let (local, remote) = (host.address()?.to_string(), peer.address()?.to_string());
-        let mtu = (ETHERNET - VXLAN_OVERHEAD).to_string();
-        let on_host = |line: &str| host.namespace().ip(&words(line)).map(drop);
-        on_host(&format!(
-            "link add vxlan mtu {mtu} type vxlan id 42 dstport 4789 local {local} remote {remote}"
-        ))?;
-        on_host(&format!(
-            "link add bridge mtu {mtu} type bridge stp_state 0 forward_delay 0"
-        ))?;
-        on_host(&format!(
-            "link add container mtu {mtu} type veth peer name eth0 mtu {mtu} netns {}",
-            inside.name()
-        ))?;
-        for port in ["vxlan", "container"] {
-            on_host(&format!("link set {port} master bridge up"))?;
-        }
-        on_host("link set bridge up")?;
-        inside.ip(&words(&format!("address add {address}/24 dev eth0")))?;
-        inside.ip(&words("link set eth0 up"))?;
+        bridge_with_vxlan(host, peer, container, &format!("{address}/24"))?;
     }
     Ok(between(one.namespace(), other.namespace(), "eth0"))
+}
+
+/// Gives a host a bridge with a container of this address, and with a VXLAN device to its peer
+pub(crate) fn bridge_with_vxlan(
+    host: &Host,
+    peer: &Host,
+    container: &Container,
+    address: &str,
+) -> Result<()> {
+    let inside = container.namespace();
+    let (local, remote) = (host.address()?.to_string(), peer.address()?.to_string());
+    let mtu = (ETHERNET - VXLAN_OVERHEAD).to_string();
+    let on_host = |line: &str| host.namespace().ip(&words(line)).map(drop);
+    on_host(&format!(
+        "link add vxlan mtu {mtu} type vxlan id 42 dstport 4789 local {local} remote {remote}"
+    ))?;
+    on_host(&format!(
+        "link add bridge mtu {mtu} type bridge stp_state 0 forward_delay 0"
+    ))?;
+    on_host(&format!(
+        "link add container mtu {mtu} type veth peer name eth0 mtu {mtu} netns {}",
+        inside.name()
+    ))?;
+    for port in ["vxlan", "container"] {
+        on_host(&format!("link set {port} master bridge up"))?;
+    }
+    on_host("link set bridge up")?;
+    inside.ip(&words(&format!("address add {address} dev eth0")))?;
+    inside.ip(&words("link set eth0 up"))?;
+    Ok(())
 }
 
 /// Connects two containers, each in a network of its own, with routes through the kernel's VXLAN device

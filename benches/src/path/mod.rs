@@ -21,8 +21,11 @@ use serde::{Deserialize, Serialize};
 
 pub use self::conditions::Conditions;
 pub(crate) use self::conditions::Tally;
-pub(crate) use self::kernel::{route_as_flannel, route_plainly};
+pub(crate) use self::kernel::{bridge_with_vxlan, route_as_flannel, route_plainly};
 pub(crate) use self::tunnels::rival;
+
+/// Device between the switch of weaved and its sleeve
+pub(crate) const TAP: &str = "weave-sleeve";
 
 /// A kind of path
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]

@@ -71,8 +71,10 @@ impl Layout {
         match self {
             Self::Routed => route_plainly,
             Self::Flannel | Self::Control => route_as_flannel,
-            Self::Fastdp => |nodes, pods| services::weave_with(Launch::plain(), nodes, pods),
-            Self::Kubernetes | Self::Policies => services::weave,
+            Self::Fastdp => |nodes, pods| services::weave_with(without_accelerator(), nodes, pods),
+            Self::Kubernetes | Self::Policies => {
+                |nodes, pods| services::weave_with(without_accelerator().flag("--kubernetes"), nodes, pods)
+            }
         }
     }
 
@@ -143,6 +145,11 @@ impl Layout {
         ensure!(missed * 20 <= arrived, "{missed} upcalls for {arrived} packets");
         Ok(turns?.median().context("nothing was counted")? * PER_MICROSECOND)
     }
+}
+
+/// These figures are those of the datapath; busy flows have a measurement of their own
+fn without_accelerator() -> Launch {
+    Launch::plain().flag("--accelerator=off")
 }
 
 /// Counts the instructions of each layout; reports progress to `log`

@@ -1,5 +1,6 @@
 //! Kubernetes: the time of a CNI call, the cost of a Service, and the memory of the agent.
 
+pub mod accelerator;
 mod adds;
 mod agent;
 pub mod instructions;

@@ -53,6 +53,9 @@ pub(crate) struct Args {
     /// Count the instructions of a round trip instead, with Open vSwitch on the stock kernel of Debian 13
     #[arg(long, conflicts_with_all = ["quick", "rounds", "kernel", "only", "measure", "with_boringtun", "scale", "svg"])]
     instructions: bool,
+    /// Measure the accelerator instead: time on this machine's kernel, and instructions as with --instructions
+    #[arg(long, conflicts_with_all = ["quick", "rounds", "only", "measure", "with_boringtun", "scale", "svg", "json", "instructions"])]
+    accelerator: bool,
     /// Put the results into docs/benchmarks.json and docs/benchmarks.md; sections that are not measured stay
     #[arg(long)]
     publish: bool,
@@ -76,6 +79,7 @@ Examples:
   cargo xtask bench --programs ../old/target/release --json old.json
   cargo xtask bench --pieces                       components only, no network
   cargo xtask bench --instructions                 the cost of Open vSwitch, on a stock kernel
+  cargo xtask bench --accelerator                  busy, slow and new flows on both back ends
   cargo xtask bench --scale                        networks of 25, 40, 100 and 200 hosts
   cargo xtask bench --scale=100 --publish";
 
@@ -154,7 +158,8 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
         return run(&mut publish);
     }
     stages.run("setup", || setup_with(PACKAGES))?;
-    let is_whole = args.measure.is_empty() && !args.quick && !args.instructions && args.scale.is_none();
+    let is_special = args.instructions || args.accelerator || args.scale.is_some();
+    let is_whole = args.measure.is_empty() && !args.quick && !is_special;
     if is_whole || args.measure.iter().any(|measure| measure == "pods") {
         stages.run("Kubernetes", kubernetes::download)?;
     }
@@ -184,6 +189,7 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
             vec![driver.scale(hosts, args, &mut stages)?]
         }
         None if args.instructions => vec![stages.run("instructions", || driver.count_instructions(args))?],
+        None if args.accelerator => driver.accelerator(args, &mut stages)?,
         None => driver.paths(args, &mut stages)?,
     };
     if args.publish {
@@ -243,6 +249,25 @@ impl Driver {
         let words = ["instructions".to_owned(), format!("--json={}", json.display())];
         self.run_in(&Guest::new(args.limit()).counting_on(KernelOf::Trixie), &words)?;
         Ok(json)
+    }
+
+    /// Measures the accelerator on each kernel; returns the files with the results
+    fn accelerator(&self, args: &Args, stages: &mut Stages) -> Result<Vec<PathBuf>> {
+        let mut runs = Vec::new();
+        for kernel in args.kernels() {
+            let json = self.files.join(format!("accelerator-{}.json", kernel.name()));
+            let mut words = vec!["accelerator".to_owned(), format!("--json={}", json.display())];
+            stages.run(kernel.headline(), || match kernel {
+                Kernel::Guest => {
+                    // Counts repeat, and take long.
+                    words.push("--rounds=5".to_owned());
+                    self.run_in(&Guest::new(args.limit()).counting_on(KernelOf::Trixie), &words)
+                }
+                Kernel::Native | Kernel::Both => self.run(kernel, &words, args),
+            })?;
+            runs.push(json);
+        }
+        Ok(runs)
     }
 
     /// Measures on each kernel, and prints one report of all; returns the files with the results
