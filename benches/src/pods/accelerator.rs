@@ -338,7 +338,7 @@ fn once_each<T>(items: &[T], mut step: impl FnMut(&T) -> io::Result<()>) -> Resu
 /// Measures all layouts in this number of rounds
 pub fn measure(rounds: u16) -> Result<Vec<AcceleratorCosts>> {
     let (_soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    let files = hard.max(4 * (MANY * Layout::ALL.len()) as u64);
+    let files = hard.max(3 * (MANY * Layout::ALL.len()) as u64);
     setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
     let mut lab = Lab::new()?;
     let mut all = Vec::new();
