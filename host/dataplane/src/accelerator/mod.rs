@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!  counters ─► devices ─► programs on the busy ones ─► busy flow ─► switch: is its station known?
-//!                                                                     └─► conntrack: is this its NAT, may it have gaps?
+//!                                                                     └─► conntrack: may it miss packets?
 //!                                                                           └─► flows
 //! ```
 //! Whatever fails here costs only speed. See docs/decisions/032-accelerator.md.
