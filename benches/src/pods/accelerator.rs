@@ -4,7 +4,7 @@
 //! counts instructions, the ratios are those of instructions.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read as _, Write as _};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
@@ -12,13 +12,13 @@ use anyhow::{Context as _, Result, ensure};
 use lab::judge::path::carried;
 use lab::judge::translated::{PORT, connect};
 use lab::namespace::Namespace;
-use lab::topology::{Container, ETHERNET, Host, Lab};
+use lab::topology::{Container, Host, Lab};
 use lab::weave::Launch;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::socket::{setsockopt, sockopt};
 use serde::{Deserialize, Serialize};
 
-use super::services::{self, SERVER, SERVICE};
+use super::services::{self, SERVER, SERVICE, exchange, trip};
 use crate::path::{TAP, bridge_with_vxlan, route_as_flannel};
 use crate::series::Series;
 use crate::table::Table;
@@ -118,12 +118,7 @@ impl Layout {
 }
 
 fn bare(lab: &mut Lab, tag: &str) -> Result<([Host; 2], [Container; 2])> {
-    let nodes = lab.hosts([format!("{tag}1").as_str(), format!("{tag}2").as_str()])?;
-    lab.link(&nodes[0], &nodes[1], ETHERNET)?;
-    let pods = [
-        lab.container(&format!("{tag}c1"))?,
-        lab.container(&format!("{tag}c2"))?,
-    ];
+    let (nodes, pods) = services::nodes_and_pods(lab, tag)?;
     for (own, other) in [(0, 1), (1, 0)] {
         let address = format!("10.32.{}.2/12", own + 1);
         bridge_with_vxlan(&nodes[own], &nodes[other], &pods[own], &address)?;
@@ -205,7 +200,8 @@ impl Network {
 
     /// Returns the time of one step of a load, in µs; none if the layout has no Service
     fn turn(&self, load: Load) -> Result<Option<f64>> {
-        let (mut short, mut long) = ([0; 64], vec![0; 60_000]);
+        let mut short = [0; 64];
+        let mut long = vec![0; 60_000];
         let time = match (load, &self.service) {
             (Load::Trip, _) => repeat(|| trip(&self.direct, &mut short))?,
             (Load::Stream, _) => repeat(|| trip(&self.direct, &mut long))?,
@@ -243,8 +239,8 @@ impl Network {
     fn check_path(&self) -> Result<()> {
         let host = self.nodes[0].namespace();
         if host.devices()?.contains(TAP) {
-            let [by_sleeve, all] = [TAP, "eth0"].map(|device| carried(host, device, "packets"));
-            let (by_sleeve, all) = (by_sleeve?, all?);
+            let by_sleeve = carried(host, TAP, "packets")?;
+            let all = carried(host, "eth0", "packets")?;
             ensure!(
                 by_sleeve * 100 < all,
                 "the sleeve has carried {by_sleeve} of {all} packets"
@@ -278,23 +274,6 @@ fn udp_pairs(
     clients.into_iter().zip(servers).map(pair).collect()
 }
 
-fn trip([client, server]: &[TcpStream; 2], message: &mut [u8]) -> io::Result<()> {
-    for (mut from, mut to) in [(client, server), (server, client)] {
-        from.write_all(message)?;
-        to.read_exact(message)?;
-    }
-    Ok(())
-}
-
-fn exchange([client, server]: &[UdpSocket; 2]) -> io::Result<()> {
-    let mut datagram = [0; 64];
-    for (from, to) in [(client, server), (server, client)] {
-        from.send(&datagram)?;
-        to.recv(&mut datagram)?;
-    }
-    Ok(())
-}
-
 fn burst([client, server]: &[UdpSocket; 2]) -> io::Result<()> {
     let mut datagram = [0; 64];
     (0..BURST).try_for_each(|_datagram| client.send(&datagram).map(drop))?;
@@ -316,7 +295,8 @@ fn connect_and_reset(server: SocketAddr, listener: &TcpListener) -> io::Result<(
 
 /// Returns the mean time of a step during one turn, in µs
 fn repeat(mut step: impl FnMut() -> io::Result<()>) -> Result<f64> {
-    let (begun, mut steps) = (Instant::now(), 0_u32);
+    let begun = Instant::now();
+    let mut steps = 0_u32;
     while begun.elapsed() < TURN {
         (0..4).try_for_each(|_step| step())?;
         steps += 4;

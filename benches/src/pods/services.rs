@@ -77,14 +77,20 @@ pub(super) fn measure(lab: &mut Lab, rounds: u16) -> Result<Vec<[Costs; 2]>> {
 /// Function that connects two pods on two nodes
 pub(super) type Join = fn(&[Host; 2], &[Container; 2]) -> Result<()>;
 
-/// Returns two nodes with the rules, and their pods
-pub(super) fn network(lab: &mut Lab, tag: &str, join: Join) -> Result<([Host; 2], [Container; 2])> {
+/// Returns two linked nodes, and a pod for each that is not attached yet
+pub(super) fn nodes_and_pods(lab: &mut Lab, tag: &str) -> Result<([Host; 2], [Container; 2])> {
     let nodes = lab.hosts([format!("{tag}1").as_str(), format!("{tag}2").as_str()])?;
     lab.link(&nodes[0], &nodes[1], ETHERNET)?;
     let pods = [
         lab.container(&format!("{tag}c1"))?,
         lab.container(&format!("{tag}c2"))?,
     ];
+    Ok((nodes, pods))
+}
+
+/// Returns two nodes with the rules, and their pods
+pub(super) fn network(lab: &mut Lab, tag: &str, join: Join) -> Result<([Host; 2], [Container; 2])> {
+    let (nodes, pods) = nodes_and_pods(lab, tag)?;
     // weaved would notice later rules of this kind only after a minute, and then stop the tracking of VXLAN.
     nodes.iter().try_for_each(|node| node.sh(RULES).map(drop))?;
     join(&nodes, &pods)?;
@@ -134,22 +140,31 @@ impl Ends {
     }
 
     pub(super) fn exchange(&self) -> std::io::Result<()> {
-        let mut datagram = [0; 64];
-        for (from, to) in [(0, 1), (1, 0)] {
-            self.udp[from].send(&datagram)?;
-            self.udp[to].recv(&mut datagram)?;
-        }
-        Ok(())
+        exchange(&self.udp)
     }
 
     pub(super) fn stream(&mut self) -> std::io::Result<()> {
-        let mut bytes = vec![0; WRITE];
-        for (from, to) in [(0, 1), (1, 0)] {
-            self.tcp[from].write_all(&bytes)?;
-            self.tcp[to].read_exact(&mut bytes)?;
-        }
-        Ok(())
+        trip(&self.tcp, &mut vec![0; WRITE])
     }
+}
+
+/// Sends a datagram of 64 bytes to the server, and one back
+pub(super) fn exchange([client, server]: &[UdpSocket; 2]) -> std::io::Result<()> {
+    let mut datagram = [0; 64];
+    for (from, to) in [(client, server), (server, client)] {
+        from.send(&datagram)?;
+        to.recv(&mut datagram)?;
+    }
+    Ok(())
+}
+
+/// Sends a message to the server, and back
+pub(super) fn trip([client, server]: &[TcpStream; 2], message: &mut [u8]) -> std::io::Result<()> {
+    for (mut from, mut to) in [(client, server), (server, client)] {
+        from.write_all(message)?;
+        to.read_exact(message)?;
+    }
+    Ok(())
 }
 
 /// Returns the mean time of a step during one turn, in µs
