@@ -133,6 +133,9 @@ impl Stage {
             socket.send_to(&[0xff; 8], client.local)?;
         }
         wait_until("the frames are counted as dropped", MEETING, || {
+            if !backend::is_openvswitch() {
+                return Ok(nft::packets(near.host.namespace(), "inet weave", "unproved")? >= 100);
+            }
             let drops = near.host.status()?.drops;
             Ok(drops.contains_key(&DropReason::SwitchUnprovedAddress))
         })?;

@@ -133,10 +133,9 @@ impl Stage {
             let is_right = |client: &Chatter| dump.contains(&format!("({}->", client.local)) == self.is_on;
             Ok(flows.clients.iter().all(is_right))
         })?;
-        if self.is_on {
-            let top = host.ctl(&["top", "--count=1", "--interval=1"])?;
-            ensure!(top.contains("pair"), "{top}");
-        }
+        let top = host.ctl(&["top", "--count=1", "--interval=1"])?;
+        let has_pairs = self.is_on || lab::backend::is_openvswitch();
+        ensure!(top.contains("pair") == has_pairs, "{top}");
         let liberal = host.sh("cat /proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal")?;
         ensure!(liberal.trim() == "0", "a setting of the host has changed");
 
