@@ -1,7 +1,5 @@
 //! Heirs of removed owners, by any decision or operator.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::removed::Removed;
 use crate::owner::Owner;
 
@@ -9,45 +7,52 @@ use crate::owner::Owner;
 const MAX_HEIRS: usize = 256;
 
 /// The heirs of each removed owner, and the heirs of those
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Heirs {
-    by_owner: BTreeMap<Owner, BTreeSet<Owner>>,
-    by_heir: BTreeMap<Owner, Vec<Owner>>,
+    /// Pairs of an owner and an heir, in ascending order
+    by_owner: Vec<(Owner, Owner)>,
+    /// Pairs of an heir and an owner, in ascending order
+    by_heir: Vec<(Owner, Owner)>,
 }
 
 impl Heirs {
     /// Lists the heirs of removed owners; `named` are pairs of an owner and an heir
     pub(super) fn new(removed: &Removed, named: impl Iterator<Item = (Owner, Owner)>) -> Self {
-        let mut heirs = Self::default();
-        for (owner, heir) in named.filter(|(owner, _)| removed.contains(*owner)) {
-            heirs.by_owner.entry(owner).or_default().insert(heir);
-        }
-        for (owner, _) in removed.iter() {
-            let of_owner = heirs.by_owner.entry(owner).or_default();
-            of_owner.extend(removed.heirs(owner, MAX_HEIRS));
-            of_owner.insert(removed.resolve(owner));
-        }
-        for (owner, of_owner) in &heirs.by_owner {
-            for heir in of_owner {
-                heirs.by_heir.entry(*heir).or_default().push(*owner);
+        let mut by_owner = Vec::new();
+        for (owner, first) in removed.iter() {
+            by_owner.push((owner, first.heir));
+            if removed.contains(first.heir) {
+                let further = removed.heirs(owner, MAX_HEIRS).into_iter();
+                by_owner.extend(further.chain([removed.resolve(owner)]).map(|heir| (owner, heir)));
             }
         }
-        heirs
+        by_owner.extend(named.filter(|(owner, _heir)| removed.contains(*owner)));
+        by_owner.sort();
+        by_owner.dedup();
+        let mut by_heir = Vec::from_iter(by_owner.iter().map(|&(owner, heir)| (heir, owner)));
+        by_heir.sort();
+        Self { by_owner, by_heir }
     }
 
     pub(super) fn contains(&self, heir: Owner, owner: Owner) -> bool {
-        self.by_owner
-            .get(&owner)
-            .is_some_and(|heirs| heirs.contains(&heir))
+        self.by_owner.binary_search(&(owner, heir)).is_ok()
     }
 
     /// Returns the heirs of an owner
     pub(super) fn of(&self, owner: Owner) -> impl Iterator<Item = Owner> {
-        self.by_owner.get(&owner).into_iter().flatten().copied()
+        paired_with(&self.by_owner, owner)
     }
 
     /// Returns the owners that an heir inherits from
     pub(super) fn inherited_by(&self, heir: Owner) -> impl Iterator<Item = Owner> {
-        self.by_heir.get(&heir).into_iter().flatten().copied()
+        paired_with(&self.by_heir, heir)
     }
+}
+
+fn paired_with(pairs: &[(Owner, Owner)], key: Owner) -> impl Iterator<Item = Owner> {
+    let start = pairs.partition_point(|(first, _second)| *first < key);
+    let of_key = pairs[start..]
+        .iter()
+        .take_while(move |(first, _second)| *first == key);
+    of_key.map(|(_first, second)| *second)
 }

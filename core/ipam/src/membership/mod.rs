@@ -5,6 +5,7 @@ mod heirs;
 mod removed;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use replica::encoding::encode;
@@ -35,7 +36,8 @@ pub(crate) struct Membership {
     decisions: Vec<Decision>,
     forced: ForcedRemovals,
     removed: Removed,
-    heirs: Heirs,
+    /// Listed when they are needed: a newcomer learns a thousand removals, one after the other
+    heirs: OnceLock<Heirs>,
     /// Owners that were removed only because their lease ended
     expired: BTreeSet<Owner>,
     /// Owners that were removed while this peer was cut off from a quorum: it may know of donations that the
@@ -56,7 +58,7 @@ impl Membership {
             decisions: vec![],
             forced: ForcedRemovals::default(),
             removed: Removed::default(),
-            heirs: Heirs::default(),
+            heirs: OnceLock::new(),
             expired: BTreeSet::new(),
             missed: BTreeSet::new(),
             rivals: VecDeque::new(),
@@ -77,7 +79,7 @@ impl Membership {
         for (owner, heir) in ledger.removed {
             membership.removed.join(owner, heir);
         }
-        membership.list_heirs();
+        membership.proofs_changed();
         membership
     }
 
@@ -156,16 +158,16 @@ impl Membership {
 
     /// Returns true if a decision or an operator named the heir of the owner, or of the owner's heirs
     pub(crate) fn is_heir(&self, heir: Owner, owner: Owner) -> bool {
-        self.heirs.contains(heir, owner)
+        self.heirs().contains(heir, owner)
     }
 
     pub(crate) fn heirs_of(&self, owner: Owner) -> impl Iterator<Item = Owner> {
-        self.heirs.of(owner)
+        self.heirs().of(owner)
     }
 
     /// Returns the removed owners that the heir inherits from
     pub(crate) fn inherited_by(&self, heir: Owner) -> impl Iterator<Item = Owner> {
-        self.heirs.inherited_by(heir)
+        self.heirs().inherited_by(heir)
     }
 
     /// Follows another configuration; with `continues`, this peer goes on to count the absence of owners
@@ -213,7 +215,7 @@ impl Membership {
     pub(crate) fn remove(&mut self, owner: Owner, heir: Heir) -> bool {
         let is_new = owner != heir.heir && self.removed.join(owner, heir);
         if is_new {
-            self.list_heirs();
+            self.heirs.take();
         }
         is_new
     }
@@ -223,7 +225,7 @@ impl Membership {
         self.removed.revive(owner);
         self.missed.remove(&owner);
         self.forced.retain(|removed| removed != owner);
-        self.list_heirs();
+        self.proofs_changed();
     }
 
     /// Returns true if a quorum of the voters of its time has signed the decision
@@ -282,6 +284,7 @@ impl Membership {
         self.removed = Removed::default();
         self.decisions.clear();
         self.forced = ForcedRemovals::default();
+        self.proofs_changed();
     }
 
     /// Stores decisions for peers that missed them; of too many the last ones
@@ -297,7 +300,7 @@ impl Membership {
         while self.decisions.len() > MAX_DECISIONS || total > MAX_DECISION_BYTES {
             total = total.saturating_sub(len(&self.decisions.remove(0)));
         }
-        self.list_heirs();
+        self.proofs_changed();
     }
 
     pub(crate) fn has_forced_removal(&self, owner: Owner, signer: Owner) -> bool {
@@ -327,7 +330,7 @@ impl Membership {
             |owner| configuration.is_some_and(|configuration| configuration.voters.contains(&owner));
         let rank = |owner| (owner == me, has_addresses(owner) || is_voter(owner));
         self.forced.insert(removal, rank);
-        self.list_heirs();
+        self.proofs_changed();
     }
 
     /// Returns true if the owner accepted another value for the same slot, of which at most one is decided: so
@@ -347,6 +350,9 @@ impl Membership {
             .removed
             .prune(MAX_REMOVED / 2, |owner| has_addresses(owner) || is_founder(owner));
         self.forced.retain(|owner| self.removed.contains(owner));
+        if is_pruned {
+            self.proofs_changed();
+        }
         is_pruned
     }
 
@@ -386,7 +392,8 @@ impl Membership {
         known.is_some_and(|known| *known != other.voters) || other.slot.index > last
     }
 
-    fn list_heirs(&mut self) {
+    fn proofs_changed(&mut self) {
+        self.heirs.take();
         let removals = || self.decisions.iter().flat_map(Decision::removals);
         let by_lease = removals().filter(|removal| removal.expired);
         self.expired = by_lease.map(|removal| removal.owner).collect();
@@ -398,9 +405,15 @@ impl Membership {
         {
             self.expired.remove(&owner);
         }
-        let decided = removals().map(|removal| (removal.owner, removal.heir.heir));
-        let forced = self.forced.iter().map(|removal| (removal.owner, removal.signer));
-        self.heirs = Heirs::new(&self.removed, decided.chain(forced));
+    }
+
+    fn heirs(&self) -> &Heirs {
+        self.heirs.get_or_init(|| {
+            let removals = self.decisions.iter().flat_map(Decision::removals);
+            let decided = removals.map(|removal| (removal.owner, removal.heir.heir));
+            let forced = self.forced.iter().map(|removal| (removal.owner, removal.signer));
+            Heirs::new(&self.removed, decided.chain(forced))
+        })
     }
 }
 
