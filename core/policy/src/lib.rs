@@ -26,6 +26,7 @@ pub use compile::{Compiler, Endpoint};
 pub use holders::Holders;
 pub use host::{Claim, HostReport, Identity, NAMESPACE_LABEL, selectable};
 pub use plan::{Allow, Guard, Kind, Members, Peers, Plan, PortRange, merge_ranges};
+pub use selector::SCOPE_KEY;
 pub use shared::{Record, Shared, Snapshot, Subject};
 pub use spec::{Direction, Policy, Spec, check_name};
 pub use world::{Policies, Workload, World};

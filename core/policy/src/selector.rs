@@ -12,6 +12,13 @@ pub(crate) const KEY_LIMIT: usize = 253 + 1 + 63;
 /// Maximum length of a value; Kubernetes has 63, and Docker no limit
 pub(crate) const VALUE_LIMIT: usize = 253;
 
+/// Key of the requirement in `podSelector` by which a policy covers all interfaces of its containers
+///
+/// The requirement is `works.weave/scope notin (whole-container)`. No container is meant to have this label, so
+/// release 0.3.0 reads such a policy, and selects the same containers as without the requirement.
+pub const SCOPE_KEY: &str = "works.weave/scope";
+const WHOLE_CONTAINER: &str = "whole-container";
+
 /// Conditions that all have to hold
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(remote = "Self", rename_all = "camelCase", deny_unknown_fields)]
@@ -67,6 +74,29 @@ impl Selector {
         self.match_labels.keys().chain(required)
     }
 
+    /// Returns true if it has the requirement of [`SCOPE_KEY`]
+    pub(crate) fn has_scope(&self) -> bool {
+        self.match_expressions.iter().any(Requirement::is_scope)
+    }
+
+    /// Adds the requirement of [`SCOPE_KEY`], unless it is there
+    pub(crate) fn add_scope(&mut self) {
+        if !self.has_scope() {
+            self.match_expressions.push(Requirement {
+                key: SCOPE_KEY.to_owned(),
+                operator: Operator::NotIn,
+                values: vec![WHOLE_CONTAINER.to_owned()],
+            });
+        }
+    }
+
+    /// Returns a copy without the requirement of [`SCOPE_KEY`]
+    pub(crate) fn without_scope(&self) -> Self {
+        let mut copy = self.clone();
+        copy.match_expressions.retain(|required| !required.is_scope());
+        copy
+    }
+
     fn check(&self) -> Result<(), String> {
         let mut labels = self.match_labels.iter();
         labels.try_for_each(|(key, value)| check_label(key, std::slice::from_ref(value)))
@@ -74,6 +104,10 @@ impl Selector {
 }
 
 impl Requirement {
+    fn is_scope(&self) -> bool {
+        self.key == SCOPE_KEY && self.operator == Operator::NotIn && self.values == [WHOLE_CONTAINER]
+    }
+
     fn holds(&self, labels: &Labels) -> bool {
         let value = labels.get(&self.key);
         let is_listed = || value.is_some_and(|value| self.values.contains(value));

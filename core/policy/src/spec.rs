@@ -194,7 +194,19 @@ impl Spec {
 
     /// Returns the selector of its containers, in the syntax of `kubectl --selector`
     pub fn selector(&self) -> String {
-        self.pod_selector.to_string()
+        self.pod_selector.without_scope().to_string()
+    }
+
+    /// Returns true if it also covers the interfaces that its containers have outside this network
+    pub fn covers_whole_container(&self) -> bool {
+        self.pod_selector.has_scope()
+    }
+
+    /// Makes it cover all interfaces of its containers, by the requirement of [`SCOPE_KEY`](crate::SCOPE_KEY)
+    #[must_use]
+    pub fn for_whole_container(mut self) -> Self {
+        self.pod_selector.add_scope();
+        self
     }
 
     /// Returns true if the containers that it selects are isolated in this direction
@@ -402,6 +414,21 @@ mod tests {
                 "{spec}"
             );
         }
+    }
+
+    #[test]
+    fn scope_is_one_requirement_that_changes_no_selection() {
+        let narrow = Spec::parse(&json!({"podSelector": {"matchLabels": {"app": "db"}}})).unwrap();
+        let whole = narrow.clone().for_whole_container();
+        assert!(!narrow.covers_whole_container());
+        assert!(Spec::parse(&whole.to_json()).unwrap().covers_whole_container());
+        assert_eq!(whole.clone().for_whole_container(), whole);
+        assert_eq!(
+            whole.to_json()["podSelector"]["matchExpressions"],
+            json!([{"key": "works.weave/scope", "operator": "NotIn", "values": ["whole-container"]}])
+        );
+        assert_eq!(whole.selector(), "app=db");
+        assert!(whole.pod_selector.matches(&[("app".into(), "db".into())].into()));
     }
 
     #[test]
