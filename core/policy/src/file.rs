@@ -1,227 +1,270 @@
-//! Files with policies, as `kubectl` reads and prints them.
+//! Files with policies, as `kubectl` reads and prints them, and as `weavectl policy list` prints them.
+//!
+//! ```text
+//!  text ─► documents ─► Node ─┬─ NetworkPolicy ──────► typed, labels ─► Entry
+//!                             ├─ entry of a listing ─► typed ─────────► Entry
+//!                             ├─ list ───────────────► its items
+//!                             └─ another kind ───────► counted
+//! ```
 
-use std::collections::BTreeSet;
+mod documents;
+mod labels;
+mod node;
+#[cfg(test)]
+mod tests;
+mod typed;
 
-use api::PolicyName;
-use serde::de::IgnoredAny;
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
 
-use crate::spec::{Spec, check_name, checked};
+use api::{PolicyName, PolicyOrigin};
+
+use self::node::{Content, Fault, Fields, Node, shortened};
+use crate::spec::{SPEC_LIMIT, Spec, check_name, too_large};
 
 /// Maximum length of a file in bytes
-pub const LIMIT: usize = 1 << 20;
+pub const LIMIT: usize = 32 << 20;
 
-/// Maximum number of open brackets: the time of the YAML parser grows with their square
-const DEPTH_LIMIT: usize = 256;
-
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(remote = "Self", rename_all = "camelCase", deny_unknown_fields)]
-struct Document {
-    api_version: String,
-    kind: Kind,
-    #[serde(default, skip_serializing)]
-    metadata: Metadata,
-    spec: Option<Spec>,
-    #[serde(default)]
-    items: Vec<Self>,
-    #[serde(default, rename = "status", skip_serializing)]
-    _status: IgnoredAny,
+/// Settings for the reading of a file
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Namespace of the policies that name none; a policy that names another one is refused
+    pub namespace: Option<String>,
+    /// Selectors may have keys and values that Kubernetes refuses
+    pub any_labels: bool,
 }
 
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Kind {
-    NetworkPolicy,
-    NetworkPolicyList,
-    List,
+/// The policies of a file, and the numbers of its other objects
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Contents {
+    /// The policies in their order, each name once
+    pub policies: Vec<Entry>,
+    /// Number of objects of each other kind
+    pub other_kinds: BTreeMap<String, usize>,
+    /// Number of policies in the output of `weavectl policy list` that belong to the API server
+    pub of_kubernetes: usize,
 }
 
-/// Only known fields are ignored: a misspelled `namespace` would select other containers
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
-struct Metadata {
-    name: String,
-    namespace: Option<String>,
-    _annotations: IgnoredAny,
-    _labels: IgnoredAny,
-    _uid: IgnoredAny,
-    _generation: IgnoredAny,
-    _finalizers: IgnoredAny,
-    _resource_version: IgnoredAny,
-    _creation_timestamp: IgnoredAny,
-    _managed_fields: IgnoredAny,
-    _owner_references: IgnoredAny,
+/// A policy in a file
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Entry {
+    /// Its name
+    pub name: PolicyName,
+    /// Its content
+    pub spec: Spec,
+    /// Line of its name
+    pub line: usize,
 }
 
-checked!(Document, "a NetworkPolicy");
-
-impl Document {
-    fn name(&self) -> PolicyName {
-        let namespace = self.metadata.namespace.as_deref().filter(|it| !it.is_empty());
-        PolicyName {
-            namespace: namespace.unwrap_or("default").to_owned(),
-            name: self.metadata.name.clone(),
-        }
-    }
-
-    fn check(&self) -> Result<(), String> {
-        match self.kind {
-            Kind::List | Kind::NetworkPolicyList if self.spec.is_some() => {
-                Err("a list has no spec".to_owned())
-            }
-            Kind::List | Kind::NetworkPolicyList => Ok(()),
-            Kind::NetworkPolicy if self.api_version != "networking.k8s.io/v1" => {
-                Err("the apiVersion of a NetworkPolicy is networking.k8s.io/v1".to_owned())
-            }
-            Kind::NetworkPolicy if self.spec.is_none() || !self.items.is_empty() => {
-                Err("a NetworkPolicy has a spec, and no items".to_owned())
-            }
-            Kind::NetworkPolicy => check_name(&self.name()),
-        }
-    }
-
-    fn collect(mut self, policies: &mut Vec<(PolicyName, Spec)>) {
-        policies.extend(self.spec.take().map(|spec| (self.name(), spec)));
-        self.items.into_iter().for_each(|item| item.collect(policies));
-    }
-}
-
-/// Returns the policies of a text in YAML or JSON; an error has the line of the fault
+/// Returns the policies of a text in YAML or JSON, which has to have one; an error has the line of the fault
 pub fn parse(text: &str) -> Result<Vec<(PolicyName, Spec)>, String> {
-    check_size(text)?;
-    let mut policies = Vec::new();
-    for document in yaml_serde::Deserializer::from_str(text) {
-        let document = Option::<Document>::deserialize(document).map_err(|error| {
-            // The parser leaves out the very first position.
-            match error
-                .location()
-                .is_none_or(|at| (at.line(), at.column()) == (1, 1))
-            {
-                true => format!("{error} at line 1"),
-                false => error.to_string(),
-            }
-        })?;
-        document.into_iter().for_each(|it| it.collect(&mut policies));
-    }
-    let mut names = BTreeSet::new();
-    if let Some((twice, _spec)) = policies.iter().find(|(name, _spec)| !names.insert(name)) {
-        let lines = text.lines().zip(1..).filter(|(line, _)| line.contains("name"));
-        let mut named =
-            lines.filter(|(line, _)| line.split([' ', '"', '\'', ',', '}']).any(|it| it == twice.name));
-        let last = named.by_ref().last().map_or(1, |(_line, number)| number);
-        return Err(format!(
-            "the policy {twice} occurs twice; rename the one at line {last}"
-        ));
-    }
+    let policies = read(text, &Options::default())?.policies;
     match policies.is_empty() {
         true => Err("there is no NetworkPolicy in it".to_owned()),
-        false => Ok(policies),
+        false => Ok(policies
+            .into_iter()
+            .map(|entry| (entry.name, entry.spec))
+            .collect()),
     }
 }
 
-fn check_size(text: &str) -> Result<(), String> {
-    let (mut line, mut depth) = (1, 0_usize);
-    for (at, byte) in text.bytes().enumerate() {
-        match byte {
-            b'\n' => line += 1,
-            b'[' | b'{' => depth += 1,
-            b']' | b'}' => depth = depth.saturating_sub(1),
-            _other => {}
-        }
-        if at >= LIMIT {
-            return Err(format!(
-                "it passes the limit of {} MiB at line {line}; split it",
-                LIMIT >> 20
-            ));
-        }
-        if depth > DEPTH_LIMIT {
-            return Err(format!(
-                "more than {DEPTH_LIMIT} brackets are open at line {line}"
-            ));
-        }
-    }
-    Ok(())
+/// Returns the contents of a text in YAML or JSON; an error has the line of the fault
+pub fn read(text: &str, options: &Options) -> Result<Contents, String> {
+    let mut reader = Reader {
+        options,
+        contents: Contents::default(),
+        lines: BTreeMap::new(),
+    };
+    documents::each(text, |document| reader.document(document)).map_err(|fault| fault.to_string())?;
+    Ok(reader.contents)
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
+struct Reader<'a> {
+    options: &'a Options,
+    contents: Contents,
+    /// Line of each policy so far
+    lines: BTreeMap<PolicyName, usize>,
+}
 
-    use super::*;
+/// The `apiVersion` and `kind` of an object
+#[derive(Clone, Copy, Default)]
+struct Type<'a> {
+    version: Option<&'a str>,
+    kind: Option<&'a str>,
+}
 
-    const HEAD: &str = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: db}\nspec:\n";
-
-    #[test]
-    fn reads_documents_and_lists_of_kubectl() {
-        let text = format!(
-            "# comment\n---\n{HEAD}  podSelector:\n    matchLabels: {{version: 1}}\n  ingress:\n---\n\n---\n\
-             apiVersion: v1\nkind: List\nmetadata: {{resourceVersion: ''}}\nitems:\n\
-             - {{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, spec: {{}}, status: {{}},\n   \
-                metadata: {{name: db, namespace: shop, uid: x, creationTimestamp: null, annotations: {{a: b}}}}}}\n"
-        );
-        let read = parse(&text).unwrap();
-        let names: Vec<String> = read.iter().map(|(name, _spec)| name.to_string()).collect();
-        assert_eq!(names, ["default/db", "shop/db"]);
-        assert_eq!(
-            read[0].1.to_json(),
-            json!({"podSelector": {"matchLabels": {"version": "1"}}})
-        );
-    }
-
-    #[test]
-    fn names_the_fault_and_its_line() {
-        let rule = |text: &str| format!("{HEAD}  ingress:\n  - {{}}\n  - {text}\n");
-        let many: String = (0..20_000).map(|n| format!("    - port: {}\n", n + 1)).collect();
-        for (text, fault, line) in [
-            (rule("form: []"), "unknown field `form`", 7),
-            (rule("to: []"), "unknown field `to`", 7),
-            (
-                rule("ports:\n    - port: 1\n    - {port: 90, endPort: 80}"),
-                "endPort 80 is below port 90",
-                9,
-            ),
-            (
-                rule("ports: [{port: http, endPort: 80}]"),
-                "endPort needs a number",
-                7,
-            ),
-            (rule("ports: [{port: '80'}]"), "without quotes", 7),
-            (rule("ports: [{port: 65536}]"), "from 1 to 65535", 7),
-            (rule("ports: [{protocol: tcp}]"), "`TCP`", 7),
-            (
-                rule("from:\n    - podSelector: {}\n    - podSelector:"),
-                "a peer needs",
-                9,
-            ),
-            (rule("from: [{ipBlock: {cidr: 10.0.0.1}}]"), "not a network", 7),
-            (
-                rule("from: [{ipBlock: {cidr: 10.0.0.0/8, except: [11.0.0.0/9]}}]"),
-                "not a part",
-                7,
-            ),
-            (
-                rule("from: [{podSelector: {matchExpressions: [{key: a, operator: In}]}}]"),
-                "needs values",
-                7,
-            ),
-            (rule(&format!("ports:\n{many}")), "more than 256 KiB", 5),
-            (HEAD.replace("NetworkPolicy", "Pod"), "unknown variant `Pod`", 2),
-            (
-                HEAD.replace("name:", "name_space:"),
-                "unknown field `name_space`",
-                3,
-            ),
-            (HEAD.replace("db", "DB") + "  {}", "lowercase letters", 1),
-            (format!("{HEAD}  {{}}\n---\n{HEAD}  {{}}"), "occurs twice", 9),
-            (format!("{HEAD}\tingress: []"), "cannot start any token", 5),
-            ("#\n".repeat(LIMIT / 2) + "#", "limit of 1 MiB", LIMIT / 2 + 1),
-            ("\n".to_owned() + &"[".repeat(100_000), "brackets", 2),
-        ] {
-            let error = parse(&text).unwrap_err() + " ";
-            let has_line = [' ', ';', ',']
+impl Reader<'_> {
+    fn document(&mut self, node: &Node<'_>) -> Result<(), Fault> {
+        match &node.content {
+            Content::List(items) => items
                 .iter()
-                .any(|end| error.contains(&format!("line {line}{end}")));
-            assert!(error.contains(fault) && has_line, "{fault} at {line}: {error}");
+                .try_for_each(|item| self.object(item, Type::default())),
+            Content::Map(_) => self.object(node, Type::default()),
+            Content::Plain(_) if node.is_null() => Ok(()),
+            Content::Plain(_) | Content::Quoted(_) | Content::Tagged => Err(node.mismatch("a NetworkPolicy")),
         }
-        assert!(parse("# nothing\n").is_err());
+    }
+
+    /// Reads an object, which takes the parts of its type that it lacks from its list
+    fn object(&mut self, node: &Node<'_>, of_list: Type<'_>) -> Result<(), Fault> {
+        let fields = node.fields()?;
+        let version = fields.text("apiVersion")?.or(of_list.version);
+        let at = |key| fields.get(key).unwrap_or(node);
+        let Some(kind) = fields.text("kind")?.or(of_list.kind) else {
+            return match fields.get("origin") {
+                Some(origin) => self.listed(&fields, origin),
+                None => Err(node.fault("the object has no kind, such as NetworkPolicy")),
+            };
+        };
+        let group = version
+            .and_then(|version| version.split_once('/'))
+            .map_or("", |(group, _)| group);
+        match kind {
+            POLICY if version == Some(VERSION) => self.policy(&fields, node),
+            POLICY if NAMESAKES.iter().any(|namesake| group.ends_with(namesake)) => {
+                self.skip(&format!("{POLICY}.{group}"));
+                Ok(())
+            }
+            POLICY => Err(at("apiVersion").fault(format!("the apiVersion of a {POLICY} is {VERSION}"))),
+            "List" => self.list(&fields, Type::default()),
+            "NetworkPolicyList" => self.list(
+                &fields,
+                Type {
+                    version,
+                    kind: Some(POLICY),
+                },
+            ),
+            // To skip a policy for a slip in its kind would leave its containers open.
+            _ if kind.eq_ignore_ascii_case(POLICY) || (version == Some(VERSION) && selects_pods(&fields)) => {
+                Err(at("kind").fault(format!("unknown kind {kind:?}; write {POLICY}")))
+            }
+            _ => {
+                self.skip(kind);
+                Ok(())
+            }
+        }
+    }
+
+    fn list(&mut self, fields: &Fields<'_>, of_items: Type<'_>) -> Result<(), Fault> {
+        fields.allow_only(&["apiVersion", "kind", "metadata", "items"])?;
+        let items = fields.get("items").map_or(Ok(&[][..]), Node::items)?;
+        items.iter().try_for_each(|item| self.object(item, of_items))
+    }
+
+    fn policy(&mut self, fields: &Fields<'_>, node: &Node<'_>) -> Result<(), Fault> {
+        fields.allow_only(&["apiVersion", "kind", "metadata", "spec", "status"])?;
+        let metadata = fields
+            .get("metadata")
+            .ok_or_else(|| node.fault("the policy has no metadata"))?;
+        let (name, line) = self.name(metadata)?;
+        let spec = fields.get("spec").map(spec).transpose()?.unwrap_or_default();
+        if !self.options.any_labels {
+            fields.get("spec").map_or(Ok(()), labels::check)?;
+        }
+        self.add(Entry { name, spec, line })
+    }
+
+    /// Reads an entry of `weavectl policy list`; a stored policy can have any labels
+    fn listed(&mut self, fields: &Fields<'_>, origin: &Node<'_>) -> Result<(), Fault> {
+        if typed::read(PhantomData::<PolicyOrigin>, origin)? == PolicyOrigin::Kubernetes {
+            self.contents.of_kubernetes += 1;
+            return Ok(());
+        }
+        if let Some(fault) = fields.get("fault") {
+            return Err(
+                fault.fault("the host that listed this policy has not understood it; remove the entry")
+            );
+        }
+        let required = |key| {
+            fields
+                .get(key)
+                .ok_or_else(|| origin.fault(format!("the entry has no {key}")))
+        };
+        let (name, line) = self.name(required("policy")?)?;
+        let spec = spec(required("spec")?)?;
+        self.add(Entry { name, spec, line })
+    }
+
+    /// Returns the name in a map of metadata, with its line
+    fn name(&self, metadata: &Node<'_>) -> Result<(PolicyName, usize), Fault> {
+        let fields = metadata.fields()?;
+        fields.allow_only(METADATA)?;
+        let at = |key| fields.get(key).unwrap_or(metadata);
+        let namespace = match (fields.text("namespace")?, self.options.namespace.as_deref()) {
+            (Some(own), Some(given)) if own != given => {
+                return Err(at("namespace").fault(format!(
+                    "the policy is in the namespace {own:?}, but --namespace is {given:?}"
+                )));
+            }
+            (own, given) => own.or(given).unwrap_or("default"),
+        };
+        // A valid name stands in at first, so that a fault of the namespace gets the namespace's line.
+        let mut name = PolicyName {
+            namespace: namespace.to_owned(),
+            name: "any".to_owned(),
+        };
+        check_name(&name).map_err(|fault| at("namespace").fault(fault))?;
+        name.name = fields.text("name")?.unwrap_or_default().to_owned();
+        check_name(&name).map_err(|fault| at("name").fault(fault))?;
+        Ok((name, at("name").line))
+    }
+
+    fn add(&mut self, entry: Entry) -> Result<(), Fault> {
+        if let Some(first) = self.lines.insert(entry.name.clone(), entry.line) {
+            let message = format!(
+                "the policy {} occurs twice, first at line {first}; rename one",
+                entry.name
+            );
+            return Err(Fault::new(message, entry.line));
+        }
+        self.contents.policies.push(entry);
+        Ok(())
+    }
+
+    fn skip(&mut self, kind: &str) {
+        let kind = shortened(kind, 63).to_owned();
+        *self.contents.other_kinds.entry(kind).or_default() += 1;
     }
 }
+
+fn spec(node: &Node<'_>) -> Result<Spec, Fault> {
+    // The size is an estimate, which also counts nulls and defaults. The exact check needs the expanded value.
+    match node.size as usize > 2 * SPEC_LIMIT {
+        true => Err(node.fault(too_large())),
+        false => typed::read(PhantomData, node),
+    }
+}
+
+fn selects_pods(object: &Fields<'_>) -> bool {
+    let spec = object.get("spec").and_then(|spec| spec.fields().ok());
+    spec.is_some_and(|spec| spec.get("podSelector").is_some())
+}
+
+const POLICY: &str = "NetworkPolicy";
+const VERSION: &str = "networking.k8s.io/v1";
+
+/// Domains of the API groups that have another kind with the name NetworkPolicy
+const NAMESAKES: [&str; 2] = ["projectcalico.org", "antrea.io"];
+
+/// Fields of the metadata; others are refused, since a misspelled `namespace` would select other containers
+const METADATA: &[&str] = &[
+    "name",
+    "namespace",
+    "annotations",
+    "labels",
+    "uid",
+    "generation",
+    "generateName",
+    "finalizers",
+    "resourceVersion",
+    "selfLink",
+    "clusterName",
+    "creationTimestamp",
+    "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+    "managedFields",
+    "ownerReferences",
+];

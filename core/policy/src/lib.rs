@@ -15,6 +15,7 @@ pub mod file;
 pub mod flow;
 mod holders;
 mod host;
+mod pitfalls;
 mod plan;
 mod selector;
 mod shared;

@@ -74,6 +74,21 @@ impl Selector {
         self.match_labels.keys().chain(required)
     }
 
+    /// Returns true if it matches nothing that lacks this label
+    pub(crate) fn needs(&self, key: &str) -> bool {
+        let needs = |required: &Requirement| required.key == key && !required.holds(&Labels::new());
+        self.match_labels.contains_key(key) || self.match_expressions.iter().any(needs)
+    }
+
+    /// Returns true if it matches only where this label has one of these values
+    pub(crate) fn confines(&self, key: &str, values: &[&str]) -> bool {
+        let is_given = |value: &String| values.contains(&value.as_str());
+        let confines = |required: &Requirement| {
+            required.key == key && required.operator == Operator::In && required.values.iter().all(is_given)
+        };
+        self.match_labels.get(key).is_some_and(is_given) || self.match_expressions.iter().any(confines)
+    }
+
     /// Returns true if it has the requirement of [`SCOPE_KEY`]
     pub(crate) fn has_scope(&self) -> bool {
         self.match_expressions.iter().any(Requirement::is_scope)

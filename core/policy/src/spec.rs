@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::selector::Selector;
 
 /// Maximum length of a `spec` in JSON
-const SPEC_LIMIT: usize = 256 << 10;
+pub(crate) const SPEC_LIMIT: usize = 256 << 10;
 
 /// Completes the derived code of a type with `remote = "Self"` by its method `check`
 ///
@@ -236,12 +236,14 @@ impl Spec {
     fn check(&self) -> Result<(), String> {
         match serde_json::to_vec(self).is_ok_and(|json| json.len() <= SPEC_LIMIT) {
             true => Ok(()),
-            false => Err(format!(
-                "the policy has more than {} KiB; split it",
-                SPEC_LIMIT >> 10
-            )),
+            false => Err(too_large()),
         }
     }
+}
+
+/// Returns the message for a `spec` that passes [`SPEC_LIMIT`]
+pub(crate) fn too_large() -> String {
+    format!("the policy has more than {} KiB; split it", SPEC_LIMIT >> 10)
 }
 
 impl Peer {
@@ -337,7 +339,7 @@ impl<'de> Deserialize<'de> for PortId {
 }
 
 /// Returns true for lowercase letters and digits, with these characters between them
-fn is_name(text: &str, limit: usize, inner: &str) -> bool {
+pub(crate) fn is_name(text: &str, limit: usize, inner: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     text.len() <= limit
         && text.starts_with(is_plain)

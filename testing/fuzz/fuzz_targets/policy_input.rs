@@ -7,12 +7,19 @@ use policy::{Policy, Shared, Spec};
 use replica::{DerivedKeys, Identity, Replica as _};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    let read = policy::file::parse(&String::from_utf8_lossy(bytes)).unwrap_or_default();
+    let text = String::from_utf8_lossy(bytes);
+    let mut options = policy::file::Options::default();
+    options.any_labels = true;
+    let read = policy::file::read(&text, &options).unwrap_or_default().policies;
+    if let Ok(strict) = policy::file::parse(&text) {
+        assert_eq!(strict.len(), read.len());
+    }
     let lenient = serde_json::from_slice(bytes)
         .ok()
         .map(|json| Policy::new(&json).spec);
-    for spec in read.into_iter().map(|(_name, spec)| spec).chain(lenient) {
+    for spec in read.into_iter().map(|entry| entry.spec).chain(lenient) {
         assert_eq!(Spec::parse(&spec.to_json()).as_ref(), Ok(&spec));
+        let _lines = spec.pitfalls();
     }
     let identity = Identity::from_seed([1; 32].into());
     let name = identity.peer_name();
