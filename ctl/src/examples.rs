@@ -56,7 +56,8 @@ pub(crate) const POLICY: &str = "\
 Policies select containers by their labels, on all hosts. Pods have the policies of their API server instead.
 
 EXAMPLES:
-  weavectl policy apply -f shop.yaml
+  weavectl policy apply --whole-container -f shop.yaml
+  weavectl policy apply --whole-container -n shop -R -f manifests/
   weavectl policy list
   weavectl policy label c1 app=web         for a container whose runtime has no labels
   weavectl policy delete database";

@@ -38,6 +38,14 @@ impl Display for Policies<'_> {
                 }),
             ]);
         }
+        // Without such a policy, SELECTOR stays the last column, as scripts know it from 0.3.0.
+        if self.0.iter().any(covers_whole_container) {
+            let scopes = self.0.iter().map(|listed| match covers_whole_container(listed) {
+                true => "whole-container",
+                false => "interface",
+            });
+            table.column(["SCOPE"].into_iter().chain(scopes).map(str::to_owned));
+        }
         write!(f, "{table}")?;
         let mut faults = self
             .0
@@ -47,6 +55,12 @@ impl Display for Policies<'_> {
             writeln!(f, "{}", clean(&format!("{name} allows nothing: {fault}")))
         })
     }
+}
+
+/// Returns true for a policy of `policy apply --whole-container`
+fn covers_whole_container(listed: &ListedPolicy) -> bool {
+    listed.origin == PolicyOrigin::Network
+        && policy::Spec::parse(&listed.spec).is_ok_and(|spec| spec.covers_whole_container())
 }
 
 /// Prints the verdict, and the reason of each end

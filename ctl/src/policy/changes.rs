@@ -1,0 +1,120 @@
+//! `policy apply` and `policy delete`: their requests, and the line for each policy.
+
+use anyhow::{Result, ensure};
+use api::{PoliciesRequest, PolicyChange, PolicyName, PolicyOutcome, routes};
+use policy::file::Options;
+
+use super::{ApplyArgs, DeleteArgs, TIMEOUT, effects, files};
+use crate::daemon::Daemon;
+use crate::exit::one_line;
+use crate::print;
+
+/// Reads the files of `policy apply`, and returns its request; weaved is not asked
+pub(super) fn to_apply(args: &ApplyArgs) -> Result<PoliciesRequest> {
+    let mut options = Options::default();
+    options.namespace.clone_from(&args.namespace);
+    options.any_labels = args.any_labels;
+    let entries = files::read(&args.files, args.recursive, &options)?;
+    request(entries.into_iter().map(|entry| {
+        let spec = match args.whole_container {
+            true => entry.spec.for_whole_container(),
+            false => entry.spec,
+        };
+        PolicyChange {
+            policy: entry.name,
+            spec: Some(spec.to_json()),
+        }
+    }))
+}
+
+/// Returns the request of `policy delete`
+pub(super) fn to_delete(args: &DeleteArgs) -> Result<PoliciesRequest> {
+    let names: Vec<PolicyName> = if args.files.is_empty() {
+        let names = args
+            .names
+            .iter()
+            .map(|text| name(text, args.namespace.as_deref()));
+        names.collect::<Result<_>>()?
+    } else {
+        let mut options = Options::default();
+        options.namespace.clone_from(&args.namespace);
+        // A policy with a mistaken label may be in force, and its file has to be able to delete it.
+        options.any_labels = true;
+        let entries = files::read(&args.files, args.recursive, &options)?;
+        entries.into_iter().map(|entry| entry.name).collect()
+    };
+    request(
+        names
+            .into_iter()
+            .map(|policy| PolicyChange { policy, spec: None }),
+    )
+}
+
+/// Sends policies, and tells their effects on standard error
+pub(super) fn apply(request: &PoliciesRequest, daemon: &Daemon) -> Result<()> {
+    let patient = daemon.with_timeout(TIMEOUT)?;
+    let before = patient.call(&routes::POLICIES)?;
+    send(request, daemon)?;
+    effects::warn_of_content(request, &before);
+    match patient.call(&routes::POLICIES) {
+        Ok(after) => effects::tell_selected(request, &after),
+        // The change is stored, so the command has succeeded.
+        Err(error) => print::warning(&format!(
+            "cannot count the selected containers: {}",
+            one_line(&error.into())
+        )),
+    }
+    Ok(())
+}
+
+/// Sends changes, and prints the outcome of each
+pub(super) fn send(request: &PoliciesRequest, daemon: &Daemon) -> Result<()> {
+    let changed = daemon
+        .with_timeout(TIMEOUT)?
+        .call_with(&routes::CHANGE_POLICIES, request)?;
+    changed
+        .warnings
+        .iter()
+        .for_each(|warning| print::warning(warning));
+    let lines = request
+        .changes
+        .iter()
+        .zip(changed.outcomes)
+        .map(|(change, outcome)| {
+            let outcome = match outcome {
+                PolicyOutcome::Created => "created",
+                PolicyOutcome::Replaced => "replaced",
+                PolicyOutcome::Unchanged => "unchanged",
+                PolicyOutcome::Deleted => "deleted",
+            };
+            format!("{} {outcome}\n", change.policy)
+        });
+    print::text(&lines.collect::<String>())
+}
+
+fn request(changes: impl Iterator<Item = PolicyChange>) -> Result<PoliciesRequest> {
+    let request = PoliciesRequest {
+        changes: changes.collect(),
+    };
+    let mib = api::REQUEST_LIMIT >> 20;
+    ensure!(
+        serde_json::to_vec(&request)?.len() <= api::REQUEST_LIMIT,
+        "these policies have more than {mib} MiB in JSON; split them between several commands"
+    );
+    Ok(request)
+}
+
+/// Parses NAME or NAMESPACE/NAME, with the namespace of `--namespace`
+fn name(text: &str, given: Option<&str>) -> Result<PolicyName> {
+    let (namespace, name) = text
+        .split_once('/')
+        .unwrap_or_else(|| (given.unwrap_or("default"), text));
+    ensure!(
+        given.is_none_or(|given| given == namespace),
+        "the policy {text} is not in the namespace of --namespace"
+    );
+    Ok(PolicyName {
+        namespace: namespace.to_owned(),
+        name: name.to_owned(),
+    })
+}

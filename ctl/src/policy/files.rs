@@ -1,0 +1,135 @@
+//! The files and directories of `--filename`.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirEntry, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use api::PolicyName;
+use policy::file::{self, Contents, Entry, Options};
+
+use crate::print;
+
+/// Endings of the files that are read in a directory, as in kubectl
+const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
+
+/// Returns the policies of files and directories in their order, at least one; tells what else they have
+pub(super) fn read(paths: &[PathBuf], recursive: bool, options: &Options) -> Result<Vec<Entry>> {
+    let mut files = Vec::new();
+    for path in paths {
+        if is_stdin(path) || !path.is_dir() {
+            files.push(path.clone());
+        } else {
+            list(path, recursive, &mut files)?;
+        }
+    }
+    let mut all = Contents::default();
+    let mut places: BTreeMap<PolicyName, (&Path, usize)> = BTreeMap::new();
+    for path in &files {
+        let contents = read_file(path, options)?;
+        all.of_kubernetes += contents.of_kubernetes;
+        for (kind, count) in contents.other_kinds {
+            *all.other_kinds.entry(kind).or_default() += count;
+        }
+        for entry in contents.policies {
+            match places.get(&entry.name) {
+                None => {
+                    places.insert(entry.name.clone(), (path, all.policies.len()));
+                    all.policies.push(entry);
+                }
+                // A file can be given twice, by itself and by its directory.
+                Some((_, index)) if all.policies[*index].spec == entry.spec => {}
+                Some((first, index)) => bail!(
+                    "{}: line {}: the policy {} has another content at line {} of {}; rename one",
+                    path.display(),
+                    entry.line,
+                    entry.name,
+                    all.policies[*index].line,
+                    first.display()
+                ),
+            }
+        }
+    }
+    tell_skipped(&all);
+    let given: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
+    ensure!(
+        !all.policies.is_empty(),
+        "there is no NetworkPolicy in {}",
+        given.join(", ")
+    );
+    Ok(all.policies)
+}
+
+/// Adds the files of a directory in the order of their names
+fn list(directory: &Path, recursive: bool, files: &mut Vec<PathBuf>) -> Result<()> {
+    let entries = fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let mut entries = entries.with_context(|| unreadable(directory))?;
+    entries.sort_by_key(DirEntry::file_name);
+    for entry in entries {
+        let path = entry.path();
+        // This type is that of a link itself, so no link leads the walk in a circle.
+        if entry.file_type().with_context(|| unreadable(&path))?.is_dir() {
+            if recursive {
+                list(&path, recursive, files)?;
+            }
+        } else if path
+            .extension()
+            .is_some_and(|own| EXTENSIONS.iter().any(|known| own == *known))
+        {
+            files.push(path);
+        }
+    }
+    Ok(())
+}
+
+fn read_file(path: &Path, options: &Options) -> Result<Contents> {
+    let source: Box<dyn Read> = match is_stdin(path) {
+        true => Box::new(io::stdin()),
+        false => Box::new(File::open(path).with_context(|| unreadable(path))?),
+    };
+    let mut bytes = Vec::new();
+    source
+        .take(file::LIMIT as u64 + 1)
+        .read_to_end(&mut bytes)
+        .with_context(|| unreadable(path))?;
+    // Decoding can shorten a text, so the reader would not notice that its end is missing.
+    ensure!(
+        bytes.len() <= file::LIMIT,
+        "{}: the file passes the limit of {} MiB; split it",
+        path.display(),
+        file::LIMIT >> 20
+    );
+    file::read(&options::decode(&bytes), options).map_err(|fault| anyhow!("{}: {fault}", path.display()))
+}
+
+fn tell_skipped(all: &Contents) {
+    if !all.other_kinds.is_empty() {
+        let counts: Vec<String> = all
+            .other_kinds
+            .iter()
+            .map(|(kind, count)| format!("{count} {kind}"))
+            .collect();
+        print::notice(&format!("skipped other kinds: {}", counts.join(", ")));
+    }
+    for kind in all
+        .other_kinds
+        .keys()
+        .filter(|kind| kind.contains("NetworkPolicy"))
+    {
+        print::warning(&format!(
+            "{kind} is not enforced; only NetworkPolicy of networking.k8s.io/v1 is"
+        ));
+    }
+    if all.of_kubernetes > 0 {
+        print::notice(&format!("skipped policies of Kubernetes: {}", all.of_kubernetes));
+    }
+}
+
+fn is_stdin(path: &Path) -> bool {
+    path == Path::new("-")
+}
+
+fn unreadable(path: &Path) -> String {
+    format!("cannot read {}", path.display())
+}
