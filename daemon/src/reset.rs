@@ -22,7 +22,11 @@ pub(crate) async fn reset(datapath: &IfName, state_dir: &Path, socket: &Path) ->
     if let Err(error) = netfilter::filter::remove(datapath).await {
         failed.push(error);
     }
-    let others = [state_dir.join(options::LAUNCH_RECORD), socket.to_owned()];
+    let others = [
+        state_dir.join(options::LAUNCH_RECORD),
+        state_dir.join(options::DOCKER_ADDRESSES),
+        socket.to_owned(),
+    ];
     for path in directory.files().into_iter().chain(others) {
         if let Err(error) = fs::remove_file(&path)
             && error.kind() != std::io::ErrorKind::NotFound

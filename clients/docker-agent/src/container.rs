@@ -20,6 +20,8 @@ pub(crate) struct Container {
     #[serde(deserialize_with = "or_empty")]
     config: Config,
     #[serde(deserialize_with = "or_empty")]
+    host_config: HostConfig,
+    #[serde(deserialize_with = "or_empty")]
     network_settings: Settings,
 }
 
@@ -36,6 +38,20 @@ struct Config {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
+struct HostConfig {
+    #[serde(deserialize_with = "or_empty")]
+    restart_policy: RestartPolicy,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct RestartPolicy {
+    #[serde(deserialize_with = "or_empty")]
+    name: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 struct Settings {
     #[serde(deserialize_with = "or_empty")]
     sandbox_key: String,
@@ -47,6 +63,16 @@ impl Container {
     /// Requests the inspection from Docker
     pub(crate) async fn inspect(docker: &Dockerd, id: &str) -> Result<Self, DockerError> {
         docker.get(&format!("/containers/{id}/json")).await
+    }
+
+    /// Returns Docker's id of the container
+    pub(crate) fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Returns true if Docker may start the container by itself
+    pub(crate) fn has_restart_policy(&self) -> bool {
+        !matches!(self.host_config.restart_policy.name.as_str(), "" | "no")
     }
 
     /// Returns Docker's name of the container
@@ -68,7 +94,7 @@ impl Container {
             id: self.id.clone(),
             name: name.to_owned(),
             config: self.config.clone(),
-            network_settings: Settings::default(),
+            ..Self::default()
         }
     }
 

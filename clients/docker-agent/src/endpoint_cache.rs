@@ -14,6 +14,7 @@ use model::ContainerId;
 use tokio::sync::Notify;
 
 use self::multicast::MulticastInterfaces;
+use crate::last_addresses::LastAddresses;
 
 /// Time from a request to start a container until Docker calls the driver, at most
 const START: Duration = Duration::from_secs(10);
@@ -24,6 +25,7 @@ const START: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct EndpointCache {
     state: Mutex<State>,
+    pub(crate) last_addresses: LastAddresses,
     /// Notified when weaved is unavailable for a new endpoint
     weaved_unavailable: Notify,
 }

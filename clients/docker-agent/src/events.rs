@@ -3,6 +3,7 @@
 //! Docker sends no container names to its drivers. This module adds the DNS names right after the start of a
 //! container's process, which is when Docker reports the names.
 
+mod addresses;
 mod internal;
 mod names;
 mod orphans;
@@ -68,7 +69,9 @@ impl DockerWatcher {
         let mut pause = shortest;
         let mut last_error = None;
         loop {
-            match self.synchronize().await {
+            let ended = self.synchronize().await;
+            self.cache.last_addresses.set_docker_ready(false);
+            match ended {
                 Ok(()) => {
                     log::info!("Docker at {} stopped", self.docker.host());
                     (pause, last_error) = (shortest, None);
@@ -93,6 +96,7 @@ impl DockerWatcher {
         let mut events = Events::open(&self.docker, FILTERS).await?;
         let info: Info = self.docker.get("/info").await?;
         self.cache.set_docker_root(info.docker_root);
+        self.cache.last_addresses.set_docker_ready(true);
         self.load().await?;
         log::info!("synchronized with Docker at {}", self.docker.host());
         let handle_events = async {
@@ -146,6 +150,8 @@ impl DockerWatcher {
         match (event.kind.as_str(), event.action.as_str()) {
             ("container", "destroy") => self.on_container_removed(&event.actor.id).await,
             ("container", "rename") => {
+                let name = attribute("name").trim_start_matches('/');
+                self.cache.last_addresses.rename(&event.actor.id, name);
                 if let Err(error) = self
                     .on_container_renamed(&event.actor.id, attribute("oldName"))
                     .await
@@ -185,6 +191,10 @@ impl DockerWatcher {
 
     /// Releases the addresses that are held for a removed container
     async fn on_container_removed(&self, id: &str) {
+        self.cache
+            .last_addresses
+            .forget(&self.weaved, |other| other == id)
+            .await;
         let Ok(container) = id.parse() else {
             return;
         };
@@ -208,6 +218,7 @@ impl DockerWatcher {
         };
         let connections = container.connected().filter(|one| one.network_id == network);
         for connected in connections {
+            self.remember_address(&container, connected);
             let key = match self.cache.get(&connected.endpoint_id) {
                 Some(endpoint) => Some(endpoint.container),
                 // The endpoint is from before the start of this program.
@@ -283,6 +294,8 @@ impl DockerWatcher {
     async fn load_containers(&self, network: Option<&str>) -> Result<(), DockerError> {
         let networks = self.networks().await?;
         let containers: Vec<ListedContainer> = self.docker.get("/containers/json?all=1").await?;
+        let is_removed = |id: &str| containers.iter().all(|listed| listed.id != id);
+        self.cache.last_addresses.forget(&self.weaved, is_removed).await;
         let domain = self.names_domain().await;
         for ListedContainer { id } in containers {
             let Some(container) = self.container(&id).await? else {
@@ -310,6 +323,7 @@ impl DockerWatcher {
                     continue;
                 }
                 self.store(connected, &key);
+                self.remember_address(&container, connected);
                 self.send_labels(&key, &container).await;
                 self.serve_internal(&container, connected, &key).await;
                 if !container.netns().is_empty() && self.cache.network(&connected.network_id).has_multicast {
@@ -330,7 +344,7 @@ impl DockerWatcher {
             interface: None,
             by_proxy: connected.is_by_proxy(),
             multicast: self.cache.network(&connected.network_id).has_multicast,
-            address: None,
+            address: connected.address().map(|address| address.ip().into()),
             naming: InterfaceNaming::Unchanged,
             dns_server: None,
         };

@@ -22,6 +22,7 @@ mod endpoint_cache;
 mod events;
 mod health;
 mod labels;
+mod last_addresses;
 mod listen;
 mod network;
 mod plugin;
@@ -98,6 +99,11 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
         cache: Arc::clone(&cache),
     };
     tasks.spawn(stop.clone().run_until_cancelled_owned(retrier.run()));
+    let persisting = {
+        let (cache, weaved) = (Arc::clone(&cache), weaved.clone());
+        async move { cache.last_addresses.persist(&weaved).await }
+    };
+    tasks.spawn(stop.clone().run_until_cancelled_owned(persisting));
     let reporting = docker.times().clone().report(weaved.clone());
     tasks.spawn(stop.clone().run_until_cancelled_owned(reporting));
     let signs_of_life = health::keep_reporting(weaved.clone(), docker.clone());

@@ -140,6 +140,8 @@ pub struct Connected {
     /// Address on the network, if any
     #[serde(rename = "IPAddress", deserialize_with = "or_empty")]
     address: String,
+    #[serde(rename = "IPPrefixLen", deserialize_with = "or_empty")]
+    prefix: u8,
     /// Driver options
     #[serde(deserialize_with = "or_empty")]
     driver_opts: Map<String, Value>,
@@ -148,6 +150,11 @@ pub struct Connected {
 }
 
 impl Connected {
+    /// Returns the address on the network; none while there is no endpoint
+    pub fn address(&self) -> Option<ipnetwork::Ipv4Network> {
+        ipnetwork::Ipv4Network::new(self.address.parse().ok()?, self.prefix).ok()
+    }
+
     /// Returns true if the proxy connected the container
     pub fn is_by_proxy(&self) -> bool {
         text(&self.driver_opts, option::CONTAINER).is_some()

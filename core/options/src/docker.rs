@@ -16,6 +16,9 @@ use crate::to_args::{ToArgsError, parse, to_args};
 /// Default socket of the network driver
 pub const DEFAULT_PLUGIN: &str = "/run/docker/plugins/weave.sock";
 
+/// Name of the file, in the state directory of weaved, in which weave-docker keeps the last addresses of containers
+pub const DOCKER_ADDRESSES: &str = "docker-addresses.json";
+
 const EXAMPLES: &str = "\
 Examples:
   weave-docker                                        with the default sockets

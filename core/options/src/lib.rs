@@ -46,7 +46,9 @@ mod weaved;
 
 pub use conf::{CONF_VARIABLE, ConfError, ConfFile, DEFAULT_CONF};
 pub use dns_address::{DnsAddress, LOCAL_DNS, RESOLV_CONF, site};
-pub use docker::{DEFAULT_PLUGIN, DockerArgs, DockerOptions, TlsFiles, TlsOptions, TlsOptionsError};
+pub use docker::{
+    DEFAULT_PLUGIN, DOCKER_ADDRESSES, DockerArgs, DockerOptions, TlsFiles, TlsOptions, TlsOptionsError,
+};
 pub use environment::{parse, parse_command, try_parse_from, variable_of, with_variables};
 pub use given::Given;
 pub use ipalloc::{DEFAULT_RANGE, IpallocInit, IpallocRange};

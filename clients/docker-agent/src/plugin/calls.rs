@@ -1,5 +1,6 @@
 //! Handlers of Docker's calls, which forward them to weaved.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use api::{ContainerRequest, EndpointRequest, ErrorKind, InterfaceNaming, JoinRequest, routes};
@@ -12,6 +13,7 @@ use docker::plugin::{
     Route, parse_request,
 };
 use hyper::Response;
+use ipnetwork::Ipv4Network;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -23,6 +25,7 @@ use crate::addresses::specs;
 use crate::body::{Body, error_line};
 use crate::dockerd::Dockerd;
 use crate::endpoint_cache::{Endpoint, EndpointCache, NetworkTraits};
+use crate::last_addresses::{LastAddress, exactly};
 use crate::weaved::{is_temporary, user_message, with_address_timeout};
 
 /// Options of the driver
@@ -40,8 +43,8 @@ pub(crate) struct DriverSettings {
 #[derive(Debug)]
 pub(crate) struct Driver {
     pub(super) weaved: Client,
-    docker: Dockerd,
-    cache: Arc<EndpointCache>,
+    pub(super) docker: Dockerd,
+    pub(super) cache: Arc<EndpointCache>,
     settings: DriverSettings,
     pending_joins: Arc<PendingJoins>,
     tasks: TaskTracker,
@@ -67,7 +70,7 @@ pub(super) enum CallError {
     Pool(#[from] docker::plugin::PoolError),
     /// Every address of a subnet is in use
     #[error("no free address in {0}")]
-    Full(ipnetwork::Ipv4Network),
+    Full(Ipv4Network),
     /// Invalid container id
     #[error(transparent)]
     Key(#[from] model::ContainerIdError),
@@ -173,7 +176,13 @@ impl Driver {
         let weaved = with_address_timeout(&self.weaved);
         let created = match self.cache.take_failed_wait(&request.container) {
             Some(error) => Err(error),
-            None => weaved.call_with(&routes::CREATE_ENDPOINT, &request).await,
+            None if wanted.by_proxy || !wanted.addresses.is_empty() => {
+                weaved.call_with(&routes::CREATE_ENDPOINT, &request).await
+            }
+            None => match self.create_with_last_address(&request, &call.network_id).await {
+                Some(created) => Ok(created),
+                None => weaved.call_with(&routes::CREATE_ENDPOINT, &request).await,
+            },
         };
         let created = created.inspect_err(|error| {
             if is_temporary(error) {
@@ -217,6 +226,31 @@ impl Driver {
                 ..Interface::default()
             },
         }))
+    }
+
+    /// Creates an endpoint on a network without an IPAM driver, if its container can have its last address again
+    async fn create_with_last_address(
+        &self,
+        request: &EndpointRequest,
+        network: &str,
+    ) -> Option<api::Endpoint> {
+        let fits = |last: &LastAddress| last.network == network;
+        let address = self
+            .cache
+            .last_addresses
+            .claim(&self.weaved, &self.docker, None, fits)
+            .await?;
+        // The default subnet may have changed since.
+        let subnet = self.weaved.call(&routes::IPAM).await.ok()?.default_subnet;
+        let address = Ipv4Network::new(address, subnet.prefix())
+            .ok()
+            .filter(|_| subnet.contains(address))?;
+        let request = EndpointRequest {
+            addresses: exactly(address),
+            ..request.clone()
+        };
+        let weaved = with_address_timeout(&self.weaved);
+        weaved.call_with(&routes::CREATE_ENDPOINT, &request).await.ok()
     }
 
     async fn join(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
@@ -303,6 +337,12 @@ impl Driver {
             self.spawn(work);
         }
         if !endpoint.by_proxy {
+            if let Some(IpAddr::V4(address)) = endpoint.address {
+                self.cache
+                    .last_addresses
+                    .on_endpoint_removed(&self.weaved, address)
+                    .await;
+            }
             // The id is never used again: it depends on this endpoint.
             self.weaved.call_with(&routes::FORGET_CONTAINER, &request).await?;
         }

@@ -18,6 +18,7 @@ use ipnetwork::{IpNetwork, Ipv4Network};
 use super::calls::{CallError, Driver};
 use super::reply;
 use crate::body::Body;
+use crate::last_addresses::LastAddress;
 use crate::weaved::with_address_timeout;
 
 /// Maximum number of addresses to try in a subnet outside the range
@@ -70,7 +71,10 @@ impl Driver {
             // container has.
             (true, "") => pool.subnet,
             (true, address) => pool.address(address)?,
-            (false, "") => self.allocate_any(&pool).await?,
+            (false, "") => match self.allocate_last(&pool, call.container_name()).await {
+                Some(address) => address,
+                None => self.allocate_any(&pool).await?,
+            },
             (false, address) => self.allocate(pool.address(address)?).await?,
         };
         Ok(reply(&AddressAnswer {
@@ -96,6 +100,20 @@ impl Driver {
         v4(self.reserve(address).await?)
     }
 
+    /// Allocates the last address of the container that starts, if it can have it again
+    async fn allocate_last(&self, pool: &Pool, name: Option<&str>) -> Option<Ipv4Network> {
+        let fits = |last: &LastAddress| {
+            last.address.prefix() == pool.subnet.prefix()
+                && pool.allocation_range().contains(last.address.ip())
+        };
+        let address = self
+            .cache
+            .last_addresses
+            .claim(&self.weaved, &self.docker, name, fits)
+            .await?;
+        self.allocate(pool.address(&address.to_string()).ok()?).await.ok()
+    }
+
     async fn allocate_any(&self, pool: &Pool) -> Result<Ipv4Network, CallError> {
         let range = pool.allocation_range();
         match self.reserve(AddressSpec::Subnet(range)).await {
@@ -119,7 +137,13 @@ impl Driver {
             Err(error) => return Err(error.into()),
         };
         let taken: BTreeSet<Ipv4Addr> = named.into_iter().map(|name| name.address).collect();
-        for address in candidates(pool.allocation_range(), &status.router.name.to_string()) {
+        let mut addresses = Vec::from_iter(candidates(
+            pool.allocation_range(),
+            &status.router.name.to_string(),
+        ));
+        // The addresses of stopped containers come last: weaved would give them up for these explicit requests.
+        addresses.sort_by_cached_key(|address| self.cache.last_addresses.contains(*address));
+        for address in addresses {
             if taken.contains(&address) {
                 continue;
             }

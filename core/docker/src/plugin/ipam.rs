@@ -87,8 +87,15 @@ pub struct AddressRequest {
 
 /// Option of a request for the subnet's gateway
 const GATEWAY: (&str, &str) = ("RequestAddressType", "com.docker.network.gateway");
+/// Option with the name of the endpoint, which is that of its container
+const ENDPOINT_NAME: &str = "com.docker.network.endpoint.name";
 
 impl AddressRequest {
+    /// Returns the name of the container, which Docker sends since version 29
+    pub fn container_name(&self) -> Option<&str> {
+        self.options.get(ENDPOINT_NAME).map(String::as_str)
+    }
+
     /// Returns true if the address is for the subnet's gateway, not for a container
     pub fn is_gateway(&self) -> bool {
         let (name, value) = GATEWAY;

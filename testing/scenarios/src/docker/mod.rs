@@ -31,6 +31,7 @@ pub(crate) mod renamed;
 pub(crate) mod resolvers;
 pub(crate) mod restarts;
 pub(crate) mod run;
+mod same_address;
 pub(crate) mod soak;
 pub(crate) mod starts;
 pub(crate) mod streams;

@@ -8,7 +8,7 @@ use lab::topology::Lab;
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::Launch;
 
-use super::{PATIENCE, two_hosts};
+use super::{PATIENCE, same_address, two_hosts};
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -18,7 +18,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 );
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let [docker1, docker2] = two_hosts(lab, &Launch::plain())?;
+    let [mut docker1, docker2] = two_hosts(lab, &Launch::plain())?;
     let [client1, client2] = [docker1.direct(), docker2.direct()];
     for client in [&client1, &client2] {
         wait_until("Docker has the network weave", PATIENCE, || {
@@ -71,7 +71,8 @@ fn act(lab: &mut Lab) -> Result<()> {
         other.is_some() && other != Some(second),
         "a new container has {printed}"
     );
-    Ok(())
+
+    same_address::after_each_restart(&mut docker1)
 }
 
 /// One of two networks has a container's multicast route, and the other takes it over
