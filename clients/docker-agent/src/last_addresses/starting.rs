@@ -21,7 +21,7 @@ const STOPPED: &str = r#"{"status":["created","exited","restarting"]}"#;
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time without any answer after which the remaining containers count as locked; an inspection takes about 1 ms
 const SILENCE: Duration = Duration::from_millis(250);
-/// The same for the last container. Only `docker network connect` calls the driver while no stopped one is locked.
+/// Shorter time for the last container: only `docker network connect` calls the driver while no stopped one is locked
 const LAST_SILENCE: Duration = Duration::from_millis(50);
 /// Maximum number of inspections at a time, each of which needs a connection
 const PARALLEL: usize = 16;

@@ -91,7 +91,7 @@ const GATEWAY: (&str, &str) = ("RequestAddressType", "com.docker.network.gateway
 const ENDPOINT_NAME: &str = "com.docker.network.endpoint.name";
 
 impl AddressRequest {
-    /// Returns the name of the container, which Docker sends since version 29
+    /// Returns the name of the container, which only versions of Docker after 28.5 send
     pub fn container_name(&self) -> Option<&str> {
         self.options.get(ENDPOINT_NAME).map(String::as_str)
     }
