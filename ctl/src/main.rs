@@ -51,6 +51,7 @@ mod policy;
 mod print;
 mod process;
 mod report;
+mod services;
 mod socket_test;
 mod status;
 mod stop;

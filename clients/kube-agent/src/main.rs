@@ -15,6 +15,7 @@ mod nodes;
 mod policies;
 mod probe;
 mod registry;
+mod services;
 mod settings;
 mod supervisor;
 mod turn;
@@ -41,17 +42,20 @@ use crate::supervisor::Run;
 #[command(name = "weave-kube", version)]
 struct Args {
     #[command(subcommand)]
-    probe: Option<Probe>,
+    command: Option<Command>,
     #[command(flatten)]
     log: LogOptions,
 }
 
-#[derive(Debug, Clone, Copy, Subcommand)]
-enum Probe {
+#[derive(Debug, Clone, Subcommand)]
+enum Command {
     /// Succeed if pods of this node get their network
     Ready,
     /// Succeed unless weave-kube or weaved hangs
     Alive,
+    /// Print the Service at an address and its ready endpoints as JSON, for weavectl why
+    #[command(hide = true)]
+    Service(services::Destination),
 }
 
 /// State that the tasks share
@@ -72,9 +76,10 @@ struct Agent {
 fn main() -> ExitCode {
     service::answer_version(concat!("weave-kube ", env!("LONG_VERSION")));
     let args = Args::parse();
-    match args.probe {
-        Some(Probe::Ready) => probe::answer(|state| state.ready),
-        Some(Probe::Alive) => probe::answer(|state| state.alive),
+    match args.command {
+        Some(Command::Ready) => probe::answer(|state| state.ready),
+        Some(Command::Alive) => probe::answer(|state| state.alive),
+        Some(Command::Service(destination)) => services::print(&destination),
         None => service::run(&args.log, 1, run()),
     }
 }
