@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use api::{
     AddressSpec, AddressSpecs, AttachRequest, Attachment, ContainerSpec, DetachRequest, ErrorKind,
-    LabelChange, LabelWriter, routes,
+    ImageLabels, LabelChange, LabelWriter, routes,
 };
 use api_client::ClientError;
 use ipnetwork::IpNetwork;
@@ -169,7 +169,10 @@ fn send_labels(
         change.ahead = true;
         crate::policy::change_labels(change, daemon)
     };
-    let mut labels = found.map(|found| found.labels.clone()).unwrap_or_default();
+    let mut labels = found
+        .map(|found| found.policy_labels(daemon))
+        .transpose()?
+        .unwrap_or_default();
     if found.is_some() {
         match send(LabelWriter::Runtime, labels.clone()) {
             // An older weaved has no policies.
@@ -178,7 +181,9 @@ fn send_labels(
         }
     }
     if !args.labels.is_empty() {
-        labels.extend(args.labels.iter().cloned());
+        for (key, value) in &args.labels {
+            ImageLabels::override_label(&mut labels, key, value);
+        }
         send(LabelWriter::Administrator, labels)?;
     }
     Ok(())

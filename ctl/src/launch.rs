@@ -48,6 +48,7 @@ pub(crate) use self::agent::find_agent;
 pub(crate) use self::args::LaunchArgs;
 pub(crate) use self::config::{ConfigArgs, config};
 pub(crate) use self::docker::end as end_docker;
+pub(crate) use self::docker_settings::ignores_image_labels;
 pub(crate) use self::last::remember;
 pub(crate) use self::start::become_detached;
 pub(crate) use self::systemd::runs as runs_systemd;

@@ -10,9 +10,10 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use api::{ContainerSpec, LabelRequest, Labels, routes};
+use api::{ContainerSpec, ImageLabels, LabelRequest, Labels, routes};
 use cni::{Code, Failure};
 use model::ContainerId;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::warn;
@@ -28,6 +29,10 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) fn send_ahead(container: &ContainerId, weaved: &Weaved) {
     let is_needed = weaved.get(&routes::NEEDS_LABELS).unwrap_or_default();
     if is_needed && let Some(labels) = of_spec(container) {
+        // The start does not wait for the image: the mark of an inherited namespace follows later.
+        let labels = ImageLabels::Used
+            .apply(labels, Some(&Labels::new()))
+            .unwrap_or_default();
         let _sent_again_later = tell(weaved, container.as_str(), labels, true);
     }
 }
@@ -75,20 +80,39 @@ pub(crate) fn send_later(container: &ContainerId, weaved: &Weaved) {
 
 /// Asks podman, and tells weaved; after a failure, the status of weaved names the container
 pub(crate) fn send(container: &str, socket: &str) -> Result<(), Failure> {
+    let labels: Option<Labels> = inspect("container", container, ".Config.Labels")?;
+    let labels = labels.unwrap_or_default();
+    let image = ImageLabels::Used
+        .needs_image(&labels)
+        .then(|| of_image(container).ok());
+    let labels = ImageLabels::Used.apply(labels, image.flatten().as_ref());
+    let weaved = Weaved::new(Some(Path::new(socket)))?;
+    tell(&weaved, container, labels.unwrap_or_default(), false)
+}
+
+/// Returns the labels of a container's image; one that runs from a directory has no image
+fn of_image(container: &str) -> Result<Labels, Failure> {
+    let image: String = inspect("container", container, ".Image")?;
+    if image.is_empty() {
+        return Ok(Labels::new());
+    }
+    let labels: Option<Labels> = inspect("image", &image, ".Labels")?;
+    Ok(labels.unwrap_or_default())
+}
+
+/// Returns a field of a container or an image
+fn inspect<T: DeserializeOwned>(kind: &str, id: &str, field: &str) -> Result<T, Failure> {
     let line = [
-        "container",
+        kind,
         "inspect",
-        "--format={{json .Config.Labels}}",
+        &format!("--format={{{{json {field}}}}}"),
         "--",
-        container,
+        id,
     ];
     let output = Command::new("podman").args(line).output();
     let output = output.map_err(|error| Code::Io.because(format!("cannot run podman: {error}")))?;
-    let labels: Option<Labels> = serde_json::from_slice(&output.stdout).map_err(|_no_answer| {
-        Code::Other.because(String::from_utf8_lossy(&output.stderr).trim().to_owned())
-    })?;
-    let weaved = Weaved::new(Some(Path::new(socket)))?;
-    tell(&weaved, container, labels.unwrap_or_default(), false)
+    serde_json::from_slice(&output.stdout)
+        .map_err(|_no_answer| Code::Other.because(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
 }
 
 fn tell(weaved: &Weaved, container: &str, labels: Labels, ahead: bool) -> Result<(), Failure> {

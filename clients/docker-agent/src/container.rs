@@ -17,6 +17,9 @@ pub(crate) struct Container {
     id: String,
     #[serde(deserialize_with = "or_empty")]
     name: String,
+    /// Id of its image
+    #[serde(deserialize_with = "or_empty")]
+    image: String,
     #[serde(deserialize_with = "or_empty")]
     config: Config,
     #[serde(deserialize_with = "or_empty")]
@@ -80,10 +83,11 @@ impl Container {
         self.name.trim_start_matches('/')
     }
 
-    /// Returns its id and its labels
+    /// Returns its id, its image and its labels
     pub(crate) fn labeled(&self) -> Labeled {
         Labeled {
             id: self.id.clone(),
+            image: self.image.clone(),
             labels: Some(self.config.labels.clone()),
         }
     }

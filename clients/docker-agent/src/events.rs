@@ -27,6 +27,7 @@ use crate::body::error_line;
 use crate::container::Container;
 use crate::dockerd::{DockerError, Dockerd, Event, Events, percent_encoded};
 use crate::endpoint_cache::{Endpoint, EndpointCache, NetworkTraits};
+use crate::images::Images;
 use crate::network::{self, DRIVER};
 use crate::policy::Policies;
 use crate::weaved::user_message;
@@ -52,6 +53,8 @@ pub(crate) struct DockerWatcher {
     pub(crate) weaved: Client,
     /// Known endpoints
     pub(crate) cache: Arc<EndpointCache>,
+    /// Labels of images
+    pub(crate) images: Arc<Images>,
     /// Settings for containers, which contain the DNS domain
     pub(crate) policies: Arc<Policies>,
     /// Name of the Docker network
@@ -238,7 +241,22 @@ impl DockerWatcher {
     }
 
     async fn send_labels(&self, key: &ContainerId, container: &Container) {
-        if let Err(error) = crate::labels::send(&self.weaved, key, container.labeled(), false).await {
+        let labeled = match self.images.for_policies(&self.docker, container.labeled()).await {
+            Ok(labeled) => labeled,
+            Err(error) => {
+                // An image that was removed by force does not return.
+                if !error.is_not_found() {
+                    self.incomplete.notify_one();
+                }
+                return log::warn!(
+                    "policies lack the labels of {}, because those of its image are unknown; create it again, or \
+                     use `weavectl policy label`: {}",
+                    container.name(),
+                    error_line(&error)
+                );
+            }
+        };
+        if let Err(error) = crate::labels::send(&self.weaved, key, labeled, false).await {
             self.repeat_if_away(&error);
             log::warn!(
                 "policies lack the labels of {}: {}",

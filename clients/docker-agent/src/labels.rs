@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::dockerd::{Dockerd, percent_encoded};
+use crate::images::Images;
 
 /// Time for which a start waits for Docker, which does not answer while it restores its containers
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -21,6 +22,9 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Labeled {
     #[serde(default)]
     pub(crate) id: String,
+    /// Id of its image
+    #[serde(rename = "ImageID", default)]
+    pub(crate) image: String,
     pub(crate) labels: Option<Labels>,
 }
 
@@ -52,11 +56,23 @@ pub(crate) async fn send(
 }
 
 /// Sends the labels of a container that joins, if policies need them; the event of its connection sends them again
-pub(crate) async fn send_before_start(weaved: &Client, docker: &Dockerd, key: &ContainerId, join: &Join) {
+pub(crate) async fn send_before_start(
+    weaved: &Client,
+    docker: &Dockerd,
+    images: &Images,
+    key: &ContainerId,
+    join: &Join,
+) {
     if !weaved.call(&routes::NEEDS_LABELS).await.unwrap_or_default() {
         return;
     }
-    match tokio::time::timeout(TIMEOUT, of_joining(docker, join)).await {
+    let labeled = async {
+        images
+            .for_policies(docker, of_joining(docker, join).await?)
+            .await
+            .ok()
+    };
+    match tokio::time::timeout(TIMEOUT, labeled).await {
         Ok(Some(container)) => drop(send(weaved, key, container, false).await),
         Ok(None) | Err(_) => log::debug!("{key} starts before policies have its labels"),
     }

@@ -21,6 +21,7 @@ mod dockerd;
 mod endpoint_cache;
 mod events;
 mod health;
+mod images;
 mod labels;
 mod last_addresses;
 mod listen;
@@ -38,7 +39,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use api::DockerHost;
+use api::{DockerHost, ImageLabels};
 use options::{DockerArgs, DockerOptions, Startup};
 use service::Socket;
 use tokio_util::sync::CancellationToken;
@@ -47,6 +48,7 @@ use tokio_util::task::TaskTracker;
 use crate::dockerd::Dockerd;
 use crate::endpoint_cache::EndpointCache;
 use crate::events::DockerWatcher;
+use crate::images::Images;
 use crate::listen::{AddressFile, Listener, Tls};
 use crate::plugin::{Driver, DriverSettings};
 use crate::policy::{Policies, Settings};
@@ -68,6 +70,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     let docker = Dockerd::new(options.docker());
     let weaved = weaved::client(&args.socket.socket);
     let cache = Arc::new(EndpointCache::default());
+    let images = Arc::new(Images::new(ImageLabels::ignored_if(options.ignore_image_labels)));
     let settings = settings(&args)?;
     let plugin_socket = Socket::bind(&options.docker_plugin).await?;
     // Before the proxy listens, which ends a launch: from then on, weaved notices the end of this program.
@@ -89,6 +92,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
         docker: docker.clone(),
         weaved: weaved.clone(),
         cache: Arc::clone(&cache),
+        images: Arc::clone(&images),
         policies: Arc::clone(&policies),
         network,
     };
@@ -112,6 +116,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
         weaved,
         docker.clone(),
         Arc::clone(&cache),
+        Arc::clone(&images),
         DriverSettings {
             multicast: !options.no_multicast_route,
             rewrite_hosts: !options.no_rewrite_hosts,
@@ -130,6 +135,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
         docker,
         policies,
         cache,
+        images,
         rewrite_inspect: options.rewrite_inspect,
     };
     tasks.spawn(proxy::serve(listeners, Arc::new(shared), stop.clone()));

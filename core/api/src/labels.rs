@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ContainerSpec, LabelRequest, Labels};
 
+/// The label that a runtime's client adds, with the value `image`, if a container inherits its namespace from its image
+pub const NAMESPACE_FROM_LABEL: &str = "works.weave.namespace-from";
+
 /// Origin of a container's labels
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

@@ -106,6 +106,9 @@ pub struct DockerOptions {
     /// WEAVE_CIDR, as Weave Net did
     #[arg(long)]
     pub as_weave_net: bool,
+    /// Hide the labels that Docker containers inherit from their images from network policies
+    #[arg(long)]
+    pub ignore_image_labels: bool,
 }
 
 impl DockerArgs {

@@ -33,7 +33,9 @@ pub(crate) struct DockerContainer {
     pub(crate) docker_id: ContainerId,
     /// Its name in Docker
     name: String,
-    /// Its labels
+    /// Id of its image
+    pub(super) image: String,
+    /// Its labels, with those of its image; weaved gets [`Self::policy_labels`]
     pub(crate) labels: api::Labels,
     /// Its files for name resolution
     pub(crate) files: Files,
@@ -197,6 +199,8 @@ struct Inspected {
     id: ContainerId,
     #[serde(default)]
     name: String,
+    #[serde(default)]
+    image: String,
     state: State,
     #[serde(default)]
     config: Config,
@@ -272,6 +276,7 @@ impl Inspected {
             ids,
             docker_id: self.id,
             name: self.name,
+            image: self.image,
             labels: self.config.labels.unwrap_or_default(),
             files: Files {
                 hosts: self.hosts_path,

@@ -5,6 +5,7 @@
 mod container;
 mod environment;
 mod files;
+mod labels;
 mod network;
 mod proxy;
 mod remote;

@@ -1,9 +1,15 @@
 //! Command line of weave-docker.
 
+use std::path::Path;
+
 use anyhow::Result;
 use api::DockerHost;
 use clap::Args;
-use options::{DockerArgs, DockerOptions, LogOptions, SocketOption};
+use options::{DockerArgs, DockerOptions, Layer, LogOptions, SocketOption, Source, Value};
+
+use super::docker::running_for;
+use super::launch_files::WEAVE_DOCKER;
+use crate::conf;
 
 /// Environment variables with their values
 pub(super) type Variables = Vec<(&'static str, String)>;
@@ -74,6 +80,22 @@ impl Docker {
             )
         })
     }
+}
+
+/// Returns true if the running weave-docker, or else that of the last launch, has `--ignore-image-labels`
+pub(crate) fn ignores_image_labels(socket: &Path) -> bool {
+    let running = running_for(socket);
+    let flags = running.as_ref().and_then(|process| process.arguments());
+    let flags = flags
+        .or_else(|| WEAVE_DOCKER.flags_for(socket))
+        .unwrap_or_default();
+    let variables = options::variables::<DockerArgs>(&|name| match &running {
+        Some(process) => process.variable(name).map(Into::into),
+        None => std::env::var_os(name),
+    });
+    let flags = Layer::from_args::<DockerArgs>(flags, &Source::Flag).unwrap_or_default();
+    let settings = flags.over(&variables).over(conf::file().settings());
+    settings.value("ignore-image-labels") == Some(&Value::Switch(true))
 }
 
 #[cfg(test)]

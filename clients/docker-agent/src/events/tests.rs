@@ -26,6 +26,7 @@ fn watcher(directory: &TempDir) -> DockerWatcher {
         docker: Dockerd::new(DockerHost::Unix(directory.path().join("docker.sock"))),
         weaved: weaved.clone(),
         cache: Arc::new(EndpointCache::default()),
+        images: Arc::default(),
         policies: Arc::new(Policies::new(settings, weaved)),
         network: "weave".to_owned(),
     }

@@ -25,6 +25,7 @@ use crate::addresses::specs;
 use crate::body::{Body, error_line};
 use crate::dockerd::Dockerd;
 use crate::endpoint_cache::{Endpoint, EndpointCache, NetworkTraits};
+use crate::images::Images;
 use crate::last_addresses::{LastAddress, exactly};
 use crate::weaved::{is_temporary, user_message, with_address_timeout};
 
@@ -45,6 +46,7 @@ pub(crate) struct Driver {
     pub(super) weaved: Client,
     pub(super) docker: Dockerd,
     pub(super) cache: Arc<EndpointCache>,
+    images: Arc<Images>,
     settings: DriverSettings,
     pending_joins: Arc<PendingJoins>,
     tasks: TaskTracker,
@@ -94,6 +96,7 @@ impl Driver {
         weaved: Client,
         docker: Dockerd,
         cache: Arc<EndpointCache>,
+        images: Arc<Images>,
         settings: DriverSettings,
         tasks: TaskTracker,
         stop: CancellationToken,
@@ -102,6 +105,7 @@ impl Driver {
             weaved,
             docker,
             cache,
+            images,
             settings,
             pending_joins: Arc::default(),
             tasks,
@@ -262,7 +266,14 @@ impl Driver {
             return Err(CallError::Unknown(call.endpoint_id));
         };
         if !endpoint.by_proxy {
-            crate::labels::send_before_start(&self.weaved, &self.docker, &endpoint.container, &call).await;
+            crate::labels::send_before_start(
+                &self.weaved,
+                &self.docker,
+                &self.images,
+                &endpoint.container,
+                &call,
+            )
+            .await;
         }
         let hosts = self
             .cache

@@ -30,6 +30,7 @@ impl Setup {
             crate::weaved::client(&directory.path().join("weaved.sock")),
             Dockerd::new(DockerHost::Unix(directory.path().join("docker.sock"))),
             Arc::new(EndpointCache::default()),
+            Arc::default(),
             super::DriverSettings {
                 multicast: true,
                 rewrite_hosts: true,

@@ -32,7 +32,13 @@ pub(super) async fn prepare(shared: &Shared, container: &str) {
             continue;
         };
         // Otherwise they follow after the start.
-        let _isolated_meanwhile = labels::send(weaved, &container, inspected.labeled(), true).await;
+        if let Ok(labeled) = shared
+            .images
+            .for_policies(&shared.docker, inspected.labeled())
+            .await
+        {
+            let _isolated_meanwhile = labels::send(weaved, &container, labeled, true).await;
+        }
         if !allocates {
             continue;
         }

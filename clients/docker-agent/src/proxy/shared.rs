@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::dockerd::Dockerd;
 use crate::endpoint_cache::EndpointCache;
+use crate::images::Images;
 use crate::policy::Policies;
 
 /// State shared by all connections
@@ -15,6 +16,8 @@ pub(crate) struct Shared {
     pub(crate) policies: Arc<Policies>,
     /// Known containers
     pub(crate) cache: Arc<EndpointCache>,
+    /// Labels of images
+    pub(crate) images: Arc<Images>,
     /// Rewrite the address in inspections
     pub(crate) rewrite_inspect: bool,
 }

@@ -68,6 +68,7 @@ fn prints_every_option_as_an_argument() {
         "--hostname-from-label=name",
         "--hostname-match=^aws-(.*)$",
         "--hostname-replacement=-$1",
+        "--ignore-image-labels",
         "--no-default-ipalloc",
         "--no-multicast-route",
         "--no-rewrite-hosts",

@@ -1,10 +1,10 @@
 //! The labels of Docker and those of an administrator, judged by whom a policy lets in.
 
 use anyhow::{Context as _, Result, ensure};
-use lab::docker::Docker;
+use lab::docker::{Client, Docker, IMAGE};
 use lab::requirement::Kernel;
 use lab::topology::Lab;
-use lab::wait::{PATIENCE, wait_until};
+use lab::wait::{Look, PATIENCE, wait_for, wait_until};
 use lab::weave::Launch;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
@@ -73,7 +73,52 @@ fn act(lab: &mut Lab) -> Result<()> {
     let taken = format!("{}/12", client.address("web")?);
     host.weavectl(&["attach", "--label=app=db", &taken, "by-proxy"])?
         .refused()?;
-    are_open(&docker).context("after an attach that has failed")
+    are_open(&docker).context("after an attach that has failed")?;
+
+    labels_of_images(&mut docker)
+}
+
+/// A namespace from an image is marked, and `--ignore-image-labels` hides all that a container inherits
+fn labels_of_images(docker: &mut Docker) -> Result<()> {
+    let (direct, proxied, host) = (docker.direct(), docker.proxied(), docker.host().clone());
+    direct.output(&["create", "--name=model", IMAGE, "true"])?;
+    direct.output(&[
+        "commit",
+        "--change=LABEL works.weave.namespace=x app=web",
+        "model",
+        "labeled",
+    ])?;
+    let run = |client: &Client, options: &[&str]| {
+        let line = [
+            &["run", "-d", "--label=own=1"],
+            options,
+            &["labeled", "sleep", "1000000"],
+        ];
+        client.output(&line.concat())
+    };
+    let has = |container: &str, wanted: &Value| {
+        wait_for(&format!("{container} has the labels {wanted}"), PATIENCE, || {
+            let rows: Value = serde_json::from_str(&host.ctl(&["ps", "-o", "json", container])?)?;
+            ensure!(rows[0]["runtime_labels"] == *wanted, "{rows}");
+            Ok(Look::Done(()))
+        })
+    };
+    run(&proxied, &["--name=proxied"])?;
+    run(&direct, &["--name=driven", "--net=weave"])?;
+    run(&direct, &["--name=attached"])?;
+    host.ctl(&["attach", "attached"])?;
+    let marked = json!({"works.weave.namespace": "x", "works.weave.namespace-from": "image", "app": "web", "own": "1"});
+    for container in ["proxied", "driven", "attached"] {
+        has(container, &marked)?;
+    }
+
+    docker.end_agent(Signal::SIGTERM)?;
+    docker.start_agent(&["--ignore-image-labels"])?;
+    host.ctl(&["attach", "attached"])?;
+    for container in ["proxied", "driven", "attached"] {
+        has(container, &json!({"own": "1"}))?;
+    }
+    Ok(())
 }
 
 fn are_open(docker: &Docker) -> Result<()> {

@@ -52,6 +52,7 @@ impl Setup {
             docker: Dockerd::new(DockerHost::Unix(path.clone())),
             policies: Arc::new(Policies::new(settings, weaved)),
             cache: Arc::default(),
+            images: Arc::default(),
             rewrite_inspect: true,
         };
         let docker = docker.then(|| UnixListener::bind(&path).unwrap());
