@@ -17,8 +17,13 @@ pub(crate) struct Container {
     id: String,
     #[serde(deserialize_with = "or_empty")]
     name: String,
+    /// Id of its image
+    #[serde(deserialize_with = "or_empty")]
+    image: String,
     #[serde(deserialize_with = "or_empty")]
     config: Config,
+    #[serde(deserialize_with = "or_empty")]
+    host_config: HostConfig,
     #[serde(deserialize_with = "or_empty")]
     network_settings: Settings,
 }
@@ -36,6 +41,20 @@ struct Config {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
+struct HostConfig {
+    #[serde(deserialize_with = "or_empty")]
+    restart_policy: RestartPolicy,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct RestartPolicy {
+    #[serde(deserialize_with = "or_empty")]
+    name: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 struct Settings {
     #[serde(deserialize_with = "or_empty")]
     sandbox_key: String,
@@ -49,15 +68,26 @@ impl Container {
         docker.get(&format!("/containers/{id}/json")).await
     }
 
+    /// Returns Docker's id of the container
+    pub(crate) fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Returns true if Docker may start the container by itself
+    pub(crate) fn has_restart_policy(&self) -> bool {
+        !matches!(self.host_config.restart_policy.name.as_str(), "" | "no")
+    }
+
     /// Returns Docker's name of the container
     pub(crate) fn name(&self) -> &str {
         self.name.trim_start_matches('/')
     }
 
-    /// Returns its id and its labels
+    /// Returns its id, its image and its labels
     pub(crate) fn labeled(&self) -> Labeled {
         Labeled {
             id: self.id.clone(),
+            image: self.image.clone(),
             labels: Some(self.config.labels.clone()),
         }
     }
@@ -68,7 +98,7 @@ impl Container {
             id: self.id.clone(),
             name: name.to_owned(),
             config: self.config.clone(),
-            network_settings: Settings::default(),
+            ..Self::default()
         }
     }
 

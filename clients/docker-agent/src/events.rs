@@ -3,6 +3,7 @@
 //! Docker sends no container names to its drivers. This module adds the DNS names right after the start of a
 //! container's process, which is when Docker reports the names.
 
+mod addresses;
 mod internal;
 mod names;
 mod orphans;
@@ -26,6 +27,7 @@ use crate::body::error_line;
 use crate::container::Container;
 use crate::dockerd::{DockerError, Dockerd, Event, Events, percent_encoded};
 use crate::endpoint_cache::{Endpoint, EndpointCache, NetworkTraits};
+use crate::images::Images;
 use crate::network::{self, DRIVER};
 use crate::policy::Policies;
 use crate::weaved::user_message;
@@ -51,6 +53,8 @@ pub(crate) struct DockerWatcher {
     pub(crate) weaved: Client,
     /// Known endpoints
     pub(crate) cache: Arc<EndpointCache>,
+    /// Labels of images
+    pub(crate) images: Arc<Images>,
     /// Settings for containers, which contain the DNS domain
     pub(crate) policies: Arc<Policies>,
     /// Name of the Docker network
@@ -68,7 +72,9 @@ impl DockerWatcher {
         let mut pause = shortest;
         let mut last_error = None;
         loop {
-            match self.synchronize().await {
+            let ended = self.synchronize().await;
+            self.cache.last_addresses.set_docker_ready(false);
+            match ended {
                 Ok(()) => {
                     log::info!("Docker at {} stopped", self.docker.host());
                     (pause, last_error) = (shortest, None);
@@ -93,6 +99,7 @@ impl DockerWatcher {
         let mut events = Events::open(&self.docker, FILTERS).await?;
         let info: Info = self.docker.get("/info").await?;
         self.cache.set_docker_root(info.docker_root);
+        self.cache.last_addresses.set_docker_ready(true);
         self.load().await?;
         log::info!("synchronized with Docker at {}", self.docker.host());
         let handle_events = async {
@@ -146,6 +153,8 @@ impl DockerWatcher {
         match (event.kind.as_str(), event.action.as_str()) {
             ("container", "destroy") => self.on_container_removed(&event.actor.id).await,
             ("container", "rename") => {
+                let name = attribute("name").trim_start_matches('/');
+                self.cache.last_addresses.rename(&event.actor.id, name);
                 if let Err(error) = self
                     .on_container_renamed(&event.actor.id, attribute("oldName"))
                     .await
@@ -185,6 +194,10 @@ impl DockerWatcher {
 
     /// Releases the addresses that are held for a removed container
     async fn on_container_removed(&self, id: &str) {
+        self.cache
+            .last_addresses
+            .forget(&self.weaved, |other| other == id)
+            .await;
         let Ok(container) = id.parse() else {
             return;
         };
@@ -208,6 +221,7 @@ impl DockerWatcher {
         };
         let connections = container.connected().filter(|one| one.network_id == network);
         for connected in connections {
+            self.remember_address(&container, connected);
             let key = match self.cache.get(&connected.endpoint_id) {
                 Some(endpoint) => Some(endpoint.container),
                 // The endpoint is from before the start of this program.
@@ -227,7 +241,22 @@ impl DockerWatcher {
     }
 
     async fn send_labels(&self, key: &ContainerId, container: &Container) {
-        if let Err(error) = crate::labels::send(&self.weaved, key, container.labeled(), false).await {
+        let labeled = match self.images.for_policies(&self.docker, container.labeled()).await {
+            Ok(labeled) => labeled,
+            Err(error) => {
+                // An image that was removed by force does not return.
+                if !error.is_not_found() {
+                    self.incomplete.notify_one();
+                }
+                return log::warn!(
+                    "policies lack the labels of {}, because those of its image are unknown; create it again, or \
+                     use `weavectl policy label`: {}",
+                    container.name(),
+                    error_line(&error)
+                );
+            }
+        };
+        if let Err(error) = crate::labels::send(&self.weaved, key, labeled, false).await {
             self.repeat_if_away(&error);
             log::warn!(
                 "policies lack the labels of {}: {}",
@@ -283,6 +312,8 @@ impl DockerWatcher {
     async fn load_containers(&self, network: Option<&str>) -> Result<(), DockerError> {
         let networks = self.networks().await?;
         let containers: Vec<ListedContainer> = self.docker.get("/containers/json?all=1").await?;
+        let is_removed = |id: &str| containers.iter().all(|listed| listed.id != id);
+        self.cache.last_addresses.forget(&self.weaved, is_removed).await;
         let domain = self.names_domain().await;
         for ListedContainer { id } in containers {
             let Some(container) = self.container(&id).await? else {
@@ -310,6 +341,7 @@ impl DockerWatcher {
                     continue;
                 }
                 self.store(connected, &key);
+                self.remember_address(&container, connected);
                 self.send_labels(&key, &container).await;
                 self.serve_internal(&container, connected, &key).await;
                 if !container.netns().is_empty() && self.cache.network(&connected.network_id).has_multicast {
@@ -330,7 +362,7 @@ impl DockerWatcher {
             interface: None,
             by_proxy: connected.is_by_proxy(),
             multicast: self.cache.network(&connected.network_id).has_multicast,
-            address: None,
+            address: connected.address().map(|address| address.ip().into()),
             naming: InterfaceNaming::Unchanged,
             dns_server: None,
         };

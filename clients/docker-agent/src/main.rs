@@ -21,7 +21,9 @@ mod dockerd;
 mod endpoint_cache;
 mod events;
 mod health;
+mod images;
 mod labels;
+mod last_addresses;
 mod listen;
 mod network;
 mod plugin;
@@ -37,7 +39,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use api::DockerHost;
+use api::{DockerHost, ImageLabels};
 use options::{DockerArgs, DockerOptions, Startup};
 use service::Socket;
 use tokio_util::sync::CancellationToken;
@@ -46,6 +48,7 @@ use tokio_util::task::TaskTracker;
 use crate::dockerd::Dockerd;
 use crate::endpoint_cache::EndpointCache;
 use crate::events::DockerWatcher;
+use crate::images::Images;
 use crate::listen::{AddressFile, Listener, Tls};
 use crate::plugin::{Driver, DriverSettings};
 use crate::policy::{Policies, Settings};
@@ -67,6 +70,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     let docker = Dockerd::new(options.docker());
     let weaved = weaved::client(&args.socket.socket);
     let cache = Arc::new(EndpointCache::default());
+    let images = Arc::new(Images::new(ImageLabels::ignored_if(options.ignore_image_labels)));
     let settings = settings(&args)?;
     let plugin_socket = Socket::bind(&options.docker_plugin).await?;
     // Before the proxy listens, which ends a launch: from then on, weaved notices the end of this program.
@@ -88,6 +92,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
         docker: docker.clone(),
         weaved: weaved.clone(),
         cache: Arc::clone(&cache),
+        images: Arc::clone(&images),
         policies: Arc::clone(&policies),
         network,
     };
@@ -98,6 +103,11 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
         cache: Arc::clone(&cache),
     };
     tasks.spawn(stop.clone().run_until_cancelled_owned(retrier.run()));
+    let persisting = {
+        let (cache, weaved) = (Arc::clone(&cache), weaved.clone());
+        async move { cache.last_addresses.persist(&weaved).await }
+    };
+    tasks.spawn(stop.clone().run_until_cancelled_owned(persisting));
     let reporting = docker.times().clone().report(weaved.clone());
     tasks.spawn(stop.clone().run_until_cancelled_owned(reporting));
     let signs_of_life = health::keep_reporting(weaved.clone(), docker.clone());
@@ -106,6 +116,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
         weaved,
         docker.clone(),
         Arc::clone(&cache),
+        Arc::clone(&images),
         DriverSettings {
             multicast: !options.no_multicast_route,
             rewrite_hosts: !options.no_rewrite_hosts,
@@ -124,6 +135,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
         docker,
         policies,
         cache,
+        images,
         rewrite_inspect: options.rewrite_inspect,
     };
     tasks.spawn(proxy::serve(listeners, Arc::new(shared), stop.clone()));

@@ -1,5 +1,6 @@
 //! Handlers of Docker's calls, which forward them to weaved.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use api::{ContainerRequest, EndpointRequest, ErrorKind, InterfaceNaming, JoinRequest, routes};
@@ -12,6 +13,7 @@ use docker::plugin::{
     Route, parse_request,
 };
 use hyper::Response;
+use ipnetwork::Ipv4Network;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -23,6 +25,8 @@ use crate::addresses::specs;
 use crate::body::{Body, error_line};
 use crate::dockerd::Dockerd;
 use crate::endpoint_cache::{Endpoint, EndpointCache, NetworkTraits};
+use crate::images::Images;
+use crate::last_addresses::{LastAddress, exactly};
 use crate::weaved::{is_temporary, user_message, with_address_timeout};
 
 /// Options of the driver
@@ -40,8 +44,9 @@ pub(crate) struct DriverSettings {
 #[derive(Debug)]
 pub(crate) struct Driver {
     pub(super) weaved: Client,
-    docker: Dockerd,
-    cache: Arc<EndpointCache>,
+    pub(super) docker: Dockerd,
+    pub(super) cache: Arc<EndpointCache>,
+    images: Arc<Images>,
     settings: DriverSettings,
     pending_joins: Arc<PendingJoins>,
     tasks: TaskTracker,
@@ -67,7 +72,7 @@ pub(super) enum CallError {
     Pool(#[from] docker::plugin::PoolError),
     /// Every address of a subnet is in use
     #[error("no free address in {0}")]
-    Full(ipnetwork::Ipv4Network),
+    Full(Ipv4Network),
     /// Invalid container id
     #[error(transparent)]
     Key(#[from] model::ContainerIdError),
@@ -91,6 +96,7 @@ impl Driver {
         weaved: Client,
         docker: Dockerd,
         cache: Arc<EndpointCache>,
+        images: Arc<Images>,
         settings: DriverSettings,
         tasks: TaskTracker,
         stop: CancellationToken,
@@ -99,6 +105,7 @@ impl Driver {
             weaved,
             docker,
             cache,
+            images,
             settings,
             pending_joins: Arc::default(),
             tasks,
@@ -173,7 +180,13 @@ impl Driver {
         let weaved = with_address_timeout(&self.weaved);
         let created = match self.cache.take_failed_wait(&request.container) {
             Some(error) => Err(error),
-            None => weaved.call_with(&routes::CREATE_ENDPOINT, &request).await,
+            None if wanted.by_proxy || !wanted.addresses.is_empty() => {
+                weaved.call_with(&routes::CREATE_ENDPOINT, &request).await
+            }
+            None => match self.create_with_last_address(&request, &call.network_id).await {
+                Some(created) => Ok(created),
+                None => weaved.call_with(&routes::CREATE_ENDPOINT, &request).await,
+            },
         };
         let created = created.inspect_err(|error| {
             if is_temporary(error) {
@@ -219,6 +232,31 @@ impl Driver {
         }))
     }
 
+    /// Creates an endpoint on a network without an IPAM driver, if its container can have its last address again
+    async fn create_with_last_address(
+        &self,
+        request: &EndpointRequest,
+        network: &str,
+    ) -> Option<api::Endpoint> {
+        let fits = |last: &LastAddress| last.network == network;
+        let address = self
+            .cache
+            .last_addresses
+            .claim(&self.weaved, &self.docker, None, fits)
+            .await?;
+        // The default subnet may have changed since.
+        let subnet = self.weaved.call(&routes::IPAM).await.ok()?.default_subnet;
+        let address = Ipv4Network::new(address, subnet.prefix())
+            .ok()
+            .filter(|_| subnet.contains(address))?;
+        let request = EndpointRequest {
+            addresses: exactly(address),
+            ..request.clone()
+        };
+        let weaved = with_address_timeout(&self.weaved);
+        weaved.call_with(&routes::CREATE_ENDPOINT, &request).await.ok()
+    }
+
     async fn join(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: Join = parse_request(body)?;
         let Some(endpoint) = self.cache.get(&call.endpoint_id) else {
@@ -228,7 +266,14 @@ impl Driver {
             return Err(CallError::Unknown(call.endpoint_id));
         };
         if !endpoint.by_proxy {
-            crate::labels::send_before_start(&self.weaved, &self.docker, &endpoint.container, &call).await;
+            crate::labels::send_before_start(
+                &self.weaved,
+                &self.docker,
+                &self.images,
+                &endpoint.container,
+                &call,
+            )
+            .await;
         }
         let hosts = self
             .cache
@@ -303,6 +348,12 @@ impl Driver {
             self.spawn(work);
         }
         if !endpoint.by_proxy {
+            if let Some(IpAddr::V4(address)) = endpoint.address {
+                self.cache
+                    .last_addresses
+                    .on_endpoint_removed(&self.weaved, address)
+                    .await;
+            }
             // The id is never used again: it depends on this endpoint.
             self.weaved.call_with(&routes::FORGET_CONTAINER, &request).await?;
         }
