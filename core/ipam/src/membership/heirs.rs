@@ -43,9 +43,22 @@ impl Heirs {
         paired_with(&self.by_owner, owner)
     }
 
-    /// Returns the owners that an heir inherits from
-    pub(super) fn inherited_by(&self, heir: Owner) -> impl Iterator<Item = Owner> {
-        paired_with(&self.by_heir, heir)
+    /// Returns true if a chosen heir inherits from an owner that this one inherits from
+    ///
+    /// There are few heirs, and each may have a thousand owners.
+    pub(super) fn has_fellow(&self, heir: Owner, is_chosen: impl Fn(Owner) -> bool) -> bool {
+        if paired_with(&self.by_heir, heir).next().is_none() {
+            return false;
+        }
+        let mut rest = &self.by_heir[..];
+        while let Some(&(other, _owner)) = rest.first() {
+            let (pairs, later) = rest.split_at(rest.partition_point(|pair| pair.0 == other));
+            if is_chosen(other) && pairs.iter().any(|(_other, owner)| self.contains(heir, *owner)) {
+                return true;
+            }
+            rest = later;
+        }
+        false
     }
 }
 

@@ -165,9 +165,9 @@ impl Membership {
         self.heirs().of(owner)
     }
 
-    /// Returns the removed owners that the heir inherits from
-    pub(crate) fn inherited_by(&self, heir: Owner) -> impl Iterator<Item = Owner> {
-        self.heirs().inherited_by(heir)
+    /// Returns true if a chosen heir, which may be this one, inherits from an owner that this one inherits from
+    pub(crate) fn has_fellow_heir(&self, heir: Owner, is_chosen: impl Fn(Owner) -> bool) -> bool {
+        self.heirs().has_fellow(heir, is_chosen)
     }
 
     /// Follows another configuration; with `continues`, this peer goes on to count the absence of owners

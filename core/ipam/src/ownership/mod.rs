@@ -173,13 +173,10 @@ impl Ownership {
             missed.any(|owner| inherits(*owner) && wrote_before(*owner))
         };
         // Several heirs wrote for themselves until each received the registers of the others.
-        let was_taken_over = |owner: Owner| {
-            let mut heirs = membership.heirs_of(owner);
-            membership.is_heir(known.writer, owner) || heirs.any(wrote_before)
-        };
         let is_rival = || {
             let is_same_epoch = known.epoch > 0 && new.epoch == known.epoch;
-            is_same_epoch && membership.inherited_by(new.writer).any(was_taken_over)
+            let has_taken_over = |heir: Owner| heir == known.writer || wrote_before(heir);
+            is_same_epoch && membership.has_fellow_heir(new.writer, has_taken_over)
         };
         let is_authorized = new.writer == known.owner
             || is_same()
