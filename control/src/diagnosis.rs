@@ -61,7 +61,7 @@ fn rivals(trace: &Trace) -> impl Iterator<Item = TraceCause> {
     trace.probe.rivals.iter().map(|mac| {
         let text = format!(
             "a second interface, with the MAC address {mac}, also has the address {}: remove it there, or stop its \
-             container; if {} has changed its own MAC address, which policies forbid, set it back to {}",
+             container; if {} has changed its own MAC address, which policies may forbid, set it back to {}",
             trace.to.address, trace.to, trace.to.mac
         );
         cause(Kind::DuplicateAddress, &trace.to.peer, text)

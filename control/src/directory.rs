@@ -57,6 +57,16 @@ impl Directory {
         called.map(|(name, _)| *name).collect()
     }
 
+    /// Returns the peers that the mesh reaches, and this one
+    pub fn reachable(&self) -> impl Iterator<Item = PeerName> {
+        self.topology.peers.keys().copied()
+    }
+
+    /// Returns the peers that this host remembers, also unreachable ones
+    pub fn remembered(&self) -> impl Iterator<Item = PeerName> {
+        self.nicknames.keys().copied()
+    }
+
     /// Returns the name and nickname of a peer
     pub fn peer(&self, name: PeerName) -> PeerRef {
         PeerRef {

@@ -185,6 +185,8 @@ pub enum PolicyRequest {
     Change(Vec<api::PolicyChange>),
     /// Sets or withdraws the report of this host: [`Response::Reported`]
     Report(Option<policy::HostReport>),
+    /// The same for a report with details
+    ReportFully(Option<policy::FullReport>),
 }
 
 /// The response to a [`Request`]

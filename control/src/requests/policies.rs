@@ -24,6 +24,9 @@ impl ControlPlane {
             PolicyRequest::Report(report) => shared
                 .report(report.as_ref(), self.unix_ms)
                 .map(Response::Reported),
+            PolicyRequest::ReportFully(report) => shared
+                .report_fully(report.as_ref(), self.unix_ms)
+                .map(Response::Reported),
         };
         // Before the reply, so that its receiver finds the change.
         self.publish_policies();

@@ -21,7 +21,7 @@ use crate::{
     AgentHealth, AgentRequest, ClusterUpdate, Denial, InterfaceLabels, LabelChange, LabelRequest,
     ListedPolicy, PoliciesChanged, PoliciesRequest, PolicyVerdict, VerdictRequest,
 };
-use crate::{PairsRequest, StagedFlow};
+use crate::{PairsRequest, PolicyEvent, PolicyExplanation, PolicyGap, PolicyPreview, StagedFlow};
 use model::Target;
 
 /// HTTP method and path of a request, with the types of its body and of the response
@@ -195,6 +195,14 @@ routes! {
     POLICY_VERDICT: GET "/v1/policies/verdict", VerdictRequest => PolicyVerdict;
     /// The latest connections that policies have forbidden on this host, at a limited rate
     DENIALS: GET "/v1/policies/denials", () => Vec<Denial>;
+    /// The latest changes of policies, and frames that have not passed the port of a container of this host
+    POLICY_EVENTS: GET "/v1/policies/events", () => Vec<PolicyEvent>;
+    /// Containers of all hosts that policies protect less than it seems
+    POLICY_GAPS: GET "/v1/policies/gaps", () => Vec<PolicyGap>;
+    /// Verdict of the policies for the addresses that the packets of a connection really have, with its limits
+    EXPLAIN_POLICIES: GET "/v1/policies/explanation", VerdictRequest => PolicyExplanation;
+    /// The containers that a change of policies would isolate, and the connections that it would end
+    PREVIEW_POLICIES: POST "/v1/policies/preview", PoliciesRequest => PolicyPreview;
     /// Follows frames from one container to another, and sends a probe
     TRACE: POST "/v1/trace", TraceRequest => Trace;
     /// Adds response times of calls between Docker and weave-docker to the metrics

@@ -10,7 +10,7 @@ use model::Mac;
 use serde::Serialize;
 
 use crate::plan::{Allow, Guard, Members, Peers, Plan, PortRange, merge_ranges};
-use crate::spec::{Block, Cidr, Direction, Peer, Rule};
+use crate::spec::{Block, Cidr, Direction, Peer, Policy, Rule};
 use crate::world::{Workload, World};
 
 /// An interface of this host
@@ -31,6 +31,16 @@ pub struct Endpoint {
 pub struct Compiler {
     world: Arc<World>,
     sets: BTreeMap<Selection, Selected>,
+    /// By namespace and name of a workload; they last as long as the policies
+    isolation: BTreeMap<(String, String), Arc<Isolation>>,
+}
+
+/// The policies that isolate a workload; to find them takes a pass over all of its namespace
+#[derive(Debug)]
+struct Isolation {
+    workload: Arc<Workload>,
+    ingress: Vec<Arc<Policy>>,
+    egress: Vec<Arc<Policy>>,
 }
 
 /// Workloads that a rule refers to
@@ -58,7 +68,24 @@ struct Sets<'a> {
 impl Compiler {
     /// Returns the rules for these interfaces
     pub fn compile(&mut self, world: Arc<World>, endpoints: &[Endpoint], audits: bool) -> Plan {
+        let (plan, _none) = self.compile_with(world, endpoints, &BTreeSet::new());
+        Plan { audits, ..plan }
+    }
+
+    /// Also returns the guards of some addresses of other hosts
+    pub(crate) fn compile_with(
+        &mut self,
+        world: Arc<World>,
+        endpoints: &[Endpoint],
+        remote: &BTreeSet<Ipv4Addr>,
+    ) -> (Plan, BTreeMap<Ipv4Addr, Guard>) {
         let before = std::mem::replace(&mut self.world, world);
+        let mut known = std::mem::take(&mut self.isolation);
+        if !Arc::ptr_eq(&before.of_cluster, &self.world.of_cluster)
+            || !Arc::ptr_eq(&before.of_network, &self.world.of_network)
+        {
+            known.clear();
+        }
         let mut last = std::mem::take(&mut self.sets);
         let changed = changed_addresses(&before, &self.world);
         for (selection, selected) in &mut last {
@@ -71,18 +98,72 @@ impl Compiler {
             last,
             used: BTreeMap::new(),
         };
-        let guards = endpoints.iter().map(|endpoint| {
+        let mut guard = |mac, addresses, workload: &Arc<Workload>| {
+            let key = (workload.namespace.clone(), workload.name.clone());
+            let isolation = known.remove(&key).filter(|known| known.workload == *workload);
+            let isolation = isolation.unwrap_or_else(|| Arc::new(Isolation::of(workload, &self.world)));
             let guard = Guard {
-                mac: endpoint.mac,
-                addresses: endpoint.addresses.clone(),
-                ingress: sets.rules(&endpoint.workload, Direction::Ingress),
-                egress: sets.rules(&endpoint.workload, Direction::Egress),
+                mac,
+                addresses,
+                ingress: sets.rules(&isolation, Direction::Ingress),
+                egress: sets.rules(&isolation, Direction::Egress),
             };
+            self.isolation.insert(key, isolation);
+            guard
+        };
+        let guards = endpoints.iter().map(|endpoint| {
+            let guard = guard(endpoint.mac, endpoint.addresses.clone(), &endpoint.workload);
             (endpoint.device.clone(), Arc::new(guard))
         });
-        let guards = guards.collect();
+        let plan = Plan {
+            guards: guards.collect(),
+            audits: false,
+        };
+        let remote = remote.iter().filter_map(|address| {
+            let workload = self.world.workloads.get(address)?;
+            Some((*address, guard(Mac::ZERO, vec![*address], workload)))
+        });
+        let remote = remote.collect();
         self.sets = sets.used;
-        Plan { guards, audits }
+        (plan, remote)
+    }
+
+    /// Like [`World::covers_whole`], for a workload of the last plan
+    pub(crate) fn covers_whole(&self, workload: &Workload, direction: Direction) -> bool {
+        let key = (workload.namespace.clone(), workload.name.clone());
+        // Two containers can have the same name.
+        match self
+            .isolation
+            .get(&key)
+            .filter(|known| *known.workload == *workload)
+        {
+            Some(known) => known
+                .policies(direction)
+                .iter()
+                .any(|it| it.spec.covers_whole_container()),
+            None => self.world.covers_whole(workload, direction),
+        }
+    }
+}
+
+impl Isolation {
+    fn of(workload: &Arc<Workload>, world: &World) -> Self {
+        let policies = |direction| {
+            let isolating = world.isolating(workload, direction);
+            isolating.map(|(_name, policy)| Arc::clone(policy)).collect()
+        };
+        Self {
+            workload: Arc::clone(workload),
+            ingress: policies(Direction::Ingress),
+            egress: policies(Direction::Egress),
+        }
+    }
+
+    fn policies(&self, direction: Direction) -> &[Arc<Policy>] {
+        match direction {
+            Direction::Ingress => &self.ingress,
+            Direction::Egress => &self.egress,
+        }
     }
 }
 
@@ -172,11 +253,11 @@ impl Sets<'_> {
     }
 
     /// Returns the rules of a workload; none if it is not isolated, or if a rule allows everything
-    fn rules(&mut self, workload: &Workload, direction: Direction) -> Option<Vec<Allow>> {
-        let mut policies = self.world.isolating(workload, direction).peekable();
-        policies.peek()?;
+    fn rules(&mut self, isolation: &Isolation, direction: Direction) -> Option<Vec<Allow>> {
+        let (workload, policies) = (&*isolation.workload, isolation.policies(direction));
+        policies.first()?;
         let mut rules = Vec::new();
-        for (name, policy) in policies.take_while(|_| workload.labels.is_some()) {
+        for policy in policies.iter().take_while(|_| workload.labels.is_some()) {
             for rule in policy.spec.rules(direction) {
                 if rule.peers.is_empty() && rule.ports.is_empty() {
                     return None;
@@ -184,7 +265,7 @@ impl Sets<'_> {
                 self.add(
                     &mut rules,
                     rule,
-                    (workload.origin, &name.namespace),
+                    (workload.origin, &workload.namespace),
                     (workload, direction),
                 );
             }

@@ -8,7 +8,7 @@ use api::Attempt;
 
 use crate::plan::{Allow, Guard};
 
-/// Lowest port that Linux picks for a client
+/// Lowest port that Linux picks for a client; no verdict depends on it
 pub const FIRST_EPHEMERAL_PORT: u16 = 1 << 15;
 
 /// A verdict, and the ports that share it

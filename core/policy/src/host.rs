@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::{Labels, PolicyOrigin};
 use serde::{Deserialize, Serialize};
 
-use crate::selector::{KEY_LIMIT, VALUE_LIMIT};
+use crate::selector::{KEY_LIMIT, SCOPE_KEY, VALUE_LIMIT};
 use crate::world::{Policies, Workload};
 
 /// The label that gives a container another namespace than `default`
@@ -58,17 +58,37 @@ pub enum Identity {
     },
 }
 
+impl Identity {
+    /// Returns its name for people
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Pod { pod, .. } => pod,
+            Self::Container { container, .. } => container,
+        }
+    }
+}
+
 impl HostReport {
     /// Returns a report with only those labels that these policies read
-    pub fn new(mut claims: Vec<Claim>, policies: &Policies) -> Self {
-        let keys = policies.values().flat_map(|policy| policy.spec.keys());
-        let keys: BTreeSet<String> = keys.cloned().collect();
+    pub fn new(claims: Vec<Claim>, policies: &Policies) -> Self {
+        Self::with_keys(claims, Self::keys_of(policies))
+    }
+
+    /// Returns the keys of the labels that policies read
+    pub fn keys_of(policies: &Policies) -> BTreeSet<String> {
+        let keys: BTreeSet<&String> = policies.values().flat_map(|policy| policy.spec.keys()).collect();
+        keys.into_iter().cloned().collect()
+    }
+
+    /// Returns a report with only the labels of these keys, and those of namespaces
+    pub fn with_keys(mut claims: Vec<Claim>, keys: BTreeSet<String>) -> Self {
         for claim in &mut claims {
             if let Identity::Container {
                 labels: Some(labels), ..
             } = &mut claim.identity
             {
-                labels.retain(|key, _value| keys.contains(key) || key == NAMESPACE_LABEL);
+                let is_of_namespace = |key: &str| [NAMESPACE_LABEL, api::NAMESPACE_FROM_LABEL].contains(&key);
+                labels.retain(|key, _value| keys.contains(key) || is_of_namespace(key));
             }
         }
         Self {
@@ -89,11 +109,16 @@ impl Workload {
             let named = labels.get(NAMESPACE_LABEL).filter(|name| !name.is_empty());
             named.map_or("default", String::as_str)
         });
+        let mut labels = labels.cloned();
+        // With this label, a container would escape each policy for whole containers.
+        if let Some(labels) = &mut labels {
+            labels.remove(SCOPE_KEY);
+        }
         Self {
             origin: PolicyOrigin::Network,
             namespace: namespace.to_owned(),
             name: name.to_owned(),
-            labels: labels.cloned(),
+            labels,
             known_keys: keys,
             ports: Vec::new(),
         }

@@ -3,30 +3,37 @@
 //! ```text
 //!  API server ─► Cluster ─┐               ┌─► World::judge     the specification, and its reasons
 //!  gossip ─────► Shared ──┼─► World ──────┤
-//!  this host ──► Claim ───┘               └─► Compiler ─► Plan ─┬─ its sets and rules, for nftables
-//!                                                               └─ flow::judge, for Open vSwitch
+//!  this host ──► Claim ───┘               └─► Compiler ─► Rulebook ─┬─ its sets and rules, for nftables
+//!                                                                   └─ flow::judge, for Open vSwitch
 //! ```
 //! Not here: the kernel, the disk and the API server. The crate has no I/O and no clock.
 #![forbid(unsafe_code)]
 
 mod cluster;
 mod compile;
+mod details;
 pub mod file;
 pub mod flow;
+mod frames;
 mod holders;
 mod host;
 mod pitfalls;
 mod plan;
+mod rulebook;
 mod selector;
 mod shared;
 mod spec;
+mod stand_in;
 mod world;
 
 pub use cluster::Cluster;
 pub use compile::{Compiler, Endpoint};
+pub use details::{Details, FullReport, OpenWay};
+pub use frames::{FrameFault, Given, Notice, Sources};
 pub use holders::Holders;
 pub use host::{Claim, HostReport, Identity, NAMESPACE_LABEL, selectable};
 pub use plan::{Allow, Guard, Kind, Members, Peers, Plan, PortRange, merge_ranges};
+pub use rulebook::{Circumstances, Outside, Rulebook};
 pub use selector::SCOPE_KEY;
 pub use shared::{Record, Shared, Snapshot, Subject};
 pub use spec::{Direction, Policy, Spec, check_name};

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::spec::{Direction, Peer, Port, Spec};
+use crate::world::NAMESPACE_NAME;
 
 impl Spec {
     /// Returns a line for each part of a rule that cannot work outside Kubernetes, such as a named port
@@ -60,9 +61,6 @@ fn of_port(port: &Port) -> Option<String> {
         "the port {name} matches nothing, since containers have no named ports; write its number"
     ))
 }
-
-/// The one label of a namespace outside Kubernetes
-const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 const DNS_ADVICE: &str = "for DNS, allow port 53 in a rule without peers";
 
 #[cfg(test)]

@@ -146,6 +146,12 @@ impl Allow {
         };
         self.peers.as_ref().is_none_or(|peers| peers.iter().any(has))
     }
+
+    /// Returns true if some of its peers are ranges of addresses
+    pub fn has_blocks(&self) -> bool {
+        let mut peers = self.peers.iter().flatten();
+        peers.any(|peers| matches!(peers, Peers::Ranges(_)))
+    }
 }
 
 /// Makes ranges ascending and apart; each ends before its second number

@@ -13,6 +13,7 @@ use replica::encoding::{encode, parse};
 use replica::{Binding, Identity, IdentityKey, Keys, MAX_PART_BYTES, Malformed, Purpose, Replica, Signature};
 use serde::{Deserialize, Serialize};
 
+use crate::details::FullReport;
 use crate::host::HostReport;
 use crate::spec::{Spec, check_name};
 
@@ -119,6 +120,11 @@ impl Usage {
 type Rank = (u64, u64);
 
 impl Record {
+    /// Returns true if one host has signed both records
+    pub fn has_author_of(&self, other: &Self) -> bool {
+        self.key == other.key
+    }
+
     fn message(&self) -> Vec<u8> {
         encode(&(&self.subject, self.version, &self.body))
     }
@@ -215,6 +221,23 @@ impl Shared {
     pub fn report(
         &mut self,
         report: Option<&HostReport>,
+        unix_ms: u64,
+    ) -> Result<Option<Arc<Record>>, ApiError> {
+        self.report_json(report, unix_ms)
+    }
+
+    /// Like [`Self::report`], with the details that release 0.3.0 ignores
+    pub fn report_fully(
+        &mut self,
+        report: Option<&FullReport>,
+        unix_ms: u64,
+    ) -> Result<Option<Arc<Record>>, ApiError> {
+        self.report_json(report, unix_ms)
+    }
+
+    fn report_json(
+        &mut self,
+        report: Option<&impl Serialize>,
         unix_ms: u64,
     ) -> Result<Option<Arc<Record>>, ApiError> {
         let body = report

@@ -9,11 +9,11 @@ use api::{
 };
 
 use crate::holders::Holders;
-use crate::selector::Selector;
+use crate::selector::{SCOPE_KEY, Selector};
 use crate::spec::{Direction, Peer, Policy, Port, Rule};
 
 /// The label that each namespace has
-const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
+pub(crate) const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 
 /// Policies by their name
 pub type Policies = BTreeMap<PolicyName, Arc<Policy>>;
@@ -54,7 +54,7 @@ impl Workload {
         self.labels
             .as_ref()
             .is_some_and(|labels| selector.matches(labels))
-            && known.all(|known| selector.keys().all(|key| known.contains(key)))
+            && known.all(|known| selector.keys().all(|key| known.contains(key) || key == SCOPE_KEY))
     }
 
     pub(crate) fn port(&self, protocol: PortProtocol, name: &str) -> Option<u16> {
@@ -117,6 +117,17 @@ impl World {
             egress,
             ingress,
         }
+    }
+
+    /// Returns true if a policy isolates a workload in a direction, or may do so once its labels are known
+    pub fn isolates(&self, workload: &Workload, direction: Direction) -> bool {
+        self.isolating(workload, direction).next().is_some()
+    }
+
+    /// Returns true if such a policy also covers the other interfaces of the workload
+    pub fn covers_whole(&self, workload: &Workload, direction: Direction) -> bool {
+        let mut policies = self.isolating(workload, direction);
+        policies.any(|(_name, policy)| policy.spec.covers_whole_container())
     }
 
     /// Returns a test for connections that their server refuses; it looks for the policies of each server once

@@ -1,0 +1,149 @@
+//! Findings about network policies beside their verdicts: gaps, events, explanations and previews.
+
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{Attempt, PeerRef, PolicyVerdict};
+
+/// A container that policies protect less than it seems
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PolicyGap {
+    /// Identifier of the cause: `open_interface`, `namespace_of_image` or `invalid_namespace`
+    pub kind: String,
+    /// Host of the container
+    pub host: PeerRef,
+    /// Name of the container
+    pub container: String,
+    /// Cause and remedy
+    pub message: String,
+}
+
+impl PolicyGap {
+    /// Returns a gap
+    pub fn new(kind: &str, host: PeerRef, container: String, message: String) -> Self {
+        Self {
+            kind: kind.to_owned(),
+            host,
+            container,
+            message,
+        }
+    }
+}
+
+/// A change of a policy, or a frame that has not passed the port of a container
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PolicyEvent {
+    /// Time of day in milliseconds of Unix time; it increases with each event
+    pub unix_ms: u64,
+    /// The policy, or the container
+    pub subject: String,
+    /// Identifier: `created`, `replaced`, `deleted` or `overruled` for a policy, `dropped` or `audited` for a frame
+    pub state: String,
+    /// Host on which a policy was changed, if it is known
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<PeerRef>,
+    /// Reason for which a frame does not pass
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
+    /// The container has sent the frame with a source that it must not use
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_forgery: bool,
+    /// That source, if it is an IPv4 address
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<Ipv4Addr>,
+}
+
+impl PolicyEvent {
+    /// Returns an event without a time, an author and a cause
+    pub fn new(subject: String, state: &str) -> Self {
+        Self {
+            unix_ms: 0,
+            subject,
+            state: state.to_owned(),
+            author: None,
+            cause: None,
+            is_forgery: false,
+            source: None,
+        }
+    }
+}
+
+/// A verdict for the addresses that the packets really have, and its limits
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PolicyExplanation {
+    /// The verdict
+    #[serde(flatten)]
+    pub verdict: PolicyVerdict,
+    /// The policies forbid the connection, but it can take an interface that they do not cover
+    #[serde(default)]
+    pub escapes: bool,
+    /// Translated addresses, open interfaces and dropped frames of both ends; one line each
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+}
+
+impl From<PolicyVerdict> for PolicyExplanation {
+    fn from(verdict: PolicyVerdict) -> Self {
+        Self {
+            verdict,
+            escapes: false,
+            notes: Vec::new(),
+        }
+    }
+}
+
+/// The effect that a change of policies would have
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PolicyPreview {
+    /// The containers that the changed policies would select
+    pub isolated: Vec<IsolatedContainer>,
+    /// Present TCP connections that would end
+    pub ending: Vec<PolicyVerdict>,
+    /// Hosts whose containers or connections are missing; one line each
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// A container that a policy would isolate
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct IsolatedContainer {
+    /// Its host
+    pub host: PeerRef,
+    /// Its name
+    pub container: String,
+    /// It would be isolated for ingress
+    pub ingress: bool,
+    /// It would be isolated for egress
+    pub egress: bool,
+}
+
+impl IsolatedContainer {
+    /// Returns a container that is isolated for ingress and for egress as the pair says
+    pub const fn new(host: PeerRef, container: String, [ingress, egress]: [bool; 2]) -> Self {
+        Self {
+            host,
+            container,
+            ingress,
+            egress,
+        }
+    }
+}
+
+impl Attempt {
+    /// Returns the first packet of a TCP connection
+    pub const fn tcp(client: Ipv4Addr, server: SocketAddrV4) -> Self {
+        Self {
+            from: client,
+            to: *server.ip(),
+            protocol: crate::PortProtocol::Tcp as u8,
+            port: server.port(),
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! All rules of one host: the plan for its connections, the sources of its containers, and their other interfaces.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
+
+use api::{PolicyOrigin, PortProtocol};
+
+use crate::compile::{Compiler, Endpoint};
+use crate::frames::{Given, Sources};
+use crate::plan::{Allow, Guard, Peers, Plan, PortRange};
+use crate::spec::Direction;
+use crate::stand_in;
+use crate::world::World;
+
+/// The first and the last address of IPv4 multicast
+const MULTICAST: (Ipv4Addr, Ipv4Addr) = (Ipv4Addr::new(224, 0, 0, 0), Ipv4Addr::new(239, 255, 255, 255));
+
+/// The rules of a host while there are policies
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Rulebook {
+    /// The rules for connections on this network
+    pub plan: Arc<Plan>,
+    /// The containers that may use other sources than their own, by the name of their end on the host
+    pub sources: BTreeMap<String, Sources>,
+    /// The addresses of the network; empty unless [`Self::needs_given`]
+    pub given: Arc<Given>,
+    /// Isolated containers receive all multicast
+    pub passes_multicast: bool,
+    /// The rules for the other interfaces of containers, by the name of their end on the host
+    pub outside: BTreeMap<String, Outside>,
+    /// The containers and directions for which policies cover only this network
+    uncovered: BTreeSet<(String, Direction)>,
+}
+
+/// The rules for the interfaces that a container has outside this network
+///
+/// Selectors stand for addresses of this network, so these rules have only blocks of addresses.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Outside {
+    /// Allowed clients; none for all
+    pub ingress: Option<Vec<Allow>>,
+    /// Allowed servers; none for all
+    pub egress: Option<Vec<Allow>>,
+}
+
+/// The settings and the state of a host that its rules depend on
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Circumstances {
+    /// Forbidden packets are reported, and nothing is dropped
+    pub audits: bool,
+    /// Multicast passes whatever the policies say
+    pub passes_multicast: bool,
+    /// The ends on the host of the containers that the administrator has exempted
+    pub exempt: BTreeSet<String>,
+    /// The listeners of weaved's DNS server
+    pub name_servers: Vec<SocketAddrV4>,
+    /// For addresses of this host, the containers of other hosts whose rules may be those for an earlier holder
+    pub outdated: BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>>,
+}
+
+impl Rulebook {
+    /// Returns the rules of a plan in which all containers are held to their own sources
+    pub fn of(plan: Arc<Plan>) -> Self {
+        Self {
+            plan,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the sources that a container may use
+    pub fn sources_of(&self, device: &str) -> Sources {
+        self.sources.get(device).copied().unwrap_or_default()
+    }
+
+    /// Returns true if policies isolate a container in a direction, but not on its other interfaces
+    pub fn leaves_outside_open(&self, device: &str, direction: Direction) -> bool {
+        self.uncovered.contains(&(device.to_owned(), direction))
+    }
+
+    /// Returns true if a container may use foreign sources
+    pub fn has_foreign_sources(&self) -> bool {
+        self.sources.values().any(|sources| *sources == Sources::Foreign)
+    }
+
+    /// Returns true if a rule reads [`Self::given`], which takes a pass over all containers of the network
+    pub fn needs_given(&self) -> bool {
+        let guards = self.plan.guards.values();
+        let mut ingress = guards.flat_map(|guard| guard.ingress.iter().flatten());
+        self.has_foreign_sources() || ingress.any(|rule| rule.concerns_groups() && rule.has_blocks())
+    }
+}
+
+impl Compiler {
+    /// Returns all rules for these interfaces; the caller adds [`Rulebook::given`]
+    pub fn rulebook(&mut self, world: Arc<World>, endpoints: &[Endpoint], host: &Circumstances) -> Rulebook {
+        let remote = host.outdated.values().flatten().copied().collect();
+        let (mut plan, remote) = self.compile_with(world, endpoints, &remote);
+        plan.audits = host.audits;
+        let mut rulebook = Rulebook {
+            passes_multicast: host.passes_multicast,
+            ..Rulebook::default()
+        };
+        for endpoint in endpoints {
+            let Some(guard) = plan.guards.get_mut(&endpoint.device) else {
+                continue;
+            };
+            let covers = |direction| self.covers_whole(&endpoint.workload, direction);
+            if covers(Direction::Egress) {
+                allow_egress(guard, host.name_servers.iter().map(to_name_server));
+            }
+            let outside = |direction| {
+                let rules = guard.rules(direction).filter(|_rules| covers(direction))?;
+                Some(rules.iter().filter_map(without_selectors).collect())
+            };
+            let outside = Outside {
+                ingress: outside(Direction::Ingress),
+                egress: outside(Direction::Egress),
+            };
+            if outside != Outside::default() {
+                rulebook.outside.insert(endpoint.device.clone(), outside);
+            }
+            for direction in [Direction::Ingress, Direction::Egress] {
+                if guard.rules(direction).is_some() && !covers(direction) {
+                    rulebook.uncovered.insert((endpoint.device.clone(), direction));
+                }
+            }
+            if host.passes_multicast {
+                allow_egress(guard, [to_addresses(MULTICAST, None)]);
+            }
+            let outdated = endpoint.addresses.iter().filter_map(|own| host.outdated.get(own));
+            let outdated = outdated.flatten().filter_map(|address| remote.get(address));
+            stand_in::restrict(guard, outdated);
+            let sources = match endpoint.workload.origin {
+                _ if guard.is_isolated() => continue,
+                _ if host.exempt.contains(&endpoint.device) => Sources::Any,
+                PolicyOrigin::Network => Sources::Foreign,
+                PolicyOrigin::Kubernetes => continue,
+            };
+            rulebook.sources.insert(endpoint.device.clone(), sources);
+        }
+        rulebook.plan = Arc::new(plan);
+        rulebook
+    }
+}
+
+/// Adds rules to a guard, if it is isolated for egress
+fn allow_egress(guard: &mut Arc<Guard>, more: impl IntoIterator<Item = Allow>) {
+    if guard.egress.is_some() {
+        Arc::make_mut(guard).egress.get_or_insert_default().extend(more);
+    }
+}
+
+fn to_addresses(range: (Ipv4Addr, Ipv4Addr), ports: Option<Vec<PortRange>>) -> Allow {
+    Allow {
+        peers: Some(vec![Peers::Ranges(vec![range])]),
+        ports,
+    }
+}
+
+fn to_name_server(server: &SocketAddrV4) -> Allow {
+    let ports = [PortProtocol::Tcp, PortProtocol::Udp].map(|protocol| PortRange {
+        protocol,
+        first: server.port(),
+        last: server.port(),
+    });
+    to_addresses((*server.ip(), *server.ip()), Some(ports.into()))
+}
+
+/// Returns the part of a rule that needs no selector, if it has one
+fn without_selectors(rule: &Allow) -> Option<Allow> {
+    let blocks = |peers: &Vec<Peers>| {
+        let blocks = peers.iter().filter(|peers| matches!(peers, Peers::Ranges(_)));
+        blocks.cloned().collect()
+    };
+    let peers: Option<Vec<Peers>> = rule.peers.as_ref().map(blocks);
+    peers
+        .as_ref()
+        .is_none_or(|peers| !peers.is_empty())
+        .then(|| Allow {
+            peers,
+            ports: rule.ports.clone(),
+        })
+}
+
+#[cfg(test)]
+mod tests;
