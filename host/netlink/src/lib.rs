@@ -8,8 +8,10 @@
 mod messages;
 pub mod netfilter;
 mod requests;
+mod sockets;
 mod xfrm;
 
 pub use messages::{HEADER, Message, Messages, Truncated, attribute};
 pub use requests::{DATAGRAM, RequestError, Requests};
+pub use sockets::{TcpSocket, tcp_sockets};
 pub use xfrm::SourcePolicy;

@@ -57,31 +57,37 @@ impl Links {
         Ok(hop)
     }
 
+    /// Returns true if a bridge has its own setting to pass frames to the rules for IPv4
+    pub async fn calls_iptables(&self, bridge: &IfName) -> Result<bool, NetlinkError> {
+        let settings = self.bridge_settings(bridge).await?;
+        Ok(settings.contains(&InfoBridge::NfCallIpTables(true)))
+    }
+
     /// Returns the number of stations that a bridge has learned, and its limit; none without one, as before Linux 6.7
     pub async fn learned_stations(&self, bridge: &IfName) -> Result<Option<(u32, u32)>, NetlinkError> {
-        let attributes = self
-            .link_message(bridge)
-            .await?
-            .into_iter()
-            .flat_map(|link| link.attributes);
         let (mut learned, mut limit) = (0, 0);
-        for attribute in attributes {
+        for setting in self.bridge_settings(bridge).await? {
+            if let InfoBridge::FdbNLearned(count) = setting {
+                learned = count;
+            } else if let InfoBridge::FdbMaxLearned(count) = setting {
+                limit = count;
+            }
+        }
+        Ok((limit > 0).then_some((learned, limit)))
+    }
+
+    async fn bridge_settings(&self, bridge: &IfName) -> Result<Vec<InfoBridge>, NetlinkError> {
+        let link = self.link_message(bridge).await?;
+        for attribute in link.into_iter().flat_map(|link| link.attributes) {
             let LinkAttribute::LinkInfo(infos) = attribute else {
                 continue;
             };
             for info in infos {
-                let LinkInfo::Data(InfoData::Bridge(settings)) = info else {
-                    continue;
-                };
-                for setting in settings {
-                    if let InfoBridge::FdbNLearned(count) = setting {
-                        learned = count;
-                    } else if let InfoBridge::FdbMaxLearned(count) = setting {
-                        limit = count;
-                    }
+                if let LinkInfo::Data(InfoData::Bridge(settings)) = info {
+                    return Ok(settings);
                 }
             }
         }
-        Ok((limit > 0).then_some((learned, limit)))
+        Ok(Vec::new())
     }
 }

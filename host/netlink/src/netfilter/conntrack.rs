@@ -1,11 +1,14 @@
 //! The connections that the host tracks.
 
+mod old;
+
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::{fs, io};
 
 use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_DUMP};
 
+pub use self::old::OldConnections;
 use super::socket::{Nfnetlink, encode};
 use crate::messages::attribute;
 

@@ -12,10 +12,11 @@ mod watch;
 pub use batch::{NftBatch, NftOwner};
 pub use compat::NftAttributes;
 pub use conntrack::{
-    Connection, Conntrack, FirstPacket, Transport, forget_datagrams, forget_unanswered, tracked_connections,
+    Connection, Conntrack, FirstPacket, OldConnections, Transport, forget_datagrams, forget_unanswered,
+    tracked_connections,
 };
 pub use netlink_packet_netfilter::nftables;
-pub use packet_log::PacketLog;
+pub use packet_log::{LoggedPacket, PacketLog};
 pub use table::NftTable;
 pub use trace::{RuleTrace, TracedDrop};
 pub use watch::RulesetWatch;

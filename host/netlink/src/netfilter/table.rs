@@ -46,6 +46,23 @@ impl<'a> NftTable<'a> {
         Ok(Some(hasher.finish()))
     }
 
+    /// Returns a number that changes with the table, the number of its parts, and these chains with their rules; none
+    /// if the table does not exist
+    pub fn outline(&self, chains: &[&str]) -> io::Result<Option<u64>> {
+        let table = self.get(NFT_MSG_GETTABLE, NLM_F_ACK, &[])?;
+        if table.is_empty() {
+            return Ok(None);
+        }
+        let mut hasher = DefaultHasher::new();
+        table.hash(&mut hasher);
+        for chain in chains {
+            let settings = self.get(NFT_MSG_GETCHAIN, NLM_F_ACK, &text(NFTA_CHAIN_NAME, chain))?;
+            let rules = self.get(NFT_MSG_GETRULE, NLM_F_DUMP, &text(NFTA_RULE_CHAIN, chain))?;
+            (settings, rules).hash(&mut hasher);
+        }
+        Ok(Some(hasher.finish()))
+    }
+
     /// Returns the keys of the elements of a set
     pub fn keys(&self, set: &str) -> io::Result<Vec<Vec<u8>>> {
         let key = |element: &Vec<u8>| {
@@ -100,6 +117,7 @@ const NFT_MSG_GETCHAIN: u16 = 4;
 const NFT_MSG_GETRULE: u16 = 7;
 const NFT_MSG_GETSETELEM: u16 = 13;
 const NFT_MSG_GETOBJ: u16 = 19;
+const NFTA_RULE_CHAIN: u16 = 2;
 const NFTA_SET_ELEM_LIST_SET: u16 = 2;
 const NFTA_SET_ELEM_LIST_ELEMENTS: u16 = 3;
 const NFTA_SET_ELEM_KEY: u16 = 1;

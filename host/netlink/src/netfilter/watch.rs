@@ -28,8 +28,11 @@ enum WatchedRules {
     Chains { table: String, chains: Vec<String> },
     /// Tables whose names begin like this
     Prefix(String),
-    /// Everything but elements of sets, and the chains of a table whose names begin with a prefix
-    All { except: Option<(String, String)> },
+    /// Everything but elements of sets, the chains of a table whose names begin with a prefix, and some contents
+    All {
+        except: Option<(String, String)>,
+        quiet: Vec<String>,
+    },
 }
 
 impl fmt::Debug for RulesetWatch {
@@ -70,13 +73,28 @@ impl RulesetWatch {
 
     /// Watches all tables, like [`RulesetWatch::of_table`]; elements of sets do not count
     pub fn of_all() -> io::Result<Self> {
-        Self::open(WatchedRules::All { except: None })
+        Self::open(WatchedRules::All {
+            except: None,
+            quiet: Vec::new(),
+        })
     }
 
     /// Watches like [`RulesetWatch::of_all`], without the chains of a table whose names begin with `prefix`
     pub fn of_all_except(table: &str, prefix: &str) -> io::Result<Self> {
         let except = Some((table.to_owned(), prefix.to_owned()));
-        Self::open(WatchedRules::All { except })
+        Self::open(WatchedRules::All {
+            except,
+            quiet: Vec::new(),
+        })
+    }
+
+    /// Has a watch of all tables report only the start and the end of those whose names begin like one of these
+    #[must_use]
+    pub fn without_contents_of(mut self, prefixes: &[String]) -> Self {
+        if let WatchedRules::All { quiet, .. } = &mut self.watched {
+            quiet.extend_from_slice(prefixes);
+        }
+        self
     }
 
     /// Watches the tables whose names begin with `prefix`, like [`RulesetWatch::of_table`]
@@ -191,7 +209,11 @@ impl WatchedRules {
                 name(NFTA_TABLE).is_none_or(|name| name == table.as_bytes()) && chain.is_none_or(is_watched)
             }
             Self::Prefix(prefix) => name(NFTA_TABLE).is_none_or(|name| name.starts_with(prefix.as_bytes())),
-            Self::All { except } => {
+            Self::All { except, quiet } => {
+                let is_quiet = |table: &[u8]| quiet.iter().any(|prefix| table.starts_with(prefix.as_bytes()));
+                if name(NFTA_TABLE).is_some_and(is_quiet) {
+                    return is_about([NFT_MSG_NEWTABLE, NFT_MSG_DELTABLE]);
+                }
                 let is_excepted = except.as_ref().is_some_and(|(table, prefix)| {
                     name(NFTA_TABLE) == Some(table.as_bytes())
                         && chain.is_some_and(|name| name.starts_with(prefix.as_bytes()))
@@ -209,6 +231,8 @@ pub(super) const fn of_nftables(message: u16) -> u16 {
 /// linux/netfilter/nfnetlink.h
 pub(super) const NFNL_SUBSYS_NFTABLES: u16 = 10;
 // `enum nf_tables_msg_types` of linux/netfilter/nf_tables.h
+const NFT_MSG_NEWTABLE: u16 = 0;
+const NFT_MSG_DELTABLE: u16 = 2;
 const NFT_MSG_NEWCHAIN: u16 = 3;
 const NFT_MSG_DELCHAIN: u16 = 5;
 const NFT_MSG_NEWRULE: u16 = 6;

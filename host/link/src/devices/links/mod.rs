@@ -186,6 +186,12 @@ impl Links {
         self.of_kind(name, LinkKind::Bridge).await
     }
 
+    /// Has one bridge pass its frames to the rules for IPv4, or follow the setting of the host again
+    pub async fn set_calls_iptables(&self, bridge: &IfName, calls: bool) -> Result<(), NetlinkError> {
+        let setting = LinkBridge::new(bridge.as_str()).append_info_data(InfoBridge::NfCallIpTables(calls));
+        self.set_bridge_port(setting.build()).await
+    }
+
     /// Creates and activates a veth pair in this namespace with this MTU
     pub async fn ensure_veth(&self, name: &IfName, peer: &IfName, mtu: u16) -> Result<(), EnsureError> {
         self.create(LinkVeth::new(name.as_str(), peer.as_str()).build())

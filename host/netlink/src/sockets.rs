@@ -1,0 +1,200 @@
+//! The TCP connections of a network namespace, by sock_diag(7).
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
+
+use rtnetlink::packet_core::{NLM_F_DUMP, NetlinkSerializable};
+use rtnetlink::sys::protocols::NETLINK_SOCK_DIAG;
+
+use crate::messages::attribute;
+use crate::requests::Requests;
+
+/// One end of a TCP connection over IPv4
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct TcpSocket {
+    /// This end
+    pub local: SocketAddrV4,
+    /// The other end
+    pub remote: SocketAddrV4,
+    /// This end has accepted the connection
+    pub is_server: bool,
+}
+
+impl TcpSocket {
+    /// Returns the client and the server
+    pub const fn ends(&self) -> (SocketAddrV4, SocketAddrV4) {
+        match self.is_server {
+            true => (self.remote, self.local),
+            false => (self.local, self.remote),
+        }
+    }
+}
+
+/// Returns the connections in the calling thread's network namespace that are past their handshake; it blocks
+pub fn tcp_sockets() -> io::Result<Vec<TcpSocket>> {
+    let mut requests = Requests::open(NETLINK_SOCK_DIAG)?;
+    let mut listeners = BTreeSet::new();
+    let mut sockets = Vec::new();
+    // A socket of IPv6 can have a connection of IPv4.
+    for family in [libc::AF_INET, libc::AF_INET6] {
+        requests.run(&Dump(family as u8), NLM_F_DUMP, |reply| {
+            match Found::read(reply.payload()) {
+                Some(found) if found.state == TCP_LISTEN => drop(listeners.insert(found.local)),
+                Some(found) => sockets.extend(found.socket()),
+                None => {}
+            }
+        })?;
+    }
+    for socket in &mut sockets {
+        let addresses: [IpAddr; 3] = [
+            (*socket.local.ip()).into(),
+            Ipv4Addr::UNSPECIFIED.into(),
+            Ipv6Addr::UNSPECIFIED.into(),
+        ];
+        let listens = |address| listeners.contains(&SocketAddr::new(address, socket.local.port()));
+        socket.is_server |= addresses.into_iter().any(listens);
+    }
+    Ok(sockets)
+}
+
+/// `struct inet_diag_req_v2` for all sockets of a family
+struct Dump(u8);
+
+impl NetlinkSerializable for Dump {
+    fn message_type(&self) -> u16 {
+        SOCK_DIAG_BY_FAMILY
+    }
+
+    fn buffer_len(&self) -> usize {
+        REQUEST_BYTES
+    }
+
+    fn serialize(&self, buffer: &mut [u8]) {
+        let with_info = 1 << (INET_DIAG_INFO - 1);
+        buffer[..3].copy_from_slice(&[self.0, libc::IPPROTO_TCP as u8, with_info]);
+        let states = STATES.iter().fold(0_u32, |bits, state| bits | 1 << state);
+        buffer[4..8].copy_from_slice(&states.to_ne_bytes());
+    }
+}
+
+/// The parts of a `struct inet_diag_msg` and its `struct tcp_info`
+struct Found {
+    state: u8,
+    local: SocketAddr,
+    remote: SocketAddr,
+    is_passive: bool,
+}
+
+impl Found {
+    fn read(message: &[u8]) -> Option<Self> {
+        let end = |port_at, address_at| {
+            let address = match i32::from(*message.first()?) {
+                libc::AF_INET => IpAddr::from(bytes::<4>(message, address_at)?),
+                _ => IpAddr::from(bytes::<16>(message, address_at)?).to_canonical(),
+            };
+            Some(SocketAddr::new(
+                address,
+                u16::from_be_bytes(bytes(message, port_at)?),
+            ))
+        };
+        let state = *message.get(1)?;
+        Some(Self {
+            state,
+            local: end(4, 8)?,
+            remote: end(6, 24)?,
+            is_passive: opening_bytes(message, state) == Some(0),
+        })
+    }
+
+    fn socket(&self) -> Option<TcpSocket> {
+        let (SocketAddr::V4(local), SocketAddr::V4(remote)) = (self.local, self.remote) else {
+            return None;
+        };
+        Some(TcpSocket {
+            local,
+            remote,
+            is_server: self.is_passive,
+        })
+    }
+}
+
+/// Returns the sequence numbers that a socket has used beside its data: 1 for the SYN of a client, and 0 for a server
+///
+/// This tells the two apart after a server has closed its listener. A FIN would count too.
+fn opening_bytes(message: &[u8], state: u8) -> Option<u64> {
+    let info = attribute(message.get(MESSAGE_BYTES..)?, INET_DIAG_INFO.into())?;
+    let long = |at| bytes(info, at).map(u64::from_ne_bytes);
+    let short = |source, at| bytes(source, at).map(u32::from_ne_bytes).map(u64::from);
+    let in_flight = short(message, IDIAG_WQUEUE)?.wrapping_sub(short(info, TCPI_NOTSENT_BYTES)?);
+    let data = long(TCPI_BYTES_SENT)?.wrapping_sub(long(TCPI_BYTES_RETRANS)?);
+    let used = long(TCPI_BYTES_ACKED)?.wrapping_add(in_flight);
+    [TCP_ESTABLISHED, TCP_CLOSE_WAIT]
+        .contains(&state)
+        .then(|| used.wrapping_sub(data))
+}
+
+fn bytes<const N: usize>(source: &[u8], at: usize) -> Option<[u8; N]> {
+    source.get(at..)?.first_chunk().copied()
+}
+
+// linux/sock_diag.h and linux/inet_diag.h
+const SOCK_DIAG_BY_FAMILY: u16 = 20;
+const INET_DIAG_INFO: u8 = 2;
+const REQUEST_BYTES: usize = 56;
+const MESSAGE_BYTES: usize = 72;
+const IDIAG_WQUEUE: usize = 60;
+
+// Offsets in struct tcp_info of linux/tcp.h
+const TCPI_BYTES_ACKED: usize = 120;
+const TCPI_NOTSENT_BYTES: usize = 144;
+const TCPI_BYTES_SENT: usize = 200;
+const TCPI_BYTES_RETRANS: usize = 208;
+
+// net/tcp_states.h
+const TCP_ESTABLISHED: u8 = 1;
+const TCP_FIN_WAIT1: u8 = 4;
+const TCP_FIN_WAIT2: u8 = 5;
+const TCP_CLOSE_WAIT: u8 = 8;
+const TCP_LAST_ACK: u8 = 9;
+const TCP_LISTEN: u8 = 10;
+const STATES: [u8; 6] = [
+    TCP_ESTABLISHED,
+    TCP_FIN_WAIT1,
+    TCP_FIN_WAIT2,
+    TCP_CLOSE_WAIT,
+    TCP_LAST_ACK,
+    TCP_LISTEN,
+];
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn tells_the_server_with_and_without_its_listener() {
+        let mut listener = Some(TcpListener::bind("127.0.0.1:0").unwrap());
+        let mut client = TcpStream::connect(listener.as_ref().unwrap().local_addr().unwrap()).unwrap();
+        let (mut server, _client) = listener.as_ref().unwrap().accept().unwrap();
+        client.write_all(b"request").unwrap();
+        server.read_exact(&mut [0; 7]).unwrap();
+        server.write_all(b"reply").unwrap();
+        client.read_exact(&mut [0; 5]).unwrap();
+        for _round in 0..2 {
+            let sockets = tcp_sockets().unwrap();
+            let is_server = |stream: &TcpStream| {
+                let ends = (stream.local_addr().unwrap(), stream.peer_addr().unwrap());
+                let found = sockets
+                    .iter()
+                    .find(|it| (it.local.into(), it.remote.into()) == ends);
+                found.unwrap().is_server
+            };
+            assert_eq!([is_server(&client), is_server(&server)], [false, true]);
+            drop(listener.take());
+        }
+    }
+}
