@@ -70,13 +70,14 @@ impl Family {
         std::fs::read_to_string(tables).unwrap_or_default()
     }
 
-    /// Returns true if the kernel filters bridged frames with these rules
-    pub(super) fn filters_bridges(self) -> bool {
+    /// Returns true if the kernel filters the frames of the network's bridge with these rules
+    pub(super) fn filters_bridge(self, has_own_setting: bool) -> bool {
         let switch = match self {
             Self::V4 => "/proc/sys/net/bridge/bridge-nf-call-iptables",
             Self::V6 => "/proc/sys/net/bridge/bridge-nf-call-ip6tables",
         };
-        std::fs::read_to_string(switch).is_ok_and(|text| text.trim() == "1")
+        let is_on = |text: String| text.trim() == "1" || has_own_setting && self == Self::V4;
+        std::fs::read_to_string(switch).is_ok_and(is_on)
     }
 }
 

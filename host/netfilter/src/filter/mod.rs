@@ -202,7 +202,8 @@ impl FilterReconciler {
                 ports: self.ports,
                 repairs: &self.repairs,
             };
-            let wanted = |by_table| wanted(&host, family, (self.is_bridge, self.has_names), by_table);
+            let bridged = self.is_bridge && family.filters_bridge(self.tables.filters_own_bridge());
+            let wanted = |by_table| wanted(&host, family, (bridged, self.has_names), by_table);
             let result = chains.reconcile(&write, wanted(by_table), is_reported).await;
             if chains.filter.has_second_table() {
                 // The usual chains protect weaved, so these only accept what others would drop.
@@ -315,10 +316,9 @@ impl FilterReconciler {
 fn wanted(
     host: &HostState<'_>,
     family: Family,
-    (is_bridge, has_names): (bool, bool),
+    (bridged, has_names): (bool, bool),
     by_table: bool,
 ) -> Vec<Wanted> {
-    let bridged = is_bridge && family.filters_bridges();
     let rules = |chain| match chain {
         Chain::Input if !by_table => policy::input(host),
         Chain::Forward if !by_table => policy::only_drops(policy::forward(host, bridged)),

@@ -1,21 +1,31 @@
 //! Network policies in nftables.
 //!
 //! One table judges the connections that pass the host's stack, which on a bridge are all of them. On a bridge, another
-//! one holds each port to its own addresses, so that the first can rely on them.
+//! one checks the sources of each port, so that the first can rely on them. A third, inside a container, judges its
+//! other interfaces.
 
+mod allowing;
 mod connections;
 mod denials;
+pub mod outside;
+mod parts;
 mod ports;
 
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use policy::Plan;
+use link::Links;
+use policy::{Plan, Rulebook};
 use tokio::sync::watch;
 
-pub use self::denials::read_denials;
+pub use self::denials::{read_denials, read_log};
+use self::parts::Parts;
 use crate::subprocess;
 use crate::tables::{Counter, Purpose, Tables};
 
+/// The settings of br_netfilter, which exist while it is loaded
+const BRIDGE_SETTINGS: &str = "/proc/sys/net/bridge";
 const BRIDGE_CALLS_IP: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 
 /// The tables of a host for its policies
@@ -24,6 +34,8 @@ pub struct PolicyTables {
     tables: Tables,
     denied: Counter,
     forged: Counter,
+    /// Of the table for connections, and of that for ports
+    parts: Arc<[Mutex<Parts>; 2]>,
 }
 
 impl PolicyTables {
@@ -33,6 +45,7 @@ impl PolicyTables {
             tables,
             denied: Counter::new("denied"),
             forged: Counter::new("forged"),
+            parts: Arc::default(),
         }
     }
 
@@ -41,43 +54,70 @@ impl PolicyTables {
     /// An error has its cause and its remedy.
     pub async fn set_connections(&self, plan: Option<&Plan>) -> Result<(), String> {
         let plan = plan.filter(|plan| plan.isolated() > 0);
-        let table = plan.map(|plan| connections::table(plan, &self.denied));
+        let table = plan.map(|plan| {
+            connections::table(
+                plan,
+                self.tables.device(),
+                &self.denied,
+                &mut lock(&self.parts[0]),
+            )
+        });
         self.tables
             .set_table(Purpose::Policy, table)
             .await
             .map_err(|error| error.to_string())
     }
 
-    /// Sets the rules for the ports of a bridge; `closes` cuts isolated containers off
+    /// Like [`Self::set_frames`], for containers that are all held to their own sources
     pub async fn set_ports(&self, plan: Option<&Plan>, closes: bool) -> Result<(), String> {
-        let table = plan
-            .filter(|plan| !plan.audits)
-            .map(|plan| ports::table(plan, closes, &self.forged));
+        let rulebook = plan.map(|plan| Rulebook::of(Arc::new(plan.clone())));
+        self.set_frames(rulebook.as_ref(), closes).await
+    }
+
+    /// Sets the rules for the ports of a bridge; `closes` cuts isolated containers off
+    pub async fn set_frames(&self, rulebook: Option<&Rulebook>, closes: bool) -> Result<(), String> {
+        let table =
+            rulebook.map(|rulebook| ports::table(rulebook, closes, &self.forged, &mut lock(&self.parts[1])));
         self.tables
             .set_table(Purpose::Ports, table)
             .await
             .map_err(|error| error.to_string())
     }
 
-    /// Has the frames of bridges pass the rules for connections
+    /// Returns true if the kernel has the rules for an isolated container, perhaps from an earlier run
+    pub fn isolates(&self) -> bool {
+        self.tables.exists(Purpose::Policy)
+    }
+
+    /// Returns true if the frames of the network's bridge pass the rules for connections, by its own setting
+    pub async fn filters_own_bridge(&self, links: &Links) -> bool {
+        let is_set = links.calls_iptables(self.tables.device()).await == Ok(true);
+        self.tables.set_filters_own_bridge(is_set);
+        is_set && Path::new(BRIDGE_SETTINGS).exists()
+    }
+
+    /// Changes that setting, and loads br_netfilter for it; other bridges stay as they are
+    pub async fn filter_own_bridge(&self, links: &Links, filters: bool) -> std::io::Result<()> {
+        if filters {
+            load_br_netfilter().await?;
+        }
+        if self.filters_own_bridge(links).await != filters {
+            let set = links.set_calls_iptables(self.tables.device(), filters).await;
+            set.map_err(std::io::Error::other)?;
+            self.tables.set_filters_own_bridge(filters);
+        }
+        Ok(())
+    }
+
+    /// Has the frames of all bridges pass the rules for connections; weaved uses [`Self::filter_own_bridge`]
     pub async fn filter_bridges(&self) -> std::io::Result<()> {
-        if Self::filters_bridges() {
-            return Ok(());
-        }
-        if !std::path::Path::new(BRIDGE_CALLS_IP).exists() {
-            let _missing_file_tells =
-                subprocess::run("modprobe", &["br_netfilter"], "", Duration::from_secs(5)).await;
-        }
+        load_br_netfilter().await?;
         std::fs::write(BRIDGE_CALLS_IP, "1")?;
-        log::warn!(
-            "set net.bridge.bridge-nf-call-iptables=1, which policies need; it applies to all bridges"
-        );
-        // The policy of the chain FORWARD now applies to the frames, too.
         self.tables.notify();
         Ok(())
     }
 
-    /// Returns true if the frames of bridges pass the rules for connections
+    /// Returns true if the frames of all bridges pass the rules for connections
     pub fn filters_bridges() -> bool {
         std::fs::read_to_string(BRIDGE_CALLS_IP).is_ok_and(|value| value.trim() == "1")
     }
@@ -95,4 +135,22 @@ impl PolicyTables {
             self.forged.packets(Purpose::Ports, device),
         )
     }
+}
+
+fn lock(parts: &Mutex<Parts>) -> MutexGuard<'_, Parts> {
+    parts.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The module starts with its filters on for all bridges, whose frames have passed none before
+async fn load_br_netfilter() -> std::io::Result<()> {
+    if Path::new(BRIDGE_SETTINGS).exists() {
+        return Ok(());
+    }
+    let _missing_file_tells =
+        subprocess::run("modprobe", &["br_netfilter"], "", Duration::from_secs(5)).await;
+    for program in ["iptables", "ip6tables", "arptables"] {
+        std::fs::write(format!("{BRIDGE_SETTINGS}/bridge-nf-call-{program}"), "0")?;
+    }
+    log::info!("loaded br_netfilter for policies, and left it off for other bridges");
+    Ok(())
 }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
-use model::IfName;
+use model::{IfName, Mac};
 
 use super::Counter;
 use super::rule::{Constant, Ip, Rule, device_bytes};
@@ -27,7 +27,8 @@ pub(crate) struct Table {
 pub(crate) struct Chain {
     /// None for the target of a jump
     pub(super) base: Option<Base>,
-    pub(super) rules: Vec<Rule>,
+    /// Shared, so that copies and comparisons of a large table skip the chains that stay
+    pub(super) rules: Arc<Vec<Rule>>,
 }
 
 /// The place at which packets enter a chain
@@ -74,6 +75,9 @@ pub(super) enum Key {
     Address(Ip),
     Port,
     Device,
+    Mac,
+    /// Two IPv4 addresses, a protocol and a port, each in four bytes
+    Attempt,
 }
 
 /// An element of a set, with keys as the kernel has them
@@ -144,16 +148,19 @@ impl Table {
 
 impl Chain {
     /// Returns a chain on a hook
-    pub(crate) const fn base(kind: ChainKind, hook: Hook, priority: i32, rules: Vec<Rule>) -> Self {
+    pub(crate) fn base(kind: ChainKind, hook: Hook, priority: i32, rules: Vec<Rule>) -> Self {
         Self {
             base: Some(Base { kind, hook, priority }),
-            rules,
+            rules: Arc::new(rules),
         }
     }
 
     /// Returns a chain that only jumps lead to
-    pub(crate) const fn regular(rules: Vec<Rule>) -> Self {
-        Self { base: None, rules }
+    pub(crate) fn regular(rules: Vec<Rule>) -> Self {
+        Self {
+            base: None,
+            rules: Arc::new(rules),
+        }
     }
 }
 
@@ -210,6 +217,16 @@ impl Set {
     pub(crate) fn port_ranges(ranges: &[(u16, u16)]) -> Self {
         let ranges = ranges.iter().map(|(first, last)| Element::range(first, last));
         Self::new(Key::Port, SetKind::Intervals, ranges)
+    }
+
+    /// Returns a set of MAC addresses
+    pub(crate) fn macs(macs: &BTreeSet<Mac>) -> Self {
+        Self::new(Key::Mac, SetKind::Values, macs.iter().map(Element::of))
+    }
+
+    /// Returns a set in which rules record up to `size` connections for some seconds
+    pub(crate) fn recent_attempts(size: u32, seconds: u32) -> Self {
+        Self::new(Key::Attempt, SetKind::Recent { size, seconds }, [])
     }
 
     /// Returns a set of names of devices

@@ -18,10 +18,12 @@ mod write;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api::RepairKind;
 use model::IfName;
+use netlink::netfilter::nftables::TableFlags;
 use netlink::netfilter::{NftOwner, RulesetWatch};
 use service::repairs::Repairs;
 use tokio::sync::{Mutex, watch};
@@ -54,6 +56,8 @@ pub struct Tables {
     /// Locked during a transaction
     states: Arc<Mutex<BTreeMap<Purpose, State>>>,
     failures: watch::Sender<()>,
+    /// The bridge of the network passes its frames to the rules for IPv4, whatever other bridges do
+    filters_own_bridge: Arc<AtomicBool>,
 }
 
 #[derive(Debug, Default)]
@@ -76,6 +80,7 @@ impl Tables {
             repairs,
             states: Arc::default(),
             failures: watch::Sender::new(()),
+            filters_own_bridge: Arc::default(),
         }
     }
 
@@ -114,6 +119,23 @@ impl Tables {
     /// Has the users of [`Self::failures`] look at the host again
     pub(crate) fn notify(&self) {
         self.failures.send_replace(());
+    }
+
+    /// Returns true if the bridge of the network has its own setting to pass frames to the rules for IPv4
+    pub(crate) fn filters_own_bridge(&self) -> bool {
+        self.filters_own_bridge.load(Ordering::Relaxed)
+    }
+
+    /// Records that setting; the policy of the chain FORWARD applies to the frames with it
+    pub(crate) fn set_filters_own_bridge(&self, filters: bool) {
+        if self.filters_own_bridge.swap(filters, Ordering::Relaxed) != filters {
+            self.notify();
+        }
+    }
+
+    /// Returns true if the kernel has a table, perhaps of an earlier run
+    pub(crate) fn exists(&self, purpose: Purpose) -> bool {
+        matches!(purpose.place(&self.device).outline(None), Ok(Some(_)))
     }
 
     /// Sets the content of a table, or removes the table
@@ -223,6 +245,40 @@ pub(crate) fn set_chain_once(table: &str, name: &str, chain: &Chain) -> Result<(
     encoder.flush_chain(name);
     encoder.add_rules(name, chain)?;
     Ok(NftOwner::open()?.run(&batch)?)
+}
+
+/// A table for both versions of IP in the calling thread's network namespace; its methods block
+#[derive(Debug)]
+pub(crate) struct GuestTable(Place);
+
+impl GuestTable {
+    pub(crate) fn new(name: &str) -> Self {
+        Self(Place::unlocked(Family::Inet, name))
+    }
+
+    /// Replaces or removes it in one transaction
+    pub(crate) fn set(&self, table: Option<&Table>) -> Result<(), TableError> {
+        let mut batch = self.0.batch();
+        let mut encoder = self.0.encoder(&mut batch);
+        match table {
+            Some(table) => {
+                encoder.renew_table(TableFlags::empty());
+                encoder.fill(table)?;
+            }
+            None if matches!(self.0.outline(None), Ok(Some(_))) => encoder.remove_table(),
+            None => return Ok(()),
+        }
+        Ok(NftOwner::open()?.run(&batch)?)
+    }
+
+    /// Returns a number that changes with its rules; none if it does not exist
+    pub(crate) fn fingerprint(&self) -> std::io::Result<Option<u64>> {
+        self.0.fingerprint(None)
+    }
+
+    pub(crate) fn keys(&self, set: &str) -> std::io::Result<Vec<Vec<u8>>> {
+        self.0.open()?.keys(set)
+    }
 }
 
 /// Removes all tables from a host that leaves the network; a failure does not stop the removal of the rest

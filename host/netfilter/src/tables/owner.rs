@@ -1,10 +1,7 @@
-//! The socket that writes a table, and locks it if `nft flush ruleset` must not remove it.
+//! The socket that writes a table, and a locked copy of it if `nft flush ruleset` must not open anything.
 //!
-//! | Linux | a locked table | its copy |
-//! |---|---|---|
-//! | from 6.9 | is locked, and outlasts weaved | is in force while the table is replaced |
-//! | from 5.13 | outlasts weaved | is locked, and so ends with weaved |
-//! | older | outlasts weaved | – |
+//! The table outlasts weaved, and the copy ends with it. Linux has locks from 5.13. Those that outlast their owner,
+//! from 6.9, are of no use: a saved ruleset with such a table does not load.
 
 use std::sync::Arc;
 
@@ -17,17 +14,12 @@ use super::TableError;
 use super::content::Table;
 use super::place::Place;
 
-/// Flag of a table that only its socket can change
-pub(super) const OWNER: TableFlags = TableFlags::Owner;
-/// Flags of such a table that outlasts its socket
-pub(super) const OWNER_AND_PERSIST: TableFlags = OWNER.union(TableFlags::Persisent);
-
 /// The socket that writes one table and its copy, and holds their locks
 #[derive(Debug)]
 pub(super) struct Owner {
     socket: Arc<NftOwner>,
-    /// The flags for a lock that the kernel knows
-    flags: TableFlags,
+    /// The table should have a copy, and the kernel can lock that
+    locks: bool,
     /// Content of the copy; none without one, and after a transaction with an unknown result
     copy: Option<Arc<Table>>,
     may_have_copy: bool,
@@ -35,41 +27,31 @@ pub(super) struct Owner {
 
 impl Owner {
     pub(super) async fn open(place: &Place) -> Result<Self, TableError> {
-        match place.is_locked {
-            true => Self::with_first_of(&[OWNER_AND_PERSIST, OWNER], place).await,
-            false => Self::with_first_of(&[], place).await,
-        }
-    }
-
-    /// Returns an owner that locks with the first flags that the kernel knows
-    pub(super) async fn with_first_of(flags: &[TableFlags], place: &Place) -> Result<Self, TableError> {
-        let mut owner = Self {
-            socket: Arc::new(NftOwner::open()?),
-            flags: TableFlags::empty(),
-            copy: None,
-            may_have_copy: false,
-        };
-        let probe = place.copy();
-        for &flags in flags {
+        let mut owner = Self::unlocked()?;
+        if place.is_locked {
+            let probe = place.copy();
             let mut batch = probe.batch();
-            probe.encoder(&mut batch).renew_table(flags);
+            probe.encoder(&mut batch).renew_table(TableFlags::Owner);
             probe.encoder(&mut batch).remove_table();
-            match owner.commit(batch).await {
+            owner.locks = match owner.commit(batch).await {
                 Err(
                     TableError::Unsupported(Errno::EOPNOTSUPP)
                     | TableError::Refused(RequestError::Kernel(Errno::EINVAL)),
-                ) => continue,
-                probed => probed?,
-            }
-            owner.flags = flags;
-            break;
+                ) => false,
+                probed => probed.map(|()| true)?,
+            };
         }
         Ok(owner)
     }
 
-    /// Returns true if no other program can change the table itself
-    pub(super) const fn holds_table(&self) -> bool {
-        self.flags.contains(OWNER_AND_PERSIST)
+    /// Returns an owner that makes no copy
+    pub(super) fn unlocked() -> Result<Self, TableError> {
+        Ok(Self {
+            socket: Arc::new(NftOwner::open()?),
+            locks: false,
+            copy: None,
+            may_have_copy: false,
+        })
     }
 
     /// Writes the difference from the previous content; returns the number of transactions
@@ -85,7 +67,7 @@ impl Owner {
         let mut previous = previous;
         for next in prepared.iter().chain([table]) {
             let mut batch = place.batch();
-            push(&mut batch, (place, self.own_flags()), Some(previous), next)?;
+            push(&mut batch, (place, TableFlags::empty()), Some(previous), next)?;
             self.commit_with_copy(batch, place, self.keeps_copy(table).then_some(next))
                 .await?;
             previous = next;
@@ -97,13 +79,11 @@ impl Owner {
     ///
     /// A packet can pass the new chains before a transaction and the old ones after it. The copy judges that one.
     pub(super) async fn replace(&mut self, place: &Place, table: &Arc<Table>) -> Result<(), TableError> {
-        let copy = (!self.flags.is_empty() && !table.only_reports).then_some(table);
+        let copy = self.keeps_copy(table).then_some(table);
         self.commit_with_copy(place.batch(), place, copy).await?;
         let mut batch = place.batch();
-        push(&mut batch, (place, self.own_flags()), None, table)?;
-        self.commit(batch).await?;
-        self.commit_with_copy(place.batch(), place, self.keeps_copy(table).then_some(table))
-            .await
+        push(&mut batch, (place, TableFlags::empty()), None, table)?;
+        self.commit(batch).await
     }
 
     /// Removes the table and its copy
@@ -113,16 +93,8 @@ impl Owner {
         self.commit_with_copy(batch, place, None).await
     }
 
-    const fn own_flags(&self) -> TableFlags {
-        if self.holds_table() {
-            self.flags
-        } else {
-            TableFlags::empty()
-        }
-    }
-
-    fn keeps_copy(&self, table: &Table) -> bool {
-        self.flags == OWNER && !table.only_reports
+    pub(super) const fn keeps_copy(&self, table: &Table) -> bool {
+        self.locks && !table.only_reports
     }
 
     async fn commit_with_copy(
@@ -133,7 +105,9 @@ impl Owner {
     ) -> Result<(), TableError> {
         let place = place.copy();
         match (copy, self.copy.take()) {
-            (Some(copy), previous) => push(&mut batch, (&place, OWNER), previous.as_deref(), copy)?,
+            (Some(copy), previous) => {
+                push(&mut batch, (&place, TableFlags::Owner), previous.as_deref(), copy)?
+            }
             (None, _) if self.may_have_copy => place.encoder(&mut batch).remove_table(),
             (None, _) => {}
         }

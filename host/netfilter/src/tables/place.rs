@@ -93,7 +93,7 @@ impl Family {
 pub(super) struct Place {
     pub(super) family: Family,
     pub(super) name: String,
-    /// Other programs should be unable to change or flush it
+    /// It should have a copy that other programs cannot change or flush
     pub(super) is_locked: bool,
 }
 
@@ -107,10 +107,13 @@ impl Place {
     }
 
     /// Returns the place of the copy of a locked table
+    ///
+    /// Its name ends with a space, which `nft` loses when it reads its own listing. So a saved ruleset does not refer
+    /// to the locked table, which would fail the whole file, but to a new one that ends with that `nft`.
     pub(super) fn copy(&self) -> Self {
         Self {
             family: self.family,
-            name: format!("{}-copy", self.name),
+            name: format!("{}-copy ", self.name),
             is_locked: true,
         }
     }
@@ -127,13 +130,24 @@ impl Place {
         Encoder { batch, place: self }
     }
 
+    /// Returns a number that changes when the table is flushed, replaced or loaded again; none if it does not exist
+    ///
+    /// Its cost does not grow with the table.
+    pub(super) fn outline(&self, table: Option<&Table>) -> io::Result<Option<u64>> {
+        self.open()?.outline(&base_chains(table))
+    }
+
     /// Returns the fingerprint of the kernel's table, which should have this content; none if it does not exist
     pub(super) fn fingerprint(&self, table: Option<&Table>) -> io::Result<Option<u64>> {
-        let chains = table.iter().flat_map(|table| &table.chains);
-        let chains = chains.filter_map(|(name, chain)| chain.base.map(|_base| name.as_str()));
         let sets = table.iter().flat_map(|table| &table.sets);
         let sets = sets.filter(|(_name, set)| !matches!(set.kind, SetKind::Recent { .. }));
         let sets: Vec<&str> = sets.map(|(name, _set)| name.as_str()).collect();
-        self.open()?.fingerprint(&chains.collect::<Vec<_>>(), &sets)
+        self.open()?.fingerprint(&base_chains(table), &sets)
     }
+}
+
+fn base_chains(table: Option<&Table>) -> Vec<&str> {
+    let chains = table.into_iter().flat_map(|table| &table.chains);
+    let chains = chains.filter_map(|(name, chain)| chain.base.map(|_base| name.as_str()));
+    chains.collect()
 }

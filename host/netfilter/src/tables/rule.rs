@@ -126,9 +126,13 @@ pub(crate) enum Statement {
     /// Copies the packet to the reader of a group
     Log {
         group: u16,
+        /// Tells the reader which rule has copied it
+        prefix: Option<&'static str>,
     },
     /// Adds the value of the source to a named set, or renews it there
     Record(Source, &'static str),
+    /// Adds the client, the server, the protocol and the port of the connection to a set of attempts
+    RecordAttempt(&'static str),
     Masquerade {
         random_ports: bool,
     },
@@ -148,8 +152,6 @@ pub(crate) enum Test {
     Equal(Vec<u8>),
     NotEqual(Vec<u8>),
     StartsWith(Vec<u8>),
-    AtMost(Vec<u8>),
-    AtLeast(Vec<u8>),
     Between(Vec<u8>, Vec<u8>),
     /// Another test, of only the bits in this mask
     Masked(Vec<u8>, Box<Self>),
@@ -239,14 +241,6 @@ impl<T: Constant> Field<T> {
 
     pub(crate) fn is_not(self, value: &T) -> Statement {
         Statement::Test(self.0, Test::NotEqual(value.bytes()))
-    }
-
-    pub(crate) fn is_at_most(self, value: &T) -> Statement {
-        Statement::Test(self.0, Test::AtMost(value.bytes()))
-    }
-
-    pub(crate) fn is_at_least(self, value: &T) -> Statement {
-        Statement::Test(self.0, Test::AtLeast(value.bytes()))
     }
 
     /// Passes for both ends of the range, too
@@ -348,6 +342,10 @@ pub(crate) fn is_translated() -> Statement {
 
 pub(crate) fn is_not_translated() -> Statement {
     Field::of(Source::ConnectionStatus).has_no_bit_of(&DESTINATION_IS_TRANSLATED)
+}
+
+pub(crate) fn is_ipv6() -> Statement {
+    Field::of(Source::IpVersion).is(&(libc::NFPROTO_IPV6 as u8))
 }
 
 pub(crate) fn has_no_input_device() -> Statement {

@@ -4,10 +4,9 @@ use std::net::Ipv4Addr;
 use api::PortProtocol::{Sctp, Tcp, Udp};
 use ipnetwork::IpNetwork;
 use model::Mac;
-use policy::{Allow, Guard, Members, Peers, Plan, PortRange};
+use policy::{Allow, Given, Guard, Members, Peers, Plan, PortRange, Rulebook, Sources};
 use testkit::{on_a_host, sh};
 
-use super::owner::{OWNER, OWNER_AND_PERSIST};
 use super::*;
 use crate::masquerade::Masquerade;
 use crate::network_policy::PolicyTables;
@@ -120,16 +119,14 @@ fn a_table_for_policies_outlasts_flushes_and_its_owner() {
         };
         // A saved ruleset
         sh("nft add table ip weave-policy");
-        // The later runs are like those before Linux 6.9, and before 5.13.
-        for (run, flags) in [&[OWNER_AND_PERSIST, OWNER][..], &[OWNER], &[]]
-            .into_iter()
-            .enumerate()
-        {
+        // The second run is like one before Linux 5.13.
+        for run in 0..2 {
             let tables = start();
-            let owner = Owner::with_first_of(flags, &Purpose::Policy.place(tables.device()))
-                .await
-                .unwrap();
-            let is_held = owner.holds_table();
+            let owner = match run {
+                0 => Owner::open(&Purpose::Policy.place(tables.device())).await,
+                _ => Owner::unlocked(),
+            };
+            let owner = owner.unwrap();
             tables
                 .states
                 .lock()
@@ -143,11 +140,7 @@ fn a_table_for_policies_outlasts_flushes_and_its_owner() {
                     .await
                     .unwrap();
                 let (whole, is_locked) = (chains(), listing().contains("flags owner"));
-                let copy = if is_locked && !is_held {
-                    " weave-policy-copy"
-                } else {
-                    ""
-                };
+                let copy = if is_locked { " weave-policy-copy" } else { "" };
                 assert_eq!(whole, format!("{chain} weave-policy{copy}"));
                 sh("nft flush ruleset");
                 assert_eq!(chains().contains(&chain), is_locked);
@@ -224,6 +217,20 @@ fn plan(number: u8, audits: bool) -> Plan {
     }
 }
 
+/// Lets the container that a plan does not isolate use foreign sources
+fn rulebook(plan: &Plan) -> Rulebook {
+    let mut rulebook = Rulebook::of(Arc::new(plan.clone()));
+    let free = plan.guards.iter().filter(|(_device, guard)| !guard.is_isolated());
+    rulebook.sources = free
+        .map(|(device, _guard)| (device.clone(), Sources::Foreign))
+        .collect();
+    let mut given = Given::default();
+    given.addresses = Arc::new(plan.guards.values().map(|guard| guard.addresses[0]).collect());
+    given.macs = Some(plan.guards.values().map(|guard| guard.mac).collect());
+    rulebook.given = Arc::new(given);
+    rulebook
+}
+
 #[test]
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn changes_of_policies_give_the_tables_of_a_new_start() {
@@ -231,19 +238,38 @@ fn changes_of_policies_give_the_tables_of_a_new_start() {
         let tables = Tables::new("weave".parse().unwrap(), Repairs::default());
         let policies = PolicyTables::new(tables.clone());
         let mut handles = Vec::new();
+        let (directory, mut saved) = (tempfile::tempdir().unwrap(), None::<String>);
         for number in 0..4 {
             let plan = plan(number, number == 3);
             policies.set_connections(Some(&plan)).await.unwrap();
-            policies.set_ports(Some(&plan), number == 2).await.unwrap();
-            handles.push(sh("nft --handle list ruleset | grep 'table ip weave-policy '"));
+            policies
+                .set_frames(Some(&rulebook(&plan)), number == 2)
+                .await
+                .unwrap();
+            handles.push(sh("nft --handle list ruleset | grep 'table ip weave-policy {'"));
+            // The ruleset of an earlier state loads beside the present one, and does not stay.
+            saved
+                .iter()
+                .for_each(|file| drop(sh(&format!("nft --file {file}"))));
+            assert!(tables.repair().await);
+            if number == 0 {
+                let file = directory.path().join("saved").display().to_string();
+                sh(&format!("nft list ruleset >{file}"));
+                saved = Some(file);
+            }
+            // Each repair has replaced the table.
+            handles.truncate(2);
             let fresh = PolicyTables::new(Tables::new("fresh".parse().unwrap(), Repairs::default()));
             fresh.set_connections(Some(&plan)).await.unwrap();
-            fresh.set_ports(Some(&plan), number == 2).await.unwrap();
+            fresh
+                .set_frames(Some(&rulebook(&plan)), number == 2)
+                .await
+                .unwrap();
             // Chains and sets are listed in the order of their creation.
             let [changed, started] = ["weave", "fresh"].map(|device| {
                 let text = sh(&format!(
                     "{{ nft list table ip {device}-policy; echo; nft list table bridge {device}-ports 2>/dev/null; }} \
-                     | sed '/^table/d; /^}}/d; /flags owner/d'"
+                     | sed '/^table/d; /^}}/d; s/{device}/DEVICE/'"
                 ));
                 BTreeSet::from_iter(text.split("\n\n").map(|part| part.trim().to_owned()))
             });
@@ -255,8 +281,8 @@ fn changes_of_policies_give_the_tables_of_a_new_start() {
             "{}",
             listing()
         );
-        // nft reads the rules as it prints them. Not every version knows the flags of a locked table.
-        sh("nft list ruleset | sed '/^\tflags /d' | unshare --net nft --file -");
+        // nft reads the rules as it prints them.
+        sh("nft list ruleset | unshare --net nft --file -");
         handles.dedup();
         assert_eq!(handles.len(), 1, "a change has replaced the table");
     });

@@ -1,5 +1,6 @@
 //! Brings one table of the kernel from its last content to the next.
 
+use std::io;
 use std::sync::Arc;
 
 use netlink::netfilter::RulesetWatch;
@@ -14,15 +15,23 @@ use super::place::Place;
 pub(super) struct Written {
     pub(super) table: Option<Arc<Table>>,
     fingerprint: Option<u64>,
-    /// No other program can change it
-    is_held: bool,
+    /// A locked copy is in force beside it
+    has_copy: bool,
 }
 
 impl Written {
-    /// Returns true if another program has changed the table; a locked one, which may be large, is not read
+    /// Returns true if another program has changed the table
     pub(super) fn was_changed(&self, place: &Place) -> bool {
-        let differs = |found| found != self.fingerprint;
-        !self.is_held && place.fingerprint(self.table.as_deref()).is_ok_and(differs)
+        let found = read(place, self.table.as_deref(), self.has_copy);
+        found.is_ok_and(|found| found != self.fingerprint)
+    }
+}
+
+/// A table with a copy may be large, and no change of it opens anything while weaved runs
+fn read(place: &Place, table: Option<&Table>, has_copy: bool) -> io::Result<Option<u64>> {
+    match has_copy {
+        true => place.outline(table),
+        false => place.fingerprint(table),
     }
 }
 
@@ -35,7 +44,7 @@ pub(super) async fn write(
 ) -> Result<(), TableError> {
     let previous = last.as_ref().and_then(|last| last.table.clone());
     // A kernel without nftables has no table.
-    let exists = || previous.is_some() || matches!(place.fingerprint(None), Ok(Some(_)));
+    let exists = || previous.is_some() || matches!(place.outline(None), Ok(Some(_)));
     if table.is_none() && slot.is_none() && !exists() {
         *last = Some(Written::default());
         return Ok(());
@@ -50,18 +59,18 @@ pub(super) async fn write(
         *last = Some(Written::default());
         return Ok(());
     };
-    let is_held = owner.holds_table();
-    let watch = (!is_held).then(|| RulesetWatch::of_table(&place.name));
+    let has_copy = owner.keeps_copy(&table);
+    let watch = RulesetWatch::of_table(&place.name);
     let own = update(place, owner, previous.as_deref(), &table).await?;
-    let fingerprint = (!is_held).then(|| place.fingerprint(Some(&table)));
+    let fingerprint = read(place, Some(&table), has_copy);
     // The report of a flush may be lost among those of the many rules that follow it.
-    let has_raced = matches!(fingerprint, Some(Ok(None)))
-        || watch.is_some_and(|watch| watch.is_ok_and(|mut watch| watch.transactions() > own));
+    let has_raced =
+        matches!(fingerprint, Ok(None)) || watch.is_ok_and(|mut watch| watch.transactions() > own);
     *last = (!has_raced).then(|| Written {
         table: Some(table),
         // After an error, the next check that succeeds writes the table again.
-        fingerprint: fingerprint.and_then(Result::unwrap_or_default),
-        is_held,
+        fingerprint: fingerprint.unwrap_or_default(),
+        has_copy,
     });
     Ok(())
 }

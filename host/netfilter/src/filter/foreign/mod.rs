@@ -96,8 +96,10 @@ impl ForeignRules {
     /// Runs until it is dropped; `addresses` returns those of this host's containers
     pub async fn run(mut self, addresses: impl Fn() -> Vec<IpNetwork>) {
         let own = Purpose::Filter.table(self.host.tables.device());
-        // A change of a neighbor is no reason for a survey.
-        let mut changes = RuleChanges::new(|| RulesetWatch::of_all_except(&own, SOURCE_CHAIN));
+        let of_policies = [Purpose::Policy, Purpose::Ports].map(|it| it.table(self.host.tables.device()));
+        // A change of a neighbor, or of a container under policies, is no reason for a survey.
+        let watch = || Ok(RulesetWatch::of_all_except(&own, SOURCE_CHAIN)?.without_contents_of(&of_policies));
+        let mut changes = RuleChanges::new(watch);
         loop {
             let legacy = Family::ALL.map(Family::legacy_tables).concat();
             if changes.forget() || legacy != self.legacy {
@@ -177,7 +179,7 @@ impl ForeignRules {
     fn is_at_risk(&self, family: Family) -> bool {
         self.host.is_bridge
             && (self.survey.drops || self.survey.translates || !self.legacy.is_empty())
-            && family.filters_bridges()
+            && family.filters_bridge(self.host.tables.filters_own_bridge())
     }
 
     async fn write_tables(&self) {

@@ -90,7 +90,7 @@ impl Encoder<'_> {
 
     /// Appends the rules of a chain
     pub(super) fn add_rules(&mut self, name: &str, chain: &Chain) -> Result<(), TableError> {
-        for rule in &chain.rules {
+        for rule in chain.rules.iter() {
             let expressions = rule::expressions(rule, self.place.family)?;
             let expressions = expressions.into_iter().map(ListAttribute::from).collect();
             let mut message = self.rules(name);
@@ -233,6 +233,8 @@ fn describe_key(key: Key, has_pairs: bool) -> [SetAttribute; 3] {
     // include/datatype.h of nftables, and udata.h of libnftnl
     const TYPE_IPADDR: u32 = 7;
     const TYPE_IP6ADDR: u32 = 8;
+    const TYPE_ETHERADDR: u32 = 9;
+    const TYPE_INET_PROTOCOL: u32 = 12;
     const TYPE_INET_SERVICE: u32 = 13;
     const TYPE_IFNAME: u32 = 41;
     const TYPE_BITS: u32 = 6;
@@ -244,6 +246,12 @@ fn describe_key(key: Key, has_pairs: bool) -> [SetAttribute; 3] {
     let (kind, length, order) = match key {
         Key::Address(Ip::V4) => (TYPE_IPADDR, 4, BYTEORDER_BIG_ENDIAN),
         Key::Address(Ip::V6) => (TYPE_IP6ADDR, 16, BYTEORDER_BIG_ENDIAN),
+        Key::Mac => (TYPE_ETHERADDR, 6, BYTEORDER_BIG_ENDIAN),
+        Key::Attempt => {
+            let parts = [TYPE_IPADDR, TYPE_IPADDR, TYPE_INET_PROTOCOL, TYPE_INET_SERVICE];
+            let kind = parts.into_iter().fold(0, |kind, part| kind << TYPE_BITS | part);
+            (kind, 16, BYTEORDER_INVALID)
+        }
         Key::Port => (TYPE_INET_SERVICE, 2, BYTEORDER_BIG_ENDIAN),
         Key::Device => (TYPE_IFNAME, libc::IFNAMSIZ as u32, BYTEORDER_HOST_ENDIAN),
     };

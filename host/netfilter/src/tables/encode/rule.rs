@@ -82,12 +82,19 @@ impl Program {
                 let seconds = bytes(NFTA_LIMIT_UNIT, 1_u64.to_be_bytes());
                 self.other("limit", [rate, seconds, number(NFTA_LIMIT_BURST, *burst)]);
             }
-            Statement::Log { group } => self.other("log", [bytes(NFTA_LOG_GROUP, group.to_be_bytes())]),
-            Statement::Record(source, set) => {
-                self.load(&[*source])?;
-                let operation = number(NFTA_DYNSET_OP, libc::NFT_DYNSET_OP_UPDATE as u32);
-                let key = number(NFTA_DYNSET_SREG_KEY, Register::Reg1);
-                self.other("dynset", [text(NFTA_DYNSET_SET_NAME, set), operation, key]);
+            Statement::Log { group, prefix } => {
+                let group = bytes(NFTA_LOG_GROUP, group.to_be_bytes());
+                let prefix = prefix.map(|prefix| text(NFTA_LOG_PREFIX, prefix));
+                self.other("log", [group].into_iter().chain(prefix));
+            }
+            Statement::Record(source, set) => self.record(&[*source], set)?,
+            Statement::RecordAttempt(set) => {
+                let [client, server] = [Tuple::Original, Tuple::Reply]
+                    .map(|tuple| Source::ConnectionAddress(tuple, End::Source, Ip::V4));
+                self.record(
+                    &[client, server, Source::ConnectionProtocol, Source::ServerPort],
+                    set,
+                )?;
             }
             Statement::Masquerade { random_ports } => {
                 let flags = random_ports.then(|| number(NFTA_MASQ_FLAGS, NF_NAT_RANGE_PROTO_RANDOM_FULLY));
@@ -108,6 +115,14 @@ impl Program {
                 self.expressions.push(Expressions::Meta(set.into()));
             }
         }
+        Ok(())
+    }
+
+    fn record(&mut self, sources: &[Source], set: &str) -> Result<(), TableError> {
+        self.load(sources)?;
+        let operation = number(NFTA_DYNSET_OP, libc::NFT_DYNSET_OP_UPDATE as u32);
+        let key = number(NFTA_DYNSET_SREG_KEY, Register::Reg1);
+        self.other("dynset", [text(NFTA_DYNSET_SET_NAME, set), operation, key]);
         Ok(())
     }
 
@@ -132,8 +147,6 @@ impl Program {
         match test {
             Test::Equal(value) | Test::StartsWith(value) => self.compare(Operator::Equal, value),
             Test::NotEqual(value) => self.compare(Operator::NotEqual, value),
-            Test::AtMost(value) => self.compare(Operator::LessThanEqual, value),
-            Test::AtLeast(value) => self.compare(Operator::GreatherThanEqual, value),
             Test::Between(first, last) => {
                 self.compare(Operator::GreatherThanEqual, first);
                 self.compare(Operator::LessThanEqual, last);
@@ -248,9 +261,7 @@ impl Test {
     /// Returns true if its constants suit a source of this length; the kernel would compare any number of bytes
     fn fits(&self, length: usize) -> bool {
         match self {
-            Self::Equal(value) | Self::NotEqual(value) | Self::AtMost(value) | Self::AtLeast(value) => {
-                value.len() == length
-            }
+            Self::Equal(value) | Self::NotEqual(value) => value.len() == length,
             Self::StartsWith(prefix) => prefix.len() < length,
             Self::Between(first, last) => first.len() == length && last.len() == length,
             Self::Masked(mask, test) => mask.len() == length && test.fits(length),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use api::PortProtocol::{Sctp, Tcp, Udp};
+use api::PortProtocol::{Sctp, Udp};
 use model::{IfName, Mac, Vni};
 use netlink::netfilter::NftOwner;
 use testkit::{on_a_host, sh};
@@ -115,7 +115,6 @@ fn nft_lists_each_kind_of_statement() {
                 "ip6 saddr . ip6 daddr @pairs6",
             ),
             (to_port(Udp, 6784), "udp dport 6784"),
-            (End::Source.port(Tcp).is_at_most(&1023), "tcp sport <= 1023"),
             (End::Destination.port(Sctp).is_in("ports"), "sctp dport @ports"),
             (ICMPV6_TYPE.is(&135), "icmpv6 type nd-neighbor-solicit"),
             (
@@ -135,7 +134,13 @@ fn nft_lists_each_kind_of_statement() {
             ),
             (End::Destination.is_local(), "fib daddr type local"),
             (limit, "limit rate 200/second burst 500 packets"),
-            (Statement::Log { group: 6783 }, "log group 6783"),
+            (
+                Statement::Log {
+                    group: 6783,
+                    prefix: Some("why"),
+                },
+                "log prefix \"why\" group 6783",
+            ),
             (Statement::Trace, "meta nftrace set 1"),
             (goto("other"), "goto other"),
         ];

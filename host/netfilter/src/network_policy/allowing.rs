@@ -1,0 +1,185 @@
+//! The rules of a guard as tests of nftables.
+
+use std::hash::{Hash, Hasher};
+use std::net::IpAddr;
+
+use api::PortProtocol;
+use policy::{Allow, Direction, Members, Peers, PortRange, merge_ranges};
+
+use crate::tables::rule::{
+    CONNECTION_PROTOCOL, End, Field, Ip, PROTOCOL, Rule, SERVER_PORT, Statement, Tuple,
+};
+use crate::tables::{Set, Table};
+
+/// Source of the fields of a connection
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum View {
+    Conntrack,
+    /// An invalid or untracked packet counts as the first one
+    Headers,
+}
+
+impl View {
+    /// Returns the address of the end that the rules of this direction protect
+    pub(super) fn own(self, direction: Direction) -> Field<IpAddr> {
+        match (self, direction) {
+            (Self::Conntrack, Direction::Egress) => Ip::V4.of_connection(Tuple::Original, End::Source),
+            (Self::Conntrack, Direction::Ingress) => Ip::V4.of_connection(Tuple::Reply, End::Source),
+            (Self::Headers, Direction::Egress) => Ip::V4.source(),
+            (Self::Headers, Direction::Ingress) => Ip::V4.destination(),
+        }
+    }
+
+    pub(super) fn peer(self, direction: Direction) -> Field<IpAddr> {
+        self.own(match direction {
+            Direction::Ingress => Direction::Egress,
+            Direction::Egress => Direction::Ingress,
+        })
+    }
+
+    /// Returns the protocol, and the port of the server
+    fn service(self, protocol: PortProtocol) -> (Field<u8>, Field<u16>) {
+        match self {
+            Self::Conntrack => (CONNECTION_PROTOCOL, SERVER_PORT),
+            Self::Headers => (PROTOCOL, End::Destination.port(protocol)),
+        }
+    }
+}
+
+/// Returns a name for some rules and their use, which stays while the members of their selectors change
+pub(super) fn shape(allows: &[Allow], usage: impl Hash) -> String {
+    let mut digest = Digest(blake3::Hasher::new());
+    usage.hash(&mut digest);
+    for Allow { peers, ports } in allows {
+        (peers.as_ref().map(Vec::len), ports.as_ref().map(Vec::len)).hash(&mut digest);
+        for peers in peers.iter().flatten() {
+            match peers {
+                Peers::Ranges(ranges) => (true, ranges).hash(&mut digest),
+                Peers::Set(members) => (false, &members.name).hash(&mut digest),
+            }
+        }
+        for range in ports.iter().flatten() {
+            (range.protocol as u8, range.first, range.last).hash(&mut digest);
+        }
+    }
+    digest.name()
+}
+
+/// Adds the sets of the selectors in some rules to the table
+pub(super) fn add_members<'a>(table: &mut Table, allows: impl IntoIterator<Item = &'a Allow>) {
+    for peers in allows.into_iter().flat_map(|allow| allow.peers.iter().flatten()) {
+        if let Peers::Set(members) = peers {
+            table
+                .sets
+                .insert(set_name(members), Set::shared(&members.addresses));
+        }
+    }
+}
+
+fn set_name(members: &Members) -> String {
+    format!("peers-{}", members.name)
+}
+
+/// Returns rules that end with these statements for the allowed packets, and adds all but [`add_members`] to the table
+pub(super) fn allowing(
+    table: &mut Table,
+    allows: &[Allow],
+    (direction, view): (Direction, View),
+    then: &[Statement],
+) -> Vec<Rule> {
+    let mut rules = Vec::new();
+    for allow in allows {
+        let mut peer = |peers| Some(is_among(table, view.peer(direction), peers));
+        let peers = allow
+            .peers
+            .as_ref()
+            .map_or_else(|| vec![None], |all| all.iter().map(&mut peer).collect());
+        let services = allow.ports.as_ref().map_or_else(
+            || vec![vec![]],
+            |ports| {
+                let tests = PortProtocol::ALL.map(|protocol| has_port(table, view, protocol, ports));
+                tests.into_iter().flatten().collect()
+            },
+        );
+        for service in services {
+            rules.extend(
+                peers
+                    .iter()
+                    .map(|peer| [&service, peer.as_slice(), then].concat()),
+            );
+        }
+    }
+    rules
+}
+
+/// Matches those of the ports that have this protocol, if there are any
+fn has_port(table: &mut Table, view: View, protocol: PortProtocol, ports: &[PortRange]) -> Option<Rule> {
+    let ports = ports.iter().filter(|it| it.protocol == protocol);
+    let mut ranges = Vec::from_iter(ports.map(|it| (u32::from(it.first), u32::from(it.last) + 1)));
+    merge_ranges(&mut ranges);
+    let ranges = Vec::from_iter(
+        ranges
+            .iter()
+            .map(|(start, end)| (*start as u16, (end - 1) as u16)),
+    );
+    let (has_protocol, port) = view.service(protocol);
+    let mut rule = vec![has_protocol.is(&(protocol as u8))];
+    match ranges[..] {
+        [] => return None,
+        [(0, u16::MAX)] => {}
+        [(first, last)] => rule.push(port.is_between(&first, &last)),
+        // nft cannot read its own listing of such a set without a name.
+        [_, _, ..] => {
+            let name = format!("ports-{}", digest(&ranges));
+            rule.push(port.is_in(&name));
+            table.sets.insert(name, Set::port_ranges(&ranges));
+        }
+    }
+    Some(rule)
+}
+
+/// Returns the test of an address for these peers, and adds its set to the table
+fn is_among(table: &mut Table, address: Field<IpAddr>, peers: &Peers) -> Statement {
+    let (name, set) = match peers {
+        Peers::Ranges(ranges) => {
+            if let [(first, last)] = ranges[..] {
+                return address.is_between(&first.into(), &last.into());
+            }
+            let ends = ranges.iter().map(|&(first, last)| (first.into(), last.into()));
+            (
+                format!("blocks-{}", digest(ranges)),
+                Set::address_ranges(Ip::V4, ends),
+            )
+        }
+        Peers::Set(members) => return address.is_in(&set_name(members)),
+    };
+    let test = address.is_in(&name);
+    table.sets.insert(name, set);
+    test
+}
+
+/// Returns a name for the content of a chain or a set; users choose that content, so it must not collide
+pub(super) fn digest(content: &impl Hash) -> String {
+    let mut digest = Digest(blake3::Hasher::new());
+    content.hash(&mut digest);
+    digest.name()
+}
+
+struct Digest(blake3::Hasher);
+
+impl Digest {
+    fn name(&self) -> String {
+        self.0.finalize().to_hex()[..20].to_owned()
+    }
+}
+
+impl Hasher for Digest {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    fn finish(&self) -> u64 {
+        let [a, b, c, d, e, f, g, h, ..] = *self.0.finalize().as_bytes();
+        u64::from_le_bytes([a, b, c, d, e, f, g, h])
+    }
+}
