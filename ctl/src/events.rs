@@ -10,7 +10,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 use api::{
-    Attachment, Connection, Denial, PathReason, PeerRef, PolicyVerdict, StatusReport, UnicastRoute, routes,
+    Attachment, Connection, Denial, PathReason, PeerRef, PolicyEvent, PolicyVerdict, StatusReport,
+    UnicastRoute, routes,
 };
 use clap::Args;
 use ipnetwork::IpNetwork;
@@ -63,6 +64,12 @@ struct State {
     /// Verdict of the policies on a forbidden connection
     #[serde(skip_serializing_if = "Option::is_none")]
     verdict: Option<PolicyVerdict>,
+    /// Host on which a policy was changed
+    #[serde(skip_serializing_if = "Option::is_none")]
+    author: Option<PeerRef>,
+    /// Reason for which a frame has not passed the port of a container
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cause: Option<String>,
 }
 
 impl From<&'static str> for State {
@@ -80,6 +87,10 @@ impl fmt::Display for State {
         self.via
             .iter()
             .try_for_each(|via| write!(f, " by {}", via.nickname))?;
+        self.author
+            .iter()
+            .try_for_each(|author| write!(f, " on {}", author.nickname))?;
+        self.cause.iter().try_for_each(|cause| write!(f, "; {cause}"))?;
         self.path.iter().try_for_each(|path| write!(f, ", path {path}"))?;
         self.reason
             .iter()
@@ -102,6 +113,8 @@ pub(crate) fn events(args: &EventsArgs, daemon: &Daemon) -> Result<()> {
     let mut before = snapshot(daemon)?;
     let mut last_denial = 0;
     denials(daemon, &mut last_denial);
+    let mut last_of_policies = 0;
+    of_policies(daemon, &mut last_of_policies);
     loop {
         thread::sleep(INTERVAL);
         // The stream continues across a restart of weaved.
@@ -109,6 +122,7 @@ pub(crate) fn events(args: &EventsArgs, daemon: &Daemon) -> Result<()> {
             snapshot(daemon).unwrap_or_else(|_no_response| with_weaved(before.clone(), "unreachable"));
         for event in [
             changes(&before, &after, unix_ms()),
+            of_policies(daemon, &mut last_of_policies),
             denials(daemon, &mut last_denial),
         ]
         .concat()
@@ -163,6 +177,39 @@ fn denials(daemon: &Daemon, last: &mut u64) -> Vec<Event> {
         },
     };
     denials.into_iter().map(event).collect()
+}
+
+/// Returns the changes of policies and the refused frames after `last`, which becomes the time of the latest
+fn of_policies(daemon: &Daemon, last: &mut u64) -> Vec<Event> {
+    let mut events = daemon.call(&routes::POLICY_EVENTS).unwrap_or_default();
+    events.retain(|event| event.unix_ms > *last);
+    *last = events.last().map_or(*last, |latest| latest.unix_ms);
+    let event = |event: PolicyEvent| {
+        let states = [
+            "created",
+            "replaced",
+            "deleted",
+            "overruled",
+            "dropped",
+            "audited",
+        ];
+        let state = states.into_iter().find(|state| *state == event.state)?;
+        Some(Event {
+            unix_ms: event.unix_ms,
+            kind: if event.cause.is_some() {
+                "frame"
+            } else {
+                "policy_change"
+            },
+            subject: event.subject,
+            state: State {
+                author: event.author,
+                cause: event.cause,
+                ..State::from(state)
+            },
+        })
+    };
+    events.into_iter().filter_map(event).collect()
 }
 
 fn with_weaved(mut all: Snapshot, state: &'static str) -> Snapshot {

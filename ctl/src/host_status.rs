@@ -1,6 +1,6 @@
 //! State of this host: the report of weaved, and weave-docker.
 
-use api::{Problem, ProblemKind, StatusReport};
+use api::{PolicyGap, Problem, ProblemKind, StatusReport};
 use serde::Serialize;
 
 use crate::socket_test::SocketTest;
@@ -62,6 +62,9 @@ pub(crate) struct HostStatus {
     pub(crate) agent: Option<Agent>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) process: Option<WeavedProcess>,
+    /// Containers of this host that policies protect less than it seems
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) policy_gaps: Vec<PolicyGap>,
 }
 
 /// The process of weaved, as this host sees it
@@ -119,6 +122,7 @@ impl HostStatus {
             weaved,
             agent,
             process: None,
+            policy_gaps: Vec::new(),
         }
     }
 }

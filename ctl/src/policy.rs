@@ -67,6 +67,9 @@ pub(crate) struct ApplyArgs {
     /// Accept keys and values of labels that Docker allows and Kubernetes refuses
     #[arg(long)]
     any_labels: bool,
+    /// Change nothing; print the containers that would be isolated, and the TCP connections that would end
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -87,6 +90,7 @@ pub(crate) struct DeleteArgs {
 
 pub(crate) fn run(command: PolicyCommand, daemon: &Daemon) -> Result<()> {
     match command {
+        PolicyCommand::Apply(args) if args.dry_run => changes::preview(&changes::to_apply(&args)?, daemon),
         PolicyCommand::Apply(args) => changes::apply(&changes::to_apply(&args)?, daemon),
         PolicyCommand::List { format } => print::answer(&daemon.call(&routes::POLICIES)?, format, |all| {
             text::Policies(all)

@@ -1,5 +1,4 @@
 //! The pods behind an address of a Kubernetes Service, which weave-kube looks up in the pod of the DaemonSet.
-#![allow(dead_code, reason = "`why` does not call it yet")]
 
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;

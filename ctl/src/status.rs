@@ -70,6 +70,10 @@ fn print_status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
         None => {
             let mut status = HostStatus::new(daemon.call(&routes::STATUS)?, find_agent(daemon.socket()));
             status.process = report::weaved_process(daemon.socket());
+            status.policy_gaps = daemon.call(&routes::POLICY_GAPS).unwrap_or_default();
+            status
+                .policy_gaps
+                .retain(|gap| gap.host.name == status.weaved.router.name);
             print::answer(&status, format, text::HostPage)?;
             match args.check && !status.weaved.problems.is_empty() {
                 true => Err(Degraded("this host is degraded").into()),

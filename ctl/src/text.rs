@@ -3,6 +3,7 @@
 mod checks;
 mod connections;
 mod containers;
+mod explanation;
 mod flows;
 mod import;
 mod ipam;
@@ -22,6 +23,7 @@ pub(crate) mod units;
 pub(crate) use checks::Checks;
 pub(crate) use connections::*;
 pub(crate) use containers::*;
+pub(crate) use explanation::{Explanation, Preview};
 pub(crate) use flows::*;
 pub(crate) use import::*;
 pub(crate) use ipam::*;

@@ -3,16 +3,16 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use anyhow::Result;
-use api::{Attempt, PortProtocol, TraceRequest, VerdictRequest, routes};
+use anyhow::{Context as _, Result};
+use api::{Attempt, PolicyExplanation, PortProtocol, TraceRequest, VerdictRequest, routes};
 use api_client::ClientError;
 use clap::Args;
 
 use crate::completion;
 use crate::daemon::Daemon;
-use crate::exit::{CannotTell, Undelivered, is_not_found};
+use crate::exit::{CannotTell, Undelivered, clean, is_not_found};
 use crate::print::{self, Format};
-use crate::text;
+use crate::{services, text};
 
 /// Time limit, for a way with hosts that do not answer
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -68,6 +68,20 @@ pub(crate) fn why(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
         traced => traced.map_err(cannot_tell)?,
     };
     print::answer(&trace, args.format, text::Trace)?;
+    if let Some(verdict) = &trace.policy {
+        // The probe may have come from a pod or a name that has several addresses.
+        let attempt = verdict.attempt;
+        let request = VerdictRequest {
+            from: attempt.from.to_string(),
+            to: attempt.to.to_string(),
+            ..request_of(args)
+        };
+        let notes = explain(&request, &daemon).map(|explained| explained.notes);
+        notes
+            .unwrap_or_default()
+            .iter()
+            .for_each(|note| print::warning(&clean(note)));
+    }
     match trace.delivered {
         Some(true) => Ok(()),
         Some(false) => Err(Undelivered.into()),
@@ -75,25 +89,80 @@ pub(crate) fn why(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
     }
 }
 
-/// Prints only what the policies say
-fn verdict(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
+fn request_of(args: &WhyArgs) -> VerdictRequest {
     let (protocol, port) = args
         .port
         .map_or((Attempt::ICMP, 0), |(protocol, port)| (protocol as u8, port));
-    let request = VerdictRequest {
+    VerdictRequest {
         from: args.from.clone(),
         to: args.to.clone(),
         protocol,
         port,
-    };
-    let verdict = daemon
-        .call_with(&routes::POLICY_VERDICT, &request)
-        .map_err(cannot_tell)?;
-    print::answer(&verdict, args.format, text::Verdict)?;
-    match verdict.allowed {
-        true => Ok(()),
-        false => Err(Undelivered.into()),
     }
+}
+
+/// Prints only what the policies say
+fn verdict(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
+    let mut explanation = explain(&request_of(args), daemon)?;
+    let server = explanation.verdict.attempt.to.to_string();
+    if explanation.verdict.ingress.name == server {
+        let Attempt { protocol, port, .. } = explanation.verdict.attempt;
+        if let Some(service) = services::backends(&server, protocol, port).context(CannotTell)? {
+            explanation = explain_service(args, &service, daemon)?;
+        }
+    }
+    print::answer(&explanation, args.format, text::Explanation)?;
+    match (explanation.verdict.allowed, explanation.escapes) {
+        (true, _) => Ok(()),
+        (false, true) => Err(CannotTell.into()),
+        (false, false) => Err(Undelivered.into()),
+    }
+}
+
+/// Returns the verdict for a pod of a Service that the client does not reach, or else for its first one
+fn explain_service(
+    args: &WhyArgs,
+    service: &services::Service,
+    daemon: &Daemon,
+) -> Result<PolicyExplanation> {
+    let explain_pod = |(address, port): &(Ipv4Addr, u16)| {
+        let request = VerdictRequest {
+            to: address.to_string(),
+            port: *port,
+            ..request_of(args)
+        };
+        explain(&request, daemon)
+    };
+    let pods = service
+        .backends
+        .iter()
+        .map(explain_pod)
+        .collect::<Result<Vec<_>>>()?;
+    let allowed = pods.iter().filter(|pod| pod.verdict.allowed).count();
+    let (name, count) = (&service.name, pods.len());
+    let Some(mut worst) = pods.into_iter().min_by_key(|pod| pod.verdict.allowed) else {
+        print::warning(&clean(&format!(
+            "the Service {name} has no ready pod for this port"
+        )));
+        return Err(Undelivered.into());
+    };
+    let note = format!(
+        "{} is the Service {name}; policies allow {allowed} of its {count} ready pods",
+        args.to
+    );
+    worst.notes.insert(0, note);
+    Ok(worst)
+}
+
+/// Asks weaved; one of release 0.3.0 has only the verdict
+fn explain(request: &VerdictRequest, daemon: &Daemon) -> Result<PolicyExplanation> {
+    let explained = match daemon.call_with(&routes::EXPLAIN_POLICIES, request) {
+        Err(error) if error.is_not_found() => {
+            daemon.call_with(&routes::POLICY_VERDICT, request).map(Into::into)
+        }
+        explained => explained,
+    };
+    explained.map_err(cannot_tell)
 }
 
 /// Keeps a failed request from having the exit status of a lost probe

@@ -3,6 +3,8 @@
 //! A host accepts the calls of every member of the network; they change no setting. `routes::peers` answers them, and
 //! those of the crate `diagnosis`.
 
+use std::collections::BTreeSet;
+
 use api::{ApiError, ErrorKind};
 use model::{ContainerId, PeerName};
 use policy::Subject;
@@ -21,6 +23,12 @@ pub(crate) enum Call {
     ContainersAfter { after: Option<ContainerId> },
     /// Answer once a record about policies is in force: the reason if it is not, or null
     AwaitPolicies(AwaitedRecord),
+    /// List the latest frames with a forged source: list of [`api::PolicyEvent`]
+    Forgeries,
+    /// List your containers with the labels of these keys, and their connections
+    Inventory { keys: BTreeSet<String> },
+    /// Tell the version that your unconfirmed change of a policy has replaced, or null
+    BaseOfPolicy { policy: api::PolicyName },
     /// Describe yourself: [`api::PeerStatus`]
     Status,
 }

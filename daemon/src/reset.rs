@@ -2,19 +2,30 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use link::Links;
 use model::IfName;
-use store::Directory;
+use store::{Directory, Store};
 
+use crate::policies;
 use crate::start::TAP;
+
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Removes the datapath or bridge with its ports, the TAP, the devices of containers, and the state
 ///
 /// Missing objects are no error, and a failure does not stop the removal of the rest.
 pub(crate) async fn reset(datapath: &IfName, state_dir: &Path, socket: &Path) -> anyhow::Result<()> {
     let links = Links::open()?;
+    // A state that is in use or damaged does not open.
+    if Directory::new(state_dir).files().iter().any(|file| file.exists())
+        && let Ok(store) = Store::open(state_dir)
+    {
+        policies::remove_from_containers(store.attachments().unwrap_or_default()).await;
+        store.close(CLOSE_TIMEOUT);
+    }
     // Locked first, because a running daemon that uses this state must keep its devices.
     let mut directory = Directory::new(state_dir);
     directory.take_over()?;

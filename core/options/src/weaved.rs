@@ -113,6 +113,13 @@ pub struct WeavedOptions {
     /// Treatment of network policies on this host
     #[arg(long, value_name = "MODE", value_enum, default_value_t = NetworkPolicy::Enforce)]
     pub network_policy: NetworkPolicy,
+    /// Let multicast pass whatever the policies say, as Weave Net did
+    #[arg(long, value_parser = FalseyValueParser::new())]
+    pub policy_allow_multicast: bool,
+    /// Containers, and pods as NAMESPACE/NAME, that may send from any address while no policy isolates them; a name
+    /// can end with *
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub policy_exempt: Vec<String>,
     /// Address and port for the metric of Weave Net's policy controller, such as 0.0.0.0:6781 [default: none]
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = with_port)]
     pub policy_metrics_address: Option<SocketAddr>,

@@ -92,6 +92,8 @@ pub(super) struct Facts {
     pub(super) offloads: Vec<(PeerRef, Result<OffloadTest, String>)>,
     /// Containers of this host
     pub(super) containers: Vec<Attachment>,
+    /// Containers of all hosts that policies protect less than it seems
+    pub(super) policy_gaps: Vec<api::PolicyGap>,
     /// Broadcast frames per second; none without flows for them, as on a bridge
     pub(super) broadcast_rate: Option<u64>,
     /// Packets without a flow that were lost or limited while the other facts were read
@@ -148,6 +150,7 @@ impl Facts {
             offloads: offloads(daemon, &connections),
             connections,
             containers: list(responding, &routes::CONTAINERS),
+            policy_gaps: list(responding, &routes::POLICY_GAPS),
             broadcast_rate: responding.and_then(broadcast_rate),
             macs: list(responding, &routes::MACS),
             resolvers: dns

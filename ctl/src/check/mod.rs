@@ -123,6 +123,10 @@ fn all(facts: &Facts) -> Vec<Check> {
     checks.extend(network::checks(facts));
     checks.extend(member::checks(facts));
     checks.extend(containers::checks(facts));
+    checks.extend(facts.policy_gaps.iter().map(|gap| {
+        let subject = format!("{} on {}", gap.container, gap.host.nickname);
+        Check::warning("policy_gap", &gap.message).of(subject)
+    }));
     checks.extend(peers::checks(facts));
     checks.extend(joining::checks(facts));
     checks

@@ -7,7 +7,7 @@ use policy::file::Options;
 use super::{ApplyArgs, DeleteArgs, TIMEOUT, effects, files};
 use crate::daemon::Daemon;
 use crate::exit::one_line;
-use crate::print;
+use crate::{print, text};
 
 /// Reads the files of `policy apply`, and returns its request; weaved is not asked
 pub(super) fn to_apply(args: &ApplyArgs) -> Result<PoliciesRequest> {
@@ -64,7 +64,20 @@ pub(super) fn apply(request: &PoliciesRequest, daemon: &Daemon) -> Result<()> {
             one_line(&error.into())
         )),
     }
+    effects::warn_of_gaps(&patient);
     Ok(())
+}
+
+/// Prints what policies would do, and changes nothing
+pub(super) fn preview(request: &PoliciesRequest, daemon: &Daemon) -> Result<()> {
+    let patient = daemon.with_timeout(TIMEOUT)?;
+    let preview = patient.call_with(&routes::PREVIEW_POLICIES, request)?;
+    effects::warn_of_content(request, &patient.call(&routes::POLICIES)?);
+    preview
+        .warnings
+        .iter()
+        .for_each(|warning| print::warning(warning));
+    print::text(&text::Preview(&preview).to_string())
 }
 
 /// Sends changes, and prints the outcome of each

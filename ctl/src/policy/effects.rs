@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use api::{ListedPolicy, PoliciesRequest, PolicyName, PolicyOrigin};
+use api::{ListedPolicy, PasswordState, PoliciesRequest, PolicyName, PolicyOrigin, routes};
 use policy::Spec;
 
+use crate::daemon::Daemon;
 use crate::print;
+
+/// Number of containers with a gap that are named
+const NAMED: usize = 20;
 
 /// Warns of rules that cannot work here, and of policies that cover less than they did in this list
 pub(super) fn warn_of_content(request: &PoliciesRequest, before: &[ListedPolicy]) {
@@ -50,6 +54,28 @@ pub(super) fn tell_selected(request: &PoliciesRequest, after: &[ListedPolicy]) {
             // A container can have several addresses, and weaved counts those.
             (count, _) => print::notice(&format!("{name} selects {count} container addresses")),
         }
+    }
+}
+
+/// Warns of the containers that policies protect less than it seems, and of a network that anybody can join
+pub(super) fn warn_of_gaps(daemon: &Daemon) {
+    // A weaved of 0.3.0 has no such route.
+    let gaps = daemon.call(&routes::POLICY_GAPS).unwrap_or_default();
+    for gap in gaps.iter().take(NAMED) {
+        print::warning(&format!(
+            "{} on {}: {}",
+            gap.container, gap.host.nickname, gap.message
+        ));
+    }
+    if gaps.len() > NAMED {
+        print::warning(&format!("weavectl check names {} more", gaps.len() - NAMED));
+    }
+    let security = daemon.call(&routes::STATUS).ok().map(|status| status.security);
+    if security.is_some_and(|security| security.password == PasswordState::Open) {
+        print::warning(
+            "this network has no password, so any host that reaches its port can change the policies; launch all \
+             hosts with one",
+        );
     }
 }
 

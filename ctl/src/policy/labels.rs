@@ -38,7 +38,7 @@ pub(super) fn set_labels(container: ContainerSpec, labels: Option<&Labels>, daem
         if labels.is_none()
             && let Some(found) = &found
         {
-            change_by(LabelWriter::Runtime, Some(found.labels.clone()))?;
+            change_by(LabelWriter::Runtime, Some(found.policy_labels(&daemon)?))?;
         }
         change_by(LabelWriter::Administrator, labels.cloned())?;
     }

@@ -26,6 +26,12 @@ impl Display for HostPage<'_> {
                 field(f, "Command", clean(options))?;
             }
         }
+        if !status.policy_gaps.is_empty() {
+            writeln!(f)?;
+        }
+        for gap in &status.policy_gaps {
+            writeln!(f, "warning: {}: {}", clean(&gap.container), clean(&gap.message))?;
+        }
         Ok(())
     }
 }

@@ -119,9 +119,8 @@ impl Attachments {
         // After an error, the runtime removes the endpoint.
         let stored = written.wait().await;
         stored.map_err(|error| done_but(&done, "it counts as not started", error))?;
-        if record.mac != waiting.mac {
-            inner.admission.admit(&record).await?;
-        }
+        // The MAC address may have changed, and only now can the other interfaces of the container get their rules.
+        inner.admission.admit(&record).await?;
         change.announce(&record, &record.addresses).await;
         if record.dns_server.is_some() {
             let mut served = inner.served_by_dns.clone();

@@ -415,10 +415,10 @@ impl ControlClient {
     /// Sets or withdraws the report of this host about its containers; returns its record
     pub(crate) async fn report_policies(
         &self,
-        report: Option<policy::HostReport>,
+        report: Option<policy::FullReport>,
     ) -> Result<Option<Arc<policy::Record>>, ApiError> {
         expect!(
-            self.call(PolicyRequest::Report(report)).await?,
+            self.call(PolicyRequest::ReportFully(report)).await?,
             Response::Reported
         )
     }

@@ -5,17 +5,18 @@ use std::time::Instant;
 
 use api::{Attempt, Denial, PolicyMode, PortProtocol};
 use model::{Bucket, Rate};
+use policy::World;
 
 use super::{Policies, lock};
 use crate::driver::control_task::unix_ms;
 
 /// Rate of new events
-const EVENTS: Rate = Rate {
+pub(super) const EVENTS: Rate = Rate {
     per_second: 10.0,
     burst: 50.0,
 };
 /// Number of events that are kept
-const KEPT: usize = 256;
+pub(super) const KEPT: usize = 256;
 /// Time in which a connection gets no second event, in milliseconds
 const QUIET: u64 = 10_000;
 /// Number of ports with a counter of their own
@@ -41,6 +42,10 @@ impl Policies {
     }
 
     pub(super) fn record_denial(&self, attempt: Attempt) {
+        self.record_denial_in(attempt, &self.in_force().world);
+    }
+
+    pub(super) fn record_denial_in(&self, attempt: Attempt, world: &World) {
         let (mut denials, now, unix_ms) = (lock(&self.0.denials), Instant::now(), unix_ms());
         if let Some(protocol) = PortProtocol::of(attempt.protocol) {
             let has_room =
@@ -69,7 +74,7 @@ impl Policies {
                 .back()
                 .map_or(unix_ms, |last| unix_ms.max(last.unix_ms + 1)),
             dropped: self.0.parts.mode == PolicyMode::Enforce,
-            verdict: self.in_force().world.judge(attempt),
+            verdict: world.judge(attempt),
         };
         if denials.latest.len() == KEPT {
             denials.latest.pop_front();

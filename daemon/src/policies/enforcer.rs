@@ -1,15 +1,19 @@
 //! The task that puts policies into force. One round serves all changes that have come before it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Attempt, PolicyMode};
 use dataplane::Enforcement;
-use netfilter::network_policy::{PolicyTables, read_denials};
-use policy::{Compiler, Endpoint, HostReport, Plan, Record, Snapshot, World};
+use netfilter::network_policy::read_log;
+use policy::{Compiler, Details, FullReport, Given, Notice, Record, Rulebook, Snapshot, Subject};
 use tokio::sync::mpsc;
+use tokio::time::MissedTickBehavior;
 
+use super::compile::{Compiled, Inputs};
 use super::failure::{Fault, Writes};
+use super::insides::Insides;
 use super::interfaces::Interface;
 use super::problems::Problems;
 use super::records::Records;
@@ -18,7 +22,7 @@ use super::{InForce, Policies, lock};
 /// Interval of the checks for what no event reports
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Number of forbidden connections that wait to be recorded
+/// Number of forbidden connections that wait to be recorded, and of other findings
 const DENIALS: usize = 1024;
 
 struct Enforcer {
@@ -26,33 +30,53 @@ struct Enforcer {
     records: Records,
     compiler: Compiler,
     problems: Problems,
+    insides: Insides,
     denials: mpsc::Sender<Attempt>,
+    notices: mpsc::Sender<Notice>,
     /// The last report that the control plane has taken, and its record
-    reported: Option<(Option<HostReport>, Option<Arc<Record>>)>,
+    reported: Option<(Option<FullReport>, Option<Arc<Record>>)>,
     /// Reason for which it has refused one since
     unreported: Option<String>,
     /// The last round has relied on br_netfilter
-    filters_bridges: bool,
+    filters_bridge: bool,
+    /// The addresses of this host, and those of the network, in the last round
+    host: Details,
+    given: Arc<Given>,
+    is_lost: bool,
+    /// The rules that are in force without a fault
+    applied: Option<Arc<Rulebook>>,
 }
 
 impl Policies {
     /// Runs the rounds and records denials, until it is dropped; the rules then stay in the kernel
     pub(crate) async fn run(self) {
         let (denials, mut denied) = mpsc::channel(DENIALS);
+        let (notices, noticed) = mpsc::channel(DENIALS);
         let enforcer = Enforcer {
             policies: self.clone(),
             records: Records::default(),
             compiler: Compiler::default(),
             problems: Problems::default(),
+            insides: Insides::default(),
             denials: denials.clone(),
+            notices: notices.clone(),
             reported: None,
             unreported: None,
-            filters_bridges: false,
+            filters_bridge: false,
+            host: Details::default(),
+            given: Arc::default(),
+            is_lost: self.0.starts_lost,
+            applied: None,
         };
         let read = async {
-            self.wait(|it| it.plan.as_ref().is_some_and(|plan| plan.isolated() > 0))
-                .await;
-            let error = read_denials(&denials).await;
+            let has_tables = self.0.parts.datapath.capabilities().passes_netfilter;
+            self.wait(|it| {
+                it.plan
+                    .as_ref()
+                    .is_some_and(|plan| has_tables || plan.isolated() > 0)
+            })
+            .await;
+            let error = read_log(&denials, &notices).await;
             log::warn!(
                 "events lack the packets that nftables drops for policies: cannot read its log: {error}"
             );
@@ -62,7 +86,19 @@ impl Policies {
                 self.record_denial(attempt);
             }
         };
-        tokio::join!(enforcer.run(), read, record, self.remove_leftovers());
+        let followers = (
+            self.remove_leftovers(),
+            self.take_notices(noticed),
+            self.confirm(),
+        );
+        tokio::join!(
+            enforcer.run(),
+            read,
+            record,
+            followers.0,
+            followers.1,
+            followers.2
+        );
     }
 }
 
@@ -73,6 +109,8 @@ impl Enforcer {
         let mut snapshots = inner.parts.snapshots.clone();
         let mut endpoints = inner.parts.endpoints.clone();
         let mut failures = inner.parts.tables.failures();
+        let mut checks = tokio::time::interval(CHECK_INTERVAL);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // The control task has published the stored records once it has answered.
         if inner.parts.control.directory().await.is_err() {
             return;
@@ -81,142 +119,204 @@ impl Enforcer {
             let number = *wanted.borrow_and_update();
             endpoints.mark_unchanged();
             let snapshot = snapshots.borrow_and_update().clone();
-            let in_force = Arc::new(self.round(number, snapshot).await);
+            let mut in_force = Arc::new(self.round(number, snapshot).await);
+            self.orient_newly_isolated(&in_force).await;
             inner.in_force.send_replace(Arc::clone(&in_force));
             loop {
-                self.problems
-                    .update(&self.policies, &self.records, self.unreported.clone())
+                self.policies
+                    .announce(&mut self.records.changes, &in_force.snapshot)
                     .await;
+                self.problems
+                    .update(&self.policies, self.unreported.clone())
+                    .await;
+                let needs_checks =
+                    in_force.world.policy_count() > 0 || self.is_lost || !self.records.changes.is_empty();
                 tokio::select! {
                     _open = wanted.changed() => break,
-                    Ok(()) = snapshots.changed() => break,
+                    Ok(()) = snapshots.changed() => {
+                        let snapshot = snapshots.borrow().clone();
+                        if !differs_only_in(&in_force.snapshot, &snapshot, &Subject::Host(inner.parts.name)) {
+                            break;
+                        }
+                        // The report of the last round has returned, which changes no rule.
+                        self.records.update(&snapshot, &inner.parts.store);
+                        in_force = Arc::new(InForce { snapshot, ..InForce::clone(&in_force) });
+                        inner.in_force.send_replace(Arc::clone(&in_force));
+                        continue;
+                    }
                     Ok(()) = endpoints.changed() => break,
-                    Ok(()) = failures.changed() => break,
-                    () = tokio::time::sleep(CHECK_INTERVAL), if in_force.world.policy_count() > 0 => {}
+                    Ok(()) = failures.changed() => {
+                        self.applied = None;
+                        break;
+                    }
+                    _time = checks.tick(), if needs_checks => {}
                 }
-                if in_force.fault.is_some() || self.filters_bridges && !PolicyTables::filters_bridges() {
+                if in_force.fault.is_some() || self.is_lost || self.has_host_changed().await {
+                    self.applied = None;
                     break;
                 }
             }
         }
     }
 
+    /// Looks for the changes that no event reports
+    async fn has_host_changed(&mut self) -> bool {
+        let (have_insides_changed, denials) = self.insides.inspect().await;
+        denials
+            .into_iter()
+            .for_each(|attempt| self.policies.record_denial(attempt));
+        let parts = &self.policies.0.parts;
+        have_insides_changed
+            || self.filters_bridge && !parts.tables.filters_own_bridge(&parts.links).await
+            || self.policies.host_details().await != self.host
+    }
+
+    /// Has the old connections of containers judged before the request that isolates them returns
+    async fn orient_newly_isolated(&self, next: &InForce) {
+        let last = self.policies.in_force();
+        let was_open = |device: &&str| match &last.plan {
+            // An interface that the last plan lacks is new, and has no connections.
+            Some(plan) => plan.guards.get(*device).is_some_and(|guard| !guard.is_isolated()),
+            None => last.number > 0,
+        };
+        let devices: BTreeSet<&str> = next.isolated().into_iter().filter(was_open).collect();
+        self.policies.orient_all(next, &devices).await;
+    }
+
     async fn round(&mut self, number: u64, snapshot: Snapshot) -> InForce {
         let inner = Arc::clone(&self.policies.0);
         let parts = &inner.parts;
         self.records.update(&snapshot, &parts.store);
-        let (mut world, mut plan, mut report) = (Arc::default(), None, None);
-        if !self.records.policies.is_empty() || lock(&inner.cluster).objects.has_policies() {
-            let interfaces: Vec<_> = parts.endpoints.borrow().iter().map(Interface::of).collect();
-            let claims = interfaces.iter().map(|it| it.claim.clone()).collect();
-            report = Some(HostReport::new(claims, &self.records.policies));
-            (world, plan) = self.compile(interfaces, &snapshot).await;
-        } else {
-            self.compiler = Compiler::default();
-        }
-        let fault = self.apply(plan.as_ref()).await;
-        if let Some(report) = &mut report {
-            report.isolates = plan.as_ref().is_some_and(|plan| plan.isolated() > 0);
-            report.fault = match parts.mode {
-                PolicyMode::Off => Some("it runs with --network-policy=off".to_owned()),
-                PolicyMode::Enforce | PolicyMode::Audit => fault.as_ref().map(|fault| fault.message.clone()),
-            };
-        }
-        let others = self
-            .records
-            .reports
-            .iter()
-            .filter(|(peer, _report)| **peer != parts.name);
-        let isolating = others.filter(|(peer, it)| it.isolates && snapshot.reachable.contains(peer));
-        let isolating = isolating.map(|(peer, _report)| *peer).collect();
-        InForce {
+        let (has_cluster_policies, knows_cluster) = {
+            let cluster = lock(&inner.cluster);
+            (cluster.objects.has_policies(), cluster.current_unix_ms.is_some())
+        };
+        self.is_lost &= !self.records.has_history() && !knows_cluster;
+        let mut next = InForce {
             number,
             snapshot,
-            world,
-            plan,
-            fault,
-            own: self.report(report).await,
-            isolating,
+            reports: self.records.reports.clone(),
+            is_lost: self.is_lost,
+            ..InForce::default()
+        };
+        if self.is_lost {
+            return next;
         }
+        let has_policies = !self.records.policies.is_empty() || has_cluster_policies;
+        let mut interfaces = Vec::new();
+        if has_policies || self.records.has_history() && self.insides.has_work() {
+            interfaces.extend(parts.endpoints.borrow().iter().map(Interface::of));
+        }
+        let interfaces = Arc::new(interfaces);
+        let (mut rulebook, mut report) = (None, None);
+        if has_policies {
+            self.host = self.policies.host_details().await;
+            let compiled = self.compile(Arc::clone(&interfaces), &next.snapshot).await;
+            (next.world, rulebook, report) = (compiled.world, compiled.rulebook, Some(compiled.report));
+        } else {
+            (self.compiler, self.given) = Default::default();
+        }
+        next.plan = rulebook.as_ref().map(|rulebook| Arc::clone(&rulebook.plan));
+        if rulebook.is_none() || rulebook != self.applied {
+            next.fault = self.apply(rulebook.as_ref()).await;
+            self.applied = rulebook.clone().filter(|_rulebook| next.fault.is_none());
+        }
+        self.insides.update(&interfaces, rulebook.as_deref()).await;
+        next.unprotected = self.insides.failures();
+        if let Some(report) = &mut report {
+            report.details.get_or_insert_default().open_ways = self.insides.open_ways();
+            report.summary.fault = match parts.mode {
+                PolicyMode::Off => Some("it runs with --network-policy=off".to_owned()),
+                PolicyMode::Enforce | PolicyMode::Audit => {
+                    next.fault.as_ref().map(|fault| fault.message.clone())
+                }
+            };
+            next.reports.insert(parts.name, Arc::new(report.clone()));
+        }
+        next.own = self.report(report).await;
+        next
     }
 
     /// Compiles on another thread: the first round of a large cluster takes longer than heartbeats can wait
-    async fn compile(
-        &mut self,
-        interfaces: Vec<Interface>,
-        snapshot: &Snapshot,
-    ) -> (Arc<World>, Option<Arc<Plan>>) {
+    async fn compile(&mut self, interfaces: Arc<Vec<Interface>>, snapshot: &Snapshot) -> Compiled {
         let inner = Arc::clone(&self.policies.0);
-        let others = self
-            .records
-            .reports
+        let reports = &self.records.reports;
+        let mut others: Vec<_> = reports
             .iter()
-            .filter(|(peer, _report)| **peer != inner.parts.name);
-        let mut others: Vec<_> = others
-            .map(|(peer, it)| (snapshot.reachable.contains(peer), Arc::clone(it)))
+            .filter(|(peer, _report)| **peer != inner.parts.name)
             .collect();
         // An address of an unreachable host may have been given to another one.
-        others.sort_by_key(|(is_reachable, _report)| *is_reachable);
-        let (mut compiler, of_network) = (
-            std::mem::take(&mut self.compiler),
-            Arc::clone(&self.records.policies),
-        );
-        let compile = move || {
-            let cluster = lock(&inner.cluster);
-            let endpoints = interfaces.iter().map(|it| Endpoint {
-                device: it.device.clone(),
-                mac: it.mac,
-                addresses: it.claim.addresses.clone(),
-                workload: cluster.objects.workload(&it.claim.identity),
-            });
-            let endpoints: Vec<Endpoint> = endpoints.collect();
-            let own = HostReport {
-                claims: interfaces.into_iter().map(|it| it.claim).collect(),
-                ..HostReport::default()
-            };
-            let reports = others.iter().map(|(_, report)| &**report).chain([&own]);
-            let world = Arc::new(cluster.objects.world(of_network, reports));
-            drop(cluster);
-            let mode = inner.parts.mode;
-            let compile =
-                || Arc::new(compiler.compile(Arc::clone(&world), &endpoints, mode == PolicyMode::Audit));
-            let plan = (mode != PolicyMode::Off).then(compile);
-            (compiler, world, plan)
+        others.sort_by_key(|(peer, _report)| snapshot.reachable.contains(peer));
+        let isolated_on = |peer| {
+            reports
+                .get(&peer)
+                .map(|report| report.isolated())
+                .unwrap_or_default()
         };
-        let Ok((compiler, world, plan)) = tokio::task::spawn_blocking(compile).await else {
+        let outdated = inner.unconfirmed.borrow().outdated(isolated_on);
+        let inputs = Inputs {
+            interfaces,
+            of_network: Arc::clone(&self.records.policies),
+            others: others
+                .into_iter()
+                .map(|(_peer, report)| Arc::clone(report))
+                .collect(),
+            host: self.host.clone(),
+            outdated,
+            given: Arc::clone(&self.given),
+        };
+        let mut compiler = std::mem::take(&mut self.compiler);
+        let compile = move || {
+            let compiled = inputs.compile(&inner, &mut compiler);
+            (compiler, compiled)
+        };
+        let Ok((compiler, compiled)) = tokio::task::spawn_blocking(compile).await else {
             // weaved is ending.
             return std::future::pending().await;
         };
         self.compiler = compiler;
-        (world, plan)
+        self.given = compiled
+            .rulebook
+            .as_ref()
+            .map(|it| Arc::clone(&it.given))
+            .unwrap_or_default();
+        compiled
     }
 
     /// Writes the rules; where a part of them fails, isolated containers lose the traffic that it would judge
-    async fn apply(&mut self, plan: Option<&Arc<Plan>>) -> Option<Fault> {
+    async fn apply(&mut self, rulebook: Option<&Arc<Rulebook>>) -> Option<Fault> {
         let parts = &self.policies.0.parts;
         let tables = &parts.tables;
+        let plan = rulebook.map(|rulebook| &*rulebook.plan);
         let mut writes = Writes {
             audits: plan.is_some_and(|plan| plan.audits),
             isolates: plan.is_some_and(|plan| plan.isolated() > 0),
             passes_netfilter: parts.datapath.capabilities().passes_netfilter,
-            connections: tables.set_connections(plan.map(Arc::as_ref)).await.err(),
+            connections: tables.set_connections(plan).await.err(),
             ports_or_flows: None,
         };
-        self.filters_bridges = writes.passes_netfilter && writes.isolates;
-        if self.filters_bridges
-            && let Err(error) = tables.filter_bridges().await
+        let filtered = self.filters_bridge || self.reported.is_none();
+        // It stays on while there are policies, so that conntrack keeps following the connections that it has.
+        self.filters_bridge =
+            writes.passes_netfilter && (writes.isolates || self.filters_bridge && plan.is_some());
+        if writes.passes_netfilter
+            && (self.filters_bridge || filtered)
+            && let Err(error) = tables.filter_own_bridge(&parts.links, self.filters_bridge).await
+            && self.filters_bridge
         {
-            let cause = format!("cannot set net.bridge.bridge-nf-call-iptables: {error}; load br_netfilter");
+            let cause = format!("cannot filter the bridge: {error}; load br_netfilter with modprobe");
             writes.connections = Some(cause);
         }
-        let for_ports = plan.filter(|_plan| writes.passes_netfilter);
+        let for_ports = rulebook.filter(|_rulebook| writes.passes_netfilter);
         let ports = tables
-            .set_ports(for_ports.map(Arc::as_ref), writes.closes())
+            .set_frames(for_ports.map(Arc::as_ref), writes.closes())
             .await;
-        let enforcement = plan.map(|plan| Enforcement {
-            plan: Arc::clone(plan),
+        let enforcement = rulebook.map(|rulebook| Enforcement {
+            plan: Arc::clone(&rulebook.plan),
             closes_host: writes.closes(),
             denials: Some(self.denials.clone()),
+            rulebook: Arc::clone(rulebook),
+            notices: Some(self.notices.clone()),
         });
         let had_plan = self.policies.in_force().plan.is_some() || self.reported.is_none();
         let flows = match plan.is_some() || had_plan {
@@ -228,7 +328,7 @@ impl Enforcer {
     }
 
     /// Passes a changed report to the other hosts; returns its record
-    async fn report(&mut self, report: Option<HostReport>) -> Option<Arc<Record>> {
+    async fn report(&mut self, report: Option<FullReport>) -> Option<Arc<Record>> {
         if self
             .reported
             .as_ref()
@@ -248,4 +348,10 @@ impl Enforcer {
         }
         self.reported.as_ref()?.1.clone()
     }
+}
+
+fn differs_only_in(one: &Snapshot, other: &Snapshot, subject: &Subject) -> bool {
+    let [ours, theirs] =
+        [one, other].map(|snapshot| snapshot.records.iter().filter(|(key, _)| *key != subject));
+    (&one.reachable, one.is_full) == (&other.reachable, other.is_full) && ours.eq(theirs)
 }

@@ -2,14 +2,19 @@
 
 use api::ipv4_addresses;
 use endpoints::Record;
-use model::Mac;
+use model::{IfName, Mac};
 use policy::{Claim, Identity};
+
+use super::namespace::Namespace;
 
 /// An interface of a container of this host
 #[derive(Debug)]
 pub(super) struct Interface {
     /// Its end on the host
     pub(super) device: String,
+    /// Its name in the container
+    pub(super) inner: IfName,
+    pub(super) namespace: Option<Namespace>,
     pub(super) mac: Mac,
     pub(super) claim: Claim,
 }
@@ -18,12 +23,28 @@ impl Interface {
     pub(super) fn of(record: &Record) -> Self {
         Self {
             device: record.host_if.to_string(),
+            inner: record.container_if.clone(),
+            namespace: Namespace::of(record),
             mac: record.mac,
             claim: Claim {
                 addresses: ipv4_addresses(&record.addresses),
                 identity: identity_of(record),
             },
         }
+    }
+
+    pub(super) const fn is_pod(&self) -> bool {
+        matches!(self.claim.identity, Identity::Pod { .. })
+    }
+
+    /// Returns true if a value of `--policy-exempt` names its container
+    pub(super) fn is_among(&self, patterns: &[String]) -> bool {
+        let name = self.claim.identity.name();
+        patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
+            // A pattern for pods has a namespace, and one for other containers has none.
+            Some(prefix) => name.starts_with(prefix) && prefix.contains('/') == self.is_pod(),
+            None => name == pattern,
+        })
     }
 }
 

@@ -3,37 +3,56 @@
 //! ```text
 //!  weave-kube ─► cluster ──┐                ┌─► nftables, Open vSwitch ─► denials
 //!  gossip ─────► snapshot ─┼─► enforcer ────┼─► the report of this host, for the others
+//!                          │                ├─► the insides of containers, and their old connections
 //!  endpoints ──► claims ───┘                └─► InForce, which requests wait for and read
 //! ```
 
 mod cluster;
+mod compile;
 mod denials;
 mod enforcer;
+mod events;
+mod explain;
 mod failure;
+mod host;
+mod insides;
 mod interfaces;
 mod leftovers;
+mod namespace;
+mod old_connections;
+mod preview;
 mod problems;
 mod records;
 mod requests;
+mod unconfirmed;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use api::{ApiError, ErrorKind, PolicyMode, PolicyStatus};
 use dataplane::Datapath;
+use link::Links;
 use model::PeerName;
 use netfilter::network_policy::PolicyTables;
-use policy::{Plan, Record, Snapshot, Subject, World};
+use policy::{Details, FullReport, Guard, Plan, Record, Snapshot, Subject, World};
 use service::repairs::Repairs;
 use store::{Slot, Store, StoreError};
 use tokio::sync::watch;
 
 use self::cluster::ClusterState;
 use self::denials::Denials;
+use self::events::Events;
 use self::failure::Fault;
+pub(crate) use self::host::HostParts;
+use self::namespace::Namespace;
+use self::requests::Lapse;
+use self::unconfirmed::Unconfirmed;
 use crate::driver::control_client::ControlClient;
+use crate::driver::control_task::durable;
 
-/// Time for which a new pod waits for its labels
+/// Time for which a new pod waits for its labels, and a new container for lost policies
 const POD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time for which a new interface waits until other hosts know it
@@ -47,7 +66,12 @@ pub(crate) struct Policies(Arc<Inner>);
 struct Inner {
     parts: Parts,
     cluster: Mutex<ClusterState>,
+    host: OnceLock<HostParts>,
     denials: Mutex<Denials>,
+    events: Mutex<Events>,
+    unconfirmed: watch::Sender<Unconfirmed>,
+    /// The rules in the kernel are those of policies that were lost with the state
+    starts_lost: bool,
     /// Number of the latest request for a round of the enforcer
     wanted: watch::Sender<u64>,
     in_force: watch::Sender<Arc<InForce>>,
@@ -57,7 +81,11 @@ struct Inner {
 #[derive(Debug)]
 pub(crate) struct Parts {
     pub(crate) mode: PolicyMode,
+    pub(crate) passes_multicast: bool,
+    /// Values of `--policy-exempt`
+    pub(crate) exempt: Vec<String>,
     pub(crate) name: PeerName,
+    pub(crate) links: Links,
     pub(crate) store: Arc<Store>,
     pub(crate) control: ControlClient,
     pub(crate) datapath: Datapath,
@@ -68,7 +96,7 @@ pub(crate) struct Parts {
 }
 
 /// Result of a round of the enforcer
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct InForce {
     /// The latest request that it has served; 0 before the first round
     number: u64,
@@ -78,8 +106,28 @@ struct InForce {
     fault: Option<Fault>,
     /// The report of this host
     own: Option<Arc<Record>>,
-    /// Other reachable hosts with isolated containers
-    isolating: Vec<PeerName>,
+    /// The reports of all hosts, also of this one
+    reports: BTreeMap<PeerName, Arc<FullReport>>,
+    /// The policies are not known, and the rules of an earlier run stay
+    is_lost: bool,
+    /// Causes for which the other interfaces of containers lack their rules, by the address of the container
+    unprotected: BTreeMap<Ipv4Addr, String>,
+}
+
+impl InForce {
+    fn guards(&self) -> impl Iterator<Item = (&String, &Arc<Guard>)> {
+        self.plan.iter().flat_map(|plan| &plan.guards)
+    }
+
+    /// Returns the ends on the host of the isolated containers
+    fn isolated(&self) -> BTreeSet<&str> {
+        let isolated = self.guards().filter(|(_device, guard)| guard.is_isolated());
+        isolated.map(|(device, _guard)| device.as_str()).collect()
+    }
+
+    fn details_of(&self, host: PeerName) -> Option<&Details> {
+        self.reports.get(&host)?.details.as_ref()
+    }
 }
 
 /// The policies of the previous run
@@ -87,6 +135,8 @@ struct InForce {
 pub(crate) struct Stored {
     cluster: ClusterState,
     pub(crate) records: Vec<Record>,
+    unconfirmed: Unconfirmed,
+    is_lost: bool,
 }
 
 impl Stored {
@@ -97,12 +147,34 @@ impl Stored {
         Ok(Self {
             cluster: ClusterState::read(store)?,
             records: records.collect::<Result<_, _>>()?,
+            unconfirmed: store.value(Slot::UNCONFIRMED)?.unwrap_or_default(),
+            is_lost: false,
         })
     }
 
+    /// Notes whether the kernel isolates containers by policies of which the state has no trace
+    pub(crate) async fn compare_with_kernel(&mut self, tables: &PolicyTables, links: &Links) {
+        let has_trace = self.cluster.current_unix_ms.is_some()
+            || self
+                .records
+                .iter()
+                .any(|it| matches!(it.subject, Subject::Policy(_)));
+        if has_trace || self.has_policies() || !tables.isolates() {
+            return;
+        }
+        // A ruleset that was saved with these rules brings them back at each boot.
+        let is_of_container =
+            |device: &link::LinkState| device.name.as_str().starts_with(link::HOST_END_PREFIX);
+        self.is_lost = links
+            .devices()
+            .await
+            .map_or(true, |all| all.iter().any(is_of_container));
+    }
+
+    /// Returns true if the previous run has had policies
     pub(crate) fn has_policies(&self) -> bool {
         let is_policy = |it: &Record| matches!(it.subject, Subject::Policy(_)) && !it.body.is_empty();
-        self.cluster.objects.has_policies() || self.records.iter().any(is_policy)
+        self.is_lost || self.cluster.objects.has_policies() || self.records.iter().any(is_policy)
     }
 }
 
@@ -111,7 +183,11 @@ impl Policies {
         Self(Arc::new(Inner {
             parts,
             cluster: Mutex::new(stored.cluster),
+            host: OnceLock::new(),
             denials: Mutex::default(),
+            events: Mutex::default(),
+            unconfirmed: watch::Sender::new(stored.unconfirmed),
+            starts_lost: stored.is_lost,
             wanted: watch::Sender::new(1),
             in_force: watch::Sender::default(),
         }))
@@ -126,6 +202,13 @@ impl Policies {
     pub(crate) async fn admit(&self, endpoint: &endpoints::Record) -> Result<(), ApiError> {
         // Before the first round, the policies of the previous run do not count yet.
         self.started().await;
+        if tokio::time::timeout(POD_TIMEOUT, self.wait(|it| !it.is_lost))
+            .await
+            .is_err()
+        {
+            let text = format!("policies may isolate the container, but {}", problems::LOST);
+            return Err(ApiError::new(ErrorKind::NotReady, text));
+        }
         if self.in_force().world.policy_count() == 0 {
             return Ok(());
         }
@@ -148,10 +231,55 @@ impl Policies {
             let text = format!("policies isolate the container, but {}", fault.message);
             return Err(ApiError::new(ErrorKind::NotReady, text));
         }
-        if let Some(own) = &in_force.own {
-            self.await_hosts(&in_force.isolating, own, PEERS_TIMEOUT).await;
+        let addresses = api::ipv4_addresses(&endpoint.addresses);
+        if let Some(cause) = addresses
+            .first()
+            .and_then(|first| in_force.unprotected.get(first))
+        {
+            let text = format!(
+                "policies isolate the container, but {}",
+                problems::unprotected(cause)
+            );
+            return Err(ApiError::new(ErrorKind::NotReady, text));
         }
-        Ok(())
+        self.introduce(
+            &in_force,
+            &addresses,
+            guard.is_some_and(|guard| guard.is_isolated()),
+        )
+        .await
+    }
+
+    /// Waits for the hosts whose rules depend on the holder of some addresses, and stands in for silent ones
+    async fn introduce(
+        &self,
+        in_force: &InForce,
+        addresses: &[Ipv4Addr],
+        is_isolated: bool,
+    ) -> Result<(), ApiError> {
+        let Some(own) = &in_force.own else {
+            return Ok(());
+        };
+        let isolates = |host: &PeerName| in_force.reports.get(host).is_some_and(|it| it.summary.isolates);
+        let is_concerned = |host: &&PeerName| {
+            let has_foreign_sources = in_force
+                .details_of(**host)
+                .is_some_and(|it| it.has_foreign_sources);
+            **host != self.0.parts.name && (isolates(host) || is_isolated && has_foreign_sources)
+        };
+        let hosts: Vec<PeerName> = in_force
+            .snapshot
+            .reachable
+            .iter()
+            .filter(is_concerned)
+            .copied()
+            .collect();
+        let mut silent = Lapse::silent(self.await_hosts(&hosts, own, PEERS_TIMEOUT).await);
+        silent.retain(isolates);
+        match self.miss_addresses(&silent, addresses) {
+            Some(written) => tokio::join!(self.round(), durable(written)).1,
+            None => Ok(()),
+        }
     }
 
     /// Returns the status
@@ -197,6 +325,17 @@ impl Policies {
         let mut rounds = self.0.in_force.subscribe();
         let done = rounds.wait_for(|it| is_done(it)).await;
         done.map(|it| Arc::clone(&it)).unwrap_or_default()
+    }
+}
+
+/// Removes the rules from the containers of a state, before their host leaves the network
+pub(crate) async fn remove_from_containers(records: Vec<endpoints::Record>) {
+    let paths = records
+        .into_iter()
+        .filter(|record| record.pod.is_none())
+        .filter_map(|record| record.netns);
+    for namespace in paths.filter_map(Namespace::at) {
+        insides::remove_rules(&namespace).await;
     }
 }
 

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use api::{PolicyMode, ProblemKind};
 
-use super::records::Records;
 use super::{Policies, lock};
 
 /// Time for a state that usually passes at once
@@ -13,6 +12,18 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Cause for a host without a report; peers keep a host for some minutes after its weaved has ended
 const NO_REPORT: &str = "its weaved is not running, or is too old; start or upgrade it";
+
+/// Time in which weaved notices that a container has ended
+const ENDING: Duration = Duration::from_secs(2);
+
+/// The problem of a host that has lost its policies with its state
+pub(super) const LOST: &str = "this host has lost them with its state, and keeps the rules that it has found until a \
+    peer sends them; to go on without a peer, run weavectl policy apply, or launch once with --network-policy=off";
+
+/// Returns the problem of a container that lacks the rules for its other interfaces
+pub(super) fn unprotected(cause: &str) -> String {
+    format!("its other interfaces are open, because weaved cannot write their rules: {cause}")
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Problems {
@@ -22,12 +33,7 @@ pub(super) struct Problems {
 
 impl Problems {
     /// Replaces the problems; `unreported` is the reason for which other hosts lack the report of this one
-    pub(super) async fn update(
-        &mut self,
-        policies: &Policies,
-        records: &Records,
-        unreported: Option<String>,
-    ) {
+    pub(super) async fn update(&mut self, policies: &Policies, unreported: Option<String>) {
         let (parts, in_force) = (&policies.0.parts, policies.in_force());
         let mut found: Vec<(String, String, Duration)> = Vec::new();
         let mut add = |subject: &str, message, patience| found.push((subject.to_owned(), message, patience));
@@ -38,6 +44,17 @@ impl Problems {
             .or(unreported)
         {
             add("policies", message, Duration::ZERO);
+        }
+        if in_force.is_lost {
+            add("policies", LOST.to_owned(), Duration::ZERO);
+        }
+        for (subject, message) in policies.0.unconfirmed.borrow().problems() {
+            add(&subject, message, Duration::ZERO);
+        }
+        for (address, cause) in &in_force.unprotected {
+            if let Some(workload) = in_force.world.workloads.get(address) {
+                add(&workload.name, unprotected(cause), ENDING);
+            }
         }
         if in_force.snapshot.is_full {
             let text = "they exceed the limits of this host, which has refused some; delete policies";
@@ -78,7 +95,11 @@ impl Problems {
             .iter()
             .filter(|peer| is_needed && **peer != parts.name)
         {
-            match records.reports.get(peer).map(|report| report.fault.as_deref()) {
+            match in_force
+                .reports
+                .get(peer)
+                .map(|report| report.summary.fault.as_deref())
+            {
                 Some(None) => {}
                 Some(Some(fault)) => {
                     failing.push((*peer, &fault[..fault.floor_char_boundary(512)], Duration::ZERO))

@@ -2,20 +2,30 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Instant;
 
 use model::PeerName;
-use policy::{HostReport, Policies, Policy, Record, Snapshot, Subject};
+use policy::{FullReport, Policies, Policy, Record, Snapshot, Subject};
 use store::{Slot, Store};
+
+use super::events::Change;
 
 #[derive(Debug, Default)]
 pub(super) struct Records {
     known: BTreeMap<Subject, Arc<Record>>,
     pub(super) policies: Arc<Policies>,
-    pub(super) reports: BTreeMap<PeerName, Arc<HostReport>>,
+    pub(super) reports: BTreeMap<PeerName, Arc<FullReport>>,
+    /// Changes of policies that wait for their event
+    pub(super) changes: Vec<Change>,
     is_started: bool,
 }
 
 impl Records {
+    /// Returns true if a policy of the network exists, or was deleted
+    pub(super) fn has_history(&self) -> bool {
+        matches!(self.known.keys().next(), Some(Subject::Policy(_)))
+    }
+
     /// Follows the changes since the last snapshot
     pub(super) fn update(&mut self, snapshot: &Snapshot, store: &Store) {
         let before = std::mem::replace(&mut self.known, snapshot.records.clone());
@@ -28,7 +38,7 @@ impl Records {
             .filter(|(subject, record)| before.get(subject) != Some(record));
         let changes = gone
             .map(|subject| (subject, None))
-            .chain(new.map(|(subject, it)| (subject, Some(&**it))));
+            .chain(new.map(|(subject, it)| (subject, Some(it))));
         let mut entries = Vec::new();
         for (subject, record) in changes {
             let body = record
@@ -36,6 +46,13 @@ impl Records {
                 .filter(|body| !body.is_empty());
             let key = match subject {
                 Subject::Policy(name) => {
+                    let earlier = before.get(subject).map_or("", |earlier| &earlier.body);
+                    let is_change = |record: &&Arc<Record>| self.is_started && record.body != earlier;
+                    self.changes.extend(record.filter(is_change).map(|record| Change {
+                        record: Arc::clone(record),
+                        replaces: !earlier.is_empty(),
+                        since: Instant::now(),
+                    }));
                     let policy =
                         body.map(|body| Policy::new(&serde_json::from_str(body).unwrap_or_default()));
                     set(Arc::make_mut(&mut self.policies), name, policy);
@@ -50,7 +67,7 @@ impl Records {
                     peer.to_string()
                 }
             };
-            entries.push((key, record));
+            entries.push((key, record.map(Arc::as_ref)));
         }
         if !std::mem::replace(&mut self.is_started, true) && !entries.is_empty() {
             // Most of the first snapshot comes from the disk.

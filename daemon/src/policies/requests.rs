@@ -1,5 +1,7 @@
 //! Requests about policies: of the API, and of other hosts.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
@@ -15,13 +17,36 @@ use crate::driver::control_task::durable;
 use crate::peer_calls::{self, AwaitedRecord, Call};
 
 /// Time for which a change waits for the other hosts
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time after which a host is asked again; it ignores queries above a rate
 const REPEAT: Duration = Duration::from_secs(1);
 
 /// Number of hosts that are asked at a time
-const AT_ONCE: usize = 32;
+pub(super) const AT_ONCE: usize = 32;
+
+/// Reason for which a record is not in force on a host
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Lapse {
+    /// The host may still have its earlier rules
+    Silent,
+    Fault(String),
+}
+
+impl Lapse {
+    /// Returns the hosts that have not answered
+    pub(super) fn silent(lapses: Vec<(PeerName, Self)>) -> Vec<PeerName> {
+        let silent = lapses.into_iter().filter(|(_host, lapse)| *lapse == Self::Silent);
+        silent.map(|(host, _lapse)| host).collect()
+    }
+
+    fn cause(self) -> String {
+        match self {
+            Self::Silent => "it has not confirmed the change in time".to_owned(),
+            Self::Fault(fault) => fault,
+        }
+    }
+}
 
 impl Policies {
     /// Returns all policies
@@ -63,6 +88,7 @@ impl Policies {
     /// Changes policies; returns when they are stored, and in force on the hosts that answer
     pub(crate) async fn change(&self, request: PoliciesRequest) -> Result<PoliciesChanged, ApiError> {
         let parts = &self.0.parts;
+        let before = parts.snapshots.borrow().clone();
         let (outcomes, records): (Vec<_>, Vec<_>) = parts
             .control
             .change_policies(request.changes)
@@ -86,9 +112,14 @@ impl Policies {
             .filter(|peer| **peer != parts.name);
         let others: Vec<PeerName> = others.copied().collect();
         let mut faults = Vec::from_iter(self.fault(&in_force).map(|fault| (parts.name, fault)));
+        let directory = parts.control.directory().await?;
+        let is_absent = |peer: &PeerName| *peer != parts.name && !others.contains(peer);
+        let mut missing: BTreeSet<PeerName> = directory.remembered().filter(is_absent).collect();
         // Records are sent in the order of their subjects.
         if let Some(last) = records.iter().max_by_key(|record| &record.subject) {
-            faults.extend(self.await_hosts(&others, last, CHANGE_TIMEOUT).await);
+            let lapses = self.await_hosts(&others, last, CHANGE_TIMEOUT).await;
+            missing.extend(Lapse::silent(lapses.clone()));
+            faults.extend(lapses.into_iter().map(|(peer, lapse)| (peer, lapse.cause())));
         }
         for subject in in_force.snapshot.records.keys() {
             if let Subject::Host(peer) = subject
@@ -97,9 +128,14 @@ impl Policies {
             {
                 let fault = "it is not reachable, and keeps its policies until it returns";
                 faults.push((*peer, fault.to_owned()));
+                missing.insert(*peer);
             }
         }
-        let directory = parts.control.directory().await?;
+        if let Some(written) = self.miss_changes(records.iter().map(Arc::as_ref), &before, &missing) {
+            durable(written).await?;
+        }
+        // The hosts have sent their reports before their answers, and the next request may count their containers.
+        self.round().await;
         let warning = |(peer, fault)| format!("{}: {fault}", directory.peer(peer).nickname);
         Ok(PoliciesChanged {
             outcomes,
@@ -127,7 +163,7 @@ impl Policies {
         hosts: &[PeerName],
         record: &Record,
         limit: Duration,
-    ) -> Vec<(PeerName, String)> {
+    ) -> Vec<(PeerName, Lapse)> {
         let query = Call::AwaitPolicies(AwaitedRecord {
             subject: record.subject.clone(),
             version: record.version,
@@ -150,13 +186,13 @@ impl Policies {
                 let answer = answer.ok().and_then(Result::ok);
                 let answer = answer.map(|json| peer_calls::decode::<Option<String>>(&json));
                 let fault = match answer {
-                    Some(Ok(fault)) => fault,
-                    Some(Err(error)) if error.kind == ErrorKind::BadInput => {
-                        Some("its weaved is too old to enforce policies; upgrade it".to_owned())
-                    }
-                    Some(Err(_)) | None => Some("it has not confirmed the change in time".to_owned()),
+                    Some(Ok(fault)) => fault.map(Lapse::Fault),
+                    Some(Err(error)) if error.kind == ErrorKind::BadInput => Some(Lapse::Fault(
+                        "its weaved is too old to enforce policies; upgrade it".to_owned(),
+                    )),
+                    Some(Err(_)) | None => Some(Lapse::Silent),
                 };
-                fault.map(|fault| (peer, fault))
+                fault.map(|lapse| (peer, lapse))
             }
         };
         let answers: Vec<_> = stream::iter(hosts.to_vec())

@@ -158,6 +158,13 @@ fn router(app: App) -> Router {
         UPDATE_CLUSTER => |app, update| app.reporter.policies.update_cluster(update).await,
         POLICY_VERDICT => |app, request| app.tracer.verdict(request).await,
         DENIALS => |app, ()| Ok(app.reporter.policies.denials()),
+        POLICY_EVENTS => |app, ()| Ok(app.reporter.policies.events()),
+        POLICY_GAPS => |app, ()| app.reporter.policies.gaps().await,
+        EXPLAIN_POLICIES => |app, request| {
+            let attempt = app.tracer.verdict(request).await?.attempt;
+            app.reporter.policies.explain(attempt).await
+        },
+        PREVIEW_POLICIES => |app, request| app.reporter.policies.preview(request).await,
 
         NAMES => |app, ()| app.names().await,
         ADD_NAMES => |app, request| app.add_names(request).await,

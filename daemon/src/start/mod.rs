@@ -71,6 +71,16 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
 
     let (inputs, input_queue) = mpsc::channel(INPUT_QUEUE);
     let mut stored_policies = policies::Stored::read(&resources.store)?;
+    let repairs = Repairs::default();
+    let tables = Tables::new(options.datapath.clone(), repairs.clone());
+    let policy_tables = PolicyTables::new(tables.clone());
+    // The packet filter must keep its rules for a bridge that the previous run has filtered.
+    policy_tables.filters_own_bridge(&resources.links).await;
+    if options.network_policy == NetworkPolicy::Enforce {
+        stored_policies
+            .compare_with_kernel(&policy_tables, &resources.links)
+            .await;
+    }
     let config = DatapathConfig {
         awaits_policies: options.network_policy == NetworkPolicy::Enforce && stored_policies.has_policies(),
         ..datapath_config(options, &resources, plane.config())
@@ -95,8 +105,6 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let (requests, request_queue) = mpsc::channel(REQUEST_QUEUE);
     let pool = resources.pool;
     let client = ControlClient::new(requests, pool.map(|pool| pool.default_subnet));
-    let repairs = Repairs::default();
-    let tables = Tables::new(options.datapath.clone(), repairs.clone());
     let (records, endpoints) = watch::channel(Arc::default());
     let (snapshot, snapshots) = watch::channel(policy::Snapshot::default());
     let parts = policies::Parts {
@@ -105,11 +113,14 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
             NetworkPolicy::Audit => PolicyMode::Audit,
             NetworkPolicy::Off => PolicyMode::Off,
         },
+        passes_multicast: options.policy_allow_multicast,
+        exempt: options.policy_exempt.clone(),
         name: plane.config().name,
+        links: resources.links.clone(),
         store: Arc::clone(&resources.store),
         control: client.clone(),
         datapath: datapath.clone(),
-        tables: PolicyTables::new(tables.clone()),
+        tables: policy_tables,
         repairs: repairs.clone(),
         snapshots,
         endpoints: endpoints.clone(),
@@ -134,6 +145,10 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     containers
         .repairs
         .set_problem(ProblemKind::KernelPath, "no kernel path", no_kernel_path);
+    policies.set_host(policies::HostParts {
+        device: containers.host_leg.device().clone(),
+        dns_listeners: containers.dns_listeners.clone(),
+    });
     containers.restore(&mut plane, now).await?;
     let packet_filter = containers.packet_filter(options, &datapath).await;
     let (zone, zones) = watch::channel(Zone::new(options.dns.dns_domain.clone()));

@@ -44,6 +44,10 @@ pub struct Enforcement {
     pub closes_host: bool,
     /// Takes forbidden connections, at a limited rate
     pub denials: Option<tokio::sync::mpsc::Sender<api::Attempt>>,
+    /// The other rules; their plan is not read
+    pub rulebook: Arc<policy::Rulebook>,
+    /// Takes refused frames, and segments of unknown connections
+    pub notices: Option<tokio::sync::mpsc::Sender<policy::Notice>>,
 }
 
 /// Numbers of the packets that a switch has refused for policies

@@ -84,6 +84,8 @@ impl Slot {
     pub const CLUSTER: Self = Self("cluster");
     /// `u64`: a time at which these were current, in milliseconds of Unix time
     pub const CLUSTER_CURRENT: Self = Self("cluster-current");
+    /// Changes of policies and of containers that other hosts have not confirmed
+    pub const UNCONFIRMED: Self = Self("unconfirmed");
     /// Map: the labels that administrators have given to containers, by the runtime and id of each
     pub const LABELS: Self = Self("labels");
     /// `bool`: weave-docker has reported its health, and is expected to do so again

@@ -214,11 +214,11 @@ async fn renames_container_unless_client_chose_the_name() {
     assert_eq!(watcher.cache.renamed(&"c4".parse().unwrap()), None);
 }
 
-/// Returns action, container and name of the next request to weaved that is not about labels
+/// Returns action, container and name of the next request to weaved about a name
 async fn next_name(weaved: &mut mpsc::UnboundedReceiver<(String, Value)>) -> [String; 3] {
     let (path, request) = loop {
         let next = in_time("request to weaved", weaved.recv()).await.unwrap();
-        if next.0 != routes::CHANGE_LABELS.path {
+        if next.0.starts_with("/v1/names/") {
             break next;
         }
     };

@@ -79,7 +79,7 @@ impl Switch {
     /// Follows a packet between the first addresses of two stations through the stages
     fn walk(&self, key: &FlowKey) -> Vec<(Ufid, Vec<Action>)> {
         let address_of = |mac| match self.state.macs.place(mac)? {
-            Place::Port(port) => self.state.enforced_guard(port)?.addresses.first().copied(),
+            Place::Port(port) => self.state.guard(port)?.addresses.first().copied(),
             Place::Peer(_) => None,
         };
         let mut packet = Pattern::from(key);

@@ -2,17 +2,18 @@
 //!
 //! Packets that pass the host are judged by its nftables, which know the real server of a Service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use api::Attempt;
+use model::Mac;
 use openvswitch_sys::uapi::{
     ETH_P_8021AD, ETH_P_8021Q, ETH_P_ARP, ETH_P_IP, OVS_CS_F_INVALID, OVS_CS_F_NEW, OVS_CS_F_RELATED,
     OVS_CS_F_REPLY_DIR,
 };
 use openvswitch_sys::{Check, FlowKey, PortNo, Stage, Tracked};
-use policy::flow::{self, FIRST_EPHEMERAL_PORT};
-use policy::{Guard, Kind};
+use policy::{FrameFault, Given, Guard, Kind, flow};
 
 use super::Place;
 use super::decide::State;
@@ -26,6 +27,19 @@ pub struct Guards {
     pub audits: bool,
     /// The host cannot judge packets, so isolated containers exchange none with it
     pub closes_host: bool,
+    /// Ports of containers that may use [foreign sources](policy::Sources::Foreign)
+    pub foreign: BTreeSet<PortNo>,
+    /// The addresses of the network, for these ports and for multicast
+    pub given: Arc<Given>,
+    /// Isolated containers receive all multicast
+    pub passes_multicast: bool,
+}
+
+impl Guards {
+    /// Returns true if a container may receive an IPv4 packet for a group
+    pub(super) fn hears(&self, guard: &Guard, packet: Attempt) -> bool {
+        self.passes_multicast && packet.to.is_multicast() || guard.hears_group(packet, &self.given)
+    }
 }
 
 /// Verdict on a packet of a connection
@@ -35,6 +49,8 @@ pub(super) struct Judged {
     pub(super) denial: Option<Attempt>,
     /// Numbers of the leading bits of the source and the destination port that the verdict depends on
     pub(super) port_bits: [u8; 2],
+    /// conntrack does not know which end is the server, and an end is isolated
+    pub(super) is_unseen: bool,
 }
 
 impl State {
@@ -43,19 +59,73 @@ impl State {
         self.guards.as_ref().filter(|guards| !guards.audits)
     }
 
-    pub(super) fn enforced_guard(&self, port: PortNo) -> Option<&Guard> {
-        self.enforced()?.ports.get(&port).map(Arc::as_ref)
+    /// Returns the guard of a port, also in an audit
+    pub(super) fn guard(&self, port: PortNo) -> Option<&Guard> {
+        self.guards.as_ref()?.ports.get(&port).map(Arc::as_ref)
     }
 
-    /// Returns true if a port loses the frames that no policy can allow
+    /// Returns the addresses of the network, if the container at a port may use foreign ones
+    pub(super) fn foreign(&self, port: PortNo) -> Option<&Given> {
+        let guards = self.guards.as_ref()?;
+        guards.foreign.contains(&port).then_some(&*guards.given)
+    }
+
+    /// Returns true if a port must not have the frames that no policy can allow
     pub(super) fn is_isolated(&self, port: PortNo) -> bool {
-        self.enforced_guard(port).is_some_and(Guard::is_isolated)
+        self.guard(port).is_some_and(Guard::is_isolated)
     }
 
-    /// Returns true if the frames of a key come from a container with another MAC address, or have its tag
+    /// Returns true if the container at a port may use a MAC address
+    pub(super) fn may_use(&self, port: PortNo, mac: Mac) -> bool {
+        self.guard(port).is_none_or(|guard| guard.mac == mac)
+            || self.foreign(port).is_some_and(|given| given.spares_mac(mac))
+    }
+
+    /// Returns the fault of the frames of a key that come from a container with another MAC address, or have its tag
+    pub(super) fn frame_fault(&self, key: &FlowKey) -> Option<FrameFault> {
+        self.guard(key.in_port)?;
+        if !self.may_use(key.in_port, key.src) {
+            return Some(FrameFault::SourceMac(key.src));
+        }
+        (self.kind(key) == Kind::Tagged).then_some(FrameFault::Tagged)
+    }
+
+    /// Returns true if the policies drop the frames of a key for such a fault
     pub(super) fn has_forged_frame(&self, key: &FlowKey) -> bool {
-        let sender = self.enforced_guard(key.in_port);
-        sender.is_some_and(|sender| key.src != sender.mac || self.kind(key) == Kind::Tagged)
+        self.enforced().is_some() && self.frame_fault(key).is_some()
+    }
+
+    /// Returns the fault of ARP from a port with this sender
+    pub(super) fn arp_fault(&self, port: PortNo, mac: Mac, address: Ipv4Addr) -> Option<FrameFault> {
+        let guard = self.guard(port)?;
+        if !self.may_use(port, mac) {
+            return Some(FrameFault::SourceMac(mac));
+        }
+        let is_spared = |given: &Given| !given.addresses.contains(&address);
+        // A probe for a duplicate address has no sender.
+        let is_allowed = address.is_unspecified()
+            || guard.addresses.contains(&address)
+            || self.foreign(port).is_some_and(is_spared);
+        (!is_allowed).then_some(FrameFault::SourceAddress(address, None))
+    }
+
+    /// Returns the fault of IPv4 from a port with this source and destination
+    pub(super) fn source_fault(&self, port: PortNo, [from, to]: [Ipv4Addr; 2]) -> Option<FrameFault> {
+        let is_allowed = self.guard(port)?.addresses.contains(&from)
+            || self
+                .foreign(port)
+                .is_some_and(|given| given.spares_packet(from, to));
+        (!is_allowed).then_some(FrameFault::SourceAddress(from, Some(to)))
+    }
+
+    /// Returns true if the container at a port may receive IPv4 with this source and destination
+    ///
+    /// The rules of an isolated sender have judged the destination, so its packet must not reach the holder of another.
+    pub(super) fn accepts(&self, port: PortNo, [from, to]: [Ipv4Addr; 2]) -> bool {
+        self.guard(port).is_none_or(|guard| guard.addresses.contains(&to))
+            || self
+                .foreign(port)
+                .is_some_and(|given| !given.isolated.contains(&from))
     }
 
     /// Returns false if the policies drop the frames of a key; otherwise removes the ports that must get no copy
@@ -66,84 +136,100 @@ impl State {
             return true;
         };
         let kind = self.kind(key);
+        let check = match key.stage {
+            Stage::Checked(check) => Some(check),
+            Stage::Only | Stage::First(_) | Stage::Delivery { .. } => None,
+        };
+        let to_group = match check {
+            Some(Check::Connection(packet)) if key.dst.is_group() => Some(first_packet(packet)),
+            Some(_) | None => None,
+        };
         let receiver = self.receiving_port(key);
         let is_from_host = self.is_host(key.in_port);
         let is_for_host = receiver.is_some_and(|port| self.is_host(port));
         let is_closed = |guard: &Guard| guards.closes_host && kind == Kind::Ipv4 && guard.is_isolated();
-        let may_send = |guard: &Guard| guard.may_send(kind, key.dst) && !(is_for_host && is_closed(guard));
-        if self.has_forged_frame(key) || !self.enforced_guard(key.in_port).is_none_or(may_send) {
+        let may_send = |guard: &Guard| {
+            to_group.map_or_else(
+                || guard.may_send(kind, key.dst),
+                |packet| guard.sends_to_group(packet),
+            ) && !(is_for_host && is_closed(guard))
+        };
+        if self.has_forged_frame(key) || !self.guard(key.in_port).is_none_or(may_send) {
             return false;
         }
         ports.retain(|port| {
-            self.enforced_guard(*port).is_none_or(|guard| {
-                // A flood to an unknown station would pass the rules of its receiver by.
-                let is_addressed = key.dst.is_group() || receiver == Some(*port);
-                is_addressed && guard.may_receive(kind, key.dst) && !(is_from_host && is_closed(guard))
+            self.guard(*port).is_none_or(|guard| {
+                let may_receive = match to_group {
+                    Some(packet) => guards.hears(guard, packet),
+                    None if key.dst.is_group() => guard.may_receive(kind, key.dst),
+                    None if receiver == Some(*port) => {
+                        self.may_use(*port, key.dst) && guard.may_receive(kind, guard.mac)
+                    }
+                    // A flood to an unknown station would pass the rules of its receiver by.
+                    None => self.foreign(*port).is_some_and(|given| given.spares_mac(key.dst)),
+                };
+                may_receive && !(is_from_host && is_closed(guard))
             })
         });
-        let Stage::Checked(check) = key.stage else {
-            return true;
-        };
-        if self.is_forged(key, check) {
-            return false;
-        }
         match check {
-            Check::Connection(packet) if !key.dst.is_group() && !is_from_host && !is_for_host => {
-                let [_source, destination] = packet.addresses;
-                let guard = receiver.and_then(|port| self.enforced_guard(port));
-                guard.is_none_or(|guard| guard.addresses.contains(&destination))
+            None => true,
+            Some(Check::Arp(mac, address)) => self.arp_fault(key.in_port, mac, address).is_none(),
+            Some(Check::Source(from)) => self.source_fault(key.in_port, [from, from]).is_none(),
+            Some(Check::Connection(packet)) if self.source_fault(key.in_port, packet.addresses).is_some() => {
+                false
+            }
+            Some(Check::Connection(_)) if key.dst.is_group() || is_from_host || is_for_host => true,
+            Some(Check::Connection(packet)) => {
+                receiver.is_none_or(|port| self.accepts(port, packet.addresses))
                     && self.judge(key, packet).passes
             }
-            Check::Connection(_) | Check::Arp(..) | Check::Source(_) => true,
         }
     }
 
     /// Judges a packet by the rules of those of its ends that are on this host
     pub(super) fn judge(&self, key: &FlowKey, packet: Tracked) -> Judged {
+        let unreported = |passes, port_bits, is_unseen| Judged {
+            passes,
+            denial: None,
+            port_bits,
+            is_unseen,
+        };
         if packet.is(OVS_CS_F_RELATED) && packet.protocol == Attempt::ICMP {
-            return Judged {
-                passes: true,
-                denial: None,
-                port_bits: [0; 2],
-            };
+            return unreported(true, [0; 2], false);
         }
-        let guard = |port: PortNo| self.guards.as_ref()?.ports.get(&port).map(Arc::as_ref);
-        let sender = guard(key.in_port);
-        let receiver = self.receiving_port(key).and_then(guard);
-        let [source, destination] = packet.addresses;
-        let [source_port, destination_port] = packet.ports.map(|port| port.first());
-        // In a connection that is older than conntrack, only the ports tell which end is the server.
-        let has_ports_of_reply =
-            source_port < FIRST_EPHEMERAL_PORT && destination_port >= FIRST_EPHEMERAL_PORT;
-        let is_from_server = packet.is(OVS_CS_F_REPLY_DIR) || packet.is_midstream && has_ports_of_reply;
-        let attempt = |from, to, port| Attempt {
-            from,
-            to,
-            protocol: packet.protocol,
-            port,
+        let sender = self.guard(key.in_port);
+        let receiver = self.receiving_port(key).and_then(|port| self.guard(port));
+        let is_enforced = self.enforced().is_some();
+        if packet.is_midstream && [sender, receiver].into_iter().flatten().any(Guard::is_isolated) {
+            return unreported(!is_enforced, [16; 2], true);
+        }
+        let is_from_server = packet.is(OVS_CS_F_REPLY_DIR);
+        let sent = first_packet(packet);
+        let reply = Attempt {
+            from: sent.to,
+            to: sent.from,
+            port: packet.ports[0].first(),
+            ..sent
         };
         let (client, server, attempt) = match is_from_server {
-            true => (receiver, sender, attempt(destination, source, source_port)),
-            false => (sender, receiver, attempt(source, destination, destination_port)),
+            true => (receiver, sender, reply),
+            false => (sender, receiver, sent),
         };
         let verdict = flow::judge(client, server, attempt);
-        // The highest bit of both ports has decided the direction of such a packet.
-        let client_bits = u8::from(packet.is_midstream);
-        let server_bits = verdict.port_bits.max(client_bits);
-        let is_enforced = self.enforced().is_some();
         let is_new = packet.is(OVS_CS_F_NEW) && !packet.is(OVS_CS_F_INVALID) && !is_from_server;
         Judged {
             passes: verdict.allows || !is_enforced,
             // An audit reports a connection once.
             denial: (!verdict.allows && (is_new || is_enforced)).then_some(attempt),
             port_bits: match is_from_server {
-                true => [server_bits, client_bits],
-                false => [client_bits, server_bits],
+                true => [verdict.port_bits, 0],
+                false => [0, verdict.port_bits],
             },
+            is_unseen: false,
         }
     }
 
-    fn receiving_port(&self, key: &FlowKey) -> Option<PortNo> {
+    pub(super) fn receiving_port(&self, key: &FlowKey) -> Option<PortNo> {
         match self.macs.place(key.dst)? {
             Place::Port(port) => Some(port),
             Place::Peer(_) => None,
@@ -159,21 +245,15 @@ impl State {
             Some(_) | None => Kind::Other,
         }
     }
+}
 
-    fn is_forged(&self, key: &FlowKey, check: Check) -> bool {
-        let Some(sender) = self.enforced_guard(key.in_port) else {
-            return false;
-        };
-        match check {
-            // A probe for a duplicate address has no sender.
-            Check::Arp(mac, address) => {
-                mac != sender.mac || !(address.is_unspecified() || sender.addresses.contains(&address))
-            }
-            Check::Source(address)
-            | Check::Connection(Tracked {
-                addresses: [address, _],
-                ..
-            }) => !sender.addresses.contains(&address),
-        }
+/// Returns a packet as the first one of a connection
+fn first_packet(packet: Tracked) -> Attempt {
+    let [from, to] = packet.addresses;
+    Attempt {
+        from,
+        to,
+        protocol: packet.protocol,
+        port: packet.ports[1].first(),
     }
 }

@@ -50,8 +50,14 @@ impl Switch {
         let mut planned = self.state.plan(packet)?;
         let ufid = planned.pattern.ufid();
         let installed_at = self.flows.get(&ufid).map(|flow| flow.put);
+        if let Some((port, fault)) = planned.refusal {
+            self.report_frame(port, fault);
+        }
         match planned.finding {
-            Some(Finding::Forged) => self.count_forged(packet, now)?,
+            Some(Finding::Forged) => self.charge(Source::UnknownSources(owner), now)?,
+            Some(Finding::Unseen(from, to)) if self.report_unseen([from, to], owner, now) => {
+                planned.life = Life::Never
+            }
             // A forbidden packet gets a flow only above the rate of reports.
             Some(Finding::Denied(attempt)) if self.report_denial(attempt, owner, now) => {
                 planned.life = Life::Never
@@ -63,7 +69,10 @@ impl Switch {
             Some(Finding::UnknownDestination) if installed_at.is_none() => {
                 self.charge_for(Source::UnknownDestinations(owner), packet.dst(), now)?;
             }
-            Some(Finding::Denied(_) | Finding::Multicast | Finding::UnknownDestination) | None => {}
+            Some(
+                Finding::Denied(_) | Finding::Unseen(..) | Finding::Multicast | Finding::UnknownDestination,
+            )
+            | None => {}
         }
         let verdict = Verdict {
             further: std::mem::take(&mut planned.further),
@@ -113,19 +122,6 @@ impl Switch {
         }
         self.learn(key.src, ingress.place, now);
         Ok(())
-    }
-
-    fn count_forged(&mut self, packet: &Pattern, now: Instant) -> Result<(), DropReason> {
-        let port = pair_key(packet).in_port;
-        // An interface that is being attached has no addresses yet.
-        if self
-            .state
-            .enforced_guard(port)
-            .is_some_and(|guard| guard.mac != Mac::ZERO)
-        {
-            bump(&mut self.refusals.forged);
-        }
-        self.charge(Source::UnknownSources(Place::Port(port)), now)
     }
 
     fn charge(&mut self, account: Source, now: Instant) -> Result<(), DropReason> {

@@ -1,15 +1,17 @@
 //! Changes of network policies, and the reports of forbidden packets.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddrV4;
 use std::time::Instant;
 
 use api::Attempt;
-use model::bump;
-use openvswitch_sys::PortNo;
+use model::{Mac, bump};
+use openvswitch_sys::{Pattern, PortNo};
+use policy::FrameFault;
 
 use super::gate::Guards;
 use super::limit::Source;
-use super::stages::{Rules, Stage, is_flood};
+use super::stages::{Life, Rules, Stage, is_flood};
 use super::{Place, Switch};
 
 /// Maximum number of denials that wait to be taken
@@ -24,6 +26,10 @@ pub struct Refusals {
     pub forged: u64,
     /// Some of these connections, since the last [`Switch::take_denials`]
     denials: Vec<Attempt>,
+    /// Some of the frames that have not passed a port, since the last [`Switch::take_refused_frames`]
+    frames: Vec<(PortNo, FrameFault)>,
+    /// Some of the segments of unknown connections, since the last [`Switch::take_unseen`]
+    unseen: Vec<[SocketAddrV4; 2]>,
 }
 
 impl Switch {
@@ -47,8 +53,30 @@ impl Switch {
         match (&old_guards, &self.state.guards) {
             (Some(old), Some(new)) if (old.audits, old.closes_host) == (new.audits, new.closes_host) => {
                 let ports = self.state.ports.keys().copied();
-                let changed = ports.filter(|port| old.ports.get(port) != new.ports.get(port));
-                self.guards_changed(&changed.collect(), &old_rules, now);
+                let changed = ports.filter(|port| {
+                    old.ports.get(port) != new.ports.get(port)
+                        || old.foreign.contains(port) != new.foreign.contains(port)
+                });
+                let mut changed: BTreeSet<PortNo> = changed.collect();
+                if old.given != new.given {
+                    // The flows that exist ahead for the own MAC address of a container do not depend on these.
+                    let has_foreign_mac = |port: &&PortNo| {
+                        let own = new.ports.get(port).map(|guard| guard.mac);
+                        self.state
+                            .macs
+                            .at(Place::Port(**port))
+                            .any(|mac| Some(mac) != own)
+                    };
+                    changed.extend(new.foreign.iter().filter(has_foreign_mac));
+                    let may_be_foreign = |pattern: &Pattern| {
+                        matches!(Stage::of(pattern), Some(Stage::Source | Stage::Destination(_)))
+                    };
+                    let on_demand = self
+                        .flows
+                        .select(|flow| flow.life != Life::Ahead && may_be_foreign(&flow.pattern));
+                    on_demand.into_iter().for_each(|ufid| self.revalidate(ufid, now));
+                }
+                self.guards_changed(&changed, &old_rules, now);
             }
             (Some(_) | None, _) => self.reconcile_all(now),
         }
@@ -62,6 +90,38 @@ impl Switch {
     /// Returns the forbidden connections since the last call
     pub fn take_denials(&mut self) -> Vec<Attempt> {
         std::mem::take(&mut self.refusals.denials)
+    }
+
+    /// Returns the frames that have not passed the port of a container since the last call, or would not have
+    pub fn take_refused_frames(&mut self) -> Vec<(PortNo, FrameFault)> {
+        std::mem::take(&mut self.refusals.frames)
+    }
+
+    /// Returns the sources and destinations of the segments for which conntrack has had no connection
+    pub fn take_unseen(&mut self) -> Vec<[SocketAddrV4; 2]> {
+        std::mem::take(&mut self.refusals.unseen)
+    }
+
+    pub(super) fn report_frame(&mut self, port: PortNo, fault: FrameFault) {
+        // An interface that is being attached has no addresses yet.
+        if self.state.guard(port).is_none_or(|guard| guard.mac == Mac::ZERO) {
+            return;
+        }
+        if fault.is_forgery() {
+            bump(&mut self.refusals.forged);
+        }
+        if self.refusals.frames.len() < MAX_DENIALS {
+            self.refusals.frames.push((port, fault));
+        }
+    }
+
+    /// Returns false if the sender of the segment is above the rate of reports
+    pub(super) fn report_unseen(&mut self, ends: [SocketAddrV4; 2], owner: Place, now: Instant) -> bool {
+        let is_reported = self.limits.take(Source::Denials(owner), now);
+        if is_reported && self.refusals.unseen.len() < MAX_DENIALS {
+            self.refusals.unseen.push(ends);
+        }
+        is_reported
     }
 
     /// Counts a forbidden packet; returns false if its sender is above the rate of reports

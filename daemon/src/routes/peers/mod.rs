@@ -96,6 +96,9 @@ impl App {
                 to_json(all.map(|all| container_pages::page(all, after.as_ref())))
             }
             Ok(Call::AwaitPolicies(record)) => to_json(self.reporter.policies.await_record(record).await),
+            Ok(Call::Forgeries) => to_json(Ok(self.reporter.policies.forgeries())),
+            Ok(Call::Inventory { keys }) => to_json(Ok(self.reporter.policies.inventory(keys).await)),
+            Ok(Call::BaseOfPolicy { policy }) => to_json(Ok(self.reporter.policies.base_of(&policy))),
             Ok(Call::Status) => to_json(self.reporter.peer_status().await),
             Err(_of_another_part) => match self.tracer.answer(call).await {
                 Some(answer) => answer,

@@ -31,7 +31,7 @@ impl State {
                 samples.extend(self.expected_way(peer).map(from));
             }
             Some(Place::Port(port)) => {
-                let guard = self.enforced_guard(port);
+                let guard = self.guard(port);
                 let addresses = guard.iter().flat_map(|guard| &guard.addresses);
                 for address in addresses.chain([&Ipv4Addr::UNSPECIFIED]) {
                     let sent = from(Way::of_port(port));

@@ -11,7 +11,6 @@
 use openvswitch_sys::check::{DIRECT_MARK, SYN};
 use openvswitch_sys::uapi::{ETH_P_IP, OVS_CS_F_NEW, OVS_CS_F_REPLY_DIR, OVS_CS_F_SRC_NAT};
 use openvswitch_sys::{Action, Masked, Pattern, PortNo};
-use policy::flow::FIRST_EPHEMERAL_PORT;
 
 use super::{Exit, Lane, Life, Planned, Stage};
 use crate::DropReason;
@@ -79,7 +78,7 @@ impl State {
         })
     }
 
-    /// A connection that is older than conntrack must not enter it with the server as its client
+    /// Only its first segment tells who the client of a connection is, so no later one enters it into conntrack
     fn new_connection_flow(
         &self,
         mut pattern: Pattern,
@@ -97,18 +96,11 @@ impl State {
         }
         let protocol = packet.protocol.value();
         pattern.protocol = Masked::exact(protocol);
-        let is_high = |field: &mut Masked<u16>, port: Masked<u16>| {
-            *field = port.widened(FIRST_EPHEMERAL_PORT);
-            field.value() != 0
-        };
         if protocol == TCP {
             pattern.tcp_flags = packet.tcp_flags.widened(SYN);
         }
-        let is_from_server = protocol == TCP
-            && pattern.tcp_flags.value() == 0
-            && !is_high(&mut pattern.src_port, packet.src_port)
-            && is_high(&mut pattern.dst_port, packet.dst_port);
-        let actions = match (is_from_server, exit) {
+        let is_midstream = protocol == TCP && pattern.tcp_flags.value() == 0;
+        let actions = match (is_midstream, exit) {
             (false, _) => committing,
             (true, Exit::Judged) => vec![Stage::Refused.step()],
             (true, Exit::Any | Exit::Port(_)) => vec![onward],
@@ -130,12 +122,10 @@ pub(super) fn finish_samples(exit: Exit) -> Vec<Pattern> {
         packet.ct_mark = Masked::exact(mark);
         packet
     };
-    let new = |protocol, flags, src_port, dst_port| {
+    let new = |protocol, flags| {
         let mut packet = sample(OVS_CS_F_NEW, 0);
         packet.protocol = Masked::exact(protocol);
         packet.tcp_flags = Masked::exact(flags);
-        packet.src_port = Masked::exact(src_port);
-        packet.dst_port = Masked::exact(dst_port);
         packet
     };
     let mut samples = vec![
@@ -143,10 +133,8 @@ pub(super) fn finish_samples(exit: Exit) -> Vec<Pattern> {
         sample(OVS_CS_F_REPLY_DIR, DIRECT_MARK),
         sample(OVS_CS_F_REPLY_DIR, 0),
         sample(OVS_CS_F_REPLY_DIR | OVS_CS_F_SRC_NAT, 0),
-        new(TCP, SYN, 0, 0),
-        new(TCP, 0, FIRST_EPHEMERAL_PORT, 0),
-        new(TCP, 0, 0, FIRST_EPHEMERAL_PORT),
+        new(TCP, SYN),
     ];
-    samples.extend(USUAL_PROTOCOLS.map(|protocol| new(protocol, 0, 0, 0)));
+    samples.extend(USUAL_PROTOCOLS.map(|protocol| new(protocol, 0)));
     samples
 }

@@ -3,12 +3,12 @@
 //! It comes before conntrack, because packets for the host and for groups must not pass that: `ct` is no mere lookup.
 //! It ends a connection at its reset, before the host could revert its translation.
 
-use std::net::Ipv4Addr;
-
 use model::{Mac, ShortId};
 use openvswitch_sys::uapi::{ETH_P_ARP, ETH_P_IP};
 use openvswitch_sys::{Action, Masked, Pattern, PortNo};
+use policy::FrameFault;
 
+use super::refusals::{addresses, narrow_to_alike};
 use super::stage::from_any_peer;
 use super::{Exit, Finding, Lane, Life, Planned, Stage};
 use crate::DropReason;
@@ -20,8 +20,7 @@ impl State {
         let is_in_use = match lane {
             Lane::Cleared | Lane::Tunnel | Lane::Sleeve(_) => true,
             Lane::Open => self.tracks(),
-            Lane::Isolated => self.guards.is_some(),
-            Lane::Unjudged => self.enforced().is_some(),
+            Lane::Isolated | Lane::Unjudged => self.guards.is_some(),
         };
         if !is_in_use {
             return Ok(Planned::in_passing(vec![
@@ -78,8 +77,7 @@ impl State {
         let planned = match packet.ethertype {
             Some(ETH_P_IP) => self.tracked_flow(pattern, port, packet, self.finish(Exit::Port(port), true)),
             Some(ETH_P_ARP) => Planned::new(pattern, output, Life::Ahead),
-            Some(_) | None if self.is_isolated(port) => Planned::new(pattern, Vec::new(), Life::Short),
-            Some(_) | None => Planned::new(pattern, output, Life::Lasting),
+            Some(_) | None => self.unless_isolated(Planned::new(pattern, output, Life::Lasting), port),
         };
         self.only_to_own_address(planned, port).for_type_of(packet)
     }
@@ -96,13 +94,13 @@ impl State {
             Lane::Isolated if self.is_host(port) && closes_host => {
                 Planned::new(pattern, Vec::new(), Life::Ahead)
             }
-            Lane::Unjudged if self.is_isolated(port) => Planned::new(pattern, Vec::new(), Life::Lasting),
+            Lane::Unjudged => self.unless_isolated(Planned::new(pattern, vec![delivery], Life::Ahead), port),
             Lane::Isolated if !self.is_host(port) => self.tracked_flow(pattern, port, packet, judge_sender()),
             Lane::Open if !self.is_host(port) => {
                 let exit = if is_stranger { Exit::Any } else { Exit::Port(port) };
                 self.tracked_flow(pattern, port, packet, self.finish(exit, true))
             }
-            Lane::Cleared | Lane::Open | Lane::Isolated | Lane::Unjudged | Lane::Tunnel | Lane::Sleeve(_) => {
+            Lane::Cleared | Lane::Open | Lane::Isolated | Lane::Tunnel | Lane::Sleeve(_) => {
                 Planned::new(pattern, vec![delivery], Life::Ahead)
             }
         };
@@ -118,30 +116,47 @@ impl State {
         unless_isolated: Vec<Action>,
     ) -> Planned {
         pattern.ethertype = Some(ETH_P_IP);
-        if let Some(guard) = self.enforced_guard(port) {
-            let address = packet.ip_dst.value();
-            pattern.ip_dst = Masked::exact(address);
-            // The sender's rules have judged this address, so the packet must not reach the holder of another.
-            if !guard.addresses.contains(&Ipv4Addr::from_bits(address)) {
-                return Planned::new(pattern, Vec::new(), Life::Short).finding(Finding::UnknownDestination);
+        let mut life = Life::Ahead;
+        if let Some(guard) = self.guard(port) {
+            let [_source, destination] = addresses(packet);
+            pattern.ip_dst = Masked::exact(destination.to_bits());
+            if let Some(given) = self
+                .foreign(port)
+                .filter(|_given| !guard.addresses.contains(&destination))
+            {
+                narrow_to_alike(&mut pattern, packet, guard, given);
+                life = Life::WhileUsed;
             }
         }
         let actions = match self.rules.of_receiver(port) {
             Some(rules) => vec![Action::Conntrack, Stage::Rules(rules).step()],
             None => unless_isolated,
         };
-        Planned::new(pattern, actions, Life::Ahead)
+        let passing = Planned::new(pattern, actions, life);
+        match self.accepts(port, addresses(packet)) {
+            true => passing,
+            false => self.refusing(
+                passing.finding(Finding::UnknownDestination),
+                port,
+                FrameFault::Destination,
+            ),
+        }
     }
 
-    /// Drops the frames for a station that a guarded container had before the policies
-    fn only_to_own_address(&self, mut planned: Planned, port: PortNo) -> Planned {
-        if self
-            .enforced_guard(port)
-            .is_some_and(|guard| guard.mac != planned.pattern.dst())
-        {
-            planned.actions.clear();
+    /// Refuses the frames that no policy can allow to an isolated container
+    fn unless_isolated(&self, passing: Planned, port: PortNo) -> Planned {
+        match self.is_isolated(port) {
+            true => self.refusing(passing, port, FrameFault::ReceivedOther),
+            false => passing,
         }
-        planned
+    }
+
+    /// Refuses the frames for a station that a container had before the policies, and must not have now
+    fn only_to_own_address(&self, passing: Planned, port: PortNo) -> Planned {
+        match self.may_use(port, passing.pattern.dst()) {
+            true => passing,
+            false => self.refusing(passing, port, FrameFault::Destination),
+        }
     }
 
     /// Returns the flow from this host to a station of a peer

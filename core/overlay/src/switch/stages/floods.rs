@@ -6,10 +6,13 @@
 //! The kernel runs three recirculations at once, and puts deeper ones and their length checks into a queue of nine.
 //! So a flood has to begin in the second lookup. Only an isolated container's frame to an unknown station begins later.
 
+use api::{Attempt, PortProtocol};
 use model::Mac;
 use openvswitch_sys::uapi::{ETH_P_ARP, ETH_P_IP};
 use openvswitch_sys::{Action, Masked, Pattern, PortNo};
+use policy::{FrameFault, Guard};
 
+use super::refusals::addresses;
 use super::{Audience, Finding, Lane, Life, Planned, Stage};
 use crate::DropReason;
 use crate::forwarding::is_link_local_group;
@@ -44,6 +47,19 @@ pub(in crate::switch) fn is_flood(pattern: &Pattern) -> bool {
     }
 }
 
+/// The effect of policies on a flood
+#[derive(Debug)]
+struct Reach {
+    audience: Audience,
+    /// Ports outside the audience that also get a copy
+    further: Vec<PortNo>,
+    life: Life,
+    /// One of the ports that must get no copy
+    refusal: Option<(PortNo, FrameFault)>,
+    /// The rules of the sender forbid the packet
+    denial: Option<Attempt>,
+}
+
 impl State {
     /// Returns the flow for a frame to a group or to an unknown station
     pub(super) fn flood_flow(&self, lane: Lane, packet: &Pattern) -> Result<Planned, DropReason> {
@@ -59,11 +75,17 @@ impl State {
         if dst.is_group() && !matches!(dst.octets(), [0xff, 0xff, ..] | [0x01, 0x80, ..]) {
             pattern.dst_bits = Masked::new(dst.to_bits(), MULTICAST_PREFIX);
         }
-        let lists = self.flood_lists(lane, &from, packet);
-        let mut planned = Planned::with_lists(pattern, lists, Life::Ahead);
+        let reach = self.reach(lane, from.way.in_port, packet, &mut pattern);
+        let lists = self.flood_lists(lane, &from, dst, &reach);
+        let mut planned = Planned::with_lists(pattern, lists, reach.life);
+        planned.refusal = reach.refusal;
+        if let Some(attempt) = reach.denial {
+            planned.pattern.ethertype = Some(ETH_P_IP);
+            return Ok(planned.at_most(Life::Short).finding(Finding::Denied(attempt)));
+        }
         if matches!(lane, Lane::Open | Lane::Isolated) {
             planned.pattern.ethertype = Some(ETH_P_IP);
-        } else if self.enforced().is_some() {
+        } else if self.guards.is_some() {
             planned = planned.for_type_of(packet);
         }
         if !dst.is_group() {
@@ -114,23 +136,80 @@ impl State {
         Ok(from)
     }
 
-    fn flood_lists(&self, lane: Lane, from: &Ingress, packet: &Pattern) -> Vec<Vec<Action>> {
+    /// Returns the ports that policies let a flood reach, and limits its pattern to the frames for which that holds
+    fn reach(&self, lane: Lane, in_port: PortNo, packet: &Pattern, pattern: &mut Pattern) -> Reach {
+        let mut reach = Reach {
+            audience: Audience::All,
+            further: Vec::new(),
+            life: Life::Ahead,
+            refusal: None,
+            denial: None,
+        };
+        let Some(guards) = &self.guards else {
+            return reach;
+        };
+        let dst = packet.dst();
+        match (lane, packet.ethertype) {
+            (_, _) if !dst.is_group() => {
+                reach.audience = Audience::Unguarded;
+                let guarded = self.guarded(in_port, |_guard| true);
+                let may_have_it =
+                    |port: &PortNo| self.foreign(*port).is_some_and(|given| given.spares_mac(dst));
+                reach.further = guarded.filter(may_have_it).collect();
+            }
+            (Lane::Unjudged, _) | (_, None) => self.spare_isolated(&mut reach, in_port),
+            (_, Some(ETH_P_ARP)) => {}
+            (_, Some(ETH_P_IP)) => {
+                reach.audience = Audience::Listening;
+                let sender = self.guard(in_port).filter(|guard| guard.egress.is_some());
+                if sender.is_some() || guards.ports.values().any(|guard| guard.ingress.is_some()) {
+                    let attempt = narrow_to_packet(pattern, packet);
+                    reach.life = Life::WhileUsed;
+                    reach.denial = sender
+                        .filter(|guard| !guard.sends_to_group(attempt))
+                        .map(|_guard| attempt);
+                    let refuses = |guard: &Guard| !guards.hears(guard, attempt);
+                    let refusing = self.guarded(in_port, refuses).next();
+                    reach.refusal = refusing.map(|port| (port, FrameFault::Group(attempt)));
+                    let hears = |guard: &Guard| guard.ingress.is_some() && !refuses(guard);
+                    reach.further = self.guarded(in_port, hears).collect();
+                }
+            }
+            (_, Some(_)) => self.spare_isolated(&mut reach, in_port),
+        }
+        if guards.audits {
+            (reach.audience, reach.further) = (Audience::All, Vec::new());
+        }
+        reach
+    }
+
+    fn spare_isolated(&self, reach: &mut Reach, in_port: PortNo) {
+        reach.audience = Audience::Unisolated;
+        let isolated = self.guarded(in_port, Guard::is_isolated).next();
+        reach.refusal = isolated.map(|port| (port, FrameFault::ReceivedOther));
+    }
+
+    /// Returns the present ports, other than the input, whose guard passes a test
+    pub(super) fn guarded(
+        &self,
+        in_port: PortNo,
+        test: impl Fn(&Guard) -> bool,
+    ) -> impl Iterator<Item = PortNo> {
+        let guards = self.guards.iter().flat_map(|guards| &guards.ports);
+        let chosen =
+            guards.filter(move |(port, guard)| **port != in_port && self.is_local(**port) && test(guard));
+        chosen.map(|(port, _guard)| *port)
+    }
+
+    fn flood_lists(&self, lane: Lane, from: &Ingress, dst: Mac, reach: &Reach) -> Vec<Vec<Action>> {
         let in_port = from.way.in_port;
-        let is_group = packet.dst().is_group();
-        let sender = self.enforced_guard(in_port);
-        if lane == Lane::Isolated && sender.is_some_and(|guard| guard.egress.is_some()) {
+        let (audience, is_group) = (reach.audience, dst.is_group());
+        if reach.denial.is_some() && self.enforced().is_some() {
             return Vec::new();
         }
-        let audience = match (lane, packet.ethertype) {
-            (_, _) if self.enforced().is_none() => Audience::All,
-            (_, _) if !is_group => Audience::Unguarded,
-            (Lane::Unjudged, _) => Audience::Unisolated,
-            (_, Some(ETH_P_ARP)) => Audience::All,
-            (_, Some(ETH_P_IP)) => Audience::Listening,
-            (_, _) => Audience::Unisolated,
-        };
         // Otherwise conntrack would take the reply for the first packet.
         let mut actions = Vec::from_iter((lane == Lane::Open && !is_group).then(|| self.commit()));
+        actions.extend(reach.further.iter().copied().map(Action::Output));
         let own_group = self.is_local(in_port).then(|| group_of(in_port));
         for group in self.groups() {
             let mut ports = self.group(group, audience);
@@ -161,13 +240,31 @@ impl State {
             .range(PortNo(first)..PortNo(first.saturating_add(GROUP_SIZE)));
         let local = ports.filter(|(_port, role)| role.is_local());
         local.map(|(port, _role)| *port).filter(move |port| {
-            self.enforced_guard(*port).is_none_or(|guard| match audience {
+            self.guard(*port).is_none_or(|guard| match audience {
                 Audience::All => true,
                 Audience::Listening => guard.ingress.is_none(),
                 Audience::Unisolated => !guard.is_isolated(),
                 Audience::Unguarded => false,
             })
         })
+    }
+}
+
+/// Limits a pattern to the addresses, the protocol and the UDP port of a packet; returns these
+fn narrow_to_packet(pattern: &mut Pattern, packet: &Pattern) -> Attempt {
+    let [from, to] = addresses(packet);
+    let protocol = packet.protocol.value();
+    pattern.ip_src = Masked::exact(from.to_bits());
+    pattern.ip_dst = Masked::exact(to.to_bits());
+    pattern.protocol = Masked::exact(protocol);
+    if protocol == PortProtocol::Udp as u8 {
+        pattern.dst_port = Masked::exact(packet.dst_port.value());
+    }
+    Attempt {
+        from,
+        to,
+        protocol,
+        port: pattern.dst_port.value(),
     }
 }
 

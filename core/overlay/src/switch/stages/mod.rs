@@ -8,13 +8,17 @@ mod ahead;
 mod connections;
 mod destination;
 mod floods;
+mod refusals;
 mod rules;
 mod source;
 mod stage;
 mod verdicts;
 
+use std::net::SocketAddrV4;
+
 use api::Attempt;
-use openvswitch_sys::{Action, Pattern};
+use openvswitch_sys::{Action, Pattern, PortNo};
+use policy::FrameFault;
 
 pub(super) use self::floods::is_flood;
 pub(super) use self::rules::Rules;
@@ -34,6 +38,8 @@ pub(super) struct Planned {
     /// Reason for which the packet is dropped, other than a policy
     pub(super) dropped: Option<DropReason>,
     pub(super) finding: Option<Finding>,
+    /// A port of a container that policies do not let the packet pass, and the reason
+    pub(super) refusal: Option<(PortNo, FrameFault)>,
 }
 
 /// Time for which the kernel has a flow
@@ -58,6 +64,8 @@ pub(super) enum Finding {
     Forged,
     /// The policies forbid its connection
     Denied(Attempt),
+    /// conntrack has not seen the start of its connection; it has this source and destination
+    Unseen(SocketAddrV4, SocketAddrV4),
     UnknownDestination,
     Multicast,
 }
@@ -71,6 +79,7 @@ impl Planned {
             life,
             dropped: None,
             finding: None,
+            refusal: None,
         }
     }
 

@@ -3,7 +3,7 @@
 //! A packet is matched by its service first, and then by the other end. In the opposite order, a rule for all
 //! addresses beside one for a few would need flows for all the gaps between those few.
 
-mod prefixes;
+pub(super) mod prefixes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};

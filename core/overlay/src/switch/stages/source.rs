@@ -3,12 +3,12 @@
 //! Three kinds of frames end here: echoes, frames that this host only relays, and frames with the VLAN tag of a
 //! container. The kernel matches tags in each lookup, so the last kind would need its own copy of all later stages.
 
-use std::net::Ipv4Addr;
-
 use model::{Mac, ShortId, Vni};
 use openvswitch_sys::uapi::{ETH_P_ARP, ETH_P_IP};
 use openvswitch_sys::{Action, FlowKey, Masked, Pattern, PortNo};
+use policy::{FrameFault, Guard};
 
+use super::refusals::{addresses, narrow_to_alike};
 use super::{Finding, Lane, Life, Planned, Stage};
 use crate::DropReason;
 use crate::switch::Place;
@@ -46,17 +46,20 @@ impl State {
         if let Some(destination) = from.relay {
             return Ok(self.relay_flow(by_input, &from, destination));
         }
-        if self.has_forged_frame(&key) {
-            return Ok(forged());
+        let fault = self.frame_fault(&key);
+        if let Some(fault) = fault.filter(|_fault| self.enforced().is_some()) {
+            return Ok(forged(key.in_port, fault));
         }
-        if key.vlans != from.way.peer_tags {
-            return Ok(self.tagged_flow(pattern.to(key.dst), packet));
-        }
-        let planned = match from.place {
+        let mut planned = match from.place {
+            _ if key.vlans != from.way.peer_tags => self.tagged_flow(pattern.to(key.dst), packet),
             Place::Port(port) if self.is_host(port) => self.counted(self.host_flow(pattern, packet)),
             Place::Port(port) => self.counted(self.container_flow(pattern, port, packet)),
             Place::Peer(peer) => self.remote_flow(pattern, &from, peer),
         };
+        if let Some(fault) = fault {
+            planned.refusal = None;
+            planned = planned.reporting(key.in_port, fault);
+        }
         // After a station has moved away, its next frame here must cause a miss.
         Ok(match self.macs.place(key.src) == Some(from.place) {
             true => planned,
@@ -87,6 +90,12 @@ impl State {
             true => Some(Finding::UnknownDestination),
             false => key.dst.is_group().then_some(Finding::Multicast),
         };
+        let isolated = match self.receiving_port(&key) {
+            Some(port) => self.is_isolated(port).then_some(port),
+            None if key.dst.is_group() => self.guarded(key.in_port, Guard::is_isolated).next(),
+            None => None,
+        };
+        planned.refusal = isolated.map(|port| (port, FrameFault::ReceivedOther));
         planned
     }
 
@@ -101,11 +110,13 @@ impl State {
 
     /// The host's own tables judge its packets, unless they have failed
     fn host_flow(&self, pattern: Pattern, packet: &Pattern) -> Planned {
-        let Some(guards) = self.enforced() else {
+        let Some(guards) = &self.guards else {
             return entering(pattern, Lane::Cleared, Life::Ahead);
         };
         let planned = match packet.ethertype {
-            Some(ETH_P_IP) if guards.closes_host => entering(pattern, Lane::Unjudged, Life::Ahead),
+            Some(ETH_P_IP) if guards.closes_host && !guards.audits => {
+                entering(pattern, Lane::Unjudged, Life::Ahead)
+            }
             Some(ETH_P_IP | ETH_P_ARP) => entering(pattern, Lane::Cleared, Life::Ahead),
             Some(_) | None => entering(pattern, Lane::Unjudged, Life::Lasting),
         };
@@ -116,34 +127,42 @@ impl State {
         if !self.tracks() {
             return entering(pattern, Lane::Cleared, Life::Ahead);
         }
-        let guard = self.enforced_guard(port);
-        let address = Ipv4Addr::from_bits(packet.ip_src.value());
-        let planned = match (packet.ethertype, guard) {
-            (Some(ETH_P_IP), Some(guard)) if !guard.addresses.contains(&address) => return forged(),
+        let guard = self.guard(port);
+        let [address, _destination] = addresses(packet);
+        let is_own = guard.is_none_or(|guard| guard.addresses.contains(&address));
+        let (lane, life, fault) = match (packet.ethertype, guard) {
             (Some(ETH_P_IP), _) => {
-                if guard.is_some() {
-                    pattern.ip_src = Masked::exact(address.to_bits());
+                match guard.zip(self.foreign(port)) {
+                    Some((guard, given)) if !is_own => narrow_to_alike(&mut pattern, packet, guard, given),
+                    _ if guard.is_some() => pattern.ip_src = Masked::exact(address.to_bits()),
+                    _ => {}
                 }
                 let is_isolated = self.rules.of_sender(port).is_some();
                 let lane = if is_isolated { Lane::Isolated } else { Lane::Open };
-                entering(pattern, lane, Life::Ahead)
+                let life = if is_own { Life::Ahead } else { Life::WhileUsed };
+                (lane, life, self.source_fault(port, addresses(packet)))
             }
             (Some(ETH_P_ARP), Some(guard)) => {
-                // A probe for a duplicate address has no sender.
-                let is_own_address = address.is_unspecified() || guard.addresses.contains(&address);
-                if packet.arp_sender != Some(guard.mac) || !is_own_address {
-                    return forged();
-                }
-                pattern.arp_sender = Some(guard.mac);
+                let sender = packet.arp_sender.unwrap_or(Mac::ZERO);
+                pattern.arp_sender = Some(sender);
                 pattern.ip_src = Masked::exact(address.to_bits());
-                entering(pattern, Lane::Cleared, Life::Ahead)
+                let is_own = sender == guard.mac && (is_own || address.is_unspecified());
+                let life = if is_own { Life::Ahead } else { Life::WhileUsed };
+                (Lane::Cleared, life, self.arp_fault(port, sender, address))
             }
-            (Some(ETH_P_ARP), None) => entering(pattern, Lane::Cleared, Life::Ahead),
-            (_, Some(guard)) if guard.is_isolated() => Planned::new(pattern, Vec::new(), Life::Short),
-            (_, _) if self.enforced().is_some() => entering(pattern, Lane::Unjudged, Life::Lasting),
-            (_, _) => entering(pattern, Lane::Cleared, Life::Lasting),
+            (Some(ETH_P_ARP), None) => (Lane::Cleared, Life::Ahead, None),
+            (_, _) if self.guards.is_some() => {
+                let fault = self.is_isolated(port).then_some(FrameFault::SentOther);
+                (Lane::Unjudged, Life::Lasting, fault)
+            }
+            (_, _) => (Lane::Cleared, Life::Lasting, None),
         };
-        planned.for_type_of(packet)
+        let passing = entering(pattern, lane, life).for_type_of(packet);
+        match fault {
+            Some(fault) if fault.is_forgery() && self.enforced().is_some() => forged(port, fault),
+            Some(fault) => self.refusing(passing, port, fault),
+            None => passing,
+        }
     }
 }
 
@@ -152,6 +171,8 @@ fn entering(pattern: Pattern, lane: Lane, life: Life) -> Planned {
 }
 
 /// A frame with a foreign source gets no flow, since there is no end of such sources
-fn forged() -> Planned {
-    Planned::in_passing(Vec::new()).finding(Finding::Forged)
+fn forged(port: PortNo, fault: FrameFault) -> Planned {
+    Planned::in_passing(Vec::new())
+        .finding(Finding::Forged)
+        .reporting(port, fault)
 }

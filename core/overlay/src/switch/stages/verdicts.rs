@@ -4,13 +4,14 @@
 //! that is installed ahead drops anything. A forbidden packet finds no flow, so it is reported while weaved runs, and
 //! lost while weaved is away.
 
-use std::net::Ipv4Addr;
+use std::net::SocketAddrV4;
 
 use openvswitch_sys::check::SYN;
 use openvswitch_sys::uapi::{ETH_P_IP, OVS_CS_F_INVALID, OVS_CS_F_NEW, OVS_CS_F_RELATED, OVS_CS_F_REPLY_DIR};
 use openvswitch_sys::{Action, Masked, Pattern, PortPrefix, Tracked};
 
 use super::connections::ICMP;
+use super::refusals::addresses;
 use super::rules::{Allowed, End, Rules};
 use super::{Exit, Finding, Life, Planned, RuleId, Stage, pair_key};
 use crate::DropReason;
@@ -87,8 +88,7 @@ impl State {
 
     /// Judges a packet by both of its ends, for the widest flow that has one verdict
     ///
-    /// Not all packets here are forbidden: the server may be the first to speak in a connection that is new to
-    /// conntrack, and an audit lets everything pass.
+    /// Not all packets here are forbidden: a connection may be older than conntrack, and an audit lets everything pass.
     pub(super) fn refused_flow(&self, packet: &Pattern) -> Planned {
         let passing = self.finish(Exit::Any, false);
         if self.guards.is_none() {
@@ -109,6 +109,12 @@ impl State {
             pattern.tcp_flags = packet.tcp_flags.widened(SYN);
         }
         let actions = if judged.passes { passing } else { Vec::new() };
+        if judged.is_unseen {
+            let [from, to] = connection.addresses;
+            let source = SocketAddrV4::new(from, packet.src_port.value());
+            let destination = SocketAddrV4::new(to, packet.dst_port.value());
+            return Planned::new(pattern, actions, Life::Short).finding(Finding::Unseen(source, destination));
+        }
         match judged.denial {
             Some(attempt) => Planned::new(pattern, actions, Life::Short).finding(Finding::Denied(attempt)),
             None => Planned::new(pattern, actions, Life::WhileUsed),
@@ -211,7 +217,7 @@ fn tracked(packet: &Pattern) -> Tracked {
     let state = packet.ct_state.value() & JUDGED_STATES;
     let protocol = packet.protocol.value();
     Tracked {
-        addresses: [packet.ip_src, packet.ip_dst].map(|address| Ipv4Addr::from_bits(address.value())),
+        addresses: addresses(packet),
         protocol,
         ports: [packet.src_port, packet.dst_port].map(|port| PortPrefix::new(port.value(), 16)),
         state,

@@ -169,7 +169,7 @@ fn only_replies_that_the_datapath_cannot_translate_return_through_the_host() {
 }
 
 #[test]
-fn direct_connections_are_committed_unless_the_server_speaks_first() {
+fn direct_connections_are_committed_by_their_first_segment_alone() {
     let mut plain = Bench::new();
     let run = plain.send(1, &request(1, 11, 80));
     assert_eq!((run.is_committed, run.lookups), (false, 2));
@@ -186,14 +186,15 @@ fn direct_connections_are_committed_unless_the_server_speaks_first() {
         }
     }
     let mut bench = with_policy(config());
-    for (client, is_allowed) in [(11, true), (13, false)] {
+    // Whether or not the rules would allow it, weaved has to ask the sockets.
+    for client in [11, 13] {
         let mut frame = reply(2, client, 80);
         frame.payload.ct_state = OVS_CS_F_NEW;
         let run = bench.send(2, &frame);
-        assert_eq!(
-            (run.out.len(), run.is_committed),
-            (usize::from(is_allowed), false)
-        );
+        assert_eq!((run.out.len(), run.is_committed), (0, false));
+        let ends =
+            [(ip(2), 80), (ip(client), 40_000)].map(|(ip, port)| std::net::SocketAddrV4::new(ip, port));
+        assert_eq!(bench.ovs.switch.take_unseen(), [ends]);
     }
 }
 

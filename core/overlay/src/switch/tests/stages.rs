@@ -1,12 +1,12 @@
 //! The stages against the plain decision, for any frame after any changes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::PortProtocol;
 use openvswitch_sys::check::{DIRECT_MARK, SYN};
 use openvswitch_sys::uapi::*;
 use openvswitch_sys::{Check, PortPrefix, Tracked};
-use policy::{Allow, Members, Peers, PortRange};
+use policy::{Allow, Given, Members, Peers, PortRange};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
@@ -69,7 +69,14 @@ fn guards() -> impl Strategy<Value = Guards> {
         vec(option::weighted(0.9, both), CONTAINERS.len())
     });
     let settings = (prop::bool::weighted(0.15), prop::bool::weighted(0.15));
-    (directions, settings).prop_map(|(directions, (audits, closes_host))| {
+    let sources = (
+        any::<[bool; 3]>(),
+        members(),
+        prop::bool::weighted(0.8),
+        prop::bool::weighted(0.2),
+    );
+    (directions, settings, sources).prop_map(|(directions, (audits, closes_host), sources)| {
+        let (is_foreign, isolated, knows_macs, passes_multicast) = sources;
         let ports = CONTAINERS
             .into_iter()
             .zip(directions)
@@ -77,10 +84,23 @@ fn guards() -> impl Strategy<Value = Guards> {
                 let (ingress, egress) = directions?;
                 Some((port, guard(n, ingress, egress)))
             });
+        let ports: BTreeMap<_, _> = ports.collect();
+        let unisolated = ports.iter().filter(|(_port, guard)| !guard.is_isolated());
+        let foreign = unisolated
+            .zip(is_foreign)
+            .filter(|(_port, is_foreign)| *is_foreign);
+        let holders = [1, 2, 3, 4, 11, 12];
+        let mut given = Given::default();
+        given.addresses = Arc::new(holders.map(ip).into());
+        given.isolated = Arc::new(isolated);
+        given.macs = knows_macs.then(|| holders.map(station).into());
         Guards {
-            ports: ports.collect(),
+            foreign: foreign.map(|((port, _guard), _is_foreign)| *port).collect(),
+            ports,
             audits,
             closes_host,
+            given: Arc::new(given),
+            passes_multicast,
         }
     })
 }
@@ -135,7 +155,7 @@ fn frame() -> impl Strategy<Value = Step> {
         Mac::new([1, 0x80, 0xc2, 0, 0, 0]),
         Mac::new([1, 0x80, 0xc2, 0, 0, 0x21]),
     ];
-    let rarely = || option::weighted(0.08, stations());
+    let rarely = || option::weighted(0.12, stations());
     let destination = (stations(), option::weighted(0.25, select(groups.to_vec())));
     let tag = prop::bool::weighted(0.07);
     (
@@ -152,6 +172,9 @@ fn frame() -> impl Strategy<Value = Step> {
                 frame.payload = payload;
                 frame.payload.addresses =
                     [ip_src.unwrap_or(own), ip_dst.unwrap_or(to)].map(|n| ip(n).to_bits());
+                if group.is_some() && to % 2 == 0 {
+                    frame.payload.addresses[1] = Ipv4Addr::new(239, 0, 0, to).to_bits();
+                }
                 frame.tags.extend(is_tagged.then_some(Tag::dot1q(5)));
                 Step::Frame(input, frame)
             },
@@ -300,5 +323,33 @@ proptest! {
             }
         }
         bench.ovs.check_flows(bench.now);
+    }
+
+    #[test]
+    fn an_audit_reports_the_frames_that_enforcement_drops(guards in guards(), frames in vec(frame(), 20)) {
+        for step in frames {
+            let Step::Frame(input, mut frame) = step else { unreachable!() };
+            // An audit reports a connection at its start, and nobody misses a flood that is meant for another station.
+            frame.payload.ct_state = OVS_CS_F_NEW;
+            let is_local = [1, 2, 3, 4].map(station).contains(&frame.dst) && frame.src != frame.dst;
+            let is_addressed = frame.dst.is_group() || is_local;
+            let (port, tunnel) = arrival(input, &mut frame);
+            let [enforced, audited, open] = [Some(false), Some(true), None].map(|audits| {
+                let mut bench = Bench::settled(config());
+                bench.attach(C3, 3);
+                let guards = audits.map(|audits| Guards { audits, closes_host: false, ..guards.clone() });
+                bench.apply(Step::Guards(guards));
+                let mut copies = bench.ovs.receive(port, tunnel, &frame, bench.now).out;
+                copies.sort();
+                let switch = &mut bench.ovs.switch;
+                let reports = switch.take_denials().len() + switch.take_refused_frames().len() + switch.take_unseen().len();
+                (copies, reports > 0)
+            });
+            prop_assert_eq!(&audited.0, &open.0, "the audit has dropped {:?}", frame);
+            prop_assert_eq!(audited.1, enforced.1, "one mode has not reported {:?}", frame);
+            if is_addressed && !open.0.is_empty() {
+                prop_assert_eq!(audited.1, enforced.0 != open.0, "{:?} from port {}", frame, port);
+            }
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use odp::{Dpif, FlowTable, Upcalls};
 use overlay::{Guards, PortRole};
-use policy::Guard;
+use policy::{Guard, Notice, Sources};
 
 use super::Worker;
 use crate::backend::{Enforcement, Refused};
@@ -30,34 +30,53 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
 
     /// Gives the switch the guards of the present ports
     pub(super) fn update_guards(&mut self, now: Instant) {
-        let guards = self.enforcement.as_ref().map(
-            |Enforcement {
-                 plan, closes_host, ..
-             }| {
-                let containers = self
-                    .ports
-                    .iter()
-                    .filter(|(_, (_, role))| *role == PortRole::Container);
-                let ports = containers.filter_map(|(port, (name, _role))| {
-                    let is_awaited = !plan.audits && name.starts_with(link::HOST_END_PREFIX);
-                    let closed = || is_awaited.then(|| Arc::new(Guard::closed()));
-                    Some((*port, plan.guards.get(name).cloned().or_else(closed)?))
-                });
-                Guards {
-                    ports: ports.collect(),
-                    audits: plan.audits,
-                    closes_host: *closes_host,
+        let guards = self.enforcement.as_ref().map(|enforcement| {
+            let Enforcement { plan, rulebook, .. } = enforcement;
+            let mut guards = Guards {
+                audits: plan.audits,
+                closes_host: enforcement.closes_host,
+                given: Arc::clone(&rulebook.given),
+                passes_multicast: rulebook.passes_multicast,
+                ..Guards::default()
+            };
+            for (port, (name, role)) in &self.ports {
+                let sources = rulebook.sources_of(name);
+                if *role != PortRole::Container || sources == Sources::Any {
+                    continue;
                 }
-            },
-        );
+                let is_awaited = !plan.audits && name.starts_with(link::HOST_END_PREFIX);
+                let closed = || is_awaited.then(|| Arc::new(Guard::closed()));
+                let guard = plan.guards.get(name).cloned().or_else(closed);
+                guards.ports.extend(guard.map(|guard| (*port, guard)));
+                guards
+                    .foreign
+                    .extend((sources == Sources::Foreign).then_some(*port));
+            }
+            guards
+        });
         self.switch.set_guards(guards, now);
     }
 
     pub(super) fn report_denials(&mut self) {
         let denials = self.switch.take_denials();
-        if let Some(reports) = self.enforcement.as_ref().and_then(|it| it.denials.as_ref()) {
+        let (frames, unseen) = (self.switch.take_refused_frames(), self.switch.take_unseen());
+        let Some(enforcement) = &self.enforcement else {
+            return;
+        };
+        if let Some(reports) = &enforcement.denials {
             for attempt in denials {
                 let _counted_anyway = reports.try_send(attempt);
+            }
+        }
+        let frames = frames.into_iter().filter_map(|(port, fault)| {
+            let device = self.ports.get(&port)?.0.clone();
+            Some(Notice::Frame { device, fault })
+        });
+        let unseen = unseen.into_iter();
+        let unseen = unseen.map(|[source, destination]| Notice::Unseen { source, destination });
+        if let Some(reports) = &enforcement.notices {
+            for notice in frames.chain(unseen) {
+                let _next_packet_repeats_it = reports.try_send(notice);
             }
         }
     }

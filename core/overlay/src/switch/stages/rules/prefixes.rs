@@ -2,13 +2,13 @@
 
 /// Numbers from the first to the last, inclusive
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Span {
-    pub(super) first: u32,
-    pub(super) last: u32,
+pub(in crate::switch::stages) struct Span {
+    pub(in crate::switch::stages) first: u32,
+    pub(in crate::switch::stages) last: u32,
 }
 
 /// Returns the mask of the widest prefix that contains a number and lies within its span
-pub(super) fn prefix_around(number: u32, span: Span) -> u32 {
+pub(in crate::switch::stages) fn prefix_around(number: u32, span: Span) -> u32 {
     let masks = (0..u32::BITS).map(|bits| !(u32::MAX >> bits));
     let mut fitting = masks.filter(|mask| number & mask >= span.first && number | !mask <= span.last);
     fitting.next().unwrap_or(u32::MAX)

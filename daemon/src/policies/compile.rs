@@ -1,0 +1,84 @@
+//! From the interfaces of this host and the reports of the others to its rules and its own report.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use api::PolicyMode;
+use policy::{Circumstances, Compiler, Details, Endpoint, FullReport, Given, HostReport, Rulebook, World};
+
+use super::interfaces::Interface;
+use super::{Inner, lock};
+
+#[derive(Debug)]
+pub(super) struct Inputs {
+    pub(super) interfaces: Arc<Vec<Interface>>,
+    pub(super) of_network: Arc<policy::Policies>,
+    /// Of two reports with the same address, the later one counts
+    pub(super) others: Vec<Arc<FullReport>>,
+    /// The details of the own report that do not depend on containers
+    pub(super) host: Details,
+    /// See [`Circumstances::outdated`]
+    pub(super) outdated: BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>>,
+    /// The addresses of the network in the last round
+    pub(super) given: Arc<Given>,
+}
+
+#[derive(Debug)]
+pub(super) struct Compiled {
+    pub(super) world: Arc<World>,
+    /// None if this host ignores policies
+    pub(super) rulebook: Option<Arc<Rulebook>>,
+    /// The report, without what only the writes tell
+    pub(super) report: FullReport,
+}
+
+impl Inputs {
+    pub(super) fn compile(self, inner: &Inner, compiler: &mut Compiler) -> Compiled {
+        let parts = &inner.parts;
+        let own = HostReport {
+            claims: self.interfaces.iter().map(|it| it.claim.clone()).collect(),
+            ..HostReport::default()
+        };
+        let cluster = lock(&inner.cluster);
+        let endpoints = self.interfaces.iter().map(|it| Endpoint {
+            device: it.device.clone(),
+            mac: it.mac,
+            addresses: it.claim.addresses.clone(),
+            workload: cluster.objects.workload(&it.claim.identity),
+        });
+        let endpoints: Vec<Endpoint> = endpoints.collect();
+        let reports = self.others.iter().map(|report| &report.summary).chain([&own]);
+        let world = Arc::new(cluster.objects.world(Arc::clone(&self.of_network), reports));
+        drop(cluster);
+
+        let mut circumstances = Circumstances::default();
+        circumstances.audits = parts.mode == PolicyMode::Audit;
+        circumstances.passes_multicast = parts.passes_multicast;
+        let exempt = self.interfaces.iter().filter(|it| it.is_among(&parts.exempt));
+        circumstances.exempt = exempt.map(|it| it.device.clone()).collect();
+        circumstances.name_servers.clone_from(&self.host.name_servers);
+        circumstances.outdated = self.outdated;
+        let is_on = parts.mode != PolicyMode::Off;
+        let mut rulebook = is_on.then(|| compiler.rulebook(Arc::clone(&world), &endpoints, &circumstances));
+
+        let mut details = self.host;
+        details.macs.extend(self.interfaces.iter().map(|it| it.mac));
+        let guards = rulebook.iter().flat_map(|rulebook| rulebook.plan.guards.values());
+        let isolated = guards.filter(|guard| guard.is_isolated());
+        details.isolated = isolated.flat_map(|guard| &guard.addresses).copied().collect();
+        details.has_foreign_sources = rulebook.as_ref().is_some_and(Rulebook::has_foreign_sources);
+        let mut summary = HostReport::new(own.claims, &self.of_network);
+        summary.isolates = !details.isolated.is_empty();
+        let report = FullReport::new(summary, details);
+        if let Some(rulebook) = rulebook.as_mut().filter(|rulebook| rulebook.needs_given()) {
+            let reports = self.others.iter().map(Arc::as_ref).chain([&report]);
+            rulebook.given = Arc::new(Given::collect(&world, reports, &self.given));
+        }
+        Compiled {
+            world,
+            rulebook: rulebook.map(Arc::new),
+            report,
+        }
+    }
+}

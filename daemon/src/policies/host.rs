@@ -1,0 +1,65 @@
+//! The addresses of this host that policies and other hosts need to know.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
+
+use api::ipv4_addresses;
+use link::{LinkKind, LinkState};
+use model::IfName;
+use policy::Details;
+use tokio::sync::watch;
+
+use super::Policies;
+
+/// Maximum number of addresses on other networks in a report
+const UNDERLAY: usize = 16;
+
+/// The parts of weaved that start after the policies
+#[derive(Debug)]
+pub(crate) struct HostParts {
+    /// The device with the exposed addresses
+    pub(crate) device: IfName,
+    pub(crate) dns_listeners: watch::Receiver<Vec<SocketAddr>>,
+}
+
+impl Policies {
+    /// Completes the parts; call it before [`Self::run`]
+    pub(crate) fn set_host(&self, host: HostParts) {
+        self.0.host.get_or_init(|| host);
+    }
+
+    /// Returns the details of a report that do not depend on containers
+    pub(super) async fn host_details(&self) -> Details {
+        let mut details = Details::default();
+        details.passes_multicast = self.0.parts.passes_multicast;
+        let (Some(host), Ok(devices)) = (self.0.host.get(), self.0.parts.links.devices().await) else {
+            return details;
+        };
+        if let Some(own) = devices.iter().find(|device| device.name == host.device) {
+            details.macs.extend(own.mac);
+            details.exposed = ipv4_addresses(&own.addresses);
+        }
+        // IPVS has the addresses of all Services on a dummy device.
+        let is_underlay = |device: &&LinkState| {
+            device.name != host.device
+                && device.kind != LinkKind::Loopback
+                && device.kind != LinkKind::Other("dummy".to_owned())
+        };
+        let underlay = devices.iter().filter(|device| !device.addresses.is_empty());
+        let underlay = underlay
+            .filter(is_underlay)
+            .flat_map(|device| ipv4_addresses(&device.addresses));
+        details.underlay = underlay.take(UNDERLAY).collect();
+        for listener in host.dns_listeners.borrow().iter() {
+            let addresses: Vec<Ipv4Addr> = match listener.ip() {
+                any if any.is_unspecified() => [&details.exposed[..], &details.underlay].concat(),
+                IpAddr::V4(address) if !address.is_loopback() => vec![address],
+                IpAddr::V4(_) | IpAddr::V6(_) => Vec::new(),
+            };
+            let servers = addresses
+                .into_iter()
+                .map(|address| SocketAddrV4::new(address, listener.port()));
+            details.name_servers.extend(servers);
+        }
+        details
+    }
+}

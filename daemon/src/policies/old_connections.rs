@@ -1,0 +1,168 @@
+//! TCP connections whose start conntrack has not seen: the sockets of the container tell who their server is.
+
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use api::{Attempt, PolicyMode};
+use endpoints::Record;
+use netlink::TcpSocket;
+use netlink::netfilter::OldConnections;
+
+use super::namespace::Namespace;
+use super::{InForce, Policies};
+
+/// Source and destination of a segment
+pub(super) type Segment = (SocketAddrV4, SocketAddrV4);
+
+/// Seconds for which an entry lasts that only lets a segment get its reset
+const FOR_RESET: u32 = 10;
+
+/// A connection whose entry in conntrack has to be right
+struct Entry {
+    client: SocketAddrV4,
+    server: SocketAddrV4,
+    /// A missing entry is added; one that needs NAT has to come from the client's next segment
+    is_added: bool,
+    mark: u32,
+    seconds: Option<u32>,
+}
+
+/// Returns the connections of a container
+pub(super) async fn sockets(record: &Record) -> Result<Vec<TcpSocket>, String> {
+    let Some(namespace) = Namespace::of(record) else {
+        return Ok(Vec::new());
+    };
+    let mut sockets = namespace.visit(|| Ok(netlink::tcp_sockets()?)).await?;
+    sockets.retain(|socket| !socket.local.ip().is_loopback() && socket.local.ip() != socket.remote.ip());
+    Ok(sockets)
+}
+
+impl Policies {
+    /// Gives all connections of the isolated containers with these ends on the host their right entries
+    pub(super) async fn orient_all(&self, in_force: &InForce, devices: &BTreeSet<&str>) {
+        let records = self.0.parts.endpoints.borrow().clone();
+        for record in records
+            .iter()
+            .filter(|record| devices.contains(record.host_if.as_str()))
+        {
+            self.orient(in_force, record, None).await;
+        }
+    }
+
+    /// Does the same for the connections of some segments
+    pub(super) async fn orient_segments(&self, segments: &BTreeSet<Segment>) {
+        let (in_force, records) = (self.in_force(), self.0.parts.endpoints.borrow().clone());
+        let ends: BTreeSet<Ipv4Addr> = segments
+            .iter()
+            .flat_map(|(from, to)| [*from.ip(), *to.ip()])
+            .collect();
+        let isolated = in_force.isolated();
+        for record in records
+            .iter()
+            .filter(|record| isolated.contains(record.host_if.as_str()))
+        {
+            if api::ipv4_addresses(&record.addresses)
+                .iter()
+                .any(|own| ends.contains(own))
+            {
+                self.orient(&in_force, record, Some(segments)).await;
+            }
+        }
+    }
+
+    async fn orient(&self, in_force: &InForce, record: &Record, only: Option<&BTreeSet<Segment>>) {
+        let written = async {
+            let entries = self.entries(in_force, record, &sockets(record).await?, only);
+            if entries.is_empty() {
+                return Ok(());
+            }
+            let written = tokio::task::spawn_blocking(move || write(&entries)).await;
+            written
+                .map_err(Into::into)
+                .flatten()
+                .map_err(|error| error.to_string())
+        };
+        // The warning is not repeated for each retransmission.
+        let level = if only.is_none() {
+            log::Level::Warn
+        } else {
+            log::Level::Debug
+        };
+        if let Err(cause) = written.await {
+            log::log!(
+                level,
+                "container {}: its connections that are older than its policies have to reconnect: {cause}",
+                record.id
+            );
+        }
+    }
+
+    fn entries(
+        &self,
+        in_force: &InForce,
+        record: &Record,
+        sockets: &[TcpSocket],
+        only: Option<&BTreeSet<Segment>>,
+    ) -> Vec<Entry> {
+        let own = api::ipv4_addresses(&record.addresses);
+        let is_on_link =
+            |address: &Ipv4Addr| record.addresses.iter().any(|it| it.contains((*address).into()));
+        let has_datapath = !self.0.parts.datapath.capabilities().passes_netfilter;
+        let exposed = in_force
+            .details_of(self.0.parts.name)
+            .map_or(&[][..], |it| &it.exposed);
+        let entry = |(client, server), peer: &Ipv4Addr| Entry {
+            client,
+            server,
+            is_added: true,
+            mark: match has_datapath && is_on_link(peer) && !exposed.contains(peer) {
+                true => dataplane::DIRECT_MARK,
+                false => 0,
+            },
+            seconds: None,
+        };
+        let mut unanswered = only.cloned().unwrap_or_default();
+        let mut entries = Vec::new();
+        for socket in sockets.iter().filter(|socket| own.contains(socket.local.ip())) {
+            let has_arrived = unanswered.remove(&(socket.remote, socket.local));
+            if !(has_arrived || only.is_none_or(|only| only.contains(&(socket.local, socket.remote)))) {
+                continue;
+            }
+            let (client, server) = socket.ends();
+            let attempt = Attempt::tcp(*client.ip(), server);
+            // Its next segment is not new, and so the rules of an audit do not report it.
+            if self.0.parts.mode == PolicyMode::Audit && !in_force.world.judge(attempt).allowed {
+                self.record_denial_in(attempt, &in_force.world);
+            }
+            entries.push(Entry {
+                is_added: has_arrived || socket.is_server || is_on_link(socket.remote.ip()),
+                ..entry((client, server), socket.remote.ip())
+            });
+        }
+        // The container has lost such a connection, and tells its peer so if that may reach it.
+        for (from, to) in unanswered.into_iter().filter(|(_from, to)| own.contains(to.ip())) {
+            if in_force.world.judge(Attempt::tcp(*from.ip(), to)).allowed {
+                entries.push(Entry {
+                    seconds: Some(FOR_RESET),
+                    ..entry((from, to), from.ip())
+                });
+            }
+        }
+        entries
+    }
+}
+
+fn write(entries: &[Entry]) -> std::io::Result<()> {
+    let table = OldConnections::open()?;
+    for entry in entries {
+        let (client, server) = (entry.client, entry.server);
+        match entry.seconds {
+            Some(seconds) => table.add_for(seconds, client, server, entry.mark)?,
+            None if !table.correct(client, server)? && entry.is_added => {
+                table.add(client, server, entry.mark)?
+            }
+            None => {}
+        }
+    }
+    Ok(())
+}
