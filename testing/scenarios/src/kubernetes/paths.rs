@@ -186,6 +186,26 @@ impl<'a> Paths<'a> {
             self.expect(client, &get, &format!("status {status}\n"))
                 .with_context(|| format!("with policies, {what}"))?;
         }
+        let (service, node) = (service(21).0, c.host.address()?);
+        for (line, expected) in [
+            (
+                format!("{} {service}", b.address),
+                "policies allow 0 of its 1 ready pods",
+            ),
+            (
+                format!("{} {service}", c.address),
+                "policies allow 1 of its 1 ready pods",
+            ),
+            (
+                format!("{node} {}", a.address),
+                "whose packets to containers come from",
+            ),
+        ] {
+            let why = self
+                .cluster
+                .ctl(a.host, &format!("why {line} tcp/80 2>&1 || true"))?;
+            ensure!(why.contains(expected), "why {line}: {why}");
+        }
         println!("policies judge pods, ClusterIPs and NodePorts by their real ends");
         further().context("with policies")?;
         self.cluster.sh("kubectl delete networkpolicies --all").map(drop)

@@ -78,8 +78,6 @@ pub(crate) struct Habit {
     pub(crate) is_busy: bool,
     /// The server sends first, and the client answers
     pub(crate) is_fed_by_server: bool,
-    /// It existed while one of its hosts had no policy
-    pub(crate) predates_policies: bool,
 }
 
 impl Symptom {

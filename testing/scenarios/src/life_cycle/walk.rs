@@ -178,7 +178,7 @@ impl<'lab> Walk<'lab> {
             self.returned.insert(host);
         }
         self.history.record(step, &before);
-        self.checks.traffic.prepare_step(&before, &self.model);
+        self.checks.traffic.prepare_step(&self.model);
         let symptoms = self.driver.perform(step, &before)?;
         if self.all_ran.elapsed() > STOP_GRACE {
             self.model.end_stop_grace();

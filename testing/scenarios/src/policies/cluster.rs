@@ -272,7 +272,7 @@ fn in_time(lab: &mut Lab) -> Result<()> {
     )?;
     reach::attempt(&stations, &forbidden)?;
     wait_until("the next weaved says it, too", PATIENCE, says_so)?;
-    node1.sh("nft delete table ip weave-policy || nft list table ip weave-policy | grep owner")?;
+    node1.sh("nft delete table ip weave-policy")?;
     reach::wait(&stations, &table, PATIENCE).context("without the API server")?;
     cluster.start_api_server()?;
 

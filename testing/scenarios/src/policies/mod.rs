@@ -1,15 +1,20 @@
 //! Network policies, judged by real packets.
 
 pub(crate) mod agreement;
+pub(crate) mod bystanders;
 mod cases;
 pub(crate) mod cluster;
 pub(crate) mod cyclonus;
 mod detours;
 pub(crate) mod hosts;
+pub(crate) mod lapses;
+mod old_streams;
 pub(crate) mod services;
 pub(crate) mod table;
+pub(crate) mod whole;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use lab::command::Finished;
 use lab::topology::Host;
 use lab::wait::PATIENCE;
 use serde_json::{Value, json};
@@ -36,6 +41,11 @@ pub(crate) fn only(client: &str, server: &str) -> Value {
 
 /// Runs `weavectl policy apply`; returns its warnings
 pub(crate) fn apply(host: &Host, policies: &[Value]) -> Result<String> {
+    apply_with(host, &[], policies).map(|applied| applied.stderr)
+}
+
+/// Runs it with some options; returns all that it has printed
+pub(crate) fn apply_with(host: &Host, options: &[&str], policies: &[Value]) -> Result<Finished> {
     let file = host.files().join("policies.yaml");
     std::fs::write(
         &file,
@@ -44,7 +54,7 @@ pub(crate) fn apply(host: &Host, policies: &[Value]) -> Result<String> {
             .map(|it| format!("---\n{it}\n"))
             .collect::<String>(),
     )?;
-    let applied = host.weavectl(&["policy", "apply", "-f", &file.to_string_lossy()])?;
-    let warnings = applied.stderr.clone();
-    applied.ok().map(|_lines| warnings)
+    let applied = host.weavectl(&[&["policy", "apply", "-f", &file.to_string_lossy()], options].concat())?;
+    ensure!(applied.status.success(), "{applied}");
+    Ok(applied)
 }

@@ -9,9 +9,8 @@ use lab::backend::Backend;
 
 pub(crate) use self::history::History;
 use super::model::Model;
-use super::model::promises::HIGH_PORT;
 use super::step::{ContainerEvent, ContainerId, Step, Way};
-use super::symptom::{Connection, Kind, Symptom};
+use super::symptom::Symptom;
 
 /// A known fault
 #[derive(Debug)]
@@ -40,15 +39,6 @@ pub(crate) struct Scene<'a> {
 
 /// All expected failures
 pub(crate) const ALL: &[ExpectedFailure] = &[
-    ExpectedFailure {
-        behavior: "the first policy takes the server of an old connection for its client if its port is high",
-        backend: Some(Backend::OpenVswitch),
-        steps: "start box931 host1 attach db active; start box932 host2 attach web active; \
-                apply-policy host1 db ingress job all-ports",
-        is_quick: true,
-        matches: has_swapped_ends,
-        cure: None,
-    },
     ExpectedFailure {
         behavior: "a container on a network with its own subnet stays down if it ends while weaved is away",
         backend: None,
@@ -84,20 +74,6 @@ impl ExpectedFailure {
     }
 }
 
-fn has_swapped_ends(symptom: &Symptom, scene: &Scene<'_>) -> bool {
-    connection_of(symptom).is_some_and(|connection| {
-        let has_policies = |end| scene.model.hosts[&scene.model.host_of(end)].has_policies();
-        may_be_swapped(connection)
-            && (has_policies(connection.route.client) || has_policies(connection.route.server))
-    })
-}
-
-/// Both ports look like those of a client, and conntrack has not seen the start
-fn may_be_swapped(connection: Connection) -> bool {
-    connection.route.port == HIGH_PORT
-        && matches!(connection.kind, Kind::Old(habit) if habit.predates_policies)
-}
-
 fn stays_down(symptom: &Symptom, scene: &Scene<'_>) -> bool {
     let Symptom::Absent { container, .. } = symptom else {
         return false;
@@ -119,20 +95,12 @@ fn is_dead_address(symptom: &Symptom, scene: &Scene<'_>) -> bool {
     matches!(symptom, Symptom::NameStray { holders, .. } if holders.iter().any(has_left_it))
 }
 
-const fn connection_of(symptom: &Symptom) -> Option<Connection> {
-    if let Symptom::Blocked(connection) | Symptom::Passed(connection) = symptom {
-        Some(*connection)
-    } else {
-        None
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::life_cycle::generator::clean_up;
     use crate::life_cycle::step::parse_list;
-    use crate::life_cycle::symptom::Habit;
+    use crate::life_cycle::symptom::{Connection, Habit, Kind};
 
     #[test]
     fn steps_of_each_entry_are_possible_after_those_of_the_others() {
@@ -166,7 +134,6 @@ mod tests {
         let habit = Habit {
             is_busy: true,
             is_fed_by_server: true,
-            predates_policies: false,
         };
         for route in model.routes() {
             for kind in [Kind::New, Kind::Old(habit)] {

@@ -156,11 +156,6 @@ impl Model {
 }
 
 impl HostState {
-    /// Returns true if it knows of a policy
-    pub(crate) fn has_policies(&self) -> bool {
-        !self.policies.rules.is_empty()
-    }
-
     fn new(has_addresses: bool) -> Self {
         Self {
             is_on: true,

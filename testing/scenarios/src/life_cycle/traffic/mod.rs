@@ -70,7 +70,7 @@ impl Traffic {
     }
 
     /// Ends the check of one state; keeps the connections that worked, in the containers that outlast the next step
-    pub(crate) fn prepare_step(&mut self, before: &Model, after: &Model) {
+    pub(crate) fn prepare_step(&mut self, after: &Model) {
         self.stations.retain(|container, station| {
             let state = after.running(*container);
             state.is_some_and(|state| state.ends == station.ends)
@@ -89,11 +89,6 @@ impl Traffic {
             ends.iter().all(|end| self.stations.contains_key(end))
         };
         streams.retain(|stream| outlasts(&stream.route));
-        for stream in streams.iter_mut() {
-            let hosts = [stream.route.client, stream.route.server].map(|end| before.host_of(end));
-            let have_policies = hosts.map(|host| before.hosts[&host].has_policies());
-            stream.habit.predates_policies |= have_policies.contains(&false);
-        }
     }
 
     /// Returns the network namespace of a container with servers

@@ -37,7 +37,6 @@ impl Stream {
         let habit = Habit {
             is_busy: route.client.0 % 2 == 1,
             is_fed_by_server: route.server.0 % 2 == 1,
-            predates_policies: false,
         };
         let (feeder, echo) = match habit.is_fed_by_server {
             true => (server, client),
