@@ -30,7 +30,7 @@ const CONTAINERS: [usize; 2] = [25, 1000];
 /// As many routes as a router of the Internet has
 const FULL_TABLE: u32 = 1_000_000;
 /// Number of samples of each host; a bridge has room for 22 further containers
-const SAMPLES: u32 = 11;
+pub(crate) const SAMPLES: u32 = 11;
 /// Time for the delayed effects of a change
 const SETTLE: Duration = Duration::from_millis(700);
 
@@ -133,14 +133,17 @@ fn with_containers(lab: &mut Lab) -> Result<[Series; 2]> {
     in_turns(&hosts, |host, _sample| attach(host))
 }
 
-fn two_hosts(lab: &mut Lab) -> Result<[Host; 2]> {
+pub(crate) fn two_hosts(lab: &mut Lab) -> Result<[Host; 2]> {
     let hosts = lab.hosts(["small", "large"])?;
     lab.link(&hosts[0], &hosts[1], ETHERNET)?;
     Ok(hosts)
 }
 
 /// Returns the CPU time of weaved for each change, with that of threads that end, in ms
-fn in_turns(hosts: &[Host; 2], mut change: impl FnMut(&Host, u32) -> Result<()>) -> Result<[Series; 2]> {
+pub(crate) fn in_turns(
+    hosts: &[Host; 2],
+    mut change: impl FnMut(&Host, u32) -> Result<()>,
+) -> Result<[Series; 2]> {
     std::thread::sleep(scaled(SETTLE) * 4);
     let mut times = <[Series; 2]>::default();
     for sample in 0..SAMPLES {

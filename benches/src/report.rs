@@ -72,6 +72,9 @@ pub struct Report {
     /// The same with Open vSwitch
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub switch_policies: Option<PolicyCosts>,
+    /// The cost of an attach with policies, if measured
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy_attaches: Option<crate::pods::PolicyAttaches>,
     /// Networks of many hosts, if measured
     #[serde(default)]
     pub networks: Vec<Scale>,
@@ -210,7 +213,10 @@ impl Report {
             Part::Policies => vec![
                 self.policies.as_ref().map(Policies::table),
                 self.switch_policies
-                    .map(|it| it.table("10 policies for both pods, with Open vSwitch")),
+                    .map(|it| it.table("1,000 policies, with Open vSwitch")),
+                self.policy_attaches
+                    .as_ref()
+                    .map(crate::pods::PolicyAttaches::table),
             ],
             Part::Growth => vec![self.growth.as_ref().map(Growth::table)],
             Part::Networks => vec![self.networks.first().map(|_any| scale::table(&self.networks))],
@@ -236,7 +242,9 @@ impl Report {
             Part::Names => (self.names, self.forwarding) = Default::default(),
             Part::Containers => self.containers.clear(),
             Part::Pods => self.pods = None,
-            Part::Policies => (self.policies, self.switch_policies) = (None, None),
+            Part::Policies => {
+                (self.policies, self.switch_policies, self.policy_attaches) = (None, None, None)
+            }
             Part::Growth => self.growth = None,
             Part::Networks => self.networks.clear(),
         }

@@ -5,6 +5,7 @@ mod adds;
 mod agent;
 pub mod instructions;
 pub(crate) mod policies;
+pub(crate) mod policy_attaches;
 pub(crate) mod policy_costs;
 mod services;
 
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::adds::Adds;
 pub use self::policies::Policies;
+pub use self::policy_attaches::PolicyAttaches;
 pub use self::policy_costs::PolicyCosts;
 pub use self::services::Costs;
 use crate::table::Table;

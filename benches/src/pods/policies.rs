@@ -16,11 +16,10 @@ use lab::wait::wait_until;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::policy_costs::{PolicyCosts, compare, policy};
+use super::policy_costs::{POLICIES, PolicyCosts, compare, policy};
 use crate::series::Series;
 use crate::table::Table;
 
-const POLICIES: usize = 1000;
 const PODS: [usize; 2] = [100, 10_000];
 const POD_PATH: &str = "/api/v1/namespaces/default/pods";
 const POLICY_PATH: &str = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies";

@@ -16,6 +16,7 @@ use crate::table::Table;
 
 /// Number of the policies that select both real pods; each other one selects ten pods on paper
 const SELECTING: usize = 10;
+pub(super) const POLICIES: usize = 1000;
 const TURNS: usize = 151;
 
 /// Times of a path, relative to those of another
@@ -51,6 +52,7 @@ pub(crate) fn on_open_vswitch(lab: &mut Lab) -> Result<PolicyCosts> {
     let (nodes, with) = services::network(lab, "p", services::weave)?;
     let (_nodes, without) = services::network(lab, "n", services::weave)?;
     isolate(&nodes, &with)?;
+    apply(&nodes[0], (SELECTING..POLICIES).map(policy))?;
     compare(
         [&with, &without].map(|[client, server]| (client.namespace(), server.namespace(), services::SERVER)),
     )
@@ -67,13 +69,17 @@ pub(super) fn isolate(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
             "tier=front",
         ])?;
     }
-    let file = nodes[0].files().join("policies.yaml");
+    apply(&nodes[0], (0..SELECTING).map(policy))
+}
+
+pub(super) fn apply(host: &Host, policies: impl Iterator<Item = Value>) -> Result<()> {
+    let file = host.files().join("policies.yaml");
     std::fs::write(
         &file,
-        String::from_iter((0..SELECTING).map(|n| format!("---\n{}\n", policy(n)))),
+        String::from_iter(policies.map(|policy| format!("---\n{policy}\n"))),
     )?;
-    nodes[0].ctl(&["policy", "apply", "-f", &file.to_string_lossy()])?;
-    Ok(())
+    host.ctl(&["policy", "apply", "-f", &file.to_string_lossy()])
+        .map(drop)
 }
 
 /// Returns the times of the first path, relative to those of the second; they take turns
