@@ -140,6 +140,7 @@ const SLOW: &[Scenario] = &[
     crate::policies::agreement::SAMPLE,
     crate::policies::hosts::SCENARIO,
     crate::policies::lapses::SCENARIO,
+    crate::policies::earlier_release::SCENARIO,
     crate::kubernetes::first_steps::SCENARIO,
     crate::kubernetes::stock_kernel::SCENARIO,
     crate::datapath::stopped::AFTER_A_PAUSE,

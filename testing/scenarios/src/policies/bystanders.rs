@@ -1,6 +1,6 @@
 //! The things that policies must leave alone, and the streams that are older than they are.
 
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -14,6 +14,7 @@ use lab::weave::{Launch, launch_mesh, usual_path};
 use model::Mac;
 use serde_json::{Value, json};
 
+use super::datagrams::{OPEN_PORT, SILENCE, answers, arrives};
 use super::old_streams::OldStreams;
 use super::{PATIENCE, app, apply, apply_with, policy};
 use crate::scenario::Scenario;
@@ -29,18 +30,14 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 const CONTAINERS: [(&str, usize); 5] = [("db", 0), ("web", 1), ("other", 0), ("router", 1), ("changed", 1)];
 
 /// Addresses that weaved has not given: one that the router adds, and one behind it
-const FLOATING: Ipv4Addr = Ipv4Addr::new(10, 2, 0, 100);
+pub(super) const FLOATING: Ipv4Addr = Ipv4Addr::new(10, 2, 0, 100);
 const BEHIND: Ipv4Addr = Ipv4Addr::new(172, 30, 0, 2);
 const GROUP: Ipv4Addr = Ipv4Addr::new(239, 1, 1, 1);
 
-const OPEN_PORT: u16 = 7000;
 const CLOSED_PORT: u16 = 7001;
 
-/// Time to wait for a datagram that must not arrive
-const SILENCE: Duration = Duration::from_millis(200);
-
 /// Lets `db` be reached by `web`, and by the foreign addresses if a rule could match them
-fn database() -> Value {
+pub(super) fn database() -> Value {
     let blocks = [FLOATING, BEHIND].map(|address| json!({"ipBlock": {"cidr": format!("{address}/32")}}));
     let ports = json!([{"protocol": "UDP", "port": OPEN_PORT}, {"protocol": "TCP"}]);
     let from = json!([{"podSelector": app("web")}, blocks[0], blocks[1]]);
@@ -214,35 +211,8 @@ fn route(router: &Station, behind: &Namespace, clients: [&Station; 2]) -> Result
         .try_for_each(|client| ip(&client.namespace, &route))
 }
 
-/// Returns true if a datagram from an address to a destination reaches a station
-fn arrives(from: (&Namespace, Ipv4Addr), receiver: &Station, to: Ipv4Addr, port: u16) -> Result<bool> {
-    delivers(from, (&receiver.namespace, receiver.address), (to, port))
-}
-
-fn answers(from: &Station, to: (&Namespace, Ipv4Addr)) -> Result<bool> {
-    delivers((&from.namespace, from.address), to, (to.1, OPEN_PORT))
-}
-
-fn delivers(
-    from: (&Namespace, Ipv4Addr),
-    receiver: (&Namespace, Ipv4Addr),
-    to: (Ipv4Addr, u16),
-) -> Result<bool> {
-    let server = receiver
-        .0
-        .enter(|| Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, to.1))?))?;
-    if to.0.is_multicast() {
-        server.join_multicast_v4(&to.0, &receiver.1)?;
-    }
-    server.set_read_timeout(Some(scaled(SILENCE)))?;
-    let client = from.0.enter(|| Ok(UdpSocket::bind((from.1, 0))?))?;
-    client.set_broadcast(true)?;
-    client.send_to(b"?", to)?;
-    Ok(server.recv(&mut [0]).is_ok())
-}
-
 /// Claims the address and the MAC address of another container, whose traffic has to stay with it
-fn keeps_holders(claimant: &Station, holder: &Station, peer: &Station) -> Result<()> {
+pub(super) fn keeps_holders(claimant: &Station, holder: &Station, peer: &Station) -> Result<()> {
     let mac = |station: &Station| anyhow::Ok(station.namespace.mac("ethwe")?.parse::<Mac>()?.octets());
     let reaches = || answers(peer, (&holder.namespace, holder.address));
     wait_until("the holder is reached", PATIENCE, reaches)?;

@@ -26,7 +26,7 @@ use super::step::{
 use super::symptom::Symptom;
 use super::traffic::{Addresses, addresses_in};
 use crate::cni::Runtime;
-use crate::policies::{app, apply, policy};
+use crate::policies::{app, apply_with, policy};
 
 /// Time limit for a command, and for the network to follow a step, on a very busy machine
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
@@ -92,9 +92,12 @@ impl<'lab> Driver<'lab> {
             Step::Label(container, app) => self.label(container, model.containers[&container].spec, app),
             Step::AddName(container, alias) => self.change_name("dns-add", container, alias, model),
             Step::RemoveName(container, alias) => self.change_name("dns-remove", container, alias, model),
-            Step::ApplyPolicy(host, isolation, rule) => {
-                apply(self.host(host), &[manifest(isolation, rule)]).map(drop)
-            }
+            Step::ApplyPolicy(host, isolation, rule) => apply_with(
+                self.host(host),
+                &["--whole-container"],
+                &[manifest(isolation, rule)],
+            )
+            .map(drop),
             Step::DeletePolicy(host, isolation) => {
                 self.machines[&host].ctl(&["policy", "delete", &policy_name(isolation)])
             }
