@@ -166,7 +166,7 @@ pub(crate) struct Undelivered;
 
 impl std::fmt::Display for Undelivered {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("the probe failed")
+        f.write_str("packets do not arrive")
     }
 }
 

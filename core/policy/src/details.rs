@@ -42,6 +42,8 @@ pub struct Details {
     pub name_servers: Vec<SocketAddrV4>,
     /// Multicast passes there whatever the policies say
     pub passes_multicast: bool,
+    /// It reports forbidden packets, and drops none
+    pub audits: bool,
     /// Interfaces of its isolated containers that no policy covers
     pub open_ways: Vec<OpenWay>,
 }

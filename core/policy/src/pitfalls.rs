@@ -11,6 +11,10 @@ impl Spec {
         let mut lines = Vec::new();
         for (direction, list) in [(Direction::Ingress, "ingress"), (Direction::Egress, "egress")] {
             if !self.isolates(direction) {
+                let is_ignored = !self.rules(direction).is_empty();
+                lines.extend(is_ignored.then(|| {
+                    format!("{list}: its rules are ignored, since policyTypes lacks {direction:?}")
+                }));
                 continue;
             }
             for (index, rule) in self.rules(direction).iter().enumerate() {

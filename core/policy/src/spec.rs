@@ -251,9 +251,10 @@ impl Peer {
         let has_selector = self.pod_selector.is_some() || self.namespace_selector.is_some();
         match (has_selector, self.ip_block.is_some()) {
             (true, true) => Err("a peer with ipBlock takes no selector; make it two peers".to_owned()),
-            (false, false) => {
-                Err("a peer needs podSelector, namespaceSelector or ipBlock; {} selects all".to_owned())
-            }
+            (false, false) => Err(
+                "a peer needs podSelector, namespaceSelector or ipBlock; podSelector: {} selects all"
+                    .to_owned(),
+            ),
             (true, false) | (false, true) => Ok(()),
         }
     }
@@ -318,7 +319,7 @@ impl<'de> Deserialize<'de> for PortId {
             type Value = PortId;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a number from 1 to 65535 without quotes, or the name of a port")
+                f.write_str("a number from 1 to 65535 without quotes or a leading 0, or the name of a port")
             }
 
             fn visit_u64<E: de::Error>(self, number: u64) -> Result<PortId, E> {

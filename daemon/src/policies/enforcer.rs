@@ -223,6 +223,7 @@ impl Enforcer {
         }
         self.insides.update(&interfaces, rulebook.as_deref()).await;
         next.unprotected = self.insides.failures();
+        next.aliases = self.insides.aliases();
         if let Some(report) = &mut report {
             report.details.get_or_insert_default().open_ways = self.insides.open_ways();
             report.summary.fault = match parts.mode {

@@ -1,16 +1,16 @@
-//! The limits of policies, for people: their gaps, and the verdict for the addresses that packets really have.
+//! The verdict for the addresses that packets really have, and its limits.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
 use std::time::Duration;
 
-use api::{
-    ApiError, Attempt, NAMESPACE_FROM_LABEL, PolicyEvent, PolicyExplanation, PolicyGap, PolicyName, Ruling,
-};
+use api::{ApiError, Attempt, PolicyEvent, PolicyExplanation, PolicyVerdict, Ruling};
 use control::Directory;
 use futures_util::future::join_all;
+use ipnetwork::IpNetwork;
 use model::PeerName;
-use policy::{Direction, Identity, NAMESPACE_LABEL, OpenWay, check_name};
+use policy::{Direction, FullReport, OpenWay};
 
 use super::{InForce, Policies};
 use crate::driver::control_task::unix_ms;
@@ -27,15 +27,6 @@ const ASKED: usize = 64;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Policies {
-    /// Returns the containers of all hosts that policies protect less than it seems
-    pub(crate) async fn gaps(&self) -> Result<Vec<PolicyGap>, ApiError> {
-        let in_force = self.in_force();
-        if in_force.world.of_network.is_empty() {
-            return Ok(Vec::new());
-        }
-        Ok(in_force.gaps(&self.0.parts.control.directory().await?))
-    }
-
     /// Returns the latest frames of this host's containers with a source that they must not use
     pub(crate) fn forgeries(&self) -> Vec<PolicyEvent> {
         let now = unix_ms();
@@ -60,6 +51,8 @@ impl Policies {
         explanation
             .notes
             .extend(gaps.map(|gap| format!("{}: {}", gap.container, gap.message)));
+        let subnets = self.0.parts.endpoints.borrow().addresses();
+        explanation.notes.extend(in_force.foreign_end(attempt, &subnets));
         let mut named = BTreeSet::new();
         for event in self.forgeries_near(&in_force, attempt).await {
             let is_of_end = names.contains(&event.subject)
@@ -101,78 +94,16 @@ impl Policies {
 }
 
 impl InForce {
-    fn host_of(&self, address: Ipv4Addr) -> Option<PeerName> {
-        let mut reports = self.reports.iter();
-        reports.find_map(|(host, report)| report.addresses().any(|it| it == address).then_some(*host))
-    }
-
-    fn gaps(&self, directory: &Directory) -> Vec<PolicyGap> {
-        let mut gaps = Vec::new();
-        for (host, report) in self
-            .reports
-            .iter()
-            .filter(|_report| !self.world.of_network.is_empty())
-        {
-            let mut add = |kind, container: &str, message| {
-                gaps.push(PolicyGap::new(
-                    kind,
-                    directory.peer(*host),
-                    container.to_owned(),
-                    message,
-                ));
-            };
-            for way in report.details.iter().flat_map(|details| &details.open_ways) {
-                if let Some(container) = self.world.workloads.get(&way.container) {
-                    add("open_interface", &container.name, describe(way));
-                }
-            }
-            for claim in &report.summary.claims {
-                if let Identity::Container {
-                    container,
-                    labels: Some(labels),
-                } = &claim.identity
-                    && let Some((kind, message)) = namespace_gap(labels)
-                {
-                    add(kind, container, message);
-                }
-            }
-            let covers_whole = |address| {
-                let workload = self.world.workloads.get(&address)?;
-                let directions = [Direction::Ingress, Direction::Egress];
-                directions
-                    .into_iter()
-                    .any(|it| self.world.covers_whole(workload, it))
-                    .then_some(workload)
-            };
-            let of_earlier_release = report.addresses().filter(|_address| report.details.is_none());
-            for container in of_earlier_release.filter_map(covers_whole) {
-                let message = "its weaved is too old to judge its other interfaces; upgrade it";
-                add("open_interface", &container.name, message.to_owned());
-            }
-        }
-        gaps
-    }
-
-    fn explain(&self, mut attempt: Attempt, directory: &Directory) -> PolicyExplanation {
+    fn explain(&self, attempt: Attempt, directory: &Directory) -> PolicyExplanation {
         let mut notes = Vec::new();
-        let server_host = self.host_of(attempt.to);
-        let client_host = self.host_with(attempt.from).filter(|_host| server_host.is_some());
-        if let Some(host) = client_host
-            && let Some(exposed) = self.details_of(host).map(|details| &details.exposed)
-            && let Some(real) = exposed.first().filter(|_first| !exposed.contains(&attempt.from))
-        {
-            let nickname = directory.peer(host).nickname;
-            notes.push(format!(
-                "{} is {nickname}, whose packets to containers come from {real}",
-                attempt.from
-            ));
-            attempt.from = *real;
-        }
-        let mut verdict = self.world.judge(attempt);
-        if client_host.is_some() && client_host == server_host && !verdict.ingress.ruling.allows() {
-            verdict.ingress.ruling = Ruling::Open;
-            notes.push("a host always reaches its own containers".to_owned());
-        }
+        let has_alias = [attempt.from, attempt.to]
+            .iter()
+            .any(|end| self.aliases.contains_key(end));
+        let mut verdict = match has_alias {
+            true => self.judge_outside(attempt, &mut notes),
+            false => self.judge_on_network(attempt, directory, &mut notes),
+        };
+        let attempt = verdict.attempt;
         if let Some(reason) = self
             .passes_anyway(attempt)
             .filter(|_reason| !verdict.egress.ruling.allows())
@@ -180,32 +111,161 @@ impl InForce {
             verdict.egress.ruling = Ruling::Open;
             notes.push(reason.to_owned());
         }
-        if attempt.to.is_multicast() || attempt.to.is_broadcast() {
-            notes.push(
-                "the policies of each receiver judge it too; ask with a receiver in place of the group"
-                    .to_owned(),
-            );
-        }
         verdict.allowed = verdict.egress.ruling.allows() && verdict.ingress.ruling.allows();
+        notes.extend(self.limits(&verdict, directory));
+        let is_on_network = |peer| {
+            self.world.workloads.get(&peer).is_some()
+                || self.exposed_host_with(peer).is_some_and(|it| it.1 == peer)
+        };
         let has_way = |own, peer, is_open: fn(&OpenWay) -> bool| {
-            let is_outside = self.world.workloads.get(&peer).is_none() && client_host.is_none();
-            let name = self.world.workloads.get(&own).map(|it| &it.name);
+            let name = |address| self.world.workloads.get(&address).map(|it| &it.name);
             let details = self.host_of(own).and_then(|host| self.details_of(host));
             let mut ways = details.iter().flat_map(|details| &details.open_ways);
-            is_outside
-                && ways.any(|way| {
-                    is_open(way) && self.world.workloads.get(&way.container).map(|it| &it.name) == name
-                })
+            (has_alias || !is_on_network(peer))
+                && ways.any(|way| is_open(way) && name(way.container) == name(own))
         };
         let escapes = !verdict.allowed
-            && (has_way(attempt.from, attempt.to, |way| way.egress)
-                || has_way(attempt.to, attempt.from, |way| way.ingress));
+            && (verdict.egress.ruling.allows() || has_way(attempt.from, attempt.to, |way| way.egress))
+            && (verdict.ingress.ruling.allows() || has_way(attempt.to, attempt.from, |way| way.ingress));
         let mut explanation = PolicyExplanation::from(verdict);
         (explanation.escapes, explanation.notes) = (escapes, notes);
         explanation
     }
 
-    /// Returns the host with an address, unless several have it, as with Docker's bridge
+    /// Judges a connection; one from a host to a container has the address that the host has on this network
+    fn judge_on_network(
+        &self,
+        attempt: Attempt,
+        directory: &Directory,
+        notes: &mut Vec<String>,
+    ) -> PolicyVerdict {
+        let Some((server_host, (host, from))) =
+            self.host_of(attempt.to).zip(self.exposed_host_with(attempt.from))
+        else {
+            return self.world.judge(attempt);
+        };
+        if from != attempt.from {
+            let nickname = directory.peer(host).nickname;
+            notes.push(format!(
+                "{} is {nickname}, whose packets to containers come from {from}",
+                attempt.from
+            ));
+        }
+        let mut verdict = self.world.judge(Attempt { from, ..attempt });
+        if host == server_host && !verdict.ingress.ruling.allows() {
+            verdict.ingress.ruling = Ruling::Open;
+            notes.push("on this network, a host always reaches its own containers".to_owned());
+        }
+        verdict
+    }
+
+    /// Judges a connection that takes another interface of a container of this host, where no selector matches
+    fn judge_outside(&self, attempt: Attempt, notes: &mut Vec<String>) -> PolicyVerdict {
+        let ends = [attempt.from, attempt.to];
+        let [from, to] = ends.map(|end| self.aliases.get(&end).copied().unwrap_or(end));
+        let [outer_from, outer_to] = ends.map(|end| {
+            let mut aliases = self.aliases.iter();
+            let alias = aliases.find_map(|(alias, own)| (*own == end).then_some(*alias));
+            let unknown = self
+                .world
+                .workloads
+                .get(&end)
+                .map(|_container| Ipv4Addr::UNSPECIFIED);
+            alias.or(unknown).unwrap_or(end)
+        });
+        notes.push(
+            "the connection takes an interface outside this network, where no selector matches".to_owned(),
+        );
+        PolicyVerdict {
+            attempt: Attempt { from, to, ..attempt },
+            allowed: false,
+            egress: self
+                .world
+                .judge(Attempt {
+                    from,
+                    to: outer_to,
+                    ..attempt
+                })
+                .egress,
+            ingress: self
+                .world
+                .judge(Attempt {
+                    from: outer_from,
+                    to,
+                    ..attempt
+                })
+                .ingress,
+        }
+    }
+
+    /// Returns the reasons for which packets may fare otherwise than a verdict says
+    fn limits(&self, verdict: &PolicyVerdict, directory: &Directory) -> Vec<String> {
+        let Attempt { from, to, .. } = verdict.attempt;
+        let mut notes = Vec::new();
+        let forbidding = [(from, &verdict.egress), (to, &verdict.ingress)].into_iter();
+        let forbidding = forbidding.filter(|(_address, end)| !end.ruling.allows());
+        for host in BTreeSet::from_iter(forbidding.filter_map(|(address, _end)| self.host_of(address))) {
+            let audits = self.details_of(host).is_some_and(|details| details.audits);
+            let audit = audits.then_some("it runs with --network-policy=audit");
+            let fault = self
+                .reports
+                .get(&host)
+                .and_then(|report| report.summary.fault.as_deref());
+            let nickname = directory.peer(host).nickname;
+            notes.extend(
+                fault
+                    .or(audit)
+                    .map(|cause| format!("{nickname} may not drop it: {cause}")),
+            );
+        }
+        if to.is_multicast() || to.is_broadcast() {
+            notes.push(
+                "the policies of each receiver judge it too; ask with a receiver in place of the group"
+                    .into(),
+            );
+        }
+        let is_of_host = |report: &Arc<FullReport>| report.details.iter().any(|it| it.underlay.contains(&to));
+        if self.reports.values().any(is_of_host) {
+            notes.push(format!(
+                "{to} is a host; if the port is published, also ask with the container and the port that it leads to"
+            ));
+        }
+        notes
+    }
+
+    /// Returns the note for an end in a subnet of containers that weaved has not given, if the other end is isolated
+    fn foreign_end(&self, attempt: Attempt, subnets: &[IpNetwork]) -> Option<String> {
+        let ends = [(attempt.from, attempt.to), (attempt.to, attempt.from)];
+        let (foreign, _other) = ends.into_iter().find(|(end, other)| {
+            let is_foreign =
+                self.world.workloads.get(end).is_none() && self.exposed_host_with(*end).is_none();
+            is_foreign
+                && subnets
+                    .iter()
+                    .any(|subnet| subnet.contains((*end).into()) && subnet.broadcast() != *end)
+                && self
+                    .reports
+                    .values()
+                    .any(|report| report.isolated().contains(other))
+        })?;
+        Some(format!(
+            "weaved has not given {foreign} to anybody: a container that uses it exchanges nothing with an isolated \
+             one, unless weaved's --policy-exempt names it"
+        ))
+    }
+
+    /// Returns the exposed host with an address, and the address that its packets to containers have
+    fn exposed_host_with(&self, address: Ipv4Addr) -> Option<(PeerName, Ipv4Addr)> {
+        let host = self.host_with(address)?;
+        let exposed = &self.details_of(host)?.exposed;
+        let own = exposed
+            .iter()
+            .find(|own| **own == address)
+            .or_else(|| exposed.first())?;
+        Some((host, *own))
+    }
+
+    /// Returns the host with an address, unless several have it
     fn host_with(&self, address: Ipv4Addr) -> Option<PeerName> {
         let has_it = |host: &&PeerName| {
             let details = self.details_of(**host);
@@ -228,42 +288,4 @@ impl InForce {
         (is_name_server && self.world.covers_whole(client, Direction::Egress))
             .then_some("a policy for whole containers lets them reach the DNS server of weaved")
     }
-}
-
-fn describe(way: &OpenWay) -> String {
-    let effect = match (way.ingress, way.egress) {
-        (true, true) => {
-            "its neighbors there and its published ports reach it, and it reaches any address that way"
-        }
-        (true, false) => "its neighbors there and its published ports reach it",
-        (false, _) => "it reaches any address that way",
-    };
-    let interface = &way.interface;
-    format!("no policy covers its interface {interface}: {effect}; apply its policies with --whole-container")
-}
-
-/// Returns the kind and the message of a gap that comes from the namespace of a container
-fn namespace_gap(labels: &api::Labels) -> Option<(&'static str, String)> {
-    let namespace = labels.get(NAMESPACE_LABEL).filter(|name| !name.is_empty())?;
-    let any_policy = PolicyName {
-        namespace: namespace.clone(),
-        name: "any".to_owned(),
-    };
-    if check_name(&any_policy).is_err() {
-        let message = format!(
-            "no policy can select it, because its namespace {namespace:?} is no valid name; give its label \
-             {NAMESPACE_LABEL} only lowercase letters, digits and hyphens"
-        );
-        return Some(("invalid_namespace", message));
-    }
-    let is_of_image = labels
-        .get(NAMESPACE_FROM_LABEL)
-        .is_some_and(|source| source == "image");
-    (is_of_image && namespace != "default").then(|| {
-        let message = format!(
-            "its image puts it into the namespace {namespace}, so the policies of default do not select it; launch \
-             with --ignore-image-labels if images must not choose"
-        );
-        ("namespace_of_image", message)
-    })
 }

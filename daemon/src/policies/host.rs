@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
-use api::ipv4_addresses;
+use api::{PolicyMode, ipv4_addresses};
 use link::{LinkKind, LinkState};
 use model::IfName;
 use policy::Details;
@@ -30,6 +30,7 @@ impl Policies {
     /// Returns the details of a report that do not depend on containers
     pub(super) async fn host_details(&self) -> Details {
         let mut details = Details::default();
+        details.audits = self.0.parts.mode == PolicyMode::Audit;
         details.passes_multicast = self.0.parts.passes_multicast;
         let (Some(host), Ok(devices)) = (self.0.host.get(), self.0.parts.links.devices().await) else {
             return details;
@@ -44,14 +45,19 @@ impl Policies {
                 && device.kind != LinkKind::Loopback
                 && device.kind != LinkKind::Other("dummy".to_owned())
         };
-        let underlay = devices.iter().filter(|device| !device.addresses.is_empty());
-        let underlay = underlay
-            .filter(is_underlay)
-            .flat_map(|device| ipv4_addresses(&device.addresses));
-        details.underlay = underlay.take(UNDERLAY).collect();
+        let others = devices.iter().filter(|device| !device.addresses.is_empty());
+        let others: Vec<&LinkState> = others.filter(is_underlay).collect();
+        let addresses = |device: &&LinkState| ipv4_addresses(&device.addresses);
+        // The packets of a host to Docker's bridges keep their source.
+        let is_of_docker = |name: &str| name.starts_with("docker") || name.starts_with("br-");
+        let underlay = others.iter().filter(|device| !is_of_docker(device.name.as_str()));
+        details.underlay = underlay.flat_map(addresses).take(UNDERLAY).collect();
         for listener in host.dns_listeners.borrow().iter() {
             let addresses: Vec<Ipv4Addr> = match listener.ip() {
-                any if any.is_unspecified() => [&details.exposed[..], &details.underlay].concat(),
+                any if any.is_unspecified() => {
+                    let others = others.iter().flat_map(addresses).take(UNDERLAY);
+                    details.exposed.iter().copied().chain(others).collect()
+                }
                 IpAddr::V4(address) if !address.is_loopback() => vec![address],
                 IpAddr::V4(_) | IpAddr::V6(_) => Vec::new(),
             };

@@ -57,6 +57,8 @@ struct Found {
     fingerprint: Option<u64>,
     /// Its other interfaces, each with an address
     interfaces: Vec<String>,
+    /// Their IPv4 addresses
+    addresses: BTreeSet<Ipv4Addr>,
     denied: BTreeSet<Attempt>,
 }
 
@@ -146,6 +148,18 @@ impl Insides {
         ways.take(WAYS).collect()
     }
 
+    /// Returns the address on this network for each address that an isolated container has on another interface
+    pub(super) fn aliases(&self) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
+        let pairs = self.containers.values().flat_map(|Inside { wanted, found, .. }| {
+            found
+                .addresses
+                .iter()
+                .copied()
+                .zip(wanted.addresses.first().copied().into_iter().cycle())
+        });
+        pairs.collect()
+    }
+
     /// Returns the causes for which containers lack their rules, by their addresses
     pub(super) fn failures(&self) -> BTreeMap<Ipv4Addr, String> {
         let failed = self.containers.values().filter(|it| it.wanted.rules.is_some());
@@ -225,13 +239,14 @@ impl Wanted {
             .map(|(name, address)| format!("{name} ({address})"));
         let mut found = Found {
             interfaces: interfaces.collect(),
+            addresses: local,
             ..Found::default()
         };
         if self.rules.is_some() {
             found.fingerprint = outside::fingerprint()?;
             found.denied = outside::denials()?
                 .into_iter()
-                .map(|it| self.on_network(it, &local))
+                .map(|it| self.on_network(it, &found.addresses))
                 .collect();
         }
         Ok(found)

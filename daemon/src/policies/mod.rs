@@ -14,6 +14,7 @@ mod enforcer;
 mod events;
 mod explain;
 mod failure;
+mod gaps;
 mod host;
 mod insides;
 mod interfaces;
@@ -112,6 +113,8 @@ struct InForce {
     is_lost: bool,
     /// Causes for which the other interfaces of containers lack their rules, by the address of the container
     unprotected: BTreeMap<Ipv4Addr, String>,
+    /// The address on this network for each address that an isolated container of this host has elsewhere
+    aliases: BTreeMap<Ipv4Addr, Ipv4Addr>,
 }
 
 impl InForce {
@@ -123,6 +126,12 @@ impl InForce {
     fn isolated(&self) -> BTreeSet<&str> {
         let isolated = self.guards().filter(|(_device, guard)| guard.is_isolated());
         isolated.map(|(device, _guard)| device.as_str()).collect()
+    }
+
+    /// Returns the host of a container
+    fn host_of(&self, address: Ipv4Addr) -> Option<PeerName> {
+        let mut reports = self.reports.iter();
+        reports.find_map(|(host, report)| report.addresses().any(|it| it == address).then_some(*host))
     }
 
     fn details_of(&self, host: PeerName) -> Option<&Details> {

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::datagrams::{OPEN_PORT, SILENCE, answers, arrives};
 use super::old_streams::OldStreams;
-use super::{PATIENCE, app, apply, apply_with, policy};
+use super::{PATIENCE, app, apply, apply_with, only, policy};
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -121,6 +121,11 @@ fn act(lab: &mut Lab) -> Result<()> {
     wait_until(forged, PATIENCE, || Ok(far_events.printed().contains(forged)))?;
     let why = host1.weavectl(&["why", &FLOATING.to_string(), "db", "udp/7000"])?;
     ensure!(why.stdout.contains("Note: router: frames were dropped"), "{why}");
+    let why = host1.weavectl(&["why", "db", &FLOATING.to_string(), "udp/7000"])?;
+    ensure!(
+        why.stdout.contains("has not given 10.2.0.100 to anybody"),
+        "{why}"
+    );
     let change = "policy_change default/db: created on host2";
     wait_until(change, PATIENCE, || Ok(near_events.printed().contains(change)))?;
 
@@ -188,6 +193,13 @@ fn act(lab: &mut Lab) -> Result<()> {
     wait_until("an audit passes a forged source", PATIENCE, || {
         arrives(senders[0], db, db.address, OPEN_PORT)
     })?;
+    apply(host1, &[only("web", "changed")])?;
+    let why = host1.weavectl(&["why", "other", "changed", "udp/7000"])?;
+    ensure!(
+        why.stdout
+            .contains("host2 may not drop it: it runs with --network-policy=audit"),
+        "{why}"
+    );
     let audited = forged.replace("dropped", "audited");
     wait_until(&audited, PATIENCE, || Ok(far_events.printed().contains(&audited))).map(drop)
 }

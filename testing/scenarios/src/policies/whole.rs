@@ -86,6 +86,20 @@ fn act(lab: &mut Lab) -> Result<()> {
     let warnings = apply_with(&host, &["--whole-container"], &[database.clone()])?.stderr;
     ensure!(!warnings.contains("no policy covers"), "{warnings}");
     ways.are_closed().context("after apply")?;
+    let (on_bridge, client_address) = (ways.on_bridge()?, outside.address()?.to_string());
+    for (from, to) in [
+        ("172.17.0.1", "by-proxy"),
+        (&client_address, &on_bridge),
+        ("web", &on_bridge),
+    ] {
+        let why = host.weavectl(&["why", from, to, "tcp/80"])?;
+        ensure!(why.stdout.starts_with("Policies forbid"), "{why}");
+    }
+    let published = host.weavectl(&["why", &client_address, &host.address()?.to_string(), "tcp/8001"])?;
+    ensure!(
+        published.stdout.contains("if the port is published"),
+        "{published}"
+    );
     let denial = format!("policy by-driver -> {} tcp/80: dropped", outside.address()?);
     wait_until(&denial, PATIENCE, || Ok(events.printed().contains(&denial)))?;
     for (server, network, _port) in SERVERS {
@@ -173,10 +187,15 @@ impl Ways<'_> {
                 .shell(&format!("curl --noproxy '*' --silent --max-time 1 {url}"))?;
             passed.push(fetched.stdout.contains("hi"));
         }
-        let inspected = self.client.inspect("by-proxy")?;
-        let on_bridge = inspected["NetworkSettings"]["Networks"]["bridge"]["IPAddress"].as_str();
-        passed.push(self.connects("web", on_bridge.context("no address on the bridge")?)?);
+        passed.push(self.connects("web", &self.on_bridge()?)?);
         Ok(passed)
+    }
+
+    /// Returns the address of the first server on Docker's bridge
+    fn on_bridge(&self) -> Result<String> {
+        let inspected = self.client.inspect("by-proxy")?;
+        let address = inspected["NetworkSettings"]["Networks"]["bridge"]["IPAddress"].as_str();
+        address.map(str::to_owned).context("no address on the bridge")
     }
 
     fn are_closed(&self) -> Result<()> {

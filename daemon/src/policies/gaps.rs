@@ -1,0 +1,105 @@
+//! Containers that policies protect less than it seems, from the reports of all hosts.
+
+use api::{ApiError, NAMESPACE_FROM_LABEL, PolicyGap, PolicyName};
+use control::Directory;
+use policy::{Direction, Identity, NAMESPACE_LABEL, OpenWay, check_name};
+
+use super::{InForce, Policies};
+
+impl Policies {
+    /// Returns the containers of all hosts that policies protect less than it seems
+    pub(crate) async fn gaps(&self) -> Result<Vec<PolicyGap>, ApiError> {
+        let in_force = self.in_force();
+        if in_force.world.of_network.is_empty() {
+            return Ok(Vec::new());
+        }
+        Ok(in_force.gaps(&self.0.parts.control.directory().await?))
+    }
+}
+
+impl InForce {
+    pub(super) fn gaps(&self, directory: &Directory) -> Vec<PolicyGap> {
+        let mut gaps = Vec::new();
+        for (host, report) in self
+            .reports
+            .iter()
+            .filter(|_report| !self.world.of_network.is_empty())
+        {
+            let mut add = |kind, container: &str, message| {
+                gaps.push(PolicyGap::new(
+                    kind,
+                    directory.peer(*host),
+                    container.to_owned(),
+                    message,
+                ));
+            };
+            for way in report.details.iter().flat_map(|details| &details.open_ways) {
+                if let Some(container) = self.world.workloads.get(&way.container) {
+                    add("open_interface", &container.name, describe(way));
+                }
+            }
+            for claim in &report.summary.claims {
+                if let Identity::Container {
+                    container,
+                    labels: Some(labels),
+                } = &claim.identity
+                    && let Some((kind, message)) = namespace_gap(labels)
+                {
+                    add(kind, container, message);
+                }
+            }
+            let covers_whole = |address| {
+                let workload = self.world.workloads.get(&address)?;
+                let directions = [Direction::Ingress, Direction::Egress];
+                directions
+                    .into_iter()
+                    .any(|it| self.world.covers_whole(workload, it))
+                    .then_some(workload)
+            };
+            let of_earlier_release = report.addresses().filter(|_address| report.details.is_none());
+            for container in of_earlier_release.filter_map(covers_whole) {
+                let message = "its weaved is too old to judge its other interfaces; upgrade it";
+                add("open_interface", &container.name, message.to_owned());
+            }
+        }
+        gaps
+    }
+}
+
+fn describe(way: &OpenWay) -> String {
+    let effect = match (way.ingress, way.egress) {
+        (true, true) => {
+            "its neighbors there and its published ports reach it, and it reaches any address that way"
+        }
+        (true, false) => "its neighbors there and its published ports reach it",
+        (false, _) => "it reaches any address that way",
+    };
+    let interface = &way.interface;
+    format!("no policy covers its interface {interface}: {effect}; apply its policies with --whole-container")
+}
+
+/// Returns the kind and the message of a gap that comes from the namespace of a container
+fn namespace_gap(labels: &api::Labels) -> Option<(&'static str, String)> {
+    let namespace = labels.get(NAMESPACE_LABEL).filter(|name| !name.is_empty())?;
+    let any_policy = PolicyName {
+        namespace: namespace.clone(),
+        name: "any".to_owned(),
+    };
+    if check_name(&any_policy).is_err() {
+        let message = format!(
+            "no policy can select it, because its namespace {namespace:?} is no valid name; give its label \
+             {NAMESPACE_LABEL} only lowercase letters, digits and hyphens"
+        );
+        return Some(("invalid_namespace", message));
+    }
+    let is_of_image = labels
+        .get(NAMESPACE_FROM_LABEL)
+        .is_some_and(|source| source == "image");
+    (is_of_image && namespace != "default").then(|| {
+        let message = format!(
+            "its image puts it into the namespace {namespace}, so the policies of default do not select it; launch \
+             with --ignore-image-labels if images must not choose"
+        );
+        ("namespace_of_image", message)
+    })
+}
