@@ -110,15 +110,21 @@ mod tests {
     }
 
     #[test]
-    fn is_silent_about_rules_that_work_or_are_not_in_force() {
+    fn is_silent_about_rules_that_work() {
         let names = json!([{"key": NAMESPACE_NAME, "operator": "In", "values": ["kube-system", "shop"]}]);
         for spec in [
             json!({"egress": [namespaces(json!({})), namespaces(json!({"matchExpressions": names}))]}),
             json!({"ingress": [{"from": [{"ipBlock": {"cidr": "0.0.0.0/0"}}], "ports": [{"port": 53}]}]}),
-            json!({"policyTypes": ["Ingress"], "egress": [{"ports": [{"port": "http"}]}]}),
         ] {
             assert_eq!(pitfalls(&spec), [""; 0]);
         }
+    }
+
+    #[test]
+    fn names_rules_that_are_not_in_force_once() {
+        let spec = json!({"policyTypes": ["Ingress"], "egress": [{"ports": [{"port": "http"}]}]});
+        let expected = "egress: its rules are ignored, since policyTypes lacks Egress";
+        assert_eq!(pitfalls(&spec), [expected]);
     }
 
     fn namespaces(selector: Value) -> Value {
