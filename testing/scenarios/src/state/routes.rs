@@ -34,12 +34,13 @@ struct Stage {
 }
 
 /// Routes with the method POST that leave nothing to compare
-fn without_rows() -> [&'static str; 10] {
+fn without_rows() -> [&'static str; 11] {
     [
         routes::LOOKUP.path,
         routes::TRACE.path,
         routes::TEST_OFFLOADS.path,
         routes::PERF.path,
+        routes::PREVIEW_POLICIES.path,
         // The hold of an address does not outlast weaved, and the creation of the endpoint allocates it again.
         routes::PREPARE_ENDPOINT.path,
         // Counters start from zero in each run.
