@@ -351,6 +351,7 @@ impl Membership {
             .prune(MAX_REMOVED / 2, |owner| has_addresses(owner) || is_founder(owner));
         self.forced.retain(|owner| self.removed.contains(owner));
         if is_pruned {
+            self.missed.retain(|owner| self.removed.contains(*owner));
             self.proofs_changed();
         }
         is_pruned

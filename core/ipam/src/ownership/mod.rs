@@ -169,8 +169,10 @@ impl Ownership {
         // Two heirs donated the address to the same owner: it owns the address by either.
         let is_same = || (new.epoch, new.version, new.owner) == (known.epoch, known.version, known.owner);
         let missed_removal = || {
-            let mut missed = membership.missed().iter();
-            missed.any(|owner| inherits(*owner) && wrote_before(*owner))
+            let mut before = self.superseded.within(span).map(|before| before.register);
+            let is_missed = |writer: Owner| membership.missed().contains(&writer) && inherits(writer);
+            new.epoch > known.epoch
+                && before.any(|before| before.epoch == known.epoch && is_missed(before.writer))
         };
         // Several heirs wrote for themselves until each received the registers of the others.
         let is_rival = || {
