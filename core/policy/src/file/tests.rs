@@ -245,7 +245,7 @@ fn names_the_fault_and_its_line() {
         (rule("{}\n  ingress: []"), "\"ingress\" occurs twice", 8),
         (HEAD.replace("NetworkPolicy", "networkpolicy"), "unknown kind", 2),
         (
-            HEAD.replace("Policy", "Policys") + "  podSelector: {}",
+            HEAD.replace("Policy", "Policy1") + "  podSelector: {}",
             "unknown kind",
             2,
         ),
