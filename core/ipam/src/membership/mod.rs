@@ -344,11 +344,15 @@ impl Membership {
     /// Forgets removed owners that nothing refers to, if there are many; returns true if it forgot any
     pub(crate) fn prune(&mut self, has_addresses: impl Fn(Owner) -> bool) -> bool {
         let configuration = self.configuration.as_ref();
-        let is_founder =
-            |owner| configuration.is_some_and(|configuration| configuration.founders.contains(&owner));
+        // Without a quorum, a removed voter keeps its place. It would count as alive again.
+        let is_named = |owner| {
+            configuration.is_some_and(|configuration| {
+                configuration.founders.contains(&owner) || configuration.voters.contains(&owner)
+            })
+        };
         let is_pruned = self
             .removed
-            .prune(MAX_REMOVED / 2, |owner| has_addresses(owner) || is_founder(owner));
+            .prune(MAX_REMOVED / 2, |owner| has_addresses(owner) || is_named(owner));
         self.forced.retain(|owner| self.removed.contains(owner));
         if is_pruned {
             self.missed.retain(|owner| self.removed.contains(*owner));
@@ -424,6 +428,7 @@ mod tests {
     use crate::cluster::testing::owner;
     use crate::config::MAX_VOTERS;
     use crate::configuration::Lineage;
+    use crate::owner::Incarnation;
 
     fn configuration(lineage: u64, index: u64, voters: std::ops::Range<u8>) -> Configuration {
         Configuration {
@@ -480,6 +485,25 @@ mod tests {
             assert_eq!(membership.is_fork(&case.other), case.is_fork, "{}", case.name);
             assert_eq!(membership.is_rival(&case.other), case.is_rival, "{}", case.name);
         }
+    }
+
+    #[test]
+    fn remembers_removal_of_owner_that_still_has_a_vote() {
+        let mut membership = Membership::new(Instant::now());
+        membership.set_configuration(configuration(1, 1, 0..3), MAX_VOTERS, false, Instant::now());
+        let heir = Heir {
+            generation: 0,
+            heir: owner(0),
+        };
+        membership.remove(owner(2), heir);
+        membership.remove(owner(3), heir);
+        let name = owner(4).name;
+        for incarnation in (1..=MAX_REMOVED as u64).map(Incarnation) {
+            membership.remove(Owner { name, incarnation }, heir);
+        }
+        assert!(membership.prune(|_owner| false));
+        assert!(membership.removed().contains(owner(2)));
+        assert!(!membership.removed().contains(owner(3)));
     }
 
     #[test]
