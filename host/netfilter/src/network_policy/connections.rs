@@ -8,45 +8,61 @@
 //!  postrouting ───────── server ─► chain of its rules ─┴─► deny
 //! ```
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
 use ipnetwork::Ipv4Network;
 use model::IfName;
-use policy::{Allow, Direction, Plan};
+use policy::{Allow, Direction, Guard, Plan};
 
 use super::allowing::{View, add_members, allowing, shape};
 use super::denials::{UNSEEN, report};
-use super::parts::Parts;
+use super::parts::{Parts, SharedParts};
 use crate::tables::rule::{
     ACCEPT, DROP, End, Field, Ip, OUTPUT_DEVICE, RETURN, Rule, State, Statement, TCP_FLAGS, count, goto,
     has_state, is_not_translated, is_reply, jump,
 };
 use crate::tables::{Chain, ChainKind, Counter, Hook, Set, Table};
 
-/// Priority in `postrouting` before source NAT, and in `input` after IPVS
-const BEFORE_SNAT: i32 = 98;
-const AFTER_IPVS: i32 = 200;
+/// Priority in `postrouting` before source NAT, and in `input` after IPVS; no chain of others should have these, or
+/// the ones of the copy
+const BEFORE_SNAT: i32 = 94;
+const AFTER_IPVS: i32 = 212;
+
+/// The parts of the table for the isolated addresses
+pub(super) type AddressParts = Parts<Ipv4Addr, Arc<Guard>>;
+
+const VIEWS: [View; 2] = [View::Conntrack, View::Headers];
 
 /// Flag of the first segments of a TCP connection
 const SYN: u8 = 0x02;
 
-pub(super) fn table(plan: &Plan, device: &IfName, denied: &Counter, parts: &mut Parts) -> Table {
-    parts.begin();
-    let isolated = plan.guards.values().filter(|guard| guard.is_isolated());
-    let isolated: BTreeSet<Ipv4Addr> = isolated.flat_map(|it| &it.addresses).copied().collect();
-    let addresses = isolated.iter().copied().map(IpAddr::V4).collect();
+pub(super) fn table(plan: &Plan, device: &IfName, denied: &Counter, parts: &mut AddressParts) -> Table {
+    let mut isolated = BTreeMap::new();
+    for guard in plan.guards.values().filter(|guard| guard.is_isolated()) {
+        isolated.extend(
+            guard
+                .addresses
+                .iter()
+                .map(|address| (*address, Arc::clone(guard))),
+        );
+    }
+    let bounds = [isolated.first_key_value(), isolated.last_key_value()];
+    let bounds = bounds.map(|end| end.map_or(Ipv4Addr::UNSPECIFIED, |(address, _guard)| *address));
     let mut table = Table {
+        parts: parts.update(isolated, |address, guard, shared| part(*address, guard, shared)),
         counters: vec![denied.clone()],
         only_reports: plan.audits,
-        ..Table::default()
-    }
-    .with_set("isolated", Set::addresses(Ip::V4, &addresses))
-    .with_set("itself", Set::address_pairs(Ip::V4, &addresses));
+        ..isolating(&BTreeSet::new())
+    };
     table.chains.insert("deny".to_owned(), deny(plan, denied));
     let mut entry = |direction| {
-        let [tracked, other] =
-            [View::Conntrack, View::Headers].map(|view| add_map(&mut table, parts, plan, (direction, view)));
+        let [tracked, other] = VIEWS.map(|view| {
+            let map = map_name(direction, view);
+            table.sets.insert(map.clone(), Set::jumps(Ip::V4, [].into_iter()));
+            view.own(direction).selects_chain(&map)
+        });
         [vec![tracked], vec![is_untracked(), other]]
     };
     let (egress, ingress) = (entry(Direction::Egress), entry(Direction::Ingress));
@@ -57,11 +73,11 @@ pub(super) fn table(plan: &Plan, device: &IfName, denied: &Counter, parts: &mut 
     table
         .chains
         .insert("midstream".to_owned(), Chain::regular(of_isolated.into()));
-    let input = [unconcerned(&isolated, [Ip::V4.source()])]
+    let input = [unconcerned(bounds, [Ip::V4.source()])]
         .into_iter()
         .chain(midstream())
         .chain(egress.clone());
-    let postrouting = [unconcerned(&isolated, [Ip::V4.source(), Ip::V4.destination()])].into_iter();
+    let postrouting = [unconcerned(bounds, [Ip::V4.source(), Ip::V4.destination()])].into_iter();
     let postrouting = postrouting.chain(midstream()).chain(egress).chain(ingress);
     table
         .with_chain(ChainKind::Filter, Hook::Input, AFTER_IPVS, Vec::from_iter(input))
@@ -76,8 +92,8 @@ pub(super) fn table(plan: &Plan, device: &IfName, denied: &Counter, parts: &mut 
 /// Returns a rule that spares the packets of tunnels all lookups: they are untracked, and have other addresses
 ///
 /// Frames that the accelerator carries meet no other rule of policies.
-fn unconcerned(isolated: &BTreeSet<Ipv4Addr>, ends: impl IntoIterator<Item = Field<IpAddr>>) -> Rule {
-    let [first, last] = [isolated.first(), isolated.last()].map(|it| it.map_or(0, |it| it.to_bits()));
+fn unconcerned(bounds: [Ipv4Addr; 2], ends: impl IntoIterator<Item = Field<IpAddr>>) -> Rule {
+    let [first, last] = bounds.map(Ipv4Addr::to_bits);
     let common_bits = (first ^ last).leading_zeros() as u8;
     let covering = Ipv4Network::new(Ipv4Addr::from_bits(first), common_bits).expect("an address has 32 bits");
     let mut rule = vec![has_state(&[State::Untracked])];
@@ -117,41 +133,42 @@ fn deny(plan: &Plan, denied: &Counter) -> Chain {
     })
 }
 
-/// Adds the chains of all guards for a direction; returns the statement that leads to them
-fn add_map(
-    table: &mut Table,
-    parts: &mut Parts,
-    plan: &Plan,
-    (direction, view): (Direction, View),
-) -> Statement {
-    let map = format!("{direction:?}-by-{view:?}").to_lowercase();
-    let mut jumps: Vec<(IpAddr, String)> = Vec::new();
-    for guard in plan.guards.values() {
+/// Returns a table with the sets of some isolated addresses
+fn isolating(addresses: &BTreeSet<IpAddr>) -> Table {
+    Table::default()
+        .with_set("isolated", Set::addresses(Ip::V4, addresses))
+        .with_set("itself", Set::address_pairs(Ip::V4, addresses))
+}
+
+fn map_name(direction: Direction, view: View) -> String {
+    format!("{direction:?}-by-{view:?}").to_lowercase()
+}
+
+/// Returns the chains of an address, and the elements that lead to them
+fn part(address: Ipv4Addr, guard: &Guard, parts: &mut SharedParts) -> Table {
+    let mut table = isolating(&BTreeSet::from([address.into()]));
+    for direction in [Direction::Egress, Direction::Ingress] {
         let Some(allows) = guard.rules(direction) else {
             continue;
         };
-        // It is named after its rules, so that containers share it, and other chains can change without it.
-        let shared = format!("rules-{}", shape(allows, (direction, view)));
-        parts.add(table, &shared, |part| {
-            let chain = Chain::regular(rules(part, allows, direction, view));
-            part.chains.insert(shared.clone(), chain);
-        });
-        if view == View::Conntrack {
-            add_members(table, allows);
-        }
-        // A saved ruleset does not load if an element of a map has got another verdict since.
-        for address in &guard.addresses {
+        add_members(&mut table, allows);
+        for view in VIEWS {
+            // It is named after its rules, so that containers share it, and other chains can change without it.
+            let shared = format!("rules-{}", shape(allows, (direction, view)));
+            parts.add(&mut table, &shared, |part| {
+                let chain = Chain::regular(rules(part, allows, direction, view));
+                part.chains.insert(shared.clone(), chain);
+            });
+            // A saved ruleset does not load if an element of a map has got another verdict since.
+            let map = map_name(direction, view);
             let own = format!("{map}-{address}");
-            table
-                .chains
-                .insert(own.clone(), Chain::regular(vec![vec![goto(&shared)]]));
-            jumps.push(((*address).into(), own));
+            let chain = Chain::regular(vec![vec![goto(&shared)]]);
+            table.chains.insert(own.clone(), chain);
+            let element = Set::jumps(Ip::V4, [(address.into(), own)].into_iter());
+            table.sets.insert(map, element);
         }
     }
     table
-        .sets
-        .insert(map.clone(), Set::jumps(Ip::V4, jumps.into_iter()));
-    view.own(direction).selects_chain(&map)
 }
 
 fn rules(table: &mut Table, allows: &[Allow], direction: Direction, view: View) -> Vec<Rule> {

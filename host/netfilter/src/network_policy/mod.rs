@@ -20,7 +20,6 @@ use policy::{Plan, Rulebook};
 use tokio::sync::watch;
 
 pub use self::denials::{read_denials, read_log};
-use self::parts::Parts;
 use crate::subprocess;
 use crate::tables::{Counter, Purpose, Tables};
 
@@ -34,8 +33,8 @@ pub struct PolicyTables {
     tables: Tables,
     denied: Counter,
     forged: Counter,
-    /// Of the table for connections, and of that for ports
-    parts: Arc<[Mutex<Parts>; 2]>,
+    address_parts: Arc<Mutex<connections::AddressParts>>,
+    port_parts: Arc<Mutex<ports::PortParts>>,
 }
 
 impl PolicyTables {
@@ -45,7 +44,8 @@ impl PolicyTables {
             tables,
             denied: Counter::new("denied"),
             forged: Counter::new("forged"),
-            parts: Arc::default(),
+            address_parts: Arc::default(),
+            port_parts: Arc::default(),
         }
     }
 
@@ -59,7 +59,7 @@ impl PolicyTables {
                 plan,
                 self.tables.device(),
                 &self.denied,
-                &mut lock(&self.parts[0]),
+                &mut lock(&self.address_parts),
             )
         });
         self.tables
@@ -76,8 +76,8 @@ impl PolicyTables {
 
     /// Sets the rules for the ports of a bridge; `closes` cuts isolated containers off
     pub async fn set_frames(&self, rulebook: Option<&Rulebook>, closes: bool) -> Result<(), String> {
-        let table =
-            rulebook.map(|rulebook| ports::table(rulebook, closes, &self.forged, &mut lock(&self.parts[1])));
+        let table = rulebook
+            .map(|rulebook| ports::table(rulebook, closes, &self.forged, &mut lock(&self.port_parts)));
         self.tables
             .set_table(Purpose::Ports, table)
             .await
@@ -137,7 +137,7 @@ impl PolicyTables {
     }
 }
 
-fn lock(parts: &Mutex<Parts>) -> MutexGuard<'_, Parts> {
+fn lock<T>(parts: &Mutex<T>) -> MutexGuard<'_, T> {
     parts.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

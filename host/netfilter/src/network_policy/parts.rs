@@ -1,34 +1,62 @@
 //! The parts of a table that stay from one plan to the next; an attach then builds only the rules of its container.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
 use crate::tables::Table;
 
-/// Chains and sets, by a digest of all that they depend on
-#[derive(Debug, Default)]
-pub(super) struct Parts {
-    of_last_table: BTreeMap<String, Table>,
-    of_this_table: BTreeMap<String, Table>,
+/// A part for each address or port, with all that it is built from
+#[derive(Debug)]
+pub(super) struct Parts<Key, Input> {
+    own: BTreeMap<Key, (Input, Arc<Table>)>,
+    shared: SharedParts,
 }
 
-impl Parts {
-    /// Begins the next table, and forgets the parts that the last one has not used
-    pub(super) fn begin(&mut self) {
-        self.of_last_table = std::mem::take(&mut self.of_this_table);
-    }
+/// The parts inside those, by a digest of all that they depend on
+///
+/// They stay while the members of a selector change, which changes the input of each container that it serves.
+#[derive(Debug, Default)]
+pub(super) struct SharedParts(BTreeMap<String, Weak<Table>>);
 
-    /// Adds a part to the table, unless it has that already; `build` fills an empty table with it
-    pub(super) fn add(&mut self, table: &mut Table, key: &str, build: impl FnOnce(&mut Table)) {
-        if self.of_this_table.contains_key(key) {
-            return;
+impl<Key, Input> Default for Parts<Key, Input> {
+    fn default() -> Self {
+        Self {
+            own: BTreeMap::new(),
+            shared: SharedParts::default(),
         }
-        let part = self.of_last_table.remove(key).unwrap_or_else(|| {
+    }
+}
+
+impl<Key: Ord, Input: PartialEq> Parts<Key, Input> {
+    /// Returns the parts for these inputs; it builds those whose input has changed, and forgets all others
+    pub(super) fn update(
+        &mut self,
+        inputs: impl IntoIterator<Item = (Key, Input)>,
+        mut build: impl FnMut(&Key, &Input, &mut SharedParts) -> Table,
+    ) -> Vec<Arc<Table>> {
+        let with_part = |(key, input)| {
+            let part = match self.own.get(&key) {
+                Some((known, part)) if *known == input => Arc::clone(part),
+                Some(_) | None => Arc::new(build(&key, &input, &mut self.shared)),
+            };
+            (key, (input, part))
+        };
+        self.own = inputs.into_iter().map(with_part).collect();
+        self.shared.0.retain(|_digest, part| part.strong_count() > 0);
+        self.own.values().map(|(_input, part)| Arc::clone(part)).collect()
+    }
+}
+
+impl SharedParts {
+    /// Adds the part with this digest to a table; if there is none yet, `build` fills an empty table with it
+    pub(super) fn add(&mut self, table: &mut Table, digest: &str, build: impl FnOnce(&mut Table)) {
+        let part = self.0.get(digest).and_then(Weak::upgrade).unwrap_or_else(|| {
             let mut part = Table::default();
             build(&mut part);
+            let part = Arc::new(part);
+            self.0.insert(digest.to_owned(), Arc::downgrade(&part));
             part
         });
-        table.chains.extend(part.chains.clone());
-        table.sets.extend(part.sets.clone());
-        self.of_this_table.insert(key.to_owned(), part);
+        table.parts.push(part);
     }
 }

@@ -3,14 +3,15 @@
 //! An audit has the same table, in which only the last verdicts differ.
 
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use api::PortProtocol;
 use model::{IfName, Mac};
-use policy::{Allow, Direction, Rulebook, Sources};
+use policy::{Allow, Direction, Guard, MULTICAST, Rulebook, Sources};
 
 use super::allowing::{View, add_members, allowing, digest, shape};
 use super::denials::{Refusal, report};
-use super::parts::Parts;
+use super::parts::{Parts, SharedParts};
 use crate::tables::rule::{
     ACCEPT, ARP_SENDER_ADDRESS, ARP_SENDER_MAC, DESTINATION_MAC, DROP, ETHER_TYPE, Field, INPUT_DEVICE, Ip,
     OUTPUT_DEVICE, Rule, SOURCE_MAC, Statement, count, goto,
@@ -20,11 +21,8 @@ use crate::tables::{Chain, ChainKind, Counter, Hook, Set, Table};
 /// The bit of a MAC address that makes it one of broadcast or multicast
 const GROUP_BIT: Mac = Mac::new([1, 0, 0, 0, 0, 0]);
 
-/// The first and the last address of IPv4 multicast
-const MULTICAST: [Ipv4Addr; 2] = [Ipv4Addr::new(224, 0, 0, 0), Ipv4Addr::new(239, 255, 255, 255)];
-
-/// Priority before br_netfilter, and so before conntrack
-const PRIORITY: i32 = -300;
+/// Priority before br_netfilter, and so before conntrack; no chain of others should have it, or that of the copy
+const PRIORITY: i32 = -312;
 
 /// Types of frames
 const IPV4: u16 = 0x0800;
@@ -40,48 +38,53 @@ const MACS: &str = "macs";
 /// The chain for frames that are meant for another station
 const FLOODED: &str = "flooded";
 
-pub(super) fn table(rulebook: &Rulebook, closes: bool, forged: &Counter, parts: &mut Parts) -> Table {
-    parts.begin();
+/// The parts of the table for the ports, by their names
+pub(super) type PortParts = Parts<String, PortInput>;
+
+/// All that the part for a port is built from
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct PortInput {
+    guard: Arc<Guard>,
+    sources: Sources,
+    is_cut_off: bool,
+    knows_macs: bool,
+    passes_multicast: bool,
+}
+
+/// Names of the maps for the frames from and to the ports
+const SIDES: [&str; 2] = ["from", "to"];
+
+pub(super) fn table(rulebook: &Rulebook, closes: bool, forged: &Counter, parts: &mut PortParts) -> Table {
     let plan = &rulebook.plan;
+    let inputs = plan.guards.iter().map(|(device, guard)| {
+        let input = PortInput {
+            guard: Arc::clone(guard),
+            sources: rulebook.sources_of(device),
+            is_cut_off: closes && guard.is_isolated() && !plan.audits,
+            knows_macs: rulebook.given.macs.is_some(),
+            passes_multicast: rulebook.passes_multicast,
+        };
+        (device.clone(), input)
+    });
     let mut table = Table {
+        parts: parts.update(inputs, |device, input, shared| part(device, input, shared)),
         counters: vec![forged.clone()],
         only_reports: plan.audits,
         ..Table::default()
     };
     add_refusals(&mut table, if plan.audits { ACCEPT } else { DROP }, forged);
     add_given(&mut table, rulebook);
-    for (device, guard) in &plan.guards {
-        let groups = guard.ingress.as_ref();
-        let port = Port {
-            device,
-            mac: guard.mac,
-            addresses: &guard.addresses,
-            is_isolated: guard.is_isolated(),
-            is_foreign: rulebook.sources_of(device) == Sources::Foreign,
-            knows_macs: rulebook.given.macs.is_some(),
-            groups: groups.map(|allows| add_groups(&mut table, parts, allows, rulebook.passes_multicast)),
-            always: match rulebook.sources_of(device) == Sources::Any {
-                true => Some(ACCEPT),
-                false => (closes && guard.is_isolated() && !plan.audits).then_some(DROP),
-            },
-        };
-        parts.add(&mut table, &digest(&port), |part| port.add_to(part));
+    for side in SIDES {
+        table
+            .sets
+            .insert(side.to_owned(), Set::device_jumps([].into_iter()));
     }
-    let jumps = |side| {
-        Set::device_jumps(
-            plan.guards
-                .keys()
-                .map(|device| (&**device, format!("{side}-{device}"))),
-        )
-    };
     // An interface that is being attached has no guard yet.
     let rules = |device: Field<IfName>, map| {
         let is_unknown = device.starts_with(link::HOST_END_PREFIX);
         [vec![device.selects_chain(map)], vec![is_unknown, goto(FLOODED)]]
     };
     table
-        .with_set("from", jumps("from"))
-        .with_set("to", jumps("to"))
         .with_chain(
             ChainKind::Filter,
             Hook::Prerouting,
@@ -101,6 +104,28 @@ pub(super) fn table(rulebook: &Rulebook, closes: bool, forged: &Counter, parts: 
             PRIORITY,
             rules(OUTPUT_DEVICE, "to"),
         )
+}
+
+/// Returns the chains of a port, and the elements that lead to them
+fn part(device: &str, input: &PortInput, parts: &mut SharedParts) -> Table {
+    let mut table = Table::default();
+    let guard = &input.guard;
+    let groups = guard.ingress.as_ref();
+    let port = Port {
+        device,
+        mac: guard.mac,
+        addresses: &guard.addresses,
+        is_isolated: guard.is_isolated(),
+        is_foreign: input.sources == Sources::Foreign,
+        knows_macs: input.knows_macs,
+        groups: groups.map(|allows| add_groups(&mut table, parts, allows, input.passes_multicast)),
+        always: match input.sources == Sources::Any {
+            true => Some(ACCEPT),
+            false => input.is_cut_off.then_some(DROP),
+        },
+    };
+    parts.add(&mut table, &digest(&port), |part| port.add_to(part));
+    table
 }
 
 /// Adds the only chains that decide against a frame
@@ -148,7 +173,12 @@ fn refuse(refusal: Refusal) -> Statement {
 }
 
 /// Adds the chain for [`policy::Guard::hears_group`], and returns its name
-fn add_groups(table: &mut Table, parts: &mut Parts, allows: &[Allow], passes_multicast: bool) -> String {
+fn add_groups(
+    table: &mut Table,
+    parts: &mut SharedParts,
+    allows: &[Allow],
+    passes_multicast: bool,
+) -> String {
     let mut allows: Vec<Allow> = allows
         .iter()
         .filter(|allow| allow.concerns_groups())
@@ -160,7 +190,7 @@ fn add_groups(table: &mut Table, parts: &mut Parts, allows: &[Allow], passes_mul
     add_members(table, &allows);
     let name = format!("groups-{}", shape(&allows, passes_multicast));
     parts.add(table, &name, |part| {
-        let [first, last] = MULTICAST.map(Into::into);
+        let [first, last] = [MULTICAST.0, MULTICAST.1].map(Into::into);
         let is_multicast = || vec![Ip::V4.destination().is_between(&first, &last), ACCEPT];
         let mut rules = Vec::from_iter(passes_multicast.then(is_multicast));
         for allow in allows {
@@ -198,11 +228,12 @@ struct Port<'a> {
 
 impl Port<'_> {
     fn add_to(&self, table: &mut Table) {
-        for (side, rules) in [("from", self.sent()), ("to", self.received())] {
+        for (side, rules) in SIDES.into_iter().zip([self.sent(), self.received()]) {
             let rules = self.always.clone().map_or(rules, |verdict| vec![vec![verdict]]);
-            table
-                .chains
-                .insert(format!("{side}-{}", self.device), Chain::regular(rules));
+            let chain = format!("{side}-{}", self.device);
+            table.chains.insert(chain.clone(), Chain::regular(rules));
+            let element = Set::device_jumps([(self.device, chain)].into_iter());
+            table.sets.insert(side.to_owned(), element);
         }
     }
 
@@ -238,14 +269,15 @@ impl Port<'_> {
 
     fn received(&self) -> Vec<Rule> {
         let is_unicast = || DESTINATION_MAC.has_no_bit_of(&GROUP_BIT);
-        let mut rules = vec![
-            [
-                vec![is_unicast()],
-                self.unless_its_mac(DESTINATION_MAC, goto(FLOODED)),
-            ]
-            .concat(),
-        ];
-        for address in self.addresses {
+        // Most frames end at the first rule.
+        let is_its_own = |address: &Ipv4Addr| {
+            let has_address = Ip::V4.destination().is(&(*address).into());
+            vec![DESTINATION_MAC.is(&self.mac), has_address, ACCEPT]
+        };
+        let mut rules = Vec::from_iter(self.addresses.iter().map(is_its_own));
+        let is_flooded = self.unless_its_mac(DESTINATION_MAC, goto(FLOODED));
+        rules.push([vec![is_unicast()], is_flooded].concat());
+        for address in self.addresses.iter().filter(|_address| self.is_foreign) {
             rules.push(vec![
                 is_unicast(),
                 Ip::V4.destination().is(&(*address).into()),

@@ -11,10 +11,14 @@ use super::Counter;
 use super::rule::{Constant, Ip, Rule, device_bytes};
 
 /// Sets, chains and objects, by name
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Table {
     pub(crate) sets: BTreeMap<String, Set>,
     pub(crate) chains: BTreeMap<String, Chain>,
+    /// Further sets and chains, which several contents can share
+    ///
+    /// A name has the same content in all parts. Only to a set of the table itself do they add elements, each its own.
+    pub(crate) parts: Vec<Arc<Self>>,
     pub(crate) counters: Vec<Counter>,
     /// Quotas that match after this number of bytes
     pub(crate) quotas: BTreeMap<&'static str, u64>,
@@ -23,7 +27,7 @@ pub(crate) struct Table {
 }
 
 /// A chain, which accepts packets that no rule decides about
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Chain {
     /// None for the target of a jump
     pub(super) base: Option<Base>,
@@ -58,7 +62,7 @@ pub(crate) enum Hook {
 }
 
 /// A named set or map
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Set {
     pub(super) key: Key,
     /// Each key consists of two values
@@ -113,23 +117,32 @@ impl Table {
         (&self.counters, &self.quotas) == (&other.counters, &other.quotas)
     }
 
-    /// Returns it with the sets and chains that only the next content has, if that has a new chain
-    ///
-    /// A packet keeps the generation of rules that it has met first, but finds the newest elements of maps. So a map
-    /// could lead it to a chain of the same transaction, which is empty for it.
-    pub(super) fn prepared_for(&self, next: &Self) -> Option<Self> {
-        let is_new =
-            |(name, chain): &(&String, &Chain)| chain.base.is_none() && !self.chains.contains_key(*name);
-        let mut chains = next.chains.iter().filter(is_new).peekable();
-        chains.peek()?;
-        let mut prepared = self.clone();
-        prepared
-            .chains
-            .extend(chains.map(|(name, chain)| (name.clone(), chain.clone())));
-        for (name, set) in &next.sets {
-            prepared.sets.entry(name.clone()).or_insert_with(|| set.clone());
+    /// Returns its sets and chains together with those of the chosen parts
+    pub(super) fn joined_with(&self, is_chosen: impl Fn(&Arc<Self>) -> bool) -> Self {
+        let mut joined = Self {
+            sets: self.sets.clone(),
+            chains: self.chains.clone(),
+            ..Self::default()
+        };
+        for part in self.parts.iter().filter(|part| is_chosen(part)) {
+            joined.take_in(part);
         }
-        Some(prepared)
+        joined
+    }
+
+    fn take_in(&mut self, part: &Self) {
+        for (name, chain) in &part.chains {
+            self.chains.insert(name.clone(), chain.clone());
+        }
+        for (name, set) in &part.sets {
+            match self.sets.get_mut(name) {
+                Some(known) => known.elements.extend(set.elements.iter().cloned()),
+                None => drop(self.sets.insert(name.clone(), set.clone())),
+            }
+        }
+        for inner in &part.parts {
+            self.take_in(inner);
+        }
     }
 
     /// Adds a base chain, which has the name of its hook

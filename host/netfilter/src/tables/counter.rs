@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use model::IfName;
 
-use super::place::{Place, Purpose};
+use super::place::{Place, Purpose, Role};
 
 /// A named counter; its clones share the total
 #[derive(Debug, Clone)]
@@ -16,8 +16,8 @@ pub(crate) struct Counter {
 #[derive(Debug, Default)]
 struct Packets {
     total: u64,
-    /// Value of the kernel's counter at the last reading
-    last: u64,
+    /// Values of the kernel's counters at the last reading, in the table and in its copy
+    last: [u64; 2],
 }
 
 impl Counter {
@@ -37,11 +37,15 @@ impl Counter {
     /// Adds the packets since the last reading to the total
     pub(super) fn sample(&self, place: &Place) {
         let mut packets = self.lock();
-        if let Ok(found) = place.open().and_then(|table| table.packets(self.name)) {
-            let found = found.unwrap_or(0);
-            // A smaller value is that of a new counter.
-            packets.total += found.checked_sub(packets.last).unwrap_or(found);
-            packets.last = found;
+        let Packets { total, last } = &mut *packets;
+        let copy = (place.role == Role::Lasting).then(|| place.copy());
+        for (place, last) in [place].into_iter().chain(&copy).zip(last) {
+            if let Ok(found) = place.open().and_then(|table| table.packets(self.name)) {
+                let found = found.unwrap_or(0);
+                // A smaller value is that of a new counter.
+                *total += found.checked_sub(*last).unwrap_or(found);
+                *last = found;
+            }
         }
     }
 
@@ -55,3 +59,5 @@ impl PartialEq for Counter {
         self.name == other.name
     }
 }
+
+impl Eq for Counter {}

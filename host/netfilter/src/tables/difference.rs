@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::TableError;
+use super::change::Change;
 use super::content::{Element, Set, SetKind, Table};
 use super::encode::Encoder;
 
@@ -15,19 +16,15 @@ impl Encoder<'_> {
         for (name, bytes) in &new.quotas {
             self.add_quota(name, *bytes);
         }
-        self.change(&Table::default(), new)
+        self.change(&Change::between(&Table::default(), new))
     }
 
     /// Touches only the sets and chains that differ
     ///
     /// The type of a set and the hook of a chain follow from its name, so they are not compared.
-    pub(super) fn change(&mut self, old: &Table, new: &Table) -> Result<(), TableError> {
-        let changed_chains = || {
-            let chains = new.chains.iter();
-            chains.filter(|(name, chain)| old.chains.get(*name) != Some(chain))
-        };
+    pub(super) fn change(&mut self, Change { old, new }: &Change) -> Result<(), TableError> {
         // Rules refer to sets, and both refer to chains.
-        for (name, chain) in changed_chains() {
+        for (name, chain) in &new.chains {
             match old.chains.contains_key(name) {
                 true => self.flush_chain(name),
                 false => self.add_chain(name, chain),
@@ -36,7 +33,7 @@ impl Encoder<'_> {
         for (name, set) in &new.sets {
             self.change_set(name, old.sets.get(name), set);
         }
-        for (name, chain) in changed_chains() {
+        for (name, chain) in &new.chains {
             self.add_rules(name, chain)?;
         }
         // Last, because the kernel refuses to remove what a rule or an element refers to.
@@ -51,7 +48,6 @@ impl Encoder<'_> {
 
     fn change_set(&mut self, name: &str, old: Option<&Set>, new: &Set) {
         match old {
-            Some(old) if old == new => return,
             // The ends of two ranges can be the same entry of the kernel.
             Some(_) if new.kind == SetKind::Intervals => self.flush_set(name),
             Some(old) => {

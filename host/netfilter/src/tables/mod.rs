@@ -4,6 +4,7 @@
 //! transaction, and takes a fingerprint of the result. If a table has another fingerprint later, or is one of an
 //! earlier run, one transaction replaces it, so no packet meets a partial table.
 
+mod change;
 mod content;
 mod counter;
 mod difference;
@@ -27,6 +28,7 @@ use netlink::netfilter::nftables::TableFlags;
 use netlink::netfilter::{NftOwner, RulesetWatch};
 use service::repairs::Repairs;
 use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
 
 pub(crate) use self::content::{Chain, ChainKind, Hook, Set, Table};
 pub(crate) use self::counter::Counter;
@@ -34,7 +36,7 @@ pub use self::error::TableError;
 use self::owner::Owner;
 pub(crate) use self::place::Purpose;
 use self::place::{Family, Place};
-use self::write::{Written, write};
+use self::write::{Check, Written, write};
 pub use crate::compat::probe;
 use crate::rule_changes::RuleChanges;
 
@@ -56,6 +58,8 @@ pub struct Tables {
     /// Locked during a transaction
     states: Arc<Mutex<BTreeMap<Purpose, State>>>,
     failures: watch::Sender<()>,
+    /// A table was written since the last check
+    has_written: Arc<AtomicBool>,
     /// The bridge of the network passes its frames to the rules for IPv4, whatever other bridges do
     filters_own_bridge: Arc<AtomicBool>,
 }
@@ -80,6 +84,7 @@ impl Tables {
             repairs,
             states: Arc::default(),
             failures: watch::Sender::new(()),
+            has_written: Arc::default(),
             filters_own_bridge: Arc::default(),
         }
     }
@@ -88,8 +93,18 @@ impl Tables {
     pub async fn run(self) {
         let mut changes = RuleChanges::new(|| RulesetWatch::of_prefix(self.device.as_str()));
         let mut failures = self.failures();
+        let mut next_audit = Instant::now();
         loop {
-            let pause = if self.repair().await {
+            // Each write of weaved is reported too, and must not cost a reading of all rules.
+            let has_written = self.has_written.swap(false, Ordering::Relaxed);
+            let check = match has_written && Instant::now() < next_audit {
+                true => Check::Outline,
+                false => Check::Whole,
+            };
+            if check == Check::Whole {
+                next_audit = Instant::now() + AUDIT_INTERVAL;
+            }
+            let pause = if self.repair_each(&Purpose::ALL, check).await {
                 AUDIT_INTERVAL
             } else {
                 RETRY
@@ -97,7 +112,7 @@ impl Tables {
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 () = changes.changed() => {
-                    self.repair_each(&Purpose::URGENT).await;
+                    self.repair_each(&Purpose::URGENT, Check::Outline).await;
                     tokio::time::sleep(BURST_DELAY).await;
                 }
                 _always_ok = failures.changed() => {}
@@ -149,7 +164,7 @@ impl Tables {
         } else if let Some(outcome) = &state.outcome {
             return outcome.clone();
         }
-        self.reconcile(purpose, state).await
+        self.reconcile(purpose, state, Check::Outline).await
     }
 
     /// Removes the earlier content of a table whose wanted content cannot be written
@@ -171,26 +186,26 @@ impl Tables {
 
     /// Writes the tables that differ from the wanted ones; returns false if that has to be repeated
     pub(crate) async fn repair(&self) -> bool {
-        self.repair_each(&Purpose::ALL).await
+        self.repair_each(&Purpose::ALL, Check::Outline).await
     }
 
-    async fn repair_each(&self, purposes: &[Purpose]) -> bool {
+    async fn repair_each(&self, purposes: &[Purpose], check: Check) -> bool {
         let mut is_complete = true;
         for &purpose in purposes {
             if let Some(state) = self.states.lock().await.get_mut(&purpose) {
-                is_complete &= self.reconcile(purpose, state).await.is_ok() && state.is_settled();
+                is_complete &= self.reconcile(purpose, state, check).await.is_ok() && state.is_settled();
             }
         }
         is_complete
     }
 
-    async fn reconcile(&self, purpose: Purpose, state: &mut State) -> Outcome {
+    async fn reconcile(&self, purpose: Purpose, state: &mut State, check: Check) -> Outcome {
         let place = purpose.place(&self.device);
         let had_failed = matches!(state.outcome.take(), Some(Err(_)));
         if state
             .written
             .as_ref()
-            .is_some_and(|last| last.was_changed(&place))
+            .is_some_and(|last| last.was_changed(&place, check))
         {
             state.written = None;
             let subject = format_args!("nftables table {}", place.name);
@@ -200,6 +215,7 @@ impl Tables {
         let mut outcome = Ok(());
         if !state.is_settled() {
             outcome = write(&place, &mut state.written, &mut state.owner, state.wanted.clone()).await;
+            self.has_written.store(true, Ordering::Relaxed);
         }
         if let Err(error) = &outcome {
             let is_news = !had_failed && purpose == Purpose::Masquerade;

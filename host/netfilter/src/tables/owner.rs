@@ -11,8 +11,9 @@ use netlink::netfilter::{NftBatch, NftOwner};
 use nix::errno::Errno;
 
 use super::TableError;
+use super::change::Change;
 use super::content::Table;
-use super::place::Place;
+use super::place::{Place, Role};
 
 /// The socket that writes one table and its copy, and holds their locks
 #[derive(Debug)]
@@ -28,7 +29,7 @@ pub(super) struct Owner {
 impl Owner {
     pub(super) async fn open(place: &Place) -> Result<Self, TableError> {
         let mut owner = Self::unlocked()?;
-        if place.is_locked {
+        if place.role == Role::Lasting {
             let probe = place.copy();
             let mut batch = probe.batch();
             probe.encoder(&mut batch).renew_table(TableFlags::Owner);
@@ -61,18 +62,26 @@ impl Owner {
         previous: &Table,
         table: &Arc<Table>,
     ) -> Result<usize, TableError> {
-        // The other tables drop a packet that meets an empty chain, and so need no such care.
-        let prepared = place.is_locked.then(|| previous.prepared_for(table));
-        let prepared = prepared.flatten().map(Arc::new);
-        let mut previous = previous;
-        for next in prepared.iter().chain([table]) {
-            let mut batch = place.batch();
-            push(&mut batch, (place, TableFlags::empty()), Some(previous), next)?;
-            self.commit_with_copy(batch, place, self.keeps_copy(table).then_some(next))
-                .await?;
-            previous = next;
+        if self.copy.as_deref() != self.keeps_copy(table).then_some(previous) {
+            self.replace(place, table).await?;
+            return Ok(1);
         }
-        Ok(prepared.iter().len() + 1)
+        let change = Change::between(previous, table);
+        let steps = match place.role {
+            Role::Lasting | Role::Copy => change.in_steps(),
+            // The other tables drop a packet that meets an empty chain, and so need no such care.
+            Role::Single => vec![change],
+        };
+        let copy = self.copy.take().map(|_content| place.copy());
+        for step in &steps {
+            let mut batch = place.batch();
+            for place in [place].into_iter().chain(&copy) {
+                place.encoder(&mut batch).change(step)?;
+            }
+            self.commit(batch).await?;
+        }
+        self.copy = copy.map(|_place| Arc::clone(table));
+        Ok(steps.len())
     }
 
     /// Writes the whole table
@@ -133,7 +142,7 @@ fn push(
 ) -> Result<(), TableError> {
     let mut encoder = place.encoder(batch);
     match previous.filter(|previous| previous.has_objects_of(table)) {
-        Some(previous) => encoder.change(previous, table),
+        Some(previous) => encoder.change(&Change::between(previous, table)),
         None => {
             encoder.renew_table(flags);
             encoder.fill(table)

@@ -7,7 +7,7 @@ use netlink::netfilter::{NftBatch, NftTable};
 
 use super::content::{SetKind, Table};
 use super::encode::Encoder;
-use super::rule::Ip;
+use super::rule::{ACCEPT, Ip, Rule, Statement, has_mark};
 
 /// Purpose of a table; each is separate, since a kernel may lack its modules
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,7 +66,10 @@ impl Purpose {
                 Self::Filter | Self::NoNat | Self::NoTrack | Self::Trace => Family::Inet,
             },
             name: self.table(device),
-            is_locked: Self::URGENT.contains(&self),
+            role: match Self::URGENT.contains(&self) {
+                true => Role::Lasting,
+                false => Role::Single,
+            },
         }
     }
 }
@@ -93,8 +96,42 @@ impl Family {
 pub(super) struct Place {
     pub(super) family: Family,
     pub(super) name: String,
+    pub(super) role: Role,
+}
+
+/// The part that a table has in [a pair](super::owner)
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    /// It has no copy
+    Single,
     /// It should have a copy that other programs cannot change or flush
-    pub(super) is_locked: bool,
+    Lasting,
+    /// It is that copy
+    Copy,
+}
+
+/// The mark of a packet between the copy and the table; it has none of the bits of kube-proxy and of CNI plugins
+const JUDGED_MARK: u32 = 0x7765_0060;
+
+impl Role {
+    /// Returns the priority of a base chain; the copy comes right before the table
+    pub(super) const fn priority(self, of_table: i32) -> i32 {
+        match self {
+            Self::Single | Self::Lasting => of_table,
+            Self::Copy => of_table - 1,
+        }
+    }
+
+    /// Returns the first rule of each base chain, by which a packet passes only one table of a pair
+    ///
+    /// A packet that has a mark of others keeps it, and passes both.
+    pub(super) fn first_rule(self) -> Option<Rule> {
+        match self {
+            Self::Single => None,
+            Self::Copy => Some(vec![has_mark(0), Statement::SetMark(JUDGED_MARK)]),
+            Self::Lasting => Some(vec![has_mark(JUDGED_MARK), Statement::SetMark(0), ACCEPT]),
+        }
+    }
 }
 
 impl Place {
@@ -102,7 +139,7 @@ impl Place {
         Self {
             family,
             name: name.to_owned(),
-            is_locked: false,
+            role: Role::Single,
         }
     }
 
@@ -114,7 +151,7 @@ impl Place {
         Self {
             family: self.family,
             name: format!("{}-copy ", self.name),
-            is_locked: true,
+            role: Role::Copy,
         }
     }
 
@@ -139,11 +176,28 @@ impl Place {
 
     /// Returns the fingerprint of the kernel's table, which should have this content; none if it does not exist
     pub(super) fn fingerprint(&self, table: Option<&Table>) -> io::Result<Option<u64>> {
-        let sets = table.iter().flat_map(|table| &table.sets);
-        let sets = sets.filter(|(_name, set)| !matches!(set.kind, SetKind::Recent { .. }));
-        let sets: Vec<&str> = sets.map(|(name, _set)| name.as_str()).collect();
+        let joined = table.map(|table| table.joined_with(|_part| true));
+        let sets = joined.as_ref().map(written_sets).unwrap_or_default();
         self.open()?.fingerprint(&base_chains(table), &sets)
     }
+
+    /// Returns true if the kernel's table has other elements than its copy, or other rules outside the base chains
+    pub(super) fn differs_from_copy(&self, table: &Table) -> io::Result<bool> {
+        let joined = table.joined_with(|_part| true);
+        let content = |place: &Self| {
+            place
+                .open()?
+                .content(&base_chains(Some(table)), &written_sets(&joined))
+        };
+        Ok(content(self)? != content(&self.copy())?)
+    }
+}
+
+/// Returns the sets whose elements weaved writes
+fn written_sets(table: &Table) -> Vec<&str> {
+    let sets = table.sets.iter();
+    let sets = sets.filter(|(_name, set)| !matches!(set.kind, SetKind::Recent { .. }));
+    sets.map(|(name, _set)| name.as_str()).collect()
 }
 
 fn base_chains(table: Option<&Table>) -> Vec<&str> {

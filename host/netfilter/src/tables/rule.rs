@@ -72,6 +72,7 @@ const DESTINATION_IS_TRANSLATED: HostOrder = HostOrder(1 << 5);
 /// Something that the kernel can read from a packet or its connection
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Source {
+    Mark,
     InputIndex,
     InputType,
     InputDevice,
@@ -140,6 +141,8 @@ pub(crate) enum Statement {
     KeepAddress(End, Ip),
     /// Translates the destination
     Redirect(SocketAddr),
+    /// Replaces the mark of the packet
+    SetMark(u32),
     /// Keeps the packet out of the connection table
     Notrack,
     /// Has the kernel report the rules that the packet meets
@@ -346,6 +349,10 @@ pub(crate) fn is_not_translated() -> Statement {
 
 pub(crate) fn is_ipv6() -> Statement {
     Field::of(Source::IpVersion).is(&(libc::NFPROTO_IPV6 as u8))
+}
+
+pub(super) fn has_mark(mark: u32) -> Statement {
+    Field::of(Source::Mark).is(&HostOrder(mark))
 }
 
 pub(crate) fn has_no_input_device() -> Statement {

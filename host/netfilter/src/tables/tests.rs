@@ -231,6 +231,108 @@ fn rulebook(plan: &Plan) -> Rulebook {
     rulebook
 }
 
+/// Returns the chains and sets of the tables for policies, which are listed in the order of their creation
+fn parts_of_policies(device: &str) -> BTreeSet<String> {
+    let text = sh(&format!(
+        "{{ nft list table ip {device}-policy; echo; nft list table bridge {device}-ports 2>/dev/null; }} \
+         | sed '/^table/d; /^}}/d; s/{device}/DEVICE/'"
+    ));
+    BTreeSet::from_iter(text.split("\n\n").map(|part| part.trim().to_owned()))
+}
+
+async fn enforce(policies: &PolicyTables, plan: &Plan) {
+    policies.set_connections(Some(plan)).await.unwrap();
+    policies.set_frames(Some(&rulebook(plan)), false).await.unwrap();
+}
+
+#[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
+fn containers_that_come_and_go_leave_what_they_share_with_others() {
+    on_a_host(|_links| async {
+        let repairs = Repairs::default();
+        let tables = Tables::new("weave".parse().unwrap(), repairs.clone());
+        let policies = PolicyTables::new(tables.clone());
+        let guards = Vec::from_iter(plan(0, false).guards.into_iter().chain(plan(4, false).guards));
+        let mut handles = BTreeSet::new();
+        for present in [&[1][..], &[1, 3], &[0, 1, 2, 3], &[3], &[3, 5, 7], &[1, 7], &[7]] {
+            let plan = Plan {
+                guards: present.iter().map(|at| guards[*at].clone()).collect(),
+                audits: false,
+            };
+            enforce(&policies, &plan).await;
+            let fresh = Tables::new("fresh".parse().unwrap(), Repairs::default());
+            enforce(&PolicyTables::new(fresh), &plan).await;
+            assert_eq!(
+                parts_of_policies("weave"),
+                parts_of_policies("fresh"),
+                "{present:?}"
+            );
+            assert!(tables.repair_each(&Purpose::ALL, Check::Whole).await);
+            handles.insert(sh("nft --handle list ruleset | grep 'table .* weave-'"));
+        }
+        assert_eq!(handles.len(), 1, "a change has replaced a table");
+        assert_eq!(repairs.counts().values().sum::<u64>(), 0);
+    });
+}
+
+#[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
+fn repairs_the_inner_chains_and_the_sets_of_a_table_with_a_copy() {
+    on_a_host(|_links| async {
+        let tables = Tables::new("weave".parse().unwrap(), Repairs::default());
+        enforce(&PolicyTables::new(tables.clone()), &plan(0, false)).await;
+        let whole = parts_of_policies("weave");
+        let repairing = tokio::spawn(tables.run());
+        for change in [
+            "flush chain ip weave-policy deny",
+            "flush map ip weave-policy ingress-by-conntrack",
+            "add element ip weave-policy peers-0 { 192.0.2.1 }",
+            "insert rule bridge weave-ports from-vethwepl1 accept",
+        ] {
+            // A change right after a write of weaved waits for the next audit.
+            tokio::time::sleep(10 * BURST_DELAY).await;
+            sh(&format!("nft '{change}'"));
+            let deadline = Instant::now() + 2 * AUDIT_INTERVAL;
+            while parts_of_policies("weave") != whole {
+                assert!(Instant::now() < deadline, "{change}");
+                tokio::time::sleep(BURST_DELAY).await;
+            }
+        }
+        repairing.abort();
+    });
+}
+
+#[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
+fn a_packet_passes_one_table_of_a_pair_and_keeps_its_mark() {
+    on_a_host(|_links| async {
+        let tables = Tables::new("weave".parse().unwrap(), Repairs::default());
+        let judged = Counter::new("judged");
+        let table = Table {
+            counters: vec![judged.clone()],
+            ..Table::default()
+        };
+        let rules = [vec![rule::to_port(Udp, 9), rule::count(&judged)]];
+        let table = table.with_chain(ChainKind::Filter, Hook::Postrouting, 50, rules);
+        tables.set_table(Purpose::Policy, Some(table)).await.unwrap();
+        let passes = 1 + u64::from(listing().contains("flags owner"));
+        sh("ip link set lo up; nft 'add table ip other; \
+            add chain ip other early { type filter hook postrouting priority 0; }; \
+            add rule ip other early ip daddr 127.0.0.2 meta mark set 7; \
+            add chain ip other late { type filter hook postrouting priority 100; }; \
+            add rule ip other late udp dport 9 meta mark 0 counter; \
+            add rule ip other late udp dport 9 meta mark 7 counter'");
+        let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let packets = || judged.packets(Purpose::Policy, tables.device());
+        socket.send_to(b"", "127.0.0.1:9").unwrap();
+        assert_eq!(packets(), 1);
+        socket.send_to(b"", "127.0.0.2:9").unwrap();
+        assert_eq!(packets(), 1 + passes);
+        let later = sh("nft list chain ip other late");
+        assert_eq!(later.matches("counter packets 1 ").count(), 2, "{later}");
+    });
+}
+
 #[test]
 #[cfg_attr(not(has_root), ignore = "needs root")]
 fn changes_of_policies_give_the_tables_of_a_new_start() {
@@ -265,14 +367,7 @@ fn changes_of_policies_give_the_tables_of_a_new_start() {
                 .set_frames(Some(&rulebook(&plan)), number == 2)
                 .await
                 .unwrap();
-            // Chains and sets are listed in the order of their creation.
-            let [changed, started] = ["weave", "fresh"].map(|device| {
-                let text = sh(&format!(
-                    "{{ nft list table ip {device}-policy; echo; nft list table bridge {device}-ports 2>/dev/null; }} \
-                     | sed '/^table/d; /^}}/d; s/{device}/DEVICE/'"
-                ));
-                BTreeSet::from_iter(text.split("\n\n").map(|part| part.trim().to_owned()))
-            });
+            let [changed, started] = ["weave", "fresh"].map(parts_of_policies);
             let differences = Vec::from_iter(changed.symmetric_difference(&started));
             assert!(changed.len() > 5 && differences.is_empty(), "{differences:#?}");
         }

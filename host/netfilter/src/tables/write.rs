@@ -21,13 +21,22 @@ pub(super) struct Written {
 
 impl Written {
     /// Returns true if another program has changed the table
-    pub(super) fn was_changed(&self, place: &Place) -> bool {
+    pub(super) fn was_changed(&self, place: &Place, check: Check) -> bool {
         let found = read(place, self.table.as_deref(), self.has_copy);
+        let differs_from_copy = |table: &Table| place.differs_from_copy(table).is_ok_and(|differs| differs);
         found.is_ok_and(|found| found != self.fingerprint)
+            || self.has_copy && check == Check::Whole && self.table.as_deref().is_some_and(differs_from_copy)
     }
 }
 
-/// A table with a copy may be large, and no change of it opens anything while weaved runs
+/// The extent to which a table with a copy is read; it may be large, and no change of it opens anything while weaved
+/// runs
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Check {
+    Outline,
+    Whole,
+}
+
 fn read(place: &Place, table: Option<&Table>, has_copy: bool) -> io::Result<Option<u64>> {
     match has_copy {
         true => place.outline(table),

@@ -1,6 +1,6 @@
 //! Reads a table of nftables over netlink, which takes microseconds and no process.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 
@@ -63,6 +63,27 @@ impl<'a> NftTable<'a> {
         Ok(Some(hasher.finish()))
     }
 
+    /// Returns a number for the elements of these sets, and for the rules outside these chains; it is the same for
+    /// two tables with equal ones
+    pub fn content(&self, skipped_chains: &[&str], sets: &[&str]) -> io::Result<u64> {
+        let rules = self.get(NFT_MSG_GETRULE, NLM_F_DUMP, &[])?;
+        let mut chains: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for rule in &rules {
+            let chain = attribute(rule, NFTA_RULE_CHAIN).and_then(|name| name.strip_suffix(&[0]));
+            let expressions = attribute(rule, NFTA_RULE_EXPRESSIONS);
+            chains.entry(chain).or_default().push(expressions);
+        }
+        for chain in skipped_chains {
+            chains.remove(&Some(chain.as_bytes()));
+        }
+        let mut hasher = DefaultHasher::new();
+        chains.hash(&mut hasher);
+        for set in sets {
+            self.elements(set)?.hash(&mut hasher);
+        }
+        Ok(hasher.finish())
+    }
+
     /// Returns the keys of the elements of a set
     pub fn keys(&self, set: &str) -> io::Result<Vec<Vec<u8>>> {
         let key = |element: &Vec<u8>| {
@@ -118,6 +139,7 @@ const NFT_MSG_GETRULE: u16 = 7;
 const NFT_MSG_GETSETELEM: u16 = 13;
 const NFT_MSG_GETOBJ: u16 = 19;
 const NFTA_RULE_CHAIN: u16 = 2;
+const NFTA_RULE_EXPRESSIONS: u16 = 4;
 const NFTA_SET_ELEM_LIST_SET: u16 = 2;
 const NFTA_SET_ELEM_LIST_ELEMENTS: u16 = 3;
 const NFTA_SET_ELEM_KEY: u16 = 1;

@@ -73,7 +73,7 @@ impl Encoder<'_> {
             };
             let hook = vec![
                 HookAttribute::Number(HookNumber::Other(base.hook as u32)),
-                HookAttribute::Priority(base.priority.cast_unsigned()),
+                HookAttribute::Priority(self.place.role.priority(base.priority).cast_unsigned()),
             ];
             message.attributes.extend([
                 ChainAttribute::Hook(hook),
@@ -90,7 +90,8 @@ impl Encoder<'_> {
 
     /// Appends the rules of a chain
     pub(super) fn add_rules(&mut self, name: &str, chain: &Chain) -> Result<(), TableError> {
-        for rule in chain.rules.iter() {
+        let first = chain.base.and_then(|_base| self.place.role.first_rule());
+        for rule in first.iter().chain(chain.rules.iter()) {
             let expressions = rule::expressions(rule, self.place.family)?;
             let expressions = expressions.into_iter().map(ListAttribute::from).collect();
             let mut message = self.rules(name);

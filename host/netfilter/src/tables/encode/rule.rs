@@ -106,14 +106,8 @@ impl Program {
             }
             Statement::Redirect(to) => self.redirect(*to),
             Statement::Notrack => self.other("notrack", []),
-            Statement::Trace => {
-                self.set_register(Register::Reg1, DataAttribute::Value(vec![1]));
-                let set = [
-                    Meta::Key(MetaKey::NftraceBit),
-                    Meta::SourceRegister(Register::Reg1),
-                ];
-                self.expressions.push(Expressions::Meta(set.into()));
-            }
+            Statement::Trace => self.set_meta(MetaKey::NftraceBit, vec![1]),
+            Statement::SetMark(mark) => self.set_meta(MetaKey::Mark, mark.to_ne_bytes().into()),
         }
         Ok(())
     }
@@ -225,6 +219,12 @@ impl Program {
         self.expressions.push(Expressions::Immediate(immediate));
     }
 
+    fn set_meta(&mut self, key: MetaKey, value: Vec<u8>) {
+        self.set_register(Register::Reg1, DataAttribute::Value(value));
+        let set = vec![Meta::Key(key), Meta::SourceRegister(Register::Reg1)];
+        self.expressions.push(Expressions::Meta(set));
+    }
+
     fn use_object(&mut self, kind: u32, name: &str) {
         let kind = number(NFTA_OBJREF_IMM_TYPE, kind);
         self.other("objref", [kind, text(NFTA_OBJREF_IMM_NAME, name)]);
@@ -288,7 +288,8 @@ fn header_of(source: Source, family: Family) -> Option<(Source, Vec<u8>)> {
         Source::Port(_, number) => Some(protocol(number.into())),
         Source::TcpFlags => Some(protocol(libc::IPPROTO_TCP)),
         Source::Icmpv6Type => Some(protocol(libc::IPPROTO_ICMPV6)),
-        Source::InputIndex
+        Source::Mark
+        | Source::InputIndex
         | Source::InputType
         | Source::InputDevice
         | Source::OutputDevice
@@ -313,6 +314,7 @@ fn load_of(source: Source) -> Load {
     let network = |offset| Load::Payload(libc::NFT_PAYLOAD_NETWORK_HEADER, offset);
     let transport = |offset| Load::Payload(libc::NFT_PAYLOAD_TRANSPORT_HEADER, offset);
     match source {
+        Source::Mark => Load::Meta(MetaKey::Mark),
         Source::InputIndex => Load::Meta(MetaKey::Iif),
         Source::InputType => Load::Meta(MetaKey::Other(libc::NFT_META_IIFTYPE as u32)),
         Source::InputDevice => Load::Meta(MetaKey::Iifname),
@@ -355,7 +357,8 @@ fn length_of(source: Source) -> usize {
         | Source::ConnectionProtocol => 1,
         Source::InputType | Source::EtherType | Source::Port(..) | Source::ServerPort => 2,
         Source::Vni => 3,
-        Source::InputIndex
+        Source::Mark
+        | Source::InputIndex
         | Source::ArpSenderAddress
         | Source::RouteType(_)
         | Source::ConnectionState
