@@ -10,7 +10,7 @@ use openvswitch_sys::{Action, Pattern, PortNo};
 use super::held::has_output;
 use super::ingress::Way;
 use super::proved::Admission;
-use super::stages::{Lane, Stage, is_flood, pair_key};
+use super::stages::{Lane, Stage, arp_broadcaster, is_flood, pair_key};
 use super::{Place, PortRole, Switch};
 use crate::{DropReason, Path, Routes};
 
@@ -124,8 +124,11 @@ impl Switch {
             stale.into_iter().for_each(|ufid| self.delete(ufid));
         }
         if role.is_local() {
+            let is_concerned = self.state.broadcasts_to(port);
+            let may_reach_port =
+                |pattern: &Pattern| is_flood(pattern) && arp_broadcaster(pattern).is_none_or(&is_concerned);
             self.revalidate_where(
-                |flow| belongs_to_port(&flow.pattern) || is_flood(&flow.pattern),
+                |flow| belongs_to_port(&flow.pattern) || may_reach_port(&flow.pattern),
                 now,
             );
             self.want_all(self.state.shared_samples(), now);

@@ -11,7 +11,7 @@ use policy::FrameFault;
 
 use super::gate::Guards;
 use super::limit::Source;
-use super::stages::{Life, Rules, Stage, is_flood};
+use super::stages::{Life, Rules, Stage, arp_broadcaster, is_flood};
 use super::{Place, Switch};
 
 /// Maximum number of denials that wait to be taken
@@ -140,7 +140,7 @@ impl Switch {
         let affected = self.flows.select(|flow| {
             let is_replaced = Stage::of(&flow.pattern).is_some_and(|stage| rules.is_replaced(before, stage));
             let is_from_port = flow.pattern.in_port.is_some_and(|port| ports.contains(&port));
-            is_replaced || is_from_port || is_flood(&flow.pattern)
+            is_replaced || is_from_port || is_flood(&flow.pattern) && arp_broadcaster(&flow.pattern).is_none()
         });
         let services = rules.new_service_samples(before);
         let changed_peers = rules.changed_peers(before);

@@ -47,6 +47,13 @@ pub(in crate::switch) fn is_flood(pattern: &Pattern) -> bool {
     }
 }
 
+/// Returns the port whose ARP broadcasts this flow floods; they reach all ports, whatever their guards are
+pub(in crate::switch) fn arp_broadcaster(pattern: &Pattern) -> Option<PortNo> {
+    let is_broadcast = pattern.ethertype == Some(ETH_P_ARP) && pattern.exact_dst() == Some(Mac::BROADCAST);
+    let is_local = Stage::of(pattern) == Some(Stage::Destination(Lane::Cleared));
+    pattern.in_port.filter(|_port| is_broadcast && is_local)
+}
+
 /// The effect of policies on a flood
 #[derive(Debug)]
 struct Reach {
@@ -119,6 +126,14 @@ impl State {
     pub(super) fn groups(&self) -> impl Iterator<Item = u16> + use<> {
         let last = self.ports.last_key_value();
         0..=last.map_or(0, |(port, _role)| group_of(*port))
+    }
+
+    /// Returns a test for the ports whose ARP broadcasts get other actions after a port has come or gone
+    pub(in crate::switch) fn broadcasts_to(&self, changed: PortNo) -> impl Fn(PortNo) -> bool + use<> {
+        let group = group_of(changed);
+        // Those of other groups only lead to the stage of this one, while it has a port.
+        let is_first_or_last = self.group(group, Audience::All).all(|port| port == changed);
+        move |sender| is_first_or_last || group_of(sender) == group
     }
 
     fn flood_origin(&self, lane: Lane, packet: &Pattern) -> Result<Ingress, DropReason> {

@@ -20,7 +20,7 @@ use api::Attempt;
 use openvswitch_sys::{Action, Pattern, PortNo};
 use policy::FrameFault;
 
-pub(super) use self::floods::is_flood;
+pub(super) use self::floods::{arp_broadcaster, is_flood};
 pub(super) use self::rules::Rules;
 pub(super) use self::source::pair_key;
 pub use self::stage::{Audience, Exit, Lane, RuleId, Stage};

@@ -20,13 +20,25 @@ use crate::switch::Guards;
 /// The stages of rules that the guards of a datapath need
 #[derive(Debug, Default)]
 pub(in crate::switch) struct Rules {
-    entries: BTreeMap<(PortNo, End), RuleId>,
-    services: BTreeMap<RuleId, Services>,
-    peers: BTreeMap<RuleId, PeerList>,
+    ports: BTreeMap<PortNo, Arc<Compiled>>,
+    services: BTreeMap<RuleId, Arc<Services>>,
+    peers: BTreeMap<RuleId, Arc<PeerList>>,
     /// Stages beyond the budget, whose flows need a first packet
     on_demand: BTreeSet<Stage>,
     /// Number of flows that all these stages need
     flows: usize,
+}
+
+/// The stages for the rules of a guard
+#[derive(Debug)]
+struct Compiled {
+    guard: Arc<Guard>,
+    sender: RuleId,
+    receiver: RuleId,
+    services: Vec<(RuleId, Arc<Services>)>,
+    peers: BTreeMap<RuleId, Arc<PeerList>>,
+    /// Number of the flows of each stage
+    sizes: Vec<(usize, Stage)>,
 }
 
 /// End of a packet whose rules a stage has
@@ -80,48 +92,42 @@ struct PeerKey {
 }
 
 impl Rules {
-    /// Compiles guards; contents that `before` has keep their ids, and no other content gets one of these
+    /// Compiles the guards that differ from those of `before`; no id of that gets another content
     pub(in crate::switch) fn compile(guards: Option<&Guards>, before: &Self, budget: usize) -> Self {
-        let mut compiler = Compiler {
-            rules: Self::default(),
-            service_ids: Ids::of(
-                before
-                    .services
-                    .iter()
-                    .map(|(id, services)| (services.clone(), *id)),
-            ),
-            peer_ids: Ids::of(before.peers.iter().map(|(id, list)| (list.key.clone(), *id))),
-        };
-        let mut compiled: Vec<(&Guard, [RuleId; 2])> = Vec::new();
+        let mut rules = Self::default();
+        let mut fresh: Vec<Arc<Compiled>> = Vec::new();
         let ports = guards.iter().flat_map(|guards| &guards.ports);
         for (port, guard) in ports.filter(|(_port, guard)| guard.is_isolated()) {
-            let has_equal_rules =
-                |other: &Guard| other.ingress == guard.ingress && other.egress == guard.egress;
-            let known = compiled.iter().find(|(other, _ids)| has_equal_rules(other));
-            let ids = known.map(|(_other, ids)| *ids).unwrap_or_else(|| {
-                let ids = [End::Sender, End::Receiver].map(|end| compiler.services(guard, end));
-                compiled.push((guard, ids));
-                ids
+            let mut candidates = before.ports.get(port).into_iter().chain(&fresh);
+            let known = candidates.find(|compiled| compiled.has_rules_of(guard)).cloned();
+            let compiled = known.unwrap_or_else(|| {
+                let compiled = Arc::new(Compiler::new([before, &rules]).compile(guard));
+                fresh.push(Arc::clone(&compiled));
+                compiled
             });
-            let keys = [(*port, End::Sender), (*port, End::Receiver)];
-            compiler.rules.entries.extend(keys.into_iter().zip(ids));
+            rules.services.extend(compiled.services.iter().cloned());
+            let peers = compiled.peers.iter();
+            rules
+                .peers
+                .extend(peers.map(|(id, list)| (*id, Arc::clone(list))));
+            rules.ports.insert(*port, compiled);
         }
-        compiler.rules.within(budget)
+        rules.within(budget)
     }
 
     pub(super) fn of_sender(&self, port: PortNo) -> Option<RuleId> {
-        self.entries.get(&(port, End::Sender)).copied()
+        self.ports.get(&port).map(|compiled| compiled.sender)
     }
 
     pub(super) fn of_receiver(&self, port: PortNo) -> Option<RuleId> {
-        self.entries.get(&(port, End::Receiver)).copied()
+        self.ports.get(&port).map(|compiled| compiled.receiver)
     }
 
-    pub(super) const fn services(&self) -> &BTreeMap<RuleId, Services> {
+    pub(super) const fn services(&self) -> &BTreeMap<RuleId, Arc<Services>> {
         &self.services
     }
 
-    pub(super) const fn peers(&self) -> &BTreeMap<RuleId, PeerList> {
+    pub(super) const fn peers(&self) -> &BTreeMap<RuleId, Arc<PeerList>> {
         &self.peers
     }
 
@@ -143,19 +149,21 @@ impl Rules {
 
     /// Leaves the largest stages to their first packets
     fn within(mut self, budget: usize) -> Self {
-        let of_services = self.services.iter();
-        let of_services = of_services.map(|(id, services)| (services.size(), Stage::Rules(*id)));
-        let of_peers = self
-            .peers
-            .iter()
-            .map(|(id, list)| (list.size(), Stage::Peers(*id)));
-        for (size, stage) in BTreeSet::from_iter(of_services.chain(of_peers)) {
+        let sizes = self.ports.values().flat_map(|compiled| &compiled.sizes);
+        for (size, stage) in BTreeSet::from_iter(sizes.copied()) {
             self.flows = self.flows.saturating_add(size);
             if self.flows > budget {
                 self.on_demand.insert(stage);
             }
         }
         self
+    }
+}
+
+impl Compiled {
+    fn has_rules_of(&self, guard: &Arc<Guard>) -> bool {
+        Arc::ptr_eq(&self.guard, guard)
+            || self.guard.ingress == guard.ingress && self.guard.egress == guard.egress
     }
 }
 
@@ -251,13 +259,42 @@ impl PeerList {
 /// For each port, the rules of which a range begins there (1) or has ended just before (-1)
 type Borders = BTreeMap<u16, Vec<(usize, isize)>>;
 
-struct Compiler {
-    rules: Rules,
-    service_ids: Ids<Services>,
-    peer_ids: Ids<PeerKey>,
+/// Compiles one guard
+struct Compiler<'a> {
+    /// Rules whose ids must keep their contents
+    others: [&'a Rules; 2],
+    services: Vec<(RuleId, Arc<Services>)>,
+    peers: BTreeMap<RuleId, Arc<PeerList>>,
 }
 
-impl Compiler {
+impl<'a> Compiler<'a> {
+    const fn new(others: [&'a Rules; 2]) -> Self {
+        Self {
+            others,
+            services: Vec::new(),
+            peers: BTreeMap::new(),
+        }
+    }
+
+    fn compile(mut self, guard: &Arc<Guard>) -> Compiled {
+        let sender = self.services(guard, End::Sender);
+        let receiver = self.services(guard, End::Receiver);
+        let of_services = self.services.iter();
+        let of_services = of_services.map(|(id, services)| (services.size(), Stage::Rules(*id)));
+        let of_peers = self
+            .peers
+            .iter()
+            .map(|(id, list)| (list.size(), Stage::Peers(*id)));
+        Compiled {
+            guard: Arc::clone(guard),
+            sender,
+            receiver,
+            sizes: of_services.chain(of_peers).collect(),
+            services: self.services,
+            peers: self.peers,
+        }
+    }
+
     fn services(&mut self, guard: &Guard, end: End) -> RuleId {
         let (for_requests, for_replies) = match end {
             End::Sender => (&guard.egress, &guard.ingress),
@@ -268,8 +305,11 @@ impl Compiler {
             requests: self.table(for_requests.as_deref(), end),
             replies: self.table(for_replies.as_deref(), end),
         };
-        let id = self.service_ids.get(&services);
-        self.rules.services.insert(id, services);
+        let id = id_of(&services, |id| {
+            let mut known = self.others.iter().filter_map(|rules| rules.services.get(&id));
+            known.any(|other| **other != services) || self.services.iter().any(|(own, _services)| *own == id)
+        });
+        self.services.push((id, Arc::new(services)));
         id
     }
 
@@ -333,7 +373,7 @@ impl Compiler {
     }
 
     /// Returns the peers of all these rules together
-    fn allowed<'a>(&mut self, allows: impl Iterator<Item = &'a Allow>, end: End) -> Allowed {
+    fn allowed<'b>(&mut self, allows: impl Iterator<Item = &'b Allow>, end: End) -> Allowed {
         let mut sets = BTreeMap::new();
         let mut ranges: Vec<(u64, u64)> = Vec::new();
         for allow in allows {
@@ -365,36 +405,23 @@ impl Compiler {
             sets: sets.keys().map(|name| (*name).clone()).collect(),
             ranges: ranges.into_iter().map(span).collect(),
         };
-        let id = self.peer_ids.get(&key);
+        let id = id_of(&key, |id| {
+            let lists = self.others.iter().map(|rules| &rules.peers).chain([&self.peers]);
+            lists
+                .filter_map(|lists| lists.get(&id))
+                .any(|other| other.key != key)
+        });
         let members = sets.into_values().cloned().collect();
-        self.rules.peers.insert(id, PeerList { key, members });
+        self.peers.insert(id, Arc::new(PeerList { key, members }));
         Allowed::Listed(id)
     }
 }
 
-/// Ids of contents; each comes from a hash, so that the next weaved finds its flows in place
-struct Ids<K> {
-    by_content: BTreeMap<K, RuleId>,
-    taken: BTreeSet<RuleId>,
-}
-
-impl<K: Ord + Hash + Clone> Ids<K> {
-    fn of(known: impl Iterator<Item = (K, RuleId)>) -> Self {
-        let by_content: BTreeMap<K, RuleId> = known.collect();
-        let taken = by_content.values().copied().collect();
-        Self { by_content, taken }
+/// Returns the id of a content; it comes from a hash, so that the next weaved finds its flows in place
+fn id_of(content: &impl Hash, has_other_content: impl Fn(RuleId) -> bool) -> RuleId {
+    let mut hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(content);
+    while has_other_content(RuleId::truncated(hash)) {
+        hash = hash.wrapping_add(1);
     }
-
-    fn get(&mut self, content: &K) -> RuleId {
-        if let Some(id) = self.by_content.get(content) {
-            return *id;
-        }
-        let mut hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(content);
-        while !self.taken.insert(RuleId::truncated(hash)) {
-            hash = hash.wrapping_add(1);
-        }
-        let id = RuleId::truncated(hash);
-        self.by_content.insert(content.clone(), id);
-        id
-    }
+    RuleId::truncated(hash)
 }
