@@ -186,7 +186,7 @@ pub enum PolicyRequest {
     /// Sets or withdraws the report of this host: [`Response::Reported`]
     Report(Option<policy::HostReport>),
     /// The same for a report with details
-    ReportFully(Option<policy::FullReport>),
+    ReportFully(Option<Arc<policy::FullReport>>),
 }
 
 /// The response to a [`Request`]

@@ -85,6 +85,17 @@ impl Daemon {
         self.runtime.block_on(self.client.call(route))
     }
 
+    /// Returns a list, which is empty if weaved is of a release without this route
+    pub(crate) fn list_if_known<Item: DeserializeOwned>(
+        &self,
+        route: &Route<(), Vec<Item>>,
+    ) -> Result<Vec<Item>, ClientError> {
+        match self.call(route) {
+            Err(error) if error.is_not_found() => Ok(Vec::new()),
+            answer => answer,
+        }
+    }
+
     /// Same as [`Self::call_with`], but prints the cause of a wait of over a second to standard error
     pub(crate) fn call_with_progress<Request: Serialize, Response: DeserializeOwned>(
         &self,

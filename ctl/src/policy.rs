@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
-use api::{ContainerSpec, Labels, PolicyName, routes};
+use api::{ContainerSpec, Labels, routes};
 use clap::{Args, Subcommand};
 
 pub(crate) use self::labels::{change_labels, label};
@@ -109,9 +109,5 @@ pub(crate) fn run(command: PolicyCommand, daemon: &Daemon) -> Result<()> {
 
 /// Parses the name of a namespace
 fn namespace(text: &str) -> Result<String, String> {
-    let policy = PolicyName {
-        namespace: text.to_owned(),
-        name: "any".to_owned(),
-    };
-    ::policy::check_name(&policy).map(|()| policy.namespace)
+    ::policy::check_namespace(text).map(|()| text.to_owned())
 }

@@ -70,7 +70,7 @@ fn print_status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
         None => {
             let mut status = HostStatus::new(daemon.call(&routes::STATUS)?, find_agent(daemon.socket()));
             status.process = report::weaved_process(daemon.socket());
-            status.policy_gaps = daemon.call(&routes::POLICY_GAPS).unwrap_or_default();
+            status.policy_gaps = daemon.list_if_known(&routes::POLICY_GAPS)?;
             status
                 .policy_gaps
                 .retain(|gap| gap.host.name == status.weaved.router.name);

@@ -25,7 +25,7 @@ impl ControlPlane {
                 .report(report.as_ref(), self.unix_ms)
                 .map(Response::Reported),
             PolicyRequest::ReportFully(report) => shared
-                .report_fully(report.as_ref(), self.unix_ms)
+                .report_fully(report.as_deref(), self.unix_ms)
                 .map(Response::Reported),
         };
         // Before the reply, so that its receiver finds the change.

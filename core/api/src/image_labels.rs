@@ -2,7 +2,7 @@
 //!
 //! Runtimes merge them into those of the container, so a label that equals the image's counts as inherited.
 
-use crate::{Labels, NAMESPACE_FROM_LABEL};
+use crate::{Labels, NAMESPACE_FROM_LABEL, NAMESPACE_LABEL};
 
 /// Treatment of the labels that containers inherit from their images
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -61,9 +61,6 @@ impl ImageLabels {
         labels.insert(key.to_owned(), value.to_owned());
     }
 }
-
-/// The label that names the namespace of a container
-const NAMESPACE_LABEL: &str = "works.weave.namespace";
 
 #[cfg(test)]
 mod tests {

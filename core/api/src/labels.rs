@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ContainerSpec, LabelRequest, Labels};
 
+/// The label that gives a container another namespace than `default`
+pub const NAMESPACE_LABEL: &str = "works.weave.namespace";
+
 /// The label that a runtime's client adds, with the value `image`, if a container inherits its namespace from its image
 pub const NAMESPACE_FROM_LABEL: &str = "works.weave.namespace-from";
 

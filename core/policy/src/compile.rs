@@ -30,9 +30,17 @@ pub struct Endpoint {
 #[derive(Debug, Default)]
 pub struct Compiler {
     world: Arc<World>,
-    sets: BTreeMap<Selection, Selected>,
-    /// By namespace and name of a workload; they last as long as the policies
-    isolation: BTreeMap<(String, String), Arc<Isolation>>,
+    sets: Sets,
+    /// By the name of the interface, or by the address on another host; they last as long as the policies
+    compiled: BTreeMap<String, Compiled>,
+}
+
+/// The guard of an interface, and what it was made of
+#[derive(Debug)]
+struct Compiled {
+    isolation: Isolation,
+    guard: Arc<Guard>,
+    sets: BTreeSet<SetId>,
 }
 
 /// The policies that isolate a workload; to find them takes a pass over all of its namespace
@@ -41,6 +49,8 @@ struct Isolation {
     workload: Arc<Workload>,
     ingress: Vec<Arc<Policy>>,
     egress: Vec<Arc<Policy>>,
+    /// For ingress and for egress
+    covers_whole: [bool; 2],
 }
 
 /// Workloads that a rule refers to
@@ -58,11 +68,21 @@ struct Selection {
 /// Addresses by the number of the named port, or all under 0
 type Selected = BTreeMap<u16, Members>;
 
-/// The sets of the last plan, and those that the next one uses
-struct Sets<'a> {
+/// Stands for a [`Selection`], which is slow to compare
+type SetId = u64;
+
+/// The sets that guards use
+#[derive(Debug, Default)]
+struct Sets {
+    selected: BTreeMap<Selection, (SetId, Selected)>,
+    last_id: SetId,
+}
+
+/// Makes the rules of one guard
+struct Rules<'a> {
     world: &'a World,
-    last: BTreeMap<Selection, Selected>,
-    used: BTreeMap<Selection, Selected>,
+    sets: &'a mut Sets,
+    used: BTreeSet<SetId>,
 }
 
 impl Compiler {
@@ -80,69 +100,69 @@ impl Compiler {
         remote: &BTreeSet<Ipv4Addr>,
     ) -> (Plan, BTreeMap<Ipv4Addr, Guard>) {
         let before = std::mem::replace(&mut self.world, world);
-        let mut known = std::mem::take(&mut self.isolation);
+        let mut known = std::mem::take(&mut self.compiled);
         if !Arc::ptr_eq(&before.of_cluster, &self.world.of_cluster)
             || !Arc::ptr_eq(&before.of_network, &self.world.of_network)
         {
             known.clear();
         }
-        let mut last = std::mem::take(&mut self.sets);
-        let changed = changed_addresses(&before, &self.world);
-        for (selection, selected) in &mut last {
-            for address in &changed {
-                selection.update(selected, &self.world, *address);
-            }
-        }
-        let mut sets = Sets {
-            world: &self.world,
-            last,
-            used: BTreeMap::new(),
-        };
-        let mut guard = |mac, addresses, workload: &Arc<Workload>| {
-            let key = (workload.namespace.clone(), workload.name.clone());
-            let isolation = known.remove(&key).filter(|known| known.workload == *workload);
-            let isolation = isolation.unwrap_or_else(|| Arc::new(Isolation::of(workload, &self.world)));
-            let guard = Guard {
-                mac,
-                addresses,
-                ingress: sets.rules(&isolation, Direction::Ingress),
-                egress: sets.rules(&isolation, Direction::Egress),
+        let changed_sets = self.sets.follow(&before, &self.world);
+        let mut guard = |endpoint: &Endpoint| {
+            let known = known.remove_entry(&endpoint.device);
+            let (device, compiled) = match known.filter(|(_, it)| it.isolation.workload == endpoint.workload)
+            {
+                Some((device, known)) if known.suits(endpoint, &changed_sets) => (device, known),
+                Some((device, known)) => (device, self.sets.guard(&self.world, known.isolation, endpoint)),
+                None => {
+                    let isolation = Isolation::of(&endpoint.workload, &self.world);
+                    (
+                        endpoint.device.clone(),
+                        self.sets.guard(&self.world, isolation, endpoint),
+                    )
+                }
             };
-            self.isolation.insert(key, isolation);
+            let guard = Arc::clone(&compiled.guard);
+            self.compiled.insert(device, compiled);
             guard
         };
-        let guards = endpoints.iter().map(|endpoint| {
-            let guard = guard(endpoint.mac, endpoint.addresses.clone(), &endpoint.workload);
-            (endpoint.device.clone(), Arc::new(guard))
-        });
+        let guards = endpoints
+            .iter()
+            .map(|endpoint| (endpoint.device.clone(), guard(endpoint)));
         let plan = Plan {
             guards: guards.collect(),
             audits: false,
         };
         let remote = remote.iter().filter_map(|address| {
-            let workload = self.world.workloads.get(address)?;
-            Some((*address, guard(Mac::ZERO, vec![*address], workload)))
+            let endpoint = Endpoint {
+                device: address.to_string(),
+                mac: Mac::ZERO,
+                addresses: vec![*address],
+                workload: Arc::clone(self.world.workloads.get(address)?),
+            };
+            Some((*address, Guard::clone(&guard(&endpoint))))
         });
         let remote = remote.collect();
-        self.sets = sets.used;
+        let used: BTreeSet<SetId> = self.compiled.values().flat_map(|it| &it.sets).copied().collect();
+        self.sets
+            .selected
+            .retain(|_selection, (id, _selected)| used.contains(id));
         (plan, remote)
     }
 
-    /// Like [`World::covers_whole`], for a workload of the last plan
-    pub(crate) fn covers_whole(&self, workload: &Workload, direction: Direction) -> bool {
-        let key = (workload.namespace.clone(), workload.name.clone());
-        // Two containers can have the same name.
-        match self
-            .isolation
-            .get(&key)
-            .filter(|known| *known.workload == *workload)
-        {
-            Some(known) => known
-                .policies(direction)
-                .iter()
-                .any(|it| it.spec.covers_whole_container()),
-            None => self.world.covers_whole(workload, direction),
-        }
+    /// Like [`World::covers_whole`] for ingress and for egress, for an interface of the last plan
+    pub(crate) fn covers_whole(&self, device: &str) -> [bool; 2] {
+        self.compiled
+            .get(device)
+            .map_or([false; 2], |it| it.isolation.covers_whole)
+    }
+}
+
+impl Compiled {
+    /// Returns true if the guard is still that of an interface with the same workload
+    fn suits(&self, endpoint: &Endpoint, changed_sets: &BTreeSet<SetId>) -> bool {
+        self.guard.mac == endpoint.mac
+            && self.guard.addresses == endpoint.addresses
+            && self.sets.is_disjoint(changed_sets)
     }
 }
 
@@ -152,10 +172,15 @@ impl Isolation {
             let isolating = world.isolating(workload, direction);
             isolating.map(|(_name, policy)| Arc::clone(policy)).collect()
         };
+        let both: [Vec<Arc<Policy>>; 2] = [Direction::Ingress, Direction::Egress].map(policies);
+        let covers = |policies: &Vec<Arc<Policy>>| policies.iter().any(|it| it.spec.covers_whole_container());
+        let covers_whole = both.each_ref().map(covers);
+        let [ingress, egress] = both;
         Self {
             workload: Arc::clone(workload),
-            ingress: policies(Direction::Ingress),
-            egress: policies(Direction::Egress),
+            ingress,
+            egress,
+            covers_whole,
         }
     }
 
@@ -215,25 +240,25 @@ impl Selection {
         selected
     }
 
-    fn update(&self, selected: &mut Selected, world: &World, address: Ipv4Addr) {
+    /// Returns true if the members change
+    fn update(&self, selected: &mut Selected, world: &World, address: Ipv4Addr) -> bool {
         let workload = world.workloads.get(&address);
         let wanted = workload.and_then(|workload| self.key_of(world, address, workload));
+        let mut has_changed = false;
         selected.retain(|key, members| {
             if Some(*key) != wanted && members.addresses.contains(&address) {
                 Arc::make_mut(&mut members.addresses).remove(&address);
+                has_changed = true;
             }
             self.port.is_none() || !members.addresses.is_empty()
         });
-        if let Some(key) = wanted {
-            self.insert(selected, key, address);
-        }
+        wanted.is_some_and(|key| self.insert(selected, key, address)) || has_changed
     }
 
-    fn insert(&self, selected: &mut Selected, key: u16, address: Ipv4Addr) {
+    /// Returns true if the address is new
+    fn insert(&self, selected: &mut Selected, key: u16, address: Ipv4Addr) -> bool {
         let members = selected.entry(key).or_insert_with(|| self.empty(key));
-        if !members.addresses.contains(&address) {
-            Arc::make_mut(&mut members.addresses).insert(address);
-        }
+        !members.addresses.contains(&address) && Arc::make_mut(&mut members.addresses).insert(address)
     }
 
     fn empty(&self, key: u16) -> Members {
@@ -245,15 +270,54 @@ impl Selection {
     }
 }
 
-impl Sets<'_> {
+impl Sets {
+    /// Updates the members; returns the sets that have changed
+    fn follow(&mut self, before: &World, after: &World) -> BTreeSet<SetId> {
+        let addresses = changed_addresses(before, after);
+        let mut changed = BTreeSet::new();
+        for (selection, (id, selected)) in &mut self.selected {
+            for address in &addresses {
+                if selection.update(selected, after, *address) {
+                    changed.insert(*id);
+                }
+            }
+        }
+        changed
+    }
+
+    fn guard(&mut self, world: &World, isolation: Isolation, endpoint: &Endpoint) -> Compiled {
+        let mut rules = Rules {
+            world,
+            sets: self,
+            used: BTreeSet::new(),
+        };
+        let guard = Guard {
+            mac: endpoint.mac,
+            addresses: endpoint.addresses.clone(),
+            ingress: rules.of(&isolation, Direction::Ingress),
+            egress: rules.of(&isolation, Direction::Egress),
+        };
+        Compiled {
+            isolation,
+            guard: Arc::new(guard),
+            sets: rules.used,
+        }
+    }
+}
+
+impl Rules<'_> {
     fn get(&mut self, selection: Selection) -> &Selected {
-        let Self { world, last, used } = self;
-        let made = |selection: &Selection| last.remove(selection).unwrap_or_else(|| selection.select(world));
-        used.entry(selection).or_insert_with_key(made)
+        let Sets { selected, last_id } = self.sets;
+        let (id, selected) = selected.entry(selection).or_insert_with_key(|selection| {
+            *last_id += 1;
+            (*last_id, selection.select(self.world))
+        });
+        self.used.insert(*id);
+        selected
     }
 
     /// Returns the rules of a workload; none if it is not isolated, or if a rule allows everything
-    fn rules(&mut self, isolation: &Isolation, direction: Direction) -> Option<Vec<Allow>> {
+    fn of(&mut self, isolation: &Isolation, direction: Direction) -> Option<Vec<Allow>> {
         let (workload, policies) = (&*isolation.workload, isolation.policies(direction));
         policies.first()?;
         let mut rules = Vec::new();

@@ -20,7 +20,7 @@ use std::marker::PhantomData;
 use api::{PolicyName, PolicyOrigin};
 
 use self::node::{Content, Fault, Fields, Node, shortened};
-use crate::spec::{SPEC_LIMIT, Spec, check_name, too_large};
+use crate::spec::{SPEC_LIMIT, Spec, check_name, check_namespace, too_large};
 
 /// Maximum length of a file in bytes
 pub const LIMIT: usize = 32 << 20;
@@ -201,13 +201,11 @@ impl Reader<'_> {
             }
             (own, given) => own.or(given).unwrap_or("default"),
         };
-        // A valid name stands in at first, so that a fault of the namespace gets the namespace's line.
-        let mut name = PolicyName {
+        check_namespace(namespace).map_err(|fault| at("namespace").fault(fault))?;
+        let name = PolicyName {
             namespace: namespace.to_owned(),
-            name: "any".to_owned(),
+            name: fields.text("name")?.unwrap_or_default().to_owned(),
         };
-        check_name(&name).map_err(|fault| at("namespace").fault(fault))?;
-        name.name = fields.text("name")?.unwrap_or_default().to_owned();
         check_name(&name).map_err(|fault| at("name").fault(fault))?;
         Ok((name, at("name").line))
     }

@@ -4,14 +4,11 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use api::{Labels, PolicyOrigin};
+use api::{Labels, NAMESPACE_LABEL, PolicyOrigin};
 use serde::{Deserialize, Serialize};
 
 use crate::selector::{KEY_LIMIT, SCOPE_KEY, VALUE_LIMIT};
 use crate::world::{Policies, Workload};
-
-/// The label that gives a container another namespace than `default`
-pub const NAMESPACE_LABEL: &str = "works.weave.namespace";
 
 /// The containers of a host, and whether it enforces policies
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

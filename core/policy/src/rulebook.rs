@@ -14,7 +14,7 @@ use crate::stand_in;
 use crate::world::World;
 
 /// The first and the last address of IPv4 multicast
-const MULTICAST: (Ipv4Addr, Ipv4Addr) = (Ipv4Addr::new(224, 0, 0, 0), Ipv4Addr::new(239, 255, 255, 255));
+pub const MULTICAST: (Ipv4Addr, Ipv4Addr) = (Ipv4Addr::new(224, 0, 0, 0), Ipv4Addr::new(239, 255, 255, 255));
 
 /// The rules of a host while there are policies
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -30,8 +30,8 @@ pub struct Rulebook {
     pub passes_multicast: bool,
     /// The rules for the other interfaces of containers, by the name of their end on the host
     pub outside: BTreeMap<String, Outside>,
-    /// The containers and directions for which policies cover only this network
-    uncovered: BTreeSet<(String, Direction)>,
+    /// The containers for which policies cover only this network, for ingress and for egress
+    uncovered: BTreeMap<String, [bool; 2]>,
 }
 
 /// The rules for the interfaces that a container has outside this network
@@ -78,7 +78,8 @@ impl Rulebook {
 
     /// Returns true if policies isolate a container in a direction, but not on its other interfaces
     pub fn leaves_outside_open(&self, device: &str, direction: Direction) -> bool {
-        self.uncovered.contains(&(device.to_owned(), direction))
+        let uncovered = self.uncovered.get(device);
+        uncovered.is_some_and(|both| of_direction(*both, direction))
     }
 
     /// Returns true if a container may use foreign sources
@@ -108,7 +109,8 @@ impl Compiler {
             let Some(guard) = plan.guards.get_mut(&endpoint.device) else {
                 continue;
             };
-            let covers = |direction| self.covers_whole(&endpoint.workload, direction);
+            let covered = self.covers_whole(&endpoint.device);
+            let covers = |direction| of_direction(covered, direction);
             if covers(Direction::Egress) {
                 allow_egress(guard, host.name_servers.iter().map(to_name_server));
             }
@@ -123,10 +125,10 @@ impl Compiler {
             if outside != Outside::default() {
                 rulebook.outside.insert(endpoint.device.clone(), outside);
             }
-            for direction in [Direction::Ingress, Direction::Egress] {
-                if guard.rules(direction).is_some() && !covers(direction) {
-                    rulebook.uncovered.insert((endpoint.device.clone(), direction));
-                }
+            let is_uncovered = |direction| guard.rules(direction).is_some() && !covers(direction);
+            let uncovered = [Direction::Ingress, Direction::Egress].map(is_uncovered);
+            if uncovered.contains(&true) {
+                rulebook.uncovered.insert(endpoint.device.clone(), uncovered);
             }
             if host.passes_multicast {
                 allow_egress(guard, [to_addresses(MULTICAST, None)]);
@@ -144,6 +146,13 @@ impl Compiler {
         }
         rulebook.plan = Arc::new(plan);
         rulebook
+    }
+}
+
+const fn of_direction([ingress, egress]: [bool; 2], direction: Direction) -> bool {
+    match direction {
+        Direction::Ingress => ingress,
+        Direction::Egress => egress,
     }
 }
 

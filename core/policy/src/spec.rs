@@ -350,15 +350,21 @@ pub(crate) fn is_name(text: &str, limit: usize, inner: &str) -> bool {
 
 /// Refuses a name that Kubernetes refuses
 pub fn check_name(policy: &PolicyName) -> Result<(), String> {
-    if !is_name(&policy.namespace, 63, "-") {
-        return Err("a namespace has 1 to 63 lowercase letters and digits, with - between them".to_owned());
-    }
+    check_namespace(&policy.namespace)?;
     match is_name(&policy.name, 253, "-.") {
         true => Ok(()),
         false => Err(
             "the name of a policy has 1 to 253 lowercase letters and digits, with - or . between them"
                 .to_owned(),
         ),
+    }
+}
+
+/// Refuses a name of a namespace that Kubernetes would refuse
+pub fn check_namespace(name: &str) -> Result<(), String> {
+    match is_name(name, 63, "-") {
+        true => Ok(()),
+        false => Err("a namespace has 1 to 63 lowercase letters and digits, with - between them".to_owned()),
     }
 }
 

@@ -46,7 +46,8 @@ pub(crate) fn restrict<'a>(guard: &mut Arc<Guard>, others: impl Iterator<Item = 
 
 /// Returns the ports that rules allow to a guard; none if earlier holders of its addresses cannot have had more
 fn ports_for(guard: &Guard, rules: &[Allow]) -> Option<Vec<Ports>> {
-    let allows = |rule: &&Allow| guard.addresses.iter().any(|address| rule.has_peer(*address));
+    // The guard has one list of rules for all its addresses.
+    let allows = |rule: &&Allow| guard.addresses.iter().all(|address| rule.has_peer(*address));
     let has_selector = |rule: &Allow| rule.peers.iter().flatten().any(|it| matches!(it, Peers::Set(_)));
     let may_be_outdated = rules.iter().any(|rule| has_selector(rule) && !allows(&rule));
     may_be_outdated.then(|| {

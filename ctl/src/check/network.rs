@@ -135,10 +135,14 @@ fn filters_frames(facts: &Facts) -> bool {
     let is_bridge = facts.status.as_ref().map_or(!facts.has_openvswitch, |status| {
         matches!(status.datapath, Datapath::Bridge { .. })
     });
-    // For policies, weaved has its own bridge filtered, whatever the setting of the host is.
+    // For policies, weaved has its own bridge filtered, whatever the setting of the host is. That outlasts the last
+    // isolated container.
     let policy = facts.status.as_ref().and_then(|status| status.policy.as_ref());
-    let isolates = policy.is_some_and(|policy| policy.isolated > 0);
-    is_bridge && facts.bridge_calls_iptables.is_some_and(|calls| calls || isolates)
+    let has_policies = policy.is_some_and(|policy| policy.policies > 0 || policy.isolated > 0);
+    is_bridge
+        && facts
+            .bridge_calls_iptables
+            .is_some_and(|calls| calls || has_policies)
 }
 
 fn is_exposed(facts: &Facts) -> bool {

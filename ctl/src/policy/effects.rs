@@ -59,8 +59,14 @@ pub(super) fn tell_selected(request: &PoliciesRequest, after: &[ListedPolicy]) {
 
 /// Warns of the containers that policies protect less than it seems, and of a network that anybody can join
 pub(super) fn warn_of_gaps(daemon: &Daemon) {
-    // A weaved of 0.3.0 has no such route.
-    let gaps = daemon.call(&routes::POLICY_GAPS).unwrap_or_default();
+    let gaps = daemon
+        .list_if_known(&routes::POLICY_GAPS)
+        .unwrap_or_else(|error| {
+            print::warning(&format!(
+                "cannot tell whether containers escape their policies: {error}; see weavectl check"
+            ));
+            Vec::new()
+        });
     for gap in gaps.iter().take(NAMED) {
         print::warning(&format!(
             "{} on {}: {}",

@@ -415,7 +415,7 @@ impl ControlClient {
     /// Sets or withdraws the report of this host about its containers; returns its record
     pub(crate) async fn report_policies(
         &self,
-        report: Option<policy::FullReport>,
+        report: Option<Arc<policy::FullReport>>,
     ) -> Result<Option<Arc<policy::Record>>, ApiError> {
         expect!(
             self.call(PolicyRequest::ReportFully(report)).await?,

@@ -8,12 +8,14 @@ use api::PolicyMode;
 use policy::{Circumstances, Compiler, Details, Endpoint, FullReport, Given, HostReport, Rulebook, World};
 
 use super::interfaces::Interface;
+use super::unconfirmed::STAND_INS;
 use super::{Inner, lock};
 
 #[derive(Debug)]
 pub(super) struct Inputs {
     pub(super) interfaces: Arc<Vec<Interface>>,
     pub(super) of_network: Arc<policy::Policies>,
+    pub(super) label_keys: BTreeSet<String>,
     /// Of two reports with the same address, the later one counts
     pub(super) others: Vec<Arc<FullReport>>,
     /// The details of the own report that do not depend on containers
@@ -31,6 +33,7 @@ pub(super) struct Compiled {
     pub(super) rulebook: Option<Arc<Rulebook>>,
     /// The report, without what only the writes tell
     pub(super) report: FullReport,
+    pub(super) lacks_stand_ins: bool,
 }
 
 impl Inputs {
@@ -58,6 +61,7 @@ impl Inputs {
         let exempt = self.interfaces.iter().filter(|it| it.is_among(&parts.exempt));
         circumstances.exempt = exempt.map(|it| it.device.clone()).collect();
         circumstances.name_servers.clone_from(&self.host.name_servers);
+        let lacks_stand_ins = self.outdated.values().any(|others| others.len() >= STAND_INS);
         circumstances.outdated = self.outdated;
         let is_on = parts.mode != PolicyMode::Off;
         let mut rulebook = is_on.then(|| compiler.rulebook(Arc::clone(&world), &endpoints, &circumstances));
@@ -68,7 +72,7 @@ impl Inputs {
         let isolated = guards.filter(|guard| guard.is_isolated());
         details.isolated = isolated.flat_map(|guard| &guard.addresses).copied().collect();
         details.has_foreign_sources = rulebook.as_ref().is_some_and(Rulebook::has_foreign_sources);
-        let mut summary = HostReport::new(own.claims, &self.of_network);
+        let mut summary = HostReport::with_keys(own.claims, self.label_keys);
         summary.isolates = !details.isolated.is_empty();
         let report = FullReport::new(summary, details);
         if let Some(rulebook) = rulebook.as_mut().filter(|rulebook| rulebook.needs_given()) {
@@ -79,6 +83,7 @@ impl Inputs {
             world,
             rulebook: rulebook.map(Arc::new),
             report,
+            lacks_stand_ins,
         }
     }
 }

@@ -34,7 +34,7 @@ struct Enforcer {
     denials: mpsc::Sender<Attempt>,
     notices: mpsc::Sender<Notice>,
     /// The last report that the control plane has taken, and its record
-    reported: Option<(Option<FullReport>, Option<Arc<Record>>)>,
+    reported: Option<(Option<Arc<FullReport>>, Option<Arc<Record>>)>,
     /// Reason for which it has refused one since
     unreported: Option<String>,
     /// The last round has relied on br_netfilter
@@ -212,6 +212,7 @@ impl Enforcer {
         if has_policies {
             self.host = self.policies.host_details().await;
             let compiled = self.compile(Arc::clone(&interfaces), &next.snapshot).await;
+            next.lacks_stand_ins = compiled.lacks_stand_ins;
             (next.world, rulebook, report) = (compiled.world, compiled.rulebook, Some(compiled.report));
         } else {
             (self.compiler, self.given) = Default::default();
@@ -232,8 +233,10 @@ impl Enforcer {
                     next.fault.as_ref().map(|fault| fault.message.clone())
                 }
             };
-            next.reports.insert(parts.name, Arc::new(report.clone()));
         }
+        let report = report.map(Arc::new);
+        next.reports
+            .extend(report.clone().map(|report| (parts.name, report)));
         next.own = self.report(report).await;
         next
     }
@@ -258,6 +261,7 @@ impl Enforcer {
         let inputs = Inputs {
             interfaces,
             of_network: Arc::clone(&self.records.policies),
+            label_keys: self.records.label_keys.clone(),
             others: others
                 .into_iter()
                 .map(|(_peer, report)| Arc::clone(report))
@@ -329,21 +333,18 @@ impl Enforcer {
     }
 
     /// Passes a changed report to the other hosts; returns its record
-    async fn report(&mut self, report: Option<FullReport>) -> Option<Arc<Record>> {
+    async fn report(&mut self, report: Option<Arc<FullReport>>) -> Option<Arc<Record>> {
         if self
             .reported
             .as_ref()
             .is_none_or(|(last, _record)| *last != report)
         {
-            match self
-                .policies
-                .0
-                .parts
-                .control
-                .report_policies(report.clone())
-                .await
-            {
-                Ok(record) => (self.reported, self.unreported) = (Some((report, record)), None),
+            let control = &self.policies.0.parts.control;
+            match control.report_policies(report.clone()).await {
+                Ok(record) => {
+                    self.records.own = record.clone().zip(report.clone());
+                    (self.reported, self.unreported) = (Some((report, record)), None);
+                }
                 Err(error) => self.unreported = Some(error.message),
             }
         }

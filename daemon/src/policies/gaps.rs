@@ -1,8 +1,8 @@
 //! Containers that policies protect less than it seems, from the reports of all hosts.
 
-use api::{ApiError, NAMESPACE_FROM_LABEL, PolicyGap, PolicyName};
+use api::{ApiError, NAMESPACE_FROM_LABEL, PolicyGap};
 use control::Directory;
-use policy::{Direction, Identity, NAMESPACE_LABEL, OpenWay, check_name};
+use policy::{Direction, Identity, NAMESPACE_LABEL, OpenWay, check_namespace};
 
 use super::{InForce, Policies};
 
@@ -20,11 +20,7 @@ impl Policies {
 impl InForce {
     pub(super) fn gaps(&self, directory: &Directory) -> Vec<PolicyGap> {
         let mut gaps = Vec::new();
-        for (host, report) in self
-            .reports
-            .iter()
-            .filter(|_report| !self.world.of_network.is_empty())
-        {
+        for (host, report) in &self.reports {
             let mut add = |kind, container: &str, message| {
                 gaps.push(PolicyGap::new(
                     kind,
@@ -81,11 +77,7 @@ fn describe(way: &OpenWay) -> String {
 /// Returns the kind and the message of a gap that comes from the namespace of a container
 fn namespace_gap(labels: &api::Labels) -> Option<(&'static str, String)> {
     let namespace = labels.get(NAMESPACE_LABEL).filter(|name| !name.is_empty())?;
-    let any_policy = PolicyName {
-        namespace: namespace.clone(),
-        name: "any".to_owned(),
-    };
-    if check_name(&any_policy).is_err() {
+    if check_namespace(namespace).is_err() {
         let message = format!(
             "no policy can select it, because its namespace {namespace:?} is no valid name; give its label \
              {NAMESPACE_LABEL} only lowercase letters, digits and hyphens"

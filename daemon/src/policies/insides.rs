@@ -19,8 +19,8 @@ use super::namespace::Namespace;
 /// Number of containers that one inspection visits; the next one goes on with the others
 const AT_ONCE: usize = 8;
 
-/// Maximum number of open ways in a report
-const WAYS: usize = 256;
+/// Maximum number of open ways in a report: two for each port that a bridge can have
+const WAYS: usize = 2048;
 
 #[derive(Debug, Default)]
 pub(super) struct Insides {

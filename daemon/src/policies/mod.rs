@@ -111,6 +111,8 @@ struct InForce {
     reports: BTreeMap<PeerName, Arc<FullReport>>,
     /// The policies are not known, and the rules of an earlier run stay
     is_lost: bool,
+    /// Silent hosts have more isolated containers than this host can enforce the rules of
+    lacks_stand_ins: bool,
     /// Causes for which the other interfaces of containers lack their rules, by the address of the container
     unprotected: BTreeMap<Ipv4Addr, String>,
     /// The address on this network for each address that an isolated container of this host has elsewhere

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use api::{PolicyMode, ProblemKind};
 
+use super::unconfirmed::STAND_INS;
 use super::{Policies, lock};
 
 /// Time for a state that usually passes at once
@@ -55,6 +56,13 @@ impl Problems {
             if let Some(workload) = in_force.world.workloads.get(address) {
                 add(&workload.name, unprotected(cause), ENDING);
             }
+        }
+        if in_force.lacks_stand_ins {
+            let text = format!(
+                "hosts that do not answer have {STAND_INS} or more, whose rules may allow new containers of this host; \
+                 start their weaved"
+            );
+            add("isolated containers of other hosts", text, Duration::ZERO);
         }
         if in_force.snapshot.is_full {
             let text = "they exceed the limits of this host, which has refused some; delete policies";

@@ -1,11 +1,11 @@
 //! The replicated records, read and stored once for each version.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
 use model::PeerName;
-use policy::{FullReport, Policies, Policy, Record, Snapshot, Subject};
+use policy::{FullReport, HostReport, Policies, Policy, Record, Snapshot, Subject};
 use store::{Slot, Store};
 
 use super::events::Change;
@@ -14,6 +14,10 @@ use super::events::Change;
 pub(super) struct Records {
     known: BTreeMap<Subject, Arc<Record>>,
     pub(super) policies: Arc<Policies>,
+    /// The keys of the labels that they read
+    pub(super) label_keys: BTreeSet<String>,
+    /// The latest record of this host with its report, which need not be parsed
+    pub(super) own: Option<(Arc<Record>, Arc<FullReport>)>,
     pub(super) reports: BTreeMap<PeerName, Arc<FullReport>>,
     /// Changes of policies that wait for their event
     pub(super) changes: Vec<Change>,
@@ -40,6 +44,7 @@ impl Records {
             .map(|subject| (subject, None))
             .chain(new.map(|(subject, it)| (subject, Some(it))));
         let mut entries = Vec::new();
+        let mut have_policies_changed = false;
         for (subject, record) in changes {
             let body = record
                 .map(|record| record.body.as_str())
@@ -55,19 +60,25 @@ impl Records {
                     }));
                     let policy =
                         body.map(|body| Policy::new(&serde_json::from_str(body).unwrap_or_default()));
-                    set(Arc::make_mut(&mut self.policies), name, policy);
+                    set(Arc::make_mut(&mut self.policies), name, policy.map(Arc::new));
+                    have_policies_changed = true;
                     name.to_string()
                 }
                 Subject::Host(peer) => {
-                    set(
-                        &mut self.reports,
-                        peer,
-                        body.and_then(|body| serde_json::from_str(body).ok()),
-                    );
+                    let report = match &self.own {
+                        Some((own, report)) if Some(own) == record => Some(Arc::clone(report)),
+                        Some(_) | None => body
+                            .and_then(|body| serde_json::from_str(body).ok())
+                            .map(Arc::new),
+                    };
+                    set(&mut self.reports, peer, report);
                     peer.to_string()
                 }
             };
             entries.push((key, record.map(Arc::as_ref)));
+        }
+        if have_policies_changed {
+            self.label_keys = HostReport::keys_of(&self.policies);
         }
         if !std::mem::replace(&mut self.is_started, true) && !entries.is_empty() {
             // Most of the first snapshot comes from the disk.
@@ -80,9 +91,9 @@ impl Records {
     }
 }
 
-fn set<K: Ord + Clone, V>(map: &mut BTreeMap<K, Arc<V>>, key: &K, value: Option<V>) {
+fn set<K: Ord + Clone, V>(map: &mut BTreeMap<K, V>, key: &K, value: Option<V>) {
     match value {
-        Some(value) => map.insert(key.clone(), Arc::new(value)),
+        Some(value) => map.insert(key.clone(), value),
         None => map.remove(key),
     };
 }

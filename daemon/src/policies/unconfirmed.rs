@@ -25,7 +25,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const SYNCHRONIZED: Duration = Duration::from_secs(10);
 
 /// Maximum number of containers of other hosts whose rules this host enforces for them
-const STAND_INS: usize = 2048;
+pub(super) const STAND_INS: usize = 2048;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Unconfirmed {
