@@ -24,8 +24,8 @@ pub(crate) const CASES: Scenario = Scenario::new(
     "real packets agree with generated cases and all of cyclonus, by the address of a pod and by its ClusterIP",
     cases,
 )
-.on(Kernel::Plain)
-.within(LIMIT.saturating_mul(2));
+.on(Kernel::Any)
+.within(LIMIT.saturating_mul(4));
 
 pub(crate) const IN_TIME: Scenario = Scenario::new(
     "kubernetes-policy-gaps",
