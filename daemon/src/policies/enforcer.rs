@@ -25,6 +25,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of forbidden connections that wait to be recorded, and of other findings
 const DENIALS: usize = 1024;
 
+/// A report of this host, and its record
+type Reported = (Option<Arc<FullReport>>, Option<Arc<Record>>);
+
 struct Enforcer {
     policies: Policies,
     records: Records,
@@ -33,8 +36,8 @@ struct Enforcer {
     insides: Insides,
     denials: mpsc::Sender<Attempt>,
     notices: mpsc::Sender<Notice>,
-    /// The last report that the control plane has taken, and its record
-    reported: Option<(Option<Arc<FullReport>>, Option<Arc<Record>>)>,
+    /// The last report that the control plane has taken
+    reported: Option<Reported>,
     /// Reason for which it has refused one since
     unreported: Option<String>,
     /// The last round has relied on br_netfilter
