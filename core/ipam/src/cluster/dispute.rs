@@ -22,6 +22,7 @@ use crate::configuration::is_quorum;
 use crate::output::{Output, Why};
 use crate::owner::Owner;
 use crate::ownership::descent::{descends, stretches};
+use crate::ownership::is_near;
 use crate::range::Span;
 use crate::register::{Piece, Register, SignedSpan};
 
@@ -160,7 +161,9 @@ impl Cluster {
 
     fn settle(&mut self, rival: &Piece, kept: &[Kept], budget: &mut usize, now: Instant) {
         let lesser = self.space().within(rival.span);
-        let lesser = lesser.filter(|known| known.register < rival.register);
+        // An endorsement copies the rival's numbers, so one that leaps ahead would be refused by all other hosts.
+        let lesser = lesser
+            .filter(|known| known.register < rival.register && is_near(&known.register, &rival.register));
         let is_decided_here = |known: &Piece| {
             let owner = known.register.owner;
             owner == self.me() || self.is_away(owner)

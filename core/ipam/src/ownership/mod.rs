@@ -265,7 +265,7 @@ const fn is_unproved(piece: &Piece) -> bool {
 }
 
 /// Returns true unless the version or the epoch of the new register leaps ahead
-const fn is_near(known: &Register, new: &Register) -> bool {
+pub(crate) const fn is_near(known: &Register, new: &Register) -> bool {
     let version = if new.epoch == known.epoch {
         known.version
     } else {

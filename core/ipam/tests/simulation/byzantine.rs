@@ -24,7 +24,7 @@ const RANGE: &str = "10.0.0.0/26";
 
 #[test]
 fn honest_hosts_keep_addresses_beside_hostile_signer() {
-    for_each_seed(SEEDS, &[838], run);
+    for_each_seed(SEEDS, &[838, 4463], run);
 }
 
 struct History {
