@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use ipnetwork::{IpNetwork, Ipv4Network};
 use link::{LinkEvent, Links, NetlinkError};
 use model::{IfName, Mac};
-use netfilter::masquerade::{Masquerade, Translator};
+use netfilter::masquerade::{Masquerade, ServiceClients, Translator};
 use netfilter::tables::Tables;
 use serde::{Deserialize, Serialize};
 use service::repairs::Repairs;
@@ -56,6 +56,7 @@ struct Inner {
     listen_addresses: ListenAddresses,
     repairs: Repairs,
     translator: Translator,
+    service_clients: ServiceClients,
     /// Locked while an address is found or made that serves as a gateway
     gateway: Mutex<()>,
     /// Locked during a change
@@ -83,7 +84,7 @@ impl HostLeg {
         range: Option<Ipv4Network>,
         listen_addresses: ListenAddresses,
         repairs: Repairs,
-        translator: Translator,
+        (translator, service_clients): (Translator, ServiceClients),
     ) -> anyhow::Result<Self> {
         let kept: Vec<Exposure> = store.value(Slot::EXPOSURES)?.unwrap_or_default();
         let name = store.value(Slot::EXPOSED_NAME)?;
@@ -100,6 +101,7 @@ impl HostLeg {
             listen_addresses,
             repairs,
             translator,
+            service_clients,
             gateway: Mutex::default(),
             state: Mutex::new(State {
                 exposures: exposures.collect(),
@@ -424,7 +426,7 @@ impl Inner {
                 .collect(),
             masqueraded: masqueraded.map(|exposure| exposure.address).collect(),
         };
-        rules.apply(&self.tables).await
+        rules.apply_for(self.service_clients, &self.tables).await
     }
 
     /// Announces the addresses to neighbors, because another host may have had them before

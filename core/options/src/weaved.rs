@@ -110,6 +110,9 @@ pub struct WeavedOptions {
     /// pods reach --metrics-address
     #[arg(long)]
     pub kubernetes: bool,
+    /// Range of another pod network, whose connections to Services of this one are masqueraded [default: none]
+    #[arg(long, value_name = "CIDR", value_parser = subnet)]
+    pub masquerade_from: Option<Ipv4Network>,
     /// Treatment of network policies on this host
     #[arg(long, value_name = "MODE", value_enum, default_value_t = NetworkPolicy::Enforce)]
     pub network_policy: NetworkPolicy,

@@ -93,10 +93,16 @@ impl Containers {
             range,
             listen_addresses.clone(),
             repairs.clone(),
-            netfilter::masquerade::Translator {
-                sees_replies: datapath.capabilities().passes_netfilter || options.kubernetes,
-                random_ports: options.kubernetes,
-            },
+            (
+                netfilter::masquerade::Translator {
+                    sees_replies: datapath.capabilities().passes_netfilter || options.kubernetes,
+                    random_ports: options.kubernetes,
+                },
+                netfilter::masquerade::ServiceClients {
+                    own: options.kubernetes,
+                    network: options.masquerade_from,
+                },
+            ),
         )
         .await?;
         widening

@@ -12,7 +12,7 @@ use ipnetwork::{IpNetwork, Ipv4Network};
 use model::IfName;
 
 use crate::tables::rule::{self, End, Ip, OUTPUT_DEVICE, RETURN, Statement, Tuple};
-use crate::tables::{ChainKind, Hook, Purpose, Set, Table, TableError, Tables};
+use crate::tables::{Chain, ChainKind, Hook, Purpose, Set, Table, TableError, Tables};
 
 /// Destinations of IPv4 multicast
 const MULTICAST: Ipv4Network =
@@ -43,11 +43,27 @@ pub struct Translator {
     pub random_ports: bool,
 }
 
+/// Clients outside the network whose connections to Services have to come from this host's address in it
+///
+/// The server may be on another host, which would route its reply over the underlay, past the translation.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ServiceClients {
+    /// Programs of this host
+    pub own: bool,
+    /// Pods of another network
+    pub network: Option<Ipv4Network>,
+}
+
 impl Masquerade {
     /// Writes the rules, or removes them if nothing is masqueraded; after a failure, `tables` keeps trying
     pub async fn apply(&self, tables: &Tables) -> Result<(), ApiError> {
+        self.apply_for(ServiceClients::default(), tables).await
+    }
+
+    /// Like [`Self::apply`], and also masquerades these clients
+    pub async fn apply_for(&self, clients: ServiceClients, tables: &Tables) -> Result<(), ApiError> {
         let table = (!self.masqueraded.is_empty() || (self.publishes && !self.host.sees_replies))
-            .then(|| self.table(tables.device()));
+            .then(|| clients.add_to(self.table(tables.device()), tables.device()));
         let outcome = tables.set_table(Purpose::Masquerade, table).await;
         outcome.map_err(|error| explain(&error))
     }
@@ -88,6 +104,30 @@ impl Masquerade {
             .with_set("inside", Set::networks(Ip::V4, &self.inside))
             .with_set("masqueraded", Set::networks(Ip::V4, &self.masqueraded))
             .with_chain(ChainKind::Nat, Hook::Postrouting, SRCNAT, rules)
+    }
+}
+
+impl ServiceClients {
+    fn add_to(self, mut table: Table, device: &IfName) -> Table {
+        let source = Ip::V4.source();
+        let own = self.own.then(rule::has_no_input_device);
+        let others = self.network.map(|network| source.is_inside(network.into()));
+        let masquerade = |client| {
+            vec![
+                OUTPUT_DEVICE.is(device),
+                rule::is_translated(),
+                client,
+                source.is_not_in("inside"),
+                Statement::Masquerade { random_ports: false },
+            ]
+        };
+        let rules: Vec<_> = own.into_iter().chain(others).map(masquerade).collect();
+        if !rules.is_empty() {
+            // After kube-proxy's rule, which has to see the packets that it has marked, to clear the mark.
+            let chain = Chain::base(ChainKind::Nat, Hook::Postrouting, SRCNAT + 1, rules);
+            table.chains.insert("service-clients".to_owned(), chain);
+        }
+        table
     }
 }
 

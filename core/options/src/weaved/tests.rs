@@ -143,6 +143,7 @@ fn prints_every_option_as_an_argument() {
         "--ipalloc-range=10.48.0.0/16",
         "--ipalloc-strict",
         "--kubernetes",
+        "--masquerade-from=10.244.0.0/16",
         "--mesh=sparse",
         "--metrics-address=127.0.0.1:6782",
         "--mtu=1400",
