@@ -2,31 +2,11 @@
 
 use api::{AddressSpec, ApiError, ErrorKind};
 use ipnetwork::{IpNetwork, Ipv4Network};
-use link::Links;
+use link::{Links, Routed};
 use model::IfName;
-use options::{DEFAULT_RANGE, IpallocRange, WeavedOptions};
+use options::{DEFAULT_RANGE, IpallocRange, WeavedOptions, standard_ranges};
 
 use store::{Slot, Store};
-
-/// Alternative ranges in order of preference; the last two are from RFC 6598 and RFC 2544
-const OTHERS: [&str; 16] = [
-    "10.48.0.0/12",
-    "10.64.0.0/12",
-    "10.80.0.0/12",
-    "10.96.0.0/12",
-    "10.112.0.0/12",
-    "10.128.0.0/12",
-    "10.144.0.0/12",
-    "10.160.0.0/12",
-    "10.176.0.0/12",
-    "10.192.0.0/12",
-    "10.208.0.0/12",
-    "10.224.0.0/12",
-    "172.20.0.0/14",
-    "192.168.128.0/17",
-    "100.96.0.0/12",
-    "198.18.0.0/15",
-];
 
 /// Addresses for automatic allocation
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,12 +40,12 @@ impl AddressPool {
             Some(IpallocRange::Off) => Vec::new(),
             Some(IpallocRange::Auto) if last.is_some() => Vec::new(),
             Some(IpallocRange::Range(range)) => vec![range],
-            Some(IpallocRange::Auto) | None => candidates().collect(),
+            Some(IpallocRange::Auto) | None => standard_ranges().collect(),
         };
         // One route for each range before the first free one
         let mut routes = Vec::new();
         for range in ranges {
-            match overlapping(range, &routed(links, own_devices, &[range]).await?) {
+            match overlapping(range, &links.routed(own_devices, &[range]).await?) {
                 Some(route) => routes.push(route.clone()),
                 None => break,
             }
@@ -92,13 +72,6 @@ impl AddressPool {
     }
 }
 
-/// A network that this host reaches through another device than its own
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Routed {
-    network: IpNetwork,
-    device: String,
-}
-
 /// Returns the range; none if address allocation is disabled. `last` is the previous choice of `auto`.
 fn choose(
     option: Option<IpallocRange>,
@@ -106,7 +79,7 @@ fn choose(
     routes: &[Routed],
 ) -> anyhow::Result<Option<Ipv4Network>> {
     let overlapping = |range| overlapping(range, routes);
-    let free = || candidates().find(|range| overlapping(*range).is_none());
+    let free = || standard_ranges().find(|range| overlapping(*range).is_none());
     match option {
         Some(IpallocRange::Off) => Ok(None),
         Some(IpallocRange::Range(range)) => {
@@ -124,7 +97,7 @@ fn choose(
             ),
         },
         None => {
-            let default = candidates().next();
+            let default = standard_ranges().next();
             match default.and_then(overlapping) {
                 None => Ok(default),
                 Some(Routed { network, device }) => {
@@ -159,13 +132,6 @@ fn overlapping(range: Ipv4Network, routes: &[Routed]) -> Option<&Routed> {
     routes.iter().find(|route| overlaps(range, route.network))
 }
 
-fn candidates() -> impl Iterator<Item = Ipv4Network> {
-    [DEFAULT_RANGE]
-        .into_iter()
-        .chain(OTHERS)
-        .filter_map(|text| text.parse().ok())
-}
-
 fn overlaps(range: Ipv4Network, route: IpNetwork) -> bool {
     match route {
         // The default route leads to whatever no other does.
@@ -188,9 +154,10 @@ pub(crate) async fn refuse_routed(
     if given.is_empty() {
         return Ok(());
     }
-    let routes = routed(links, own_devices, &given)
+    let routes = links
+        .routed(own_devices, &given)
         .await
-        .map_err(|error| ApiError::new(ErrorKind::Internal, format!("{error:#}")))?;
+        .map_err(|error| ApiError::new(ErrorKind::Internal, format!("{:#}", anyhow::Error::from(error))))?;
     let overlap = |address: Ipv4Network| Some((address, overlapping(address, &routes)?));
     match given.into_iter().find_map(overlap) {
         None => Ok(()),
@@ -201,32 +168,6 @@ pub(crate) async fn refuse_routed(
             Err(ApiError::new(ErrorKind::Conflict, text))
         }
     }
-}
-
-/// Returns the networks that this host reaches through other devices than its own, as far as they overlap `ranges`
-async fn routed(
-    links: &Links,
-    own_devices: &[IfName],
-    ranges: &[Ipv4Network],
-) -> anyhow::Result<Vec<Routed>> {
-    let devices = links.devices().await?;
-    let name = |index: &u32| {
-        devices
-            .iter()
-            .find(|device| device.index == *index)
-            .map(|device| &device.name)
-    };
-    let ranges: Vec<IpNetwork> = ranges.iter().copied().map(IpNetwork::V4).collect();
-    let routes = links.routes_overlapping(&ranges).await?;
-    let theirs = routes.iter().filter_map(|route| {
-        let mut hops = route.devices.iter().filter_map(name);
-        hops.find(|device| !own_devices.contains(device))
-            .map(|device| Routed {
-                network: route.destination,
-                device: device.to_string(),
-            })
-    });
-    Ok(theirs.collect())
 }
 
 #[cfg(test)]
@@ -245,12 +186,6 @@ mod tests {
 
     fn range(text: &str) -> Option<Ipv4Network> {
         Some(text.parse().unwrap())
-    }
-
-    #[test]
-    fn candidates_are_valid_networks() {
-        assert_eq!(candidates().count(), 1 + OTHERS.len());
-        assert!(candidates().all(|range| range.ip() == range.network()));
     }
 
     #[test]

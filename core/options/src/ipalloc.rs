@@ -11,6 +11,34 @@ use serde::{Serialize, Serializer};
 /// Range without `--ipalloc-range`
 pub const DEFAULT_RANGE: &str = "10.32.0.0/12";
 
+/// Alternative ranges in order of preference; the last two are from RFC 6598 and RFC 2544
+const OTHERS: [&str; 16] = [
+    "10.48.0.0/12",
+    "10.64.0.0/12",
+    "10.80.0.0/12",
+    "10.96.0.0/12",
+    "10.112.0.0/12",
+    "10.128.0.0/12",
+    "10.144.0.0/12",
+    "10.160.0.0/12",
+    "10.176.0.0/12",
+    "10.192.0.0/12",
+    "10.208.0.0/12",
+    "10.224.0.0/12",
+    "172.20.0.0/14",
+    "192.168.128.0/17",
+    "100.96.0.0/12",
+    "198.18.0.0/15",
+];
+
+/// Returns the default range, and then its alternatives
+pub fn standard_ranges() -> impl Iterator<Item = Ipv4Network> {
+    [DEFAULT_RANGE]
+        .into_iter()
+        .chain(OTHERS)
+        .filter_map(|text| text.parse().ok())
+}
+
 /// Value of `--ipalloc-range`
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IpallocRange {
@@ -128,6 +156,12 @@ pub(crate) fn subnet(text: &str) -> Result<Ipv4Network, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn standard_ranges_are_valid_networks() {
+        assert_eq!(standard_ranges().count(), 1 + OTHERS.len());
+        assert!(standard_ranges().all(|range| range.ip() == range.network()));
+    }
 
     #[test]
     fn parses_ranges() {

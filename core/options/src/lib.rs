@@ -51,7 +51,7 @@ pub use docker::{
 };
 pub use environment::{parse, parse_command, try_parse_from, variable_of, with_variables};
 pub use given::Given;
-pub use ipalloc::{DEFAULT_RANGE, IpallocInit, IpallocRange};
+pub use ipalloc::{DEFAULT_RANGE, IpallocInit, IpallocRange, standard_ranges};
 pub use layer::{Flags, Layer, PASSWORD, Source, Value, names};
 pub use logging::{LogFilter, LogFilterError, LogFormat, LogOptions};
 pub use peers::{IncompleteAddress, check_peers, peer_list};

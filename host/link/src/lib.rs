@@ -86,6 +86,7 @@ pub use netns::{EnterError, Netns, NetnsError, NetnsId, NetnsRef};
 pub use routing::kernel_mtu::kernel_mtu;
 pub use routing::lookups::{MAX_BRIDGE_PORTS, NextHop};
 pub use routing::neighbor_table::NeighborTable;
+pub use routing::routed::Routed;
 pub use rtnl::state::{LinkKind, LinkState, RouteState};
 
 // Released at these paths.

@@ -4,4 +4,5 @@ pub(crate) mod kernel_mtu;
 pub(crate) mod lookups;
 pub(crate) mod neighbor_table;
 pub(crate) mod nexthops;
+pub(crate) mod routed;
 pub(crate) mod underlay;
