@@ -7,6 +7,7 @@ use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use api::{PasswordRequest, routes};
@@ -38,6 +39,9 @@ pub(crate) struct PasswordAddArgs {
     #[arg(hide = true)]
     words: Vec<String>,
 }
+
+/// Time limit for a change: the key of a new password is slow to derive on purpose, and more so on a busy host
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Letters and digits that are easy to distinguish: 5 bits each
 const ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
@@ -84,7 +88,9 @@ pub(crate) fn password(command: &PasswordCommand, daemon: &Daemon) -> Result<()>
             "this host no longer accepts the old password",
         ),
     };
-    let changed = daemon.call_with(&routes::PASSWORD, &request)?;
+    let changed = daemon
+        .with_timeout(TIMEOUT)?
+        .call_with(&routes::PASSWORD, &request)?;
     print::text(&format_args!("{advice}\n"))?;
     if changed.weak_password {
         print::text(&format_args!(
