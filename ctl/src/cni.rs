@@ -8,25 +8,20 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use cni::list;
+use serde_json::{Map, Value, json};
 
 use crate::print;
 use crate::process::{find_program, output};
 
 /// Names of the plugin for CNI
-const NAMES: [&str; 3] = ["weave-cni", "weave-net", "weave-ipam"];
+const NAMES: [&str; 3] = [list::PLUGIN, "weave-net", "weave-ipam"];
 
 /// Plugin that containerd needs beside ours, and that weave-cni replaces where it is missing
 const LOOPBACK: &str = "loopback";
 
-/// The same file as Weave Net's: runtimes take the first one
-const CONFIGURATION: &str = "10-weave.conflist";
-
 /// The plugin for netavark, which is named after its driver
 const DRIVER: &str = "/usr/local/libexec/netavark/weave";
-
-/// Plugins that follow ours if they are installed, and their capabilities
-const CHAINED: [(&str, &str); 2] = [("portmap", "portMappings"), ("bandwidth", "bandwidth")];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CniCommand {
@@ -38,6 +33,9 @@ pub(crate) enum CniCommand {
         /// Copy the plugin instead of linking to it, as from a container
         #[arg(long)]
         copy: bool,
+        /// Set a field of the plugin's configuration, such as hairpinMode=false; repeatable
+        #[arg(long, value_name = "FIELD=JSON", value_parser = field)]
+        set: Vec<(String, Value)>,
     },
     /// Remove what install has made; containers stay attached
     #[command(after_help = crate::examples::CNI_UNINSTALL)]
@@ -52,25 +50,39 @@ pub(crate) struct Places {
     /// Directory of its network configurations
     #[arg(long, value_name = "DIRECTORY", default_value = "/etc/cni/net.d")]
     conf_dir: PathBuf,
+    /// Name of the configuration in that directory
+    #[arg(long, value_name = "NAME", default_value = list::FILE)]
+    conf_file: PathBuf,
+    /// Leave the configuration alone
+    #[arg(long)]
+    no_conf: bool,
+}
+
+fn field(text: &str) -> Result<(String, Value)> {
+    let (name, value) = text.split_once('=').context("it has no =")?;
+    let value = serde_json::from_str(value).context("the value is no JSON; put a text in double quotes")?;
+    Ok((name.to_owned(), value))
 }
 
 pub(crate) fn run(command: &CniCommand, socket: &Path) -> Result<()> {
     match command {
-        CniCommand::Install { places, copy } => install(places, *copy, socket),
+        CniCommand::Install { places, copy, set } => install(places, *copy, set, socket),
         CniCommand::Uninstall(places) => uninstall(places),
     }
 }
 
-fn install(places: &Places, copy: bool, socket: &Path) -> Result<()> {
+fn install(places: &Places, copy: bool, fields: &[(String, Value)], socket: &Path) -> Result<()> {
     let plugin =
         find_program(NAMES[0])?.context("weave-cni is neither beside weavectl nor in PATH; install it")?;
     let socket = std::path::absolute(socket)?;
     let socket = Some(&socket).filter(|socket| *socket != Path::new(api::DEFAULT_SOCKET));
     let installed = places.bin_dir.join(NAMES[0]);
     if copy {
-        replace(&installed, |new| {
-            fs::copy(&plugin, new).and_then(|_bytes| fs::File::open(new)?.sync_all())
-        })?;
+        if installed.is_symlink() || fs::read(&installed).ok() != Some(fs::read(&plugin)?) {
+            replace(&installed, |new| {
+                fs::copy(&plugin, new).and_then(|_bytes| fs::File::open(new)?.sync_all())
+            })?;
+        }
     } else if std::path::absolute(&installed)? != plugin {
         // A link follows the upgrades of the package.
         replace(&installed, |new| symlink(&plugin, new))?;
@@ -80,15 +92,13 @@ fn install(places: &Places, copy: bool, socket: &Path) -> Result<()> {
         replace(&places.bin_dir.join(name), |new| symlink(NAMES[0], new))?;
     }
     // Last, because a runtime takes it to mean that the network is ready.
-    let file = places.conf_dir.join(CONFIGURATION);
-    let text = format!("{:#}\n", configuration(&places.bin_dir, socket));
-    replace(&file, |new| fs::write(new, &text))?;
-    print::text(&format_args!("CNI network weave: {}\n", file.display()))?;
-    if let Some(first) = precedent(&places.conf_dir) {
-        print::warning(&format!(
-            "containerd uses {}, which comes first; remove it",
-            first.display()
-        ));
+    if !places.no_conf {
+        let mut fields: Map<String, Value> = fields.iter().cloned().collect();
+        fields.insert(
+            "socket".to_owned(),
+            json!(socket.map(|socket| socket.to_string_lossy())),
+        );
+        configure(places, &fields, copy)?;
     }
     if find_program("podman")?.is_some() {
         replace(Path::new(DRIVER), |new| symlink(&plugin, new))?;
@@ -106,7 +116,9 @@ fn install(places: &Places, copy: bool, socket: &Path) -> Result<()> {
 }
 
 fn uninstall(places: &Places) -> Result<()> {
-    remove(&places.conf_dir.join(CONFIGURATION))?;
+    if !places.no_conf {
+        remove(&places.conf_dir.join(&places.conf_file))?;
+    }
     if Path::new(DRIVER).is_symlink() {
         if has_podman_network() {
             let removed = output("podman", &["network", "rm", "weave"]);
@@ -131,33 +143,40 @@ fn has_podman_network() -> bool {
     output("podman", &["network", "exists", "weave"]).is_ok()
 }
 
-/// Returns the list of plugins, for the versions of CNI that all of them have
-fn configuration(bin_dir: &Path, socket: Option<&PathBuf>) -> Value {
-    let mut versions = vec!["0.3.1", "0.4.0", "1.0.0", "1.1.0"];
-    let mut plugins =
-        vec![json!({"type": NAMES[0], "capabilities": {"ips": true, "mac": true, "aliases": true}})];
-    if let Some(socket) = socket {
-        plugins[0]["socket"] = socket.to_string_lossy().into();
+/// Puts the plugin into the list of the network; writes the file only if that changes it
+fn configure(places: &Places, fields: &Map<String, Value>, is_in_container: bool) -> Result<()> {
+    let file = places.conf_dir.join(&places.conf_file);
+    let bytes = match fs::read(&file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        read => read.with_context(|| format!("cannot read {}", file.display()))?,
+    };
+    let present =
+        list::parse(&bytes).map_err(|error| anyhow!("{}: {error}; correct or remove it", file.display()))?;
+    let versions = |name: &str| versions_of(&places.bin_dir.join(name), is_in_container);
+    let installed = list::install(present.as_ref(), fields, &versions);
+    for name in installed.missing {
+        let place = places.bin_dir.display();
+        print::notice(&format!(
+            "{place} has no plugin {name}; to use it, install it there, and repeat this command"
+        ));
     }
-    for (name, capability) in CHAINED {
-        let theirs = versions_of(&bin_dir.join(name));
-        let is_common = |version: &&str| theirs.iter().any(|theirs| theirs == version);
-        if !versions.iter().any(is_common) {
-            let place = bin_dir.display();
-            print::notice(&format!(
-                "{place} has no plugin {name}; to use it, install it there, and repeat this command"
-            ));
-            continue;
-        }
-        versions.retain(is_common);
-        plugins.push(json!({"type": name, "capabilities": {capability: true}}));
+    // Runtimes refuse the byte order mark that some editors write.
+    let has_mark = bytes.starts_with("\u{feff}".as_bytes());
+    if has_mark || present.as_ref() != Some(&installed.list) {
+        replace(&file, |new| fs::write(new, format!("{:#}\n", installed.list)))?;
     }
-    // Runtimes from before 1.1.0 read only this field.
-    let version = versions.iter().rfind(|version| **version != "1.1.0");
-    json!({"cniVersion": version, "cniVersions": versions, "name": "weave", "plugins": plugins})
+    print::text(&format_args!("CNI network weave: {}\n", file.display()))?;
+    if let Some(first) = precedent(&places.conf_dir) {
+        print::warning(&format!(
+            "containerd uses {}, which comes first; remove it",
+            first.display()
+        ));
+    }
+    Ok(())
 }
 
-fn versions_of(plugin: &Path) -> Vec<Value> {
+/// Returns the versions of a plugin; none if it is not installed
+fn versions_of(plugin: &Path, is_in_container: bool) -> Option<Vec<String>> {
     let output = Command::new(plugin)
         .env("CNI_COMMAND", "VERSION")
         .stdin(Stdio::null())
@@ -165,22 +184,21 @@ fn versions_of(plugin: &Path) -> Vec<Value> {
     let reply = output
         .ok()
         .and_then(|output| serde_json::from_slice::<Value>(&output.stdout).ok());
-    reply
-        .and_then(|reply| reply["supportedVersions"].as_array().cloned())
-        .unwrap_or_default()
+    let told = reply.and_then(|reply| serde_json::from_value(reply["supportedVersions"].clone()).ok());
+    // A container can follow no link to the host's other directories, and lacks the host's libraries.
+    let may_run_on_host = is_in_container && fs::symlink_metadata(plugin).is_ok();
+    let stable = list::VERSIONS
+        .into_iter()
+        .filter(|version| *version <= cni::Version::STABLE.name());
+    told.or_else(|| may_run_on_host.then(|| stable.map(str::to_owned).collect()))
 }
 
-/// Returns a configuration that a runtime prefers to ours
+/// Returns a configuration that a runtime prefers to ours, and that leads to another network
 fn precedent(conf_dir: &Path) -> Option<PathBuf> {
-    let files = fs::read_dir(conf_dir).ok()?.flatten().map(|entry| entry.path());
-    let is_configuration = |file: &PathBuf| {
-        file.extension()
-            .is_some_and(|it| it == "conf" || it == "conflist" || it == "json")
-    };
-    files
-        .filter(is_configuration)
-        .min()
-        .filter(|first| !first.ends_with(CONFIGURATION))
+    let files = fs::read_dir(conf_dir).ok()?.flatten();
+    let names = files.filter_map(|file| file.file_name().into_string().ok());
+    let first = conf_dir.join(list::first(names)?);
+    Some(first).filter(|first| fs::read(first).is_ok_and(|bytes| list::is_foreign(&bytes)))
 }
 
 /// Replaces a file in one step; `make` creates it under another name

@@ -4,15 +4,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use api::{ContainerRequest, InterfaceRef, ReserveRequest, routes};
-use cni::call::{Config, interface};
+use cni::call::{Config, interface, is_pod};
 use cni::{Code, Failure};
 use model::ContainerId;
 
 use crate::weaved::Weaved;
-use crate::{Reply, variable, warn};
+use crate::{Reply, status, variable, warn};
 
-/// Directories beside the socket with a note for each holder: with the name of its network, and for a release that
-/// weaved has missed. A reboot ends both notes and holders
+/// Directories beside the socket with a note for each holder: with the name of its network and the namespace of a
+/// pod, and for a release that weaved has missed. A reboot ends both notes and holders
 const HELD: &str = "held";
 const RELEASED: &str = "released";
 
@@ -21,7 +21,7 @@ pub(crate) fn run(command: &str, config: &Config, weaved: &Weaved) -> Reply {
     match command {
         "ADD" => return add(config, weaved),
         "DEL" => release(holder(&interface(&variable)?)?, weaved),
-        "STATUS" => weaved.status(true)?,
+        "STATUS" => status::answer(config, weaved, true)?,
         "GC" => collect(config, weaved)?,
         // weaved keeps an address until it is released.
         _check => {}
@@ -34,11 +34,9 @@ fn add(config: &Config, weaved: &Weaved) -> Reply {
     let subnet = weaved.default_subnet(config.needs_default_subnet(&variable))?;
     let specs = config.addresses(&variable, subnet)?;
     release_noted(weaved)?;
-    let note = note(
-        &weaved.socket().with_file_name(HELD),
-        &holder,
-        config.network()?.as_str(),
-    );
+    let pod_netns = variable("CNI_NETNS").filter(|_netns| is_pod(&variable));
+    let text = format!("{}\n{}", config.network()?, pod_netns.unwrap_or_default());
+    let note = note(&weaved.socket().with_file_name(HELD), &holder, text.trim_end());
     note.map_err(|error| {
         Code::Io.because(format!(
             "cannot note the address beside the socket of weaved: {error}"
@@ -61,14 +59,17 @@ fn holder(InterfaceRef { container, interface }: &InterfaceRef) -> Result<Contai
     holder.map_err(|_long| Code::Variable.because("CNI_CONTAINERID has more than 100 characters"))
 }
 
-/// Releases the addresses of this network's interfaces that the runtime does not list
+/// Releases the addresses of this network's interfaces that the runtime does not list, but none of a pod that still
+/// exists
 fn collect(config: &Config, weaved: &Weaved) -> Result<(), Failure> {
     let (network, keeps) = (config.network()?, config.keeps());
     for (note, holder) in notes(&weaved.socket().with_file_name(HELD)) {
         let interface = holder.as_str().strip_prefix(api::HOLDER_PREFIX);
         let interface = interface.and_then(|text| text.rsplit_once('/'));
         let is_stale = interface.is_some_and(|(container, name)| !keeps(container, name));
-        if is_stale && fs::read_to_string(note).is_ok_and(|text| text == network.as_str()) {
+        let text = fs::read_to_string(note).unwrap_or_default();
+        let (noted_network, pod_netns) = text.split_once('\n').unwrap_or((&text, ""));
+        if is_stale && noted_network == network.as_str() && !Path::new(pod_netns).exists() {
             release(holder, weaved);
         }
     }

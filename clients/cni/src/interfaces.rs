@@ -1,5 +1,8 @@
 //! The commands of the CNI plugin.
 
+use std::collections::BTreeSet;
+use std::path::Path;
+
 use api::{InterfaceRef, InterfaceRequest, routes};
 use cni::call::{Config, interface, is_pod};
 use cni::outcome::Outcome;
@@ -8,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::delegate::Plugin;
 use crate::weaved::Weaved;
-use crate::{Reply, host, variable, warn};
+use crate::{Reply, host, status, variable, warn};
 
 /// Runs a known command; `input` is the text of the configuration
 pub(crate) fn run(command: &str, config: &Config, input: &[u8], weaved: &Weaved) -> Reply {
@@ -34,19 +37,52 @@ pub(crate) fn run(command: &str, config: &Config, input: &[u8], weaved: &Weaved)
             }
         }
         "GC" => {
-            let (network, keeps) = (config.network()?, config.keeps());
-            for found in weaved.get(&routes::INTERFACES)? {
-                if found.network == network && !keeps(found.container.as_str(), found.interface.as_str()) {
-                    weaved.remove(&InterfaceRef {
-                        container: found.container,
-                        interface: found.interface,
-                    });
-                }
+            // The IPAM plugin would release the addresses of the pods that the list omits.
+            if collect(config, weaved)? == List::OmitsPods {
+                return Ok(None);
             }
         }
-        _status => weaved.status(config.delegate().is_none())?,
+        _status => status::answer(config, weaved, config.delegate().is_none())?,
     }
     ipam(command).map(|_nothing| None)
+}
+
+/// The runtime's list of the interfaces to keep
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum List {
+    HasAllPods,
+    OmitsPods,
+}
+
+/// Removes the interfaces of this network that the runtime does not list, but none of a pod that still exists
+///
+/// Behind Multus, CRI-O lists all pods under another network. It removes the namespace of a pod that has ended.
+fn collect(config: &Config, weaved: &Weaved) -> Result<List, Failure> {
+    let network = config.network()?;
+    let keeps = config.keeps();
+    let interfaces = weaved.get(&routes::INTERFACES)?;
+    let exists = |netns: &String| Path::new(netns).exists();
+    let pods: BTreeSet<_> = weaved
+        .get(&routes::CONTAINERS)?
+        .into_iter()
+        .filter(|container| container.pod.is_some() && container.netns.as_ref().is_some_and(exists))
+        .map(|pod| pod.container)
+        .collect();
+    let mut list = List::HasAllPods;
+    for found in interfaces {
+        if found.network != network || keeps(found.container.as_str(), found.interface.as_str()) {
+            continue;
+        }
+        if pods.contains(&found.container) {
+            list = List::OmitsPods;
+            continue;
+        }
+        weaved.remove(&InterfaceRef {
+            container: found.container,
+            interface: found.interface,
+        });
+    }
+    Ok(list)
 }
 
 /// Runs a command of the IPAM plugin, if there is one, and returns its output

@@ -22,6 +22,7 @@ mod interfaces;
 mod labels;
 mod loopback;
 mod podman;
+mod status;
 mod weaved;
 
 use std::io::{Read as _, Write as _};

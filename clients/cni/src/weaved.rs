@@ -62,19 +62,11 @@ impl Weaved {
             .transpose()
     }
 
-    /// Fails unless weaved can make interfaces, and if asked allocate their addresses
-    pub(crate) fn status(&self, allocates: bool) -> Result<(), Failure> {
-        let unavailable = |failure: Failure| Code::Unavailable.because(failure.message);
-        if let Some(why) = self.get(&routes::HEALTH).map_err(unavailable)?.why {
-            return Err(Code::Unavailable.because(format!("weaved is {why}")));
-        }
-        if !allocates {
-            return Ok(());
-        }
-        let ipam = self.get(&routes::IPAM).map_err(unavailable)?;
-        ipam.refusal().map_or(Ok(()), |refusal| {
-            Err(Code::Unavailable.because(format!("{refusal}; see weavectl status ipam")))
-        })
+    /// Returns the reason for which weaved allocates no address, if it tells one at once
+    fn refusal(&self) -> Option<String> {
+        let client = self.client.clone().with_timeout(Client::TIMEOUT);
+        let ipam = self.runtime.block_on(client.call(&routes::IPAM)).ok()?;
+        ipam.refusal().or(ipam.why)
     }
 
     /// Creates an interface; leaves none after a failure
@@ -83,6 +75,9 @@ impl Weaved {
             .runtime
             .block_on(self.client.call_with(&routes::ADD_INTERFACE, request));
         let added = added.map_err(|error| {
+            // Pods that start together wait for the gateway one after the other, and so beyond the time limit.
+            let is_late = matches!(error, ClientError::Timeout { .. });
+            let reason = is_late.then(|| self.refusal()).flatten();
             // Without a reply, it is unknown how far weaved has come.
             if !matches!(error, ClientError::Refused(_)) && !error.is_not_running() {
                 self.remove(&InterfaceRef {
@@ -90,7 +85,7 @@ impl Weaved {
                     interface: request.interface.clone(),
                 });
             }
-            failure(error)
+            reason.map_or_else(|| failure(error), |reason| Code::TryAgain.because(reason))
         })?;
         added.warnings.iter().for_each(warn);
         Ok(added)

@@ -30,6 +30,8 @@ pub struct Config {
     name: String,
     /// Control socket of weaved
     pub socket: Option<PathBuf>,
+    /// Time after its last success for which STATUS reports no failure
+    pub status_grace_seconds: Option<u64>,
     hairpin_mode: Option<bool>,
     is_gateway: Option<bool>,
     /// Source of the addresses

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`call`] | the variables and the configuration of a call, and the request to weaved that they mean |
 //! | [`outcome`] | results in the forms of all versions |
+//! | [`list`] | the file with the plugins of a network, which other programs edit too |
 //! | [`netavark`] | the same for podman |
 //!
 //! Not here: I/O, which is in `cni-plugin`.
@@ -20,6 +21,7 @@
 
 pub mod call;
 mod failure;
+pub mod list;
 pub mod netavark;
 pub mod outcome;
 mod version;

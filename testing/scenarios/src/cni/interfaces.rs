@@ -119,7 +119,11 @@ fn act(lab: &mut Lab) -> Result<()> {
         "weave-ipam gives {held} twice"
     );
     here.ok("STATUS", (&one, ""), &json!({}))?;
+    let with_grace = |seconds: u32| json!({"statusGraceSeconds": seconds});
+    here.ok("STATUS", (&one, ""), &with_grace(900))?;
     host1.kill_weaved()?;
+    here.ok("STATUS", (&one, ""), &with_grace(900))?;
+    here.fails("STATUS", (&one, ""), &with_grace(0), (50, "not running"))?;
     here.fails("STATUS", (&one, ""), &json!({}), (50, "not running"))?;
     here.fails("ADD", (&one, "net4"), &json!({}), (11, "not running"))?;
     for _again in 0..2 {
@@ -145,10 +149,37 @@ fn act(lab: &mut Lab) -> Result<()> {
         Ok(host1.ipam()?.active == 1)
     })?;
     here.ok("DEL", (&two, "mv1"), &ipam)?;
+    spares_pods(here, &two)?;
     wait_until("all addresses are free", PATIENCE, || {
         Ok(host1.ipam()?.active == 0)
     })
     .map(drop)
+}
+
+/// Behind Multus, CRI-O's GC lists no pod for this network
+fn spares_pods(runtime: Runtime<'_>, pod: &Container) -> Result<()> {
+    let runtime = Runtime {
+        arguments: "K8S_POD_NAMESPACE=default;K8S_POD_NAME=pod;K8S_POD_UID=1",
+        ..runtime
+    };
+    let plugins = [("pod0", "weave-cni"), ("pod1", "weave-ipam")];
+    let config = |plugin| json!({"type": plugin, "isGateway": false, "cni.dev/valid-attachments": null});
+    for (name, plugin) in plugins {
+        runtime.ok("ADD", (pod, name), &config(plugin))?;
+        let in_use = runtime.host.ipam()?.active;
+        runtime.ok("GC", (pod, ""), &config(plugin))?;
+        ensure!(
+            runtime.host.ipam()?.active >= in_use,
+            "GC of {plugin} has released the address of a pod"
+        );
+    }
+    ensure!(
+        pod.namespace().devices()?.contains("pod0"),
+        "GC has taken the interface of a pod"
+    );
+    plugins
+        .into_iter()
+        .try_for_each(|(name, plugin)| runtime.ok("DEL", (pod, name), &config(plugin)).map(drop))
 }
 
 /// A second interface gets its address from `host-local`, which has it back after a failure and after DEL
