@@ -9,7 +9,7 @@ metadata:
   labels: {name: weave-net}
 ---
 # Source: weave-net/templates/weave-net.yaml
-# The peers that Nodes have been; the pods fill it.
+# The name and range of the network, and the peers that Nodes have been; the pods fill it.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -28,6 +28,8 @@ rules:
   - {apiGroups: [""], resources: [namespaces, pods], verbs: [list, watch]}
   - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [get, list, watch]}
   - {apiGroups: [""], resources: [services], verbs: [list]}
+  - {apiGroups: [networking.k8s.io], resources: [servicecidrs], verbs: [list]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [kube-proxy], verbs: [get]}
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list]}
   - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
   - {apiGroups: [events.k8s.io], resources: [events], verbs: [create, patch]}
@@ -51,6 +53,7 @@ metadata:
   labels: {name: weave-net}
 rules:
   - {apiGroups: [""], resources: [configmaps], resourceNames: [weave-net], verbs: [get, patch]}
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weave-net], verbs: [get]}
 ---
 # Source: weave-net/templates/weave-net.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -74,23 +77,33 @@ spec:
   selector:
     matchLabels: {name: weave-net}
   minReadySeconds: 5
-  # The new pod of a node starts beside the old one, and takes over from it.
-  updateStrategy:
-    type: RollingUpdate
-    rollingUpdate: {maxSurge: 10%, maxUnavailable: 0}
+  # With maxSurge, the new pod of a node starts beside the old one, and takes over from it.
+  updateStrategy: {"rollingUpdate":{"maxSurge":"10%","maxUnavailable":0},"type":"RollingUpdate"}
   template:
     metadata:
-      labels: {name: weave-net}
+      labels: {"name":"weave-net"}
     spec:
       serviceAccountName: weave-net
-      priorityClassName: system-node-critical
+      priorityClassName: "system-node-critical"
       hostNetwork: true
       hostPID: false
       # A Service named weave would set WEAVE_PORT.
       enableServiceLinks: false
       nodeSelector: {"kubernetes.io/os":"linux"}
-      tolerations:
-        - operator: Exists
+      tolerations: [{"operator":"Exists"}]
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+            - matchExpressions:
+              - key: type
+                operator: NotIn
+                values:
+                - virtual-kubelet
+              - key: eks.amazonaws.com/compute-type
+                operator: NotIn
+                values:
+                - fargate
       containers:
         - name: weave
           image: "weave-kube:0.4.0"
@@ -98,8 +111,8 @@ spec:
           env:
             - name: HOSTNAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
-            - name: IPALLOC_RANGE
-              value: "10.32.0.0/12"
+            - name: MEMORY_LIMIT_MIB
+              valueFrom: {resourceFieldRef: {resource: limits.memory, divisor: 1Mi}}
             - name: WEAVE_PASSWORD
               valueFrom:
                 secretKeyRef: {name: "weave-passwd", key: "weave-passwd", optional: true}
@@ -112,7 +125,7 @@ spec:
             initialDelaySeconds: 30
             periodSeconds: 20
             timeoutSeconds: 10
-          resources: {"requests":{"cpu":"50m","memory":"64Mi"}}
+          resources: {"requests":{"cpu":"250m","memory":"128Mi"}}
           securityContext:
             readOnlyRootFilesystem: true
             capabilities:
@@ -129,6 +142,8 @@ spec:
             - {name: netns, mountPath: /run/netns, mountPropagation: HostToContainer}
             - {name: cni-bin, mountPath: /host/opt/cni/bin}
             - {name: cni-conf, mountPath: /host/etc/cni/net.d}
+            - {name: udev-rules, mountPath: /host/run/udev/rules.d}
+            - {name: secret, mountPath: /etc/weave-secret, readOnly: true}
             - {name: machine-id, mountPath: /etc/machine-id, readOnly: true}
             - {name: xtables-lock, mountPath: /run/xtables.lock}
             - {name: tun, mountPath: /dev/net/tun}
@@ -138,6 +153,9 @@ spec:
         - {name: netns, hostPath: {path: /run/netns, type: DirectoryOrCreate}}
         - {name: cni-bin, hostPath: {path: "/opt/cni/bin", type: DirectoryOrCreate}}
         - {name: cni-conf, hostPath: {path: "/etc/cni/net.d", type: DirectoryOrCreate}}
+        - {name: udev-rules, hostPath: {path: /run/udev/rules.d, type: DirectoryOrCreate}}
+        # Shows a Secret that lacks its key, or that comes after the pod.
+        - {name: secret, secret: {secretName: "weave-passwd", optional: true, defaultMode: 256}}
         - {name: machine-id, hostPath: {path: /etc/machine-id, type: FileOrCreate}}
         - {name: xtables-lock, hostPath: {path: /run/xtables.lock, type: FileOrCreate}}
         - {name: tun, hostPath: {path: /dev/net/tun, type: CharDevice}}

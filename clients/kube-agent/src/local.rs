@@ -2,22 +2,27 @@
 
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use api::{ConnectRequest, ExposeRequest, IpamStatus, routes};
+use api::{AddressSpec, ConnectRequest, ExposeRequest, HideRequest, IpamStatus, routes};
+use ipnetwork::IpNetwork;
 use model::Target;
-use tokio::process::Command;
+use tokio::time::sleep;
 
-use crate::Agent;
-use crate::supervisor::{Run, expected_hosts};
-
-/// Directories of the node's CNI plugins and configurations, as the pod has them
-const CNI_DIRECTORIES: [&str; 2] = ["/host/opt/cni/bin", "/host/etc/cni/net.d"];
+use crate::cni_files::Installed;
+use crate::handover::{first_error, neighbors};
+use crate::probe::Verdict;
+use crate::state::Mark;
+use crate::supervisor::Run;
+use crate::{Agent, rehearsal};
 
 /// Intervals of the checks, before and after the node is ready
 const SOON: Duration = Duration::from_millis(500);
 const LATER: Duration = Duration::from_secs(3);
+
+/// Time limit for the node's address; weaved itself gives up sooner, and tells why
+const ADDRESS_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Settings that one run of weaved has got
 #[derive(Debug, Default)]
@@ -25,44 +30,58 @@ struct Done {
     pid: u32,
     targets: Option<Vec<Target>>,
     is_exposed: bool,
-    /// Times of the last changes of the CNI directories, after the installation
-    installed: Option<[Option<SystemTime>; 2]>,
+    is_rehearsed: bool,
+    installed: Installed,
 }
 
 /// Keeps the node set up, and its readiness current
 pub(crate) async fn run(agent: &Agent) -> Infallible {
     let mut done = Done::default();
+    let mut runs = agent.run.subscribe();
+    let mut nodes = agent.nodes.subscribe();
+    let mut has_been_ready = false;
     loop {
-        let run = *agent.run.borrow();
+        let run = *runs.borrow_and_update();
         let verdict = match run {
-            Run::Starting => {
-                Err("waiting for the API server's list of Nodes, or for an older pod".to_owned())
-            }
+            Run::Starting | Run::GivenBack => Err(agent.notices.obstacle().unwrap_or_else(|| {
+                "waiting for the API server's list of Nodes, or for an older pod".to_owned()
+            })),
             // The update would otherwise go on to other nodes before the new pod has proved itself.
-            Run::Lent => Ok(()),
-            Run::Running { pid, nodes } => {
+            Run::Lent if has_been_ready => Ok(()),
+            Run::Lent => Err("another pod runs weaved".to_owned()),
+            Run::Running { pid } => {
                 if done.pid != pid {
                     done = Done {
                         pid,
                         ..Done::default()
                     };
                 }
-                set_up(agent, nodes, &mut done)
-                    .await
-                    .map_err(|error| format!("{error:#}"))
+                tokio::select! {
+                    outcome = set_up(agent, &mut done) => outcome.map_err(|error| format!("{error:#}")),
+                    _other_run = runs.changed() => continue,
+                }
             }
         };
+        has_been_ready |= verdict.is_ok();
         let interval = if verdict.is_ok() { LATER } else { SOON };
-        match (&verdict, agent.readiness.send_replace(verdict.clone())) {
-            (Ok(()), Err(_reason)) => log::info!("the node is ready for pods"),
-            (Err(reason), before) if before != verdict => log::info!("not ready: {reason}"),
-            (Ok(()) | Err(_), _) => {}
+        publish(agent, &verdict);
+        tokio::select! {
+            () = sleep(interval) => {}
+            _other_run = runs.changed() => {}
+            _other_nodes = async { tokio::join!(nodes.changed(), sleep(SOON)) } => {}
         }
-        tokio::time::sleep(interval).await;
     }
 }
 
-async fn set_up(agent: &Agent, expected: Option<usize>, done: &mut Done) -> Result<()> {
+fn publish(agent: &Agent, verdict: &Verdict) {
+    match (verdict, agent.readiness.send_replace(verdict.clone())) {
+        (Ok(()), Err(_reason)) => log::info!("the node is ready for pods"),
+        (Err(reason), before) if before != *verdict => log::info!("not ready: {reason}"),
+        (Ok(()) | Err(_), _) => {}
+    }
+}
+
+async fn set_up(agent: &Agent, done: &mut Done) -> Result<()> {
     let weaved = &agent.weaved;
     let health = match weaved.call(&routes::HEALTH).await {
         Err(error) if error.is_not_running() => bail!("weaved starts"),
@@ -77,19 +96,16 @@ async fn set_up(agent: &Agent, expected: Option<usize>, done: &mut Done) -> Resu
         done.targets = Some(request.peers);
     }
     ensure!(health.ready, "weaved is {}", health.why.unwrap_or_default());
-    let ipam = weaved.call(&routes::IPAM).await?;
-    if ipam.consensus.is_some() && expected_hosts(agent).is_some_and(|now| Some(now) != expected) {
-        weaved.call(&routes::STOP).await?;
-        bail!("the number of Nodes has changed before the first allocation");
+    let ipam = allocation(agent).await?;
+    if let Some(refusal) = ipam.refusal() {
+        bail!(refusal);
     }
-    allocates(&ipam)?;
     if !done.is_exposed {
         // A node that has addresses in use was registered by an earlier run, and needs no API server.
         let may_allocate = ipam.active > 0 || agent.has_tried_to_register.load(Ordering::Relaxed);
         ensure!(may_allocate, "waiting for the API server to register this node");
-        expose(agent)
-            .await
-            .context("the node has no address on the network")?;
+        let exposed = telling_refusals(agent, expose(agent, &ipam)).await;
+        exposed.context("the node has no address on the network")?;
         done.is_exposed = true;
     }
     if !agent.has_sent_policies.load(Ordering::Relaxed) {
@@ -98,13 +114,17 @@ async fn set_up(agent: &Agent, expected: Option<usize>, done: &mut Done) -> Resu
         let has_stored = status.is_some_and(|status| status.current_unix_ms.is_some());
         ensure!(has_stored, "waiting for the API server's list of NetworkPolicies");
     }
-    // Another program may add the plugin portmap later, or remove our files.
-    let changes = || CNI_DIRECTORIES.map(|path| std::fs::metadata(path).and_then(|it| it.modified()).ok());
-    if done.installed != Some(changes()) {
-        cni(&["install", "--copy"]).await?;
-        done.installed = Some(changes());
+    // The files of an older pod stay until this one has proved itself. Without one, pods never wait for the proof.
+    let predecessor = agent.predecessor.borrow().clone();
+    if let Some(predecessor) = predecessor {
+        predecessor.neighbors_are_back(&weaved.call(&routes::CONNECTIONS).await?)?;
+        rehearse(agent, done).await?;
     }
-    Ok(())
+    done.installed.refresh(agent).await?;
+    agent.predecessor.send_replace(None);
+    rehearse(agent, done).await?;
+    done.installed.check_precedence()?;
+    has_a_peer(agent).await
 }
 
 fn targets(agent: &Agent) -> Option<Vec<Target>> {
@@ -118,33 +138,87 @@ fn targets(agent: &Agent) -> Option<Vec<Target>> {
     })
 }
 
-fn allocates(ipam: &IpamStatus) -> Result<()> {
-    ipam.refusal().map_or(Ok(()), |refusal| bail!(refusal))
+async fn allocation(agent: &Agent) -> Result<IpamStatus> {
+    let ipam = agent.weaved.call(&routes::IPAM).await?;
+    agent
+        .awaits_allocation
+        .store(ipam.owners.is_empty(), Ordering::Relaxed);
+    Ok(ipam)
 }
 
-async fn expose(agent: &Agent) -> Result<()> {
+/// Runs a request for an address; while that waits, the readiness has weaved's reason
+async fn telling_refusals(agent: &Agent, request: impl Future<Output = Result<()>>) -> Result<()> {
+    let tell = async {
+        loop {
+            sleep(SOON).await;
+            if let Some(refusal) = allocation(agent).await.ok().and_then(|ipam| ipam.refusal()) {
+                publish(agent, &Err(refusal));
+            }
+        }
+    };
+    tokio::select! {
+        outcome = request => outcome,
+        never = tell => never,
+    }
+}
+
+/// Gives the node its address, and removes the one of an earlier range
+async fn expose(agent: &Agent, ipam: &IpamStatus) -> Result<()> {
+    let settings = &agent.settings;
     let request = ExposeRequest {
-        addresses: vec![agent.settings.gateway].try_into()?,
+        addresses: vec![settings.gateway].try_into()?,
         name: None,
         masquerade: true,
-        to: Some(agent.settings.exposed_to.iter().copied().collect()),
+        to: Some(settings.exposed_to.iter().copied().collect()),
         force: false,
     };
-    agent.weaved.call_with(&routes::EXPOSE, &request).await?;
+    let weaved = agent.weaved.clone().with_timeout(ADDRESS_TIMEOUT);
+    let gateway = weaved
+        .call_with(&routes::EXPOSE, &request)
+        .await?
+        .addresses
+        .first()
+        .copied();
+    let Some(mark) = Mark::read(&settings.state_dir) else {
+        return Ok(());
+    };
+    let is_outside = |former: &IpNetwork| !IpNetwork::V4(ipam.range).contains(former.ip());
+    if let Some(former) = mark
+        .gateway
+        .filter(|former| is_outside(former) && Some(*former) != gateway)
+    {
+        let addresses = vec![AddressSpec::Address(former)].try_into()?;
+        weaved
+            .call_with(&routes::HIDE, &HideRequest { addresses })
+            .await?;
+    }
+    Mark { gateway, ..mark }.write(&settings.state_dir)
+}
+
+async fn rehearse(agent: &Agent, done: &mut Done) -> Result<()> {
+    if !done.is_rehearsed {
+        let rehearsed = telling_refusals(agent, rehearsal::run(&agent.settings.socket)).await;
+        rehearsed.context("a pod would not start")?;
+        done.is_rehearsed = true;
+    }
     Ok(())
 }
 
-/// Runs `weavectl cni …` for the directories of the node
-pub(crate) async fn cni(command: &[&str]) -> Result<()> {
-    let [plugins, configurations] = CNI_DIRECTORIES;
-    let mut weavectl = Command::new("weavectl");
-    weavectl
-        .arg("cni")
-        .args(command)
-        .args(["--bin-dir", plugins, "--conf-dir", configurations]);
-    let output = weavectl.output().await.context("cannot run weavectl")?;
-    let complaints = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{}", complaints.trim());
-    complaints.lines().for_each(|line| log::warn!("{line}"));
+/// Fails if other Nodes have the network, and weaved reaches none
+async fn has_a_peer(agent: &Agent) -> Result<()> {
+    let nodes = agent.nodes.borrow().clone().unwrap_or_default();
+    let mut others = nodes
+        .0
+        .iter()
+        .filter(|(name, _node)| **name != agent.settings.node);
+    if !others.any(|(_name, node)| node.has_network && !node.is_silent) {
+        return Ok(());
+    }
+    let connections = agent.weaved.call(&routes::CONNECTIONS).await?;
+    ensure!(
+        !neighbors(&connections).is_empty(),
+        "weaved reaches no other node{}; run weavectl check in this pod",
+        first_error(&connections)
+    );
     Ok(())
 }

@@ -1,41 +1,56 @@
 //! weave-kube, the process of the DaemonSet: runs weaved on a node, and keeps the network in step with the cluster.
 //!
 //! ```text
-//!  API server ──► nodes ──┬─► supervisor ── starts ──► weaved ◄── local ──► CNI files, probes
-//!       ▲                 └─► cluster ── control API ───┘
+//!  API server ──► nodes, survey ──┬─► admission ─► supervisor ── starts ──► weaved ◄── local ──► CNI files, probes
+//!       ▲                         └─► cluster, advice ── control API ─────────┘
 //!       └── registry, condition, Events ──┘
 //! ```
-//! `policies` passes NetworkPolicy to weaved. Only it, `nodes` and `cluster` wait for the API server, so pods start
-//! and stop while it is away.
+//! `policies` passes NetworkPolicy to weaved. Only a node's first start waits for the API server, so pods start and
+//! stop while it is away.
 #![forbid(unsafe_code)]
 
+mod admission;
+mod advice;
+mod api_server;
 mod cluster;
+mod cni_files;
+mod handover;
+mod host;
 mod local;
 mod nodes;
+mod notices;
+mod plan;
 mod policies;
 mod probe;
+mod ranges;
 mod registry;
+mod rehearsal;
+mod secret;
 mod services;
 mod settings;
+mod state;
 mod supervisor;
+mod survey;
 mod turn;
 mod uninstall;
 
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::{Parser, Subcommand};
-use nix::mount::{MsFlags, mount};
-use nix::sys::statvfs::{FsFlags, statvfs};
 use options::LogOptions;
 use tokio::sync::watch;
 
+use crate::handover::Predecessor;
 use crate::nodes::Nodes;
+use crate::notices::Notices;
 use crate::probe::Verdict;
 use crate::settings::Settings;
 use crate::supervisor::Run;
+use crate::survey::Survey;
 
 /// Runs weaved in a pod of the DaemonSet weave-net; its settings are the variables of that pod
 #[derive(Debug, Parser)]
@@ -65,12 +80,28 @@ struct Agent {
     weaved: api_client::Client,
     /// None until the API server has listed them
     nodes: watch::Sender<Option<Arc<Nodes>>>,
+    /// None until the API server has answered
+    survey: watch::Sender<Option<Arc<Survey>>>,
     run: watch::Sender<Run>,
+    /// The weaved that this pod has replaced, until it has proved to be as good
+    predecessor: watch::Sender<Option<Predecessor>>,
     readiness: watch::Sender<Verdict>,
+    /// The CNI files give new pods this network; none until they are installed, or if they are left alone
+    is_default_network: watch::Sender<Option<bool>>,
+    notices: Notices,
+    /// weaved knows no owner of addresses yet
+    awaits_allocation: AtomicBool,
     /// weaved has had the policies of the cluster, or knows that there are none
     has_sent_policies: AtomicBool,
     /// The attempt to enter this peer into the registry has ended
     has_tried_to_register: AtomicBool,
+}
+
+impl Agent {
+    /// Returns the pause before the next attempt at the API server
+    fn spread_pause(&self) -> Duration {
+        api_server::spread_pause(self.nodes.borrow().as_ref().map_or(0, |nodes| nodes.0.len()))
+    }
 }
 
 fn main() -> ExitCode {
@@ -87,16 +118,19 @@ fn main() -> ExitCode {
 async fn run() -> Result<()> {
     let (settings, warnings) = Settings::read(&|name| std::env::var(name).ok())?;
     warnings.iter().for_each(|warning| log::warn!("{warning}"));
-    let config = kube::Config::infer().await;
-    let config = config.context("no credentials for the API server; weave-kube runs in a pod")?;
-    let api = kube::Client::try_from(config).context("cannot create a client of the API server")?;
-    make_sysctls_writable();
+    let api = api_server::client().await?;
+    host::make_sysctls_writable();
     let agent = Agent {
         weaved: api_client::Client::new(&settings.socket),
         settings,
         nodes: watch::Sender::new(None),
+        survey: watch::Sender::new(None),
         run: watch::Sender::new(Run::Starting),
+        predecessor: watch::Sender::new(None),
         readiness: watch::Sender::new(Err("weave-kube starts".to_owned())),
+        is_default_network: watch::Sender::new(None),
+        notices: Notices::default(),
+        awaits_allocation: AtomicBool::new(false),
         has_sent_policies: AtomicBool::new(false),
         has_tried_to_register: AtomicBool::new(false),
     };
@@ -107,22 +141,13 @@ async fn run() -> Result<()> {
         };
     }
     tokio::select! {
-        ended = supervisor::run(&agent) => ended,
+        ended = supervisor::run(&agent, api.clone()) => ended,
         failed = probe::publish(&agent) => failed,
         never = nodes::follow(api.clone(), &agent.nodes) => match never {},
+        never = survey::follow(&agent, api.clone()) => match never {},
         never = local::run(&agent) => match never {},
+        never = advice::run(&agent) => match never {},
         never = policies::run(&agent, api.clone()) => match never {},
         never = cluster::run(&agent, api) => match never {},
-    }
-}
-
-/// Runtimes mount /proc/sys read-only unless the container is privileged, and weaved sets up each interface there
-fn make_sysctls_writable() {
-    const SYSCTLS: &str = "/proc/sys";
-    if statvfs(SYSCTLS).is_ok_and(|mount| mount.flags().contains(FsFlags::ST_RDONLY)) {
-        let (none, flags) = (None::<&str>, MsFlags::MS_REMOUNT | MsFlags::MS_BIND);
-        if let Err(error) = mount(none, SYSCTLS, none, flags, none) {
-            log::warn!("cannot make {SYSCTLS} writable ({error}); run the container privileged");
-        }
     }
 }

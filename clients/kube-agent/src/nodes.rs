@@ -5,12 +5,17 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use futures_util::StreamExt as _;
+use ipnetwork::{Ipv4Network, Ipv6Network};
 use k8s_openapi::api::core::v1;
 use kube::Api;
 use kube::runtime::{WatchStreamExt as _, watcher};
 use tokio::sync::watch;
+
+use crate::api_server::WATCH_TIMEOUT;
+use crate::cluster::conditions;
 
 /// Number of Nodes up to which each is a target of all others, as weaved has a full mesh there anyway
 const FULL_MESH: usize = 32;
@@ -21,18 +26,30 @@ const TARGETS: usize = 4;
 /// Number of whole Node objects in memory at a time
 const PAGE: u32 = 50;
 
-/// Seconds after which a silent watch is replaced
-pub(crate) const WATCH_TIMEOUT: u32 = 90;
+/// Selects the Nodes that can run weaved; a virtual one accepts the pod of a DaemonSet, and never starts it
+const REAL_NODES: &str =
+    "kubernetes.io/os!=windows,type!=virtual-kubelet,eks.amazonaws.com/compute-type!=fargate";
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// Label of a Node whose new pods use this network, during a move from another one
+const MOVED_LABEL: &str = "weave.works/moved";
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Node {
     pub(crate) uid: String,
     /// InternalIP, or else ExternalIP
     pub(crate) address: Option<IpAddr>,
     /// Its kubelet has stopped reporting
     pub(crate) is_silent: bool,
-    /// Its condition NetworkUnavailable is False
+    /// Its weave-kube has set the condition NetworkUnavailable to False
     pub(crate) has_network: bool,
+    pub(crate) created: Option<SystemTime>,
+    /// Its part of the cluster's IPv4 range for pods, which this network does not keep to
+    pub(crate) pod_part: Option<Ipv4Network>,
+    pub(crate) has_ipv6_part: bool,
+    /// It has the label [`MOVED_LABEL`]
+    pub(crate) has_moved: bool,
+    /// Its condition that confirms the label, if it has one
+    pub(crate) confirms_move: Option<bool>,
 }
 
 /// Nodes by name
@@ -67,7 +84,7 @@ impl Nodes {
 
 /// Keeps the Nodes current; they stay as they are while the API server is away
 pub(crate) async fn follow(api: kube::Client, nodes: &watch::Sender<Option<Arc<Nodes>>>) -> Infallible {
-    let config = watcher::Config::default().labels("kubernetes.io/os!=windows");
+    let config = watcher::Config::default().labels(REAL_NODES);
     let config = config.page_size(PAGE).timeout(WATCH_TIMEOUT);
     let mut events = pin!(watcher(Api::<v1::Node>::all(api), config).default_backoff());
     let (mut listed, mut is_failing) = (Nodes::default(), false);
@@ -93,8 +110,14 @@ pub(crate) async fn follow(api: kube::Client, nodes: &watch::Sender<Option<Arc<N
             watcher::Event::InitDone => drop(nodes.send_replace(Some(Arc::new(std::mem::take(&mut listed))))),
             watcher::Event::Apply(node) => {
                 let (name, node) = reduce(node);
-                nodes.send_modify(|nodes| {
-                    drop(Arc::make_mut(nodes.get_or_insert_default()).0.insert(name, node))
+                // Most changes are heartbeats.
+                nodes.send_if_modified(|nodes| {
+                    let nodes = nodes.get_or_insert_default();
+                    let differs = nodes.0.get(&name) != Some(&node);
+                    if differs {
+                        Arc::make_mut(nodes).0.insert(name, node);
+                    }
+                    differs
                 });
             }
             watcher::Event::Delete(node) => {
@@ -113,15 +136,30 @@ fn reduce(node: v1::Node) -> (String, Node) {
             .filter(|it| it.type_ == kind)
             .find_map(|it| it.address.parse().ok())
     };
-    let has = |kind: &str, value: &str| {
+    let condition = |kind: &str, value: &str| {
         let mut conditions = status.conditions.iter().flatten();
-        conditions.any(|it| it.type_ == kind && it.status == value)
+        conditions.find(|it| it.type_ == kind && it.status == value)
     };
+    let spec = node.spec.unwrap_or_default();
+    let parts = || spec.pod_cidrs.iter().flatten().chain(&spec.pod_cidr);
+    let moved = node
+        .metadata
+        .labels
+        .as_ref()
+        .and_then(|labels| labels.get(MOVED_LABEL));
     let reduced = Node {
         uid: node.metadata.uid.unwrap_or_default(),
         address: address("InternalIP").or_else(|| address("ExternalIP")),
-        is_silent: has("Ready", "Unknown"),
-        has_network: has(crate::cluster::CONDITION, "False"),
+        is_silent: condition("Ready", "Unknown").is_some(),
+        has_network: condition(conditions::UNAVAILABLE, "False")
+            .is_some_and(|it| it.reason.as_deref() == Some(conditions::IS_UP)),
+        created: node.metadata.creation_timestamp.map(|time| time.0.into()),
+        pod_part: parts().find_map(|part| part.parse().ok()),
+        has_ipv6_part: parts().any(|part| part.parse::<Ipv6Network>().is_ok()),
+        has_moved: moved.is_some_and(|value| value == "true"),
+        confirms_move: [("True", true), ("False", false)]
+            .into_iter()
+            .find_map(|(status, value)| condition(conditions::MOVED, status).map(|_it| value)),
     };
     (node.metadata.name.unwrap_or_default(), reduced)
 }
@@ -135,8 +173,8 @@ pub(crate) mod tests {
         let node = |n| Node {
             uid: format!("u{n}"),
             address: Some([10, 0, 0, n].into()),
-            is_silent: false,
             has_network: true,
+            ..Node::default()
         };
         Nodes((0..count).map(|n| (format!("n{n:02}"), node(n))).collect())
     }
@@ -164,6 +202,18 @@ pub(crate) mod tests {
             nodes.targets("n00")[..2],
             [38, 39].map(|n| IpAddr::from([10, 0, 0, n]))
         );
+    }
+
+    #[test]
+    fn knows_dual_stack_and_takes_no_other_network_for_ours() {
+        let flannel =
+            serde_json::json!({"type": conditions::UNAVAILABLE, "status": "False", "reason": "FlannelIsUp"});
+        let node = serde_json::json!({
+            "metadata": {}, "spec": {"podCIDRs": ["fd00::/64", "10.244.1.0/24"]}, "status": {"conditions": [flannel]},
+        });
+        let (_name, node) = reduce(serde_json::from_value(node).unwrap());
+        assert_eq!(node.pod_part, "10.244.1.0/24".parse().ok());
+        assert!(node.has_ipv6_part && !node.has_network);
     }
 
     #[test]

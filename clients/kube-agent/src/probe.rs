@@ -44,7 +44,7 @@ pub(crate) async fn publish(agent: &Agent) -> Result<()> {
         let run = *agent.run.borrow();
         let readiness = agent.readiness.borrow().clone();
         let alive = match run {
-            Run::Starting | Run::Lent => {
+            Run::Starting | Run::Lent | Run::GivenBack => {
                 last_without_weaved = Instant::now();
                 Ok(())
             }
@@ -64,11 +64,11 @@ pub(crate) async fn publish(agent: &Agent) -> Result<()> {
     }
 }
 
-/// Passes the readiness on to the status of weaved; fails unless weaved answers
+/// Passes the readiness and the faults on to the status of weaved; fails unless weaved answers
 async fn report(agent: &Agent, readiness: &Verdict) -> Verdict {
     let fault = readiness.as_ref().err();
     let fault = fault.map(|reason| format!("this node is not ready for pods: {reason}"));
-    let health = AgentHealth::new(api::Agent::WeaveKube, fault);
+    let health = AgentHealth::new(api::Agent::WeaveKube, fault.or_else(|| agent.notices.fault()));
     let sent = agent.weaved.call_with(&routes::AGENT_HEALTH, &health).await;
     sent.map_err(|error| error.to_string())
 }

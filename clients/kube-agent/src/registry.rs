@@ -1,21 +1,27 @@
 //! The peers that Nodes have been, so that the addresses of a deleted Node return.
 //!
 //! The ConfigMap `weave-net` has an entry for each: the peer's name, and the name and uid of its Node. A peer without
-//! an entry is a host outside the cluster, and is never removed.
+//! an entry is a host outside the cluster, and is never removed. Two further keys have the name and the range of the
+//! network, for new nodes and for hosts that join from outside.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
 use api::{IpamStatus, RemovePeersRequest, routes};
+use ipnetwork::Ipv4Network;
 use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use model::PeerName;
+use model::{NetworkName, PeerName};
 use serde_json::{Value, json};
 
 use crate::nodes::Nodes;
 
-const NAME: &str = "weave-net";
+/// Name of the ConfigMap and of the DaemonSet
+pub(crate) const NAME: &str = "weave-net";
+
+const NETWORK: &str = "network";
+const RANGE: &str = "range";
 
 /// In place of the uid, after another peer has become that Node
 const REPLACED: &str = "replaced";
@@ -48,25 +54,58 @@ impl Entry {
 }
 
 /// The ConfigMap at one time
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Registry {
-    api: kube::Client,
     version: Option<String>,
-    entries: Vec<Entry>,
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) network: Option<NetworkName>,
+    pub(crate) range: Option<Ipv4Network>,
 }
 
 impl Registry {
     pub(crate) async fn read(api: &kube::Client) -> Result<Self> {
         let map = Api::<ConfigMap>::default_namespaced(api.clone()).get(NAME).await;
         let map = map.context("cannot read the ConfigMap weave-net")?;
+        let data = map.data.unwrap_or_default();
         Ok(Self {
-            api: api.clone(),
             version: map.metadata.resource_version,
-            entries: map.data.iter().flatten().filter_map(Entry::parse).collect(),
+            entries: data.iter().filter_map(Entry::parse).collect(),
+            network: data.get(NETWORK).and_then(|text| text.trim().parse().ok()),
+            range: data.get(RANGE).and_then(|text| text.trim().parse().ok()),
         })
     }
 
+    /// Fills in the name and the range where they are missing; returns false if another node may have been first
+    pub(crate) async fn propose(
+        &self,
+        api: &kube::Client,
+        network: NetworkName,
+        range: Option<Ipv4Network>,
+    ) -> kube::Result<bool> {
+        let network = self.network.or(Some(network));
+        let range = self.range.or(range);
+        if (network, range) == (self.network, self.range) {
+            return Ok(true);
+        }
+        let if_unchanged = json!({"resourceVersion": self.version});
+        match send(
+            api,
+            json!({"metadata": if_unchanged, "data": {NETWORK: network, RANGE: range}}),
+        )
+        .await
+        {
+            Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
+            sent => sent.map(|()| true),
+        }
+    }
+
+    /// Records the name and the range of the running network
+    pub(crate) async fn record(api: &kube::Client, network: &str, range: Ipv4Network) -> Result<()> {
+        patch(api, json!({"data": {NETWORK: network, RANGE: range}})).await
+    }
+
     /// Adds an entry, and marks those of a state that its Node has lost
-    pub(crate) async fn add(&self, entry: &Entry) -> Result<()> {
+    pub(crate) async fn add(&self, api: &kube::Client, entry: &Entry) -> Result<()> {
         if self.entries.contains(entry) {
             return Ok(());
         }
@@ -82,7 +121,7 @@ impl Registry {
             .chain([entry.clone()])
             .map(|it| (it.key(), it.value()))
             .collect();
-        self.patch(json!({"data": data})).await
+        patch(api, json!({"data": data})).await
     }
 
     /// Removes the peers whose Nodes are gone; returns them with the numbers of their addresses
@@ -91,6 +130,7 @@ impl Registry {
     /// ConfigMap is unchanged, so a failure in between loses nothing.
     pub(crate) async fn reclaim(
         &self,
+        api: &kube::Client,
         nodes: &Nodes,
         ipam: &IpamStatus,
         weaved: &api_client::Client,
@@ -98,7 +138,7 @@ impl Registry {
         let mut removed = Vec::new();
         for entry in gone(&self.entries, nodes, &reachable(ipam)) {
             // The watch may not have brought a new Node yet.
-            let node = Api::<Node>::all(self.api.clone())
+            let node = Api::<Node>::all(api.clone())
                 .get_metadata_opt(&entry.node)
                 .await?;
             if node.is_some_and(|node| node.metadata.uid.as_ref() == Some(&entry.uid)) {
@@ -121,19 +161,28 @@ impl Registry {
                 .iter()
                 .map(|(entry, _)| (entry.key(), Value::Null))
                 .collect();
-            self.patch(json!({"metadata": {"resourceVersion": self.version}, "data": data}))
-                .await?;
+            patch(
+                api,
+                json!({"metadata": {"resourceVersion": self.version}, "data": data}),
+            )
+            .await?;
         }
         Ok(removed)
     }
+}
 
-    async fn patch(&self, patch: Value) -> Result<()> {
-        let maps = Api::<ConfigMap>::default_namespaced(self.api.clone());
-        let patched = maps
-            .patch_metadata(NAME, &PatchParams::default(), &Patch::Merge(patch))
-            .await;
-        patched.map(drop).context("cannot change the ConfigMap weave-net")
-    }
+async fn patch(api: &kube::Client, change: Value) -> Result<()> {
+    send(api, change)
+        .await
+        .context("cannot change the ConfigMap weave-net")
+}
+
+async fn send(api: &kube::Client, change: Value) -> kube::Result<()> {
+    let maps = Api::<ConfigMap>::default_namespaced(api.clone());
+    let patched = maps
+        .patch_metadata(NAME, &PatchParams::default(), &Patch::Merge(change))
+        .await;
+    patched.map(drop)
 }
 
 pub(crate) fn reachable(ipam: &IpamStatus) -> BTreeSet<PeerName> {
@@ -149,11 +198,11 @@ fn gone<'a>(entries: &'a [Entry], nodes: &Nodes, reachable: &BTreeSet<PeerName>)
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::nodes::tests::cluster;
 
-    fn entry(peer: u8, node: &str, uid: &str) -> Entry {
+    pub(crate) fn entry(peer: u8, node: &str, uid: &str) -> Entry {
         let (node, uid) = (node.to_owned(), uid.to_owned());
         Entry {
             peer: format!("02:00:00:00:00:{peer:02x}").parse().unwrap(),

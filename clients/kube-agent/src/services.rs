@@ -11,7 +11,7 @@ use std::net::Ipv4Addr;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Result, anyhow};
 use clap::Args;
 use k8s_openapi::api::core::v1::{Node, Service, ServicePort};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -76,9 +76,7 @@ pub(crate) fn print(destination: &Destination) -> ExitCode {
 }
 
 async fn look_up(destination: &Destination) -> Result<Option<Found>> {
-    let config = kube::Config::infer().await;
-    let config = config.context("no credentials for the API server; run this in a pod of weave-net")?;
-    let api = kube::Client::try_from(config).context("cannot create a client of the API server")?;
+    let api = crate::api_server::client().await?;
     let all = ListParams::default();
     let may_match =
         |service: &Service| destination.is_at(service) || destination.node_port(service).is_some();

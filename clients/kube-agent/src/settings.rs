@@ -1,14 +1,20 @@
 //! The variables of the pod, which are those of Weave Net's. weaved itself reads those that begin with `WEAVE_`.
 
+use std::fmt::Display;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 use api::{AddressSpec, ExposeScope};
-use model::Target;
+use ipnetwork::Ipv4Network;
+use model::{IfName, NetworkName, Target};
+use options::IpallocRange;
 
 /// Variables of Weave Net that weaved has under another name
 const RENAMED: [(&str, &str); 3] = [
-    ("IPALLOC_RANGE", "WEAVE_IPALLOC_RANGE"),
+    ("IPALLOC_RANGE", RANGE),
     ("IPALLOC_INIT", INIT),
     ("CONN_LIMIT", "WEAVE_CONN_LIMIT"),
 ];
@@ -23,14 +29,13 @@ const DEFAULTS: [(&str, &str); 5] = [
 ];
 
 /// Variables of Weave Net, the value that has no effect here (none for all), and the reason
-const IGNORED: [(&str, Option<&str>, &str); 4] = [
+const IGNORED: [(&str, Option<&str>, &str); 3] = [
     (
         "EXPECT_NPC",
         Some("0"),
         "policies are enforced unless WEAVE_NETWORK_POLICY is off",
     ),
     ("NO_MASQ_LOCAL", Some("0"), "clients keep their addresses"),
-    ("HAIRPIN_MODE", Some("false"), "pods reach their own Services"),
     (
         "IPTABLES_BACKEND",
         None,
@@ -39,9 +44,25 @@ const IGNORED: [(&str, Option<&str>, &str); 4] = [
 ];
 
 pub(crate) const INIT: &str = "WEAVE_IPALLOC_INIT";
+pub(crate) const NETWORK: &str = "WEAVE_NETWORK";
+pub(crate) const RANGE: &str = "WEAVE_IPALLOC_RANGE";
+
+/// Defaults of `HANDOVER_TIMEOUT` and `STATUS_GRACE`
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
+const STATUS_GRACE: Duration = Duration::from_secs(300);
 
 /// The one variable with the prefix of weaved that is not for weaved
 pub(crate) const EXPOSE_IP: &str = "WEAVE_EXPOSE_IP";
+
+/// What the variables say of a password
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Password {
+    Given,
+    /// The operator has opened the network
+    Declined,
+    /// The Secret may have one all the same
+    Unknown,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Settings {
@@ -59,6 +80,25 @@ pub(crate) struct Settings {
     pub(crate) arguments: Vec<String>,
     /// The first allocation needs more than half of the Nodes, unless the operator has chosen a method
     pub(crate) counts_nodes: bool,
+    /// The operator has chosen the local address of the tunnels
+    pub(crate) has_host: bool,
+    /// Name and range of the network, if the operator has chosen them
+    pub(crate) network: Option<NetworkName>,
+    pub(crate) range: Option<IpallocRange>,
+    pub(crate) password: Password,
+    pub(crate) datapath: IfName,
+    /// Address under which pods reach the API server, usually the first one of the Services
+    pub(crate) api_server: Option<Ipv4Addr>,
+    /// Range of the pod network from which the cluster moves
+    pub(crate) move_from: Option<Ipv4Network>,
+    /// The agent writes the list of CNI plugins
+    pub(crate) writes_list: bool,
+    pub(crate) hairpin: Option<bool>,
+    /// Time for which the runtime is not told that no pod can start
+    pub(crate) status_grace: Duration,
+    /// Time in which a new pod has to do as well as the older one
+    pub(crate) handover_timeout: Duration,
+    pub(crate) memory_limit_mib: Option<u64>,
     pub(crate) socket: PathBuf,
     pub(crate) state_dir: PathBuf,
     /// Remove the network from the node
@@ -68,129 +108,159 @@ pub(crate) struct Settings {
 impl Settings {
     /// Returns the settings, and warnings about variables without an effect; an empty variable counts as absent
     pub(crate) fn read(lookup: &dyn Fn(&str) -> Option<String>) -> Result<(Self, Vec<String>)> {
-        let get = |name: &str| {
-            lookup(name)
-                .map(|value| value.trim().to_owned())
-                .filter(|value| !value.is_empty())
-        };
-        let node =
-            get("HOSTNAME").context("HOSTNAME is not set; give it the field spec.nodeName of the pod")?;
-        let renamed = RENAMED
-            .into_iter()
-            .filter_map(|(theirs, ours)| Some((ours, get(theirs)?)));
-        let defaults = DEFAULTS.map(|(name, value)| (name, value.to_owned()));
-        let mut variables: Vec<_> = renamed
-            .chain(defaults)
-            .chain([("WEAVE_NICKNAME", node.clone())])
-            .collect();
-        variables.retain(|(name, _value)| get(name).is_none());
-        let arguments: Vec<String> = get("EXTRA_ARGS")
-            .iter()
-            .flat_map(|text| text.split_whitespace())
-            .map(str::to_owned)
-            .collect();
-        let has_method = get(INIT).or_else(|| get("IPALLOC_INIT")).is_some()
-            || arguments.iter().any(|word| word.starts_with("--ipalloc-init"));
-        let gateway = get(EXPOSE_IP)
-            .map(|text| text.parse().context(EXPOSE_IP))
-            .transpose()?;
-        let mut exposed_to: Vec<ExposeScope> =
-            list(&get("EXPOSE_TO").unwrap_or_default()).context("EXPOSE_TO")?;
+        let pod = Variables(lookup);
+        let node = pod
+            .get("HOSTNAME")
+            .context("HOSTNAME is not set; give it the field spec.nodeName of the pod")?;
+        let move_from = pod.parsed("MOVE_FROM")?;
+        let mut exposed_to: Vec<ExposeScope> = pod.list("EXPOSE_TO")?.unwrap_or_default();
         exposed_to.push(ExposeScope::Published);
+        exposed_to.extend(move_from.map(|former: Ipv4Network| ExposeScope::Network(former.into())));
+        let range = pod.option("ipalloc-range").or_else(|| pod.get("IPALLOC_RANGE"));
+        let datapath = pod.option("datapath").unwrap_or_else(|| "weave".to_owned());
         let settings = Self {
-            node,
-            peers: get("KUBE_PEERS")
-                .map(|text| list(&text).context("KUBE_PEERS"))
-                .transpose()?,
-            gateway: gateway.unwrap_or(AddressSpec::DefaultSubnet),
+            peers: pod.list("KUBE_PEERS")?,
+            gateway: pod.parsed(EXPOSE_IP)?.unwrap_or(AddressSpec::DefaultSubnet),
             exposed_to,
-            variables,
-            arguments,
-            counts_nodes: !has_method,
-            socket: get("WEAVE_SOCKET").map_or_else(|| api::DEFAULT_SOCKET.into(), PathBuf::from),
-            state_dir: get("WEAVE_STATE_DIR").map_or_else(|| "/var/lib/weave".into(), PathBuf::from),
-            uninstalls: match get("UNINSTALL").as_deref() {
-                None | Some("0" | "false") => false,
-                Some("1" | "true") => true,
-                Some(other) => bail!("UNINSTALL is {other:?}; give it true or false"),
-            },
+            variables: pod.added(&node, move_from),
+            arguments: pod.arguments(),
+            counts_nodes: pod
+                .option("ipalloc-init")
+                .or_else(|| pod.get("IPALLOC_INIT"))
+                .is_none(),
+            has_host: pod.option("host").is_some(),
+            network: pod
+                .option("network")
+                .map(|text| parse(NETWORK, &text))
+                .transpose()?,
+            range: range.map(|text| parse("IPALLOC_RANGE", &text)).transpose()?,
+            password: pod.password(),
+            datapath: parse("WEAVE_DATAPATH", &datapath)?,
+            api_server: pod
+                .get("KUBERNETES_SERVICE_HOST")
+                .and_then(|host| host.parse().ok()),
+            move_from,
+            writes_list: pod.flag("WRITE_CNI_CONFIG")?.unwrap_or(true),
+            hairpin: pod.flag("HAIRPIN_MODE")?,
+            status_grace: pod.seconds("STATUS_GRACE")?.unwrap_or(STATUS_GRACE),
+            handover_timeout: pod.seconds("HANDOVER_TIMEOUT")?.unwrap_or(HANDOVER_TIMEOUT),
+            // kubelet gives 0 if it knows no limit.
+            memory_limit_mib: pod.parsed("MEMORY_LIMIT_MIB")?.filter(|limit| *limit > 0),
+            socket: pod
+                .parsed("WEAVE_SOCKET")?
+                .unwrap_or_else(|| api::DEFAULT_SOCKET.into()),
+            state_dir: pod
+                .parsed("WEAVE_STATE_DIR")?
+                .unwrap_or_else(|| "/var/lib/weave".into()),
+            uninstalls: pod.flag("UNINSTALL")?.unwrap_or(false),
+            node,
         };
         let warnings = IGNORED.into_iter().filter_map(|(name, ignored, reason)| {
-            let value = get(name).filter(|value| ignored.is_none_or(|ignored| value == ignored))?;
+            let value = pod
+                .get(name)
+                .filter(|value| ignored.is_none_or(|ignored| value == ignored))?;
             Some(format!("{name}={value} has no effect: {reason}"))
         });
         Ok((settings, warnings.collect()))
     }
 }
 
-/// Parses items with commas or spaces between them
-fn list<T: std::str::FromStr>(text: &str) -> Result<Vec<T>, T::Err> {
-    let items = text.split(|c: char| c == ',' || c.is_whitespace());
-    items.filter(|item| !item.is_empty()).map(str::parse).collect()
+/// The variables of the pod
+struct Variables<'a>(&'a dyn Fn(&str) -> Option<String>);
+
+impl Variables<'_> {
+    fn get(&self, name: &str) -> Option<String> {
+        let value = self.0(name).map(|value| value.trim().to_owned());
+        value.filter(|value| !value.is_empty())
+    }
+
+    fn parsed<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>> {
+        self.get(name).map(|text| parse(name, &text)).transpose()
+    }
+
+    /// Parses items with commas or spaces between them
+    fn list<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<Vec<T>>> {
+        let parse_all = |text: String| {
+            let items = text.split(|c: char| c == ',' || c.is_whitespace());
+            items
+                .filter(|item| !item.is_empty())
+                .map(|item| parse(name, item))
+                .collect()
+        };
+        self.get(name).map(parse_all).transpose()
+    }
+
+    fn flag(&self, name: &str) -> Result<Option<bool>> {
+        match self.get(name).as_deref() {
+            None => Ok(None),
+            Some("0" | "false") => Ok(Some(false)),
+            Some("1" | "true") => Ok(Some(true)),
+            Some(other) => bail!("{name} is {other:?}; give it true or false"),
+        }
+    }
+
+    fn seconds(&self, name: &str) -> Result<Option<Duration>> {
+        Ok(self
+            .parsed(name)?
+            .map(|seconds: u32| Duration::from_secs(seconds.into())))
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        let line = self.get("EXTRA_ARGS").unwrap_or_default();
+        line.split_whitespace().map(str::to_owned).collect()
+    }
+
+    /// Returns the value that an option of weaved has by its flag, or else by its variable
+    fn option(&self, long: &str) -> Option<String> {
+        value_in(&self.arguments(), long).or_else(|| self.get(&options::variable_of(long)))
+    }
+
+    fn password(&self) -> Password {
+        let is_on = |value: String| !["0", "false", "no", "off"].contains(&value.as_str());
+        let is_declined = self.arguments().iter().any(|word| word == "--no-password")
+            || self.get("WEAVE_NO_PASSWORD").is_some_and(is_on);
+        match self
+            .get(options::PASSWORD)
+            .or_else(|| self.option("password-file"))
+        {
+            Some(_text_or_file) => Password::Given,
+            None if is_declined => Password::Declined,
+            None => Password::Unknown,
+        }
+    }
+
+    /// Returns the variables that weaved needs, and the pod lacks
+    fn added(&self, node: &str, move_from: Option<Ipv4Network>) -> Vec<(&'static str, String)> {
+        let renamed = RENAMED
+            .into_iter()
+            .filter_map(|(theirs, ours)| Some((ours, self.get(theirs)?)));
+        let mut added: Vec<_> = renamed.collect();
+        added.extend(DEFAULTS.map(|(name, value)| (name, value.to_owned())));
+        added.push(("WEAVE_NICKNAME", node.to_owned()));
+        if let Some(former) = move_from {
+            added.push(("WEAVE_MASQUERADE_FROM", former.to_string()));
+            // Until a move ends, sources are translated, and policies would not recognize them.
+            added.push(("WEAVE_NETWORK_POLICY", "audit".to_owned()));
+        }
+        added.retain(|(name, _value)| self.get(name).is_none());
+        added
+    }
+}
+
+fn parse<T: FromStr<Err: Display>>(name: &str, text: &str) -> Result<T> {
+    text.parse()
+        .map_err(|error| anyhow!("{name} has {text:?}: {error}"))
+}
+
+/// Returns the value of a long option on a command line
+fn value_in(words: &[String], long: &str) -> Option<String> {
+    words.iter().enumerate().find_map(
+        |(index, word)| match word.strip_prefix("--")?.strip_prefix(long)? {
+            "" => words.get(index + 1).cloned(),
+            rest => rest.strip_prefix('=').map(str::to_owned),
+        },
+    )
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read(variables: &[(&str, &str)]) -> Result<(Settings, Vec<String>)> {
-        let all = [variables, &[("HOSTNAME", "node1")]].concat();
-        Settings::read(&|name| {
-            all.iter()
-                .find(|(it, _)| *it == name)
-                .map(|(_, value)| (*value).to_owned())
-        })
-    }
-
-    fn variable<'a>(settings: &'a Settings, name: &str) -> Option<&'a str> {
-        settings
-            .variables
-            .iter()
-            .find(|(it, _)| *it == name)
-            .map(|(_, value)| value.as_str())
-    }
-
-    #[test]
-    fn translates_the_variables_of_weave_net() {
-        let (settings, warnings) = read(&[
-            ("IPALLOC_RANGE", " 10.244.0.0/16\n"),
-            ("IPALLOC_INIT", "observer"),
-            ("CONN_LIMIT", ""),
-            ("KUBE_PEERS", "10.0.0.1  b.example:7000,10.0.0.3"),
-            ("EXTRA_ARGS", "--log-level=debug\n--mtu 1300"),
-            ("WEAVE_EXPOSE_IP", "10.244.0.9/16"),
-            ("NO_MASQ_LOCAL", "1"),
-            ("CHECKPOINT_DISABLE", "1"),
-        ])
-        .unwrap();
-        assert_eq!(variable(&settings, "WEAVE_IPALLOC_RANGE"), Some("10.244.0.0/16"));
-        assert_eq!(variable(&settings, INIT), Some("observer"));
-        assert_eq!(variable(&settings, "WEAVE_CONN_LIMIT"), None);
-        assert_eq!(variable(&settings, "WEAVE_NICKNAME"), Some("node1"));
-        assert_eq!(settings.peers.unwrap().len(), 3);
-        assert_eq!(settings.arguments, ["--log-level=debug", "--mtu", "1300"]);
-        assert_eq!(settings.gateway, "10.244.0.9/16".parse().unwrap());
-        assert!(!settings.counts_nodes && warnings.is_empty());
-    }
-
-    #[test]
-    fn variables_of_weaved_precede_defaults() {
-        let (settings, _) = read(&[("WEAVE_METRICS_ADDR", "127.0.0.1:9000")]).unwrap();
-        assert_eq!(variable(&settings, "WEAVE_METRICS_ADDR"), None);
-        assert_eq!(variable(&settings, "WEAVE_STATUS_ADDR"), Some("127.0.0.1:6784"));
-        assert!(settings.counts_nodes && !settings.uninstalls);
-    }
-
-    #[test]
-    fn names_variables_that_are_wrong_or_have_no_effect() {
-        let (_, warnings) = read(&[("EXPECT_NPC", "0")]).unwrap();
-        assert_eq!(
-            warnings,
-            ["EXPECT_NPC=0 has no effect: policies are enforced unless WEAVE_NETWORK_POLICY is off"]
-        );
-        for name in ["WEAVE_EXPOSE_IP", "EXPOSE_TO", "KUBE_PEERS", "UNINSTALL"] {
-            let error = read(&[(name, "a:b:c")]).unwrap_err().to_string();
-            assert!(error.starts_with(name), "{error}");
-        }
-    }
-}
+pub(crate) mod tests;

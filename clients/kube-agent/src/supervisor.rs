@@ -1,23 +1,36 @@
 //! The process of weaved.
+//!
+//! ```text
+//!  admission ──► turn ──► weaved runs ──┬─ it ends, or its settings are outdated ─► it starts again
+//!                                       ├─ a newer pod asks ─► lent, until that pod fails
+//!                                       └─ it does worse than the older pod's ─► given back, until that pod ends
+//! ```
 
-use std::net::UdpSocket;
+use std::net::{IpAddr, UdpSocket};
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::process::ExitStatus;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::Agent;
-use crate::settings::{EXPOSE_IP, INIT};
+use crate::admission::{self, Admission};
+use crate::notices::Reason;
+use crate::settings::{EXPOSE_IP, INIT, NETWORK, RANGE};
+use crate::state::{self, Mark};
 use crate::turn::Turn;
-
-/// Time for which a node that has run before waits for the list of Nodes
-const LIST_TIMEOUT: Duration = Duration::from_secs(3);
+use crate::{Agent, host};
 
 /// A weaved that fails sooner ends the container, so that Kubernetes shows it; a later failure costs only a start
 const STABLE: Duration = Duration::from_secs(10);
+
+/// Interval of the comparisons of weaved's settings with the cluster
+const LOOK: Duration = Duration::from_secs(1);
 
 /// The weaved of this pod
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,19 +38,38 @@ pub(crate) enum Run {
     Starting,
     Running {
         pid: u32,
-        /// Number of Nodes for its first allocation
-        nodes: Option<usize>,
     },
     /// A newer pod runs it
     Lent,
+    /// An older pod runs it, because this one has failed
+    GivenBack,
+}
+
+/// The settings of one weaved that follow the cluster
+#[derive(Debug, Clone, Copy)]
+struct Followed {
+    /// Number of hosts that the first allocation expects
+    hosts: Option<usize>,
+    address: Option<IpAddr>,
+}
+
+/// The end of one run of weaved
+enum End {
+    Exited(ExitStatus),
+    Wanted,
+    /// The handover has taken too long
+    Late,
+    Outdated(&'static str),
+    /// The API server has answered at last
+    Admitted(Admission),
 }
 
 /// Runs weaved until a signal ends the pod
-pub(crate) async fn run(agent: &Agent) -> Result<()> {
+pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Result<()> {
     let mut signals = service::Signals::new()?;
     let mut child = None;
     let ended = tokio::select! {
-        failed = supervise(agent, &mut child) => failed,
+        failed = supervise(agent, &api, &mut child) => failed,
         () = signals.wait_for_end(|| {}) => Ok(()),
     };
     if let Some(child) = &mut child {
@@ -51,8 +83,178 @@ pub(crate) async fn take_turn(agent: &Agent) -> Result<Turn> {
     Turn::take(agent.settings.socket.parent().unwrap_or_else(|| Path::new("/"))).await
 }
 
+/// Removes weaved's devices, rules and state
+pub(crate) async fn reset(agent: &Agent) -> Result<()> {
+    let status = weaved(agent).arg("--reset").status().await;
+    let status = status.context("cannot start weaved")?;
+    ensure!(status.success(), "weaved --reset {}", describe(status));
+    Ok(())
+}
+
+async fn supervise(agent: &Agent, api: &kube::Client, slot: &mut Option<Child>) -> Result<()> {
+    let mut admission = admission::wait(agent, api).await;
+    host::prepare();
+    let turn = take_turn(agent).await?;
+    agent.predecessor.send_replace(admission.predecessor.take());
+    let deadline = Instant::now() + agent.settings.handover_timeout;
+    loop {
+        prepare_state(agent, &mut admission).await?;
+        let followed = Followed::now(agent);
+        let child = slot.insert(start(agent, &admission, followed)?);
+        let started = Instant::now();
+        let end = tokio::select! {
+            status = child.wait() => End::Exited(status.context("cannot wait for weaved")?),
+            wanted = turn.wanted() => wanted.map(|()| End::Wanted)?,
+            () = handover_is_late(agent, deadline) => End::Late,
+            change = followed.outdated(agent) => End::Outdated(change),
+            admission = readmission(agent, api, &mut admission) => End::Admitted(admission),
+        };
+        let is_on_trial = agent.predecessor.borrow().is_some();
+        match end {
+            End::Exited(status) if is_on_trial && !status.success() => {
+                give_back(agent, &turn, child, format!("weaved {}", describe(status))).await?;
+            }
+            End::Exited(status) => {
+                ensure!(
+                    status.success() || started.elapsed() > STABLE,
+                    "weaved {}",
+                    describe(status)
+                );
+                log::warn!("weaved has ended with {status}; starting it again");
+            }
+            End::Wanted => {
+                log::info!("a newer pod takes over");
+                agent.run.send_replace(Run::Lent);
+                agent.predecessor.send_replace(None);
+                stop(child).await;
+                turn.lend().await?;
+                log::warn!("the newer pod has ended or failed; running weaved again");
+            }
+            End::Late => {
+                let seconds = agent.settings.handover_timeout.as_secs();
+                let reason = agent.readiness.borrow().clone().err().unwrap_or_default();
+                give_back(agent, &turn, child, format!("after {seconds} s, {reason}")).await?;
+            }
+            End::Outdated(change) => {
+                log::info!("{change}; starting weaved again");
+                stop(child).await;
+            }
+            End::Admitted(other) => {
+                log::warn!(
+                    "the cluster has another network than the last run of this node; starting weaved again"
+                );
+                stop(child).await;
+                admission = other;
+            }
+        }
+    }
+}
+
+async fn handover_is_late(agent: &Agent, deadline: Instant) {
+    sleep_until(deadline).await;
+    if agent.predecessor.borrow().is_none() {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Checks a provisional start once the API server answers; returns only if weaved needs another one
+async fn readmission(agent: &Agent, api: &kube::Client, admission: &mut Admission) -> Admission {
+    if admission.is_provisional {
+        drop(agent.survey.subscribe().wait_for(Option::is_some).await);
+        drop(agent.nodes.subscribe().wait_for(Option::is_some).await);
+        let checked = admission::wait(agent, api).await;
+        if checked.plan != admission.plan {
+            return checked;
+        }
+        admission.is_provisional = false;
+        if let Err(error) = prepare_state(agent, admission).await {
+            log::warn!("{error:#}");
+        }
+    }
+    std::future::pending().await
+}
+
+/// Lets the older pod go on, and waits until that has ended; this pod is not ready meanwhile, so the update stops
+async fn give_back(agent: &Agent, turn: &Turn, child: &mut Child, reason: String) -> Result<()> {
+    let text = format!(
+        "the older pod of this node goes on, because this one has failed: {reason}; correct or undo the update, or \
+         delete this pod to try again"
+    );
+    agent.notices.set(Reason::UpdateStopped, Some(text));
+    agent.run.send_replace(Run::GivenBack);
+    agent.predecessor.send_replace(None);
+    stop(child).await;
+    turn.give_back().await?;
+    agent.notices.set(Reason::UpdateStopped, None);
+    Ok(())
+}
+
+/// Sets the state of another cluster aside, and marks the state with this one
+async fn prepare_state(agent: &Agent, admission: &mut Admission) -> Result<()> {
+    let directory = &agent.settings.state_dir;
+    let mut gateway = Mark::read(directory).and_then(|mark| mark.gateway);
+    if std::mem::take(&mut admission.plan.sets_state_aside) {
+        let aside = directory.join(state::ASIDE);
+        log::warn!(
+            "the state of this node is that of another cluster; moving it to {}",
+            aside.display()
+        );
+        state::copy_aside(directory)?;
+        reset(agent).await?;
+        gateway = None;
+    }
+    if admission.is_provisional {
+        return Ok(());
+    }
+    let mark = Mark {
+        cluster: agent
+            .survey
+            .borrow()
+            .as_ref()
+            .and_then(|survey| survey.cluster.clone()),
+        network: admission.plan.network,
+        range: admission.plan.range,
+        gateway,
+    };
+    mark.write(directory)
+}
+
+impl Followed {
+    fn now(agent: &Agent) -> Self {
+        let nodes = agent.nodes.borrow().clone();
+        let scheduled = agent.survey.borrow().as_ref().and_then(|survey| survey.scheduled);
+        let of_cluster = nodes
+            .as_ref()
+            .map(|nodes| nodes.0.len().min(scheduled.unwrap_or(usize::MAX)));
+        let hosts = agent.settings.peers.as_ref().map(Vec::len).or(of_cluster);
+        // Tunnels start at the address by which the cluster knows the node, unless a NAT in front of it has that.
+        let address = nodes.and_then(|nodes| nodes.0.get(&agent.settings.node)?.address);
+        let is_usable = |address: &IpAddr| !agent.settings.has_host && UdpSocket::bind((*address, 0)).is_ok();
+        Self {
+            hosts: hosts
+                .filter(|_hosts| agent.settings.counts_nodes)
+                .map(|hosts| hosts.max(1)),
+            address: address.filter(is_usable),
+        }
+    }
+
+    /// Waits for a change that needs a new start, and describes it
+    async fn outdated(self, agent: &Agent) -> &'static str {
+        loop {
+            sleep(LOOK).await;
+            let now = Self::now(agent);
+            if now.address.is_some() && now.address != self.address {
+                return "the address of this Node has changed";
+            }
+            if now.hosts != self.hosts && agent.awaits_allocation.load(Ordering::Relaxed) {
+                return "the number of Nodes has changed before the first allocation";
+            }
+        }
+    }
+}
+
 /// Returns the command of weaved with the settings of the pod
-pub(crate) fn weaved(agent: &Agent) -> Command {
+fn weaved(agent: &Agent) -> Command {
     let mut command = Command::new("weaved");
     command
         .envs(agent.settings.variables.clone())
@@ -61,73 +263,29 @@ pub(crate) fn weaved(agent: &Agent) -> Command {
     command
 }
 
-async fn supervise(agent: &Agent, slot: &mut Option<Child>) -> Result<()> {
-    wait_for_nodes(agent).await;
-    let turn = take_turn(agent).await?;
-    loop {
-        let (child, started) = (slot.insert(start(agent)?), Instant::now());
-        tokio::select! {
-            status = child.wait() => {
-                let status = status.context("cannot wait for weaved")?;
-                ensure!(status.success() || started.elapsed() > STABLE, "weaved has ended with {status}; its lines above have the cause");
-                log::warn!("weaved has ended with {status}; starting it again");
-            }
-            wanted = turn.wanted() => {
-                wanted?;
-                log::info!("a newer pod takes over");
-                agent.run.send_replace(Run::Lent);
-                stop(child).await;
-                turn.lend().await?;
-                log::warn!("the newer pod has ended; running weaved again");
-            }
-        }
-    }
-}
-
-/// Waits for the Nodes; without them, a new node would take the whole range for itself
-async fn wait_for_nodes(agent: &Agent) {
-    let mut nodes = agent.nodes.subscribe();
-    let listed = nodes.wait_for(Option::is_some);
-    if has_state(agent) {
-        let _api_server_is_away = tokio::time::timeout(LIST_TIMEOUT, listed).await;
-    } else {
-        let _never_closed = listed.await;
-    }
-}
-
-fn has_state(agent: &Agent) -> bool {
-    agent.settings.state_dir.join("weaved.redb").exists()
-}
-
-/// Returns the number of hosts that the first allocation expects, unless the operator has chosen a method
-pub(crate) fn expected_hosts(agent: &Agent) -> Option<usize> {
-    let nodes = agent.nodes.borrow().as_ref().map(|nodes| nodes.0.len());
-    let hosts = agent.settings.peers.as_ref().map(Vec::len).or(nodes);
-    hosts
-        .filter(|_hosts| agent.settings.counts_nodes)
-        .map(|hosts| hosts.max(1))
-}
-
-fn start(agent: &Agent) -> Result<Child> {
+fn start(agent: &Agent, admission: &Admission, followed: Followed) -> Result<Child> {
     let mut command = weaved(agent);
-    let nodes = expected_hosts(agent);
-    command.envs(nodes.map(|count| (INIT, format!("consensus={count}"))));
-    if has_state(agent) {
+    command.env(NETWORK, admission.plan.network.as_str());
+    command.envs(admission.plan.range.map(|range| (RANGE, range.to_string())));
+    command.envs(
+        admission
+            .password
+            .as_ref()
+            .map(|password| (options::PASSWORD, password.as_str())),
+    );
+    command.envs(followed.hosts.map(|count| (INIT, format!("consensus={count}"))));
+    command.envs(
+        followed
+            .address
+            .map(|address| ("WEAVE_HOST", address.to_string())),
+    );
+    if state::exists(&agent.settings.state_dir) {
         command.env("WEAVE_RESUME", "1");
-    }
-    // Tunnels start at the address by which the cluster knows the node, unless a NAT in front of it has that address.
-    let own = agent
-        .nodes
-        .borrow()
-        .as_ref()
-        .and_then(|nodes| nodes.0.get(&agent.settings.node)?.address);
-    let own = own.filter(|address| UdpSocket::bind((*address, 0)).is_ok());
-    if std::env::var_os("WEAVE_HOST").is_none() {
-        command.envs(own.map(|address| ("WEAVE_HOST", address.to_string())));
     }
     let child = command.spawn().context("cannot start weaved")?;
     let pid = child.id().unwrap_or_default();
-    agent.run.send_replace(Run::Running { pid, nodes });
+    agent.awaits_allocation.store(false, Ordering::Relaxed);
+    agent.run.send_replace(Run::Running { pid });
     Ok(child)
 }
 
@@ -137,4 +295,12 @@ async fn stop(child: &mut Child) {
         let _ended_already = kill(Pid::from_raw(pid), Signal::SIGTERM);
     }
     let _ended_already = child.wait().await;
+}
+
+/// Describes a failure of weaved, as the rest of a sentence
+fn describe(status: ExitStatus) -> String {
+    match status.signal() == Some(Signal::SIGKILL as i32) {
+        true => "was killed; if it has reached the pod's limit of memory, raise that".to_owned(),
+        false => format!("has ended with {status}; the log of this pod has the cause"),
+    }
 }

@@ -19,6 +19,9 @@ const WISH: &str = "kube-next.lock";
 /// Interval of looks for another pod
 const LOOK: Duration = Duration::from_millis(250);
 
+/// Time in which a waiting pod takes a free turn
+const RETURN: Duration = Duration::from_secs(2);
+
 /// The locks of this pod; they end with its process
 #[derive(Debug)]
 pub(crate) struct Turn {
@@ -57,6 +60,14 @@ impl Turn {
         while self.is_wanted()? {
             sleep(LOOK).await;
         }
+        lock(&self.turn).await
+    }
+
+    /// Gives the turn back to the pod that has lent it, and waits until that has ended
+    pub(crate) async fn give_back(&self) -> Result<()> {
+        self.turn.unlock()?;
+        // The other pod is blocked on the lock. A look at WISH would seem to it like a third pod.
+        sleep(RETURN).await;
         lock(&self.turn).await
     }
 
@@ -99,5 +110,24 @@ mod tests {
         assert!(new.wanted().now_or_never().is_none());
         drop(new);
         lending.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn new_pod_gives_the_turn_back_and_gets_it_when_the_old_one_ends() {
+        let directory = tempfile::tempdir().unwrap();
+        let old = Turn::take(directory.path()).await.unwrap();
+        let mut lending = Box::pin(async { old.wanted().await.and(old.lend().await) });
+        let new = tokio::select! {
+            new = Turn::take(directory.path()) => new.unwrap(),
+            _back = &mut lending => panic!("the old pod has kept the turn"),
+        };
+        let mut waiting = Box::pin(new.give_back());
+        tokio::select! {
+            back = lending => back.unwrap(),
+            _turn = &mut waiting => panic!("the new pod has kept the turn"),
+        }
+        assert!(old.wanted().now_or_never().is_none());
+        drop(old);
+        waiting.await.unwrap();
     }
 }

@@ -1,10 +1,9 @@
 //! The removal of the network from a node. The pod becomes ready when nothing is left.
 
-use anyhow::{Context as _, Result, ensure};
-use serde_json::json;
+use anyhow::Result;
 
-use crate::cluster::{CONDITION, patch_condition};
-use crate::{Agent, local, supervisor};
+use crate::cluster::conditions;
+use crate::{Agent, cni_files, host, state, supervisor};
 
 pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Result<()> {
     let mut signals = service::Signals::new()?;
@@ -17,19 +16,11 @@ pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Result<()> {
 /// Removes everything, and keeps the older pod from starting weaved again until a newer one comes
 async fn remove(agent: &Agent, api: &kube::Client) -> Result<()> {
     let turn = supervisor::take_turn(agent).await?;
-    local::cni(&["uninstall"]).await?;
-    let status = supervisor::weaved(agent).arg("--reset").status().await;
-    let status = status.context("cannot start weaved")?;
-    ensure!(
-        status.success(),
-        "weaved --reset has ended with {status}; its lines above have the cause"
-    );
-    patch_condition(
-        api,
-        &agent.settings.node,
-        json!({"type": CONDITION, "$patch": "delete"}),
-    )
-    .await?;
+    cni_files::uninstall(agent).await?;
+    supervisor::reset(agent).await?;
+    state::remove_own_files(&agent.settings.state_dir)?;
+    host::clean_up()?;
+    conditions::remove_all(api, &agent.settings.node).await?;
     log::info!("the network is removed from this node");
     let _starting = agent.readiness.send_replace(Ok(()));
     turn.wanted().await?;

@@ -1,12 +1,17 @@
 image:
   repository: weave-kube
-  # By default the version of the chart
+  # By default the version of the chart; it can end with a digest, as in 0.4.0@sha256:…
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Addresses of all pods; kube-proxy needs the same as its clusterCIDR
-range: 10.32.0.0/12
+# Addresses of all pods. By default, a running network keeps its range; a new one takes the cluster's range for pods,
+# else 10.32.0.0/12, else another one that fits.
+range: ""
+
+move:
+  # Range of the pod network from which the cluster moves node by node, such as 10.244.0.0/16
+  from: ""
 
 # Secret and key with the password that admits nodes and encrypts their traffic
 password:
@@ -20,6 +25,8 @@ password:
 cni:
   binDir: /opt/cni/bin
   confDir: /etc/cni/net.d
+  # With false, the pods install only the plugin, and the list of plugins is yours to write.
+  writeConfig: true
 
 # Further variables, such as WEAVE_MTU: "1376"
 env: {}
@@ -27,16 +34,51 @@ env: {}
 # For runtimes that name a network namespace by a process, such as cri-dockerd
 hostPID: false
 
-# For runtimes that deny containers /dev/net/tun, such as runc 1.2.0 to 1.2.3
+# For runtimes that deny containers /dev/net/tun, such as runc 1.2.0 to 1.2.3 and crun 1.5 to 1.19
 privileged: false
 
+# The request for CPU keeps heartbeats on time on a busy node, and weaved takes 64 MiB at its start for a password.
+# Set no limit for CPU: encrypted traffic passes through weaved.
 resources:
   requests:
-    cpu: 50m
-    memory: 64Mi
+    cpu: 250m
+    memory: 128Mi
 
 nodeSelector:
   kubernetes.io/os: linux
+
+tolerations:
+  - operator: Exists
+
+# Virtual Nodes would accept the pod, and never start it.
+affinity:
+  nodeAffinity:
+    requiredDuringSchedulingIgnoredDuringExecution:
+      nodeSelectorTerms:
+        - matchExpressions:
+            - {key: type, operator: NotIn, values: [virtual-kubelet]}
+            - {key: eks.amazonaws.com/compute-type, operator: NotIn, values: [fargate]}
+
+priorityClassName: system-node-critical
+
+# With maxSurge, a node has two pods during its update, and a full node evicts another pod for the second one. With
+# maxSurge 0 and maxUnavailable 1 it has one, but encrypted traffic pauses until the new pod runs.
+updateStrategy:
+  type: RollingUpdate
+  rollingUpdate:
+    maxSurge: 10%
+    maxUnavailable: 0
+
+# Of the DaemonSet, and of its pods
+annotations: {}
+podAnnotations: {}
+podLabels: {}
+
+# For the Prometheus Operator
+podMonitor:
+  enabled: false
+  interval: 30s
+  labels: {}
 
 # The pods remove the network from their nodes
 uninstall: false

@@ -5,7 +5,9 @@
 mod mirror;
 mod objects;
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -16,17 +18,17 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::runtime::events::{Event, EventType};
 use kube::{Api, Resource as _};
 use tokio::sync::{Mutex, Notify, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use self::mirror::Mirror;
 use self::objects::{Change, Kind};
-use crate::Agent;
 use crate::supervisor::Run;
+use crate::{Agent, api_server};
 
-/// Interval of the updates without a change, and time limit for the API server's sign of life
+/// Interval of the updates without a change
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Pause after a failure of a watch, and after one of weaved
+/// Pause after a failure of weaved, and while it starts
 const RETRY: Duration = Duration::from_secs(2);
 const SOON: Duration = Duration::from_millis(200);
 
@@ -39,8 +41,8 @@ struct Follower<'a> {
     mirror: Mutex<Mirror>,
     changed: Notify,
     has_policies: watch::Sender<bool>,
-    /// Time of the last failure of a request to the API server
-    failed: watch::Sender<Option<Instant>>,
+    /// Kinds whose watch has failed, and has not started again
+    failing: watch::Sender<BTreeSet<Kind>>,
 }
 
 pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Infallible {
@@ -50,7 +52,7 @@ pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Infallible {
         mirror: Mutex::default(),
         changed: Notify::new(),
         has_policies: watch::Sender::new(false),
-        failed: watch::Sender::new(None),
+        failing: watch::Sender::default(),
     };
     tokio::select! {
         never = follower.follow(&[Kind::Policy]) => never,
@@ -61,10 +63,18 @@ pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Infallible {
 
 impl Follower<'_> {
     async fn follow(&self, kinds: &[Kind]) -> Infallible {
-        let mut events = stream::select_all(kinds.iter().map(|kind| objects::watch(&self.api, *kind)));
+        let watch = |&kind: &Kind| {
+            let failing = self.failing.clone();
+            let on_watch = Arc::new(move || {
+                failing.send_if_modified(|failing| failing.remove(&kind));
+            });
+            objects::watch(&api_server::noting_watches(&self.api, on_watch), kind)
+                .map(move |event| (kind, event))
+        };
+        let mut events = stream::select_all(kinds.iter().map(watch));
         loop {
             match events.next().await {
-                Some(Ok((kind, change))) => {
+                Some((kind, Ok(change))) => {
                     if let Change::Set(
                         key,
                         Some(ClusterObject::Policy {
@@ -81,9 +91,9 @@ impl Follower<'_> {
                         .send_if_modified(|had| std::mem::replace(had, has_policies) != has_policies);
                     self.changed.notify_one();
                 }
-                Some(Err(error)) => {
-                    self.fail(&anyhow::Error::new(error));
-                    sleep(RETRY).await;
+                Some((kind, Err(error))) => {
+                    self.fail(kind, &anyhow::Error::new(error));
+                    sleep(self.agent.spread_pause()).await;
                 }
                 None => std::future::pending().await,
             }
@@ -97,54 +107,39 @@ impl Follower<'_> {
             drop(has_policies.wait_for(|has| *has).await);
             tokio::select! {
                 never = self.follow(&KINDS) => match never {},
-                never = self.probe() => match never {},
                 () = async { drop(has_policies.wait_for(|has| !has).await) } => {}
             }
             let mut mirror = self.mirror.lock().await;
             KINDS.into_iter().for_each(|kind| mirror.forget(kind));
+            self.failing
+                .send_modify(|failing| failing.retain(|kind| !KINDS.contains(kind)));
             self.changed.notify_one();
         }
     }
 
-    /// Notices a silent outage, which a watch takes for a quiet cluster
-    async fn probe(&self) -> Infallible {
-        loop {
-            match timeout(INTERVAL, self.api.apiserver_version()).await {
-                Ok(Ok(_version)) => sleep(INTERVAL).await,
-                Ok(Err(error)) => {
-                    self.fail(&error.into());
-                    sleep(RETRY).await;
-                }
-                Err(elapsed) => self.fail(&elapsed.into()),
-            }
-        }
-    }
-
-    fn fail(&self, error: &anyhow::Error) {
+    fn fail(&self, kind: Kind, error: &anyhow::Error) {
         if !self.is_away() {
             log::warn!(
                 "cannot watch the policies ({}); the last ones stay in force",
                 error.root_cause()
             );
         }
-        self.failed.send_replace(Some(Instant::now()));
-        self.changed.notify_one();
+        self.failing.send_if_modified(|failing| failing.insert(kind));
     }
 
     fn is_away(&self) -> bool {
-        self.failed
-            .borrow()
-            .is_some_and(|failed| failed.elapsed() < INTERVAL + RETRY)
+        !self.failing.borrow().is_empty()
     }
 
     async fn send(&self) -> Infallible {
         // The weaved that has all but the unsent objects, with the time and the outage of its last update
         let mut last: Option<(u32, Instant, bool)> = None;
         let (mut run, mut last_failure) = (self.agent.run.subscribe(), String::new());
+        let mut failing = self.failing.subscribe();
         loop {
             let state = *run.borrow_and_update();
             let mut pause = INTERVAL;
-            if let Run::Running { pid, .. } = state {
+            if let Run::Running { pid } = state {
                 let known = last.filter(|(known, ..)| *known == pid);
                 let is_away = self.is_away();
                 let is_due =
@@ -168,6 +163,7 @@ impl Follower<'_> {
             tokio::select! {
                 () = self.changed.notified() => {}
                 _open = run.changed() => {}
+                _open = failing.changed() => {}
                 () = sleep(pause) => {}
             }
         }

@@ -13,7 +13,7 @@ use kube::{Api, Resource};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::nodes::WATCH_TIMEOUT;
+use crate::api_server::WATCH_TIMEOUT;
 
 /// Number of whole objects in memory at a time
 const PAGE: u32 = 200;
@@ -49,7 +49,7 @@ pub(super) enum Change {
     End,
 }
 
-pub(super) type Watch = BoxStream<'static, Result<(Kind, Change), watcher::Error>>;
+pub(super) type Watch = BoxStream<'static, Result<Change, watcher::Error>>;
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -109,7 +109,7 @@ where
         Event::Delete(object) => Change::Set(key(kind, object.meta()), None),
     };
     let events = watcher(Api::<K>::all_with(api.clone(), resource), config);
-    events.map_ok(move |event| (kind, change(event))).boxed()
+    events.map_ok(change).boxed()
 }
 
 fn key(kind: Kind, meta: &ObjectMeta) -> String {

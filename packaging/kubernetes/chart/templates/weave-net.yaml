@@ -1,3 +1,14 @@
+{{- /* helm upgrade --reuse-values keeps only the values of the earlier chart, so later ones have a fallback. */ -}}
+{{- $surge := dict "type" "RollingUpdate" "rollingUpdate" (dict "maxSurge" "10%" "maxUnavailable" 0) -}}
+{{- $strategy := .Values.updateStrategy | default $surge -}}
+{{- $tolerations := hasKey .Values "tolerations" | ternary .Values.tolerations (list (dict "operator" "Exists")) -}}
+{{- $variables := dict "IPALLOC_RANGE" .Values.range "MOVE_FROM" (.Values.move).from -}}
+{{- if eq (toString .Values.cni.writeConfig) "false" }}{{ $_ := set $variables "WRITE_CNI_CONFIG" "false" }}{{ end -}}
+{{- if .Values.uninstall }}{{ $_ := set $variables "UNINSTALL" "true" }}{{ end -}}
+{{- /* An empty variable counts as absent, so it cancels neither the range nor the password. */ -}}
+{{- range $name, $value := .Values.env -}}
+{{- if not (or (kindIs "invalid" $value) (eq (toString $value) "")) }}{{ $_ := set $variables $name $value }}{{ end -}}
+{{- end -}}
 # The pod network, which also enforces NetworkPolicy.
 apiVersion: v1
 kind: ServiceAccount
@@ -6,7 +17,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {name: weave-net}
 ---
-# The peers that Nodes have been; the pods fill it.
+# The name and range of the network, and the peers that Nodes have been; the pods fill it.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -24,6 +35,8 @@ rules:
   - {apiGroups: [""], resources: [namespaces, pods], verbs: [list, watch]}
   - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [get, list, watch]}
   - {apiGroups: [""], resources: [services], verbs: [list]}
+  - {apiGroups: [networking.k8s.io], resources: [servicecidrs], verbs: [list]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [kube-proxy], verbs: [get]}
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list]}
   - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
   - {apiGroups: [events.k8s.io], resources: [events], verbs: [create, patch]}
@@ -45,6 +58,7 @@ metadata:
   labels: {name: weave-net}
 rules:
   - {apiGroups: [""], resources: [configmaps], resourceNames: [weave-net], verbs: [get, patch]}
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weave-net], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -62,27 +76,34 @@ metadata:
   name: weave-net
   namespace: {{ .Release.Namespace }}
   labels: {name: weave-net}
+  {{- with .Values.annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
   selector:
     matchLabels: {name: weave-net}
   minReadySeconds: 5
-  # The new pod of a node starts beside the old one, and takes over from it.
-  updateStrategy:
-    type: RollingUpdate
-    rollingUpdate: {maxSurge: 10%, maxUnavailable: 0}
+  # With maxSurge, the new pod of a node starts beside the old one, and takes over from it.
+  updateStrategy: {{ toJson (eq $strategy.type "OnDelete" | ternary (pick $strategy "type") $strategy) }}
   template:
     metadata:
-      labels: {name: weave-net}
+      labels: {{ toJson (merge (dict "name" "weave-net") (.Values.podLabels | default dict)) }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
       serviceAccountName: weave-net
-      priorityClassName: system-node-critical
+      priorityClassName: {{ .Values.priorityClassName | default "system-node-critical" | quote }}
       hostNetwork: true
       hostPID: {{ .Values.hostPID }}
       # A Service named weave would set WEAVE_PORT.
       enableServiceLinks: false
       nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations:
-        - operator: Exists
+      tolerations: {{ toJson $tolerations }}
+      {{- with .Values.affinity }}
+      affinity:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{ toJson . }}
       {{- end }}
@@ -93,8 +114,9 @@ spec:
           env:
             - name: HOSTNAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
-            - name: IPALLOC_RANGE
-              value: {{ quote .Values.range }}
+            - name: MEMORY_LIMIT_MIB
+              valueFrom: {resourceFieldRef: {resource: limits.memory, divisor: 1Mi}}
+            {{- if not (hasKey $variables "WEAVE_PASSWORD") }}
             - name: WEAVE_PASSWORD
               valueFrom:
                 {{- $secret := .Values.password.secret }}
@@ -102,13 +124,12 @@ spec:
                 {{- /* A typing error in a name must not start an unencrypted cluster. */}}
                 {{- $required := or .Values.password.required (ne $secret "weave-passwd") (ne $key "weave-passwd") }}
                 secretKeyRef: {name: {{ quote $secret }}, key: {{ quote $key }}, optional: {{ not $required }}}
-            {{- range $name, $value := .Values.env }}
-            - name: {{ quote $name }}
-              value: {{ quote $value }}
             {{- end }}
-            {{- if .Values.uninstall }}
-            - name: UNINSTALL
-              value: "true"
+            {{- range $name, $value := $variables }}
+            {{- if not (or (kindIs "invalid" $value) (eq (toString $value) "")) }}
+            - name: {{ quote $name }}
+              value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
+            {{- end }}
             {{- end }}
           readinessProbe:
             exec: {command: [weave-kube, ready]}
@@ -140,6 +161,8 @@ spec:
             - {name: netns, mountPath: /run/netns, mountPropagation: HostToContainer}
             - {name: cni-bin, mountPath: /host/opt/cni/bin}
             - {name: cni-conf, mountPath: /host/etc/cni/net.d}
+            - {name: udev-rules, mountPath: /host/run/udev/rules.d}
+            - {name: secret, mountPath: /etc/weave-secret, readOnly: true}
             - {name: machine-id, mountPath: /etc/machine-id, readOnly: true}
             - {name: xtables-lock, mountPath: /run/xtables.lock}
             - {name: tun, mountPath: /dev/net/tun}
@@ -149,6 +172,9 @@ spec:
         - {name: netns, hostPath: {path: /run/netns, type: DirectoryOrCreate}}
         - {name: cni-bin, hostPath: {path: {{ quote .Values.cni.binDir }}, type: DirectoryOrCreate}}
         - {name: cni-conf, hostPath: {path: {{ quote .Values.cni.confDir }}, type: DirectoryOrCreate}}
+        - {name: udev-rules, hostPath: {path: /run/udev/rules.d, type: DirectoryOrCreate}}
+        # Shows a Secret that lacks its key, or that comes after the pod.
+        - {name: secret, secret: {secretName: {{ quote .Values.password.secret }}, optional: true, defaultMode: 256}}
         - {name: machine-id, hostPath: {path: /etc/machine-id, type: FileOrCreate}}
         - {name: xtables-lock, hostPath: {path: /run/xtables.lock, type: FileOrCreate}}
         - {name: tun, hostPath: {path: /dev/net/tun, type: CharDevice}}

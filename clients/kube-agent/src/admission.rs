@@ -1,0 +1,103 @@
+//! The checks before weaved starts. They leave the weaved of an older pod alone, so a wrong update costs no packet.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use zeroize::Zeroizing;
+
+use crate::handover::Predecessor;
+use crate::notices::Reason;
+use crate::plan::{Plan, fixed};
+use crate::ranges::Surroundings;
+use crate::settings::Password;
+use crate::state::State;
+use crate::{Agent, secret};
+
+/// Time for which a node that has run before waits for the API server
+const API_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Intervals of the attempts while the API server has not answered, and after a refusal
+const SOON: Duration = Duration::from_millis(50);
+const LATER: Duration = Duration::from_secs(2);
+
+/// Memory for both programs and the 64 MiB with which weaved derives the key of a password, in MiB
+const MEMORY_FOR_PASSWORD: u64 = 96;
+
+/// A start that has passed
+pub(crate) struct Admission {
+    pub(crate) plan: Plan,
+    /// The API server has not answered, so the state may be that of another cluster
+    pub(crate) is_provisional: bool,
+    /// From the Secret, if the variables have none
+    pub(crate) password: Option<Zeroizing<String>>,
+    pub(crate) predecessor: Option<Predecessor>,
+}
+
+/// Waits until weaved may start, and reports what prevents that
+pub(crate) async fn wait(agent: &Agent, api: &kube::Client) -> Admission {
+    let begun = Instant::now();
+    loop {
+        let pause = match attempt(agent, api, begun.elapsed() > API_TIMEOUT).await {
+            Ok(Some(admission)) => {
+                agent.notices.set(Reason::NotStarted, None);
+                return admission;
+            }
+            Ok(None) => SOON,
+            Err(error) => {
+                agent.notices.set(Reason::NotStarted, Some(format!("{error:#}")));
+                LATER
+            }
+        };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Returns none while the API server has to answer
+async fn attempt(agent: &Agent, api: &kube::Client, may_resume: bool) -> Result<Option<Admission>> {
+    let settings = &agent.settings;
+    let password = match settings.password {
+        Password::Unknown => secret::password(Path::new(secret::DIRECTORY))?,
+        Password::Given | Password::Declined => None,
+    };
+    let has_password = password.is_some() || settings.password == Password::Given;
+    if let Some(limit) = settings.memory_limit_mib.filter(|_limit| has_password) {
+        ensure!(
+            limit >= MEMORY_FOR_PASSWORD,
+            "the pod may use {limit}Mi of memory, and needs {MEMORY_FOR_PASSWORD}Mi for a password; raise its limit"
+        );
+    }
+    let state = State::read(&settings.state_dir);
+    let known = agent.survey.borrow().clone().zip(agent.nodes.borrow().clone());
+    let plan = match &known {
+        Some((survey, nodes)) => {
+            let wanted = settings.range.map_or(survey.registry.range, fixed);
+            let surroundings = Surroundings::find(settings, survey, nodes, wanted).await?;
+            Some(Plan::decide(settings, &state, (survey, nodes), &surroundings)?)
+        }
+        // A new node would take the whole range for itself.
+        None => Plan::resume(settings, &state).filter(|_plan| may_resume),
+    };
+    let Some(plan) = plan else {
+        return Ok(None);
+    };
+    let predecessor = Predecessor::find(&agent.weaved)
+        .await
+        .filter(|_older| !plan.sets_state_aside);
+    if let Some(predecessor) = &predecessor {
+        predecessor.admits(&plan, has_password)?;
+    }
+    if let Some((survey, _nodes)) = &known {
+        let is_agreed = survey.registry.propose(api, plan.network, plan.range).await;
+        if !is_agreed.context("cannot record the network")? {
+            let _never_closed = agent.survey.subscribe().changed().await;
+            return Ok(None);
+        }
+    }
+    Ok(Some(Admission {
+        plan,
+        is_provisional: known.is_none(),
+        password,
+        predecessor,
+    }))
+}

@@ -1,0 +1,74 @@
+//! The conditions that this agent sets on its Node.
+
+use anyhow::{Context as _, Result};
+use k8s_openapi::api::core::v1;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use kube::Api;
+use kube::api::{Patch, PatchParams};
+use serde_json::{Value, json};
+
+use crate::Agent;
+use crate::nodes::Node;
+
+/// False, with the next reason, once the node has been ready
+pub(crate) const UNAVAILABLE: &str = "NetworkUnavailable";
+pub(crate) const IS_UP: &str = "WeaveIsUp";
+
+/// During a move, true if new pods of the node get this network
+pub(crate) const MOVED: &str = "WeaveMoved";
+
+/// Sets the conditions that differ from what the Node has
+pub(super) async fn update(agent: &Agent, api: &kube::Client, own: &Node) -> Result<()> {
+    let node = &agent.settings.node;
+    if !own.has_network && agent.readiness.borrow().is_ok() {
+        patch(
+            api,
+            node,
+            condition(UNAVAILABLE, "False", IS_UP, "weaved runs on this node"),
+        )
+        .await?;
+    }
+    let is_moving = agent.settings.move_from.is_some();
+    let has_moved = agent.is_default_network.borrow().filter(|_is_default| is_moving);
+    let change = match has_moved {
+        _ if has_moved == own.confirms_move => return Ok(()),
+        Some(true) => condition(MOVED, "True", "NewPodsUseWeave", "new pods get this network"),
+        Some(false) => condition(
+            MOVED,
+            "False",
+            "NewPodsUseOther",
+            "new pods get the other network",
+        ),
+        None if is_moving => return Ok(()),
+        None => removal(MOVED),
+    };
+    patch(api, node, change).await
+}
+
+pub(crate) async fn remove_all(api: &kube::Client, node: &str) -> Result<()> {
+    patch(api, node, removal(UNAVAILABLE)).await?;
+    patch(api, node, removal(MOVED)).await
+}
+
+fn condition(name: &str, status: &str, reason: &str, message: &str) -> Value {
+    let now = Time(Timestamp::now());
+    json!({
+        "type": name, "status": status, "reason": reason, "message": message,
+        "lastHeartbeatTime": now, "lastTransitionTime": now,
+    })
+}
+
+fn removal(name: &str) -> Value {
+    json!({"type": name, "$patch": "delete"})
+}
+
+async fn patch(api: &kube::Client, node: &str, condition: Value) -> Result<()> {
+    let patch = Patch::Strategic(json!({"status": {"conditions": [condition]}}));
+    let patched = Api::<v1::Node>::all(api.clone())
+        .patch_status(node, &PatchParams::default(), &patch)
+        .await;
+    patched
+        .map(drop)
+        .with_context(|| format!("cannot change the condition {} of Node {node}", condition["type"]))
+}

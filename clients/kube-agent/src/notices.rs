@@ -1,0 +1,79 @@
+//! What the agent itself has to tell the operator, beside the problems of weaved.
+
+use std::collections::BTreeMap;
+
+use tokio::sync::watch;
+
+/// Subject of a notice
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reason {
+    /// A check keeps this pod from starting weaved
+    NotStarted,
+    /// This pod has given weaved back to the older one
+    UpdateStopped,
+    /// The range overlaps addresses that all pods need
+    RangeCollides,
+    /// A Secret exists, and the network is open
+    PasswordUnused,
+    /// The range hides a route of this node
+    RangeHidesRoute,
+    /// kube-proxy takes the pods for outside clients
+    PodRangeDiffers,
+    /// The cluster has IPv6 for pods
+    OnlyIpv4,
+    /// The plugin portmap is missing
+    NoHostPorts,
+}
+
+impl Reason {
+    /// Returns the reason of its Event; none for a fault of the node, which has an Event as a problem of weaved
+    pub(crate) const fn of_event(self) -> Option<&'static str> {
+        match self {
+            Self::NotStarted => Some("WeaveNotStarted"),
+            Self::UpdateStopped => Some("WeaveUpdateStopped"),
+            Self::RangeCollides | Self::PasswordUnused => None,
+            Self::RangeHidesRoute => Some("WeaveRangeHidesRoute"),
+            Self::PodRangeDiffers => Some("WeavePodRangeDiffers"),
+            Self::OnlyIpv4 => Some("WeaveOnlyIPv4"),
+            Self::NoHostPorts => Some("WeaveNoHostPorts"),
+        }
+    }
+}
+
+/// The notices that apply now
+#[derive(Debug, Default)]
+pub(crate) struct Notices(watch::Sender<BTreeMap<Reason, String>>);
+
+impl Notices {
+    /// Sets or ends a notice, and logs a new text
+    pub(crate) fn set(&self, reason: Reason, text: Option<String>) {
+        self.0.send_modify(|notices| match text {
+            Some(text) if notices.get(&reason) != Some(&text) => {
+                log::warn!("{text}");
+                notices.insert(reason, text);
+            }
+            Some(_same) => {}
+            None => drop(notices.remove(&reason)),
+        });
+    }
+
+    pub(crate) fn all(&self) -> BTreeMap<Reason, String> {
+        self.0.borrow().clone()
+    }
+
+    /// Returns the reason for which this pod runs no weaved
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        let notices = self.0.borrow();
+        notices
+            .get(&Reason::NotStarted)
+            .or_else(|| notices.get(&Reason::UpdateStopped))
+            .cloned()
+    }
+
+    /// Returns a notice that degrades the node
+    pub(crate) fn fault(&self) -> Option<String> {
+        let notices = self.0.borrow();
+        let fault = notices.iter().find(|(reason, _text)| reason.of_event().is_none());
+        fault.map(|(_reason, text)| text.clone())
+    }
+}

@@ -1,0 +1,177 @@
+//! The addresses that the cluster and this node use already, and the range that fits beside them.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use anyhow::{Context as _, Result};
+use ipnetwork::{IpNetwork, Ipv4Network};
+use link::{Links, Routed};
+use options::standard_ranges;
+
+use crate::nodes::Nodes;
+use crate::settings::Settings;
+use crate::survey::Survey;
+
+/// Prefix length of a pod range of which only the parts of Nodes are known; the defaults of k3s and flannel have it
+const USUAL_PREFIX: u8 = 16;
+
+/// What a range for pods has to fit
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Surroundings {
+    /// The range that the cluster has for pods
+    pub(crate) pod_range: Option<Ipv4Network>,
+    pub(crate) taken: Vec<Taken>,
+}
+
+/// Addresses that are not for pods
+#[derive(Debug, Clone)]
+pub(crate) struct Taken {
+    pub(crate) network: Ipv4Network,
+    /// Their user, for people, as in "the Services"
+    pub(crate) user: String,
+    /// Every pod needs to reach them
+    pub(crate) is_vital: bool,
+}
+
+impl Surroundings {
+    /// Collects them; of this node's routes, those that overlap `wanted` or a range that could be chosen
+    pub(crate) async fn find(
+        settings: &Settings,
+        survey: &Survey,
+        nodes: &Nodes,
+        wanted: Option<Ipv4Network>,
+    ) -> Result<Self> {
+        let pod_range = survey
+            .proxy
+            .and_then(|proxy| proxy.pod_range)
+            .or_else(|| around_parts(nodes));
+        let ranges: Vec<_> = wanted
+            .into_iter()
+            .chain(pod_range)
+            .chain(standard_ranges())
+            .collect();
+        let routes = Links::open()?
+            .routed(std::slice::from_ref(&settings.datapath), &ranges)
+            .await;
+        let routes = routes.context("cannot read the routes of this node")?;
+        let mut surroundings = Self {
+            pod_range,
+            taken: Vec::new(),
+        };
+        for range in &survey.services {
+            surroundings.add(*range, "the Services".to_owned(), true);
+        }
+        if let Some(address) = settings.api_server {
+            surroundings.add(address.into(), "the API server".to_owned(), true);
+        }
+        if let Some(former) = settings.move_from {
+            surroundings.add(former, "the pods of the other network".to_owned(), true);
+        }
+        for (name, node) in &nodes.0 {
+            if let Some(IpAddr::V4(address)) = node.address {
+                surroundings.add(address.into(), format!("the Node {name}"), false);
+            }
+        }
+        for Routed { network, device } in routes {
+            // The default route leads to whatever no other does.
+            if let IpNetwork::V4(network) = network
+                && network.prefix() > 0
+            {
+                surroundings.add(network, format!("a route of this node via {device}"), false);
+            }
+        }
+        Ok(surroundings)
+    }
+
+    /// Returns the first addresses that the range overlaps; the vital ones come first
+    pub(crate) fn collision(&self, range: Ipv4Network) -> Option<&Taken> {
+        self.taken
+            .iter()
+            .find(|taken| link::overlap(range.into(), taken.network.into()))
+    }
+
+    /// Returns the cluster's range for pods, else the default, else another one that fits
+    pub(crate) fn free_range(&self) -> Option<Ipv4Network> {
+        let mut candidates = self.pod_range.into_iter().chain(standard_ranges());
+        candidates.find(|range| self.collision(*range).is_none())
+    }
+
+    pub(crate) fn add(&mut self, network: Ipv4Network, user: String, is_vital: bool) {
+        self.taken.push(Taken {
+            network,
+            user,
+            is_vital,
+        });
+    }
+}
+
+impl Taken {
+    /// Describes the collision with a range
+    pub(crate) fn describe(&self, range: Ipv4Network) -> String {
+        format!(
+            "the range {range} of the pods overlaps {} of {}",
+            self.network, self.user
+        )
+    }
+}
+
+/// Returns the smallest range of the usual size or more that has the podCIDRs of all Nodes
+fn around_parts(nodes: &Nodes) -> Option<Ipv4Network> {
+    let parts = || nodes.0.values().filter_map(|node| node.pod_part);
+    let first = parts().map(|part| part.network()).min()?;
+    let last = parts().map(|part| part.broadcast()).max()?;
+    let shared_bits = (first.to_bits() ^ last.to_bits()).leading_zeros();
+    let prefix = u8::try_from(shared_bits).ok()?.min(USUAL_PREFIX);
+    let start: Ipv4Addr = Ipv4Network::new(first, prefix).ok()?.network();
+    Ipv4Network::new(start, prefix).ok()
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::nodes::tests::cluster;
+
+    pub(crate) fn range(text: &str) -> Ipv4Network {
+        text.parse().unwrap()
+    }
+
+    pub(crate) fn surroundings(pod_range: Option<&str>, taken: &[&str]) -> Surroundings {
+        let mut surroundings = Surroundings {
+            pod_range: pod_range.map(range),
+            taken: Vec::new(),
+        };
+        for network in taken {
+            surroundings.add(range(network), "the Services".to_owned(), true);
+        }
+        surroundings
+    }
+
+    #[test]
+    fn prefers_the_range_of_the_cluster_then_the_default_then_any_that_fits() {
+        for (pod_range, taken, expected) in [
+            (Some("10.42.0.0/16"), &["10.43.0.0/16"][..], Some("10.42.0.0/16")),
+            (None, &["10.96.0.0/12"], Some("10.32.0.0/12")),
+            (Some("10.244.0.0/16"), &["10.244.1.0/24"], Some("10.32.0.0/12")),
+            (None, &["10.43.0.1/32"], Some("10.48.0.0/12")),
+            (None, &["10.0.0.0/8"], Some("172.20.0.0/14")),
+            (None, &["0.0.0.0/1", "128.0.0.0/1"], None),
+        ] {
+            let free = surroundings(pod_range, taken).free_range();
+            assert_eq!(free, expected.map(range), "{pod_range:?} beside {taken:?}");
+        }
+    }
+
+    #[test]
+    fn derives_the_range_of_the_cluster_from_the_parts_of_its_nodes() {
+        for (parts, expected) in [
+            (&[][..], None),
+            (&["10.42.3.0/24"], Some("10.42.0.0/16")),
+            (&["10.244.0.0/24", "10.245.7.0/24"], Some("10.244.0.0/15")),
+        ] {
+            let mut nodes = cluster(3);
+            for (node, part) in nodes.0.values_mut().zip(parts) {
+                node.pod_part = Some(range(part));
+            }
+            assert_eq!(around_parts(&nodes), expected.map(range));
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! What the API server tells of the cluster beside its Nodes: its identity, its ranges, and this installation.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use ipnetwork::Ipv4Network;
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
+use kube::Api;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
+use serde::Deserialize;
+use tokio::time::sleep;
+
+use crate::Agent;
+use crate::registry::{self, Registry};
+use crate::supervisor::Run;
+
+/// The namespace that lives as long as its cluster
+const SYSTEM: &str = "kube-system";
+
+/// Interval of the surveys once the node has addresses
+const REFRESH: Duration = Duration::from_secs(600);
+
+/// The cluster at one time
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Survey {
+    /// The uid of the namespace kube-system
+    pub(crate) cluster: Option<String>,
+    pub(crate) registry: Registry,
+    /// Ranges of Services; Kubernetes tells them from 1.33 on
+    pub(crate) services: Vec<Ipv4Network>,
+    /// The ConfigMap of kube-proxy, which kubeadm makes
+    pub(crate) proxy: Option<Proxy>,
+    /// Number of Nodes that get a pod of the DaemonSet
+    pub(crate) scheduled: Option<usize>,
+}
+
+/// Settings of kube-proxy
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Proxy {
+    /// It masquerades the clients of Services that are outside this range
+    pub(crate) pod_range: Option<Ipv4Network>,
+}
+
+/// Keeps the survey current
+pub(crate) async fn follow(agent: &Agent, api: kube::Client) -> Infallible {
+    let mut is_failing = false;
+    loop {
+        let surveyed = Instant::now();
+        let survey = take(&api).await;
+        let was_failing = std::mem::replace(&mut is_failing, survey.is_err());
+        match survey {
+            Ok(survey) => drop(agent.survey.send_replace(Some(Arc::new(survey)))),
+            Err(error) if !was_failing => log::warn!("{error:#}; trying again"),
+            Err(_again) => {}
+        }
+        sleep(agent.spread_pause()).await;
+        while !is_failing && is_settled(agent) && surveyed.elapsed() < REFRESH {
+            sleep(agent.spread_pause()).await;
+        }
+    }
+}
+
+/// Returns false while the start of weaved or its first allocation depends on the survey
+fn is_settled(agent: &Agent) -> bool {
+    *agent.run.borrow() != Run::Starting && !agent.awaits_allocation.load(Ordering::Relaxed)
+}
+
+async fn take(api: &kube::Client) -> Result<Survey> {
+    let (cluster, registry, services, proxy, scheduled) = tokio::try_join!(
+        identity(api),
+        Registry::read(api),
+        service_ranges(api),
+        proxy(api),
+        scheduled(api)
+    )?;
+    Ok(Survey {
+        cluster,
+        registry,
+        services,
+        proxy,
+        scheduled,
+    })
+}
+
+async fn identity(api: &kube::Client) -> Result<Option<String>> {
+    let by_name = ListParams::default().fields(&format!("metadata.name={SYSTEM}"));
+    let listed = Api::<Namespace>::all(api.clone()).list(&by_name).await;
+    let namespaces = listed.context("cannot read the namespace kube-system")?.items;
+    let system = namespaces
+        .into_iter()
+        .find(|it| it.metadata.name.as_deref() == Some(SYSTEM));
+    Ok(system.and_then(|system| system.metadata.uid))
+}
+
+async fn service_ranges(api: &kube::Client) -> Result<Vec<Ipv4Network>> {
+    let kind = GroupVersionKind::gvk("networking.k8s.io", "v1", "ServiceCIDR");
+    let resource = ApiResource::from_gvk_with_plural(&kind, "servicecidrs");
+    let listed = Api::<DynamicObject>::all_with(api.clone(), &resource)
+        .list(&ListParams::default())
+        .await;
+    let objects = if_offered(listed).context("cannot list the ranges of Services")?;
+    let ranges = objects
+        .iter()
+        .flatten()
+        .filter_map(|object| object.data["spec"]["cidrs"].as_array())
+        .flatten();
+    Ok(ranges.filter_map(|range| range.as_str()?.parse().ok()).collect())
+}
+
+async fn proxy(api: &kube::Client) -> Result<Option<Proxy>> {
+    let map = Api::<ConfigMap>::namespaced(api.clone(), SYSTEM)
+        .get("kube-proxy")
+        .await;
+    let map = if_offered(map).context("cannot read the ConfigMap kube-proxy")?;
+    Ok(map.and_then(|map| Proxy::parse(map.data?.get("config.conf")?)))
+}
+
+async fn scheduled(api: &kube::Client) -> Result<Option<usize>> {
+    let set = Api::<DaemonSet>::default_namespaced(api.clone())
+        .get(registry::NAME)
+        .await;
+    let set = if_offered(set).context("cannot read the DaemonSet weave-net")?;
+    let count = set.and_then(|set| usize::try_from(set.status?.desired_number_scheduled).ok());
+    // Its controller has not counted yet.
+    Ok(count.filter(|count| *count > 0))
+}
+
+/// Returns none for what the cluster lacks, or the roles of an earlier manifest forbid
+fn if_offered<T>(response: kube::Result<T>) -> kube::Result<Option<T>> {
+    match response {
+        Err(kube::Error::Api(status)) if [403, 404].contains(&status.code) => Ok(None),
+        response => response.map(Some),
+    }
+}
+
+impl Proxy {
+    fn parse(yaml: &str) -> Option<Self> {
+        #[derive(Default, Deserialize)]
+        #[serde(default)]
+        struct Configuration {
+            #[serde(rename = "clusterCIDR")]
+            ranges: String,
+        }
+        let configuration: Configuration = yaml_serde::from_str(yaml).ok()?;
+        let mut ranges = configuration.ranges.split(',');
+        Some(Self {
+            pod_range: ranges.find_map(|range| range.trim().parse().ok()),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_the_ipv4_range_in_the_configuration_of_kube_proxy() {
+        for (yaml, expected) in [
+            (
+                "mode: ''\nclusterCIDR: 10.244.0.0/16\n",
+                "10.244.0.0/16".parse().ok(),
+            ),
+            (
+                "clusterCIDR: fd00::/56,10.244.0.0/16\n",
+                "10.244.0.0/16".parse().ok(),
+            ),
+            ("clusterCIDR: \"\"\n", None),
+            ("mode: nftables\n", None),
+        ] {
+            assert_eq!(Proxy::parse(yaml).unwrap().pod_range, expected, "{yaml}");
+        }
+    }
+}
