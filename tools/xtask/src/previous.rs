@@ -16,6 +16,11 @@ use crate::{cache, package};
 const DIRECTORY: &str = "releases";
 const UNITS: [&str; 2] = ["weaved.service", "weave-docker.service"];
 
+const MANIFEST: &str = "weave-net.yaml";
+
+/// Number of the set of files in an entry of the cache
+const CONTENT: u8 = 2;
+
 /// Replaces the profiles of each release, so that all share their dependencies; only cryptography needs its speed
 const DEBUG_PROFILE: &str = r#"
 [profile.dev]
@@ -85,7 +90,7 @@ fn provide(releases: &[Release], links: &Path, profile: Profile) -> Result<()> {
     let scratch = links.join("build");
     fs::create_dir_all(&scratch).with_context(|| format!("cannot create {}", scratch.display()))?;
     for &release in releases {
-        let name = format!("release-{}-{profile:?}", release.commit).to_lowercase();
+        let name = format!("release-{}-{profile:?}-{CONTENT}", release.commit).to_lowercase();
         let entry = cache::entry(&name, |directory| build(release, profile, &scratch, directory))
             .with_context(|| format!("cannot build release {}", release.version))?;
         let link = links.join(release.version);
@@ -102,7 +107,11 @@ fn build(release: Release, profile: Profile, scratch: &Path, directory: &Path) -
     let manifest = source.join("Cargo.toml");
     let output = scratch.join("target");
     let mut programs = vec!["weaved", "weavectl", "weave-docker"];
-    programs.extend(release.is_since(releases::V0_3_0).then_some("weave-cni"));
+    let mut manifests = Vec::new();
+    if release.is_since(releases::V0_3_0) {
+        programs.extend(["weave-cni", "weave-kube"]);
+        manifests.push(MANIFEST);
+    }
     let plain = |name: &str| {
         let mut command = cargo();
         command.args(["build", "--locked", "--profile", name]);
@@ -122,7 +131,11 @@ fn build(release: Release, profile: Profile, scratch: &Path, directory: &Path) -
     };
     command.arg("--manifest-path").arg(manifest);
     run(command.arg("--target-dir").arg(&output))?;
-    for (from, names) in [(built, &programs[..]), (source.join("packaging"), &UNITS)] {
+    for (from, names) in [
+        (built, &programs[..]),
+        (source.join("packaging"), &UNITS),
+        (source.join("packaging/kubernetes"), &manifests),
+    ] {
         for name in names {
             fs::copy(from.join(name), directory.join(name)).with_context(|| format!("cannot copy {name}"))?;
         }

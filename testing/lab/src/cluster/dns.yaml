@@ -13,7 +13,7 @@ apiVersion: v1
 kind: Service
 metadata: {name: kube-dns, namespace: kube-system}
 spec:
-  clusterIP: 10.96.0.10
+  clusterIP: "@ADDRESS@"
   selector: {app: coredns}
   ports: [{name: udp, port: 53, protocol: UDP}, {name: tcp, port: 53}]
 ---

@@ -9,6 +9,7 @@
 mod guest;
 mod node;
 mod plugin_calls;
+mod profile;
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -22,6 +23,7 @@ use serde_json::{Value, json};
 use self::guest::Guest;
 pub use self::node::Proxy;
 pub use self::plugin_calls::PluginCalls;
+pub use self::profile::Profile;
 use crate::command::{Finished, run};
 use crate::download::downloaded;
 use crate::inside;
@@ -43,6 +45,9 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// Directory of the manifest and the chart
 pub const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/kubernetes");
 
+/// Functions of the shell that pack images
+const IMAGES: &str = include_str!("images.sh");
+
 /// The cluster
 #[derive(Debug)]
 pub struct Cluster {
@@ -52,6 +57,8 @@ pub struct Cluster {
     pub outside: Host,
     /// Hosts that are nodes, or can become nodes
     pub nodes: Vec<Host>,
+    /// Its ranges and files
+    pub profile: Profile,
     proxy: Proxy,
     tools: PathBuf,
     api_server: Option<Service>,
@@ -71,6 +78,17 @@ pub struct Pod {
 impl Cluster {
     /// Starts the control plane and `running` nodes; `spare` further hosts can [join](Self::boot) later
     pub fn start(lab: &mut Lab, running: usize, spare: usize, proxy: Proxy) -> Result<Self> {
+        Self::start_as(Profile::Prepared, lab, running, spare, proxy)
+    }
+
+    /// Like [`Self::start`], with the settings of a profile
+    pub fn start_as(
+        profile: Profile,
+        lab: &mut Lab,
+        running: usize,
+        spare: usize,
+        proxy: Proxy,
+    ) -> Result<Self> {
         let tools =
             downloaded("WEAVE_KUBERNETES", "kubernetes").filter(|tools| tools.join("bin/kubelet").exists());
         let tools = tools
@@ -88,7 +106,7 @@ impl Cluster {
         // An error from the router would look like a refusal by kube-proxy.
         control
             .namespace()
-            .ip(&["route", "add", "blackhole", "10.96.0.0/16"])?;
+            .ip(&["route", "add", "blackhole", profile.service_range()])?;
         let directory = control.files().join("boot");
         fs::create_dir_all(&directory)?;
         inside::boot(&control, &directory)?;
@@ -96,29 +114,49 @@ impl Cluster {
             control,
             outside,
             nodes,
+            profile,
             proxy,
             tools,
             api_server: None,
             others: Vec::new(),
             guest: None,
         };
-        cluster.sh(include_str!("prepare.sh"))?;
+        cluster.sh(&format!("{IMAGES}\n{}", include_str!("prepare.sh")))?;
+        cluster.found(running)?;
+        Ok(cluster)
+    }
+
+    /// Makes a new cluster of the same machines, which keep their disks, as `kubeadm reset` and `kubeadm init` do
+    pub fn found_again(&mut self) -> Result<()> {
+        self.nodes.iter().try_for_each(node::power_off)?;
+        self.kill_api_server()?;
+        for service in self.others.drain(..) {
+            service.end(Signal::SIGKILL, PATIENCE)?;
+        }
+        self.control.sh("rm -r /run/etcd")?;
+        self.found(self.nodes.len())
+    }
+
+    /// Starts the control plane with an empty database, and this many nodes
+    fn found(&mut self, running: usize) -> Result<()> {
         let etcd = "--data-dir=/run/etcd --unsafe-no-fsync --listen-client-urls=http://127.0.0.1:2379 \
                     --advertise-client-urls=http://127.0.0.1:2379";
-        cluster.others.push(cluster.serve("etcd", etcd)?);
-        cluster.start_api_server()?;
+        self.others.push(self.serve("etcd", etcd)?);
+        self.start_api_server()?;
         let common = "--kubeconfig=@/kubeconfig --leader-elect=false --secure-port=0";
         let controllers = format!(
             "{common} --root-ca-file=@/ca.crt --service-account-private-key-file=@/accounts.key \
-             --flex-volume-plugin-dir=/run/flex"
+             --flex-volume-plugin-dir=/run/flex {}",
+            self.profile.node_ranges()
         );
-        cluster
-            .others
-            .push(cluster.serve("kube-controller-manager", &controllers)?);
-        cluster.others.push(cluster.serve("kube-scheduler", common)?);
-        cluster.boot(&cluster.nodes[..running])?;
-        cluster.wait("kubectl get serviceaccount default")?;
-        Ok(cluster)
+        self.others
+            .push(self.serve("kube-controller-manager", &controllers)?);
+        self.others.push(self.serve("kube-scheduler", common)?);
+        self.boot(&self.nodes[..running])?;
+        self.wait("kubectl get serviceaccount default")?;
+        self.profile
+            .proxy_settings()
+            .map_or(Ok(()), |map| self.apply_all(&[map]))
     }
 
     /// Boots these hosts as nodes, with the disks that they have had, and waits for their Node objects
@@ -168,6 +206,19 @@ impl Cluster {
         .map(drop)
     }
 
+    /// Gives all nodes the image of weave-kube with the programs in this directory
+    pub fn add_image(&self, version: &str, programs: &Path) -> Result<()> {
+        self.sh(&format!(
+            "{IMAGES}\npack_weave_kube {version} '{}'",
+            programs.display()
+        ))?;
+        let import = format!(
+            "ctr --namespace k8s.io image import {}/images/weave-kube.tar",
+            self.files().display()
+        );
+        self.nodes.iter().try_for_each(|node| node.sh(&import).map(drop))
+    }
+
     /// Cuts the power of a node
     pub fn power_off(&self, host: &Host) -> Result<()> {
         node::power_off(host)
@@ -176,13 +227,14 @@ impl Cluster {
     /// Starts the API server, and waits until it is ready
     pub fn start_api_server(&mut self) -> Result<()> {
         let line = format!(
-            "--etcd-servers=http://127.0.0.1:2379 --advertise-address={} --service-cluster-ip-range=10.96.0.0/16 \
+            "--etcd-servers=http://127.0.0.1:2379 --advertise-address={} --service-cluster-ip-range={} \
              --tls-cert-file=@/api.crt --tls-private-key-file=@/api.key --token-auth-file=@/tokens.csv \
              --authorization-mode=RBAC --service-account-key-file=@/accounts.key \
              --service-account-signing-key-file=@/accounts.key --service-account-issuer=https://kubernetes.default.svc \
              --allow-privileged --kubelet-preferred-address-types=InternalIP \
              --feature-gates=SizeBasedListCostEstimate=false",
-            self.control.address()?
+            self.control.address()?,
+            self.profile.service_range()
         );
         self.api_server = Some(self.serve("kube-apiserver", &line)?);
         self.wait("kubectl get --raw /readyz").map(drop)
@@ -219,7 +271,8 @@ impl Cluster {
             .env("KUBECONFIG", files.join("kubeconfig"));
         command
             .env("API", self.control.address()?.to_string())
-            .env("PACKAGING", PACKAGING);
+            .env("PACKAGING", PACKAGING)
+            .envs(self.profile.variables());
         command.env("PROGRAMS", programs.parent().unwrap_or(files));
         // The machine's proxy for downloads does not lead to the lab.
         command.env("NO_PROXY", "*").env("no_proxy", "*");
@@ -268,7 +321,8 @@ impl Cluster {
     /// Creates CoreDNS on the first node
     pub fn add_dns(&self) -> Result<()> {
         self.wait("kubectl --namespace kube-system get serviceaccount default")?;
-        self.apply(&include_str!("dns.yaml").replace("@TOOLS@", &self.tools.to_string_lossy()))
+        let objects = include_str!("dns.yaml").replace("@TOOLS@", &self.tools.to_string_lossy());
+        self.apply(&objects.replace("@ADDRESS@", &self.profile.service(10).to_string()))
     }
 
     /// Waits until a pod runs, and returns it

@@ -66,7 +66,8 @@ pub(super) fn set_variables(command: &mut Command, cluster: &Cluster, host: &Hos
         .env("ADDRESS", host.address()?.to_string());
     command
         .env("PROXY", cluster.proxy.name())
-        .env("CLUSTER", cluster.files());
+        .env("CLUSTER", cluster.files())
+        .envs(cluster.profile.variables());
     command
         .env("TOOLS", &cluster.tools)
         .env("LOGS", host.files())

@@ -1,7 +1,7 @@
 # Boots a node in namespaces of its own: the usual paths, containerd, kube-proxy and kubelet.
 #
 # variables: NODE, ADDRESS, PROXY (mode of kube-proxy), CLUSTER (its files), TOOLS, RUNTIME (directory of containerd),
-# DISK (what outlasts a reboot), LOGS
+# DISK (what outlasts a reboot), LOGS, PROFILE, POD_RANGE, DNS_SERVICE
 PATH=/run/bin:$RUNTIME:$TOOLS/bin:$PATH
 if [ ! -d "$DISK/etc" ]; then
     mkdir -p "$DISK/lib" "$DISK/opt/cni/bin"
@@ -11,6 +11,13 @@ if [ ! -d "$DISK/etc" ]; then
     openssl rand -hex 16 >"$DISK/etc/machine-id"
     # Without the plugin loopback, which weave-kube has to bring.
     cp "$TOOLS/plugins/usr/lib/cni/portmap" "$TOOLS/plugins/usr/lib/cni/bandwidth" "$DISK/opt/cni/bin/"
+    if [ "$PROFILE" = K3s ]; then
+        mkdir -p "$DISK/lib/rancher/k3s/data/cni"
+        for plugin in portmap bandwidth; do
+            mv "$DISK/opt/cni/bin/$plugin" "$DISK/lib/rancher/k3s/data/cni/"
+            ln -s "/var/lib/rancher/k3s/data/cni/$plugin" "$DISK/opt/cni/bin/"
+        done
+    fi
 fi
 # The programs and the files of the cluster may be in one of these.
 for kept in "$TOOLS" "$CLUSTER"; do
@@ -74,7 +81,7 @@ imageGCHighThresholdPercent: 100
 localStorageCapacityIsolation: false
 nodeStatusUpdateFrequency: 2s
 volumePluginDir: /run/flex
-clusterDNS: [10.96.0.10]
+clusterDNS: [$DNS_SERVICE]
 clusterDomain: cluster.local
 END
 
@@ -90,11 +97,16 @@ serve() {
 export TMPDIR=/run/tmp
 echo 0 >/sys/fs/cgroup/programs/cgroup.procs
 serve containerd --config /run/containerd.toml
+# A scenario can change these, and end the program that has read them.
 echo "$PROXY" >/run/proxy-mode
+echo "$POD_RANGE" >/run/pod-range
+echo "$ADDRESS" >/run/node-address
 proxy() {
+    pods=$(cat /run/pod-range)
     # The size of the conntrack table belongs to the whole machine.
     exec kube-proxy --kubeconfig "$CLUSTER/kubeconfig" --hostname-override "$NODE" --bind-address "$ADDRESS" \
-        --proxy-mode "$(cat /run/proxy-mode)" --cluster-cidr 10.32.0.0/12 --conntrack-max-per-core 0 --oom-score-adj 0
+        --proxy-mode "$(cat /run/proxy-mode)" ${pods:+--cluster-cidr "$pods"} \
+        --conntrack-max-per-core 0 --oom-score-adj 0
 }
 serve proxy
 until ctr version >/dev/null 2>&1; do sleep 0.2; done
@@ -102,5 +114,8 @@ if [ ! -e "$DISK/imported" ]; then
     for image in "$CLUSTER"/images/*; do ctr --namespace k8s.io image import "$image" >/dev/null; done
     : >"$DISK/imported"
 fi
-serve kubelet --config /run/kubelet.yaml --kubeconfig "$CLUSTER/kubeconfig" --hostname-override "$NODE" \
-    --node-ip "$ADDRESS"
+kubelet() {
+    exec "$TOOLS/bin/kubelet" --config /run/kubelet.yaml --kubeconfig "$CLUSTER/kubeconfig" \
+        --hostname-override "$NODE" --node-ip "$(cat /run/node-address)"
+}
+serve kubelet

@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::cluster::{Cluster, PATIENCE, PluginCalls, Pod, Proxy};
+use lab::cluster::{Cluster, PATIENCE, PluginCalls, Pod, Profile, Proxy};
 use lab::judge::ping::Ping;
 use lab::namespace::Namespace;
 use lab::requirement::Kernel;
@@ -39,7 +39,7 @@ const TRACKED: &str = "conntrack --dump --proto udp";
 fn use_the_network(lab: &mut Lab) -> Result<(Cluster, [Pod; 2])> {
     let [install, _uninstall] = page::blocks(NAME)?;
     println!("starting Kubernetes with two nodes");
-    let cluster = Cluster::start(lab, 2, 0, Proxy::Iptables)?;
+    let cluster = Cluster::start_as(Profile::Kubeadm, lab, 2, 0, Proxy::Iptables)?;
     let nodes = [&cluster.nodes[0], &cluster.nodes[1]];
     cluster.sh(
         "helm template weave-net $PACKAGING/chart --namespace kube-system | diff - $PACKAGING/weave-net.yaml",
@@ -116,8 +116,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     );
     for node in nodes {
         let left = node.sh(
-            "(ip -brief link; nft list ruleset; iptables-save; find /etc/cni /opt/cni; find /var/lib/weave -mindepth 1) \
-             | grep -e weave -e vethwe -e loopback || true",
+            "(ip -brief link; nft list ruleset; iptables-save; find /etc/cni /opt/cni /run/udev; \
+             find /var/lib/weave -mindepth 1) | grep -e weave -e vethwe -e loopback || true",
         )?;
         ensure!(left.is_empty(), "{node} still has {left}");
     }

@@ -10,7 +10,7 @@ use lab::topology::Lab;
 use lab::wait::promised;
 
 use super::paths::Paths;
-use super::{LIMIT, page, update_under_pings, wait_for_old_pods};
+use super::{LIMIT, ensure_update_has_stopped, page, update_under_pings, wait_for_event, wait_for_old_pods};
 use crate::scenario::{Scenario, Timed};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -33,6 +33,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let nodes = [&cluster.nodes[0], &cluster.nodes[1]];
     page::copy_packaging(&cluster)?;
     cluster.sh(NAMED_SECRET_IS_REQUIRED)?;
+    cluster.sh(include_str!("chart_values.sh"))?;
     cluster.sh(&create_password)?;
     cluster.sh(&install)?;
     cluster.sh(&set_mtu)?;
@@ -75,8 +76,17 @@ fn act(lab: &mut Lab) -> Result<()> {
     );
 
     // The old pods go on when the new ones cannot run.
-    cluster
-        .sh("helm upgrade weave-net chart --namespace kube-system --reuse-values --set env.WEAVE_MTU=3")?;
-    cluster.wait("kubectl --namespace kube-system get pods | grep -e CrashLoopBackOff -e Error")?;
+    let upgrade = "helm upgrade weave-net chart --namespace kube-system --reuse-values";
+    cluster.sh(&format!("{upgrade} --set env.WEAVE_MTU=3"))?;
+    wait_for_event(
+        &cluster,
+        "WeaveUpdateStopped",
+        "weaved has ended with exit status: 2",
+    )?;
+    ensure_update_has_stopped(&cluster)?;
+    cluster.sh(&format!(
+        "{upgrade} --set env.WEAVE_MTU=1300,resources.requests.memory=64Mi,resources.limits.memory=64Mi"
+    ))?;
+    wait_for_event(&cluster, "WeaveNotStarted", "may use 64Mi")?;
     paths.check()
 }

@@ -1,23 +1,33 @@
 //! Kubernetes: the manifest on real clusters.
 
+mod caller;
+pub(crate) mod changing_nodes;
 mod clashes;
 pub(crate) mod collection;
 pub(crate) mod first_steps;
+pub(crate) mod from_flannel;
 pub(crate) mod helm;
 pub(crate) mod kills;
 pub(crate) mod moved;
+pub(crate) mod neighbors;
+pub(crate) mod networks;
 pub(crate) mod nodes;
 mod page;
+pub(crate) mod passwords;
 mod paths;
+pub(crate) mod profiles;
 pub(crate) mod replies;
 pub(crate) mod stock_kernel;
+pub(crate) mod upgrade;
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use anyhow::Result;
-use lab::cluster::{Cluster, Pod};
-use lab::judge::ping::{Ping, Pings};
+use anyhow::{Result, ensure};
+use lab::cluster::{Cluster, PATIENCE, Pod, sleeper};
+use lab::judge::ping::{Ping, Pinging, Pings};
+use lab::topology::Host;
+use lab::wait::{Look, wait_for};
 
 /// Time limit of a scenario with a cluster
 pub(crate) const LIMIT: Duration = Duration::from_secs(900);
@@ -32,14 +42,94 @@ pub(crate) fn install(cluster: &Cluster) -> Result<()> {
 
 /// Replaces the pods of the DaemonSet, while one pod pings another every 10 ms
 fn update_under_pings(cluster: &Cluster, from: &Pod, to: Ipv4Addr) -> Result<Pings> {
-    let pinging = Ping::to(to)
-        .every(Duration::from_millis(10))
-        .start(&from.namespace)?;
-    pinging.wait_answers(10, lab::cluster::PATIENCE)?;
+    let pinging = start_pings(from, to)?;
     cluster.sh("kubectl --namespace kube-system rollout restart daemonset weave-net")?;
     cluster.wait_for_network()?;
     wait_for_old_pods(cluster)?;
     pinging.finish()
+}
+
+/// Starts a ping every 10 ms, and waits for the first answers
+fn start_pings(from: &Pod, to: Ipv4Addr) -> Result<Pinging> {
+    let pinging = Ping::to(to)
+        .every(Duration::from_millis(10))
+        .start(&from.namespace)?;
+    pinging.wait_answers(10, PATIENCE)?;
+    Ok(pinging)
+}
+
+/// Waits until one pod answers another
+fn wait_reach(from: &Pod, to: &Pod) -> Result<()> {
+    let address = to.address.to_string();
+    let look = || {
+        from.namespace
+            .output(&["ping", "-c1", "-W1", &address])
+            .map(Look::Done)
+    };
+    wait_for(&format!("{} reaches {address}", from.address), PATIENCE, look).map(drop)
+}
+
+/// Starts pods with these names on the first two nodes, and waits until they reach each other
+fn two_pods(cluster: &Cluster, [first, second]: [&str; 2]) -> Result<[Pod; 2]> {
+    cluster.apply_all(&[
+        sleeper(first, &cluster.nodes[0]),
+        sleeper(second, &cluster.nodes[1]),
+    ])?;
+    let pods = [cluster.pod(first)?, cluster.pod(second)?];
+    wait_reach(&pods[0], &pods[1])?;
+    Ok(pods)
+}
+
+/// Runs kubectl in the namespace of the DaemonSet
+fn kubectl(cluster: &Cluster, line: &str) -> Result<String> {
+    cluster.sh(&format!("kubectl --namespace kube-system {line}"))
+}
+
+/// Waits for an Event with this reason whose text matches a basic regular expression
+fn wait_for_event(cluster: &Cluster, reason: &str, pattern: &str) -> Result<()> {
+    let events =
+        format!("kubectl get events --field-selector reason={reason} --output custom-columns=:message");
+    print!(
+        "{reason}: {}",
+        cluster.wait(&format!("{events} | grep --max-count 1 -e '{pattern}'"))?
+    );
+    Ok(())
+}
+
+/// Waits until the status of a node has this text
+fn wait_for_status(node: &Host, text: &str) -> Result<()> {
+    let look = || {
+        let status = node.shell("weavectl status")?.stdout;
+        ensure!(status.contains(text), "it is {status}");
+        Ok(Look::Done(()))
+    };
+    wait_for(&format!("the status of {node} has {text:?}"), PATIENCE, look).map(drop)
+}
+
+/// Fails unless the update has reached only one node, whose new pod is not ready
+fn ensure_update_has_stopped(cluster: &Cluster) -> Result<()> {
+    let pods = kubectl(cluster, "get pods --selector name=weave-net --no-headers")?;
+    let unready = pods.lines().filter(|pod| pod.contains(" 0/1 ")).count();
+    ensure!(
+        unready >= 1 && pods.lines().count() == cluster.nodes.len() + 1,
+        "the DaemonSet has\n{pods}"
+    );
+    Ok(())
+}
+
+/// Takes the last change of the DaemonSet back
+fn undo_update(cluster: &Cluster) -> Result<()> {
+    kubectl(cluster, "rollout undo daemonset weave-net")?;
+    cluster.wait_for_network()?;
+    wait_for_old_pods(cluster)
+}
+
+/// Returns a value of the ConfigMap
+fn recorded(cluster: &Cluster, key: &str) -> Result<String> {
+    kubectl(
+        cluster,
+        &format!("get configmap weave-net --output jsonpath={{.data.{key}}}"),
+    )
 }
 
 fn wait_for_old_pods(cluster: &Cluster) -> Result<()> {

@@ -27,8 +27,9 @@ pub(crate) const WITHOUT_API: Scenario = Scenario::new(
 .on(Kernel::Plain)
 .within(LIMIT);
 
-/// CHECK of the plugin `bandwidth` panics without any
-const LIMITS: &str = r#"{"bandwidth": {"ingressRate": 8000000, "ingressBurst": 800000}}"#;
+/// Calls our plugin as the runtime would, which starts no pod without the API server
+const CALL: &str = r#"echo '{"cniVersion": "1.0.0", "name": "weave"}' \
+    | CNI_CONTAINERID=added CNI_NETNS=/run/netns/added CNI_IFNAME=eth0 /opt/cni/bin/weave-cni"#;
 
 fn replaced(lab: &mut Lab) -> Result<()> {
     let cluster = Cluster::start(lab, 3, 1, Proxy::Iptables)?;
@@ -108,12 +109,8 @@ fn without_api(lab: &mut Lab) -> Result<()> {
     cluster.apply_all(&[sleeper("server", &node2)])?;
     let server = cluster.pod("server")?;
     cluster.kill_api_server()?;
-    let tools = cluster.tools().to_owned();
-    let cnitool = |command: &str| {
-        let line = format!(
-            "CAP_ARGS='{LIMITS}' CNI_PATH=/opt/cni/bin {}/bin/cnitool {command} weave /run/netns/added",
-            tools.display()
-        );
+    let call = |command: &str| {
+        let line = format!("export CNI_COMMAND={command}; {CALL}");
         wait_for(&line, PATIENCE, || node1.sh(&line).map(Look::Done)).map(drop)
     };
     node1.sh("ip netns add added")?;
@@ -121,10 +118,10 @@ fn without_api(lab: &mut Lab) -> Result<()> {
         if restart {
             node1.sh("kill -KILL $(pgrep --oldest --exact weave-kube)")?;
         }
-        cnitool("add")?;
-        cnitool("check")?;
+        call("ADD")?;
+        call("CHECK")?;
         node1.sh(&format!("ip netns exec added ping -c1 -w15 {}", server.address))?;
-        cnitool("del")?;
+        call("DEL")?;
     }
     cluster.start_api_server()?;
 

@@ -1,23 +1,32 @@
-//! Commands of the page on Kubernetes, which scenarios run as printed.
+//! Commands of the pages on Kubernetes, which scenarios run as printed.
 
 use anyhow::{Result, bail};
 use lab::cluster::Cluster;
 use pages::{Execution, Page};
 
-const PAGE: &str = include_str!("../../../../docs/kubernetes.md");
+const PAGES: [&str; 5] = [
+    include_str!("../../../../docs/kubernetes.md"),
+    include_str!("../../../../docs/kubernetes-changes.md"),
+    include_str!("../../../../docs/kubernetes-k3s.md"),
+    include_str!("../../../../docs/kubernetes-move.md"),
+    include_str!("../../../../docs/kubernetes-troubleshooting.md"),
+];
 
-/// Returns the commands of the `N` blocks that name a scenario, in the order of the page
+/// Returns the commands of the `N` blocks that name a scenario, in the order of the pages
 pub(super) fn blocks<const N: usize>(scenario: &str) -> Result<[String; N]> {
     let wanted = Ok(Execution::Scenario(scenario.to_owned()));
     let mut commands = Vec::new();
-    for block in Page::parse("kubernetes.md", PAGE).blocks {
+    for block in PAGES
+        .into_iter()
+        .flat_map(|text| Page::parse("kubernetes.md", text).blocks)
+    {
         if block.execution == wanted {
             commands.push(block.text);
         }
     }
     let count = commands.len();
     let Ok(commands) = <[String; N]>::try_from(commands) else {
-        bail!("the page has {count} blocks for {scenario} instead of {N}");
+        bail!("the pages have {count} blocks for {scenario} instead of {N}");
     };
     Ok(commands)
 }

@@ -31,7 +31,7 @@ pub(super) struct Place<'a> {
 
 /// Pods `a` and `b` on one node, and `c` on another, with Services and ports of their nodes
 ///
-/// Pod number N has the ClusterIP 10.96.0.N, the NodePort 300N, the NodePort 310N with the policy Local, and the
+/// Pod number N has the ClusterIP with that number, the NodePort 300N, the NodePort 310N with the policy Local, and the
 /// hostPort 80N.
 pub(super) struct Paths<'a> {
     cluster: &'a Cluster,
@@ -42,17 +42,17 @@ pub(super) struct Paths<'a> {
 impl<'a> Paths<'a> {
     pub(super) fn create(cluster: &'a Cluster, nodes: [&'a Host; 2]) -> Result<Self> {
         cluster.add_dns()?;
-        let empty = json!({"clusterIP": "10.96.0.99", "ports": [{"port": 80}]});
+        let empty = json!({"clusterIP": cluster.profile.service(99), "ports": [{"port": 80}]});
         let mut objects = vec![service("empty", "none", empty)];
-        let pods = [("a", nodes[0], 21), ("b", nodes[0], 22), ("c", nodes[1], 23)];
+        let pods = [("a", nodes[0], 21_u8), ("b", nodes[0], 22), ("c", nodes[1], 23)];
         for (name, node, number) in pods {
             let mut pod = sleeper(name, node);
             let container = &mut pod["spec"]["containers"][0];
             container["command"] = json!(["sh", "-c", SERVE]);
-            container["ports"] = json!([{"containerPort": 80, "hostPort": 8000 + number}]);
-            let ports = |first: u16| json!([{"port": 80, "nodePort": first + number}]);
-            let usual =
-                json!({"type": "NodePort", "clusterIP": format!("10.96.0.{number}"), "ports": ports(30_000)});
+            container["ports"] = json!([{"containerPort": 80, "hostPort": 8000 + u16::from(number)}]);
+            let ports = |first: u16| json!([{"port": 80, "nodePort": first + u16::from(number)}]);
+            let address = cluster.profile.service(number);
+            let usual = json!({"type": "NodePort", "clusterIP": address, "ports": ports(30_000)});
             let local = json!({"type": "NodePort", "externalTrafficPolicy": "Local", "ports": ports(31_000)});
             objects.extend([
                 pod,
@@ -78,7 +78,7 @@ impl<'a> Paths<'a> {
         let [node1, node2, outside] = [a.host, c.host, &self.cluster.outside].map(Place::of_host);
         let (node1, node2, outside) = (&node1?, &node2?, &outside?);
         let (gateway1, gateway2) = (self.gateway(a)?, self.gateway(c)?);
-        let service = |number| Ipv4Addr::new(10, 96, 0, number);
+        let service = |number| self.cluster.profile.service(number);
         let (at_1, at_2) = (node1.address, node2.address);
         for (what, client, (address, port), source) in [
             ("pod to pod, same node", a, (b.address, 80), a.address),
@@ -119,20 +119,24 @@ impl<'a> Paths<'a> {
         // 7 is curl's status for a connection that is refused; a time limit has 28.
         self.expect(
             b,
-            &format!("{CURL} http://10.96.0.99 || echo status $?"),
+            &format!("{CURL} http://{} || echo status $?", service(99)),
             "status 7\n",
         )?;
         for pod in [a, c] {
             self.expect(
                 pod,
-                "dig +short @10.96.0.10 b.default.svc.cluster.local",
-                "10.96.0.22\n",
+                &format!("dig +short @{} b.default.svc.cluster.local", service(10)),
+                &format!("{}\n", service(22)),
             )?;
         }
         let authority = self.cluster.control.files().join("ca.crt");
         self.expect(
             a,
-            &format!("{CURL} --cacert {} https://10.96.0.1/livez", authority.display()),
+            &format!(
+                "{CURL} --cacert {} https://{}/livez",
+                authority.display(),
+                service(1)
+            ),
             "ok",
         )?;
         for node in [at_1, at_2] {
@@ -158,7 +162,7 @@ impl<'a> Paths<'a> {
         let [a, b, c] = &self.pods;
         let outside = &Place::of_host(&self.cluster.outside)?;
         let at_1 = a.host.address()?;
-        let service = |number| (Ipv4Addr::new(10, 96, 0, number), 80);
+        let service = |number| (self.cluster.profile.service(number), 80);
         let only = |own: &str, peer: &str| {
             let peers = json!([{"podSelector": app(peer)}]);
             let spec =

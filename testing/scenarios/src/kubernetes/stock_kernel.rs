@@ -20,7 +20,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 
 /// Applies the manifest with slow timers: a probe or a start of weaved takes an emulated processor many seconds
 const INSTALL: &str = "helm template weave-net $PACKAGING/chart --namespace kube-system \
-    --set env.WEAVE_HEARTBEAT_INTERVAL=3s --set env.WEAVE_RESTART_GRACE=60s \
+    --set env.WEAVE_HEARTBEAT_INTERVAL=3s --set env.WEAVE_RESTART_GRACE=60s --set env.HANDOVER_TIMEOUT=600 \
     | sed -E 's/(periodSeconds|timeoutSeconds): .*/\\1: 60/' | kubectl apply --filename -";
 
 fn act(lab: &mut Lab) -> Result<()> {

@@ -1,0 +1,27 @@
+# Checks the values of the chart in the directory `chart`; the API server judges the objects.
+render() { helm template weave-net chart --namespace kube-system "$@"; }
+refuses() { if render --set "$1" >/dev/null 2>&1; then echo "the chart takes $1" && false; fi; }
+
+for wrong in range=10.32.0.0 move.form=10.244.0.0/16 cni.binDir=bin password.requird=true required=true; do
+    refuses "$wrong"
+done
+
+render --set range=10.1.0.0/16,env.IPALLOC_RANGE=10.2.0.0/16,env.CONN_LIMIT=1000000,env.HAIRPIN_MODE=false \
+    --set cni.writeConfig=false,cni.binDir=/k3s/bin,updateStrategy.type=OnDelete,podLabels.team=net,podLabels.name=x \
+    --set 'tolerations[0].key=edge,tolerations[0].operator=Exists,annotations.a=b,podAnnotations.c=d' >values.yaml
+kubectl apply --dry-run=server --filename values.yaml
+[ "$(grep -c IPALLOC_RANGE values.yaml)" = 1 ]
+for wanted in 10.2.0.0/16 '"1000000"' HAIRPIN_MODE WRITE_CNI_CONFIG /k3s/bin '{"type":"OnDelete"}' \
+    '{"name":"weave-net","team":"net"}' '"key":"edge"' '{"a":"b"}' '{"c":"d"}'; do
+    grep -F "$wanted" values.yaml
+done
+
+render --set password.required=true,env.WEAVE_PASSWORD=,range=10.1.0.0/16,env.IPALLOC_RANGE= >values.yaml
+for wanted in 'optional: false' 10.1.0.0/16; do grep -F "$wanted" values.yaml; done
+
+render --set podMonitor.enabled=true | grep -F '"$1:6782"'
+
+# With --reuse-values, a release of 0.3.0 has none of the later values.
+render --set move=null,podMonitor=null,tolerations=null,updateStrategy=null,priorityClassName=null >values.yaml
+kubectl apply --dry-run=server --filename values.yaml
+for wanted in '"operator":"Exists"' '"maxSurge":"10%"' system-node-critical; do grep -F "$wanted" values.yaml; done
