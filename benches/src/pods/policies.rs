@@ -21,6 +21,7 @@ use crate::series::Series;
 use crate::table::Table;
 
 const PODS: [usize; 2] = [100, 10_000];
+const LISTED_PODS: usize = 1000;
 const POD_PATH: &str = "/api/v1/namespaces/default/pods";
 const POLICY_PATH: &str = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies";
 
@@ -34,6 +35,10 @@ pub struct Policies {
     pub label_ms: [f64; 2],
     /// Peak resident memory of weave-kube and of weaved, in MB
     pub memory_mb: [f64; 2],
+    /// Bytes from the API server to a node, relative to 1,000 pods as plain JSON: while they are created without a
+    /// policy, and for the first policy
+    #[serde(default)]
+    pub reads: Option<[f64; 2]>,
 }
 
 /// The socket of `kubectl proxy`, which takes requests faster than kubectl makes them
@@ -83,24 +88,15 @@ impl Api {
 }
 
 pub(crate) fn measure(lab: &mut Lab) -> Result<Policies> {
-    let cluster = Cluster::start(lab, 2, 0, Proxy::Iptables)?;
-    cluster.sh("kubectl apply --filename $PACKAGING/weave-net.yaml")?;
-    cluster.wait_for_network()?;
+    let reads = reads(&mut Lab::new()?)?;
+    let (cluster, api) = start(lab, 2)?;
     let real = |name, node: usize| {
         let mut pod = sleeper(name, &cluster.nodes[node]);
         pod["metadata"]["labels"] = json!({"real": "yes", "tier": "front"});
         pod
     };
-    let paper = json!({"name": "paper", "labels": {"kubernetes.io/os": "windows"}});
-    cluster.apply_all(&[
-        real("client", 0),
-        real("server", 1),
-        json!({"apiVersion": "v1", "kind": "Node", "metadata": paper}),
-    ])?;
+    cluster.apply_all(&[real("client", 0), real("server", 1)])?;
     let (client, server) = (cluster.pod("client")?, cluster.pod("server")?);
-    let api = Api(cluster.control.files().join("proxy.sock"));
-    cluster.sh("kubectl proxy --unix-socket proxy.sock >/dev/null 2>&1 &")?;
-    cluster.wait("test -S proxy.sock")?;
 
     let without = costs(&client, &server)?;
     api.add_pods(0..PODS[0])?;
@@ -131,11 +127,47 @@ pub(crate) fn measure(lab: &mut Lab) -> Result<Policies> {
             connection: with.connection / without.connection,
         },
         label_ms: [few, many],
+        reads: Some(reads),
         memory_mb: [
             watching[0].max(peak("weave-kube")?),
             watching[1].max(peak("weaved")?),
         ],
     })
+}
+
+/// Starts a cluster with the network, and with a Node for the pods that are only objects
+fn start(lab: &mut Lab, nodes: usize) -> Result<(Cluster, Api)> {
+    let cluster = Cluster::start(lab, nodes, 0, Proxy::Iptables)?;
+    cluster.sh("kubectl apply --filename $PACKAGING/weave-net.yaml")?;
+    cluster.wait_for_network()?;
+    let paper = json!({"name": "paper", "labels": {"kubernetes.io/os": "windows"}});
+    cluster.apply_all(&[json!({"apiVersion": "v1", "kind": "Node", "metadata": paper})])?;
+    cluster.sh("kubectl proxy --unix-socket proxy.sock >/dev/null 2>&1 &")?;
+    cluster.wait("test -S proxy.sock")?;
+    let api = Api(cluster.control.files().join("proxy.sock"));
+    Ok((cluster, api))
+}
+
+/// Returns [`Policies::reads`], by the counter of the node's link
+fn reads(lab: &mut Lab) -> Result<[f64; 2]> {
+    let (cluster, api) = start(lab, 1)?;
+    let node = &cluster.nodes[0];
+    let counter = format!("cat /sys/class/net/{}/statistics/rx_bytes", node.legs()[0].device);
+    let received = || anyhow::Ok(node.sh(&counter)?.trim().parse::<f64>()?);
+    let at_first = received()?;
+    api.add_pods(0..LISTED_PODS)?;
+    let with_pods = received()?;
+    api.send("POST", POLICY_PATH, &policy(0))?;
+    // weaved gets the policy only with all pods.
+    wait_until("weaved has the policy", PATIENCE, || {
+        Ok(node.sh("weavectl policy list")?.contains("default"))
+    })?;
+    let with_policy = received()?;
+    let plain: f64 = cluster
+        .sh("kubectl get --raw /api/v1/pods | wc -c")?
+        .trim()
+        .parse()?;
+    Ok([(with_pods - at_first) / plain, (with_policy - with_pods) / plain])
 }
 
 /// Returns the times relative to those on loopback
@@ -200,6 +232,16 @@ impl Policies {
             ),
         ] {
             table.row([label.to_owned(), value, target.to_owned()]);
+        }
+        let labels = [
+            (
+                "bytes to a node while 1,000 pods start without a policy, relative to their JSON",
+                "–",
+            ),
+            ("the same for the first policy", "≤ 0.2"),
+        ];
+        for ((label, target), share) in labels.into_iter().zip(self.reads.into_iter().flatten()) {
+            table.row([label.to_owned(), format!("{share:.3}"), target.to_owned()]);
         }
         table
     }
