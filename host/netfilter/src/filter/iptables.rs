@@ -355,7 +355,9 @@ fn lines(rule: &Rule, ports: Ports, family: Family) -> Vec<String> {
             let tcp = ports.tcp(rule.traffic).into_iter().map(|port| ("tcp", port));
             tcp.chain([("udp", control), ("udp", vxlan)])
                 .map(|(protocol, port)| {
-                    format!("{matches}-p {protocol} -m {protocol} --dport {port} {verdict}")
+                    let only_opening = protocol == "tcp" && rule.traffic == Traffic::Ports;
+                    let flags = if only_opening { "--tcp-flags ACK NONE " } else { "" };
+                    format!("{matches}-p {protocol} -m {protocol} --dport {port} {flags}{verdict}")
                 })
                 .collect()
         }
@@ -395,7 +397,7 @@ mod tests {
             "-i weave -p tcp -m tcp --dport 6783 -j DROP",
             "-i docker0 -p udp -m udp --dport 6784 -j DROP",
             "-i docker0 -p tcp -m tcp --dport 6782 -j DROP",
-            "-i docker0 ! -o docker0 -p tcp -m tcp --dport 6783 -j DROP",
+            "-i docker0 ! -o docker0 -p tcp -m tcp --dport 6783 --tcp-flags ACK NONE -j DROP",
             "-i docker0 -p udp -m udp --dport 53 -j ACCEPT",
             "-i weave -p tcp -m tcp --dport 53 -j ACCEPT",
             "-i weave -o weave -j ACCEPT",

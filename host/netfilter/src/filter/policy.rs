@@ -63,7 +63,8 @@ pub(super) enum Device {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Traffic {
     All,
-    /// Traffic to the ports that weaved uses on every host
+    /// Datagrams and new TCP connections to the ports that weaved uses on every host. Other segments are replies to
+    /// a client with such a port, which masquerading picks at random.
     Ports,
     /// Traffic to all ports of weaved on this host
     HostPorts,

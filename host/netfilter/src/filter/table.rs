@@ -18,6 +18,8 @@ const PORTS_CHAIN: &str = "ports";
 const SAME_DEVICE: &str = "same-device";
 /// The flag RST of TCP
 const RESET: u8 = 0x04;
+/// The flag ACK, which only the first segment of a client lacks
+const ACK: u8 = 0x10;
 
 /// Returns the table
 pub(super) fn of(
@@ -135,9 +137,10 @@ fn traffic(traffic: Traffic, ports: Ports) -> Vec<Rule> {
         ]],
         Traffic::Dns => vec![vec![to_port(Tcp, DOMAIN_PORT)], vec![to_port(Udp, DOMAIN_PORT)]],
         Traffic::Ports | Traffic::HostPorts => {
-            let tcp = ports.tcp(traffic).into_iter().map(|port| to_port(Tcp, port));
-            let udp = [ports.control, ports.vxlan].map(|port| to_port(Udp, port));
-            tcp.chain(udp).map(|test| vec![test]).collect()
+            let opens = (traffic == Traffic::Ports).then(|| TCP_FLAGS.has_no_bit_of(&ACK));
+            let to_tcp = |port| [to_port(Tcp, port)].into_iter().chain(opens.clone()).collect();
+            let udp = [ports.control, ports.vxlan].map(|port| vec![to_port(Udp, port)]);
+            ports.tcp(traffic).into_iter().map(to_tcp).chain(udp).collect()
         }
     }
 }

@@ -79,7 +79,7 @@ fn writes_each_rule_in_its_order() {
             "192.168.7.0/24",
             "hook forward priority filter - 10",
             r#"iifname "weave" oifname "weave" accept"#,
-            "tcp dport 6783 iifname @container-devices iifname . oifname != @same-device drop",
+            "tcp dport 6783 tcp flags ! ack iifname @container-devices iifname . oifname != @same-device drop",
             r#"iifname != "weave" oifname "weave" ct state established,related accept"#,
             r#"iifname != "weave" oifname "weave" ip saddr @allowed4 accept"#,
             r#"oifname "weave" iifname @bridges drop"#,
