@@ -1,4 +1,4 @@
-//! What a new pod owes the weaved of an older one: it changes nothing that all nodes share, and keeps the peers.
+//! Conditions of a handover: the new pod changes nothing that all nodes share, and keeps the peers.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What the agent itself has to tell the operator, beside the problems of weaved.
+//! Messages of the agent itself for the operator, beside the problems of weaved.
 
 use std::collections::BTreeMap;
 

@@ -21,7 +21,7 @@ use crate::survey::Survey;
 /// Beginning of the name of a cluster's network
 const PREFIX: &str = "k8s-";
 
-/// What weaved starts with
+/// The settings with which weaved starts
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Plan {
     pub(crate) network: NetworkName,

@@ -14,7 +14,7 @@ use crate::survey::Survey;
 /// Prefix length of a pod range of which only the parts of Nodes are known; the defaults of k3s and flannel have it
 const USUAL_PREFIX: u8 = 16;
 
-/// What a range for pods has to fit
+/// The ranges that a range for pods has to fit
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Surroundings {
     /// The range that the cluster has for pods

@@ -54,7 +54,7 @@ const STATUS_GRACE: Duration = Duration::from_secs(300);
 /// The one variable with the prefix of weaved that is not for weaved
 pub(crate) const EXPOSE_IP: &str = "WEAVE_EXPOSE_IP";
 
-/// What the variables say of a password
+/// The password, as far as the variables tell
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Password {
     Given,

@@ -1,4 +1,4 @@
-//! What the API server tells of the cluster beside its Nodes: its identity, its ranges, and this installation.
+//! Facts about the cluster beside its Nodes: its identity, its ranges, and this installation.
 
 use std::convert::Infallible;
 use std::sync::Arc;

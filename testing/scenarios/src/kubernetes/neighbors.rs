@@ -29,7 +29,7 @@ const MESH: &str = r#"printf '%s\n' '#!/bin/sh' 'echo "$CNI_COMMAND $CNI_ARGS" >
     'exec /opt/cni/bin/bandwidth' >/opt/cni/bin/mesh
 chmod +x /opt/cni/bin/mesh"#;
 
-/// What CRI-O sends at its start when Multus is its default network
+/// The call of CRI-O at its start, when Multus is its default network
 const COLLECT_ALL: &str = r#"echo '{"cniVersion": "1.1.0", "name": "weave", "cni.dev/valid-attachments": null}' \
     | CNI_COMMAND=GC CNI_PATH=/opt/cni/bin /opt/cni/bin/weave-cni"#;
 
