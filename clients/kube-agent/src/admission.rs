@@ -68,7 +68,7 @@ async fn attempt(agent: &Agent, api: &kube::Client, may_resume: bool) -> Result<
         );
     }
     let state = State::read(&settings.state_dir);
-    let known = agent.survey.borrow().clone().zip(agent.nodes.borrow().clone());
+    let known = agent.known_cluster();
     let plan = match &known {
         Some((survey, nodes)) => {
             let wanted = settings.range.map_or(survey.registry.range, fixed);

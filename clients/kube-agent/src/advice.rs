@@ -39,7 +39,7 @@ pub(crate) async fn run(agent: &Agent) -> Infallible {
 
 /// Returns false if weaved or the API server has not answered
 async fn compare(agent: &Agent) -> Result<bool> {
-    let known = agent.survey.borrow().clone().zip(agent.nodes.borrow().clone());
+    let known = agent.known_cluster();
     let is_running = matches!(*agent.run.borrow(), Run::Running { .. });
     let Some((survey, nodes)) = known.filter(|_known| is_running) else {
         return Ok(false);

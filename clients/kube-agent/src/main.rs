@@ -98,6 +98,13 @@ struct Agent {
 }
 
 impl Agent {
+    /// Returns none until the API server has told both
+    fn known_cluster(&self) -> Option<(Arc<Survey>, Arc<Nodes>)> {
+        let survey = self.survey.borrow().clone()?;
+        let nodes = self.nodes.borrow().clone()?;
+        Some((survey, nodes))
+    }
+
     /// Returns the pause before the next attempt at the API server
     fn spread_pause(&self) -> Duration {
         api_server::spread_pause(self.nodes.borrow().as_ref().map_or(0, |nodes| nodes.0.len()))

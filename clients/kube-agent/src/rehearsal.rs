@@ -1,12 +1,11 @@
 //! The proof that a pod can start: the plugin of this image attaches an empty network namespace, and removes it.
 
-use std::fs::File;
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::path::Path;
 use std::process::Stdio;
 
-use anyhow::{Context as _, Result, anyhow, bail};
-use nix::sched::{CloneFlags, unshare};
+use anyhow::{Context as _, Result, bail};
+use link::Netns;
 use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
@@ -15,20 +14,21 @@ use tokio::process::Command;
 const CONTAINER: &str = "weave-kube-rehearsal";
 
 pub(crate) async fn run(socket: &Path) -> Result<()> {
-    let namespace = empty_namespace().context("cannot create a network namespace")?;
+    let namespace = empty_namespace()
+        .await
+        .context("cannot create a network namespace")?;
     // weaved runs in this container, and so sees the same /proc.
-    let path = format!("/proc/{}/fd/{}", std::process::id(), namespace.as_raw_fd());
+    let path = format!(
+        "/proc/{}/fd/{}",
+        std::process::id(),
+        namespace.as_fd().as_raw_fd()
+    );
     let added = call("ADD", &path, socket).await;
     added.and(call("DEL", &path, socket).await)
 }
 
-fn empty_namespace() -> Result<File> {
-    let create = || -> Result<File> {
-        unshare(CloneFlags::CLONE_NEWNET)?;
-        Ok(File::open("/proc/thread-self/ns/net")?)
-    };
-    let created = std::thread::spawn(create).join();
-    created.map_err(|_panic| anyhow!("its thread has panicked"))?
+async fn empty_namespace() -> Result<Netns> {
+    Ok(Netns::current()?.run(Netns::create).await??)
 }
 
 async fn call(command: &str, namespace: &str, socket: &Path) -> Result<()> {

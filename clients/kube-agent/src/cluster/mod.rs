@@ -55,10 +55,12 @@ pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Infallible {
         events,
         done: Done::default(),
     };
-    let (mut refreshed, mut last_failure) = (Instant::now(), None);
+    let mut refreshed = Instant::now();
+    let mut last_failure = None;
     loop {
         if refreshed.elapsed() > REFRESH {
-            (refreshed, cluster.done) = (Instant::now(), Done::default());
+            refreshed = Instant::now();
+            cluster.done = Done::default();
             cluster.events.repeat_all();
         }
         let round = tokio::time::timeout(TIMEOUT, cluster.round()).await;
