@@ -71,24 +71,6 @@ impl Donations {
         self.refused.clear();
     }
 
-    /// Donates addresses that containers elsewhere use, and answers the requests of other owners
-    ///
-    /// Requests that only the addresses of `inherited` can serve wait for them; this peer inherits from these owners.
-    pub(crate) fn step(
-        &mut self,
-        cluster: &mut Cluster,
-        allocation: &Allocation,
-        inherited: &[Owner],
-        now: Instant,
-    ) {
-        self.forget_withdrawn(cluster);
-        if cluster.has_left() || !cluster.may_write(now) {
-            return;
-        }
-        self.donate_used(cluster, allocation);
-        self.answer_requests(cluster, allocation, inherited, now);
-    }
-
     /// Forgets answers to requests that no longer stand
     fn forget_withdrawn(&mut self, cluster: &Cluster) {
         let stands = |owner: Owner, number: u64| {
@@ -100,7 +82,11 @@ impl Donations {
             .retain(|refused| stands(refused.requester, refused.number));
     }
 
-    fn donate_used(&mut self, cluster: &mut Cluster, allocation: &Allocation) {
+    /// Donates addresses that containers elsewhere use
+    pub(crate) fn donate_used(&mut self, cluster: &mut Cluster, allocation: &Allocation, now: Instant) {
+        if !may_donate(cluster, now) {
+            return;
+        }
         let mut donations: Vec<(Span, Register, Owner)> = Vec::new();
         for (address, user) in self.next_uses(cluster) {
             let Some(register) = cluster.own(address).filter(|_| !allocation.is_held(address)) else {
@@ -141,13 +127,20 @@ impl Donations {
         uses
     }
 
-    fn answer_requests(
+    /// Answers the requests of other owners
+    ///
+    /// Requests that only the addresses of `inherited` can serve wait for them; this peer inherits from these owners.
+    pub(crate) fn answer_requests(
         &mut self,
         cluster: &mut Cluster,
         allocation: &Allocation,
         inherited: &[Owner],
         now: Instant,
     ) {
+        self.forget_withdrawn(cluster);
+        if !may_donate(cluster, now) {
+            return;
+        }
         let others = cluster
             .records()
             .notable()
@@ -253,6 +246,10 @@ impl Scattered {
     }
 }
 
+fn may_donate(cluster: &Cluster, now: Instant) -> bool {
+    !cluster.has_left() && cluster.may_write(now)
+}
+
 fn may_receive(cluster: &Cluster, owner: Owner) -> bool {
     owner != cluster.me() && cluster.reaches(owner) && !cluster.is_dead(owner)
 }
@@ -329,7 +326,7 @@ mod tests {
         };
         test.receive(1, |record| record.requests = vec![request]);
         let mut donations = Donations::default();
-        donations.step(&mut test.cluster, allocation, &[], test.now);
+        donations.answer_requests(&mut test.cluster, allocation, &[], test.now);
         (test, donations)
     }
 
@@ -346,7 +343,7 @@ mod tests {
         let (mut test, _) = answer(ALL, false, &allocation);
         let own = Record::new(owner(0), owner(0).incarnation, true, identity(0).key());
         let mut donations = Donations::restored(&own, &test.cluster);
-        donations.step(&mut test.cluster, &allocation, &[], test.now);
+        donations.answer_requests(&mut test.cluster, &allocation, &[], test.now);
         assert_eq!(test.cluster.space().addresses_of(owner(1)), 8);
 
         let again = TransferRequest {
@@ -356,7 +353,7 @@ mod tests {
             exact: false,
         };
         test.receive(1, |record| record.requests = vec![again]);
-        donations.step(&mut test.cluster, &allocation, &[], test.now);
+        donations.answer_requests(&mut test.cluster, &allocation, &[], test.now);
         assert_eq!(test.cluster.space().addresses_of(owner(1)), 16);
     }
 
@@ -386,7 +383,7 @@ mod tests {
         let mut test = TestCluster::seeded(0..1);
         test.reach(0..2);
         test.receive(1, |record| record.uses = vec![ALL.first + 7]);
-        Donations::default().step(&mut test.cluster, &Allocation::default(), &[], test.now);
+        Donations::default().donate_used(&mut test.cluster, &Allocation::default(), test.now);
         assert_eq!(test.cluster.space().get(ALL.first + 7).unwrap().owner, owner(1));
     }
 }

@@ -75,6 +75,10 @@ impl Election {
         if let Some(decision) = decided(cluster, slot, &electorate) {
             let announce = decision.ballot.proposer == cluster.me();
             cluster.adopt(decision, announce, now);
+            // A removed voter begins anew without its vote, which the proposer may still lack.
+            if cluster.removed().contains(cluster.me()) {
+                cluster.outbox().announce_ledger();
+            }
             return;
         }
         if !electorate.contains(cluster.me()) {

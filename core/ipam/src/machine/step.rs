@@ -60,13 +60,13 @@ impl Ipam {
         self.inheritance.step(&mut self.cluster, now);
         self.allocation.yield_dormant(&mut self.cluster, now);
         self.allocation.review_subnets(self.cluster.range());
-        self.donations.step(
-            &mut self.cluster,
-            &self.allocation,
-            self.inheritance.owners(),
-            now,
-        );
+        self.donations
+            .donate_used(&mut self.cluster, &self.allocation, now);
+        // Own requests come first. Two hosts that wait for the last address would otherwise pass it back and forth.
         self.allocation.step(&mut self.cluster, now);
+        let inherited = self.inheritance.owners();
+        self.donations
+            .answer_requests(&mut self.cluster, &self.allocation, inherited, now);
     }
 
     /// Tells the machines of a new configuration

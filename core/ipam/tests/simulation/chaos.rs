@@ -57,7 +57,7 @@ fn clean_stops_cause_no_duplicate_and_no_loss() {
 
 #[test]
 fn avoiding_subnets_causes_no_duplicate_and_no_loss() {
-    for_each_seed(SEEDS / 5, &[], |seed| {
+    for_each_seed(SEEDS / 5, &[491, 1425, 3762, 7384], |seed| {
         let mut history = History::new(seed);
         history.shares_subnets = true;
         history.live();
