@@ -19,11 +19,12 @@ use policy::{Allow, Direction, Guard, Plan};
 use super::allowing::{View, add_members, allowing, shape};
 use super::denials::{UNSEEN, report};
 use super::parts::{Parts, SharedParts};
+use super::services::{self, Service};
 use crate::tables::rule::{
     ACCEPT, DROP, End, Field, Ip, OUTPUT_DEVICE, RETURN, Rule, State, Statement, TCP_FLAGS, count, goto,
     has_state, is_not_translated, is_reply, jump,
 };
-use crate::tables::{Chain, ChainKind, Counter, Hook, Set, Table};
+use crate::tables::{Chain, Counter, Hook, Set, Table};
 
 /// Priority in `postrouting` before source NAT, and in `input` after IPVS; no chain of others should have these, or
 /// the ones of the copy
@@ -57,36 +58,42 @@ pub(super) fn table(plan: &Plan, device: &IfName, denied: &Counter, parts: &mut 
         ..isolating(&BTreeSet::new())
     };
     table.chains.insert("deny".to_owned(), deny(plan, denied));
-    let mut entry = |direction| {
-        let [tracked, other] = VIEWS.map(|view| {
-            let map = map_name(direction, view);
-            table.sets.insert(map.clone(), Set::jumps(Ip::V4, [].into_iter()));
-            view.own(direction).selects_chain(&map)
-        });
-        [vec![tracked], vec![is_untracked(), other]]
-    };
-    let (egress, ingress) = (entry(Direction::Egress), entry(Direction::Ingress));
     table.chains.insert(UNSEEN.to_owned(), unseen(plan, device));
-    let midstream = || [vec![is_new(), TCP_FLAGS.has_no_bit_of(&SYN), jump("midstream")]];
-    let of_isolated =
-        [Ip::V4.source(), Ip::V4.destination()].map(|end| vec![end.is_in("isolated"), goto(UNSEEN)]);
+    let ends = [Ip::V4.source(), Ip::V4.destination()];
+    let of_isolated = ends.map(|end| vec![end.is_in("isolated"), goto(UNSEEN)]);
     table
         .chains
         .insert("midstream".to_owned(), Chain::regular(of_isolated.into()));
-    let input = [unconcerned(bounds, [Ip::V4.source()])]
-        .into_iter()
-        .chain(midstream())
-        .chain(egress.clone());
-    let postrouting = [unconcerned(bounds, [Ip::V4.source(), Ip::V4.destination()])].into_iter();
-    let postrouting = postrouting.chain(midstream()).chain(egress).chain(ingress);
+    let input = entry(&mut table, "input", &[Direction::Egress]);
+    let postrouting = entry(
+        &mut table,
+        "postrouting",
+        &[Direction::Egress, Direction::Ingress],
+    );
+    let arriving = unconcerned(bounds, [Ip::V4.source()]);
+    let leaving = unconcerned(bounds, ends);
     table
-        .with_chain(ChainKind::Filter, Hook::Input, AFTER_IPVS, Vec::from_iter(input))
-        .with_chain(
-            ChainKind::Filter,
-            Hook::Postrouting,
-            BEFORE_SNAT,
-            Vec::from_iter(postrouting),
-        )
+        .with_paired_chain(Hook::Input, AFTER_IPVS, vec![arriving], input)
+        .with_paired_chain(Hook::Postrouting, BEFORE_SNAT, vec![leaving], postrouting)
+}
+
+/// Returns the rules of a hook that lead to those of the containers, and adds its maps and chains
+fn entry(table: &mut Table, hook: &str, directions: &[Direction]) -> Vec<Rule> {
+    let [tracked, untracked] = VIEWS.map(|view| {
+        let lookup = |&direction: &Direction| {
+            let map = map_name(direction, view);
+            table.sets.insert(map.clone(), Set::jumps(Ip::V4, [].into_iter()));
+            vec![view.own(direction).selects_chain(&map)]
+        };
+        Vec::from_iter(directions.iter().map(lookup))
+    });
+    let by_headers = format!("{hook}-by-headers");
+    let first = vec![
+        vec![is_untracked(), goto(&by_headers)],
+        vec![is_new(), TCP_FLAGS.has_no_bit_of(&SYN), jump("midstream")],
+    ];
+    table.chains.insert(by_headers, Chain::regular(untracked));
+    [first, tracked].concat()
 }
 
 /// Returns a rule that spares the packets of tunnels all lookups: they are untracked, and have other addresses
@@ -96,9 +103,9 @@ fn unconcerned(bounds: [Ipv4Addr; 2], ends: impl IntoIterator<Item = Field<IpAdd
     let [first, last] = bounds.map(Ipv4Addr::to_bits);
     let common_bits = (first ^ last).leading_zeros() as u8;
     let covering = Ipv4Network::new(Ipv4Addr::from_bits(first), common_bits).expect("an address has 32 bits");
-    let mut rule = vec![has_state(&[State::Untracked])];
-    rule.extend(ends.into_iter().map(|end| end.is_outside(covering.into())));
-    rule.push(ACCEPT);
+    // The addresses come first, because the kernel tests them without a call of a function.
+    let mut rule = Vec::from_iter(ends.into_iter().map(|end| end.is_outside(covering.into())));
+    rule.extend([has_state(&[State::Untracked]), ACCEPT]);
     rule
 }
 
@@ -156,8 +163,7 @@ fn part(address: Ipv4Addr, guard: &Guard, parts: &mut SharedParts) -> Table {
             // It is named after its rules, so that containers share it, and other chains can change without it.
             let shared = format!("rules-{}", shape(allows, (direction, view)));
             parts.add(&mut table, &shared, |part| {
-                let chain = Chain::regular(rules(part, allows, direction, view));
-                part.chains.insert(shared.clone(), chain);
+                add_rules(part, &shared, allows, (direction, view));
             });
             // A saved ruleset does not load if an element of a map has got another verdict since.
             let map = map_name(direction, view);
@@ -171,7 +177,29 @@ fn part(address: Ipv4Addr, guard: &Guard, parts: &mut SharedParts) -> Table {
     table
 }
 
-fn rules(table: &mut Table, allows: &[Allow], direction: Direction, view: View) -> Vec<Rule> {
+/// Adds a chain with this name; the rules of a [`Service`] get one of their own, so that their ports are tested once
+fn add_rules(table: &mut Table, name: &str, allows: &[Allow], usage: (Direction, View)) {
+    let (services, others) = services::split(allows);
+    let last_rules = Chain::regular(last_rules(table, &others, usage));
+    if services.is_empty() {
+        table.chains.insert(name.to_owned(), last_rules);
+        return;
+    }
+    let last = format!("{name}-last");
+    let mut first_rules = Vec::new();
+    for (number, Service { ports, peers }) in services.into_iter().enumerate() {
+        let own = format!("{name}-{number}");
+        first_rules.extend(allowing(table, &[ports], usage, &[goto(&own)]));
+        let mut rules = allowing(table, &[peers], usage, &[RETURN]);
+        rules.push(vec![goto(&last)]);
+        table.chains.insert(own, Chain::regular(rules));
+    }
+    first_rules.push(vec![goto(&last)]);
+    table.chains.insert(name.to_owned(), Chain::regular(first_rules));
+    table.chains.insert(last, last_rules);
+}
+
+fn last_rules(table: &mut Table, allows: &[Allow], (direction, view): (Direction, View)) -> Vec<Rule> {
     let mut rules = allowing(table, allows, (direction, view), &[RETURN]);
     // A container reaches itself through a Service, and its host reaches it for health checks.
     rules.push(vec![

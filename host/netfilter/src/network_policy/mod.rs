@@ -10,6 +10,7 @@ mod denials;
 pub mod outside;
 mod parts;
 mod ports;
+mod services;
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -16,7 +16,7 @@ use crate::tables::rule::{
     ACCEPT, ARP_SENDER_ADDRESS, ARP_SENDER_MAC, DESTINATION_MAC, DROP, ETHER_TYPE, Field, INPUT_DEVICE, Ip,
     OUTPUT_DEVICE, Rule, SOURCE_MAC, Statement, count, goto,
 };
-use crate::tables::{Chain, ChainKind, Counter, Hook, Set, Table};
+use crate::tables::{Chain, Counter, Hook, Set, Table};
 
 /// The bit of a MAC address that makes it one of broadcast or multicast
 const GROUP_BIT: Mac = Mac::new([1, 0, 0, 0, 0, 0]);
@@ -82,27 +82,22 @@ pub(super) fn table(rulebook: &Rulebook, closes: bool, forged: &Counter, parts: 
     // An interface that is being attached has no guard yet.
     let rules = |device: Field<IfName>, map| {
         let is_unknown = device.starts_with(link::HOST_END_PREFIX);
-        [vec![device.selects_chain(map)], vec![is_unknown, goto(FLOODED)]]
+        vec![vec![device.selects_chain(map)], vec![is_unknown, goto(FLOODED)]]
     };
     table
-        .with_chain(
-            ChainKind::Filter,
+        .with_paired_chain(
             Hook::Prerouting,
             PRIORITY,
             rules(INPUT_DEVICE, "from"),
+            Vec::new(),
         )
         // Frames to 01:80:c2:00:00:0x pass only this hook, and the bridge learns their source.
-        .with_chain(
-            ChainKind::Filter,
-            Hook::Input,
-            PRIORITY,
-            rules(INPUT_DEVICE, "from"),
-        )
-        .with_chain(
-            ChainKind::Filter,
+        .with_paired_chain(Hook::Input, PRIORITY, rules(INPUT_DEVICE, "from"), Vec::new())
+        .with_paired_chain(
             Hook::Postrouting,
             PRIORITY,
             rules(OUTPUT_DEVICE, "to"),
+            Vec::new(),
         )
 }
 

@@ -41,6 +41,8 @@ pub(super) struct Base {
     pub(super) kind: ChainKind,
     pub(super) hook: Hook,
     pub(super) priority: i32,
+    /// Number of first rules that both tables of a pair run, because they cost less than the mark that spares one
+    pub(super) cheap_rules: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -157,13 +159,40 @@ impl Table {
         self.chains.insert(format!("{hook:?}").to_lowercase(), chain);
         self
     }
+
+    /// Adds a filter to a table that has a copy; a packet passes the `cheap` rules in both, and the others in one
+    pub(crate) fn with_paired_chain(
+        mut self,
+        hook: Hook,
+        priority: i32,
+        cheap: Vec<Rule>,
+        costly: Vec<Rule>,
+    ) -> Self {
+        let base = Base {
+            kind: ChainKind::Filter,
+            hook,
+            priority,
+            cheap_rules: cheap.len(),
+        };
+        let chain = Chain {
+            base: Some(base),
+            rules: Arc::new([cheap, costly].concat()),
+        };
+        self.chains.insert(format!("{hook:?}").to_lowercase(), chain);
+        self
+    }
 }
 
 impl Chain {
     /// Returns a chain on a hook
     pub(crate) fn base(kind: ChainKind, hook: Hook, priority: i32, rules: Vec<Rule>) -> Self {
         Self {
-            base: Some(Base { kind, hook, priority }),
+            base: Some(Base {
+                kind,
+                hook,
+                priority,
+                cheap_rules: 0,
+            }),
             rules: Arc::new(rules),
         }
     }

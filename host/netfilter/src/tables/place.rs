@@ -122,10 +122,10 @@ impl Role {
         }
     }
 
-    /// Returns the first rule of each base chain, by which a packet passes only one table of a pair
+    /// Returns the rule before the costly ones of a base chain, by which a packet passes them only in one table of a pair
     ///
     /// A packet that has a mark of others keeps it, and passes both.
-    pub(super) fn first_rule(self) -> Option<Rule> {
+    pub(super) fn marking_rule(self) -> Option<Rule> {
         match self {
             Self::Single => None,
             Self::Copy => Some(vec![has_mark(0), Statement::SetMark(JUDGED_MARK)]),

@@ -90,8 +90,10 @@ impl Encoder<'_> {
 
     /// Appends the rules of a chain
     pub(super) fn add_rules(&mut self, name: &str, chain: &Chain) -> Result<(), TableError> {
-        let first = chain.base.and_then(|_base| self.place.role.first_rule());
-        for rule in first.iter().chain(chain.rules.iter()) {
+        let cheap_rules = chain.base.map_or(chain.rules.len(), |base| base.cheap_rules);
+        let (cheap, costly) = chain.rules.split_at(cheap_rules);
+        let marking = self.place.role.marking_rule().filter(|_rule| !costly.is_empty());
+        for rule in cheap.iter().chain(&marking).chain(costly) {
             let expressions = rule::expressions(rule, self.place.family)?;
             let expressions = expressions.into_iter().map(ListAttribute::from).collect();
             let mut message = self.rules(name);
