@@ -193,8 +193,9 @@ pub(super) fn forward_clauses(host: &HostState<'_>, bridged: bool) -> Vec<Clause
         true => Verdict::Accept,
         false => Verdict::Drop,
     };
+    let bridges = || Each::Ingress("bridges", side.bridges.iter().cloned().collect());
     let from_bridges = Clause(
-        Each::Ingress("bridges", side.bridges.iter().cloned().collect()),
+        bridges(),
         Rule::between(
             Device::Any,
             is.clone(),
@@ -206,6 +207,12 @@ pub(super) fn forward_clauses(host: &HostState<'_>, bridged: bool) -> Vec<Clause
     if bridged {
         // First, because these are most packets, and each evaluated rule delays them.
         clauses.push(Clause(Each::Once, between_containers(host)));
+    }
+    if host.exposed.is_some() {
+        // Masquerading gives a client any port. Only conntrack tells a datagram to it from one to another weaved.
+        let from_network = Rule::between(is.clone(), not.clone(), Traffic::Replies, Verdict::Accept);
+        let from_others = Rule::between(Device::Any, not.clone(), Traffic::Replies, Verdict::Pass);
+        clauses.extend([Clause(Each::Once, from_network), Clause(bridges(), from_others)]);
     }
     let leaving = Each::Leaving(CONTAINER_DEVICES, side.devices().cloned().collect());
     clauses.push(Clause(leaving, Rule::new(Traffic::Ports, Verdict::Drop)));

@@ -1,6 +1,7 @@
 //! Containers cannot reach weaved's ports: tested with only the packet filter, and with only weaved's own check.
 
 mod probe;
+mod replies;
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
@@ -45,7 +46,7 @@ const BRIDGE: &str = "web0";
 const BRIDGE_ADDRESS: Ipv4Addr = Ipv4Addr::new(172, 17, 0, 1);
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let [near, far] = lab.hosts_on_segment(["host1", "host2"])?;
+    let [near, far, outside] = lab.hosts_on_segment(["host1", "host2", "outside"])?;
     for host in [&near, &far] {
         host.namespace().sysctl("ipv4/ip_forward", "1")?;
     }
@@ -60,6 +61,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     place.by_the_filter()?;
     place.as_their_host()?;
     place.filter_comes_back()?;
+    replies::reach_that_port(&place, &outside)?;
     place.by_weaved_alone(lab)?;
     Ok(())
 }
