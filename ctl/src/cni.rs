@@ -94,10 +94,9 @@ fn install(places: &Places, copy: bool, fields: &[(String, Value)], socket: &Pat
     // Last, because a runtime takes it to mean that the network is ready.
     if !places.no_conf {
         let mut fields: Map<String, Value> = fields.iter().cloned().collect();
-        fields.insert(
-            "socket".to_owned(),
-            json!(socket.map(|socket| socket.to_string_lossy())),
-        );
+        fields
+            .entry("socket")
+            .or_insert(json!(socket.map(|socket| socket.to_string_lossy())));
         configure(places, &fields, copy)?;
     }
     if find_program("podman")?.is_some() {

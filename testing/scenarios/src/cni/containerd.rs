@@ -27,6 +27,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     host1.sh(&format!(
         "{PRIVATE}; ln -s {REFERENCE}/portmap {REFERENCE}/bandwidth /opt/cni/bin/"
     ))?;
+    host1.ctl(&["cni", "install", r#"--set=socket="/run/other.sock""#])?;
+    host1.sh("grep /run/other.sock /etc/cni/net.d/10-weave.conflist")?;
     for _again in 0..2 {
         host1.ctl(&["cni", "install"])?;
     }
