@@ -244,7 +244,7 @@ pub(super) fn missing_hosts(status: &Status, directory: &Directory) -> Option<St
         }
         None => {
             "start weaved on the others, or see weavectl status connections; if they are gone for good, run \
-                 'weavectl restart --ipalloc-init consensus=1' on one host"
+                 'weavectl restart --ipalloc-init consensus=1' on one host, or on Kubernetes delete their Nodes"
                 .to_owned()
         }
     };

@@ -1,4 +1,4 @@
-//! Nodes that never run weaved, and one that gets another address.
+//! Nodes that never run weaved, one that gets another address, and one that gets a range of IPv6.
 
 use std::net::Ipv4Addr;
 
@@ -34,7 +34,11 @@ fn act(lab: &mut Lab) -> Result<()> {
         paper_node("unselected", &json!({})),
     ])?;
     cluster.sh(INSTALL)?;
-    wait_for_event(&cluster, "WeaveProblem", "weaved allocates no addresses")?;
+    wait_for_event(
+        &cluster,
+        "WeaveProblem",
+        "allocates no addresses.*delete their Nodes",
+    )?;
     cluster.sh("kubectl delete node dead")?;
     wait_for_status(&cluster.nodes[0], "ok: ")?;
     cluster.boot(&cluster.nodes[1..])?;
@@ -59,5 +63,8 @@ fn act(lab: &mut Lab) -> Result<()> {
         restarts.split_whitespace().all(|count| count == "0"),
         "pods have restarted: {restarts}"
     );
-    Ok(())
+
+    let dual_stack = json!({"spec": {"podCIDRs": ["10.32.0.0/24", "fd00::/64"], "podCIDR": "10.32.0.0/24"}});
+    cluster.sh(&format!("kubectl patch node node1 --patch '{dual_stack}'"))?;
+    wait_for_event(&cluster, "WeaveOnlyIPv4", "only IPv4 addresses")
 }
