@@ -12,8 +12,8 @@ use crate::{bpf, cache, docs, language, purity};
 /// Later versions take longer to build, and need a newer Rust than this workspace
 const CARGO_SHEAR: &str = "cargo-shear@1.7.0";
 
-/// Runs all checks
-pub(crate) fn lint() -> Result<()> {
+/// Runs all checks; `is_quick` leaves out the two that need builds of their own
+pub(crate) fn lint(is_quick: bool) -> Result<()> {
     let workspace = Workspace::find()?;
     let mut stages = Stages::default();
     stages.attempt("formatting", || {
@@ -25,7 +25,6 @@ pub(crate) fn lint() -> Result<()> {
     });
     stages.attempt("language", || language::check(&workspace));
     stages.attempt("spelling", || language::spelling(&workspace));
-    stages.attempt("unused dependencies", || unused_dependencies(&workspace));
     stages.attempt("pure crates", purity::check);
     stages.attempt("BPF objects", || bpf::check(&workspace));
     stages.attempt("clippy", || {
@@ -49,24 +48,31 @@ pub(crate) fn lint() -> Result<()> {
             "--deny=warnings",
         ]))
     });
-    stages.attempt("fuzz targets", || {
-        let mut check = cargo();
-        check.args([
-            "check",
-            "--manifest-path=testing/fuzz/Cargo.toml",
-            "--locked",
-            "--quiet",
-        ]);
-        check.arg(format!(
-            "--target-dir={}",
-            workspace.directory("fuzz-check")?.display()
-        ));
-        // Nothing is linked: libFuzzer, which takes a C++ compiler, may be missing.
-        check.env("CUSTOM_LIBFUZZER_PATH", "/libfuzzer.a");
-        run(check.env("RUSTFLAGS", "--cfg fuzzing"))
-    });
     stages.attempt("documentation for users", || docs::check(&workspace));
+    if is_quick {
+        println!("only without --quick: unused dependencies, fuzz targets");
+    } else {
+        stages.attempt("unused dependencies", || unused_dependencies(&workspace));
+        stages.attempt("fuzz targets", || fuzz_targets(&workspace));
+    }
     stages.conclude()
+}
+
+fn fuzz_targets(workspace: &Workspace) -> Result<()> {
+    let mut check = cargo();
+    check.args([
+        "check",
+        "--manifest-path=testing/fuzz/Cargo.toml",
+        "--locked",
+        "--quiet",
+    ]);
+    check.arg(format!(
+        "--target-dir={}",
+        workspace.directory("fuzz-check")?.display()
+    ));
+    // Nothing is linked: libFuzzer, which takes a C++ compiler, may be missing.
+    check.env("CUSTOM_LIBFUZZER_PATH", "/libfuzzer.a");
+    run(check.env("RUSTFLAGS", "--cfg fuzzing"))
 }
 
 /// Checks the manifests with `cargo-shear`, which cargo builds at the first run

@@ -88,7 +88,7 @@ enum Task {
         /// Run scenarios only with this back end; default: with both
         #[arg(long)]
         backend: Option<Backend>,
-        /// Also run the checks of `cargo xtask lint`, while scenarios wait
+        /// Also run `cargo xtask lint --quick` while scenarios wait; with --all, all of its checks
         #[arg(long, conflicts_with = "kernel_of")]
         lint: bool,
         /// Run the main job with the programs that `cargo install` makes of the last commit
@@ -103,7 +103,11 @@ enum Task {
     /// Fuzz decoders and state machines with the inputs of peers, users, containers and the kernel
     Fuzz(fuzz::Args),
     /// Check formatting, clippy, documentation, and the dependencies of pure crates
-    Lint,
+    Lint {
+        /// Leave out unused dependencies and the fuzz targets, whose first checks take minutes
+        #[arg(long)]
+        quick: bool,
+    },
     /// Build the documentation as a website in target/book, and that of the code in target/doc
     Docs,
     /// Install missing requirements of the demo and the tests
@@ -175,7 +179,7 @@ fn main() -> ExitCode {
         } => test::test_on(release, &scenarios, Backend::selected(backend)),
         Task::Bench(args) => bench::bench(&args),
         Task::Fuzz(args) => fuzz::fuzz(&args),
-        Task::Lint => lint::lint(),
+        Task::Lint { quick } => lint::lint(quick),
         Task::Docs => docs::docs(),
         Task::Setup => setup::setup_for_tests(&[], false),
         Task::Package { formats } => package::package(&formats),

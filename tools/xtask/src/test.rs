@@ -136,7 +136,7 @@ fn scenarios(
     let runs = Runs::create(workspace)?;
     let part = |number| match (number, linter) {
         (1, _) => runs.together(selection),
-        (_, Some(linter)) => lint_when_idle(linter),
+        (_, Some(linter)) => lint_when_idle(linter, selection.all),
         (_, None) => Ok(()),
     };
     stages.attempt("scenarios", || threads::run(2, part).into_iter().collect());
@@ -162,8 +162,10 @@ const fn named<'a>(filters: &'a [String], backends: &'a [Backend]) -> Selection<
 }
 
 /// Runs the static checks with the lowest priority, and so in the time in which scenarios wait
-fn lint_when_idle(linter: &Path) -> Result<()> {
-    run_labeled(&mut supervised(Command::new(linter).arg("lint"), 19), "lint| ")
+fn lint_when_idle(linter: &Path, all: bool) -> Result<()> {
+    let mut lint = Command::new(linter);
+    lint.arg("lint").args((!all).then_some("--quick"));
+    run_labeled(&mut supervised(&lint, 19), "lint| ")
 }
 
 /// Runs the simulation of a large network at its full size; unit tests have a smaller one
@@ -182,8 +184,9 @@ pub(crate) fn thousand_hosts(filter: &str) -> Result<()> {
 }
 
 /// Simulations of large networks that take a quarter of a minute or more; they run only with `--all`
-const LONG_SIMULATIONS: [&str; 8] = [
+const LONG_SIMULATIONS: [&str; 9] = [
     "churn::ten_thousand_nodes_come_and_go",
+    "turnover::replacing_every_host_daily_leaks_no_address",
     "scale::halves_find_each_other",
     "scale::a_connection_limit_leaves_nobody_alone",
     "scale::a_third_of_all_hosts_may_fail_at_once",
