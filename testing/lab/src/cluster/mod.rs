@@ -42,6 +42,13 @@ pub const PATIENCE: Duration = Duration::from_secs(420);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(700);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
+/// Errors of kubectl after the fixed time limits of a handshake and of a write, which a starved API server misses
+const STARVED: [&str; 3] = [
+    "TLS handshake timeout",
+    "Error from server (Timeout)",
+    "etcdserver: request timed out",
+];
+
 /// Directory of the manifest and the chart
 pub const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/kubernetes");
 
@@ -248,13 +255,13 @@ impl Cluster {
 
     /// Runs a shell script of an administrator, who has kubectl, helm, and the variable `PACKAGING`
     ///
-    /// The script runs again if a starved API server has missed kubectl's fixed limit of 10 s for a handshake.
+    /// The script runs again if the API server was too slow for a fixed time limit.
     pub fn shell(&self, script: &str) -> Result<Finished> {
         let end = Instant::now() + self.patience();
         loop {
             let finished = self.shell_once(script)?;
-            let is_starved = !finished.status.success() && finished.stderr.contains("TLS handshake timeout");
-            if !is_starved || Instant::now() >= end {
+            let is_starved = STARVED.iter().any(|error| finished.stderr.contains(error));
+            if finished.status.success() || !is_starved || Instant::now() >= end {
                 return Ok(finished);
             }
         }

@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
 use lab::namespace::Namespace;
@@ -16,8 +16,11 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The client; it ends on drop
 pub(super) struct Caller {
     alive: mpsc::Sender<()>,
-    calls: JoinHandle<Result<Vec<Result<()>>>>,
+    calls: JoinHandle<Result<Vec<Call>>>,
 }
+
+/// The duration of a call, or its error
+type Call = Result<Duration>;
 
 impl Caller {
     pub(super) fn start(namespace: &Namespace, server: SocketAddr) -> Self {
@@ -26,7 +29,8 @@ impl Caller {
         let repeat = move || {
             let mut calls = Vec::new();
             while is_alive.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                calls.push(call(server));
+                let begun = Instant::now();
+                calls.push(call(server).map(|()| begun.elapsed()));
             }
             Ok(calls)
         };
@@ -51,7 +55,12 @@ impl Caller {
             "{title}: of {} calls, {failures:?}",
             calls.len()
         );
-        println!("{title}: 0 of {} calls have failed", calls.len());
+        // A lost SYN, which the client repeats, shows as a second or more.
+        let longest = calls.iter().flatten().max().copied().unwrap_or_default();
+        println!(
+            "{title}: 0 of {} calls have failed; the longest took {longest:.0?}",
+            calls.len()
+        );
         Ok(())
     }
 }

@@ -47,7 +47,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     keeps_the_list(&cluster, node)?;
     reports_a_winning_file(&cluster, node)?;
     follows_failing_servers(&cluster, &pods)?;
-    stops_at_a_broken_plugin(&cluster)
+    stops_at_a_broken_plugin(&cluster)?;
+    leaves_the_list_alone(&cluster, node)
 }
 
 fn read_list(node: &Host) -> Result<Value> {
@@ -75,6 +76,19 @@ fn keeps_the_list(cluster: &Cluster, node: &Host) -> Result<()> {
     cluster.pod("meshed")?;
     node.sh("grep '^ADD .*K8S_POD_NAME=meshed' /run/mesh-calls")
         .map(drop)
+}
+
+fn leaves_the_list_alone(cluster: &Cluster, node: &Host) -> Result<()> {
+    let before = read_list(node)?;
+    kubectl(
+        cluster,
+        "set env daemonset/weave-net WRITE_CNI_CONFIG=false HAIRPIN_MODE=true STATUS_GRACE=7",
+    )?;
+    cluster.wait_for_network()?;
+    wait_for_old_pods(cluster)?;
+    let after = read_list(node)?;
+    ensure!(after == before, "the list has become {after:#}");
+    two_pods(cluster, ["e", "f"]).map(drop)
 }
 
 fn reports_a_winning_file(cluster: &Cluster, node: &Host) -> Result<()> {

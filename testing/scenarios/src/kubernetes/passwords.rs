@@ -67,6 +67,17 @@ fn act(lab: &mut Lab) -> Result<()> {
         &cluster,
         "patch secret weave-passwd --patch '{\"stringData\": {\"weave-passwd\": \"another one\"}}'",
     )?;
+    // The older pods see the new password too, and must not take it when they go on.
+    kubectl(
+        &cluster,
+        "annotate pods --selector name=weave-net changed=again --overwrite",
+    )?;
+    for node in &cluster.nodes {
+        let look = || node.sh("grep -q 'another one' /var/lib/kubelet/pods/*/volumes/*secret/*/weave-passwd");
+        wait_for("the pod has the changed Secret", PATIENCE, || {
+            look().map(Look::Done)
+        })?;
+    }
     kubectl(&cluster, "set env daemonset/weave-net HANDOVER_TIMEOUT=15")?;
     wait_for_event(&cluster, "WeaveUpdateStopped", "older pod of this node goes on")?;
     ensure_update_has_stopped(&cluster)?;

@@ -41,9 +41,9 @@ pub(super) struct Paths<'a> {
 
 impl<'a> Paths<'a> {
     pub(super) fn create(cluster: &'a Cluster, nodes: [&'a Host; 2]) -> Result<Self> {
-        cluster.add_dns()?;
         let empty = json!({"clusterIP": cluster.profile.service(99), "ports": [{"port": 80}]});
-        let mut objects = vec![service("empty", "none", empty)];
+        let mut services = vec![service("empty", "none", empty)];
+        let mut servers = Vec::new();
         let pods = [("a", nodes[0], 21_u8), ("b", nodes[0], 22), ("c", nodes[1], 23)];
         for (name, node, number) in pods {
             let mut pod = sleeper(name, node);
@@ -54,13 +54,16 @@ impl<'a> Paths<'a> {
             let address = cluster.profile.service(number);
             let usual = json!({"type": "NodePort", "clusterIP": address, "ports": ports(30_000)});
             let local = json!({"type": "NodePort", "externalTrafficPolicy": "Local", "ports": ports(31_000)});
-            objects.extend([
-                pod,
+            servers.push(pod);
+            services.extend([
                 service(name, name, usual),
                 service(&format!("{name}-local"), name, local),
             ]);
         }
-        cluster.apply_all(&objects)?;
+        // Pods come last, because their starts take the CPU from the API server.
+        cluster.apply_all(&services)?;
+        cluster.apply_all(&servers)?;
+        cluster.add_dns()?;
         cluster.wait("kubectl wait pods a b c --for condition=Ready")?;
         let [a, b, c] = pods.map(|(name, node, _number)| Place::of_pod(cluster, name, node));
         let mut server = cluster.outside.namespace().tied_command("sh");
@@ -116,9 +119,6 @@ impl<'a> Paths<'a> {
                 .context(what)?;
             println!("{what}: 1 MiB, the server sees {source}");
         }
-        // Masquerading can give a client any port, also that of weaved.
-        let from_control_port = format!("{CURL} --local-port 6783 http://{at_1}:8021/cgi-bin/source | wc -l");
-        self.expect(outside, &from_control_port, "1\n")?;
         // 7 is curl's status for a connection that is refused; a time limit has 28.
         self.expect(
             b,

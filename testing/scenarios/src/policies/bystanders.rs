@@ -57,6 +57,9 @@ fn act(lab: &mut Lab) -> Result<()> {
         .is_ok();
     let launch = Launch::plain().flag("--ipalloc-range=none");
     launch_mesh(&[host1, host2], &launch, usual_path())?;
+    // Long before the first policy, because the command prints only what follows its start.
+    let near_events = host1.weavectl_beside(&["events"])?;
+    let far_events = host2.weavectl_beside(&["events"])?;
     let mut stations = Vec::new();
     for (number, (name, host)) in (1..).zip(CONTAINERS) {
         let container = lab.container(name)?;
@@ -91,9 +94,6 @@ fn act(lab: &mut Lab) -> Result<()> {
             && host2.ctl(&["policy", "list"])?.is_empty(),
         "{preview}"
     );
-    let events = hosts.each_ref().map(|host| host.weavectl_beside(&["events"]));
-    let [near_events, far_events] = events;
-    let (near_events, far_events) = (near_events?, far_events?);
     let warnings = apply(host2, &[database()])?;
     let told = ["default/db selects 1 container", "this network has no password"];
     ensure!(told.iter().all(|text| warnings.contains(text)), "{warnings}");
