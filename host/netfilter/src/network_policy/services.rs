@@ -7,7 +7,7 @@ use policy::{Allow, Peers, PortRange};
 /// Number of tests for peers from which one test of their ports saves more than its chain costs
 const MANY_PEERS: usize = 3;
 
-/// Some rules as two, which a packet both has to pass
+/// The common ports of some rules, and all their peers; a packet has to match both
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Service {
     pub(super) ports: Allow,

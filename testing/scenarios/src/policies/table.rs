@@ -37,7 +37,9 @@ const CONTAINERS: [(&str, &str, usize); 6] = [
 fn policies() -> [Value; 3] {
     let block = json!({"ipBlock": {"cidr": "10.2.0.0/29", "except": ["10.2.0.0/30"]}});
     let ports = json!([{"port": 80}, {"port": 90}, {"protocol": "UDP", "port": 81, "endPort": 99}]);
-    let db = json!([{"from": [{"podSelector": app("web")}], "ports": ports},
+    // So many peers of the same ports get a chain of their own in nftables.
+    let clients = ["absent", "web", "gone"].map(|name| json!({"podSelector": app(name)}));
+    let db = json!([{"from": clients, "ports": ports},
                     {"from": [block], "ports": [{"protocol": "SCTP", "port": 81}]}]);
     let job = json!([{"to": [{"podSelector": app("db")}]},
                      {"to": [{"podSelector": app("web")}, {"podSelector": app("cache")}], "ports": [{"port": 81}, {"port": 7}]}]);
