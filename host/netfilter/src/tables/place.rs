@@ -122,7 +122,7 @@ impl Role {
         }
     }
 
-    /// Returns the rule before the costly ones of a base chain, by which a packet passes them only in one table of a pair
+    /// Returns the rule by which a packet passes the costly rules of a base chain in only one table of a pair
     ///
     /// A packet that has a mark of others keeps it, and passes both.
     pub(super) fn marking_rule(self) -> Option<Rule> {
