@@ -119,6 +119,9 @@ impl<'a> Paths<'a> {
                 .context(what)?;
             println!("{what}: 1 MiB, the server sees {source}");
         }
+        // Masquerading can give a client any port, also that of weaved.
+        let from_control_port = format!("{CURL} --local-port 6783 http://{at_1}:8021/cgi-bin/source | wc -l");
+        self.expect(outside, &from_control_port, "1\n")?;
         // 7 is curl's status for a connection that is refused; a time limit has 28.
         self.expect(
             b,
