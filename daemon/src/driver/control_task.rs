@@ -13,7 +13,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use api::{ApiError, ErrorKind, PasswordChanged};
+use api::{ApiError, ErrorKind, PasswordChanged, StoreState};
 use control::{Command, ControlPlane, Persist, QueryId, RequestId, Response};
 use dataplane::{Change, Datapath, Event, Sleeve, TrafficTimer};
 use dns::Zone;
@@ -184,6 +184,8 @@ impl Control {
                 self.plane.handle_request(id, request, now);
             }
             Input::Answered(query, answer) => self.plane.answer(query, answer, now),
+            // The request has spent its time waiting for other hosts, and has only just reached the disk.
+            Input::DiskTimeout(_) if self.store.status().state == StoreState::Ok => {}
             Input::DiskTimeout(id) => self.plane.disk_timeout(id, &self.disk_error()),
             Input::RequestTimeout(id) => self.plane.request_timeout(id, &self.disk_error(), now),
             Input::Password(change, reply) => self.change_password(change, reply, now),

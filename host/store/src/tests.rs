@@ -31,6 +31,19 @@ fn values_outlive_the_store() {
 }
 
 #[tokio::test]
+async fn preempted_thread_does_not_take_back_a_finished_write() {
+    let dir = tempdir().unwrap();
+    let store = Store::open(dir.path()).unwrap();
+    let mut progress = store.progress();
+    let written = store.put(Slot::EPOCH, &7u64);
+    let number = written.number().unwrap();
+    progress.wait_for(|it| it.durable >= number).await.unwrap();
+    store.shared.publish(Progress::default());
+    assert_eq!(progress.borrow().durable, number);
+    written.wait().await.unwrap();
+}
+
+#[tokio::test]
 async fn writes_awaited_changes_at_once_and_others_after_a_pause() {
     let dir = tempdir().unwrap();
     let store = Store::open(dir.path()).unwrap();

@@ -80,9 +80,18 @@ impl Shared {
             .unwrap_or_else(PoisonError::into_inner);
     }
 
-    fn publish(&self, progress: Progress) {
-        self.progress
-            .send_if_modified(|last| std::mem::replace(last, progress) != progress);
+    /// Publishes what is new of the progress
+    ///
+    /// A thread that was preempted after it read the journal comes late. Its older numbers must not replace newer ones,
+    /// because no later write may come to wake the tasks that wait.
+    pub(super) fn publish(&self, progress: Progress) {
+        self.progress.send_if_modified(|last| {
+            let newest = Progress {
+                durable: last.durable.max(progress.durable),
+                refused: last.refused.max(progress.refused),
+            };
+            std::mem::replace(last, newest) != newest
+        });
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
