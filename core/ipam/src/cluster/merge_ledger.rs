@@ -108,6 +108,14 @@ impl Cluster {
             self.reject(Rejection::NoQuorum);
             return false;
         }
+        // A host with a restored backup may have been its own quorum on a fork, and so never have felt cut off.
+        if verified
+            .removals()
+            .iter()
+            .any(|removal| removal.owner == self.me())
+        {
+            self.note_cut_off();
+        }
         self.adopt(verified, true, now);
         true
     }
