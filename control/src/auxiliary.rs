@@ -11,12 +11,15 @@ use rand::rngs::StdRng;
 use replica::{Keys, Malformed};
 
 use crate::config::ControlConfig;
-use crate::replicated::{ADDRESSES, HOLDERS, POLICIES, Replicated};
+use crate::networks::Registry;
+use crate::replicated::{ADDRESSES, HOLDERS, NETWORKS, POLICIES, Replicated};
 
-/// The lists of addresses outside the allocation, network policies, and the allocation of others on a host without one
+/// The lists of addresses outside the allocation, the networks of runtimes, network policies, and the allocation of
+/// others on a host without one
 #[derive(Debug)]
 pub(crate) struct Auxiliary {
     pub(crate) holders: Replicated<Holders>,
+    pub(crate) networks: Replicated<Registry>,
     pub(crate) policies: Replicated<Shared>,
     relay: Option<Replicated<Relay>>,
 }
@@ -28,8 +31,10 @@ impl Auxiliary {
         let relay = range
             .is_none()
             .then(|| Relay::new(name, config.identity.clone(), unix_ms, rng));
+        let networks = Registry::new(name, config.identity.clone(), config.epoch);
         Self {
             holders: Replicated::silent(holders, name, HOLDERS),
+            networks: Replicated::silent(networks, name, NETWORKS),
             policies: Replicated::silent(Shared::new(name, config.identity.clone()), name, POLICIES),
             relay: relay.map(|relay| Replicated::silent(relay, name, ADDRESSES)),
         }
@@ -38,12 +43,14 @@ impl Auxiliary {
     /// Returns true if one of the states uses the channel
     pub(crate) fn is_on(&self, channel: Channel) -> bool {
         self.holders.is_on(channel)
+            || self.networks.is_on(channel)
             || self.policies.is_on(channel)
             || self.relay.as_ref().is_some_and(|relay| relay.is_on(channel))
     }
 
     pub(crate) fn up(&mut self, neighbor: PeerName, now: Instant) {
         self.holders.up(neighbor, now);
+        self.networks.up(neighbor, now);
         self.policies.up(neighbor, now);
         if let Some(relay) = &mut self.relay {
             relay.up(neighbor, now);
@@ -52,6 +59,7 @@ impl Auxiliary {
 
     pub(crate) fn down(&mut self, neighbor: PeerName) {
         self.holders.down(neighbor);
+        self.networks.down(neighbor);
         self.policies.down(neighbor);
         if let Some(relay) = &mut self.relay {
             relay.down(neighbor);
@@ -61,6 +69,7 @@ impl Auxiliary {
 
     pub(crate) fn doubt(&mut self, neighbor: PeerName, now: Instant) {
         self.holders.doubt(neighbor, now);
+        self.networks.doubt(neighbor, now);
         self.policies.doubt(neighbor, now);
         if let Some(relay) = &mut self.relay {
             relay.doubt(neighbor, now);
@@ -69,6 +78,7 @@ impl Auxiliary {
 
     pub(crate) fn reachable(&mut self, peers: &BTreeSet<PeerName>, now: Instant) {
         self.holders.state.reachable(peers);
+        self.networks.state.set_reachable(peers);
         self.policies.state.set_reachable(peers, now);
         if let Some(relay) = &mut self.relay {
             relay.state.reachable(peers, now);
@@ -88,6 +98,10 @@ impl Auxiliary {
         topology: &Topology,
         now: Instant,
     ) -> Result<(), Malformed> {
+        if self.networks.is_on(channel) {
+            self.networks.speak(now);
+            return self.networks.handle_message(from, bytes, keys, topology, now);
+        }
         if self.policies.is_on(channel) {
             self.policies.speak(now);
             return self.policies.handle_message(from, bytes, keys, topology, now);
@@ -115,6 +129,13 @@ impl Auxiliary {
             self.holders.doubt_all(now);
         }
         self.holders.flood();
+        if !self.networks.state.is_empty() {
+            self.networks.speak(now);
+        }
+        if self.networks.state.take_sync_request() {
+            self.networks.doubt_all(now);
+        }
+        self.networks.flood();
         if !self.policies.state.is_empty() {
             self.policies.speak(now);
         }
@@ -124,6 +145,7 @@ impl Auxiliary {
         self.policies.flood();
         self.holders
             .poll_send()
+            .or_else(|| self.networks.poll_send())
             .or_else(|| self.policies.poll_send())
             .or_else(|| {
                 let relay = self.relay.as_mut()?;
@@ -137,6 +159,7 @@ impl Auxiliary {
 
     pub(crate) fn handle_timeout(&mut self, now: Instant) {
         self.holders.handle_timeout(now);
+        self.networks.handle_timeout(now);
         self.policies.state.handle_timeout(now);
         self.policies.handle_timeout(now);
         if let Some(relay) = &mut self.relay {
@@ -150,6 +173,7 @@ impl Auxiliary {
         let of_relay = of_relay.flat_map(|relay| [relay.poll_timeout(), relay.state.poll_timeout()]);
         let others = [
             self.holders.poll_timeout(),
+            self.networks.poll_timeout(),
             self.policies.poll_timeout(),
             self.policies.state.poll_timeout(),
         ];
@@ -161,6 +185,7 @@ impl Auxiliary {
         let of_relay = self.relay.as_ref().map_or(0, Replicated::malformed);
         of_relay
             .saturating_add(self.holders.malformed())
+            .saturating_add(self.networks.malformed())
             .saturating_add(self.policies.malformed())
     }
 }

@@ -371,7 +371,7 @@ fn place_of_loss(trace: &Trace) -> Option<TraceCause> {
             Kind::NoReply,
             format!(
                 "the frame went to {next} through {device}, without a reply: its packet filter or ARP settings may \
-                 drop it"
+                 drop it, or it is on another network and has no route back (weavectl network ls)"
             ),
         ),
         Some(device) => (

@@ -267,6 +267,7 @@ impl ControlPlane {
         }
         self.names.state.set_reachable(&peers, now);
         self.auxiliary.reachable(&peers, now);
+        self.forget_networks_of_the_gone();
         let records = self.topology.peers.values();
         let changed = records.filter(|record| self.nicknames.get(&record.name) != Some(&record.nickname));
         let changed: Vec<_> = changed

@@ -23,8 +23,10 @@ pub struct Persisted {
     pub pins: Vec<Pin>,
     /// Refused keys
     pub bans: Vec<Ban>,
-    /// Networks of the container runtime
+    /// Subnets of this host's networks, which count only without `known_networks`
     pub networks: Vec<api::RuntimeNetwork>,
+    /// Networks of all hosts; none in the state of release 0.3.0
+    pub known_networks: Option<crate::KnownNetworks>,
     /// State of the address allocation
     pub ipam: Option<ipam::State>,
     /// Time since the last change of that state; none after a reboot
@@ -50,8 +52,10 @@ pub enum Persist {
     Pins(Vec<Pin>),
     /// Refused keys
     Bans(Vec<Ban>),
-    /// Networks of the container runtime
+    /// Subnets of this host's networks
     Networks(Vec<api::RuntimeNetwork>),
+    /// Networks of all hosts
+    KnownNetworks(crate::KnownNetworks),
     /// A change of the address allocation, with the number for [`ControlPlane::persisted`]
     ///
     /// [`ControlPlane::persisted`]: crate::ControlPlane::persisted

@@ -68,8 +68,6 @@ pub struct ControlPlane {
     pub(crate) ipam: Option<Replicated<Ipam>>,
     pub(crate) names: Replicated<Names>,
     pub(crate) auxiliary: Auxiliary,
-    /// Networks of the container runtime
-    pub(crate) networks: Vec<api::RuntimeNetwork>,
     /// Nicknames of all peers, also of unreachable ones
     pub(crate) nicknames: Arc<BTreeMap<PeerName, NickName>>,
     /// Key messages that wait for the record of their neighbor
@@ -185,7 +183,6 @@ impl ControlPlane {
             topology: Arc::clone(mesh.topology()),
             ipam: ipam.map(|ipam| Replicated::new(ipam, config.name, ADDRESSES)),
             names: Replicated::new(names, config.name, NAMES),
-            networks: Vec::new(),
             auxiliary: Auxiliary::new(&config, unix_ms, rng),
             nicknames: Arc::new(persisted.nicknames.into_iter().collect()),
             key_messages: Vec::new(),
@@ -209,7 +206,7 @@ impl ControlPlane {
             mesh,
             unix_ms,
         };
-        plane.use_networks(persisted.networks);
+        plane.restore_networks(persisted.known_networks, persisted.networks);
         plane.persist(Persist::ShortId(plane.mesh.short_id()));
         plane.publish();
         plane.update_reachability(now);

@@ -19,6 +19,9 @@ pub(crate) const HOLDERS: Channel = Channel(6);
 /// Gossip channel for network policies, and for the labels that they read
 pub(crate) const POLICIES: Channel = Channel(7);
 
+/// Gossip channel for the networks of Docker and podman
+pub(crate) const NETWORKS: Channel = Channel(8);
+
 /// A replicated state with its exchange between neighbors
 #[derive(Debug)]
 pub(crate) struct Replicated<R> {

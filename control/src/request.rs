@@ -146,6 +146,14 @@ pub enum IpamRequest {
     ClaimSubnet(String),
     /// Replaces the networks of the container runtime: [`Response::Done`]
     SetNetworks(Vec<api::RuntimeNetwork>),
+    /// Adds a network of a runtime: [`Response::Network`]
+    CreateNetwork(api::CreateNetworkRequest),
+    /// Takes networks that a runtime has: [`Response::Done`]
+    ReportNetworks(api::NetworksReport),
+    /// Frees the subnets that this host keeps for the removed network of this name: [`Response::Done`]
+    ForgetNetwork(String),
+    /// [`Response::Networks`]
+    Networks,
     /// [`Response::Held`]
     Held,
     /// [`Response::Ipam`]
@@ -223,6 +231,10 @@ pub enum Response {
         /// Cause
         error: ApiError,
     },
+    /// The new network, with its subnets
+    Network(api::NetworkSpec),
+    /// Networks of all hosts
+    Networks(Vec<api::ListedNetwork>),
     /// Number of addresses that the peer had
     PeerRemoved(u64),
     /// Addresses in use on this host, with their holders; none without address allocation

@@ -147,6 +147,12 @@ pub(crate) enum Command {
     /// Look up a DNS name
     #[command(after_help = DNS_LOOKUP)]
     DnsLookup(LookupArgs),
+    /// Show the networks of Docker and podman on all hosts
+    #[command(after_help = crate::examples::NETWORK)]
+    Network {
+        #[command(subcommand)]
+        command: crate::network::NetworkCommand,
+    },
     /// Limit which containers reach each other, with the NetworkPolicy of Kubernetes
     #[command(after_help = crate::examples::POLICY)]
     Policy {

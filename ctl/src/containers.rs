@@ -236,8 +236,15 @@ pub(crate) fn ps(args: &PsArgs, daemon: &Daemon) -> Result<()> {
     })
 }
 
-/// Prints the containers of the hosts that answer, and fails if there are other hosts
-fn list_all_hosts(args: &PsArgs, daemon: &Daemon) -> Result<()> {
+/// The containers of the hosts that answer
+pub(crate) struct OfAllHosts {
+    pub(crate) rows: Vec<text::ContainerRow>,
+    /// The other hosts, each with the cause
+    pub(crate) missing: Vec<(api::PeerRef, String)>,
+}
+
+/// Asks all hosts for their containers
+pub(crate) fn of_all_hosts(daemon: &Daemon) -> Result<OfAllHosts> {
     let mut peers: Vec<api::PeerRef> = daemon.peers()?.iter().map(api::Peer::reference).collect();
     peers.sort_by(|a, b| a.nickname.cmp(&b.nickname));
     // An unreachable host is no peer, but it may still have containers with its addresses.
@@ -260,6 +267,32 @@ fn list_all_hosts(args: &PsArgs, daemon: &Daemon) -> Result<()> {
             Err(error) => missing.push((peer, error.to_string())),
         }
     }
+    Ok(OfAllHosts { rows, missing })
+}
+
+/// Replaces the ids that Docker's driver has made up with those of Docker, as far as the hosts answer
+pub(crate) fn use_ids_of_docker(names: &mut [api::NameEntry], daemon: &Daemon) {
+    let is_made_up = |entry: &api::NameEntry| api::is_driver_id(entry.container.as_str());
+    if !names.iter().any(is_made_up) {
+        return;
+    }
+    let mut ids = BTreeMap::new();
+    for row in of_all_hosts(daemon).map(|all| all.rows).unwrap_or_default() {
+        let host = row.peer.map(|peer| peer.name);
+        for address in api::ipv4_addresses(&row.container.addresses) {
+            ids.insert((host, address), row.container.container.clone());
+        }
+    }
+    for entry in names.iter_mut().filter(|entry| is_made_up(entry)) {
+        if let Some(id) = ids.get(&(Some(entry.peer.name), entry.address)) {
+            entry.container = id.clone();
+        }
+    }
+}
+
+/// Prints the containers of the hosts that answer, and fails if there are other hosts
+fn list_all_hosts(args: &PsArgs, daemon: &Daemon) -> Result<()> {
+    let OfAllHosts { rows, missing } = of_all_hosts(daemon)?;
     print_rows(args, &rows)?;
     for (api::PeerRef { nickname, .. }, cause) in &missing {
         print::warning(&format!(
@@ -297,7 +330,8 @@ fn list_this_host(args: &PsArgs, daemon: &Daemon) -> Result<()> {
     let names: Vec<String> = names.collect();
     let (shown, missing) = select(all, &names);
     let mut rows: Vec<text::ContainerRow> = shown.into_iter().map(Into::into).collect();
-    if args.format != Format::Text {
+    let has_driver_id = |row: &text::ContainerRow| api::is_driver_id(row.container.container.as_str());
+    if args.format != Format::Text || rows.iter().any(has_driver_id) {
         add_labels(&mut rows, daemon)?;
     }
     print_rows(args, &rows)?;
@@ -308,6 +342,7 @@ fn list_this_host(args: &PsArgs, daemon: &Daemon) -> Result<()> {
     }
 }
 
+/// Adds the labels, and replaces the ids that Docker's driver has made up with those of Docker
 fn add_labels(rows: &mut [text::ContainerRow], daemon: &Daemon) -> Result<()> {
     let all = match daemon.call(&routes::LABELS) {
         // An older weaved does not tell them.
@@ -320,9 +355,13 @@ fn add_labels(rows: &mut [text::ContainerRow], daemon: &Daemon) -> Result<()> {
         .collect();
     for row in rows {
         let device = row.container.host_interface.as_ref();
-        row.labels = device
-            .and_then(|device| by_device.get(device))
-            .map(|labels| (*labels).into());
+        let labels = device.and_then(|device| by_device.get(device));
+        row.labels = labels.map(|labels| (*labels).into());
+        if let Some(id) = labels.and_then(|labels| labels.docker_id.as_ref())
+            && api::is_driver_id(row.container.container.as_str())
+        {
+            row.container.container = id.clone();
+        }
     }
     Ok(())
 }

@@ -52,6 +52,14 @@ EXAMPLES:
   weavectl cni uninstall
   weavectl cni uninstall --bin-dir /usr/lib/cni   after an install with this directory";
 
+pub(crate) const NETWORK: &str = "\
+Docker, Compose and podman create and remove networks. The same name on another host is the same network.
+
+EXAMPLES:
+  weavectl network ls
+  weavectl network inspect shop_default
+  weavectl network rm shop_default     after docker compose down on all hosts, to free its subnet";
+
 pub(crate) const POLICY: &str = "\
 Policies select containers by their labels, on all hosts. Pods have the policies of their API server instead.
 

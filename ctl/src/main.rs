@@ -44,6 +44,7 @@ mod logs;
 mod names;
 mod net_devices;
 mod netns;
+mod network;
 mod password;
 mod perf;
 mod ping;
@@ -136,6 +137,7 @@ fn run(cli: Cli) -> Result<()> {
             command: IpamCommand::Prime,
         } => ipam::prime(&daemon()?),
         Command::Cni { command } => cni::run(&command, &cli.socket.socket),
+        Command::Network { command } => network::run(command, &daemon()?),
         Command::Policy { command } => policy::run(command, &daemon()?),
         Command::Rmpeer(args) => ipam::rmpeer(&args, &daemon()?),
         Command::Genkey => password::genkey(),

@@ -36,7 +36,7 @@ pub(crate) enum Service {
 }
 
 impl SocketTest {
-    /// Tests Docker at an address in its notation; none if this user has no permission
+    /// Tests Docker at an address in its notation; none if this user has no permission, or it is not installed
     pub(crate) fn of_docker(address: &str) -> Option<Self> {
         Self::start(Some(address), Service::Docker)()
     }
@@ -62,7 +62,10 @@ impl SocketTest {
                 true => Some(format!("no response within {} s", LIMIT.as_secs())),
                 false => error.map(|error| error.to_string()),
             };
-            (kind != Some(ErrorKind::PermissionDenied)).then_some(Self {
+            let is_not_installed = kind == Some(ErrorKind::NotFound)
+                && address.ends_with(crate::docker::SOCKET)
+                && matches!(crate::process::find_program("dockerd"), Ok(None));
+            (kind != Some(ErrorKind::PermissionDenied) && !is_not_installed).then_some(Self {
                 address,
                 error,
                 hangs,

@@ -108,7 +108,11 @@ fn print_status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
         }
         Some(StatusPart::Ipam) => print::answer(&daemon.call(&routes::IPAM)?, format, text::Ipam),
         Some(StatusPart::Dns) => {
-            print::answer(&daemon.call(&routes::NAMES)?, format, |names| text::Names(names))
+            let mut names = daemon.call(&routes::NAMES)?;
+            if format == Format::Text {
+                crate::containers::use_ids_of_docker(&mut names, daemon);
+            }
+            print::answer(&names, format, |names| text::Names(names))
         }
         Some(StatusPart::Targets) => {
             let connections = daemon.call(&routes::CONNECTIONS).unwrap_or_default();

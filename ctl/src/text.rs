@@ -8,6 +8,7 @@ mod flows;
 mod import;
 mod ipam;
 mod names;
+mod networks;
 mod peers;
 mod perf;
 mod ping;
@@ -20,6 +21,7 @@ mod top;
 mod trace;
 pub(crate) mod units;
 
+pub(crate) use self::networks::{NetworkDetails, NetworkView, Networks};
 pub(crate) use checks::Checks;
 pub(crate) use connections::*;
 pub(crate) use containers::*;

@@ -39,6 +39,9 @@ const RETRY: Duration = Duration::from_secs(5);
 pub(crate) struct Exposure {
     pub(crate) address: IpNetwork,
     pub(crate) masquerade: bool,
+    /// It is the gateway of a network that this host must not connect to others
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) apart: bool,
 }
 
 /// Addresses of this host on the network
@@ -154,10 +157,9 @@ impl HostLeg {
 
     /// Returns true if the subnet of one of the addresses is masqueraded
     pub(crate) fn masquerades(&self, address: IpNetwork) -> bool {
-        self.0.published.load().contains(&Exposure {
-            address,
-            masquerade: true,
-        })
+        let all = self.0.published.load();
+        all.iter()
+            .any(|exposure| exposure.address == address && exposure.masquerade)
     }
 
     /// Waits until no other task looks for a gateway
@@ -195,6 +197,7 @@ impl HostLeg {
             let exposure = Exposure {
                 address: *address,
                 masquerade: masquerade && address.is_ipv4(),
+                apart: wanted.get(address).is_some_and(|known| known.apart),
             };
             wanted.insert(*address, exposure);
         }
@@ -239,6 +242,35 @@ impl HostLeg {
             );
         }
         Ok(warnings)
+    }
+
+    /// Stops routing between the subnet of an address and the other subnets of containers
+    pub(crate) async fn keep_apart(&self, gateway: std::net::Ipv4Addr) -> Result<(), ApiError> {
+        let inner = &*self.0;
+        let mut state = inner.state.lock().await;
+        let mut wanted = state.exposures.clone();
+        for exposure in wanted.values_mut() {
+            exposure.apart |= exposure.address.ip() == gateway;
+        }
+        if wanted == state.exposures {
+            return Ok(());
+        }
+        inner.write_rules(&wanted, &state.to).await?;
+        inner
+            .persist(&wanted)
+            .wait()
+            .await
+            .map_err(|error| not_on_disk(store::line(error)))?;
+        state.exposures = wanted;
+        inner.publish(&state);
+        Ok(())
+    }
+
+    /// Returns the addresses of [`Self::keep_apart`]
+    pub(crate) fn kept_apart(&self) -> Vec<IpNetwork> {
+        let all = self.0.published.load();
+        let apart = all.iter().filter(|exposure| exposure.apart);
+        apart.map(|exposure| exposure.address).collect()
     }
 
     /// Removes addresses; returns those that existed
@@ -416,7 +448,9 @@ impl Inner {
         to: &ExposeTo,
     ) -> Result<(), ApiError> {
         let masqueraded = exposures.values().filter(|exposure| exposure.masquerade);
+        let apart = exposures.values().filter(|exposure| exposure.apart);
         let rules = Masquerade {
+            apart: apart.map(|exposure| exposure.address).collect(),
             publishes: to.has(ExposeScope::Published),
             host: self.translator,
             inside: exposures

@@ -11,6 +11,7 @@ mod address_pool;
 mod attachments;
 mod big_tcp;
 mod client_disconnect;
+mod conntrack_table;
 mod container_side;
 mod credentials;
 mod dns_addresses;

@@ -29,6 +29,8 @@ pub(crate) enum Call {
     Inventory { keys: BTreeSet<String> },
     /// Tell the version that your unconfirmed change of a policy has replaced, or null
     BaseOfPolicy { policy: api::PolicyName },
+    /// Free the subnets that you keep for this removed network: null
+    ForgetNetwork { name: String },
     /// Describe yourself: [`api::PeerStatus`]
     Status,
 }

@@ -1,7 +1,9 @@
 //! The commands of the netavark plugin.
 
 use std::path::Path;
+use std::time::Duration;
 
+use api::{CreateNetworkRequest, DEFAULT_NETWORK, NetworksReport, Runtime, routes};
 use cni::netavark::{self, Call};
 use cni::outcome::Outcome;
 use cni::{Code, Failure, Version};
@@ -22,7 +24,7 @@ pub(crate) fn run(command: &str, arguments: &[&str]) -> Reply {
                 json!({"version": env!("CARGO_PKG_VERSION"), "api_version": "1.0.0"}),
             ));
         }
-        ("create", _) => return netavark::create(&input()?).map(Some),
+        ("create", _) => return create(&input()?).map(Some),
         (_, [netns]) => netns,
         _ => return Err(Code::Variable.because(format!("{command} needs the path of a network namespace"))),
     };
@@ -32,6 +34,10 @@ pub(crate) fn run(command: &str, arguments: &[&str]) -> Reply {
         tear_down(&call, netns, &weaved);
         return Ok(None);
     }
+    weaved.wait_until_ready(patience());
+    // weaved has not seen the creation of a network of an earlier release, and may have lost its state.
+    let report = NetworksReport::one(Runtime::Podman, call.network().spec()?);
+    let _fails_again_below = weaved.call(&routes::REPORT_NETWORKS, &report);
     let request = call.request(netns, weaved.default_subnet(call.needs_default_subnet())?)?;
     host::forward();
     crate::labels::send_ahead(&request.container, &weaved);
@@ -44,6 +50,39 @@ pub(crate) fn run(command: &str, arguments: &[&str]) -> Reply {
     }
     crate::labels::send_later(&request.container, &weaved);
     Ok(Some(netavark::status(&added)))
+}
+
+/// Has weaved check a new network against those of all hosts, and choose its subnet
+fn create(input: &[u8]) -> Result<Value, Failure> {
+    let mut created = netavark::create(input)?;
+    let network = netavark::Network::parse(input)?;
+    let spec = network.spec()?;
+    // `weavectl cni install` creates this one, also while weaved is stopped.
+    if spec.name == DEFAULT_NETWORK && spec.subnets.is_empty() {
+        return Ok(created);
+    }
+    let weaved = Weaved::new(network.socket().map(Path::new))?;
+    weaved.wait_until_ready(patience());
+    let request = CreateNetworkRequest::new(Runtime::Podman, spec);
+    let granted = match weaved.call(&routes::CREATE_NETWORK, &request) {
+        // Its first container reports it, and the status then shows a conflict.
+        Err(failure) if failure.code == Code::TryAgain as u32 && !request.network.subnets.is_empty() => {
+            let mut network = request.network;
+            network.closed = true;
+            network
+        }
+        granted => granted?,
+    };
+    netavark::complete(&mut created, &granted)?;
+    Ok(created)
+}
+
+/// Returns the time to wait for weaved: systemd starts a container beside it at boot, and may not try again
+fn patience() -> Duration {
+    match crate::variable("INVOCATION_ID") {
+        Some(_of_a_unit) => Duration::from_secs(60),
+        None => Duration::from_secs(5),
+    }
 }
 
 fn tear_down(call: &Call, netns: &str, weaved: &Weaved) {

@@ -19,6 +19,9 @@ const TIMEOUT: Duration = Duration::from_secs(75);
 /// Time after which a removal no longer waits for weaved
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Interval of the requests to a weaved that does not run yet
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The weaved of this host
 #[derive(Debug)]
 pub(crate) struct Weaved {
@@ -53,6 +56,23 @@ impl Weaved {
         self.runtime
             .block_on(self.client.call_with(route, request))
             .map_err(failure)
+    }
+
+    /// Waits at most so long for a weaved that does not run yet
+    pub(crate) fn wait_until_ready(&self, patience: Duration) {
+        let ready = async {
+            while !self
+                .client
+                .call(&routes::HEALTH)
+                .await
+                .is_ok_and(|health| health.ready)
+            {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        let _the_next_call_tells = self
+            .runtime
+            .block_on(async { tokio::time::timeout(patience, ready).await });
     }
 
     /// Returns the default subnet if it `is_needed`

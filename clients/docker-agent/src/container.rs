@@ -44,6 +44,8 @@ struct Config {
 struct HostConfig {
     #[serde(deserialize_with = "or_empty")]
     restart_policy: RestartPolicy,
+    #[serde(deserialize_with = "or_empty")]
+    auto_remove: bool,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -76,6 +78,32 @@ impl Container {
     /// Returns true if Docker may start the container by itself
     pub(crate) fn has_restart_policy(&self) -> bool {
         !matches!(self.host_config.restart_policy.name.as_str(), "" | "no")
+    }
+
+    /// Returns true if Docker removes the container when it stops
+    pub(crate) const fn is_removed_at_end(&self) -> bool {
+        self.host_config.auto_remove
+    }
+
+    /// Returns true if it has an endpoint on any network
+    pub(crate) fn runs(&self) -> bool {
+        self.connected()
+            .any(|connected| !connected.endpoint_id.is_empty())
+    }
+
+    /// Returns true if it is on a network that is neither one of Docker's own nor joined through the proxy
+    pub(crate) fn may_use_driver_directly(&self) -> bool {
+        self.network_settings.networks.iter().any(|(name, connected)| {
+            !["bridge", "host", "none"].contains(&name.as_str())
+                && !connected.as_ref().is_some_and(Connected::is_by_proxy)
+        })
+    }
+
+    /// Returns the host name, unless it is the beginning of the id, which Docker chooses
+    pub(crate) fn given_hostname(&self) -> Option<&str> {
+        Some(self.config.hostname.as_str())
+            .filter(|hostname| !self.id.starts_with(hostname) || hostname.len() < 12)
+            .filter(|hostname| !hostname.is_empty())
     }
 
     /// Returns Docker's name of the container

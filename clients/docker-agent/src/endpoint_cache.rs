@@ -5,7 +5,7 @@ mod multicast;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::InterfaceNaming;
@@ -14,7 +14,10 @@ use model::ContainerId;
 use tokio::sync::Notify;
 
 use self::multicast::MulticastInterfaces;
+use crate::container::Container;
 use crate::last_addresses::LastAddresses;
+use crate::network_list::NetworkList;
+use crate::removals::MissedRemovals;
 
 /// Time from a request to start a container until Docker calls the driver, at most
 const START: Duration = Duration::from_secs(10);
@@ -26,8 +29,10 @@ const START: Duration = Duration::from_secs(10);
 pub(crate) struct EndpointCache {
     state: Mutex<State>,
     pub(crate) last_addresses: LastAddresses,
-    /// Notified when weaved is unavailable for a new endpoint
-    weaved_unavailable: Notify,
+    pub(crate) network_list: NetworkList,
+    pub(crate) missed_removals: MissedRemovals,
+    /// Notified when a start or a removal may have failed for lack of weaved or of this program
+    recovery: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -41,6 +46,8 @@ struct State {
     renamed: BTreeMap<ContainerId, String>,
     /// Waits for addresses that have failed just before a start, with the time of their end
     failed_waits: BTreeMap<ContainerId, (Instant, ClientError)>,
+    /// The last inspections of containers that use the driver without the proxy, by Docker's names of them
+    inspected: BTreeMap<String, Arc<Container>>,
     /// Networks that are not usual, by their ids
     networks: BTreeMap<String, NetworkTraits>,
 }
@@ -77,6 +84,8 @@ pub(crate) struct Endpoint {
     pub(crate) naming: InterfaceNaming,
     /// Name server of the container that weaved has to provide
     pub(crate) dns_server: Option<Ipv4Addr>,
+    /// Routes to the rest of its subnet, if Docker has got a longer prefix than the real one
+    pub(crate) narrowed: Option<Vec<ipnetwork::Ipv4Network>>,
 }
 
 /// Endpoint that takes over the multicast route of a removed one
@@ -91,9 +100,36 @@ pub(crate) struct MulticastSuccessor {
 }
 
 impl EndpointCache {
-    /// Reports that weaved was unavailable for a new endpoint
-    pub(crate) fn report_weaved_unavailable(&self) {
-        self.weaved_unavailable.notify_one();
+    /// Has the failed removals and starts repeated as soon as weaved is ready
+    pub(crate) fn request_recovery(&self) {
+        self.recovery.notify_one();
+    }
+
+    /// Stores the inspection of a container for its next start, during which Docker answers none
+    pub(crate) fn remember_inspection(&self, container: &Arc<Container>) {
+        self.forget_inspection(container.id());
+        if container.may_use_driver_directly() {
+            let name = container.name().to_owned();
+            self.lock().inspected.insert(name, Arc::clone(container));
+        }
+    }
+
+    /// Forgets the inspection of the container with this id
+    pub(crate) fn forget_inspection(&self, id: &str) {
+        self.lock().inspected.retain(|_name, known| known.id() != id);
+    }
+
+    /// Returns the last inspection of the container with this name
+    pub(crate) fn inspection(&self, name: &str) -> Option<Arc<Container>> {
+        self.lock().inspected.get(name).cloned()
+    }
+
+    /// Returns true if Docker has requested an endpoint with this id in weaved, and not its removal
+    pub(crate) fn has_endpoint_of(&self, container: &ContainerId) -> bool {
+        self.lock()
+            .endpoints
+            .values()
+            .any(|endpoint| endpoint.container == *container)
     }
 
     /// Stores the error with which the wait for a container's addresses has ended, if any
@@ -109,9 +145,9 @@ impl EndpointCache {
         (at.elapsed() < START).then_some(error)
     }
 
-    /// Waits for a report since the last call
-    pub(crate) async fn wait_for_weaved_unavailable(&self) {
-        self.weaved_unavailable.notified().await;
+    /// Waits for a request for recovery since the last call
+    pub(crate) async fn wait_for_recovery(&self) {
+        self.recovery.notified().await;
     }
 
     /// Stores the root directory of Docker
@@ -236,6 +272,7 @@ mod tests {
             multicast: true,
             naming: InterfaceNaming::Alternative,
             dns_server: None,
+            narrowed: None,
             address: None,
         }
     }

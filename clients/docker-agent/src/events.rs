@@ -1,14 +1,13 @@
 //! Synchronization with Docker: the containers at its start, then changes of containers and networks.
 //!
-//! Docker sends no container names to its drivers. This module adds the DNS names right after the start of a
-//! container's process, which is when Docker reports the names.
+//! Docker sends no container names to its drivers. This module adds the DNS names when the container joins, from an
+//! earlier inspection, and again after its start, which is when Docker reports them.
 
 mod addresses;
 mod internal;
 mod names;
 mod orphans;
 mod restarts;
-mod subnets;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use std::time::Duration;
 
 use api::{ContainerRequest, InterfaceNaming, routes};
 use api_client::Client;
-use docker::connected::{Connected, Network, Networks};
+use docker::connected::{Connected, Networks};
 use docker::network::is_driver;
 use model::ContainerId;
 use serde::Deserialize;
@@ -25,10 +24,11 @@ use tokio::time::Instant;
 
 use crate::body::error_line;
 use crate::container::Container;
-use crate::dockerd::{DockerError, Dockerd, Event, Events, percent_encoded};
+use crate::dockerd::{DockerError, Dockerd, Event, Events};
 use crate::endpoint_cache::{Endpoint, EndpointCache, NetworkTraits};
 use crate::images::Images;
 use crate::network::{self, DRIVER};
+use crate::network_list::ReportError;
 use crate::policy::Policies;
 use crate::weaved::user_message;
 
@@ -67,7 +67,7 @@ impl DockerWatcher {
     /// Runs forever; creates the network each time Docker starts, unless it exists
     ///
     /// Cancel-safe: the next run repeats incomplete work.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(self: Arc<Self>) {
         let (shortest, longest) = PAUSES;
         let mut pause = shortest;
         let mut last_error = None;
@@ -99,6 +99,9 @@ impl DockerWatcher {
         let mut events = Events::open(&self.docker, FILTERS).await?;
         let info: Info = self.docker.get("/info").await?;
         self.cache.set_docker_root(info.docker_root);
+        let mut security_options = info.security_options.iter().flatten();
+        self.policies
+            .set_remaps_users(security_options.any(|option| option.contains("name=userns")));
         self.cache.last_addresses.set_docker_ready(true);
         self.load().await?;
         log::info!("synchronized with Docker at {}", self.docker.host());
@@ -151,6 +154,8 @@ impl DockerWatcher {
     async fn on_event(&self, event: &Event, restore_at: &mut Option<Instant>) {
         let attribute = |name| event.actor.attributes.get(name).map_or("", String::as_str);
         match (event.kind.as_str(), event.action.as_str()) {
+            // Its names have to be known before its start.
+            ("container", "create") => drop(self.container(&event.actor.id).await),
             ("container", "destroy") => self.on_container_removed(&event.actor.id).await,
             ("container", "rename") => {
                 let name = attribute("name").trim_start_matches('/');
@@ -194,6 +199,7 @@ impl DockerWatcher {
 
     /// Releases the addresses that are held for a removed container
     async fn on_container_removed(&self, id: &str) {
+        self.cache.forget_inspection(id);
         self.cache
             .last_addresses
             .forget(&self.weaved, |other| other == id)
@@ -234,7 +240,7 @@ impl DockerWatcher {
                 if !connected.is_by_proxy() || names::is_renamed(&container, connected) {
                     self.update_name(&key, &container, connected, domain).await;
                 }
-                self.add_aliases(&key, id, connected, domain).await;
+                self.add_aliases(&key, &container, connected, domain).await;
             }
         }
         Ok(())
@@ -266,12 +272,16 @@ impl DockerWatcher {
         }
     }
 
-    /// Inspects a container; returns nothing if it does not exist
-    async fn container(&self, id: &str) -> Result<Option<Container>, DockerError> {
+    /// Inspects a container, and remembers the result; returns nothing if it does not exist
+    async fn container(&self, id: &str) -> Result<Option<Arc<Container>>, DockerError> {
         let mut retries = INSPECT_RETRIES;
         loop {
             match Container::inspect(&self.docker, id).await {
-                Ok(container) => return Ok(Some(container)),
+                Ok(container) => {
+                    let container = Arc::new(container);
+                    self.cache.remember_inspection(&container);
+                    return Ok(Some(container));
+                }
                 Err(error) if error.is_not_found() => return Ok(None),
                 // Docker delays the inspection until the container has started, which may take long on a slow host.
                 Err(error) if error.is_timeout() && retries > 0 => retries -= 1,
@@ -282,20 +292,24 @@ impl DockerWatcher {
 
     /// Returns the networks of this driver
     async fn networks(&self) -> Result<Networks, DockerError> {
-        Ok(Networks::of(DRIVER, self.list_networks().await?))
-    }
-
-    async fn list_networks(&self) -> Result<Vec<Network>, DockerError> {
-        let filters = percent_encoded(&format!(r#"{{"driver":["{DRIVER}","{DRIVER}mesh"]}}"#));
-        let all: Vec<Network> = self.docker.get(&format!("/networks?filters={filters}")).await?;
-        for network in &all {
+        let all = self.cache.network_list.read(&self.docker).await?;
+        for network in all.iter() {
             let traits = NetworkTraits {
                 has_multicast: network.has_multicast(),
                 is_internal: network.is_internal(),
             };
             self.cache.set_network(network.id(), traits);
         }
-        Ok(all)
+        Ok(Networks::of(DRIVER, all.iter().cloned()))
+    }
+
+    /// Reports all networks to weaved
+    async fn on_networks_changed(&self) {
+        match self.cache.network_list.report(&self.docker, &self.weaved).await {
+            Ok(()) => {}
+            Err(ReportError::Docker(_)) => self.incomplete.notify_one(),
+            Err(ReportError::Weaved(error)) => self.repeat_if_away(&error),
+        }
     }
 
     /// Creates the network if it is missing, and reads the existing containers
@@ -349,7 +363,7 @@ impl DockerWatcher {
                         .add_multicast_interface(&connected.endpoint_id, container.netns());
                 }
                 if let Some(domain) = &domain {
-                    self.add_aliases(&key, &id, connected, domain).await;
+                    self.add_aliases(&key, &container, connected, domain).await;
                 }
             }
         }
@@ -365,6 +379,7 @@ impl DockerWatcher {
             address: connected.address().map(|address| address.ip().into()),
             naming: InterfaceNaming::Unchanged,
             dns_server: None,
+            narrowed: None,
         };
         self.cache.insert_if_absent(&connected.endpoint_id, endpoint);
     }
@@ -379,6 +394,8 @@ fn key(connected: &Connected, networks: &Networks) -> Option<ContainerId> {
 struct Info {
     #[serde(rename = "DockerRootDir", default)]
     docker_root: PathBuf,
+    #[serde(rename = "SecurityOptions", default)]
+    security_options: Option<Vec<String>>,
 }
 
 #[derive(Deserialize)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::{Agent, AgentHealth, routes};
+use api::{Agent, AgentHealth, DockerHost, routes};
 use api_client::Client;
 use tokio::sync::watch;
 
@@ -60,9 +60,20 @@ async fn watch_docker(docker: &Dockerd, fault: &watch::Sender<Option<String>>) {
     }
 }
 
+/// Returns false on a host that has neither Docker's usual socket nor its program, such as one with only podman
+fn is_installed(address: &DockerHost) -> bool {
+    let is_absent =
+        matches!(address, DockerHost::Unix(path) if path.ends_with("run/docker.sock") && !path.exists());
+    let directories = std::env::var_os("PATH").unwrap_or_default();
+    !is_absent || std::env::split_paths(&directories).any(|directory| directory.join("dockerd").exists())
+}
+
 /// Returns the reason for which Docker does not work, with the remedy
 async fn fault_of(docker: &Dockerd) -> Option<String> {
     let address = docker.host();
+    if !is_installed(address) {
+        return None;
+    }
     match tokio::time::timeout(DOCKER_TIMEOUT, docker.ping()).await {
         // A plugin for authorization may refuse the request, although Docker works.
         Ok(Ok(status)) if !status.is_server_error() => None,

@@ -14,7 +14,7 @@ use crate::dockerd::{Dockerd, percent_encoded};
 use crate::images::Images;
 
 /// Time for which a start waits for Docker, which does not answer while it restores its containers
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A container of Docker with its labels
 #[derive(Debug, Deserialize)]
@@ -78,11 +78,20 @@ pub(crate) async fn send_before_start(
     }
 }
 
+/// Docker's names of a container that joins a network, and of that network
+#[derive(Debug)]
+pub(crate) struct Joining {
+    pub(crate) container: String,
+    pub(crate) network: String,
+}
+
 /// The inspection of a container waits until its start is complete; that of its network, and the list, do not
-async fn of_joining(docker: &Dockerd, join: &Join) -> Option<Labeled> {
+pub(crate) async fn joining(docker: &Dockerd, join: &Join) -> Option<Joining> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Network {
+        #[serde(default)]
+        name: String,
         containers: BTreeMap<String, Endpoint>,
     }
     #[derive(Deserialize)]
@@ -93,6 +102,19 @@ async fn of_joining(docker: &Dockerd, join: &Join) -> Option<Labeled> {
         #[serde(rename = "Name")]
         name: String,
     }
+    let path = format!("/networks/{}", percent_encoded(&join.network_id));
+    let network: Network = docker.get(&path).await.ok()?;
+    let endpoint = network
+        .containers
+        .into_values()
+        .find(|it| it.id == join.endpoint_id)?;
+    Some(Joining {
+        container: endpoint.name,
+        network: network.name,
+    })
+}
+
+async fn of_joining(docker: &Dockerd, join: &Join) -> Option<Labeled> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Listed {
@@ -100,19 +122,14 @@ async fn of_joining(docker: &Dockerd, join: &Join) -> Option<Labeled> {
         #[serde(flatten)]
         container: Labeled,
     }
-    let path = format!("/networks/{}", percent_encoded(&join.network_id));
-    let network: Network = docker.get(&path).await.ok()?;
-    let endpoint = network
-        .containers
-        .into_values()
-        .find(|it| it.id == join.endpoint_id)?;
+    let name = joining(docker, join).await?.container;
     // The filter is a regular expression, and also matches longer names.
-    let filters = percent_encoded(&json!({"name": [endpoint.name]}).to_string());
+    let filters = percent_encoded(&json!({"name": [name]}).to_string());
     let listed: Vec<Listed> = docker
         .get(&format!("/containers/json?all=1&filters={filters}"))
         .await
         .ok()?;
-    let name = format!("/{}", endpoint.name);
+    let name = format!("/{name}");
     let found = listed.into_iter().find(|it| it.names.contains(&name))?;
     Some(found.container)
 }

@@ -8,11 +8,13 @@ mod file;
 mod starting;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use api::{AddressSpec, AddressSpecs, ContainerRequest, EndpointRequest, routes};
 use api_client::{Client, ClientError};
@@ -21,8 +23,22 @@ use model::ContainerId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
+pub(crate) use self::turns::Turn;
+use self::turns::Turns;
 use crate::dockerd::Dockerd;
 use crate::weaved::user_message;
+
+/// Text of [`Deferred`]; Docker stores it, and it later identifies the containers to start
+pub(crate) const DEFERRED: &str =
+    "weave-docker starts this container in a moment, so that it keeps its address";
+
+/// Time in which a Docker that serves its API answers
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Docker restores several containers at once, and names none: they have to start one at a time, when it is ready
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{DEFERRED}")]
+pub(crate) struct Deferred;
 
 /// The last address of each container on each of its networks
 #[derive(Debug, Default)]
@@ -32,6 +48,7 @@ pub(crate) struct LastAddresses {
     is_docker_ready: AtomicBool,
     /// Notified when the file has to be written
     changed: Notify,
+    turns: Turns,
 }
 
 /// The last address of a container on a network
@@ -60,23 +77,74 @@ impl LastAddresses {
         docker: &Dockerd,
         name: Option<&str>,
         fits: impl Fn(&LastAddress) -> bool,
-    ) -> Option<Ipv4Addr> {
+    ) -> Result<Option<Ipv4Addr>, Deferred> {
         let mut candidates: Vec<LastAddress> =
             self.lock().values().filter(|last| fits(last)).cloned().collect();
+        if candidates.is_empty() {
+            return Ok(None);
+        }
         let last = if let Some(name) = name {
-            candidates.into_iter().find(|last| last.name == name)?
-        } else if self.is_docker_ready.load(Ordering::Relaxed) {
+            candidates.into_iter().find(|last| last.name == name)
+        } else if self.is_docker_ready() || answers(docker).await {
             candidates.retain(|last| !last.is_in_use);
-            starting::find(docker, &candidates).await?.clone()
+            match self.turns.current() {
+                Some(id) if candidates.iter().any(|last| last.container == id) => {
+                    candidates.into_iter().find(|last| last.container == id)
+                }
+                Some(_) | None => starting::find(docker, &candidates).await.cloned(),
+            }
         } else {
             // Docker is starting, and starts only containers with a restart policy until it is ready.
             candidates.retain(|last| last.has_restart_policy);
-            let [only] = candidates.try_into().ok()?;
-            only
+            if candidates.len() > 1 {
+                return Err(Deferred);
+            }
+            candidates.pop()
         };
+        match last {
+            Some(last) => Ok(Self::confirm(weaved, &last).await),
+            None => Ok(None),
+        }
+    }
+
+    /// Waits until no other known container starts, and tells [`Self::claim`] that this one does
+    ///
+    /// Returns nothing at once for a container that has no last address to tell from that of another.
+    pub(crate) async fn take_turn(&self, container: &str) -> Option<Turn<'_>> {
+        match self.has_rivals(container) {
+            true => self.turns.take(container).await,
+            false => None,
+        }
+    }
+
+    /// Returns true if the container and another one have last addresses on the same network
+    pub(crate) fn has_rivals(&self, container: &str) -> bool {
+        let all = self.lock();
+        let mut own = all.values().filter(|last| last.container == container);
+        own.any(|own| {
+            all.values()
+                .any(|other| other.network == own.network && other.container != container)
+        })
+    }
+
+    /// Returns the last addresses of the containers with a restart policy
+    pub(crate) fn of_restarting(&self) -> Vec<LastAddress> {
+        self.lock()
+            .values()
+            .filter(|last| last.has_restart_policy)
+            .cloned()
+            .collect()
+    }
+
+    /// Returns true if Docker serves its API
+    pub(crate) fn is_docker_ready(&self) -> bool {
+        self.is_docker_ready.load(Ordering::Relaxed)
+    }
+
+    async fn confirm(weaved: &Client, last: &LastAddress) -> Option<Ipv4Addr> {
         let cause = match is_used_outside_range(weaved, last.address.ip()).await {
             // Unlike the request that follows, this one has a short time limit, in case it needs another host.
-            Ok(false) => match keep(weaved, last.address).await {
+            Ok(false) => match keep(weaved, last.address.ip()).await {
                 Ok(()) => return Some(last.address.ip()),
                 Err(error) => user_message(&error),
             },
@@ -93,11 +161,8 @@ impl LastAddresses {
 
     /// Has weaved keep the address of a removed endpoint for its container, as long as after the end of any other
     pub(crate) async fn on_endpoint_removed(&self, weaved: &Client, address: Ipv4Addr) {
-        let ended = self.lock().get_mut(&address).map(|last| {
-            last.is_in_use = false;
-            last.address
-        });
-        if let Some(address) = ended
+        let is_known = self.lock().get_mut(&address).map(|last| last.is_in_use = false);
+        if is_known.is_some()
             && let Err(error) = keep(weaved, address).await
         {
             log::debug!("weaved does not keep {address}: {}", user_message(&error));
@@ -155,6 +220,11 @@ impl LastAddresses {
         }
     }
 
+    /// Returns true if no container has a last address
+    pub(crate) fn is_empty(&self) -> bool {
+        self.lock().is_empty()
+    }
+
     /// Returns true if an address is the last one of a container
     pub(crate) fn contains(&self, address: Ipv4Addr) -> bool {
         self.lock().contains_key(&address)
@@ -175,11 +245,17 @@ impl LastAddresses {
     }
 }
 
+/// Returns true if Docker serves its API, which this program may not have noticed yet
+async fn answers(docker: &Dockerd) -> bool {
+    matches!(tokio::time::timeout(PING_TIMEOUT, docker.ping()).await, Ok(Ok(_)))
+}
+
 /// Has weaved keep an address for `--ipalloc-hold`; it yields to an explicit request, and in a subnet that is full
-async fn keep(weaved: &Client, address: Ipv4Network) -> Result<(), ClientError> {
+async fn keep(weaved: &Client, address: Ipv4Addr) -> Result<(), ClientError> {
     let request = EndpointRequest {
-        container: keeper(address.ip()),
-        addresses: exactly(address),
+        container: keeper(address),
+        // Docker may know it with a longer prefix than the real one, which weaved would take for a subnet in use.
+        addresses: exactly(address.into()),
         name: None,
     };
     weaved.call_with(&routes::PREPARE_ENDPOINT, &request).await

@@ -26,9 +26,11 @@ mod labels;
 mod last_addresses;
 mod listen;
 mod network;
+mod network_list;
 mod plugin;
 mod policy;
 mod proxy;
+mod removals;
 mod restart_failed;
 mod stream;
 #[cfg(test)]
@@ -87,7 +89,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     let tasks = TaskTracker::new();
     let network = settings.network.clone();
     let policies = Arc::new(Policies::new(settings, weaved.clone()));
-    let watcher = DockerWatcher {
+    let watcher = Arc::new(DockerWatcher {
         incomplete: tokio::sync::Notify::new(),
         docker: docker.clone(),
         weaved: weaved.clone(),
@@ -95,8 +97,8 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
         images: Arc::clone(&images),
         policies: Arc::clone(&policies),
         network,
-    };
-    tasks.spawn(stop.clone().run_until_cancelled_owned(watcher.run()));
+    });
+    tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&watcher).run()));
     let retrier = FailedStartRetrier {
         docker: docker.clone(),
         weaved: weaved.clone(),
@@ -127,7 +129,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     );
     tasks.spawn(plugin::serve(
         plugin_socket,
-        Arc::new(driver),
+        Arc::new(driver.with_names_from(watcher)),
         docker.times().clone(),
         stop.clone(),
     ));

@@ -1,9 +1,6 @@
 //! The Docker network of the containers.
 
-use api::{SubnetRequest, routes};
-use api_client::{Client, ClientError};
 use hyper::Method;
-use ipnetwork::IpNetwork;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -73,22 +70,6 @@ async fn create(docker: &Dockerd, name: &str) -> Result<(), DockerError> {
         Err(error) if error.is_conflict() => Ok(()),
         Err(error) => Err(error),
     }
-}
-
-/// Returns the subnet for the network of this name; none if the range is too small to be divided
-pub(crate) async fn subnet(weaved: &Client, name: &str) -> Result<Option<IpNetwork>, ClientError> {
-    let range = weaved.call(&routes::IPAM).await?.range;
-    if range.prefix() > api::MAX_DIVIDED_PREFIX {
-        log::warn!(
-            "the network {name} shares the default subnet, because {range} is too small; give it a --subnet"
-        );
-        return Ok(None);
-    }
-    let name = name.to_owned();
-    weaved
-        .call_with(&routes::CLAIM_SUBNET, &SubnetRequest { name })
-        .await
-        .map(Some)
 }
 
 /// Connects a stopped container to the network, with its settings from the previous network of this name

@@ -1,6 +1,7 @@
 //! Settings of new containers, from the command line and from weaved.
 
 use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use api::{DnsStatus, StatusReport, routes};
@@ -39,6 +40,8 @@ pub(crate) struct Policies {
     weaved: Client,
     /// Last DNS settings from weaved, for use while it does not run
     last: Mutex<Option<DnsSettings>>,
+    /// Docker runs with `userns-remap`
+    remaps_users: AtomicBool,
 }
 
 /// Domain and DNS server of containers
@@ -55,7 +58,13 @@ impl Policies {
             settings,
             weaved,
             last: Mutex::new(None),
+            remaps_users: AtomicBool::new(false),
         }
+    }
+
+    /// Stores whether Docker runs with `userns-remap`
+    pub(crate) fn set_remaps_users(&self, remaps_users: bool) {
+        self.remaps_users.store(remaps_users, Ordering::Relaxed);
     }
 
     /// Returns the name of the Docker network
@@ -123,6 +132,7 @@ impl Policies {
                 .dns_server
                 .is_some_and(|server| !server.is_loopback()),
             as_weave_net: self.settings.as_weave_net,
+            remaps_users: self.remaps_users.load(Ordering::Relaxed),
             default_addresses: self.settings.default_addresses,
             hostname: self.settings.hostname.clone(),
             network: self.settings.network.clone(),

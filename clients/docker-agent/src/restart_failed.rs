@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use crate::body::error_line;
 use crate::dockerd::{DockerError, Dockerd, percent_encoded};
 use crate::endpoint_cache::EndpointCache;
+use crate::last_addresses::DEFERRED;
 use crate::network::DRIVER;
 use crate::weaved::UNAVAILABLE;
 
@@ -33,17 +34,19 @@ pub(crate) struct FailedStartRetrier {
     pub(crate) docker: Dockerd,
     /// weaved
     pub(crate) weaved: Client,
-    /// Reports an unavailable weaved
+    /// Has the requests for recovery
     pub(crate) cache: Arc<EndpointCache>,
 }
 
 impl FailedStartRetrier {
-    /// Retries once at the start, and then each time weaved was unavailable and is ready again
+    /// Recovers at each request, as soon as weaved is ready
     ///
     /// Cancel-safe: the next run finds the same containers.
     pub(crate) async fn run(self) {
         loop {
-            while !self.is_weaved_ready().await {
+            self.cache.wait_for_recovery().await;
+            // The removals come first, because they free the addresses that the containers had.
+            while !self.is_weaved_ready().await || self.cache.repeat_removals(&self.weaved).await.is_err() {
                 tokio::time::sleep(PAUSE).await;
             }
             let next = Instant::now() + RETRY_INTERVAL;
@@ -51,7 +54,6 @@ impl FailedStartRetrier {
                 log::debug!("cannot list stopped containers: {}", error_line(&error));
                 tokio::time::sleep(PAUSE).await;
             }
-            self.cache.wait_for_weaved_unavailable().await;
             tokio::time::sleep_until(next).await;
         }
     }
@@ -64,6 +66,7 @@ impl FailedStartRetrier {
     async fn start_all(&self) -> Result<(), DockerError> {
         let path = format!("/containers/json?all=1&filters={}", percent_encoded(STOPPED));
         let stopped: Vec<Listed> = self.docker.get(&path).await?;
+        let (mut failed, mut dependent) = (Vec::new(), Vec::new());
         for Listed { id } in stopped {
             let inspected = self.docker.get(&format!("/containers/{id}/json")).await;
             let container: Container = match inspected {
@@ -71,9 +74,18 @@ impl FailedStartRetrier {
                 Err(error) if error.is_not_found() => continue,
                 Err(error) => return Err(error),
             };
-            if !container.should_retry() {
-                continue;
+            if container.should_retry() {
+                failed.push(id);
+            } else if container.lacked_another() {
+                dependent.push(id);
             }
+        }
+        if failed.is_empty() {
+            return Ok(());
+        }
+        // Docker lists the newest first, and the oldest are those that others depend on.
+        for id in failed.iter().rev().chain(dependent.iter().rev()) {
+            let _turn = self.cache.last_addresses.take_turn(id).await;
             let start = format!("/containers/{id}/start");
             match self.docker.request(Method::POST, &start, None).await {
                 Ok(_empty) => log::info!("started container {id} after Docker failed to start it"),
@@ -122,13 +134,22 @@ struct RestartPolicy {
 impl Container {
     /// Returns true if Docker should have started the container, and the driver or weaved was unavailable
     fn should_retry(&self) -> bool {
+        let no_driver = format!("plugin \"{DRIVER}\"");
+        let no_socket = format!("{DRIVER}.sock");
+        self.has_failed_with(&[UNAVAILABLE, DEFERRED, &no_driver, &no_socket])
+    }
+
+    /// Returns true if Docker should have started the container, which shares the network of another or links to it
+    fn lacked_another(&self) -> bool {
+        self.has_failed_with(&["non running container", "non-running container"])
+    }
+
+    fn has_failed_with(&self, texts: &[&str]) -> bool {
         let is_automatic = matches!(
             self.host_config.restart_policy.name.as_str(),
             "always" | "unless-stopped" | "on-failure"
         );
-        let no_driver = format!("plugin \"{DRIVER}\"");
-        let error = &self.state.error;
-        is_automatic && (error.contains(UNAVAILABLE) || error.contains(&no_driver))
+        is_automatic && texts.iter().any(|text| self.state.error.contains(text))
     }
 }
 
@@ -194,6 +215,7 @@ mod tests {
         );
         let running = tokio::spawn(retrier.run());
         for _time in 0..2 {
+            cache.request_recovery();
             loop {
                 let (path, _body) = in_time("request to Docker", requests.recv()).await.unwrap();
                 assert_ne!(path, "/containers/c1/start");
@@ -201,7 +223,6 @@ mod tests {
                     break;
                 }
             }
-            cache.report_weaved_unavailable();
         }
         running.abort();
     }

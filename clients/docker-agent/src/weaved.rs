@@ -27,6 +27,7 @@ pub(crate) fn with_address_timeout(client: &Client) -> Client {
 /// Returns true if the same request may succeed later
 pub(crate) fn is_temporary(error: &ClientError) -> bool {
     error.is_not_running()
+        || error.is_cut_off()
         || matches!(error, ClientError::Timeout { .. })
         || matches!(error, ClientError::Refused(error) if error.kind == ErrorKind::NotReady)
 }

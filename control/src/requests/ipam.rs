@@ -29,20 +29,27 @@ impl ControlPlane {
                 let held = ipam.active().map(|held| (held.container.clone(), held.network));
                 held.collect()
             }))),
-            (IpamRequest::ClaimSubnet(name), _) => match self.claim_subnet(name) {
-                Ok(subnet) => {
-                    return self
-                        .commands
-                        .push_back(Command::ReplyWhenPersisted(id, Response::Address(subnet)));
-                }
-                Err(error) => Err(error),
-            },
+            (IpamRequest::ClaimSubnet(name), _) => {
+                let subnet = self.claim_subnet(name).map(Response::Address);
+                return self.reply_about_networks(id, subnet, now);
+            }
+            (IpamRequest::CreateNetwork(request), _) => {
+                let network = self.create_network(request.runtime, request.network);
+                return self.reply_about_networks(id, network.map(Response::Network), now);
+            }
             (IpamRequest::SetNetworks(networks), _) => {
                 self.set_networks(networks);
-                return self
-                    .commands
-                    .push_back(Command::ReplyWhenPersisted(id, Response::Done));
+                return self.reply_about_networks(id, Ok(Response::Done), now);
             }
+            (IpamRequest::ReportNetworks(report), _) => {
+                self.report_networks(report);
+                return self.reply_about_networks(id, Ok(Response::Done), now);
+            }
+            (IpamRequest::ForgetNetwork(name), _) => {
+                self.forget_network(&name);
+                return self.reply_about_networks(id, Ok(Response::Done), now);
+            }
+            (IpamRequest::Networks, _) => Ok(Response::Networks(self.list_networks())),
             (IpamRequest::History, _) => Ok(Response::OwnershipHistory(self.ownership_history.to_vec())),
             (IpamRequest::Release { container, address }, ipam) => {
                 if let Some(ipam) = ipam {
@@ -122,6 +129,15 @@ impl ControlPlane {
             }
         };
         self.reply(id, response);
+    }
+
+    /// Replies once a change of the networks is in force and stored
+    fn reply_about_networks(&mut self, id: RequestId, result: Result<Response, ApiError>, now: Instant) {
+        self.exchange_subnets(now);
+        match result {
+            Ok(response) => self.commands.push_back(Command::ReplyWhenPersisted(id, response)),
+            Err(error) => self.reply(id, Err(error)),
+        }
     }
 
     fn await_reply(&mut self, ticket: Ticket) {
@@ -230,6 +246,9 @@ impl ControlPlane {
 
     /// Logs an event of the allocator and adds ownership changes to the history
     pub(crate) fn log_ipam_event(&mut self, event: Event) {
+        if let Event::Gone { owner, .. } = event {
+            self.auxiliary.networks.state.forget(|host| host == owner.name);
+        }
         let directory = self.directory();
         let peer = |name| directory.peer(name).to_string();
         match event {

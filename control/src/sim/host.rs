@@ -297,6 +297,7 @@ impl Host {
                 Persist::Pins(pins) => persisted.pins = pins,
                 Persist::Bans(bans) => persisted.bans = bans,
                 Persist::Networks(networks) => persisted.networks = networks,
+                Persist::KnownNetworks(known) => persisted.known_networks = Some(known),
                 Persist::Nicknames(_) | Persist::Ipam(..) => {}
             }
         }

@@ -104,8 +104,13 @@ fn shortages(plane: &ControlPlane, ipam: &Ipam, config: &IpamConfig, status: &St
     }
     let of_default = ipam.supply().and_then(|supply| supply.shortage);
     short.extend(of_default.map(|waits| (config.default_subnet, waits)));
+    let has_subnet =
+        |listed: &api::ListedNetwork| listed.hosts.iter().any(|host| !host.network.subnets.is_empty());
     let problem = |(subnet, waits): (Ipv4Network, Waits)| {
         let reason = match waits == Waits::Full && subnet == config.range {
+            true if plane.list_networks().iter().any(has_subnet) => format!(
+                "all are in use, or in the subnets of networks; remove those in 'weavectl network ls', {WIDEN}"
+            ),
             true => format!("all are in use; {WIDEN}"),
             false => wait_reason(plane, &waits, status),
         };

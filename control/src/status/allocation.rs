@@ -76,7 +76,7 @@ pub(crate) fn ipam(plane: &ControlPlane, now: Instant) -> Option<IpamStatus> {
             .filter_map(|inheriting| pending_inheritance(inheriting, &directory))
             .chain(contested)
             .collect(),
-        networks: plane.networks.clone(),
+        networks: plane.own_subnets(),
         overlaps: plane.overlaps(),
         consensus: if let Phase::AwaitingConsensus { quorum, known } = status.phase {
             Some(api::Consensus { quorum, known })

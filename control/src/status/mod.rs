@@ -56,6 +56,7 @@ impl ControlPlane {
                 connectivity::problems(self, ipam.as_ref(), now),
                 address_problems::problems(self, now),
                 duplicates::problems(self),
+                self.network_problems(),
                 names::problems(self),
                 Vec::from_iter(relays::problem(self, &router.direct_paths)),
             ]

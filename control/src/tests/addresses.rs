@@ -29,7 +29,7 @@ fn line<const N: usize>(ranges: [Option<&str>; N]) -> World {
     world
 }
 
-fn restart(world: &mut World, host: usize, range: Option<&str>) {
+pub(super) fn restart(world: &mut World, host: usize, range: Option<&str>) {
     let range = range.map(|range| range.parse().unwrap());
     world.hosts[host].ipam = range.map(|range| IpamConfig {
         range,
@@ -43,7 +43,7 @@ fn restart(world: &mut World, host: usize, range: Option<&str>) {
     world.boot(host);
 }
 
-fn request(world: &mut World, host: usize, request: IpamRequest) {
+pub(super) fn request(world: &mut World, host: usize, request: IpamRequest) {
     let now = world.now();
     let plane = world.hosts[host].plane.as_mut().unwrap();
     plane.handle_request(RequestId(1), request.into(), now);
@@ -72,7 +72,7 @@ fn assert_one_allocation(world: &mut World) {
     );
 }
 
-fn problems(world: &World, host: usize, kind: ProblemKind) -> Vec<String> {
+pub(super) fn problems(world: &World, host: usize, kind: ProblemKind) -> Vec<String> {
     let problems = world.hosts[host].plane().status(world.now()).problems.into_iter();
     let problems = problems.filter(|problem| problem.kind == kind);
     problems.map(|problem| problem.subject).collect()

@@ -5,6 +5,7 @@ mod bridge_mtu;
 mod durability;
 mod heartbeats;
 mod names;
+mod networks;
 mod paths;
 mod queries;
 mod restarts;

@@ -210,6 +210,11 @@ pub fn reserved_for(address: Ipv4Addr) -> ContainerId {
     id.parse().expect("letters, digits and dots are an id")
 }
 
+/// Returns true for an id that Docker's driver has made from an address or an endpoint, for lack of the container's
+pub fn is_driver_id(id: &str) -> bool {
+    id.starts_with("address:") || id.starts_with("endpoint:")
+}
+
 /// Removes permanently lost peers; other peers take over their addresses
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

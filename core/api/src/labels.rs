@@ -81,6 +81,9 @@ pub struct InterfaceLabels {
     /// Labels of an administrator, if any
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub administrator: Option<Labels>,
+    /// Id of the container in Docker, if that has told it
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub docker_id: Option<ContainerId>,
 }
 
 impl InterfaceLabels {
@@ -90,6 +93,7 @@ impl InterfaceLabels {
             host_interface,
             runtime,
             administrator,
+            docker_id: None,
         }
     }
 

@@ -21,6 +21,7 @@ use crate::{
     AgentHealth, AgentRequest, ClusterUpdate, Denial, InterfaceLabels, LabelChange, LabelRequest,
     ListedPolicy, PoliciesChanged, PoliciesRequest, PolicyVerdict, VerdictRequest,
 };
+use crate::{CreateNetworkRequest, ListedNetwork, MakeRoomRequest, NetworkRef, NetworkSpec, NetworksReport};
 use crate::{PairsRequest, PolicyEvent, PolicyExplanation, PolicyGap, PolicyPreview, StagedFlow};
 use model::Target;
 
@@ -129,6 +130,8 @@ routes! {
     PREPARE_ENDPOINT: POST "/v1/endpoints/prepare", EndpointRequest => ();
     /// Creates an interface that a container runtime moves into a container
     CREATE_ENDPOINT: POST "/v1/endpoints/create", EndpointRequest => Endpoint;
+    /// Hides the routes of a container that its runtime takes for conflicts with a further interface, until that joins
+    MAKE_ROOM: POST "/v1/endpoints/make-room", MakeRoomRequest => ();
     /// Completes the setup of a moved interface: further addresses, routes, announcements to the neighbors
     JOIN_ENDPOINT: POST "/v1/endpoints/join", JoinRequest => Attached;
     /// Removes an interface and its names; holds its addresses for a restart of the container
@@ -159,6 +162,14 @@ routes! {
     CLAIM_SUBNET: POST "/v1/ipam/subnet", SubnetRequest => IpNetwork as Network;
     /// Replaces the networks of this host's container runtime
     SET_NETWORKS: POST "/v1/ipam/networks", NetworksRequest => ();
+    /// Networks of Docker and podman on all hosts
+    NETWORKS: GET "/v1/networks", () => Vec<ListedNetwork>;
+    /// Adds a network of this host, and returns it with its subnets; returns a conflict if it contradicts another one
+    CREATE_NETWORK: POST "/v1/networks/create", CreateNetworkRequest => NetworkSpec;
+    /// Takes networks that a runtime of this host has, whatever other hosts have
+    REPORT_NETWORKS: POST "/v1/networks/report", NetworksReport => ();
+    /// Frees the subnets that the reachable hosts keep for a removed network
+    FORGET_NETWORK: POST "/v1/networks/forget", NetworkRef => ();
     /// Starts the initial allocation among the peers, and returns when it is complete
     PRIME: POST "/v1/ipam/prime", () => IpamStatus;
     /// Removes permanently lost peers and reassigns their addresses

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use api::{AddedInterface, AddressSpec, InterfaceRef, InterfaceRequest, InterfaceRoute};
+use api::{AddedInterface, AddressSpec, InterfaceRef, InterfaceRequest, InterfaceRoute, NetworkSpec};
 use ipnetwork::{IpNetwork, Ipv4Network};
 use model::{ContainerId, IfName, Mac};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
 use crate::call::{default_route, invalid};
@@ -24,32 +25,39 @@ pub struct Network {
     internal: bool,
     #[serde(default, deserialize_with = "or_empty")]
     options: BTreeMap<String, String>,
+    #[serde(default, deserialize_with = "or_empty")]
+    ipam_options: BTreeMap<String, String>,
+    #[serde(default)]
+    ipv6_enabled: bool,
+    #[serde(default, deserialize_with = "or_empty")]
+    network_dns_servers: Vec<IpAddr>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 struct Subnet {
     subnet: IpNetwork,
+    /// At the creation it is the user's; later podman has filled it in
+    gateway: Option<IpAddr>,
+    lease_range: Option<IgnoredAny>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 struct Route {
     destination: IpNetwork,
-    gateway: IpAddr,
+    gateway: Option<IpAddr>,
     metric: Option<u32>,
+    route_type: Option<String>,
 }
 
 /// The one option of a network: the control socket of weaved
 const SOCKET: &str = "socket";
 
+/// The option of the address driver that marks a network whose names only its own containers resolve
+const CLOSED: &str = "closed";
+
 /// Checks a new network, and returns it with weaved as the source of its addresses
 pub fn create(bytes: &[u8]) -> Result<Value, Failure> {
-    let network: Network = decode(bytes, "the network")?;
-    network.subnet()?;
-    if let Some(option) = network.options.keys().find(|option| *option != SOCKET) {
-        return Err(
-            Code::Configuration.because(format!("the driver has no option {option:?}, only {SOCKET:?}"))
-        );
-    }
+    Network::parse(bytes)?.check()?;
     let mut fields: Map<String, Value> = decode(bytes, "the network")?;
     // Otherwise podman allocates addresses itself, and the same ones on each host.
     fields.insert("ipam_options".to_owned(), json!({"driver": "weave"}));
@@ -57,13 +65,78 @@ pub fn create(bytes: &[u8]) -> Result<Value, Failure> {
     Ok(fields.into())
 }
 
+/// Writes the network that weaved has granted into the result of [`create`]
+pub fn complete(created: &mut Value, granted: &NetworkSpec) -> Result<(), Failure> {
+    match granted.subnets[..] {
+        [] => {}
+        [subnet] => created["subnets"] = json!([{"subnet": subnet}]),
+        _ => {
+            return Err(invalid(
+                "the network",
+                "it has several subnets on other hosts; give it another name",
+            ));
+        }
+    }
+    if granted.closed {
+        created["ipam_options"][CLOSED] = json!("true");
+    }
+    Ok(())
+}
+
 impl Network {
+    /// Reads a network that is about to be created
+    pub fn parse(bytes: &[u8]) -> Result<Self, Failure> {
+        decode(bytes, "the network")
+    }
+
+    /// Returns the control socket of weaved, unless it is the usual one
+    pub fn socket(&self) -> Option<&str> {
+        self.options.get(SOCKET).map(String::as_str)
+    }
+
+    /// Returns the network as all hosts know it
+    pub fn spec(&self) -> Result<NetworkSpec, Failure> {
+        let mut spec = NetworkSpec::new(self.name.as_str());
+        spec.subnets.extend(self.subnet()?);
+        spec.internal = Some(self.internal);
+        spec.closed = self.ipam_options.contains_key(CLOSED);
+        Ok(spec)
+    }
+
+    /// Refuses the options that would have no effect
+    fn check(&self) -> Result<(), Failure> {
+        self.subnet()?;
+        let is_special = |route: &Route| {
+            route
+                .route_type
+                .as_deref()
+                .is_some_and(|kind| !["", "unicast"].contains(&kind))
+        };
+        let fault = if let Some(option) = self.options.keys().find(|option| *option != SOCKET) {
+            &format!("the driver has no option {option:?}, only {SOCKET:?}")
+        } else if self.subnets.iter().any(|subnet| subnet.gateway.is_some()) {
+            "the driver has no --gateway, because each host is the gateway of its containers, with an address of its own"
+        } else if self.subnets.iter().any(|subnet| subnet.lease_range.is_some()) {
+            "the driver has no --ip-range, because weaved divides the subnet among the hosts; give a smaller --subnet"
+        } else if self.ipv6_enabled {
+            "the driver has no IPv6 addresses to give; create the network without --ipv6"
+        } else if !self.network_dns_servers.is_empty() {
+            "the driver has no --dns, because weaved is the name server; use --dns of podman run"
+        } else if self.routes.iter().any(is_special) {
+            "the driver has only routes that deliver packets; leave out those of another type"
+        } else {
+            return Ok(());
+        };
+        Err(Code::Configuration.because(fault.to_owned()))
+    }
+
     fn subnet(&self) -> Result<Option<Ipv4Network>, Failure> {
         match self.subnets[..] {
             [] => Ok(None),
             [
                 Subnet {
                     subnet: IpNetwork::V4(subnet),
+                    ..
                 },
             ] => Ok(Some(subnet)),
             _ => Err(invalid("the network", "give it one IPv4 subnet, or none")),
@@ -115,7 +188,12 @@ impl Call {
 
     /// Returns the control socket of weaved, unless it is the usual one
     pub fn socket(&self) -> Option<&str> {
-        self.network.options.get(SOCKET).map(String::as_str)
+        self.network.socket()
+    }
+
+    /// Returns the network of the container
+    pub const fn network(&self) -> &Network {
+        &self.network
     }
 
     /// Returns the interface that the call is about
@@ -154,9 +232,15 @@ impl Call {
         let specs = specs.map_err(|error| invalid("an address", error))?;
         let routes = self.network.routes.iter().map(|route| InterfaceRoute {
             destination: route.destination,
-            gateway: Some(route.gateway),
+            gateway: route.gateway,
             metric: route.metric.unwrap_or_default(),
         });
+        // Each network has a default route of its own, so that one is left after `podman network disconnect`.
+        let number = options.interface_name.as_str().strip_prefix("eth");
+        let way_out = InterfaceRoute {
+            metric: number.and_then(|number| number.parse().ok()).unwrap_or(0),
+            ..default_route(None)
+        };
         // podman adds the beginning of the id as an alias.
         let is_name = |alias: &&String| alias.as_str() != api::short_id(self.container_id.as_str());
         let names = [&self.container_name]
@@ -175,7 +259,7 @@ impl Call {
                 .map_err(|error| invalid("the list of addresses", error))?,
             mac: options.static_mac,
             routes: routes
-                .chain((!self.network.internal).then(|| default_route(None)))
+                .chain((!self.network.internal).then_some(way_out))
                 .collect(),
             gateway: true,
             pod: None,
@@ -252,6 +336,19 @@ mod tests {
                 r#"{"name": "n", "subnets": [{"subnet": "fd00::/64"}]}"#,
                 "one IPv4 subnet",
             ),
+            (
+                r#"{"name": "n", "subnets": [{"subnet": "10.40.0.0/24", "gateway": "10.40.0.1"}]}"#,
+                "no --gateway",
+            ),
+            (
+                r#"{"name": "n", "subnets": [{"subnet": "10.40.0.0/24", "lease_range": {}}]}"#,
+                "no --ip-range",
+            ),
+            (
+                r#"{"name": "n", "routes": [{"destination": "10.9.0.0/24", "route_type": "blackhole"}]}"#,
+                "another type",
+            ),
+            (r#"{"name": "n", "ipv6_enabled": true}"#, "without --ipv6"),
         ] {
             assert!(
                 create(network.as_bytes()).unwrap_err().message.contains(text),

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use crate::create::option;
 use crate::multicast::multicast;
-use crate::network::{NAME_OPTION, is_driver};
+use crate::network::{NAME_OPTION, is_driver, with_config};
 
 /// Prefix of the id of a container with an address that was allocated before its interface
 const ADDRESS_PREFIX: &str = "address:";
@@ -43,9 +43,7 @@ pub fn container_key(options: &Map<String, Value>, endpoint: &str, address: &str
 
 /// Returns true for an id that was derived from an endpoint or its address
 pub fn is_endpoint_key(key: &str) -> bool {
-    [ADDRESS_PREFIX, ENDPOINT_PREFIX]
-        .iter()
-        .any(|prefix| key.starts_with(prefix))
+    api::is_driver_id(key)
 }
 
 /// Returns a driver option, unless it is blank
@@ -62,6 +60,8 @@ pub struct Network {
     #[serde(deserialize_with = "or_empty")]
     id: String,
     #[serde(deserialize_with = "or_empty")]
+    name: String,
+    #[serde(deserialize_with = "or_empty")]
     driver: String,
     #[serde(deserialize_with = "or_empty")]
     internal: bool,
@@ -75,6 +75,28 @@ impl Network {
     /// Returns Docker's id of the network
     pub fn id(&self) -> &str {
         &self.id
+    }
+
+    /// Returns its name in this Docker
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the network as all hosts know it
+    pub fn spec(&self) -> api::NetworkSpec {
+        let given = text(&self.ipam.options, NAME_OPTION);
+        let mut spec = api::NetworkSpec::new(given.unwrap_or(&self.name));
+        spec.internal = Some(self.internal);
+        spec.closed = given.is_some();
+        match self.ipam.driver == NO_ADDRESSES {
+            true => spec,
+            false => with_config(spec, &self.ipam.config),
+        }
+    }
+
+    /// Returns true if an IPAM driver gives its addresses that knows nothing of other hosts
+    pub fn has_local_addresses(&self) -> bool {
+        self.ipam.driver != NO_ADDRESSES && !is_driver(&self.ipam.driver, api::DEFAULT_NETWORK)
     }
 
     /// Returns the IPv4 subnets that an IPAM driver allocates from, each with the name for which weaved chose it

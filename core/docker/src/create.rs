@@ -26,6 +26,8 @@ pub struct Policy {
     pub has_other_server: bool,
     /// Name the interface `ethwe`, and take an empty `WEAVE_CIDR` for a request
     pub as_weave_net: bool,
+    /// Docker runs containers in a user namespace, where it cannot set their domain name
+    pub remaps_users: bool,
     /// Resolver settings of the host, which ours extend
     pub site: Site,
     /// Attach containers without `WEAVE_CIDR`, with an address of the default subnet
@@ -43,6 +45,7 @@ impl Default for Policy {
             dns: None,
             has_other_server: false,
             as_weave_net: false,
+            remaps_users: false,
             site: Site::default(),
             default_addresses: true,
             hostname: HostnamePolicy::default(),

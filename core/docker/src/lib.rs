@@ -41,6 +41,7 @@ pub mod files;
 pub mod inspect;
 pub mod multicast;
 pub mod names;
+pub mod nesting;
 pub mod network;
 mod object;
 pub mod plugin;

@@ -2,15 +2,19 @@
 //!
 //! Docker's own IPAM driver would allocate the same addresses on every host.
 
-use ipnetwork::IpNetwork;
-use serde::de::IgnoredAny;
+use std::net::Ipv4Addr;
 
+use api::NetworkSpec;
+use ipnetwork::{IpNetwork, Ipv4Network};
+use serde_json::{Map, Value};
+
+use crate::connected::text;
 use crate::object::{Object, json};
 
 /// Name of Docker's own IPAM driver
 const DEFAULT: &str = "default";
 
-/// Option of the IPAM driver with the name for which weaved chooses the subnet
+/// Option of the IPAM driver with the name of the network on all hosts
 pub const NAME_OPTION: &str = "works.weave.network";
 
 /// Returns true if `name` is this driver, or its name in networks of Weave Net
@@ -34,18 +38,19 @@ pub fn rewrite(body: &[u8], driver: &str) -> Option<Vec<u8>> {
     Some(format!("{network}{rest}").into_bytes())
 }
 
-/// A request for a network with our IPAM driver that names no subnet
+/// A request for a network with our IPAM driver
 #[derive(Debug)]
-pub struct WithoutSubnet<'a> {
-    /// Name for which to choose one
-    pub name: String,
+pub struct NewNetwork<'a> {
+    /// Its name, and the subnets and options that the client has given
+    pub spec: NetworkSpec,
+    has_config: bool,
     network: Object,
     ipam: Object,
     options: Object,
     rest: &'a str,
 }
 
-impl<'a> WithoutSubnet<'a> {
+impl<'a> NewNetwork<'a> {
     /// Returns nothing for other requests
     pub fn parse(body: &'a [u8], driver: &str) -> Option<Self> {
         let (network, rest) = Object::first(str::from_utf8(body).ok()?)?;
@@ -55,14 +60,22 @@ impl<'a> WithoutSubnet<'a> {
             Some(name) => serde_json::from_str(name).ok()?,
             None => network.read::<String>("Name")?,
         };
-        let is_open = is_driver(&ipam.read::<String>("Driver")?, driver)
-            && ipam.read::<Vec<IgnoredAny>>("Config")?.is_empty()
+        let is_ours = is_driver(&ipam.read::<String>("Driver")?, driver)
             && network
                 .object("ConfigFrom")?
                 .read::<String>("Network")?
                 .is_empty();
-        (is_open && !name.is_empty()).then_some(Self {
-            name,
+        if !is_ours || name.is_empty() {
+            return None;
+        }
+        let config: Vec<Map<String, Value>> = ipam.read("Config")?;
+        let mut spec = with_config(NetworkSpec::new(name), &config);
+        spec.internal = network.read("Internal");
+        // Docker refuses what is left, such as IPv6, with the driver's reason.
+        let is_understood = config.is_empty() || !spec.subnets.is_empty();
+        is_understood.then_some(Self {
+            spec,
+            has_config: !config.is_empty(),
             network,
             ipam,
             options,
@@ -70,16 +83,76 @@ impl<'a> WithoutSubnet<'a> {
         })
     }
 
-    /// Returns the request with this subnet
-    pub fn with(mut self, subnet: IpNetwork) -> Vec<u8> {
-        self.options.insert(NAME_OPTION, json(&self.name));
-        self.ipam.set("Options", self.options.to_string());
-        self.ipam.set(
-            "Config",
-            json(&serde_json::json!([{ "Subnet": subnet.to_string() }])),
-        );
+    /// Returns the request for the network that weaved has granted
+    pub fn completed(mut self, granted: &NetworkSpec) -> Vec<u8> {
+        // Docker keeps the option, which marks the network for all later reports.
+        if granted.closed {
+            self.options.insert(NAME_OPTION, json(&granted.name));
+            self.ipam.set("Options", self.options.to_string());
+        }
+        if !self.has_config && !granted.subnets.is_empty() {
+            let config = |subnet: &Ipv4Network| serde_json::json!({ "Subnet": subnet.to_string() });
+            self.ipam.set(
+                "Config",
+                json(&Vec::from_iter(granted.subnets.iter().map(config))),
+            );
+        }
         self.network.set("IPAM", self.ipam.to_string());
         format!("{}{}", self.network, self.rest).into_bytes()
+    }
+}
+
+/// Adds the IPv4 subnets of an IPAM configuration to a network, with their ranges and reserved addresses
+pub(crate) fn with_config(mut network: NetworkSpec, config: &[Map<String, Value>]) -> NetworkSpec {
+    for entry in config {
+        let subnet = |field| text(entry, field)?.parse::<Ipv4Network>().ok();
+        network
+            .subnets
+            .extend(subnet("Subnet").filter(|subnet| subnet.prefix() > 0));
+        network.ranges.extend(subnet("IPRange"));
+        let auxiliary = entry.get("AuxiliaryAddresses").and_then(Value::as_object);
+        let auxiliary = auxiliary
+            .into_iter()
+            .flat_map(Map::values)
+            .filter_map(Value::as_str);
+        let reserved = text(entry, "Gateway").into_iter().chain(auxiliary);
+        // Docker reports the address of the subnet itself, which the driver has named for lack of a gateway.
+        let is_host =
+            |address: &Ipv4Addr| subnet("Subnet").is_some_and(|subnet| subnet.network() != *address);
+        network.reserved.extend(
+            reserved
+                .filter_map(|address| address.parse().ok())
+                .filter(is_host),
+        );
+    }
+    network.reserved.truncate(api::NETWORK_LIST_LIMIT);
+    network
+}
+
+/// A request for a network with our IPAM driver that names no subnet
+#[derive(Debug)]
+pub struct WithoutSubnet<'a> {
+    /// Name for which to choose one
+    pub name: String,
+    request: NewNetwork<'a>,
+}
+
+impl<'a> WithoutSubnet<'a> {
+    /// Returns nothing for other requests
+    pub fn parse(body: &'a [u8], driver: &str) -> Option<Self> {
+        let request = NewNetwork::parse(body, driver).filter(|request| !request.has_config)?;
+        let name = request.spec.name.clone();
+        Some(Self { name, request })
+    }
+
+    /// Returns the request with this subnet
+    pub fn with(self, subnet: IpNetwork) -> Vec<u8> {
+        let mut granted = NetworkSpec::new(self.name);
+        granted.closed = true;
+        if let IpNetwork::V4(subnet) = subnet {
+            granted.subnets.push(subnet);
+        }
+        self.request.completed(&granted)
     }
 }
 
@@ -139,6 +212,23 @@ mod tests {
         ] {
             assert_eq!(completed(body), None, "{body}");
         }
+    }
+
+    #[test]
+    fn reads_the_options_of_a_given_subnet_and_adds_the_name() {
+        let config = r#"[{"Subnet":"10.3.0.0/24","IPRange":"10.3.0.128/25","Gateway":"10.3.0.1","AuxiliaryAddresses":{"a":"10.3.0.130"}}]"#;
+        let body =
+            format!(r#"{{"Name":"n1","Internal":true,"IPAM":{{"Driver":"weave","Config":{config}}}}}"#);
+        let request = NewNetwork::parse(body.as_bytes(), "weave").unwrap();
+        let mut granted = request.spec.clone();
+        let expected = serde_json::json!({
+            "name": "n1", "subnets": ["10.3.0.0/24"], "ranges": ["10.3.0.128/25"],
+            "reserved": ["10.3.0.1", "10.3.0.130"], "internal": true,
+        });
+        assert_eq!(serde_json::json!(granted), expected);
+        granted.closed = true;
+        let named = body.replace("]}}", r#"],"Options":{"works.weave.network":"n1"}}}"#);
+        assert_eq!(String::from_utf8(request.completed(&granted)).unwrap(), named);
     }
 
     #[test]

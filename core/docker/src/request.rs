@@ -18,6 +18,11 @@ pub enum Request {
         /// Id, beginning of an id, or name of the container
         container: String,
     },
+    /// Restart a container
+    Restart {
+        /// Id, beginning of an id, or name of the container
+        container: String,
+    },
     /// Create a network
     CreateNetwork,
     /// Other requests, forwarded unchanged
@@ -42,6 +47,9 @@ pub fn classify(method: &str, path_and_query: &str) -> Request {
         },
         ("POST", ["networks", "create"]) => Request::CreateNetwork,
         ("POST", ["containers", container @ .., "start"]) if !container.is_empty() => Request::Start {
+            container: container.join("/"),
+        },
+        ("POST", ["containers", container @ .., "restart"]) if !container.is_empty() => Request::Restart {
             container: container.join("/"),
         },
         ("GET", ["containers", container @ .., "json"]) if !container.is_empty() => Request::Inspect {
@@ -138,6 +146,15 @@ mod tests {
     }
 
     #[test]
+    fn recognizes_restart_with_container() {
+        let container = "c1".to_owned();
+        assert_eq!(
+            classify("POST", "/v1.41/containers/c1/restart?t=0"),
+            Request::Restart { container }
+        );
+    }
+
+    #[test]
     fn recognizes_inspection_with_container() {
         for (path, container) in [
             ("/containers/c1/json", "c1"),
@@ -197,7 +214,7 @@ mod tests {
             ("POST", "/v1.41/services/create?name=c1"),
             ("POST", "/v1.41/containers/start"),
             ("POST", "/v1.41/exec/c1/start"),
-            ("POST", "/v1.41/containers/c1/restart"),
+            ("POST", "/v1.41/containers/c1/stop"),
             ("POST", "/v1.41/containers/c1/exec"),
             ("GET", "/v1.41/containers/json"),
             ("GET", "/v1.41/containers//json"),

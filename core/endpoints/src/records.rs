@@ -1,9 +1,10 @@
 //! All records of a host, as their readers get them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::Attachment;
 use ipnetwork::IpNetwork;
+use model::ContainerId;
 
 use crate::{InterfaceId, Record};
 
@@ -43,6 +44,39 @@ impl Records {
         self.iter().map(Record::attachment).collect()
     }
 
+    /// Returns the number of containers, each of which may have several endpoints
+    pub fn container_count(&self) -> usize {
+        let ids = self
+            .iter()
+            .map(|record| record.docker_id.as_ref().unwrap_or(&record.id.container));
+        BTreeSet::from_iter(ids).len()
+    }
+
+    /// Returns the id by which users know a container; one of Docker's driver has another one here
+    pub fn known_id<'a>(&'a self, container: &'a ContainerId) -> &'a ContainerId {
+        let record = self.get(&InterfaceId::of(container.clone()));
+        let docker_id = record.and_then(|record| record.docker_id.as_ref());
+        docker_id
+            .filter(|_id| api::is_driver_id(container.as_str()))
+            .unwrap_or(container)
+    }
+
+    /// Replaces the ids that Docker's driver has made up with the names of their containers
+    pub fn with_names(&self, text: &str) -> String {
+        let named = |word: &str| {
+            let id = word.trim_end_matches([' ', ',', ';', ':', '.', ')']);
+            let container = api::is_driver_id(id).then(|| id.parse().ok())??;
+            let record = self.get(&InterfaceId::of(container))?;
+            let name = record.name.as_deref().and_then(|name| name.split('.').next());
+            let name = name.or_else(|| Some(api::short_id(record.docker_id.as_ref()?.as_str())))?;
+            Some(word.replacen(id, name, 1))
+        };
+        let words = text.split_inclusive([' ', '(']);
+        words
+            .map(|word| named(word).unwrap_or_else(|| word.to_owned()))
+            .collect()
+    }
+
     /// Adds or replaces a record
     pub fn insert(&mut self, record: Record) {
         self.version += 1;
@@ -63,5 +97,26 @@ impl FromIterator<Record> for Records {
             all: all.collect(),
             version: 0,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn texts_name_the_containers_of_the_driver() {
+        let record = |id: &str, name: Option<&str>| Record {
+            name: name.map(str::to_owned),
+            docker_id: "ab".repeat(32).parse().ok(),
+            ..Record::new(InterfaceId::of(id.parse().unwrap()))
+        };
+        let named = record("address:10.0.0.1", Some("shop-db-1.weave.local"));
+        let records = Records::from_iter([named, record("endpoint:0123", None)]);
+        assert_eq!(records.container_count(), 1);
+        assert_eq!(
+            records.with_names("address:10.0.0.1, address:10.0.0.12 (endpoint:0123): address:10.0.0.1."),
+            "shop-db-1, address:10.0.0.12 (abababababab): shop-db-1."
+        );
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use crate::allocation::{Allocation, reserve_in};
+use crate::allocation::{Allocation, reserve_for_networks, reserve_in};
 use crate::blocks::{Free, Tier, next_block, usable};
 use crate::cluster::Cluster;
 use crate::inheritance::take_last_resort;
@@ -276,6 +276,12 @@ fn share_of(cluster: &Cluster, allocation: &Allocation, subnet: Span, need: Need
         if most < reserve / 4 || reserve == 0 {
             return None;
         }
+    }
+    if need == Need::Networks {
+        let size = reserve_for_networks(cluster);
+        // Otherwise two hosts would pass one block back and forth.
+        let block = next_block(&above_chosen_part(&free, subnet), Tier::ALL, size, subnet);
+        return block.filter(|block| total / 3 >= size && block.len() == size);
     }
     let mut tiers = Tier::ALL;
     if written > MANY_PIECES {

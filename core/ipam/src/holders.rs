@@ -10,29 +10,19 @@ use std::time::Instant;
 
 use ipnetwork::Ipv4Network;
 use model::{ContainerId, PeerName};
-use replica::encoding::encode;
-use replica::{Binding, Identity, IdentityKey, Keys, Malformed, Purpose, Replica, Signature};
+use replica::{HostLists, Identity, Keys, ListContent, Malformed, Replica};
 use serde::{Deserialize, Serialize};
 
 use crate::subnets::{Subnets, Use, subnet_of};
-use crate::wire::decode;
 
 /// The number of addresses in a list, and that of its subnets
 const MAX_ADDRESSES: usize = 1024;
-
-/// The number of versions that are left free between two epochs
-const VERSIONS_PER_EPOCH: u64 = 1024;
-
-/// The number of lists of earlier runs that one run outbids: a copy of this host would do the same forever
-const MAX_OUTBIDS: u8 = 8;
 
 /// The lists of all reachable hosts
 ///
 /// After every call that takes `&mut self`, the driver calls [`Holders::take_sync_request`] and `Exchange::flood`.
 #[derive(Debug)]
 pub struct Holders {
-    name: PeerName,
-    identity: Identity,
     /// The range in which the allocation finds conflicts
     range: Option<Ipv4Network>,
     own: BTreeMap<IpAddr, ContainerId>,
@@ -40,40 +30,28 @@ pub struct Holders {
     allocated: BTreeSet<Ipv4Network>,
     networks: Subnets,
     have_subnets_changed: bool,
-    lists: BTreeMap<PeerName, List>,
+    lists: HostLists<List>,
     /// The addresses of this host that each other one lists
     shared: BTreeMap<PeerName, Vec<IpAddr>>,
-    reachable: BTreeSet<PeerName>,
-    version: u64,
-    outbids: u8,
-    has_changed: bool,
-    /// A list arrived before the mesh reached its host
-    was_early: bool,
-    needs_sync: bool,
 }
 
 /// The addresses of one host
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct List {
-    holder: PeerName,
-    version: u64,
     /// Ascending
     addresses: Vec<IpAddr>,
     /// Ascending
     subnets: Vec<(Ipv4Network, Use)>,
-    key: IdentityKey,
-    signature: Signature,
 }
 
-impl List {
-    fn message(&self) -> Vec<u8> {
-        encode(&(
-            "holder",
-            self.holder,
-            self.version,
-            &self.addresses,
-            &self.subnets,
-        ))
+impl ListContent for List {
+    const LABEL: &'static str = "holder";
+
+    fn is_valid(&self) -> bool {
+        let has_no_host_bits = |(subnet, _): &(Ipv4Network, Use)| *subnet == subnet_of(*subnet);
+        self.addresses.len().max(self.subnets.len()) <= MAX_ADDRESSES
+            && self.addresses.is_sorted()
+            && self.subnets.iter().all(has_no_host_bits)
     }
 }
 
@@ -81,21 +59,13 @@ impl Holders {
     /// Creates the table of a host that allocates from `range`; `epoch` increases at each of its starts
     pub const fn new(name: PeerName, identity: Identity, epoch: u64, range: Option<Ipv4Network>) -> Self {
         Self {
-            name,
-            identity,
             range,
             own: BTreeMap::new(),
             allocated: BTreeSet::new(),
             networks: Subnets::new(),
             have_subnets_changed: true,
-            lists: BTreeMap::new(),
+            lists: HostLists::new(name, identity, epoch),
             shared: BTreeMap::new(),
-            reachable: BTreeSet::new(),
-            version: epoch.saturating_mul(VERSIONS_PER_EPOCH),
-            outbids: 0,
-            has_changed: false,
-            was_early: false,
-            needs_sync: false,
         }
     }
 
@@ -118,7 +88,7 @@ impl Holders {
     /// Replaces the addresses of this host's containers
     pub fn set_own(&mut self, own: BTreeMap<IpAddr, ContainerId>) {
         self.own = own;
-        let peers: Vec<PeerName> = self.lists.keys().copied().collect();
+        let peers: Vec<PeerName> = self.lists.iter().map(|(peer, _list)| peer).collect();
         for peer in peers {
             self.compare(peer);
         }
@@ -143,8 +113,8 @@ impl Holders {
     /// Returns the subnets that any host uses
     pub fn subnets(&self) -> Subnets {
         self.lists
-            .values()
-            .flat_map(|list| &list.subnets)
+            .iter()
+            .flat_map(|(_peer, list)| &list.subnets)
             .copied()
             .collect()
     }
@@ -156,26 +126,19 @@ impl Holders {
 
     /// Updates the peers that the mesh reaches
     pub fn reachable(&mut self, peers: &BTreeSet<PeerName>) {
-        if self.was_early && !peers.is_subset(&self.reachable) {
-            (self.was_early, self.needs_sync) = (false, true);
-        }
-        self.reachable.clone_from(peers);
-        self.lists.retain(|peer, list| {
-            let stays = *peer == self.name || peers.contains(peer);
-            self.have_subnets_changed |= !stays && !list.subnets.is_empty();
-            stays
-        });
+        let lost = self.lists.set_reachable(peers);
+        self.have_subnets_changed |= lost.iter().any(|list| !list.subnets.is_empty());
         self.shared.retain(|peer, _| peers.contains(peer));
         self.publish();
     }
 
     /// Returns true, once, if the lists should soon be compared with all neighbors
     pub const fn take_sync_request(&mut self) -> bool {
-        std::mem::replace(&mut self.needs_sync, false)
+        self.lists.take_sync_request()
     }
 
     fn compare(&mut self, peer: PeerName) {
-        let list = self.lists.get(&peer).filter(|_| peer != self.name);
+        let list = self.lists.get(peer).filter(|_| peer != self.lists.name());
         let theirs = list.into_iter().flat_map(|list| &list.addresses).copied();
         let shared: Vec<IpAddr> = theirs.filter(|address| self.own.contains_key(address)).collect();
         if shared.is_empty() {
@@ -187,13 +150,12 @@ impl Holders {
 
     /// Signs another list if its content changed
     fn publish(&mut self) {
-        let (addresses, subnets) = (self.listed(), self.own_subnets());
-        let known = self
-            .lists
-            .get(&self.name)
-            .map(|list| (&list.addresses[..], &list.subnets[..]));
-        if known.unwrap_or_default() != (&addresses[..], &subnets[..]) {
-            self.sign(addresses, subnets);
+        let list = List {
+            addresses: self.listed(),
+            subnets: self.own_subnets(),
+        };
+        if let Some(former) = self.lists.publish(list) {
+            self.note_change(self.lists.name(), &former);
         }
     }
 
@@ -212,10 +174,9 @@ impl Holders {
         all.take(MAX_ADDRESSES).collect::<Subnets>().into_iter().collect()
     }
 
-    fn insert(&mut self, list: List) {
-        let before = self.lists.get(&list.holder).map(|known| &known.subnets[..]);
-        self.have_subnets_changed |= before.unwrap_or_default() != list.subnets;
-        self.lists.insert(list.holder, list);
+    fn note_change(&mut self, holder: PeerName, former: &List) {
+        let list = self.lists.get(holder);
+        self.have_subnets_changed |= list.is_some_and(|list| list.subnets != former.subnets);
     }
 
     /// Returns the addresses for this host's list; of too many, the shared ones first
@@ -233,53 +194,19 @@ impl Holders {
         }
         listed.into_iter().collect()
     }
-
-    fn sign(&mut self, addresses: Vec<IpAddr>, subnets: Vec<(Ipv4Network, Use)>) {
-        self.version = self.version.saturating_add(1);
-        let mut list = List {
-            holder: self.name,
-            version: self.version,
-            addresses,
-            subnets,
-            key: self.identity.key(),
-            signature: Signature::default(),
-        };
-        list.signature = self.identity.sign(Purpose::Addresses, &list.message());
-        self.insert(list);
-        self.has_changed = true;
-    }
-
-    /// Replaces a list of an earlier run of this host
-    fn outbid(&mut self, earlier: &List) {
-        if self.outbids < MAX_OUTBIDS {
-            self.outbids = self.outbids.saturating_add(1);
-            self.version = self.version.max(earlier.version);
-            self.sign(self.listed(), self.own_subnets());
-        }
-    }
 }
 
 impl Replica for Holders {
     fn take_changes(&mut self) -> Vec<Vec<u8>> {
-        let has_changed = std::mem::replace(&mut self.has_changed, false);
-        let own = self.lists.get(&self.name).filter(|_| has_changed);
-        own.map(encode).into_iter().collect()
+        self.lists.take_changes()
     }
 
     fn summary(&self) -> Vec<u8> {
-        let versions = self.lists.values().map(|list| (list.holder, list.version));
-        encode(&versions.collect::<Vec<_>>())
+        self.lists.summary()
     }
 
     fn missing(&self, summary: &[u8]) -> Result<Vec<Vec<u8>>, Malformed> {
-        let theirs: Vec<(PeerName, u64)> = decode(summary).ok_or(Malformed("no summary of address lists"))?;
-        let theirs: BTreeMap<PeerName, u64> = theirs.into_iter().collect();
-        let is_newer = |list: &&List| {
-            theirs
-                .get(&list.holder)
-                .is_none_or(|version| *version < list.version)
-        };
-        Ok(self.lists.values().filter(is_newer).map(encode).collect())
+        self.lists.missing(summary)
     }
 
     fn merge(
@@ -289,44 +216,10 @@ impl Replica for Holders {
         keys: &dyn Keys,
         _now: Instant,
     ) -> Result<Option<Vec<u8>>, Malformed> {
-        let is_valid = |list: &List| {
-            list.addresses.len().max(list.subnets.len()) <= MAX_ADDRESSES
-                && list.addresses.is_sorted()
-                && list
-                    .subnets
-                    .iter()
-                    .all(|(subnet, _)| *subnet == subnet_of(*subnet))
+        let Some((holder, former)) = self.lists.merge(part, keys)? else {
+            return Ok(None);
         };
-        let list = decode(part).filter(is_valid);
-        let list = list.ok_or(Malformed("no list of addresses"))?;
-        let holder = list.holder;
-        if self
-            .lists
-            .get(&holder)
-            .is_some_and(|known| known.version >= list.version)
-        {
-            return Ok(None);
-        }
-        let has_its_key = if holder == self.name {
-            list.key == self.identity.key()
-        } else if self.reachable.contains(&holder) {
-            keys.binding(holder, &list.key) == Binding::Bound
-        } else {
-            self.was_early = true;
-            false
-        };
-        if !has_its_key
-            || !list
-                .key
-                .verify(Purpose::Addresses, &list.message(), &list.signature)
-        {
-            return Ok(None);
-        }
-        if holder == self.name {
-            self.outbid(&list);
-            return Ok(None);
-        }
-        self.insert(list);
+        self.note_change(holder, &former);
         self.compare(holder);
         self.publish();
         Ok(Some(part.to_vec()))
@@ -335,7 +228,8 @@ impl Replica for Holders {
 
 #[cfg(test)]
 mod tests {
-    use replica::DerivedKeys;
+    use replica::encoding::encode;
+    use replica::{DerivedKeys, Purpose};
 
     use super::*;
 
@@ -356,7 +250,7 @@ mod tests {
     }
 
     fn merge(to: &mut Holders, part: &[u8]) -> Result<bool, Malformed> {
-        let news = to.merge(to.name, part, &DerivedKeys, Instant::now())?;
+        let news = to.merge(to.lists.name(), part, &DerivedKeys, Instant::now())?;
         Ok(news.is_some())
     }
 
@@ -383,16 +277,16 @@ mod tests {
     }
 
     #[test]
-    fn accepts_only_lists_that_their_host_signed() {
-        let mut one = host(1, 1, &[address(1)]);
-        let two = host(2, 1, &[address(2)]);
-        let mut changed = two.lists[&two.name].clone();
-        changed.addresses = vec![address(1)];
-        assert_eq!(merge(&mut one, &encode(&changed)), Ok(false));
-        changed.key = identity(3).key();
-        changed.signature = identity(3).sign(Purpose::Addresses, &changed.message());
-        assert_eq!(merge(&mut one, &encode(&changed)), Ok(false));
-        assert_eq!(merge(&mut one, &encode(&two.lists[&two.name])), Ok(true));
+    fn list_has_the_layout_of_release_0_3_0() {
+        let signer = identity(1);
+        let name = signer.peer_name();
+        let addresses = vec![address(1)];
+        let subnets: Vec<(Ipv4Network, Use)> = Vec::new();
+        let version = 1025_u64;
+        let message = encode(&("holder", name, version, &addresses, &subnets));
+        let signature = signer.sign(Purpose::Addresses, &message);
+        let released = encode(&(name, version, &addresses, &subnets, signer.key(), signature));
+        assert_eq!(host(1, 1, &addresses).take_changes(), [released]);
     }
 
     #[test]
@@ -401,10 +295,13 @@ mod tests {
         let (mut one, mut two) = (host(1, 1, &all), host(2, 1, &[address(1999)]));
         send(&two, &mut one);
         send(&one, &mut two);
-        assert_eq!(two.conflicts().collect::<Vec<_>>(), [(address(1999), one.name)]);
-        let mut list = one.lists[&one.name].clone();
+        assert_eq!(
+            two.conflicts().collect::<Vec<_>>(),
+            [(address(1999), one.lists.name())]
+        );
+        let mut list = one.lists.get(one.lists.name()).unwrap().clone();
         assert_eq!(list.addresses.len(), MAX_ADDRESSES);
         list.addresses.push(address(2000));
-        assert!(merge(&mut two, &encode(&list)).is_err());
+        assert!(!list.is_valid());
     }
 }

@@ -79,12 +79,19 @@ pub(crate) enum Need {
     LastResort = 1,
     /// No container waits, so the donor keeps its own reserve
     Reserve = 2,
+    /// Whole subnets for networks that may be created while the donor is away
+    Networks = 3,
 }
 
 /// The number of bits below the need of a request
 const NUMBER_BITS: u32 = 62;
 
 impl Need {
+    /// Returns true if no container waits
+    pub(crate) const fn is_for_later(self) -> bool {
+        matches!(self, Self::Reserve | Self::Networks)
+    }
+
     /// Returns the number of a request with this need
     pub(crate) const fn mark(self, number: u64) -> u64 {
         ((self as u64) << NUMBER_BITS) | (number % (1 << NUMBER_BITS))
@@ -96,6 +103,7 @@ impl TransferRequest {
         match self.number >> NUMBER_BITS {
             1 => Need::LastResort,
             2 => Need::Reserve,
+            3 => Need::Networks,
             _ => Need::Container,
         }
     }

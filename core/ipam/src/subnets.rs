@@ -38,6 +38,11 @@ pub(crate) fn subnet_of(address: Ipv4Network) -> Ipv4Network {
     Ipv4Network::new(address.network(), address.prefix()).unwrap_or(address)
 }
 
+/// Returns the prefix length of the subnets that [`choose_subnet`] finds in a range
+pub fn network_prefix(range: Ipv4Network) -> u8 {
+    range.prefix().saturating_add(NETWORK_BITS).min(24)
+}
+
 /// Returns the subnet for a network: the one that it has on any host, or else one that is free; none if there is none
 ///
 /// The search begins at a place that only depends on the name, so hosts agree before they hear of each other.
@@ -48,11 +53,22 @@ pub fn choose_subnet(
     in_use: &Subnets,
     addresses: &BTreeSet<Ipv4Addr>,
 ) -> Option<Ipv4Network> {
+    choose_subnet_where(name, range, in_use, addresses, &|_subnet| true)
+}
+
+/// Like [`choose_subnet`], but passes over the free subnets that are not suitable
+pub fn choose_subnet_where(
+    name: &str,
+    range: Ipv4Network,
+    in_use: &Subnets,
+    addresses: &BTreeSet<Ipv4Addr>,
+    is_suitable: &dyn Fn(Ipv4Network) -> bool,
+) -> Option<Ipv4Network> {
     let wanted = Use::named(name);
     if let Some((subnet, _)) = in_use.iter().find(|(_, how)| *how == wanted) {
         return Some(*subnet);
     }
-    let prefix = range.prefix().saturating_add(NETWORK_BITS).min(24);
+    let prefix = network_prefix(range);
     let bits = prefix.checked_sub(range.prefix()).filter(|bits| *bits >= 2)?;
     let hash = blake3::derive_key("weaved network subnet", name.as_bytes());
     let (start, count) = (u32::from_be_bytes(*hash.first_chunk()?), 1_u32 << bits);
@@ -65,7 +81,7 @@ pub fn choose_subnet(
         let is_in_the_way =
             |(used, _): &(Ipv4Network, Use)| used.prefix() > range.prefix() && used.overlaps(*candidate);
         let mut inside = addresses.range(candidate.network()..=candidate.broadcast());
-        inside.next().is_none() && !in_use.iter().any(is_in_the_way)
+        inside.next().is_none() && is_suitable(*candidate) && !in_use.iter().any(is_in_the_way)
     })
 }
 

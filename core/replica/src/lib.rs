@@ -23,6 +23,7 @@ pub mod encoding;
 mod exchange;
 #[cfg(fuzzing)]
 pub mod fuzz;
+mod host_lists;
 mod identity;
 mod rate_limiter;
 #[cfg(feature = "simulation")]
@@ -31,6 +32,7 @@ mod simulation;
 #[cfg(feature = "hostile")]
 pub use exchange::hostile;
 pub use exchange::{COMPARE, Exchange, MAX_PART_BYTES, Malformed, Replica};
+pub use host_lists::{HostLists, ListContent};
 pub use identity::{Binding, DerivedKeys, Identity, IdentityKey, Keys, Purpose, Signature};
 pub use rate_limiter::{MAX_BUCKETS, MAX_REPLY_DELAY, RateLimiter};
 

@@ -25,6 +25,7 @@ pub(crate) const GROUPS: [(&str, &[&str]); 7] = [
             "dns-add",
             "dns-remove",
             "dns-lookup",
+            "network",
             "policy",
             "cni",
         ],

@@ -97,6 +97,7 @@ impl Attachments {
         self.handle(&id, Event::Join).await?;
         let record = self.record(&id).filter(|record| record.mac == waiting.mac);
         let record = record.ok_or_else(|| not_attached(&id))?;
+        self.undo_evasions(&record, &inside, &found).await;
         let found = name_interface(&inside, found, &id, request.naming).await;
         let dns_server = match request.dns_server {
             Some(server) if self.needs_inside_server(server).await => Some(server),

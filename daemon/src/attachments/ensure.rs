@@ -2,6 +2,7 @@
 
 use api::{ApiError, RepairKind};
 use ipnetwork::IpNetwork;
+use link::sysctl::one_of_several;
 use link::{Attach, AttachError, NetnsRef, PendingPair, PendingPairError, Route, Step, Warning};
 use model::Mac;
 use service::repairs::Repairs;
@@ -94,7 +95,37 @@ impl Attachments {
             set_endpoint(&self.0.datapath, record).await;
             self.0.widening.connect_container(record).await;
         }
+        // A runtime has configured an interface that joins, so nothing may be left to change.
+        if !matches!((&change, purpose), (Change::None, Purpose::Repair { .. })) {
+            self.separate_interfaces(record).await;
+        }
         Ok(change)
+    }
+
+    /// Has each interface of a container with several answer ARP only for its own addresses
+    async fn separate_interfaces(&self, record: &Record) {
+        let (Some(location), Some(path)) = (&record.location, &record.netns) else {
+            return;
+        };
+        let records = self.records();
+        let others = records
+            .iter()
+            .filter(|other| other.id != record.id && other.is_in(location.netns));
+        let mut sysctls: Vec<_> = others
+            .flat_map(|other| one_of_several(&other.container_if))
+            .collect();
+        if !sysctls.is_empty()
+            && let Ok(netns) = NetnsRef::Path(path.clone()).open()
+            && let Ok(inside) = link::Links::open_in(&netns).await
+        {
+            sysctls.extend(one_of_several(&record.container_if));
+            if let Err(error) = inside.write_sysctls(sysctls).await {
+                log::warn!(
+                    "container {}: cannot set how its interfaces answer ARP: {error}",
+                    record.id
+                );
+            }
+        }
     }
 
     async fn ensure_devices(

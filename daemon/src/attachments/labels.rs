@@ -47,7 +47,9 @@ impl Attachments {
     pub(crate) fn labels(&self) -> Vec<InterfaceLabels> {
         let view = |record: &Record| {
             let labels = record.labels.clone();
-            InterfaceLabels::new(record.host_if.clone(), labels.runtime, labels.administrator)
+            let mut view = InterfaceLabels::new(record.host_if.clone(), labels.runtime, labels.administrator);
+            view.docker_id.clone_from(&record.docker_id);
+            view
         };
         let records = self.records();
         records

@@ -17,6 +17,7 @@ mod kept_labels;
 mod labels;
 mod locks;
 mod naming;
+mod nested_subnets;
 mod record;
 mod repair;
 mod stale_connections;

@@ -58,6 +58,15 @@ impl ControlClient {
 
     /// Allocates an address for a container that does not exist yet
     pub(crate) async fn reserve(&self, spec: AddressSpec) -> Result<IpNetwork, ApiError> {
+        self.reserve_as(spec, api::reserved_for).await
+    }
+
+    /// Allocates an address that no container has, and gives it to the holder for that address
+    pub(crate) async fn reserve_as(
+        &self,
+        spec: AddressSpec,
+        holder: impl FnOnce(Ipv4Addr) -> ContainerId,
+    ) -> Result<IpNetwork, ApiError> {
         // A container id of its own, so that the address of no other container is returned.
         let RequestId(number) = self.next_id();
         let nobody: ContainerId =
@@ -78,7 +87,7 @@ impl ControlClient {
             return Err(client_disconnect::error());
         }
         if let IpNetwork::V4(address) = address {
-            let to = api::reserved_for(address.ip());
+            let to = holder(address.ip());
             self.call(IpamRequest::Transfer { address, to }).await?;
         }
         Ok(address)
@@ -163,6 +172,32 @@ impl ControlClient {
         self.call(IpamRequest::SetNetworks(networks))
             .await
             .map(|_done| ())
+    }
+
+    /// Adds a network of a runtime, and returns it with its subnets
+    pub(crate) async fn create_network(
+        &self,
+        request: api::CreateNetworkRequest,
+    ) -> Result<api::NetworkSpec, ApiError> {
+        expect!(
+            self.call(IpamRequest::CreateNetwork(request)).await?,
+            Response::Network
+        )
+    }
+
+    /// Tells networks that a runtime has
+    pub(crate) async fn report_networks(&self, report: api::NetworksReport) -> Result<(), ApiError> {
+        self.call(IpamRequest::ReportNetworks(report)).await.map(drop)
+    }
+
+    /// Frees the subnets that this host keeps for a removed network
+    pub(crate) async fn forget_network(&self, name: String) -> Result<(), ApiError> {
+        self.call(IpamRequest::ForgetNetwork(name)).await.map(drop)
+    }
+
+    /// Returns the networks of all hosts
+    pub(crate) async fn networks(&self) -> Result<Vec<api::ListedNetwork>, ApiError> {
+        expect!(self.call(IpamRequest::Networks).await?, Response::Networks)
     }
 
     /// Returns the addresses in use with their holders; none without address allocation

@@ -324,6 +324,7 @@ impl Control {
                 let networks: Vec<_> = networks.into_iter().map(|it| (it.subnet, it.name)).collect();
                 self.store.put(Slot::NETWORKS, &networks)
             }
+            Persist::KnownNetworks(known) => self.store.put(Slot::KNOWN_NETWORKS, &known),
             Persist::Ipam(number, change) => {
                 let written = self.store.put_addresses(change, &Mark::now());
                 if self.unwritten.len() >= MAX_UNWRITTEN {

@@ -1,6 +1,7 @@
 //! Handlers of the API requests that involve several parts of weaved.
 
 mod interface;
+mod networks;
 mod ping;
 
 use std::sync::{Arc, OnceLock};
@@ -70,6 +71,20 @@ impl App {
         }
     }
 
+    /// Returns the status for people, in which containers have their names
+    pub(crate) async fn status(&self) -> Result<api::StatusReport, ApiError> {
+        let mut status = self.reporter.status().await?;
+        let records = self.reporter.endpoints.borrow().clone();
+        let problems = status.problems.iter_mut();
+        let of_problems = problems.flat_map(|problem| [&mut problem.subject, &mut problem.message]);
+        let ipam = status.ipam.iter_mut();
+        let of_addresses = ipam.flat_map(|ipam| ipam.conflicts.iter_mut().chain(&mut ipam.overlaps));
+        for text in of_problems.chain(of_addresses) {
+            *text = records.with_names(text);
+        }
+        Ok(status)
+    }
+
     /// Releases everything that belongs to a removed container
     pub(crate) async fn forget_container(&self, request: ContainerRequest) -> Result<(), ApiError> {
         self.attachments.forget(&request.container).await;
@@ -130,7 +145,8 @@ impl App {
             self.attachments.refuse_routed(&request.addresses).await?;
         }
         let had = self.host_leg.addresses();
-        let addresses = self.control.acquire(&host, &request.addresses, &had).await?;
+        let wanted = self.beside_gateways(&host, &request.addresses, &had).await?;
+        let addresses = self.control.acquire(&host, &wanted, &had).await?;
         let exposed = self
             .host_leg
             .expose(&addresses, request.masquerade, request.to)
@@ -284,7 +300,7 @@ impl App {
         let (unicast_routes, broadcast_routes) = directory.routes();
         Ok(Report {
             ready: self.health().ready,
-            status: self.reporter.status().await?,
+            status: self.status().await?,
             connections: self.reporter.connections().await?,
             peers: self.control.peers(page).await?,
             targets: self.control.targets(MeshRequest::Targets).await?,
@@ -316,7 +332,7 @@ impl App {
     }
 
     /// Returns the metrics
-    pub(crate) async fn metrics(&self) -> anyhow::Result<Registry> {
+    pub(crate) async fn metrics(&self, dialect: metrics::Dialect) -> anyhow::Result<Registry> {
         let status = self.reporter.status().await?;
         let (connections, kernel_share) = self.reporter.connections_and_share().await?;
         let dns = self.reporter.dns.as_ref().map(View::counters);
@@ -327,6 +343,7 @@ impl App {
             dns,
             &drops.unwrap_or_default(),
             &self.latencies,
+            dialect,
         );
         if let Some(supply) = self.control.address_supply().await? {
             let free_ratio = supply.free as f64 / supply.size.max(1) as f64;

@@ -93,7 +93,7 @@ fn router(app: App) -> Router {
         STOP => |app, ()| Ok(app.end(Ending::Stop)),
         RESET => |app, ()| Ok(app.end(Ending::Reset)),
 
-        STATUS => |app, ()| app.reporter.status().await,
+        STATUS => |app, ()| app.status().await,
         CONNECTIONS => |app, ()| app.reporter.connections().await,
         CONTAINERS => |app, ()| app.reporter.containers().await,
         STAGED_FLOWS => |app, ()| app.reporter.staged_flows().await,
@@ -132,6 +132,7 @@ fn router(app: App) -> Router {
         FORGET_CONTAINER => |app, request| app.forget_container(request).await,
         PREPARE_ENDPOINT => |app, request| app.attachments.prepare_endpoint(request).await,
         CREATE_ENDPOINT => |app, request| app.attachments.create_endpoint(request).await,
+        MAKE_ROOM => |app, request| app.attachments.make_room(request).await,
         JOIN_ENDPOINT => |app, request| app.attachments.join_endpoint(request).await,
         ABANDON_ENDPOINT => |app, request| app.attachments.abandon(&request.container).await,
         DELETE_ENDPOINT => |app, request| app.attachments.delete_endpoint(&request.container).await,
@@ -147,6 +148,10 @@ fn router(app: App) -> Router {
         RESERVE_ADDRESS => |app, request| app.reserve_address(request).await,
         CLAIM_SUBNET => |app, request| app.control.claim_subnet(request.name).await,
         SET_NETWORKS => |app, request| app.control.set_networks(request.networks).await,
+        NETWORKS => |app, ()| app.control.networks().await,
+        CREATE_NETWORK => |app, request| app.control.create_network(request).await,
+        REPORT_NETWORKS => |app, report| app.control.report_networks(report).await,
+        FORGET_NETWORK => |app, network| app.forget_network(network.name).await,
         RELEASE_ADDRESS => |app, request| app.release_address(request).await,
 
         SET_LABELS => |app, request| app.attachments.set_labels(request).await,

@@ -152,6 +152,7 @@ pub(super) fn persisted(
         pins: store.value(Slot::PINS)?.unwrap_or_default(),
         bans: store.value(Slot::BANS)?.unwrap_or_default(),
         networks: networks.collect(),
+        known_networks: store.value(Slot::KNOWN_NETWORKS)?,
         ipam,
         ipam_age,
         ipam_unix_ms,

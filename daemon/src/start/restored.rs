@@ -48,6 +48,7 @@ pub(super) async fn adopt_exposures(resources: &Resources, device: &IfName) -> a
     let present = resources.links.link(device).await?.map(|device| device.addresses);
     let assigned = present.into_iter().flatten().filter(attachments::is_assigned);
     let exposure = |address: IpNetwork| Exposure {
+        apart: false,
         address,
         masquerade: address.is_ipv4(),
     };
@@ -82,7 +83,10 @@ pub(super) async fn complete(app: App) {
 async fn claim_exposures(app: &App) {
     let unclaimed: Option<Vec<Exposure>> = app.store.value(Slot::UNCLAIMED).ok().flatten();
     let names = app.attachments.host_names().ok().flatten().unwrap_or_default();
-    for Exposure { address, masquerade } in unclaimed.unwrap_or_default() {
+    for Exposure {
+        address, masquerade, ..
+    } in unclaimed.unwrap_or_default()
+    {
         let name = names.iter().find(|(_name, named)| address.ip() == *named);
         let Ok(addresses) = vec![AddressSpec::Address(address)].try_into() else {
             continue;

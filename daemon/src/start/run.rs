@@ -131,8 +131,14 @@ impl Daemon {
         let agents = self.app.reporter.agents.clone().run();
         tasks.spawn(stop.clone().run_until_cancelled_owned(agents));
         tasks.spawn(stop.clone().run_until_cancelled_owned(policies));
+        let full_table = crate::conntrack_table::watch(repairs.clone());
+        tasks.spawn(stop.clone().run_until_cancelled_owned(full_table));
         let overflows = neighbor_tables::watch(repairs.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(overflows));
+        tasks.spawn(
+            stop.clone()
+                .run_until_cancelled_owned(self.app.clone().follow_podman()),
+        );
         let restored = restored::complete(self.app.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(restored));
         tasks.spawn(stop.clone().run_until_cancelled_owned(tables.run()));

@@ -80,7 +80,7 @@ impl Reporter {
         drops.extend(self.dns.iter().flat_map(dns_drops));
         drops.insert(DropReason::NetlinkReceiveFull, self.links.dropped_events());
         drops.retain(|_, count| *count > 0);
-        let containers = self.endpoints.borrow().iter().len();
+        let containers = self.endpoints.borrow().container_count();
         Ok(StatusReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             pid: Some(std::process::id()),

@@ -29,6 +29,11 @@ impl Found {
         self.end.address
     }
 
+    fn has_route_to(&self, other: &Self) -> bool {
+        let reaches = |own: &Ipv4Network| other.networks.iter().any(|theirs| own.contains(theirs.ip()));
+        self.networks.iter().any(reaches)
+    }
+
     /// Returns both containers with addresses in the same subnet, if they have such
     pub(super) fn pair(from: Self, to: Self) -> (TraceEnd, TraceEnd) {
         let own = |found: &Self| -> Vec<Ipv4Network> {
@@ -50,15 +55,37 @@ impl Found {
     }
 }
 
+fn none_found() -> ApiError {
+    ApiError::new(ErrorKind::NotFound, "no such container")
+}
+
 impl Tracer {
     /// Finds both containers of a request
     pub(super) async fn ends(&self, request: &TraceRequest) -> Result<(Found, Found), ApiError> {
-        tokio::try_join!(self.find(&request.from), self.find(&request.to))
+        let (senders, receivers) =
+            tokio::try_join!(self.find_all(&request.from), self.find_all(&request.to))?;
+        // A container has an interface for each of its networks.
+        let pairs = senders
+            .iter()
+            .flat_map(|from| receivers.iter().map(move |to| (from, to)));
+        let best = pairs.min_by_key(|(from, to)| (!from.has_route_to(to), !to.has_route_to(from)));
+        best.map(|(from, to)| (from.clone(), to.clone()))
+            .ok_or_else(none_found)
     }
 
     pub(super) async fn find(&self, text: &str) -> Result<Found, ApiError> {
-        if let Some(found) = self.locate(text).await?.into_iter().next() {
-            return Ok(found);
+        self.find_all(text)
+            .await?
+            .into_iter()
+            .next()
+            .ok_or_else(none_found)
+    }
+
+    /// Returns the interfaces with this id, name or address, of the first host that has any
+    async fn find_all(&self, text: &str) -> Result<Vec<Found>, ApiError> {
+        let here = self.locate(text).await?;
+        if !here.is_empty() {
+            return Ok(here);
         }
         // The names of all hosts are known here; only containers without one need a question to all.
         let own = self.parts.host.directory().await?.own().name;
@@ -86,7 +113,7 @@ impl Tracer {
                 if found.is_err() {
                     silent.insert(peer);
                 }
-                if let Some(found) = found.unwrap_or_default().into_iter().next() {
+                if let Some(found) = found.ok().filter(|found| !found.is_empty()) {
                     return Ok(found);
                 }
             }

@@ -28,6 +28,8 @@ pub struct Masquerade {
     pub inside: BTreeSet<IpNetwork>,
     /// Networks whose containers exchange packets with the outside under the address of this host
     pub masqueraded: BTreeSet<IpNetwork>,
+    /// Networks that this host does not connect to the others inside, except through published ports
+    pub apart: BTreeSet<IpNetwork>,
     /// Connections that other rules translate to containers keep their source
     pub publishes: bool,
     /// Properties of the host
@@ -62,8 +64,10 @@ impl Masquerade {
 
     /// Like [`Self::apply`], and also masquerades these clients
     pub async fn apply_for(&self, clients: ServiceClients, tables: &Tables) -> Result<(), ApiError> {
-        let table = (!self.masqueraded.is_empty() || (self.publishes && !self.host.sees_replies))
-            .then(|| clients.add_to(self.table(tables.device()), tables.device()));
+        let has_rules = !self.masqueraded.is_empty()
+            || !self.apart.is_empty()
+            || (self.publishes && !self.host.sees_replies);
+        let table = has_rules.then(|| clients.add_to(self.table(tables.device()), tables.device()));
         let outcome = tables.set_table(Purpose::Masquerade, table).await;
         outcome.map_err(|error| explain(&error))
     }
@@ -100,10 +104,37 @@ impl Masquerade {
             ],
             vec![inward(), to("masqueraded"), masquerade(false)],
         ]);
-        Table::default()
+        let mut table = Table::default()
             .with_set("inside", Set::networks(Ip::V4, &self.inside))
             .with_set("masqueraded", Set::networks(Ip::V4, &self.masqueraded))
-            .with_chain(ChainKind::Nat, Hook::Postrouting, SRCNAT, rules)
+            .with_chain(ChainKind::Nat, Hook::Postrouting, SRCNAT, rules);
+        if !self.apart.is_empty() {
+            let chain = Chain::base(ChainKind::Filter, Hook::Forward, 0, self.separations(device));
+            table.chains.insert("apart".to_owned(), chain);
+        }
+        table
+    }
+
+    /// Returns the rules that drop packets which this host would route from or to a network that is apart
+    fn separations(&self, device: &IfName) -> Vec<rule::Rule> {
+        // A rule of its own: any test of the status fails for a reply whose request has not passed this host.
+        let mut rules = vec![vec![rule::is_translated(), RETURN]];
+        for network in &self.apart {
+            for (near, far) in [(End::Source, End::Destination), (End::Destination, End::Source)] {
+                let address = |end| match end {
+                    End::Source => Ip::V4.source(),
+                    End::Destination => Ip::V4.destination(),
+                };
+                rules.push(vec![
+                    address(near).is_inside(*network),
+                    address(far).is_outside(*network),
+                    address(far).is_in("inside"),
+                    OUTPUT_DEVICE.is(device),
+                    rule::DROP,
+                ]);
+            }
+        }
+        rules
     }
 }
 

@@ -78,6 +78,8 @@ impl Slot {
     pub const SERVED: Self = Self("served");
     /// `Vec<(Ipv4Network, Option<String>)>`: subnets of Docker's networks, each with the name for which it was chosen
     pub const NETWORKS: Self = Self("networks");
+    /// `KnownNetworks`: the networks of Docker and podman on all hosts, which take the place of [`Self::NETWORKS`]
+    pub const KNOWN_NETWORKS: Self = Self("known-networks");
     /// Map of `policy::Record`: policies of the network, and the reports of hosts about their containers
     pub const POLICIES: Self = Self("policy");
     /// Map of `ClusterObject`: policies, namespaces and pods of Kubernetes

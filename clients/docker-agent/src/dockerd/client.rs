@@ -128,6 +128,11 @@ impl Dockerd {
         Ok(())
     }
 
+    /// Returns true if Docker is known to create the namespace of a container before it joins its networks
+    pub(crate) fn joins_existing_namespaces(&self) -> bool {
+        *self.version() >= Some(KNOWN)
+    }
+
     /// Returns the status with which Docker answers the simplest request; has no time limit
     pub(crate) async fn ping(&self) -> Result<StatusCode, DockerError> {
         Ok(self.open(Method::GET, "/_ping", None).await?.status())

@@ -1,9 +1,12 @@
 //! DNS names of containers: Docker's name, which may change, and aliases.
 
+use std::collections::BTreeSet;
+
 use api::{ContainerSpec, ErrorKind, NameRequest, RenameRequest, routes};
 use api_client::ClientError;
 use docker::connected::Connected;
 use docker::names::alias_in_domain;
+use docker::plugin::Join;
 use model::ContainerId;
 
 use super::{DockerWatcher, key};
@@ -41,7 +44,7 @@ impl DockerWatcher {
                 self.update_name(&key, &container, connected, &domain).await;
                 if !connected.endpoint_id.is_empty() {
                     // An alias may equal the previous name.
-                    self.add_aliases(&key, id, connected, &domain).await;
+                    self.add_aliases(&key, &container, connected, &domain).await;
                 }
             }
         }
@@ -105,9 +108,31 @@ impl DockerWatcher {
         }
     }
 
+    /// Adds the names of a container that is about to start, as far as an earlier inspection has them
+    pub(crate) async fn name_joining(&self, key: &ContainerId, join: &Join) -> Option<()> {
+        let joining = crate::labels::joining(&self.docker, join).await?;
+        let container = self.cache.inspection(&joining.container)?;
+        let connected = container.connected_to(&joining.network)?;
+        let domain = self.names_domain().await?;
+        if let Some(name) = container.name_in(&domain) {
+            self.rename(key.clone(), None, name).await;
+        }
+        self.add_aliases(key, &container, connected, &domain).await;
+        Some(())
+    }
+
     /// Adds the aliases of a container on a network
-    pub(super) async fn add_aliases(&self, key: &ContainerId, id: &str, connected: &Connected, domain: &str) {
-        for alias in connected.aliases(id) {
+    pub(super) async fn add_aliases(
+        &self,
+        key: &ContainerId,
+        container: &Container,
+        connected: &Connected,
+        domain: &str,
+    ) {
+        // Docker lists the host name among the aliases only up to version 24.
+        let hostname = container.given_hostname().filter(|_| !connected.is_by_proxy());
+        let aliases: BTreeSet<&str> = connected.aliases(container.id()).chain(hostname).collect();
+        for alias in aliases {
             let Some(name) = alias_in_domain(alias, domain) else {
                 log::debug!("alias {} is not a valid DNS name", alias.escape_debug());
                 continue;

@@ -265,10 +265,10 @@ async fn removes_interfaces_unknown_to_docker() {
         "endpoint:ffffffffffff",
     ];
     let orphans = watcher.orphans().await.unwrap();
-    let orphans: Vec<&str> = orphans.iter().map(|(id, _mac)| id.as_str()).collect();
+    let orphans: Vec<&str> = orphans.iter().map(|orphan| orphan.container.as_str()).collect();
     assert_eq!(orphans, removed);
 
-    // Interfaces are removed only after a second check.
+    // An interface that has not joined its container may belong to a start, and is removed only after a second check.
     tokio::time::pause();
     let mut requests = Vec::new();
     let received = async {
@@ -277,17 +277,22 @@ async fn removes_interfaces_unknown_to_docker() {
         }
     };
     tokio::select! {
-    () = watcher.remove_orphans() => panic!("returned although orphans exist"),
-    () = received => {}
+        () = watcher.remove_orphans() => panic!("returned although orphans exist"),
+        () = received => {}
     }
     tokio::time::resume();
-    let paths: Vec<&str> = requests.iter().map(|(path, _body)| path.as_str()).collect();
-    assert_eq!(paths[..3], ["/v1/containers"; 3]);
-    let expected: Vec<_> = removed
+    let said: Vec<&str> = requests
         .iter()
-        .map(|id| ("/v1/endpoints/abandon".to_owned(), json!({"container": id})))
+        .map(|(path, body)| match path.as_str() {
+            "/v1/endpoints/abandon" => body["container"].as_str().unwrap(),
+            path => path,
+        })
         .collect();
-    assert_eq!(requests[3..], expected);
+    let list = "/v1/containers";
+    assert_eq!(
+        said,
+        [list, list, removed[1], removed[3], list, removed[0], removed[1]]
+    );
 }
 
 #[tokio::test]
@@ -307,6 +312,6 @@ async fn repeats_synchronization_until_docker_and_weaved_are_back() {
         }
     });
     assert_eq!(watcher.restore(&mut pause).await, None);
-    assert_eq!(weaved.recv().await.unwrap().0, routes::SET_NETWORKS.path);
+    assert_eq!(weaved.recv().await.unwrap().0, routes::REPORT_NETWORKS.path);
     assert_eq!(next_name(&mut weaved).await[2], "a2.weave.local");
 }

@@ -35,16 +35,24 @@ async fn a_name_from_docker_tells_containers_apart_that_start_together() {
 }
 
 #[tokio::test]
-async fn a_starting_docker_asks_for_the_only_container_with_a_restart_policy() {
-    let setup = Setup::new(&[]);
+async fn a_starting_docker_asks_for_the_only_container_with_a_restart_policy_and_several_take_turns() {
+    let setup = Setup::new(&["db", "web"]);
+    let weaved = crate::weaved::client(&setup.directory.path().join("weaved.sock"));
+    let starting = Dockerd::new(DockerHost::Unix(setup.directory.path().join("absent.sock")));
     setup.addresses.set_docker_ready(false);
-    for (name, address, expected) in [("db", DB, Some(DB)), ("web", WEB, None)] {
+    for (name, address, expected) in [("db", DB, Ok(Some(DB))), ("web", WEB, Err(Deferred))] {
         setup.addresses.insert(LastAddress {
             has_restart_policy: true,
             ..last(name, address)
         });
-        assert_eq!(setup.claim(None).await, expected, "{name}");
+        let claimed = setup.addresses.claim(&weaved, &starting, None, |_| true).await;
+        assert_eq!(claimed, expected, "{name}");
     }
+    for (name, address) in [("db", DB), ("web", WEB)] {
+        let _turn = setup.addresses.take_turn(name).await.unwrap();
+        assert_eq!(setup.claim(None).await, Some(address), "{name}");
+    }
+    assert!(setup.addresses.take_turn("new").await.is_none());
 }
 
 #[tokio::test]
@@ -115,7 +123,10 @@ impl Setup {
     async fn claim(&self, name: Option<&str>) -> Option<Ipv4Addr> {
         let weaved = crate::weaved::client(&self.directory.path().join("weaved.sock"));
         let docker = Dockerd::new(DockerHost::Unix(self.directory.path().join("docker.sock")));
-        self.addresses.claim(&weaved, &docker, name, |_| true).await
+        self.addresses
+            .claim(&weaved, &docker, name, |_| true)
+            .await
+            .unwrap()
     }
 }
 

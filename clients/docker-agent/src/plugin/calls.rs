@@ -1,32 +1,33 @@
 //! Handlers of Docker's calls, which forward them to weaved.
 
-use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use api::{ContainerRequest, EndpointRequest, ErrorKind, InterfaceNaming, JoinRequest, routes};
+use api::{EndpointRequest, InterfaceNaming, JoinRequest, routes};
 use api_client::{Client, ClientError};
 use docker::create::{INTERFACE, INTERNAL_DNS};
-use docker::multicast::multicast;
 use docker::plugin::{
-    Activated, Call, Capabilities, CreateEndpoint, CreateNetwork, DeleteNetwork, Done, EndpointCreated,
-    EndpointInfo, EndpointRef, Interface, InterfaceName, IpamCapabilities, Join, Joined, RequestedEndpoint,
-    Route, parse_request,
+    Activated, Call, Capabilities, CreateEndpoint, Done, EndpointCreated, EndpointInfo, EndpointRef,
+    Interface, InterfaceName, IpamCapabilities, Join, Joined, RequestedEndpoint, Route, parse_request,
 };
 use hyper::Response;
-use ipnetwork::Ipv4Network;
+use ipnetwork::{IpNetwork, Ipv4Network};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::complete_join::{MovedInterface, complete};
 use super::multicast_failover::move_multicast_route;
+use super::networks::NewNetworks;
 use super::pending_joins::PendingJoins;
 use super::{ipam_error, network_error, reply};
 use crate::addresses::specs;
 use crate::body::{Body, error_line};
 use crate::dockerd::Dockerd;
-use crate::endpoint_cache::{Endpoint, EndpointCache, NetworkTraits};
+use crate::endpoint_cache::{Endpoint, EndpointCache};
+use crate::events::DockerWatcher;
 use crate::images::Images;
-use crate::last_addresses::{LastAddress, exactly};
+use crate::last_addresses::{Deferred, LastAddress, exactly};
+use crate::removals::Removal;
 use crate::weaved::{is_temporary, user_message, with_address_timeout};
 
 /// Options of the driver
@@ -49,6 +50,11 @@ pub(crate) struct Driver {
     images: Arc<Images>,
     settings: DriverSettings,
     pending_joins: Arc<PendingJoins>,
+    pub(super) new_networks: NewNetworks,
+    /// Docker has removed an endpoint from before the start of this program, and may release its address next
+    pub(super) has_missed_endpoint: AtomicBool,
+    /// Knows the names of containers
+    names: Option<Arc<DockerWatcher>>,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -76,9 +82,12 @@ pub(super) enum CallError {
     /// Invalid container id
     #[error(transparent)]
     Key(#[from] model::ContainerIdError),
-    /// Error of weaved, with its remedy
+    /// Refusal, with its remedy
     #[error("{0}")]
-    Weaved(String),
+    Refused(String),
+    /// The same call may succeed later
+    #[error("{0}")]
+    Temporary(String),
     /// Unknown endpoint
     #[error("unknown interface {0}: start the container again")]
     Unknown(String),
@@ -86,7 +95,16 @@ pub(super) enum CallError {
 
 impl From<ClientError> for CallError {
     fn from(error: ClientError) -> Self {
-        Self::Weaved(user_message(&error))
+        match is_temporary(&error) {
+            true => Self::Temporary(user_message(&error)),
+            false => Self::Refused(user_message(&error)),
+        }
+    }
+}
+
+impl From<Deferred> for CallError {
+    fn from(deferred: Deferred) -> Self {
+        Self::Temporary(deferred.to_string())
     }
 }
 
@@ -108,8 +126,19 @@ impl Driver {
             images,
             settings,
             pending_joins: Arc::default(),
+            new_networks: NewNetworks::default(),
+            has_missed_endpoint: AtomicBool::new(false),
+            names: None,
             tasks,
             stop,
+        }
+    }
+
+    /// Returns a driver that gives containers their names before their start
+    pub(crate) fn with_names_from(self, watcher: Arc<DockerWatcher>) -> Self {
+        Self {
+            names: Some(watcher),
+            ..self
         }
     }
 
@@ -135,33 +164,20 @@ impl Driver {
             Call::IpamGetCapabilities => Ok(reply(&IpamCapabilities::default())),
             Call::GetDefaultAddressSpaces => Ok(Self::address_spaces()),
             Call::RequestPool => self.request_pool(body).await,
-            Call::ReleasePool => Ok(reply(&Done {})),
+            Call::ReleasePool => self.release_pool(body),
             Call::RequestAddress => self.request_address(body).await,
             Call::ReleaseAddress => self.release_address(body).await,
         };
         result.unwrap_or_else(|error| {
             log::warn!("{}: {}", call.path(), error_line(&error));
+            if matches!(error, CallError::Temporary(_)) {
+                self.cache.request_recovery();
+            }
             match call.path().starts_with("/IpamDriver.") {
                 true => ipam_error(&error_line(&error)),
                 false => network_error(&error_line(&error)),
             }
         })
-    }
-
-    fn create_network(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
-        let call: CreateNetwork = parse_request(body)?;
-        let network = NetworkTraits {
-            has_multicast: multicast(&call.options),
-            is_internal: call.is_internal(),
-        };
-        self.cache.set_network(&call.network_id, network);
-        Ok(reply(&Done {}))
-    }
-
-    fn delete_network(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
-        let call: DeleteNetwork = parse_request(body)?;
-        self.cache.set_network(&call.network_id, NetworkTraits::USUAL);
-        Ok(reply(&Done {}))
     }
 
     async fn create_endpoint(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
@@ -177,23 +193,32 @@ impl Driver {
             name: self.cache.renamed(&container).or(wanted.name),
             container,
         };
+        self.cache.repeat_removals(&self.weaved).await?;
+        self.check_network(&call, &request.container).await?;
         let weaved = with_address_timeout(&self.weaved);
         let created = match self.cache.take_failed_wait(&request.container) {
             Some(error) => Err(error),
             None if wanted.by_proxy || !wanted.addresses.is_empty() => {
                 weaved.call_with(&routes::CREATE_ENDPOINT, &request).await
             }
-            None => match self.create_with_last_address(&request, &call.network_id).await {
+            None => match self.create_with_last_address(&request, &call.network_id).await? {
                 Some(created) => Ok(created),
                 None => weaved.call_with(&routes::CREATE_ENDPOINT, &request).await,
             },
         };
-        let created = created.inspect_err(|error| {
-            if is_temporary(error) {
-                self.cache.report_weaved_unavailable();
-            }
-        })?;
+        let created = created?;
         let v4 = created.addresses.iter().find(|address| address.is_ipv4());
+        let narrowed = match v4 {
+            Some(IpNetwork::V4(address)) if call.interface.address.is_empty() => {
+                let id = wanted.by_proxy.then_some(request.container.as_str());
+                self.narrow(*address, &call.network_id, id).await
+            }
+            Some(_) | None => None,
+        };
+        let address = match &narrowed {
+            Some(narrowed) => narrowed.address.to_string(),
+            None => v4.map_or_else(String::new, ToString::to_string),
+        };
         let network = self.cache.network(&call.network_id);
         // In Weave Net, the options of the proxy did not apply to the driver.
         let is_of_old_driver = self.settings.as_weave_net && !wanted.by_proxy;
@@ -211,6 +236,7 @@ impl Driver {
             address: v4.map(|address| address.ip()),
             interface: Some(created.interface.to_string()),
             by_proxy: wanted.by_proxy,
+            narrowed: narrowed.map(|narrowed| narrowed.routes),
             multicast: (self.settings.multicast || is_of_old_driver) && network.has_multicast,
         };
         self.cache.insert(&call.endpoint_id, endpoint);
@@ -222,7 +248,6 @@ impl Driver {
                 String::new()
             }
         };
-        let address = v4.map_or_else(String::new, ToString::to_string);
         Ok(reply(&EndpointCreated {
             interface: Interface {
                 address: unless_set(&call.interface.address, address),
@@ -237,13 +262,23 @@ impl Driver {
         &self,
         request: &EndpointRequest,
         network: &str,
-    ) -> Option<api::Endpoint> {
+    ) -> Result<Option<api::Endpoint>, Deferred> {
         let fits = |last: &LastAddress| last.network == network;
-        let address = self
-            .cache
-            .last_addresses
+        let last_addresses = &self.cache.last_addresses;
+        match last_addresses
             .claim(&self.weaved, &self.docker, None, fits)
-            .await?;
+            .await?
+        {
+            Some(address) => Ok(self.create_with(request, address).await),
+            None => Ok(None),
+        }
+    }
+
+    async fn create_with(
+        &self,
+        request: &EndpointRequest,
+        address: std::net::Ipv4Addr,
+    ) -> Option<api::Endpoint> {
         // The default subnet may have changed since.
         let subnet = self.weaved.call(&routes::IPAM).await.ok()?.default_subnet;
         let address = Ipv4Network::new(address, subnet.prefix())
@@ -274,7 +309,16 @@ impl Driver {
                 &call,
             )
             .await;
+            if let Some(names) = self
+                .names
+                .as_ref()
+                .filter(|_| self.cache.last_addresses.is_docker_ready())
+            {
+                let naming = names.name_joining(&endpoint.container, &call);
+                let _otherwise_after_the_start = tokio::time::timeout(crate::labels::TIMEOUT, naming).await;
+            }
         }
+        self.make_room(&endpoint.container, &call.sandbox_key).await;
         let hosts = self
             .cache
             .hosts_path(&endpoint.container)
@@ -288,6 +332,7 @@ impl Driver {
         let interface_to_complete = MovedInterface {
             hosts: hosts.zip(endpoint.address),
             endpoint: call.endpoint_id,
+            is_narrowed: endpoint.narrowed.is_some(),
             request: JoinRequest {
                 container: endpoint.container,
                 netns: call.sandbox_key,
@@ -303,16 +348,15 @@ impl Driver {
         );
         let work = async move { complete(&weaved, &cache, interface_to_complete, pending).await };
         self.spawn(work);
+        let rest_of_subnet = endpoint.narrowed.iter().flatten();
+        let mut static_routes = Vec::from_iter(rest_of_subnet.map(|part| Route::connected(part.to_string())));
+        static_routes.extend((multicast && !adds_route_later).then(Route::multicast));
         Ok(reply(&Joined {
             interface_name: InterfaceName {
                 src_name: interface,
                 dst_prefix: INTERFACE.to_owned(),
             },
-            static_routes: if multicast && !adds_route_later {
-                vec![Route::multicast()]
-            } else {
-                Vec::new()
-            },
+            static_routes,
             disable_gateway_service: endpoint.by_proxy,
         }))
     }
@@ -328,40 +372,27 @@ impl Driver {
         // After a restart of the container, its previous endpoint is unknown as well.
         let Some(endpoint) = self.cache.remove(&call.endpoint_id) else {
             log::debug!("unknown interface {}", call.endpoint_id.escape_debug());
+            self.has_missed_endpoint.store(true, Ordering::Relaxed);
+            let key = docker::connected::container_key(&serde_json::Map::new(), &call.endpoint_id, "");
+            let removal = Removal::UnknownEndpoint(key.parse()?);
+            if self.cache.remove_from(&self.weaved, removal).await.is_err() {
+                self.cache.request_recovery();
+            }
             return Ok(reply(&Done {}));
         };
-        let request = ContainerRequest {
-            container: endpoint.container.clone(),
-        };
-        match self.weaved.call_with(&routes::DELETE_ENDPOINT, &request).await {
-            Ok(()) => {}
-            Err(ClientError::Refused(error)) if error.kind == ErrorKind::NotFound => {}
-            Err(error) => {
-                self.cache.insert(&call.endpoint_id, endpoint);
-                return Err(error.into());
-            }
-        }
-        if endpoint.multicast
-            && let Some(successor) = self.cache.remove_multicast_interface(&call.endpoint_id)
-        {
+        let has_multicast = endpoint.multicast;
+        self.cache
+            .remove_from(&self.weaved, Removal::Endpoint(endpoint))
+            .await?;
+        if has_multicast && let Some(successor) = self.cache.remove_multicast_interface(&call.endpoint_id) {
             let work = move_multicast_route(self.weaved.clone(), Arc::clone(&self.cache), successor);
             self.spawn(work);
-        }
-        if !endpoint.by_proxy {
-            if let Some(IpAddr::V4(address)) = endpoint.address {
-                self.cache
-                    .last_addresses
-                    .on_endpoint_removed(&self.weaved, address)
-                    .await;
-            }
-            // The id is never used again: it depends on this endpoint.
-            self.weaved.call_with(&routes::FORGET_CONTAINER, &request).await?;
         }
         Ok(reply(&Done {}))
     }
 
     /// Runs work after the reply, until this program stops
-    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+    pub(super) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         let work = self.stop.clone().run_until_cancelled_owned(work);
         self.tasks.spawn(work);
     }

@@ -22,6 +22,8 @@ const DEADLINE: Duration = Duration::from_secs(600);
 pub(super) struct MovedInterface {
     /// Docker's endpoint id
     pub(super) endpoint: String,
+    /// Docker has got a longer prefix than the real one
+    pub(super) is_narrowed: bool,
     /// The request to weaved, whose network namespace may not exist yet
     pub(super) request: JoinRequest,
     /// Path of the container's `/etc/hosts`, and the address to move to its first line
@@ -38,7 +40,7 @@ pub(super) async fn complete(
     let hosts = interface.hosts.take();
     // Docker writes the file before or after it moves the interface.
     let network = async {
-        join_network(weaved, cache, interface).await;
+        join_network(weaved, cache, interface, &pending).await;
         drop(pending);
     };
     tokio::join!(update_hosts(hosts), network);
@@ -52,9 +54,17 @@ async fn update_hosts(hosts: Option<(PathBuf, IpAddr)>) {
     }
 }
 
-async fn join_network(weaved: &Client, cache: &EndpointCache, interface: MovedInterface) {
+async fn join_network(
+    weaved: &Client,
+    cache: &EndpointCache,
+    interface: MovedInterface,
+    pending: &PendingJoin,
+) {
     let MovedInterface {
-        endpoint, request, ..
+        endpoint,
+        request,
+        is_narrowed,
+        ..
     } = interface;
     let started = Instant::now();
     let mut reason = format!("{} does not exist", request.netns);
@@ -62,7 +72,9 @@ async fn join_network(weaved: &Client, cache: &EndpointCache, interface: MovedIn
     let done = timeout_at(started + DEADLINE, async {
         // The endpoint is removed if the container ends.
         while cache.get(&endpoint).is_some() {
-            if Path::new(&request.netns).exists() {
+            // The real prefix would make Docker refuse the interfaces that it has yet to move.
+            let has_to_wait = is_narrowed && pending.has_others_in(&request.netns);
+            if Path::new(&request.netns).exists() && !has_to_wait {
                 // weaved refuses while the file is not a namespace yet, or the interface is not in it.
                 match weaved.call_with(&routes::JOIN_ENDPOINT, &request).await {
                     Ok(_attached) => return true,

@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash as _, Hasher as _};
 use std::net::Ipv4Addr;
+use std::sync::atomic::Ordering;
 
-use api::{AddressSpec, ContainerRequest, ErrorKind, ReserveRequest, reserved_for, routes};
+use api::{AddressSpec, ErrorKind, ReserveRequest, reserved_for, routes};
 use api_client::ClientError;
-use docker::network::NAME_OPTION;
 use docker::plugin::{
-    AddressAnswer, AddressReleased, AddressRequest, AddressSpaces, Done, Pool, PoolAnswer, PoolRequest,
-    parse_request,
+    AddressAnswer, AddressReleased, AddressRequest, AddressSpaces, Done, Pool, parse_request,
 };
 use hyper::Response;
 use ipnetwork::{IpNetwork, Ipv4Network};
@@ -19,6 +18,7 @@ use super::calls::{CallError, Driver};
 use super::reply;
 use crate::body::Body;
 use crate::last_addresses::LastAddress;
+use crate::removals::Removal;
 use crate::weaved::with_address_timeout;
 
 /// Maximum number of addresses to try in a subnet outside the range
@@ -32,49 +32,24 @@ impl Driver {
         })
     }
 
-    /// Returns the requested subnet, that of the named network, or the default one
-    pub(super) async fn request_pool(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
-        let call: PoolRequest = parse_request(body)?;
-        let default = match call.pool.is_empty() {
-            true => self.choose_subnet(&call).await?,
-            // Not used.
-            false => Ipv4Network::from(Ipv4Addr::UNSPECIFIED),
-        };
-        let pool = Pool::of(&call, default)?;
-        Ok(reply(&PoolAnswer {
-            pool_id: pool.to_string(),
-            pool: pool.subnet.to_string(),
-            ..PoolAnswer::default()
-        }))
-    }
-
-    async fn choose_subnet(&self, call: &PoolRequest) -> Result<Ipv4Network, CallError> {
-        if let Some(name) = call.options.get(NAME_OPTION).filter(|_| !call.v6) {
-            if let Some(subnet) = crate::network::subnet(&self.weaved, name).await? {
-                return v4(subnet);
-            }
-        } else {
-            log::warn!(
-                "a new network shares the default subnet with others, because Docker tells no name; create it through \
-                 the proxy, or with --ipam-opt {NAME_OPTION}=NAME"
-            );
-        }
-        Ok(self.weaved.call(&routes::IPAM).await?.default_subnet)
-    }
-
     /// Allocates an address
     pub(super) async fn request_address(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: AddressRequest = parse_request(body)?;
         let pool: Pool = call.pool_id.parse()?;
+        if !call.is_gateway() {
+            self.cache.repeat_removals(&self.weaved).await?;
+        }
         let address = match (call.is_gateway(), call.address.as_str()) {
             // Docker requires a gateway address for each network, but there is none: reply with an address that no
             // container has.
             (true, "") => pool.subnet,
             (true, address) => pool.address(address)?,
-            (false, "") => match self.allocate_last(&pool, call.container_name()).await {
+            (false, "") => match self.allocate_last(&pool, call.container_name()).await? {
                 Some(address) => address,
                 None => self.allocate_any(&pool).await?,
             },
+            // An auxiliary address, which the network reserves on all hosts.
+            (false, address) if self.new_networks.is_creating(pool.subnet) => pool.address(address)?,
             (false, address) => self.allocate(pool.address(address)?).await?,
         };
         Ok(reply(&AddressAnswer {
@@ -88,8 +63,12 @@ impl Driver {
         let call: AddressReleased = parse_request(body)?;
         if let Ok(address) = call.address.parse() {
             let container = reserved_for(address);
-            self.weaved
-                .call_with(&routes::RELEASE_ADDRESS, &ContainerRequest { container })
+            if self.has_missed_endpoint.load(Ordering::Relaxed) && !self.cache.has_endpoint_of(&container) {
+                let endpoint = Removal::UnknownEndpoint(container.clone());
+                let _repeated_with_the_address = self.cache.remove_from(&self.weaved, endpoint).await;
+            }
+            self.cache
+                .remove_from(&self.weaved, Removal::Address(container))
                 .await?;
         }
         Ok(reply(&Done {}))
@@ -101,17 +80,19 @@ impl Driver {
     }
 
     /// Allocates the last address of the container that starts, if it can have it again
-    async fn allocate_last(&self, pool: &Pool, name: Option<&str>) -> Option<Ipv4Network> {
+    async fn allocate_last(&self, pool: &Pool, name: Option<&str>) -> Result<Option<Ipv4Network>, CallError> {
         let fits = |last: &LastAddress| {
             last.address.prefix() == pool.subnet.prefix()
                 && pool.allocation_range().contains(last.address.ip())
         };
-        let address = self
-            .cache
-            .last_addresses
+        let last_addresses = &self.cache.last_addresses;
+        match last_addresses
             .claim(&self.weaved, &self.docker, name, fits)
-            .await?;
-        self.allocate(pool.address(&address.to_string()).ok()?).await.ok()
+            .await?
+        {
+            Some(address) => Ok(self.allocate(pool.address(&address.to_string())?).await.ok()),
+            None => Ok(None),
+        }
     }
 
     async fn allocate_any(&self, pool: &Pool) -> Result<Ipv4Network, CallError> {
@@ -136,7 +117,13 @@ impl Driver {
             Err(ClientError::Refused(_no_names)) => Vec::new(),
             Err(error) => return Err(error.into()),
         };
-        let taken: BTreeSet<Ipv4Addr> = named.into_iter().map(|name| name.address).collect();
+        let mut taken: BTreeSet<Ipv4Addr> = named.into_iter().map(|name| name.address).collect();
+        let networks = self.weaved.call(&routes::NETWORKS).await.unwrap_or_default();
+        let present = networks
+            .iter()
+            .flat_map(|listed| &listed.hosts)
+            .filter(|host| !host.removed);
+        taken.extend(present.flat_map(|host| &host.network.reserved));
         let mut addresses = Vec::from_iter(candidates(
             pool.allocation_range(),
             &status.router.name.to_string(),
@@ -173,7 +160,7 @@ impl Driver {
 fn v4(address: IpNetwork) -> Result<Ipv4Network, CallError> {
     match address {
         IpNetwork::V4(address) => Ok(address),
-        IpNetwork::V6(address) => Err(CallError::Weaved(format!(
+        IpNetwork::V6(address) => Err(CallError::Refused(format!(
             "weaved allocated an IPv6 address: {address}"
         ))),
     }

@@ -9,6 +9,8 @@ mod complete_join;
 mod hosts;
 mod ipam;
 mod multicast_failover;
+mod nesting;
+mod networks;
 mod pending_joins;
 mod poll_interval;
 #[cfg(test)]

@@ -64,6 +64,15 @@ impl PendingJoins {
     }
 }
 
+impl PendingJoin {
+    /// Returns true if the setup of another interface in the namespace is incomplete
+    pub(super) fn has_others_in(&self, netns: &str) -> bool {
+        let all = self.all.lock();
+        all.iter()
+            .any(|(endpoint, entry)| *endpoint != self.endpoint && entry.netns == netns)
+    }
+}
+
 impl Drop for PendingJoin {
     fn drop(&mut self) {
         self.all.lock().remove(&self.endpoint);

@@ -115,7 +115,29 @@ async fn creates_and_removes_interface() {
     }
     let request = next_request(&mut requests, "/v1/endpoints/delete").await;
     assert_eq!(request, json!({"container": "key:1"}));
-    assert!(requests.try_recv().is_err(), "request for an unknown interface");
+    // The second time it is unknown, as one from before a restart of this program.
+    let request = next_request(&mut requests, "/v1/endpoints/abandon").await;
+    assert_eq!(request, json!({"container": "endpoint:e1"}));
+}
+
+#[tokio::test]
+async fn repeats_a_missed_removal_before_the_next_allocation() {
+    let setup = Setup::new();
+    let release = json!({"PoolID": "weave/10.32.5.0/24", "Address": "10.32.5.7"});
+    let refused = setup.call(Call::ReleaseAddress, release).await;
+    assert!(
+        refused["Error"].to_string().contains("weaved is unavailable"),
+        "{refused}"
+    );
+    in_time("a recovery", setup.driver.cache.wait_for_recovery()).await;
+
+    let mut requests = setup.weaved();
+    setup
+        .call(Call::RequestAddress, json!({"PoolID": "weave/10.32.5.0/24"}))
+        .await;
+    for expected in ["/v1/ipam/release", "/v1/ipam/reserve"] {
+        assert_eq!(in_time(expected, requests.recv()).await.unwrap().0, expected);
+    }
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@ use super::create;
 use super::host;
 use super::inspect;
 use super::network;
+use super::restart;
 use super::shared::Shared;
 use super::splice::{Takeover, takes_over};
 use super::start;
@@ -103,6 +104,9 @@ impl Exchange {
                 create::answer(&self.shared, self, request, name.as_deref()).await
             }
             RequestKind::Start { container } => start::answer(&self.shared, self, request, &container).await,
+            RequestKind::Restart { container } => {
+                restart::answer(&self.shared, self, request, &container).await
+            }
             RequestKind::CreateNetwork => network::answer(&self.shared, self, request).await,
             RequestKind::Inspect { .. } if self.shared.rewrite_inspect => {
                 inspect::answer(&self.shared, self, request).await

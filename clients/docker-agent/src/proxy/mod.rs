@@ -20,6 +20,7 @@ mod inspect;
 mod network;
 mod prepare;
 mod request_line;
+mod restart;
 mod shared;
 mod splice;
 mod start;

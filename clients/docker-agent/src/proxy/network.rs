@@ -1,6 +1,8 @@
 //! Creation of a network, with the matching IPAM driver and a subnet.
 
-use docker::network::WithoutSubnet;
+use api::ErrorKind;
+use api_client::ClientError;
+use docker::network::NewNetwork;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 
@@ -9,7 +11,7 @@ use super::shared::Shared;
 use crate::body::{Body, error_line, failure, full, read_all, set_content_length};
 use crate::dockerd::DockerError;
 use crate::network::DRIVER;
-use crate::weaved::user_message;
+use crate::weaved::{is_temporary, user_message};
 
 /// Maximum size of the request body, in bytes
 const LIMIT: usize = 1 << 20;
@@ -26,16 +28,38 @@ pub(super) async fn answer(
         Err(error) => return Ok(failure(StatusCode::BAD_REQUEST, &error_line(&error))),
     };
     let body = docker::network::rewrite(&body, DRIVER).map_or(body, Into::into);
+    let (list, weaved) = (&shared.cache.network_list, shared.policies.weaved());
     // Docker tells its drivers no name, and asks for ever if a route of the host overlaps a subnet that they chose.
-    let body = match WithoutSubnet::parse(&body, DRIVER).filter(|it| it.name != shared.policies.network()) {
+    let network = NewNetwork::parse(&body, DRIVER).filter(|it| it.spec.name != shared.policies.network());
+    let is_claimed = network.is_some();
+    let body = match network {
         None => body.clone(),
-        Some(network) => match crate::network::subnet(shared.policies.weaved(), &network.name).await {
-            Ok(Some(subnet)) => network.with(subnet).into(),
-            Ok(None) => body.clone(),
-            Err(error) => return Ok(failure(StatusCode::SERVICE_UNAVAILABLE, &user_message(&error))),
+        Some(network) => match list.claim(&shared.docker, weaved, network.spec.clone()).await {
+            Ok(granted) => network.completed(&granted).into(),
+            // The driver checks it at its first container.
+            Err(error) if is_temporary(&error) && !network.spec.subnets.is_empty() => body.clone(),
+            Err(error) => return Ok(failure(status_of(&error), &user_message(&error))),
         },
     };
     set_content_length(&mut head.headers, body.len());
-    let response = exchange.forward(Request::from_parts(head, full(body))).await?;
-    Ok(exchange.streamed(response))
+    let response = exchange.forward(Request::from_parts(head, full(body))).await;
+    if is_claimed {
+        // This withdraws the claim if Docker has refused.
+        let _at_the_next_change = list.report(&shared.docker, weaved).await;
+    }
+    Ok(exchange.streamed(response?))
+}
+
+fn status_of(error: &ClientError) -> StatusCode {
+    let ClientError::Refused(refusal) = error else {
+        return StatusCode::SERVICE_UNAVAILABLE;
+    };
+    if refusal.kind == ErrorKind::Conflict {
+        // As for an overlap on Docker's own driver; Compose takes the status of a conflict for a network that exists.
+        StatusCode::FORBIDDEN
+    } else if refusal.kind == ErrorKind::BadInput {
+        StatusCode::BAD_REQUEST
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    }
 }

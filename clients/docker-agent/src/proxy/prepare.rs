@@ -1,6 +1,8 @@
 //! Allocation before a start: Docker creates one endpoint of a network at a time, so a wait in the driver would delay
 //! all other starts.
 
+use std::sync::Arc;
+
 use api::{EndpointRequest, routes};
 use api_client::ClientError;
 use docker::connected::Connected;
@@ -12,18 +14,18 @@ use crate::dockerd::percent_encoded;
 use crate::labels;
 use crate::weaved::{is_temporary, with_address_timeout};
 
-/// Sends the labels of a container that the proxy has connected, and waits for its addresses
+/// Sends the labels of a container that the proxy has connected, and waits for its addresses; returns its inspection
 ///
 /// Errors are left to the driver: clients of `docker run --rm` wait until Docker removes the container.
-pub(super) async fn prepare(shared: &Shared, container: &str) {
+pub(super) async fn prepare(shared: &Shared, container: &str) -> Option<Arc<Container>> {
     let weaved = shared.policies.weaved();
     let allocates = match weaved.call(&routes::IPAM).await {
-        Err(error) if !matches!(error, ClientError::Refused(_)) => return,
+        Err(error) if !matches!(error, ClientError::Refused(_)) => return None,
         ipam => ipam.is_ok(),
     };
-    let Ok(inspected) = Container::inspect(&shared.docker, &percent_encoded(container)).await else {
-        return;
-    };
+    let inspected = Container::inspect(&shared.docker, &percent_encoded(container)).await;
+    let inspected = Arc::new(inspected.ok()?);
+    shared.cache.remember_inspection(&inspected);
     let stopped = inspected
         .connected()
         .filter(|connected| connected.endpoint_id.is_empty());
@@ -56,4 +58,5 @@ pub(super) async fn prepare(shared: &Shared, container: &str) {
             .filter(|error| is_temporary(error) && !error.is_not_running());
         shared.cache.set_failed_wait(request.container, waited);
     }
+    Some(inspected)
 }

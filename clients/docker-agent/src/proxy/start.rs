@@ -19,7 +19,11 @@ pub(super) async fn answer(
     request: Request<Incoming>,
     container: &str,
 ) -> Result<Response<Body>, DockerError> {
-    super::prepare::prepare(shared, container).await;
+    let inspected = super::prepare::prepare(shared, container).await;
+    let _turn = match &inspected {
+        Some(inspected) => shared.cache.last_addresses.take_turn(inspected.id()).await,
+        None => None,
+    };
     if request.body().is_end_stream() {
         let response = exchange.forward(request.map(stream)).await?;
         return Ok(exchange.streamed(response));

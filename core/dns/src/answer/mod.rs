@@ -121,9 +121,14 @@ impl Authority {
                 return Answer::NeedsSubnets;
             };
             let scope = Scope::new(networks, &self.networks, subnets);
+            // Otherwise any container on the shared network could take the name of a project's database.
+            let has_own = all.iter().any(|(address, _)| scope.is_on_own_network(*address));
             visible = all
                 .iter()
-                .filter(|(address, _)| scope.has(*address))
+                .filter(|(address, _)| match has_own {
+                    true => scope.is_on_own_network(*address),
+                    false => scope.has(*address),
+                })
                 .copied()
                 .collect();
             decision = match (visible.is_empty(), *authority) {

@@ -33,6 +33,12 @@ impl<'a> Scope<'a> {
         }
     }
 
+    /// Returns true for an address on one of the container's networks whose names hold only there
+    pub(super) fn is_on_own_network(&self, address: Ipv4Addr) -> bool {
+        let is_closed = |own: &Ipv4Network| self.networks.get(own).is_some_and(|is_closed| *is_closed);
+        self.own.iter().any(|own| own.contains(address) && is_closed(own))
+    }
+
     pub(super) fn has(&self, address: Ipv4Addr) -> bool {
         let is_network = |subnet: &Ipv4Network| self.networks.contains_key(subnet);
         if self

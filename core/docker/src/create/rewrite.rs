@@ -151,7 +151,7 @@ impl Creation {
         }
         let derived = self.derived_hostname(name, policy);
         if self.hostname.is_empty() {
-            self.set_hostname(&derived, dns.domain());
+            self.set_hostname(&derived, dns.domain(), policy);
         }
         let names = ContainerNames {
             name: if derived.is_empty() {
@@ -206,7 +206,7 @@ impl Creation {
 
     /// Sets the hostname, and the domain if there is none; does nothing with the host's UTS namespace, or if the name
     /// is invalid or too long
-    fn set_hostname(&mut self, hostname: &str, domain: &str) {
+    fn set_hostname(&mut self, hostname: &str, domain: &str, policy: &Policy) {
         let domain = if self.domainname.is_empty() {
             domain
         } else {
@@ -216,6 +216,10 @@ impl Creation {
         let uses_host_uts = self.host.read("UTSMode") == Some("host".to_owned());
         if full_name.len() > MAX_BYTES || !is_name(&full_name) || uses_host_uts {
             return;
+        }
+        if policy.remaps_users && self.domainname.is_empty() {
+            self.hostname = full_name;
+            return self.container.set("Hostname", json(&self.hostname));
         }
         self.domainname = domain.to_owned();
         self.hostname = hostname.to_owned();

@@ -57,9 +57,21 @@ pub struct CreateNetwork {
     /// Options by name
     #[serde(deserialize_with = "or_empty")]
     pub options: Map<String, Value>,
+    /// Its IPv4 subnets
+    #[serde(rename = "IPv4Data", deserialize_with = "or_empty")]
+    pub ipv4_data: Vec<Map<String, Value>>,
 }
 
 impl CreateNetwork {
+    /// Returns its IPv4 subnets
+    pub fn subnets(&self) -> impl Iterator<Item = ipnetwork::Ipv4Network> {
+        let pools = self
+            .ipv4_data
+            .iter()
+            .filter_map(|data| data.get("Pool")?.as_str());
+        pools.filter_map(|pool| pool.parse().ok())
+    }
+
     /// Returns true if Docker gives the containers on the network no route to their host
     pub fn is_internal(&self) -> bool {
         self.options.get("com.docker.network.internal") == Some(&Value::Bool(true))
@@ -197,8 +209,13 @@ pub struct Route {
 impl Route {
     /// Returns the route for all multicast through the interface
     pub fn multicast() -> Self {
+        Self::connected(MULTICAST.to_owned())
+    }
+
+    /// Returns the route to a destination on the link
+    pub fn connected(destination: String) -> Self {
         Self {
-            destination: MULTICAST.to_owned(),
+            destination,
             route_type: 1,
             next_hop: String::new(),
         }

@@ -25,7 +25,7 @@ pub struct Pool {
 pub enum PoolError {
     /// IPv6 subnet
     #[error(
-        "weave has no IPv6 addresses to give: create the network without --ipv6, or with --ipam-driver=null"
+        "weave has no IPv6 addresses to give: create the network without --ipv6 (enable_ipv6 in compose)"
     )]
     Ipv6,
     /// Not a network address with prefix length

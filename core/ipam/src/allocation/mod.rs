@@ -17,7 +17,7 @@ pub use self::dormant::Dormant;
 use self::request::Request;
 pub(crate) use self::request::{Kind, Removal};
 use self::search::Search;
-pub(crate) use self::supply::reserve_in;
+pub(crate) use self::supply::{reserve_for_networks, reserve_in};
 use crate::blocks::{Free, next_address};
 use crate::cluster::Cluster;
 use crate::output::{Event, Output, Refusal, Ticket};
@@ -45,6 +45,8 @@ pub(crate) struct Allocation {
     transfers: Vec<TransferRequest>,
     conflicts: BTreeSet<Conflict>,
     pub(crate) subnets: in_use::InUse,
+    /// The subnets of this host's networks; none on a host without a container runtime that has networks
+    pub(crate) networks: Option<BTreeSet<Ipv4Network>>,
 }
 
 /// Addresses that a request or a reserve lacks; those for containers are first in the order

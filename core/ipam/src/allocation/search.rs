@@ -6,7 +6,7 @@ use std::time::Instant;
 use model::{PeerName, later};
 use rand::RngExt;
 
-use super::supply::reserve_in;
+use super::supply::{reserve_for_networks, reserve_in};
 use super::{Allocation, Wanted};
 use crate::cluster::Cluster;
 use crate::inheritance::take_last_resort;
@@ -91,13 +91,17 @@ impl Search {
     fn choose_donor(&self, cluster: &mut Cluster, wanted: Wanted, need: Need) -> Option<Owner> {
         let least = match need {
             Need::Reserve => reserve_in(cluster, wanted.span).saturating_mul(2),
+            Need::Networks => reserve_for_networks(cluster).saturating_mul(4),
             Need::Container | Need::LastResort => 1,
         };
         let may_donate = |(owner, count): &(Owner, u64)| {
             let is_same = |refused: &TransferRequest| refused.donor == *owner && refused.need() == need;
-            // Release 0.2.0 donates an address that it has just received for a container of its own.
-            let has_to_spare = |record: &Record| {
-                need != Need::Reserve || record.notes().is_some() || record.requests.is_empty()
+            let has_to_spare = |record: &Record| match need {
+                // Release 0.2.0 donates an address that it has just received for a container of its own.
+                Need::Reserve => record.notes().is_some() || record.requests.is_empty(),
+                // Earlier releases would donate half of their addresses.
+                Need::Networks => record.notes().is_some(),
+                Need::Container | Need::LastResort => true,
             };
             let record = cluster.records().get(*owner);
             let has_free = record.is_some_and(|record| record.has_free && has_to_spare(record));
@@ -134,6 +138,7 @@ impl Search {
     fn next_donor(&self, cluster: &mut Cluster, wanted: Wanted) -> Option<(Owner, Need)> {
         let needs: &[Need] = match wanted.need {
             Need::Reserve => &[Need::Reserve],
+            Need::Networks => &[Need::Networks],
             Need::Container | Need::LastResort => &[Need::Container, Need::LastResort],
         };
         let with_donor = |need: &Need| Some((self.choose_donor(cluster, wanted, *need)?, *need));
@@ -143,7 +148,7 @@ impl Search {
     /// Ends a round in which nobody has donated
     fn pause(&mut self, cluster: &Cluster, need: Need, now: Instant) {
         let most = match need {
-            Need::Reserve => MAX_DOUBLINGS_FOR_RESERVE,
+            Need::Reserve | Need::Networks => MAX_DOUBLINGS_FOR_RESERVE,
             Need::Container | Need::LastResort => MAX_DOUBLINGS,
         };
         self.rounds = self.rounds.saturating_add(1).min(most);
@@ -167,7 +172,7 @@ impl Allocation {
                 self.ask_next(cluster, wanted, &mut search, now);
             }
             // All donors would grant a standing request for a reserve at once.
-            let standing = search.refused.iter().filter(|_| wanted.need != Need::Reserve);
+            let standing = search.refused.iter().filter(|_| !wanted.need.is_for_later());
             let requests = search.requested.iter().chain(standing.rev());
             self.transfers.extend(requests.take(each));
             let is_for_any = !wanted.exact && wanted.need == Need::Container;

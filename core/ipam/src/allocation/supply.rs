@@ -9,6 +9,7 @@ use crate::owner::Owner;
 use crate::range::{Span, free_of};
 use crate::record::{MAX_TRANSFER_REQUESTS, Need};
 use crate::status::Supply;
+use crate::subnets::network_prefix;
 
 /// The number of further containers that a host can start alone, where the subnet is large enough
 const RESERVE: u64 = 250;
@@ -21,6 +22,17 @@ const PRECISION: u64 = 50;
 pub(crate) fn reserve_in(cluster: &Cluster, subnet: Span) -> u64 {
     let reserve = share_of(cluster, subnet, 2).min(RESERVE);
     if reserve < MIN_RESERVE { 0 } else { reserve }
+}
+
+/// Returns the size of the block that a host asks for, in which it can create networks while other hosts are away
+///
+/// It is a power of two, or zero if that is less than one network. All such blocks take about an eighth of the range.
+pub(crate) fn reserve_for_networks(cluster: &Cluster) -> u64 {
+    let range = cluster.range();
+    let most = share_of(cluster, range, 8).min(range.len() / 64);
+    let size: u64 = 1 << most.max(1).ilog2();
+    let host_bits = 32_u8.saturating_sub(network_prefix(cluster.config().range));
+    if size >> host_bits == 0 { 0 } else { size }
 }
 
 /// Divides a part of a subnet among all owners
@@ -58,9 +70,20 @@ impl Allocation {
         usable(&self.free_in(cluster, cluster.me(), subnet), subnet)
     }
 
-    /// Returns the reserves that are too small: in the default subnet, and in those of this host's containers
+    /// Returns the reserves that are too small: in the default subnet, in those of this host, and for new networks
     pub(super) fn lacking_reserves(&self, cluster: &Cluster) -> Vec<Wanted> {
-        let in_use = self.subnets.own().iter().map(|subnet| Span::of(*subnet));
+        let range = cluster.range();
+        let idle = self
+            .networks
+            .iter()
+            .flat_map(|all| all.difference(self.subnets.own()));
+        let in_use = self
+            .subnets
+            .own()
+            .iter()
+            .chain(idle)
+            .map(|subnet| Span::of(*subnet));
+        let in_use = in_use.filter(|subnet| range.covers(*subnet));
         let subnets = std::iter::once(cluster.local().default_subnet()).chain(in_use);
         let is_short = |subnet: &Span| self.own_supply(cluster, *subnet) < reserve_in(cluster, *subnet);
         let short = subnets.filter(is_short).take(MAX_TRANSFER_REQUESTS / 4);
@@ -69,7 +92,13 @@ impl Allocation {
             span,
             exact: false,
         };
-        short.map(wanted).collect()
+        let lacks_room =
+            self.networks.is_some() && self.own_supply(cluster, range) < reserve_for_networks(cluster) / 2;
+        let for_networks = lacks_room.then_some(Wanted {
+            need: Need::Networks,
+            ..wanted(range)
+        });
+        short.map(wanted).chain(for_networks).collect()
     }
 
     /// Returns true if another owner can get an address from this one

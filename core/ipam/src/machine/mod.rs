@@ -185,6 +185,27 @@ impl Ipam {
         self.react_soon(now);
     }
 
+    /// Replaces the subnets of this host's networks; none if it has no container runtime that creates networks
+    ///
+    /// The host keeps a reserve in each of them, and a block in which it can create further ones alone.
+    pub fn set_networks(&mut self, subnets: Option<BTreeSet<Ipv4Network>>, now: Instant) {
+        if self.allocation.networks != subnets {
+            self.allocation.networks = subnets;
+            self.cluster.outbox().mark_changed();
+            self.react_soon(now);
+        }
+    }
+
+    /// Returns true if all addresses of a subnet belong to this host, or to hosts that it reaches
+    pub fn reaches_owners_of(&self, subnet: Ipv4Network) -> bool {
+        let cluster = &self.cluster;
+        let mut pieces = cluster.space().within(Span::of(subnet));
+        pieces.all(|piece| {
+            let owner = piece.register.owner;
+            owner == cluster.me() || (cluster.reaches(owner) && !cluster.is_dead(owner))
+        })
+    }
+
     /// Returns the addresses of running containers that are inside a narrower subnet, each with that subnet
     pub fn overlaps(&self) -> impl Iterator<Item = (&Held, Ipv4Network)> {
         let subnets = &self.allocation.subnets;

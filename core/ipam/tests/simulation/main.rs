@@ -27,6 +27,7 @@ mod joint_upgrade;
 mod judge;
 mod network;
 mod reboots;
+mod room_for_networks;
 mod scenarios;
 mod stops;
 mod turnover;

@@ -9,6 +9,7 @@ use api::{
 use ipnetwork::{IpNetwork, Ipv4Network};
 
 use super::App;
+use super::networks::PODMAN_PREFIX;
 
 impl App {
     /// Creates an interface in a container
@@ -95,6 +96,19 @@ impl App {
             warnings.extend(exposed.warnings);
             addresses = exposed.addresses;
         }
-        ipv4_addresses(&addresses).first().copied().ok_or_else(no_address)
+        let gateway = ipv4_addresses(&addresses)
+            .first()
+            .copied()
+            .ok_or_else(no_address)?;
+        if request.network.as_str().starts_with(PODMAN_PREFIX) {
+            let networks = self.podman_networks().await?;
+            if networks
+                .iter()
+                .any(|network| network.closed && network.contains(gateway))
+            {
+                self.host_leg.keep_apart(gateway).await?;
+            }
+        }
+        Ok(gateway)
     }
 }

@@ -11,6 +11,7 @@ use axum::routing::get;
 use prometheus_client::encoding;
 use prometheus_client::registry::Registry;
 
+use super::Dialect;
 use crate::routes::app::App;
 
 /// Time limit for the tasks that supply the status
@@ -21,8 +22,16 @@ const OPEN_METRICS: &str = "application/openmetrics-text";
 
 /// Returns the routes for monitoring programs
 pub(crate) fn routes() -> Router<App> {
+    routes_in(Dialect::Own)
+}
+
+/// Returns the same routes, with the metrics in this form
+pub(crate) fn routes_in(dialect: Dialect) -> Router<App> {
     Router::new()
-        .route("/metrics", get(metrics))
+        .route(
+            "/metrics",
+            get(move |app, headers| metrics(app, headers, dialect)),
+        )
         .route("/healthz", get(health))
 }
 
@@ -37,10 +46,10 @@ pub(crate) fn policy_routes() -> Router<App> {
 }
 
 /// Responds in the format that the client prefers: OpenMetrics 1.0, or Prometheus' text format 0.0.4
-async fn metrics(State(app): State<App>, headers: HeaderMap) -> Response {
+async fn metrics(State(app): State<App>, headers: HeaderMap, dialect: Dialect) -> Response {
     let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     let is_open = accepted.is_some_and(prefers_open_metrics);
-    match tokio::time::timeout(ANSWER, app.metrics()).await {
+    match tokio::time::timeout(ANSWER, app.metrics(dialect)).await {
         Ok(Ok(registry)) => encode(&registry, is_open).unwrap_or_else(|error| {
             let text = format!("cannot encode the metrics: {error}\n");
             (StatusCode::INTERNAL_SERVER_ERROR, text).into_response()

@@ -22,13 +22,22 @@ use model::PathKind;
 use prometheus_client::registry::Registry;
 
 use self::families::Families;
-pub(crate) use self::handlers::{policy_routes, routes};
+pub(crate) use self::handlers::{policy_routes, routes, routes_in};
 pub(crate) use self::policies::register_blocked;
 use crate::latency::Latencies;
 
 /// Values of path labels; the last one for connections without a path
 const PATHS: [&str; 3] = [PathKind::Fastdp.id(), PathKind::Sleeve.id(), NO_PATH];
 const NO_PATH: &str = "unknown";
+
+/// The form of `weave_connections`
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    /// Each series exists from the start
+    Own,
+    /// Scripts for Weave Net search the text: its labels are sorted, and it has no series with the value zero
+    WeaveNet,
+}
 
 /// Returns all metrics; `dns` has the counters of the DNS server, if it is enabled
 pub(crate) fn registry(
@@ -37,11 +46,12 @@ pub(crate) fn registry(
     dns: Option<&Counters>,
     kernel_drops: &BTreeMap<(Place, String), u64>,
     latencies: &Latencies,
+    dialect: Dialect,
 ) -> Registry {
     let mut families = Families::default();
     process::add(&mut families);
     host(&mut families, status);
-    mesh(&mut families, status, connections);
+    mesh(&mut families, status, connections, dialect);
     relays::add(&mut families, status, kernel_share);
     peers(&mut families, connections);
     datapath(&mut families, status);
@@ -135,7 +145,7 @@ fn host(families: &mut Families, status: &StatusReport) {
     }
 }
 
-fn mesh(families: &mut Families, status: &StatusReport, connections: &[Connection]) {
+fn mesh(families: &mut Families, status: &StatusReport, connections: &[Connection], dialect: Dialect) {
     let router = &status.router;
     families.gauge(
         "weave_peers",
@@ -143,7 +153,7 @@ fn mesh(families: &mut Families, status: &StatusReport, connections: &[Connectio
         router.peers.total as f64,
     );
     let mut counts = BTreeMap::new();
-    for state in ConnectionState::ALL {
+    for state in ConnectionState::ALL.iter().filter(|_| dialect == Dialect::Own) {
         for path in PATHS {
             counts.extend(["", "yes"].map(|encryption| ([state.id(), path, encryption], 0_u32)));
         }
@@ -158,7 +168,10 @@ fn mesh(families: &mut Families, status: &StatusReport, connections: &[Connectio
         *counts.entry(labels).or_default() += 1;
     }
     let counts = counts.into_iter().map(|([state, path, encryption], count)| {
-        let labels = [("state", state), ("type", path), ("encryption", encryption)];
+        let mut labels = [("state", state), ("type", path), ("encryption", encryption)];
+        if dialect == Dialect::WeaveNet {
+            labels.sort_unstable();
+        }
         (labels, f64::from(count))
     });
     families.gauges("weave_connections", "Connections of this host.", counts);

@@ -87,6 +87,10 @@ fn host() -> (StatusReport, Vec<Connection>) {
 
 /// Returns all metrics in the text format
 fn all() -> String {
+    in_dialect(Dialect::Own)
+}
+
+fn in_dialect(dialect: Dialect) -> String {
     let (status, connections) = host();
     let latencies = Latencies::default();
     latencies.requests.observe("/v1/status", Duration::from_millis(2));
@@ -102,6 +106,7 @@ fn all() -> String {
         Some(&dns),
         &BTreeMap::from(drops),
         &latencies,
+        dialect,
     );
     register_supply(&mut registry, 0.5, 250);
     let mut text = String::new();
@@ -205,6 +210,23 @@ fn exports_counts_with_labels_and_zeros() {
         "weave_ipam_pending_allocates 1",
     ] {
         assert!(text.lines().any(|found| found == line), "{line}\n{text}");
+    }
+}
+
+#[test]
+fn connections_have_the_form_of_weave_net_on_its_port() {
+    let text = in_dialect(Dialect::WeaveNet);
+    let series: Vec<&str> = text
+        .lines()
+        .filter(|line| line.starts_with("weave_connections{"))
+        .collect();
+    assert!(!series.is_empty());
+    for line in series {
+        assert!(
+            line.starts_with("weave_connections{encryption=") && line.contains("\",state=\""),
+            "{line}"
+        );
+        assert!(line.ends_with("} 1") || line.ends_with("} 2"), "{line}");
     }
 }
 

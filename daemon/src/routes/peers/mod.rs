@@ -74,7 +74,9 @@ impl App {
     }
 
     async fn containers_for_peers(&self) -> Result<Vec<Attachment>, ApiError> {
-        let public = |container| Attachment {
+        let records = self.reporter.endpoints.borrow().clone();
+        let public = |container: Attachment| Attachment {
+            container: records.known_id(&container.container).clone(),
             netns: None,
             host_interface: None,
             ..container
@@ -99,6 +101,7 @@ impl App {
             Ok(Call::Forgeries) => to_json(Ok(self.reporter.policies.forgeries())),
             Ok(Call::Inventory { keys }) => to_json(Ok(self.reporter.policies.inventory(keys).await)),
             Ok(Call::BaseOfPolicy { policy }) => to_json(Ok(self.reporter.policies.base_of(&policy))),
+            Ok(Call::ForgetNetwork { name }) => to_json(self.control.forget_network(name).await),
             Ok(Call::Status) => to_json(self.reporter.peer_status().await),
             Err(_of_another_part) => match self.tracer.answer(call).await {
                 Some(answer) => answer,

@@ -23,7 +23,7 @@ pub(crate) const HOLDER_PREFIX: &str = "http:";
 
 /// Returns the routes that only read, and if asked those that change the network
 pub(crate) fn routes(may_change: bool) -> Router<App> {
-    let routes = reading::routes().merge(metrics::routes());
+    let routes = reading::routes().merge(metrics::routes_in(metrics::Dialect::WeaveNet));
     let routes = if may_change {
         routes.merge(changing::routes())
     } else {

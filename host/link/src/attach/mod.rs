@@ -15,6 +15,7 @@
 
 mod apply;
 mod detach;
+mod hidden_routes;
 mod pending;
 mod plan;
 mod repair;

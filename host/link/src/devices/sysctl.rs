@@ -75,6 +75,18 @@ pub fn endpoint(device: &IfName) -> Vec<Sysctl> {
     ]
 }
 
+/// Returns the sysctls of an interface that is not the only one of its container on the network
+///
+/// By default each interface would answer ARP for the addresses of all, and draw their frames to the wrong port.
+pub fn one_of_several(device: &IfName) -> Vec<Sysctl> {
+    let setting = |(name, value)| Sysctl {
+        path: PathBuf::from(format!("{IPV4}/conf/{device}/{name}")),
+        value,
+        ipv6: false,
+    };
+    [("arp_ignore", "1"), ("arp_announce", "2")].map(setting).into()
+}
+
 /// Returns the sysctls of a device that only carries frames: the host's end of a veth pair, or the TAP
 ///
 /// With IPv6, each would add an address and three routes to the host.

@@ -19,6 +19,7 @@ fn masquerade(inside: &[&str], masqueraded: &[&str]) -> Masquerade {
             .collect()
     };
     Masquerade {
+        apart: [].into(),
         inside: parse(inside),
         masqueraded: parse(masqueraded),
         publishes: false,

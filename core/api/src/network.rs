@@ -1,0 +1,211 @@
+//! Networks of Docker and podman, which have the same name and subnets on all hosts.
+
+use std::fmt;
+use std::net::Ipv4Addr;
+
+use ipnetwork::Ipv4Network;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::bounded::bounded;
+use crate::schema::Network;
+use crate::{NETWORKS_LIMIT, PeerRef};
+
+/// Name of the network that has the default subnet, in Docker and in podman
+pub const DEFAULT_NETWORK: &str = "weave";
+
+/// Maximum length of the name of a network, in bytes
+pub const NETWORK_NAME_LIMIT: usize = 255;
+
+/// Maximum length of each list of one network
+pub const NETWORK_LIST_LIMIT: usize = 256;
+
+/// A container runtime that has networks
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Runtime {
+    /// Docker, with or without Compose
+    Docker,
+    /// podman
+    Podman,
+    /// A runtime that a later version knows
+    #[serde(other)]
+    Unknown,
+}
+
+impl fmt::Display for Runtime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Docker => "docker",
+            Self::Podman => "podman",
+            Self::Unknown => "unknown",
+        })
+    }
+}
+
+/// A network, as a runtime has it
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct NetworkSpec {
+    /// Its name on all hosts
+    pub name: String,
+    /// Its subnets; empty if it shares the default subnet, or in a request that leaves the choice to weaved
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "bounded::<_, _, NETWORK_LIST_LIMIT>")]
+    #[schemars(with = "Vec<Network>")]
+    pub subnets: Vec<Ipv4Network>,
+    /// The parts of these from which containers of this host get their addresses; empty for all
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "bounded::<_, _, NETWORK_LIST_LIMIT>")]
+    #[schemars(with = "Vec<Network>")]
+    pub ranges: Vec<Ipv4Network>,
+    /// Addresses that a container gets only by a request for them: gateways and auxiliary addresses
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "bounded::<_, _, NETWORK_LIST_LIMIT>")]
+    pub reserved: Vec<Ipv4Addr>,
+    /// Its containers have no default route; absent if the runtime has not told
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub internal: Option<bool>,
+    /// Only its own containers resolve its names; false for a network of an earlier release with a given subnet
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub closed: bool,
+}
+
+impl NetworkSpec {
+    /// Returns a network without subnets and options
+    pub fn new(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            ..Self::default()
+        }
+    }
+
+    /// Returns true if one of its subnets has the address
+    pub fn contains(&self, address: Ipv4Addr) -> bool {
+        self.subnets.iter().any(|subnet| subnet.contains(address))
+    }
+}
+
+/// Announces a network that a runtime is about to create
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct CreateNetworkRequest {
+    /// The runtime
+    pub runtime: Runtime,
+    /// The network
+    pub network: NetworkSpec,
+}
+
+impl CreateNetworkRequest {
+    /// Returns the request of a runtime
+    pub const fn new(runtime: Runtime, network: NetworkSpec) -> Self {
+        Self { runtime, network }
+    }
+}
+
+/// Tells networks that a runtime has
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct NetworksReport {
+    /// The runtime
+    pub runtime: Runtime,
+    /// The networks, at most [`NETWORKS_LIMIT`]
+    #[serde(deserialize_with = "bounded::<_, _, NETWORKS_LIMIT>")]
+    pub networks: Vec<NetworkSpec>,
+    /// The runtime has no others
+    pub complete: bool,
+}
+
+impl NetworksReport {
+    /// Returns the report of all networks of a runtime
+    pub const fn all(runtime: Runtime, networks: Vec<NetworkSpec>) -> Self {
+        Self {
+            runtime,
+            networks,
+            complete: true,
+        }
+    }
+
+    /// Returns the report of one network, which leaves the others as they are
+    pub fn one(runtime: Runtime, network: NetworkSpec) -> Self {
+        Self {
+            runtime,
+            networks: vec![network],
+            complete: false,
+        }
+    }
+}
+
+/// Selects a network
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct NetworkRef {
+    /// Its name
+    pub name: String,
+}
+
+impl NetworkRef {
+    /// Selects the network of this name
+    pub const fn new(name: String) -> Self {
+        Self { name }
+    }
+}
+
+/// A network with all its hosts
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct ListedNetwork {
+    /// Its name
+    pub name: String,
+    /// The hosts that have it, or keep its subnet
+    pub hosts: Vec<NetworkOnHost>,
+    /// Disagreements between hosts about it, one line each with the remedy
+    pub conflicts: Vec<String>,
+}
+
+/// A network in one runtime of one host
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct NetworkOnHost {
+    /// The host
+    pub host: PeerRef,
+    /// False if this is the last news of a host that is away
+    pub reachable: bool,
+    /// The runtime
+    pub runtime: Runtime,
+    /// The runtime has removed the network, and the host keeps its subnets for a return
+    pub removed: bool,
+    /// Subnets and options
+    pub network: NetworkSpec,
+}
+
+impl NetworkOnHost {
+    /// Returns a network that a reachable host has
+    pub const fn new(host: PeerRef, runtime: Runtime, network: NetworkSpec) -> Self {
+        Self {
+            host,
+            reachable: true,
+            runtime,
+            removed: false,
+            network,
+        }
+    }
+}
+
+/// Prepares a container for a further interface that its runtime is about to configure
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct MakeRoomRequest {
+    /// Path of the container's network namespace
+    pub netns: String,
+    /// Id of the endpoint that is about to join
+    pub container: model::ContainerId,
+}
+
+impl MakeRoomRequest {
+    /// Returns the request for an endpoint that joins this namespace
+    pub const fn new(container: model::ContainerId, netns: String) -> Self {
+        Self { netns, container }
+    }
+}

@@ -1,0 +1,120 @@
+//! `network`: the networks of Docker and podman on all hosts.
+
+use anyhow::Result;
+use api::{ListedNetwork, NetworkRef, routes};
+use clap::Subcommand;
+use ipnetwork::{IpNetwork, Ipv4Network};
+
+use crate::containers::{OfAllHosts, of_all_hosts};
+use crate::daemon::Daemon;
+use crate::examples::NETWORK;
+use crate::exit::NotFound;
+use crate::print::{self, Format};
+use crate::text::{ContainerRow, NetworkDetails, NetworkView, Networks};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NetworkCommand {
+    /// List the networks, with their subnets, hosts and number of containers
+    #[command(visible_alias = "list", after_help = NETWORK)]
+    Ls {
+        /// Format of the output
+        #[arg(long, short = 'o', value_enum, default_value_t = Format::Text)]
+        format: Format,
+    },
+    /// Show the options, hosts and containers of a network
+    #[command(after_help = NETWORK)]
+    Inspect {
+        /// Name of the network
+        #[arg(value_name = "NETWORK")]
+        name: String,
+        /// Format of the output
+        #[arg(long, short = 'o', value_enum, default_value_t = Format::Text)]
+        format: Format,
+    },
+    /// Free the subnets that hosts keep for networks which their runtimes have removed
+    #[command(after_help = NETWORK)]
+    Rm {
+        /// Names of the networks
+        #[arg(value_name = "NETWORK", required = true)]
+        names: Vec<String>,
+    },
+}
+
+pub(crate) fn run(command: NetworkCommand, daemon: &Daemon) -> Result<()> {
+    match command {
+        NetworkCommand::Ls { format } => print::answer(&views(daemon)?, format, |all| Networks(all)),
+        NetworkCommand::Inspect { name, format } => {
+            let found = views(daemon)?.into_iter().find(|view| view.network.name == name);
+            let missing = || NotFound(format!("no host has the network {name}; see weavectl network ls"));
+            print::answer(&found.ok_or_else(missing)?, format, NetworkDetails)
+        }
+        NetworkCommand::Rm { names } => {
+            let mut names = names.into_iter().map(NetworkRef::new);
+            Ok(names.try_for_each(|name| daemon.call_with(&routes::FORGET_NETWORK, &name))?)
+        }
+    }
+}
+
+/// Returns all networks, with the containers of the hosts that answer
+fn views(daemon: &Daemon) -> Result<Vec<NetworkView>> {
+    let networks = daemon.call(&routes::NETWORKS)?;
+    let default_subnet = daemon.call(&routes::STATUS)?.ipam.map(|ipam| ipam.default_subnet);
+    let OfAllHosts { rows, missing } = of_all_hosts(daemon)?;
+    let has_network = |peer: &api::PeerRef| {
+        let mut hosts = networks.iter().flat_map(|network| &network.hosts);
+        hosts.any(|one| one.host.name == peer.name && !one.removed)
+    };
+    for (peer, cause) in missing.iter().filter(|(peer, _cause)| has_network(peer)) {
+        print::warning(&format!(
+            "the containers of {} are missing: {cause}",
+            peer.nickname
+        ));
+    }
+    let view = |network: ListedNetwork| {
+        let subnets = subnets_of(&network, default_subnet);
+        let on_it = rows
+            .iter()
+            .filter_map(|row| on_network(row, &subnets, default_subnet));
+        NetworkView {
+            containers: on_it.collect(),
+            subnets,
+            network,
+        }
+    };
+    Ok(networks.into_iter().map(view).collect())
+}
+
+fn subnets_of(network: &ListedNetwork, default_subnet: Option<Ipv4Network>) -> Vec<Ipv4Network> {
+    let is_removed = network.hosts.iter().all(|host| host.removed);
+    let mut subnets = Vec::new();
+    for host in network.hosts.iter().filter(|host| host.removed == is_removed) {
+        subnets.extend(&host.network.subnets);
+        subnets.extend(default_subnet.filter(|_| host.network.subnets.is_empty()));
+    }
+    subnets.sort_unstable();
+    subnets.dedup();
+    subnets
+}
+
+/// Returns a container with its addresses in the subnets, if it has any
+fn on_network(
+    row: &ContainerRow,
+    subnets: &[Ipv4Network],
+    default_subnet: Option<Ipv4Network>,
+) -> Option<ContainerRow> {
+    // The default subnet contains those of other networks.
+    let has = |subnet: &Ipv4Network, address: &Ipv4Network| match Some(*subnet) == default_subnet {
+        true => subnet.contains(address.ip()) && address.prefix() <= subnet.prefix(),
+        false => subnet.contains(address.ip()) && address.prefix() >= subnet.prefix(),
+    };
+    let mut container = row.container.clone();
+    container.addresses.retain(|address| match address {
+        IpNetwork::V4(address) => subnets.iter().any(|subnet| has(subnet, address)),
+        IpNetwork::V6(_) => false,
+    });
+    let is_on_it = !container.addresses.is_empty() && container.container.as_str() != api::HOST_CONTAINER;
+    is_on_it.then(|| ContainerRow {
+        peer: row.peer.clone(),
+        ..container.into()
+    })
+}
