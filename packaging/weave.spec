@@ -16,6 +16,7 @@ names by gossip: there is no central store.
 cp -a @TREE@/. %{buildroot}
 
 %files
+%dir /etc/weave
 @CONFIGURATION@
 /usr/bin/*
 /usr/lib/NetworkManager/conf.d/*
@@ -46,6 +47,9 @@ fi
 %preun
 if [ "$1" -eq 0 ] && [ -d /run/systemd/system ]; then
     systemctl disable --now weave-docker.service weaved.service
+fi
+if [ "$1" -eq 0 ] && [ "$(readlink /opt/cni/bin/weave-cni)" = /usr/bin/weave-cni ]; then
+    weavectl cni uninstall || true
 fi
 
 %postun

@@ -129,7 +129,10 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
         kubernetes::download()?;
     }
     let includes = |slow: &str| all || named.iter().any(|name| slow.contains(name.as_str()));
-    if includes("cni-callers") || includes("kubernetes-gc") {
+    if ["cni-callers", "podman-networks", "docker-ways", "kubernetes-gc"]
+        .into_iter()
+        .any(includes)
+    {
         cni_callers::download()?;
     }
     if includes("nft-versions") {

@@ -35,6 +35,9 @@ const OF_HOST: [&str; 8] = [
     "usr/sbin",
 ];
 
+/// Docker's socket, plugins, namespaces and containers; unlike volumes, links also show what Docker mounts later
+const OF_DOCKER: [&str; 3] = ["run/docker", "run/docker.sock", "var/lib/docker"];
+
 /// A file that is named by its hash
 struct Blob {
     digest: String,
@@ -58,7 +61,10 @@ pub(super) fn build(package: &Package<'_>) -> Result<PathBuf> {
             copy(&package.tree.root.join(&place), &files.join(&place), 0o755)?;
         }
         fs::create_dir(files.join("etc")).context("cannot create a directory of the image")?;
-        for path in OF_HOST {
+        fs::create_dir(files.join("run")).context("cannot create a directory of the image")?;
+        fs::create_dir_all(files.join("var/lib")).context("cannot create a directory of the image")?;
+        symlink("../run", files.join("var/run")).context("cannot link /var/run")?;
+        for path in OF_HOST.into_iter().chain(OF_DOCKER) {
             symlink(Path::new("/proc/1/root").join(path), files.join(path))
                 .with_context(|| format!("cannot link {path} of the host"))?;
         }
