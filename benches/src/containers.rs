@@ -8,12 +8,17 @@ use lab::topology::Lab;
 use lab::weave::Launch;
 use serde::{Deserialize, Serialize};
 
+use crate::series::Series;
 use crate::table::{Line, Table};
 
 /// Name of each container
 const NAME: &str = "started";
 /// A network of Docker's own driver
 const OWN: &str = "own";
+/// A network of our driver
+const OURS: &str = "ours";
+/// Number of services of the project
+const SERVICES: usize = 10;
 
 /// Durations of `docker start`, in ms
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -32,6 +37,18 @@ pub struct Starts {
     pub alone: f64,
     /// With this network beside Docker's bridge: through the proxy
     pub beside: f64,
+    /// Whole commands, if measured
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commands: Option<Commands>,
+}
+
+/// Durations of whole commands through the proxy, relative to those on a network of Docker's own driver without it
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Commands {
+    /// `docker run --detach` on a network of a project
+    pub run: f64,
+    /// `docker compose up` of ten services
+    pub compose: f64,
 }
 
 impl Starts {
@@ -63,10 +80,12 @@ pub fn measure(release: Release, rounds: u16, log: &mut impl FnMut(&str)) -> Res
     let version = version.trim();
     log(&format!("  Docker {version}"));
     direct.run(&["network", "create", OWN])?.ok()?;
+    proxied.output(&["network", "create", "--driver=weave", OURS])?;
     // The first start of each kind only fills the caches.
     for client in [&direct, &proxied] {
         start(client, &[])?;
     }
+    run(&proxied, OURS)?;
     (1..=rounds)
         .map(|round| {
             let sample = Starts {
@@ -77,6 +96,11 @@ pub fn measure(release: Release, rounds: u16, log: &mut impl FnMut(&str)) -> Res
                 bridge: start(&direct, &[])?,
                 own: start(&direct, &["--net", OWN])?,
                 alone: start(&proxied, &["--net=none"])?,
+                commands: Some(Commands {
+                    run: run(&proxied, OURS)? / run(&direct, OWN)?,
+                    compose: compose_up(&docker, &proxied, "weave")?
+                        / compose_up(&docker, &direct, "bridge")?,
+                }),
             };
             log(&format!(
                 "  round {round} of {rounds}: {:.0} ms, with the network {:.0} ms",
@@ -97,6 +121,33 @@ fn start(client: &Client, options: &[&str]) -> Result<f64> {
     Ok(took.as_secs_f64() * 1e3)
 }
 
+/// Returns the time of `docker run` on a network, in seconds
+fn run(client: &Client, network: &str) -> Result<f64> {
+    let begun = Instant::now();
+    client.sleeper(NAME, &["--net", network])?;
+    let took = begun.elapsed();
+    client.remove(&[NAME])?;
+    Ok(took.as_secs_f64())
+}
+
+/// Returns the time of `docker compose up` for a project with a network of this driver, in seconds
+fn compose_up(docker: &Docker, client: &Client, driver: &str) -> Result<f64> {
+    let service = |number| format!("  s{number}: {{image: {IMAGE}, command: sleep 1000000}}\n");
+    let services: String = (0..SERVICES).map(service).collect();
+    let path = docker.host().files().join("compose.yaml");
+    std::fs::write(
+        &path,
+        format!("services:\n{services}networks: {{default: {{driver: {driver}}}}}\n"),
+    )?;
+    let file = format!("--file={}", path.display());
+    let compose = client.version(&Release::compose()?);
+    let begun = Instant::now();
+    compose.output(&[&file, "--project-name", driver, "up", "--detach"])?;
+    let took = begun.elapsed();
+    compose.output(&[&file, "--project-name", driver, "down", "--timeout=0"])?;
+    Ok(took.as_secs_f64())
+}
+
 /// Returns the results with this version of Docker as a table
 pub(crate) fn table(release: Release, samples: &[Starts]) -> Option<Table> {
     let mut rounds = samples.to_vec();
@@ -112,5 +163,21 @@ pub(crate) fn table(release: Release, samples: &[Starts]) -> Option<Table> {
         ("added beside Docker's bridge, ms", Starts::added_beside),
         ("added by a network of Docker's driver, ms", Starts::added_by_own),
     ];
-    Table::of_rounds(&title, &rounds, lines)
+    let mut table = Table::of_rounds(&title, &rounds, lines)?;
+    let commands: [Line<Commands>; 2] = [
+        ("docker run, relative to Docker's driver", |it| it.run),
+        ("compose up of ten, relative to the same", |it| it.compose),
+    ];
+    for (label, value) in commands
+        .iter()
+        .filter(|_| rounds.iter().any(|round| round.commands.is_some()))
+    {
+        let series: Series = rounds
+            .iter()
+            .flat_map(|round| &round.commands)
+            .map(value)
+            .collect();
+        table.row([(*label).to_owned(), series.to_string()]);
+    }
+    Some(table)
 }

@@ -1,6 +1,6 @@
 //! podman 5 and libcni 1.3, with the files of `weavectl cni install`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use lab::command::Finished;
@@ -36,6 +36,15 @@ pub(crate) fn tree() -> Result<PathBuf> {
     tree.ok_or_else(|| Skip("podman is not downloaded; cargo xtask test does it".into()).into())
 }
 
+/// Installs podman and our plugin on a host that has its own mounts
+pub(crate) fn install_podman(host: &Host, tree: &Path) -> Result<()> {
+    let tree = tree.display();
+    host.sh(&format!(
+        "mount -t overlay -o lowerdir={tree}/usr:/usr newest /usr; {PRIVATE}; {PODMAN}"
+    ))?;
+    host.ctl(&["cni", "install"]).map(drop)
+}
+
 fn act(lab: &mut Lab) -> Result<()> {
     let tree = tree()?;
     let [host1, host2] = lab.hosts_on_segment(["host1", "host2"])?;
@@ -48,11 +57,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         &host2,
         &[policies::only("web", "db"), policies::only("db", "web")],
     )?;
-    let tree = tree.display();
-    host1.sh(&format!(
-        "mount -t overlay -o lowerdir={tree}/usr:/usr newest /usr; {PRIVATE}; {PODMAN}"
-    ))?;
-    host1.ctl(&["cni", "install"])?;
+    install_podman(&host1, &tree)?;
 
     print!("{}", host1.sh("podman --version")?);
     host1.sh("podman run --detach --cap-add NET_RAW --network weave --label app=db --name c1 --rootfs /run/root /busybox sleep 1000")?;

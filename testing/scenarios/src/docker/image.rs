@@ -1,9 +1,10 @@
 //! weaved in a container of its own image, without an installation on the host.
 
 use anyhow::{Result, ensure};
-use lab::docker::Docker;
+use lab::docker::{Docker, IMAGE};
 use lab::site::on_one_network;
 use lab::topology::{ETHERNET, Lab};
+use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::{Launch, MEETING, usual_path};
 
 use crate::scenario::Scenario;
@@ -39,6 +40,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         "--net=host",
         "--pid=host",
         "--volume=/run/netns:/run/netns:rslave",
+        "--volume=/run/weave:/run/weave",
         name,
         "--nickname=host1",
         &peer,
@@ -47,7 +49,24 @@ fn act(lab: &mut Lab) -> Result<()> {
     let container = site1.container.namespace().name();
     client.exec("weave", &["weavectl", "attach", &site1.cidr(), container])?;
     site1.ping(site2, |ping| ping)?.all_answered()?;
+    leads_to_a_first_container(&docker, name)?;
     println!("{}", client.exec("weave", &["weavectl", "status"])?);
     client.output(&["stop", "weave"])?;
-    client.remove(&["weave"])
+    client.remove(&["weave", "weave-docker"])
+}
+
+fn leads_to_a_first_container(docker: &Docker, image: &str) -> Result<()> {
+    let options = "--privileged --net=host --pid=host --volumes-from weave --entrypoint weave-docker";
+    let run = format!("$docker run --detach --name weave-docker {options} {image}");
+    docker.direct().script(&run)?.ok()?;
+    let proxied = docker.proxied();
+    wait_for("the proxy answers", PATIENCE, || {
+        proxied.output(&["version"]).map(Look::Done)
+    })?;
+    proxied.sleeper("a1", &[])?;
+    proxied.output(&["run", "--rm", IMAGE, "ping", "-c1", "-W10", "a1"])?;
+    docker.direct().sleeper("a2", &[])?;
+    docker.direct().exec("weave", &["weavectl", "attach", "a2"])?;
+    proxied.ping("a1", "a2")?;
+    proxied.remove(&["a1", "a2"])
 }

@@ -21,12 +21,15 @@ pub(crate) mod forgotten;
 pub(crate) mod image;
 pub(crate) mod joint_upgrade;
 pub(crate) mod labels;
+pub(crate) mod layout;
 pub(crate) mod names;
+pub(crate) mod network_rules;
 pub(crate) mod networks;
 pub(crate) mod power_cut;
 pub(crate) mod projects;
 pub(crate) mod quick_start;
 pub(crate) mod reached;
+pub(crate) mod recovery;
 pub(crate) mod renamed;
 pub(crate) mod resolvers;
 pub(crate) mod restarts;
@@ -41,6 +44,7 @@ pub(crate) mod tutorials;
 mod unit_reports;
 mod units;
 pub(crate) mod waiting;
+pub(crate) mod ways;
 pub(crate) mod without_weaved;
 
 use std::collections::BTreeSet;
@@ -48,11 +52,12 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use lab::docker::Docker;
+use lab::command::Finished;
+use lab::docker::{Docker, Release};
 use lab::judge::dig;
 use lab::topology::{Host, Lab};
 use lab::wait::{Look, PATIENCE, promised, wait_for};
-use lab::weave::{Launch, launch_mesh, usual_path};
+use lab::weave::{Launch, launch_mesh, program, usual_path};
 
 /// Time limit for connected hosts to agree after a change
 const AT_ONCE: Duration = Duration::from_secs(1);
@@ -86,6 +91,27 @@ fn known(docker1: &Docker, docker2: &Docker, name: &str, addresses: &[Ipv4Addr])
         wait_name(docker.host(), name, addresses, AT_ONCE)?;
     }
     Ok(())
+}
+
+/// Returns the address that Docker has for a container on a network
+fn address_on(docker: &Docker, container: &str, network: &str) -> Result<Ipv4Addr> {
+    let told = &docker.direct().inspect(container)?["NetworkSettings"]["Networks"][network]["IPAddress"];
+    Ok(told.as_str().unwrap_or_default().parse()?)
+}
+
+/// Runs a script in which `docker` has Compose, and `weavectl` is that of the host
+fn operate(docker: &Docker, script: &str) -> Result<Finished> {
+    let compose = Release::compose()?;
+    let (files, socket) = (docker.host().files(), docker.host().socket());
+    docker.direct().script(&format!(
+        "cd {}; export WEAVE_SOCKET={}; PATH={}:$PATH
+        docker() {{ if [ $1 = compose ]; then shift; {} \"$@\"; else command $docker \"$@\"; fi; }}
+        {script}",
+        files.display(),
+        socket.display(),
+        program("weavectl")?.with_file_name("").display(),
+        compose.display(),
+    ))
 }
 
 /// Runs `iptables` on a host, and returns its output

@@ -10,7 +10,7 @@ use lab::topology::Lab;
 use lab::wait::{Look, wait_for};
 use lab::weave::{Launch, MEETING, usual_path};
 
-use super::{PATIENCE, two_hosts};
+use super::{PATIENCE, address_on, two_hosts};
 use crate::main_job;
 use crate::scenario::Scenario;
 
@@ -60,17 +60,13 @@ fn act(lab: &mut Lab) -> Result<()> {
         ensure!(subnets.insert(here), "{network} shares its subnet: {subnets:?}");
     }
 
-    let address = |docker: &Docker, container: &str, network: &str| {
-        let told = &docker.direct().inspect(container)?["NetworkSettings"]["Networks"][network]["IPAddress"];
-        anyhow::Ok(told.as_str().unwrap_or_default().parse::<Ipv4Addr>()?)
-    };
     let prod = [
-        address(&docker1, "prod-db-1", "prod_back")?,
-        address(&docker2, "prod-db-1", "prod_back")?,
+        address_on(&docker1, "prod-db-1", "prod_back")?,
+        address_on(&docker2, "prod-db-1", "prod_back")?,
     ];
     let stage = [
-        address(&docker1, "stage-db-1", "stage_back")?,
-        address(&docker1, "stage-db-2", "stage_back")?,
+        address_on(&docker1, "stage-db-1", "stage_back")?,
+        address_on(&docker1, "stage-db-2", "stage_back")?,
     ];
     let are_separate = || {
         resolves(&docker2, "prod-web-2", "db", &prod)?;
@@ -128,11 +124,17 @@ fn act(lab: &mut Lab) -> Result<()> {
         "the name has another subnet than before"
     );
     docker1.direct().sleeper("c1", &["--net=n1"])?;
-    super::wait_name(docker2.host(), "c1", &[address(&docker1, "c1", "n1")?], PATIENCE).map(drop)
+    super::wait_name(
+        docker2.host(),
+        "c1",
+        &[address_on(&docker1, "c1", "n1")?],
+        PATIENCE,
+    )
+    .map(drop)
 }
 
 /// Waits until a container gets exactly these addresses for a name
-fn resolves(docker: &Docker, container: &str, name: &str, wanted: &[Ipv4Addr]) -> Result<()> {
+pub(super) fn resolves(docker: &Docker, container: &str, name: &str, wanted: &[Ipv4Addr]) -> Result<()> {
     let look = || {
         let printed = docker.direct().run(&[
             "exec",

@@ -39,15 +39,6 @@ pub(crate) fn generate(seed: u64, length: usize) -> Vec<Step> {
     steps
 }
 
-/// Returns the steps that lead back to a healthy network without containers, policies and Services
-pub(crate) fn clean_up(model: &Model) -> Vec<Step> {
-    exhaust(model, |model| {
-        let removals = of_containers(model, ContainerEvent::Remove);
-        let services = SERVICES.map(Step::DeleteService).into();
-        [recoveries(model), removals, services, policy_deletions()].concat()
-    })
-}
-
 /// Takes the first possible one of these steps, until none is left
 fn exhaust(model: &Model, candidates: impl Fn(&Model) -> Vec<Step>) -> Vec<Step> {
     let mut model = model.clone();
@@ -186,14 +177,11 @@ mod tests {
     }
 
     #[test]
-    fn walks_end_healthy_and_can_be_cleaned_up() {
+    fn walks_end_healthy() {
         for seed in 0..10 {
             let follow = |model: Model, step| model.after(step);
             let model = generate(seed, 60).into_iter().fold(Model::new(), follow);
             assert!(model.is_whole(), "seed {seed}");
-            let model = clean_up(&model).into_iter().fold(model, follow);
-            assert_eq!(model.all_running().count(), 0, "seed {seed}");
-            assert!(model.policies.rules.is_empty() && model.services.is_empty());
         }
     }
 

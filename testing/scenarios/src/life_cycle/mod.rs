@@ -1,15 +1,14 @@
 //! The life-cycle test: random steps on three hosts, judged by a model of the manual; see docs/life-cycle-test.md.
 //!
 //! ```text
-//!   seed ─► generator ─► step ─┬─► model ──► promises ────┐            ┌─ expected ─► the walk goes on
-//!                              │                          ├─► symptom ─┤
-//!                              └─► driver ─► checks, with ┘            └─ others ───► shrink
+//!   seed ─► generator ─► step ─┬─► model ──► promises ────┐
+//!                              │                          ├─► symptom ─► shrink
+//!                              └─► driver ─► checks, with ┘
 //!                                            real traffic
 //! ```
 
 mod checks;
 mod driver;
-mod expected;
 mod generator;
 mod model;
 mod shrink;
@@ -23,11 +22,9 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow};
-use lab::backend::Backend;
 use lab::requirement::Kernel;
 use lab::topology::Lab;
 
-use self::expected::ExpectedFailure;
 use self::generator::generate;
 use self::step::{Step, format_list, parse_list};
 use self::symptom::Symptom;
@@ -44,7 +41,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 
 pub(crate) const LONG: Scenario = Scenario::new(
     "long-life",
-    "the life-cycle test with more seeds; each expected failure still fails",
+    "the life-cycle test with more seeds, and with the steps of former failures",
     act_long,
 )
 .on(Kernel::AnyInAll)
@@ -56,8 +53,11 @@ const LENGTH: usize = 45;
 const LONG_SEEDS: Range<u64> = 1..11;
 const LONG_LENGTH: usize = 60;
 
-/// Time for which an expected failure has to last in the long run
-const LONG_CONFIRMATION: Duration = Duration::from_secs(15);
+/// Lists of steps that have failed once
+const REGRESSIONS: [&str; 2] = [
+    "start box1 host1 project db active; stop-weaved host1; crash box1; start-weaved host1",
+    "start box1 host1 driver db active; stop-weaved host1; remove box1; start-weaved host1",
+];
 
 /// Seconds after which the search for a shorter list starts no further run
 const SHRINK_SECONDS: u64 = 300;
@@ -66,54 +66,34 @@ const SHRINK_SECONDS: u64 = 300;
 const SHRINK_DEADLINE: Duration = Duration::from_secs(20);
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let rules = rules(Rules::DEFAULT)?;
+    let rules = rules()?;
     if let Some(text) = variable::<String>("WEAVE_STEPS")? {
-        return run(lab, "WEAVE_STEPS", &[], &parse_list(&text)?, rules);
+        return run(lab, "WEAVE_STEPS", &parse_list(&text)?, rules);
     }
-    match sim::selected_seeds() {
-        Some(mut seeds) => seeds.try_for_each(|seed| run_seed(lab, seed, LENGTH, &[], rules)),
-        None => {
-            let quick: Vec<_> = expected_failures(rules).filter(|entry| entry.is_quick).collect();
-            run_seed(lab, SEED, LENGTH, &quick, rules)
-        }
-    }
+    let mut seeds = sim::selected_seeds().unwrap_or(SEED..SEED + 1);
+    seeds.try_for_each(|seed| run_seed(lab, seed, LENGTH, rules))
 }
 
 fn act_long(lab: &mut Lab) -> Result<()> {
-    let rules = rules(Rules {
-        confirmation: LONG_CONFIRMATION,
-        ..Rules::DEFAULT
-    })?;
+    let rules = rules()?;
     let selected = sim::selected_seeds();
-    for entry in expected_failures(rules).filter(|_| selected.is_none()) {
-        run(lab, "an expected failure", &[entry], &[], rules)?;
+    for steps in REGRESSIONS.iter().filter(|_| selected.is_none()) {
+        run(lab, "a former failure", &parse_list(steps)?, rules)?;
     }
     let mut seeds = selected.unwrap_or(LONG_SEEDS);
-    seeds.try_for_each(|seed| run_seed(lab, seed, LONG_LENGTH, &[], rules))
+    seeds.try_for_each(|seed| run_seed(lab, seed, LONG_LENGTH, rules))
 }
 
-fn expected_failures(rules: Rules) -> impl Iterator<Item = &'static ExpectedFailure> {
-    let backend = Backend::of_this_run();
-    let all = expected::ALL.iter();
-    all.filter(move |entry| entry.is_on(backend) && !rules.is_strict)
-}
-
-fn run_seed(
-    lab: &mut Lab,
-    seed: u64,
-    length: usize,
-    replays: &[&ExpectedFailure],
-    rules: Rules,
-) -> Result<()> {
+fn run_seed(lab: &mut Lab, seed: u64, length: usize, rules: Rules) -> Result<()> {
     let length = variable("WEAVE_LENGTH")?.unwrap_or(length);
     let title = format!("WEAVE_SEED={seed} WEAVE_LENGTH={length}");
-    run(lab, &title, replays, &generate(seed, length), rules)
+    run(lab, &title, &generate(seed, length), rules)
 }
 
-/// Replays expected failures and then does the steps, on new hosts; the lab keeps those of a failure
-fn run(lab: &mut Lab, title: &str, replays: &[&ExpectedFailure], steps: &[Step], rules: Rules) -> Result<()> {
+/// Does the steps on new hosts; the lab keeps those of a failure
+fn run(lab: &mut Lab, title: &str, steps: &[Step], rules: Rules) -> Result<()> {
     *lab = Lab::with_docker(lab.docker())?;
-    let Err(error) = walk(lab, title, replays, steps, rules) else {
+    let Err(error) = walk(lab, title, steps, rules) else {
         return Ok(());
     };
     let failure = error.downcast::<Failure>()?;
@@ -131,29 +111,17 @@ fn run(lab: &mut Lab, title: &str, replays: &[&ExpectedFailure], steps: &[Step],
     ))
 }
 
-fn walk(
-    lab: &mut Lab,
-    title: &str,
-    replays: &[&ExpectedFailure],
-    steps: &[Step],
-    rules: Rules,
-) -> Result<()> {
+fn walk(lab: &mut Lab, title: &str, steps: &[Step], rules: Rules) -> Result<()> {
     let begun = Instant::now();
-    let mut all_steps = steps.to_vec();
-    for entry in replays {
-        all_steps.extend(parse_list(entry.steps)?);
-    }
-    let mut walk = Walk::create(lab, &all_steps, rules)?;
+    let mut walk = Walk::create(lab, steps, rules)?;
     let created = begun.elapsed();
-    replays.iter().try_for_each(|entry| walk.replay(entry))?;
-    let replayed = begun.elapsed();
-    if !steps.is_empty() {
-        println!("{title}: {} steps", steps.len());
-    }
+    println!("{title}: {} steps", steps.len());
     walk.follow(steps)?;
-    let [set_up, replays, steps] =
-        [created, replayed - created, begun.elapsed() - replayed].map(|time| time.as_secs());
-    println!("set-up {set_up} s, replays {replays} s, steps {steps} s");
+    println!(
+        "set-up {} s, steps {} s",
+        created.as_secs(),
+        (begun.elapsed() - created).as_secs()
+    );
     Ok(())
 }
 
@@ -183,14 +151,12 @@ fn shortest_steps(lab: &Lab, failure: &Failure, rules: Rules) -> Result<Vec<Step
     ))
 }
 
-/// Applies the variables to the rules of a scenario
-fn rules(usual: Rules) -> Result<Rules> {
+/// Returns the rules, as the variables have changed them
+fn rules() -> Result<Rules> {
     let deadline = variable("WEAVE_DEADLINE_SECONDS")?.map(Duration::from_secs);
     Ok(Rules {
-        deadline: deadline.unwrap_or(usual.deadline),
-        is_strict: std::env::var_os("WEAVE_STRICT").is_some(),
+        deadline: deadline.unwrap_or(Rules::DEFAULT.deadline),
         is_traced: std::env::var_os("WEAVE_TRACE").is_some(),
-        ..usual
     })
 }
 

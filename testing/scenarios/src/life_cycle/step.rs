@@ -109,10 +109,17 @@ words! {
         Driver = "driver",
         /// A network of the driver with a subnet of its own, as a compose project has
         Project = "project",
+        /// The same network, by the calls of podman
+        Podman = "podman",
     }
 }
 
 impl Way {
+    /// Returns true for a container in the subnet of the project
+    pub(crate) const fn is_of_project(self) -> bool {
+        matches!(self, Self::Project | Self::Podman)
+    }
+
     /// Returns true for a container of Docker; each has the restart policy `always`
     pub(crate) const fn is_docker(self) -> bool {
         matches!(self, Self::Proxy | Self::Driver | Self::Project)

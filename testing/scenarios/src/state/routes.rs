@@ -34,7 +34,7 @@ struct Stage {
 }
 
 /// Routes with the method POST that leave nothing to compare
-fn without_rows() -> [&'static str; 11] {
+fn without_rows() -> [&'static str; 12] {
     [
         routes::LOOKUP.path,
         routes::TRACE.path,
@@ -43,6 +43,8 @@ fn without_rows() -> [&'static str; 11] {
         routes::PREVIEW_POLICIES.path,
         // The hold of an address does not outlast weaved, and the creation of the endpoint allocates it again.
         routes::PREPARE_ENDPOINT.path,
+        // The routes return at the join, which `docker-layout` shows.
+        routes::MAKE_ROOM.path,
         // Counters start from zero in each run.
         routes::DOCKER_CALLS.path,
         // The scenario `docker-agent-health` shows what lasts of these.
@@ -83,6 +85,9 @@ fn rows() -> Vec<Row> {
         row(routes::RELEASE_ADDRESS.path, |_| Ok(json!({"container": "address:10.32.7.1"}))),
         row(routes::CLAIM_SUBNET.path, |_| Ok(json!({"name": "prod"}))),
         row(routes::SET_NETWORKS.path, |_| Ok(json!({"networks": [{"subnet": "10.33.0.0/24"}, {"subnet": "10.34.0.0/22", "name": "n"}]}))),
+        row(routes::CREATE_NETWORK.path, |_| Ok(json!({"runtime": "docker", "network": {"name": "shop"}}))),
+        row(routes::REPORT_NETWORKS.path, |_| Ok(json!({"runtime": "docker", "networks": [], "complete": true}))),
+        row(routes::FORGET_NETWORK.path, |_| Ok(json!({"name": "shop"}))),
         // Outside the range, because the hold of an address for a container that ended does not outlast weaved.
         row(routes::CREATE_ENDPOINT.path, |_| Ok(json!({"container": "e", "addresses": ["10.9.1.1/24"], "name": "end"}))),
         row(routes::JOIN_ENDPOINT.path, Stage::move_endpoint),
@@ -147,6 +152,7 @@ fn snapshot(host: &Host) -> Result<Value> {
     snapshot["macs"] = project(&report["containers"], &["/container", "/mac"]).into();
     snapshot["exposed"] = json!([status["host"]["exposed"], status["host"]["exposed_to"]]);
     snapshot["networks"] = status["ipam"]["networks"].clone();
+    snapshot["known_networks"] = call(host, routes::NETWORKS.path, None)?;
     snapshot["policies"] = call(host, routes::POLICIES.path, None)?;
     snapshot["labels"] = call(host, routes::LABELS.path, None)?;
     snapshot["password"] = status["security"]["password"].clone();

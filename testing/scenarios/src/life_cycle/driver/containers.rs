@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use lab::command::{Background, run};
 use lab::docker::IMAGE;
 use lab::wait::wait_until;
+use lab::weave::program;
 use serde_json::{Value, json};
 
 use super::machine::{DOCKERD, PROXY};
@@ -48,6 +49,11 @@ impl Driver<'_> {
                 self.call_plugin("ADD", container, spec)?;
                 self.label(container, spec, spec.app)
             }
+            Way::Podman => {
+                self.create_namespace(container, spec)?;
+                self.call_as_podman("setup", container, spec)?;
+                self.label(container, spec, spec.app)
+            }
             Way::Proxy => self.run_in_docker(container, spec, "default"),
             Way::Driver => self.run_in_docker(container, spec, "weave"),
             Way::Project => {
@@ -80,6 +86,8 @@ impl Driver<'_> {
         }
         if spec.way == Way::Cni {
             self.call_plugin("DEL", container, spec)?;
+        } else if spec.way == Way::Podman {
+            self.call_as_podman("teardown", container, spec)?;
         } else if event == ContainerEvent::Remove && model.hosts[&spec.host].runs_weaved {
             machine.ctl(&["detach", &self.name_for_weavectl(container, spec)])?;
         }
@@ -104,7 +112,7 @@ impl Driver<'_> {
     pub(super) fn name_for_weavectl(&self, container: ContainerId, spec: Spec) -> String {
         match spec.way {
             Way::Attach => self.namespaces[&container].namespace().name().to_owned(),
-            Way::Cni | Way::Proxy | Way::Driver | Way::Project => container.to_string(),
+            Way::Cni | Way::Podman | Way::Proxy | Way::Driver | Way::Project => container.to_string(),
         }
     }
 
@@ -134,6 +142,33 @@ impl Driver<'_> {
         };
         let interface = (&self.namespaces[&container], "eth0");
         runtime.ok(command, interface, &json!({})).map(drop)
+    }
+
+    /// Calls the plugin as netavark does; before the first container of a host, it creates the network
+    fn call_as_podman(&mut self, command: &str, container: ContainerId, spec: Spec) -> Result<()> {
+        let host = self.host(spec.host).clone();
+        let call = |arguments: &[&str], input: &Value| {
+            let mut shell = host.command("sh");
+            shell.args(["-c", "printf %s \"$0\" | \"$@\"", &input.to_string()]);
+            shell
+                .arg(program("weave-cni")?)
+                .args(arguments)
+                .env("WEAVE_SOCKET", host.socket());
+            run(shell, PATIENCE)?.ok()
+        };
+        let network = match self.machine(spec.host).podman_network.take() {
+            Some(network) => network,
+            None => serde_json::from_str(&call(&["create"], &json!({"name": PROJECT}))?)?,
+        };
+        let input = json!({
+            "container_id": container.to_string(),
+            "container_name": container.to_string(),
+            "network": network,
+            "network_options": {"interface_name": "eth0"},
+        });
+        self.machine(spec.host).podman_network = Some(network);
+        let netns = self.namespaces[&container].namespace().path();
+        call(&[command, &netns.to_string_lossy()], &input).map(drop)
     }
 
     fn run_in_docker(&self, container: ContainerId, spec: Spec, network: &str) -> Result<()> {

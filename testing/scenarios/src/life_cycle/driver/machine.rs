@@ -40,6 +40,8 @@ pub(super) struct Machine {
     docker: Option<Docker>,
     /// Its Docker has the network of the project
     pub(super) has_project_network: bool,
+    /// The same network as podman stores it, once the host has it
+    pub(super) podman_network: Option<Value>,
     /// The rules for Services in its kernel
     pub(super) service_rules: Option<String>,
     /// Name of its weaved at the last launch
@@ -54,6 +56,7 @@ impl Machine {
             needs_docker,
             docker: None,
             has_project_network: false,
+            podman_network: None,
             service_rules: None,
             peer_name: None,
         }
@@ -92,6 +95,7 @@ impl Machine {
     /// Gives a host without power an empty disk
     pub(super) fn erase_disk(&mut self) -> Result<()> {
         self.has_project_network = false;
+        self.podman_network = None;
         if self.needs_docker {
             fs::remove_dir_all(self.host.files().join("docker"))?;
         }

@@ -51,7 +51,7 @@ impl Model {
             has_recorded_address: true,
         };
         self.containers.insert(container, state);
-        self.host(spec.host).has_addresses |= spec.way != Way::Project;
+        self.host(spec.host).has_addresses |= !spec.way.is_of_project();
     }
 
     fn apply_to_container(&mut self, event: ContainerEvent, container: ContainerId) {

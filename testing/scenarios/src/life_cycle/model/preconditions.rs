@@ -27,7 +27,7 @@ impl Model {
             }
             Step::SetService(service, container) => {
                 let server = self.running(container);
-                server.is_some_and(|state| state.spec.way != Way::Project)
+                server.is_some_and(|state| !state.spec.way.is_of_project())
                     && self.services.get(&service) != Some(&container)
             }
             Step::DeleteService(service) => self.services.contains_key(&service),
@@ -40,8 +40,8 @@ impl Model {
         let Some(host) = self.hosts.get(&spec.host) else {
             return false;
         };
-        // Any host may own the subnet of a project.
-        let gets_address = self.is_whole() || (host.has_addresses && spec.way != Way::Project);
+        // A host that is cut off may give the project another subnet.
+        let gets_address = self.is_whole() || (host.has_addresses && !spec.way.is_of_project());
         gets_address && self.is_served(spec) && (spec.host.has_docker() || !spec.way.is_docker())
     }
 
@@ -54,7 +54,7 @@ impl Model {
             ContainerEvent::Crash => match spec.way {
                 Way::Attach => true,
                 // Its runtime would call DEL, as for a removal.
-                Way::Cni => false,
+                Way::Cni | Way::Podman => false,
                 Way::Proxy | Way::Driver | Way::Project => {
                     can_end && (self.hosts[&spec.host].has_addresses || self.is_whole())
                 }

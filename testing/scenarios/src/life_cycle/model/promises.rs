@@ -86,7 +86,7 @@ impl Model {
         let server = self.containers[&route.server].spec;
         let link = self.link(client.host, server.host);
         // Hosts with an address on the network may route between subnets.
-        let are_in_one_subnet = (client.way == Way::Project) == (server.way == Way::Project);
+        let are_in_one_subnet = client.way.is_of_project() == server.way.is_of_project();
         if link == Link::Down || !are_in_one_subnet {
             return Promise::Unspecified;
         }

@@ -1,0 +1,116 @@
+//! Networks of podman: apart from each other, gone with their removal, and usable while weaved starts.
+
+use anyhow::{Result, ensure};
+use lab::docker::Docker;
+use lab::requirement::Kernel;
+use lab::topology::{Host, Lab};
+use lab::wait::{Look, wait_for, wait_until};
+use lab::weave::Launch;
+
+use super::PATIENCE;
+use super::callers::{install_podman, tree};
+use crate::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "podman-networks",
+    "two networks of podman share neither names nor packets, also after a restart of weaved, for which a start waits",
+    act,
+)
+.on(Kernel::AnyInAll);
+
+const SERVER: &str = "--cap-add NET_RAW --rootfs /run/root /busybox httpd -f -h /etc";
+
+fn act(lab: &mut Lab) -> Result<()> {
+    let tree = tree()?;
+    let host = lab.host("host1")?;
+    let [_with_own_mounts] = Docker::boot([&host])?;
+    host.launch(&Launch::plain())?;
+    install_podman(&host, &tree)?;
+    host.sh(&format!(
+        "mkdir -p /run/weave; ln -s {} /run/weave/weaved.sock",
+        host.socket().display()
+    ))?;
+    // Docker's policy would drop what the host routes.
+    host.sh("iptables -P FORWARD ACCEPT")?;
+    for network in ["prod", "stage"] {
+        host.sh(&format!("podman network create -d weave {network}"))?;
+        host.sh(&format!(
+            "podman run -d --name {network}-db --network {network} --network-alias db {SERVER}"
+        ))?;
+    }
+    host.sh(&format!("podman run -d --name plain --network weave {SERVER}"))?;
+
+    host.kill_weaved()?;
+    let script =
+        format!("INVOCATION_ID=1 podman run -d --name prod-app --network prod {SERVER} >/run/late 2>&1 &");
+    host.sh(&script)?;
+    wait_until("the plugin waits", PATIENCE, || {
+        Ok(host.shell("pgrep -f 'weave[ ]setup'")?.status.success())
+    })?;
+    host.launch(&Launch::plain())?;
+    wait_for("the container starts", PATIENCE, || {
+        host.sh("podman exec prod-app /busybox true").map(Look::Done)
+    })?;
+    are_apart(&host)?;
+
+    for (line, cause) in [
+        ("--subnet 10.40.0.0/24 --gateway 10.40.0.1", "no --gateway"),
+        ("--subnet 10.40.0.0/24 --ip-range 10.40.0.0/25", "no --ip-range"),
+        (
+            "--subnet $(podman network inspect -f '{{(index .Subnets 0).Subnet}}' prod)",
+            "of the network prod",
+        ),
+    ] {
+        let refused = host
+            .shell(&format!("podman network create -d weave {line} other"))?
+            .refused()?;
+        ensure!(refused.contains(cause), "{line}: {refused}");
+    }
+
+    let addresses = || anyhow::Ok(host.sh("ip -o -4 address show dev weave")?.lines().count());
+    ensure!(addresses()? == 3, "the host is not the gateway of three networks");
+    host.sh("podman rm --force --time 0 stage-db; podman network rm stage")?;
+    wait_until("the host has left the network", PATIENCE, || {
+        Ok(addresses()? == 2 && host.ctl(&["network", "inspect", "stage"])?.contains(" removed "))
+    })?;
+    // The gateway of the default subnet is none of those of the networks inside it.
+    host.sh("podman network connect weave prod-app; podman network disconnect prod prod-app")?;
+    host.sh("podman rm --force --time 0 prod-db; podman network rm prod")?;
+    wait_until(
+        "the host has left the network",
+        PATIENCE,
+        || Ok(addresses()? == 1),
+    )?;
+    let routes = host.sh("podman exec prod-app /busybox ip route")?;
+    ensure!(routes.contains("default via"), "{routes}");
+    host.sh("podman exec plain /busybox ping -c1 -W10 prod-app")?;
+    host.sh("podman exec prod-app /busybox ping -c1 -W10 plain")?;
+    host.sh("podman rm --force --time 0 --all").map(drop)
+}
+
+fn are_apart(host: &Host) -> Result<()> {
+    let address = |name: &str| anyhow::Ok(host.ctl(&["dns-lookup", name])?.trim().to_owned());
+    let found = host.sh("podman exec prod-app /busybox nslookup -type=a db.weave.local")?;
+    let has = |address: &str| found.lines().any(|line| line == format!("Address: {address}"));
+    ensure!(
+        has(&address("prod-db")?) && !has(&address("stage-db")?),
+        "{found}"
+    );
+    for (from, to, passes) in [
+        ("prod-app", "prod-db", true),
+        ("prod-app", "stage-db", false),
+        ("prod-app", "plain", false),
+        ("plain", "prod-db", false),
+    ] {
+        let seconds = if passes { 10 } else { 1 };
+        let ping = host.shell(&format!(
+            "podman exec {from} /busybox ping -c1 -W{seconds} {}",
+            address(to)?
+        ))?;
+        ensure!(
+            ping.stdout.contains("1 packets transmitted") && ping.status.success() == passes,
+            "{from} to {to}: {ping}"
+        );
+    }
+    Ok(())
+}
