@@ -116,6 +116,8 @@ impl ControlPlane {
             IpamOutput::Keep(change) => {
                 let number = self.durability.next_change();
                 self.persist(Persist::Ipam(number, change));
+                // The change may be the removal of a host.
+                self.forget_networks_of_the_gone();
             }
             IpamOutput::Granted { ticket, address } => {
                 self.durability.push_reply(ticket, IpamReply::Granted(address));
