@@ -133,7 +133,6 @@ fn shortest_steps(lab: &Lab, failure: &Failure, rules: Rules) -> Result<Vec<Step
     let rules = Rules {
         deadline: rules.deadline.min(SHRINK_DEADLINE),
         is_traced: false,
-        ..rules
     };
     let fails = |steps: &[Step]| {
         let mut lab = Lab::with_docker(lab.docker()).ok()?;
