@@ -37,10 +37,10 @@ impl ControlPlane {
         }
     }
 
-    /// Forgets the networks of the unreachable hosts that own no addresses
+    /// Forgets the networks of the unreachable hosts that are removed, or own no addresses
     pub(crate) fn forget_networks_of_the_gone(&mut self) {
         let ipam = self.ipam.as_ref().map(|ipam| &ipam.state);
-        let is_gone = |host| ipam.is_none_or(|ipam| !ipam.knows(host));
+        let is_gone = |host| ipam.is_none_or(|ipam| !ipam.has_member(host));
         self.auxiliary.networks.state.forget(is_gone);
     }
 

@@ -226,6 +226,11 @@ impl Ipam {
         owners.any(|owner| owner.name == name)
     }
 
+    /// Returns true if the peer takes part in the allocation, and has not been removed
+    pub fn has_member(&self, name: PeerName) -> bool {
+        self.cluster.known().iter().any(|owner| owner.name == name)
+    }
+
     /// Removes a dead peer by an operator's decision
     pub fn remove_peer(&mut self, ticket: Ticket, name: PeerName, now: Instant) {
         let cluster = &mut self.cluster;
