@@ -56,8 +56,9 @@ fn act(lab: &mut Lab) -> Result<()> {
 }
 
 fn leads_to_a_first_container(docker: &Docker, image: &str) -> Result<()> {
-    let options = "--privileged --net=host --pid=host --volumes-from weave --entrypoint weave-docker";
-    let run = format!("$docker run --detach --name weave-docker {options} {image}");
+    let capabilities = "--cap-add=NET_ADMIN --cap-add=NET_RAW --cap-add=SYS_ADMIN --cap-add=SYS_PTRACE";
+    let options = "--net=host --pid=host --volumes-from weave --entrypoint weave-docker";
+    let run = format!("$docker run --detach --name weave-docker {capabilities} {options} {image}");
     docker.direct().script(&run)?.ok()?;
     let proxied = docker.proxied();
     wait_for("the proxy answers", PATIENCE, || {
