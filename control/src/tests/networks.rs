@@ -57,7 +57,7 @@ fn names(world: &World, host: usize) -> Vec<String> {
 fn a_network_outlasts_the_absence_of_its_host_and_a_restart_until_the_host_is_removed() {
     let mut world = three_hosts();
     let shop = create(&mut world, 2, "shop", Some("10.32.9.0/24")).unwrap();
-    world.kill(2);
+    world.unplug(2);
     restart(&mut world, 1, Some(RANGE));
     world.run(10 * SOON);
     let refusal = create(&mut world, 1, "blog", Some("10.32.8.0/23")).unwrap_err();
