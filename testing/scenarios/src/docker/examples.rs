@@ -32,6 +32,10 @@ const fn setting(command: &'static str, before: &'static str, after: &'static st
 const ATTACHED: &str = "weavectl attach 10.32.1.1/24 10.32.2.1/24 PID; weavectl attach 10.32.3.1/24 c1";
 /// Removes containers other than those that the examples name
 const REMOVE: &str = "docker ps -a --format '{{.Names}}' | grep -v '^c[123]$' | xargs -r docker rm -f";
+/// Creates and removes the network that the examples name, so that the host keeps its subnet
+const REMOVED_NETWORK: &str =
+    "docker $(weavectl config) network create -d weave shop_default; docker network rm shop_default
+    for _ in $(seq 100); do weavectl network ls | grep -q removed && break; sleep 0.2; done";
 const DETACH: &str = "weavectl detach c1; weavectl detach PID; weavectl detach OTHER";
 
 /// The commands, in the order in which their examples run
@@ -62,6 +66,7 @@ const SETTINGS: &[Setting] = &[
     setting("env", "eval $(weavectl env)", REMOVE),
     setting("config", "", REMOVE),
     setting("dns-args", "", REMOVE),
+    setting("network", REMOVED_NETWORK, ""),
     setting("policy", "weavectl attach c1", DETACH),
     setting("report", "", ""),
     setting(
