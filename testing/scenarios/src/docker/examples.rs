@@ -123,10 +123,12 @@ fn act(lab: &mut Lab) -> Result<()> {
         client.sleeper(name, &[])?;
     }
     let files = host.files().join("examples");
-    std::fs::create_dir_all(&files)?;
+    std::fs::create_dir_all(files.join("manifests"))?;
     std::fs::write(files.join("weavedata.db"), DATABASE)?;
     let database = crate::policies::policy("database", serde_json::json!({"podSelector": {}}));
-    std::fs::write(files.join("shop.yaml"), database.to_string())?;
+    for file in ["shop.yaml", "manifests/database.yaml"] {
+        std::fs::write(files.join(file), database.to_string())?;
+    }
     let (pid, other) = (client.pid("c2")?.to_string(), client.pid("c3")?.to_string());
     let places = [
         ("PID", pid.as_str()),
