@@ -66,12 +66,12 @@ pub struct Report {
     /// Pods of Kubernetes, if measured
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pods: Option<Pods>,
-    /// Network policies, if measured
+    /// Network policies in a cluster, if measured
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policies: Option<Policies>,
-    /// The same with Open vSwitch
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub switch_policies: Option<PolicyCosts>,
+    /// The cost of policies for packets, if measured
+    #[serde(default, alias = "switch_policies", skip_serializing_if = "Option::is_none")]
+    pub policy_costs: Option<PolicyCosts>,
     /// The cost of an attach with policies, if measured
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy_attaches: Option<crate::pods::PolicyAttaches>,
@@ -211,9 +211,8 @@ impl Report {
                 .to_vec(),
             Part::Pods => self.pods.as_ref()?.tables(),
             Part::Policies => vec![
+                self.policy_costs.map(|it| it.table(self.has_open_vswitch)),
                 self.policies.as_ref().map(Policies::table),
-                self.switch_policies
-                    .map(|it| it.table("1,000 policies, with Open vSwitch")),
                 self.policy_attaches
                     .as_ref()
                     .map(crate::pods::PolicyAttaches::table),
@@ -242,9 +241,7 @@ impl Report {
             Part::Names => (self.names, self.forwarding) = Default::default(),
             Part::Containers => self.containers.clear(),
             Part::Pods => self.pods = None,
-            Part::Policies => {
-                (self.policies, self.switch_policies, self.policy_attaches) = (None, None, None)
-            }
+            Part::Policies => (self.policies, self.policy_costs, self.policy_attaches) = (None, None, None),
             Part::Growth => self.growth = None,
             Part::Networks => self.networks.clear(),
         }

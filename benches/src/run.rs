@@ -90,12 +90,16 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
     }
     if plan.wants(Measure::Policies) {
         log(Measure::Policies.label());
-        let measured = match report.has_open_vswitch {
-            true => pods::policy_costs::on_open_vswitch(&mut Lab::new()?)
-                .map(|it| report.switch_policies = Some(it)),
-            false => pods::policies::measure(&mut Lab::new()?).map(|it| report.policies = Some(it)),
-        };
-        measured.unwrap_or_else(|error| log(&format!("  failed: {error:#}")));
+        match pods::policy_costs::measure(&mut Lab::new()?) {
+            Ok(costs) => report.policy_costs = Some(costs),
+            Err(error) => log(&format!("  failed: {error:#}")),
+        }
+        if !report.has_open_vswitch {
+            match pods::policies::measure(&mut Lab::new()?) {
+                Ok(policies) => report.policies = Some(policies),
+                Err(error) => log(&format!("  failed: {error:#}")),
+            }
+        }
         match pods::policy_attaches::measure(&mut Lab::new()?) {
             Ok(attaches) => report.policy_attaches = Some(attaches),
             Err(error) => log(&format!("  failed: {error:#}")),

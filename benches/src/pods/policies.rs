@@ -1,9 +1,7 @@
 //! The costs of 1,000 network policies in a real cluster of two nodes, most of whose pods exist only as objects.
-//!
-//! The states of the cluster follow each other, so each time is relative to the same work on a pod's loopback device.
 
 use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::UdpSocket;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -16,7 +14,7 @@ use lab::wait::wait_until;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::policy_costs::{POLICIES, PolicyCosts, compare, policy};
+use super::policy_costs::{POLICIES, policy};
 use crate::series::Series;
 use crate::table::Table;
 
@@ -28,9 +26,6 @@ const POLICY_PATH: &str = "/apis/networking.k8s.io/v1/namespaces/default/network
 /// The results
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Policies {
-    /// Relative to the cluster without policies
-    #[serde(flatten)]
-    pub costs: PolicyCosts,
     /// Time from the request that changes a label to the first datagram that it allows, in ms; with 100 and 10,000 pods
     pub label_ms: [f64; 2],
     /// Peak resident memory of weave-kube and of weaved, in MB
@@ -98,7 +93,6 @@ pub(crate) fn measure(lab: &mut Lab) -> Result<Policies> {
     cluster.apply_all(&[real("client", 0), real("server", 1)])?;
     let (client, server) = (cluster.pod("client")?, cluster.pod("server")?);
 
-    let without = costs(&client, &server)?;
     api.add_pods(0..PODS[0])?;
     (0..POLICIES).try_for_each(|n| api.send("POST", POLICY_PATH, &policy(n)))?;
     let few = label_ms(&api, &client, &server)?;
@@ -110,7 +104,7 @@ pub(crate) fn measure(lab: &mut Lab) -> Result<Policies> {
     wait_until("the kernel has the pods", PATIENCE, || {
         Ok(cluster.nodes[1].shell(&set_has_all)?.status.success())
     })?;
-    let (many, with) = (label_ms(&api, &client, &server)?, costs(&client, &server)?);
+    let many = label_ms(&api, &client, &server)?;
     let peak = |program: &str| {
         let status = format!("/proc/$(pgrep --oldest --exact {program})/status");
         let kilobytes = cluster.nodes[1].sh(&format!("awk '/^VmHWM/ {{ print $2 }}' {status}"))?;
@@ -122,10 +116,6 @@ pub(crate) fn measure(lab: &mut Lab) -> Result<Policies> {
     cluster.wait_for_network()?;
     label_ms(&api, &client, &server)?;
     Ok(Policies {
-        costs: PolicyCosts {
-            stream: with.stream / without.stream,
-            connection: with.connection / without.connection,
-        },
         label_ms: [few, many],
         reads: Some(reads),
         memory_mb: [
@@ -170,15 +160,6 @@ fn reads(lab: &mut Lab) -> Result<[f64; 2]> {
     Ok([(with_pods - at_first) / plain, (with_policy - with_pods) / plain])
 }
 
-/// Returns the times relative to those on loopback
-fn costs(client: &Pod, server: &Pod) -> Result<PolicyCosts> {
-    let client = &client.namespace;
-    compare([
-        (client, &server.namespace, server.address),
-        (client, client, Ipv4Addr::LOCALHOST),
-    ])
-}
-
 /// Returns the median time until a label of the client takes effect on the node of the server
 fn label_ms(api: &Api, client: &Pod, server: &Pod) -> Result<f64> {
     let bind = |pod: &Pod| pod.namespace.enter(|| Ok(UdpSocket::bind((pod.address, 0))?));
@@ -217,7 +198,7 @@ fn label_ms(api: &Api, client: &Pod, server: &Pod) -> Result<f64> {
 impl Policies {
     pub(crate) fn table(&self) -> Table {
         let ([few, many], [agent, weaved]) = (self.label_ms, self.memory_mb);
-        let mut table = self.costs.table("1,000 policies and 10,000 pods, on a bridge");
+        let mut table = Table::new(["1,000 policies and 10,000 pods, on a bridge", "median", "target"]);
         for (label, value, target) in [
             ("a changed label, ms", format!("{many:.1}"), "–"),
             (

@@ -29,7 +29,7 @@ pub struct PolicyCosts {
 }
 
 /// A client, a server, and the address of that
-pub(super) type Path<'a> = (&'a Namespace, &'a Namespace, Ipv4Addr);
+type Path<'a> = (&'a Namespace, &'a Namespace, Ipv4Addr);
 
 /// Returns a policy; the last one for the real pods allows their traffic, by a selector with half of all pods
 pub(super) fn policy(n: usize) -> Value {
@@ -47,8 +47,8 @@ pub(super) fn policy(n: usize) -> Value {
     })
 }
 
-/// Compares two networks with Open vSwitch, of which one has the policies; other pods would add no flow
-pub(crate) fn on_open_vswitch(lab: &mut Lab) -> Result<PolicyCosts> {
+/// Compares two networks, of which one has the policies; other pods would add no flow and no rule
+pub(crate) fn measure(lab: &mut Lab) -> Result<PolicyCosts> {
     let (nodes, with) = services::network(lab, "p", services::weave)?;
     let (_nodes, without) = services::network(lab, "n", services::weave)?;
     isolate(&nodes, &with)?;
@@ -78,12 +78,13 @@ pub(super) fn apply(host: &Host, policies: impl Iterator<Item = Value>) -> Resul
         &file,
         String::from_iter(policies.map(|policy| format!("---\n{policy}\n"))),
     )?;
-    host.ctl(&["policy", "apply", "-f", &file.to_string_lossy()])
-        .map(drop)
+    host.ctl(&["policy", "apply", "-f", &file.to_string_lossy()])?;
+    // A host that cannot write all rules does other work than a healthy one.
+    host.ctl(&["status", "--check"]).map(drop)
 }
 
 /// Returns the times of the first path, relative to those of the second; they take turns
-pub(super) fn compare(paths: [Path<'_>; 2]) -> Result<PolicyCosts> {
+fn compare(paths: [Path<'_>; 2]) -> Result<PolicyCosts> {
     let [first, second] =
         paths.map(|(_client, server, address)| server.enter(|| Ok(TcpListener::bind((address, 0))?)));
     let ends = [(paths[0].0, first?), (paths[1].0, second?)];
@@ -125,7 +126,11 @@ fn connect(listener: &TcpListener) -> std::io::Result<[TcpStream; 2]> {
 }
 
 impl PolicyCosts {
-    pub(crate) fn table(self, title: &str) -> Table {
+    pub(crate) fn table(self, has_open_vswitch: bool) -> Table {
+        let title = match has_open_vswitch {
+            true => "1,000 policies, with Open vSwitch",
+            false => "1,000 policies, on a bridge",
+        };
         let mut table = Table::new([title, "median", "target"]);
         for (what, ratio, target) in [
             ("a stream", self.stream, "≤ 1.03"),

@@ -310,6 +310,10 @@ impl Driver {
 
     fn run(&self, kernel: Kernel, words: &[String], args: &Args) -> Result<()> {
         match kernel {
+            // Debian's kernel lacks the parts of nftables that policies need.
+            Kernel::Guest if args.measure.iter().any(|measure| measure == "policies") => {
+                self.run_in(&Guest::new(args.limit()), words)
+            }
             Kernel::Guest => self.run_in(&Guest::new(args.limit()).with_debians_kernel(), words),
             Kernel::Native | Kernel::Both => run(Command::new("env").args(self.arguments_of_env(words))),
         }
