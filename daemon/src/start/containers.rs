@@ -145,7 +145,7 @@ impl Containers {
     ) -> FilterReconciler {
         let ports = Ports {
             control: options.port,
-            vxlan: options.port + 1,
+            vxlan: super::vxlan_port(options),
             metrics: self.metrics_port,
         };
         let mut packet_filter = FilterReconciler::new(

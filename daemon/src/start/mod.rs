@@ -73,7 +73,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let mut stored_policies = policies::Stored::read(&resources.store)?;
     let repairs = Repairs::default();
     let tables = Tables::new(options.datapath.clone(), repairs.clone());
-    let policy_tables = PolicyTables::new(tables.clone());
+    let policy_tables = PolicyTables::new(tables.clone()).with_vxlan_port(vxlan_port(options));
     // The packet filter must keep its rules for a bridge that the previous run has filtered.
     policy_tables.filters_own_bridge(&resources.links).await;
     if options.network_policy == NetworkPolicy::Enforce {
@@ -296,6 +296,10 @@ async fn control_plane(
     Ok(plane)
 }
 
+const fn vxlan_port(options: &WeavedOptions) -> u16 {
+    options.port + 1
+}
+
 /// Returns the configuration of the switch
 fn datapath_config(options: &WeavedOptions, resources: &Resources, config: &ControlConfig) -> DatapathConfig {
     DatapathConfig {
@@ -303,7 +307,7 @@ fn datapath_config(options: &WeavedOptions, resources: &Resources, config: &Cont
         tap: resources.tap.clone(),
         tap_queues: resources.listeners.sleeve_threads,
         peer: config.name,
-        vxlan_port: options.port + 1,
+        vxlan_port: vxlan_port(options),
         clear_neighbors: !resources.has_password || !options.trusted_subnets.0.is_empty(),
         csum: options.vxlan_csum == OnOff::On,
         accelerator: options.accelerator == OnOff::On,

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use api::PortProtocol;
 use ipnetwork::Ipv4Network;
 use model::IfName;
 use policy::{Allow, Direction, Guard, Plan};
@@ -22,7 +23,7 @@ use super::parts::{Parts, SharedParts};
 use super::services::{self, Service};
 use crate::tables::rule::{
     ACCEPT, DROP, End, Field, Ip, OUTPUT_DEVICE, RETURN, Rule, State, Statement, TCP_FLAGS, count, goto,
-    has_state, is_not_translated, is_reply, jump,
+    has_state, is_not_translated, is_reply, jump, to_port,
 };
 use crate::tables::{Chain, Counter, Hook, Set, Table};
 
@@ -36,10 +37,19 @@ pub(super) type AddressParts = Parts<Ipv4Addr, Arc<Guard>>;
 
 const VIEWS: [View; 2] = [View::Conntrack, View::Headers];
 
+/// Maximum number of rules that a container has for itself, instead of sharing them
+const OWN_RULES: usize = 6;
+
 /// Flag of the first segments of a TCP connection
 const SYN: u8 = 0x02;
 
-pub(super) fn table(plan: &Plan, device: &IfName, denied: &Counter, parts: &mut AddressParts) -> Table {
+pub(super) fn table(
+    plan: &Plan,
+    device: &IfName,
+    vxlan_port: Option<u16>,
+    denied: &Counter,
+    parts: &mut AddressParts,
+) -> Table {
     let mut isolated = BTreeMap::new();
     for guard in plan.guards.values().filter(|guard| guard.is_isolated()) {
         isolated.extend(
@@ -70,11 +80,16 @@ pub(super) fn table(plan: &Plan, device: &IfName, denied: &Counter, parts: &mut 
         "postrouting",
         &[Direction::Egress, Direction::Ingress],
     );
-    let arriving = unconcerned(bounds, [Ip::V4.source()]);
-    let leaving = unconcerned(bounds, ends);
+    let arriving = vxlan_port.map(|port| spare_vxlan(port, bounds, [Ip::V4.source()]));
+    let leaving = vxlan_port.map(|port| spare_vxlan(port, bounds, ends));
     table
-        .with_paired_chain(Hook::Input, AFTER_IPVS, vec![arriving], input)
-        .with_paired_chain(Hook::Postrouting, BEFORE_SNAT, vec![leaving], postrouting)
+        .with_paired_chain(Hook::Input, AFTER_IPVS, Vec::from_iter(arriving), input)
+        .with_paired_chain(
+            Hook::Postrouting,
+            BEFORE_SNAT,
+            Vec::from_iter(leaving),
+            postrouting,
+        )
 }
 
 /// Returns the rules of a hook that lead to those of the containers, and adds its maps and chains
@@ -96,16 +111,15 @@ fn entry(table: &mut Table, hook: &str, directions: &[Direction]) -> Vec<Rule> {
     [first, tracked].concat()
 }
 
-/// Returns a rule that spares the packets of tunnels all lookups: they are untracked, and have other addresses
+/// Returns a rule that spares VXLAN packets all lookups, if their addresses are far from those of isolated containers
 ///
 /// Frames that the accelerator carries meet no other rule of policies.
-fn unconcerned(bounds: [Ipv4Addr; 2], ends: impl IntoIterator<Item = Field<IpAddr>>) -> Rule {
+fn spare_vxlan(port: u16, bounds: [Ipv4Addr; 2], ends: impl IntoIterator<Item = Field<IpAddr>>) -> Rule {
     let [first, last] = bounds.map(Ipv4Addr::to_bits);
     let common_bits = (first ^ last).leading_zeros() as u8;
     let covering = Ipv4Network::new(Ipv4Addr::from_bits(first), common_bits).expect("an address has 32 bits");
-    // The addresses come first, because the kernel tests them without a call of a function.
     let mut rule = Vec::from_iter(ends.into_iter().map(|end| end.is_outside(covering.into())));
-    rule.extend([has_state(&[State::Untracked]), ACCEPT]);
+    rule.extend([to_port(PortProtocol::Udp, port), ACCEPT]);
     rule
 }
 
@@ -162,13 +176,16 @@ fn part(address: Ipv4Addr, guard: &Guard, parts: &mut SharedParts) -> Table {
         for view in VIEWS {
             // It is named after its rules, so that containers share it, and other chains can change without it.
             let shared = format!("rules-{}", shape(allows, (direction, view)));
-            parts.add(&mut table, &shared, |part| {
+            let rules = parts.add(&mut table, &shared, |part| {
                 add_rules(part, &shared, allows, (direction, view));
             });
             // A saved ruleset does not load if an element of a map has got another verdict since.
             let map = map_name(direction, view);
             let own = format!("{map}-{address}");
-            let chain = Chain::regular(vec![vec![goto(&shared)]]);
+            let chain = match view {
+                View::Conntrack => rules.shortcut_to(&shared, OWN_RULES),
+                View::Headers => Chain::regular(vec![vec![goto(&shared)]]),
+            };
             table.chains.insert(own.clone(), chain);
             let element = Set::jumps(Ip::V4, [(address.into(), own)].into_iter());
             table.sets.insert(map, element);

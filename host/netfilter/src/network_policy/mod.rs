@@ -32,6 +32,7 @@ const BRIDGE_CALLS_IP: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 #[derive(Debug, Clone)]
 pub struct PolicyTables {
     tables: Tables,
+    vxlan_port: Option<u16>,
     denied: Counter,
     forged: Counter,
     address_parts: Arc<Mutex<connections::AddressParts>>,
@@ -43,10 +44,19 @@ impl PolicyTables {
     pub fn new(tables: Tables) -> Self {
         Self {
             tables,
+            vxlan_port: None,
             denied: Counter::new("denied"),
             forged: Counter::new("forged"),
             address_parts: Arc::default(),
             port_parts: Arc::default(),
+        }
+    }
+
+    /// Returns tables that let the VXLAN packets between hosts pass sooner
+    pub fn with_vxlan_port(self, port: u16) -> Self {
+        Self {
+            vxlan_port: Some(port),
+            ..self
         }
     }
 
@@ -59,6 +69,7 @@ impl PolicyTables {
             connections::table(
                 plan,
                 self.tables.device(),
+                self.vxlan_port,
                 &self.denied,
                 &mut lock(&self.address_parts),
             )

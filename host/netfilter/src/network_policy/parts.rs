@@ -48,8 +48,13 @@ impl<Key: Ord, Input: PartialEq> Parts<Key, Input> {
 }
 
 impl SharedParts {
-    /// Adds the part with this digest to a table; if there is none yet, `build` fills an empty table with it
-    pub(super) fn add(&mut self, table: &mut Table, digest: &str, build: impl FnOnce(&mut Table)) {
+    /// Adds the part with this digest to a table, and returns it; if there is none yet, `build` fills an empty table
+    pub(super) fn add(
+        &mut self,
+        table: &mut Table,
+        digest: &str,
+        build: impl FnOnce(&mut Table),
+    ) -> Arc<Table> {
         let part = self.0.get(digest).and_then(Weak::upgrade).unwrap_or_else(|| {
             let mut part = Table::default();
             build(&mut part);
@@ -57,6 +62,7 @@ impl SharedParts {
             self.0.insert(digest.to_owned(), Arc::downgrade(&part));
             part
         });
-        table.parts.push(part);
+        table.parts.push(Arc::clone(&part));
+        part
     }
 }

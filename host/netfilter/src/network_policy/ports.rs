@@ -6,7 +6,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use api::PortProtocol;
-use model::{IfName, Mac};
+use link::HOST_END_PREFIX;
+use model::Mac;
 use policy::{Allow, Direction, Guard, MULTICAST, Rulebook, Sources};
 
 use super::allowing::{View, add_members, allowing, digest, shape};
@@ -79,26 +80,22 @@ pub(super) fn table(rulebook: &Rulebook, closes: bool, forged: &Counter, parts: 
             .sets
             .insert(side.to_owned(), Set::device_jumps([].into_iter()));
     }
-    // An interface that is being attached has no guard yet.
-    let rules = |device: Field<IfName>, map| {
-        let is_unknown = device.starts_with(link::HOST_END_PREFIX);
-        vec![vec![device.selects_chain(map)], vec![is_unknown, goto(FLOODED)]]
-    };
+    let has_usual_names = plan.guards.keys().all(|name| name.starts_with(HOST_END_PREFIX));
+    let sent = (INPUT_DEVICE, "from");
+    let received = (OUTPUT_DEVICE, "to");
+    // Frames to 01:80:c2:00:00:0x pass only the hook `input`, and the bridge learns their source.
+    for (hook, (device, map)) in [
+        (Hook::Prerouting, sent),
+        (Hook::Input, sent),
+        (Hook::Postrouting, received),
+    ] {
+        let spare_others = has_usual_names.then(|| vec![device.does_not_start_with(HOST_END_PREFIX), ACCEPT]);
+        // An interface that is being attached has no guard yet.
+        let close_unknown = vec![device.starts_with(HOST_END_PREFIX), goto(FLOODED)];
+        let rules = vec![vec![device.selects_chain(map)], close_unknown];
+        table = table.with_paired_chain(hook, PRIORITY, Vec::from_iter(spare_others), rules);
+    }
     table
-        .with_paired_chain(
-            Hook::Prerouting,
-            PRIORITY,
-            rules(INPUT_DEVICE, "from"),
-            Vec::new(),
-        )
-        // Frames to 01:80:c2:00:00:0x pass only this hook, and the bridge learns their source.
-        .with_paired_chain(Hook::Input, PRIORITY, rules(INPUT_DEVICE, "from"), Vec::new())
-        .with_paired_chain(
-            Hook::Postrouting,
-            PRIORITY,
-            rules(OUTPUT_DEVICE, "to"),
-            Vec::new(),
-        )
 }
 
 /// Returns the chains of a port, and the elements that lead to them

@@ -8,7 +8,7 @@ use ipnetwork::IpNetwork;
 use model::{IfName, Mac};
 
 use super::Counter;
-use super::rule::{Constant, Ip, Rule, device_bytes};
+use super::rule::{Constant, Ip, Rule, Statement, Verdict, device_bytes, goto};
 
 /// Sets, chains and objects, by name
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -145,6 +145,21 @@ impl Table {
         for inner in &part.parts {
             self.take_in(inner);
         }
+    }
+
+    /// Returns a chain that acts like one of this table; it has the first rules itself, up to a number of them
+    ///
+    /// A step to another chain costs a packet as much as several rules.
+    pub(crate) fn shortcut_to(&self, name: &str, most_rules: usize) -> Chain {
+        let mut rules = vec![vec![goto(name)]];
+        while let Some([Statement::Verdict(Verdict::Goto(next))]) = rules.last().map(Vec::as_slice)
+            && let Some(next) = self.chains.get(next)
+            && rules.len() - 1 + next.rules.len() <= most_rules
+        {
+            rules.pop();
+            rules.extend(next.rules.iter().cloned());
+        }
+        Chain::regular(rules)
     }
 
     /// Adds a base chain, which has the name of its hook

@@ -155,6 +155,7 @@ pub(crate) enum Test {
     Equal(Vec<u8>),
     NotEqual(Vec<u8>),
     StartsWith(Vec<u8>),
+    DoesNotStartWith(Vec<u8>),
     Between(Vec<u8>, Vec<u8>),
     /// Another test, of only the bits in this mask
     Masked(Vec<u8>, Box<Self>),
@@ -311,6 +312,10 @@ impl Field<IpAddr> {
 impl Field<IfName> {
     pub(crate) fn starts_with(self, prefix: &str) -> Statement {
         Statement::Test(self.0, Test::StartsWith(prefix.into()))
+    }
+
+    pub(crate) fn does_not_start_with(self, prefix: &str) -> Statement {
+        Statement::Test(self.0, Test::DoesNotStartWith(prefix.into()))
     }
 }
 

@@ -140,7 +140,7 @@ impl Program {
     fn apply(&mut self, test: &Test) {
         match test {
             Test::Equal(value) | Test::StartsWith(value) => self.compare(Operator::Equal, value),
-            Test::NotEqual(value) => self.compare(Operator::NotEqual, value),
+            Test::NotEqual(value) | Test::DoesNotStartWith(value) => self.compare(Operator::NotEqual, value),
             Test::Between(first, last) => {
                 self.compare(Operator::GreatherThanEqual, first);
                 self.compare(Operator::LessThanEqual, last);
@@ -175,7 +175,7 @@ impl Program {
     }
 
     fn load_into(&mut self, register: Register, source: Source) {
-        match load_of(source) {
+        match load_of(source, self.family) {
             Load::Meta(key) => {
                 let load = vec![Meta::DestinationRegister(register), Meta::Key(key)];
                 self.expressions.push(Expressions::Meta(load));
@@ -262,7 +262,7 @@ impl Test {
     fn fits(&self, length: usize) -> bool {
         match self {
             Self::Equal(value) | Self::NotEqual(value) => value.len() == length,
-            Self::StartsWith(prefix) => prefix.len() < length,
+            Self::StartsWith(prefix) | Self::DoesNotStartWith(prefix) => prefix.len() < length,
             Self::Between(first, last) => first.len() == length && last.len() == length,
             Self::Masked(mask, test) => mask.len() == length && test.fits(length),
         }
@@ -309,7 +309,7 @@ fn header_of(source: Source, family: Family) -> Option<(Source, Vec<u8>)> {
     }
 }
 
-fn load_of(source: Source) -> Load {
+fn load_of(source: Source, family: Family) -> Load {
     let link = |offset| Load::Payload(libc::NFT_PAYLOAD_LL_HEADER, offset);
     let network = |offset| Load::Payload(libc::NFT_PAYLOAD_NETWORK_HEADER, offset);
     let transport = |offset| Load::Payload(libc::NFT_PAYLOAD_TRANSPORT_HEADER, offset);
@@ -320,6 +320,8 @@ fn load_of(source: Source) -> Load {
         Source::InputDevice => Load::Meta(MetaKey::Iifname),
         Source::OutputDevice => Load::Meta(MetaKey::Oifname),
         Source::IpVersion => Load::Meta(MetaKey::Nfproto),
+        // The kernel reads a field of this header without the call of a function.
+        Source::Protocol if family == Family::Ipv4 => network(9),
         Source::Protocol => Load::Meta(MetaKey::L4Proto),
         Source::Mac(end) => link(either(end, 6, 0)),
         Source::EtherType => link(12),

@@ -87,6 +87,7 @@ fn nft_lists_each_kind_of_statement() {
         let for_ip = [
             (INPUT_DEVICE.is(&device), r#"iifname "weave""#),
             (OUTPUT_DEVICE.starts_with("veth"), r#"oifname "veth*""#),
+            (INPUT_DEVICE.does_not_start_with("veth"), r#"iifname != "veth*""#),
             (
                 INPUT_DEVICE.with_other_is_not_in(OUTPUT_DEVICE, "devices"),
                 "iifname . oifname != @devices",
