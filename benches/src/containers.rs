@@ -17,6 +17,8 @@ const NAME: &str = "started";
 const OWN: &str = "own";
 /// A network of our driver
 const OURS: &str = "ours";
+/// Number of `docker run` of each kind in a round; a single one varies by a third
+const RUNS: usize = 4;
 /// Number of services of the project
 const SERVICES: usize = 10;
 
@@ -97,7 +99,7 @@ pub fn measure(release: Release, rounds: u16, log: &mut impl FnMut(&str)) -> Res
                 own: start(&direct, &["--net", OWN])?,
                 alone: start(&proxied, &["--net=none"])?,
                 commands: Some(Commands {
-                    run: run(&proxied, OURS)? / run(&direct, OWN)?,
+                    run: ratio_of_runs(&proxied, &direct)?,
                     compose: compose_up(&docker, &proxied, "weave")?
                         / compose_up(&docker, &direct, "bridge")?,
                 }),
@@ -119,6 +121,17 @@ fn start(client: &Client, options: &[&str]) -> Result<f64> {
     let took = begun.elapsed();
     client.remove(&[NAME])?;
     Ok(took.as_secs_f64() * 1e3)
+}
+
+/// Returns the time of some runs on our network, relative to as many on Docker's; they take turns
+fn ratio_of_runs(proxied: &Client, direct: &Client) -> Result<f64> {
+    let mut ours = 0.0;
+    let mut dockers = 0.0;
+    for _turn in 0..RUNS {
+        ours += run(proxied, OURS)?;
+        dockers += run(direct, OWN)?;
+    }
+    Ok(ours / dockers)
 }
 
 /// Returns the time of `docker run` on a network, in seconds

@@ -91,6 +91,17 @@ impl Policies {
             .flatten()
     }
 
+    /// Returns the domain that weaved has told last, without a request
+    pub(crate) fn last_names_domain(&self) -> Option<String> {
+        let last = self.last();
+        Some(
+            last.as_ref()
+                .filter(|_settings| self.settings.dns)?
+                .domain
+                .clone(),
+        )
+    }
+
     /// Same as [`Self::names_domain`], but fails if weaved has not told the domain yet
     pub(crate) async fn try_names_domain(&self) -> Result<Option<String>, ClientError> {
         if !self.settings.dns {

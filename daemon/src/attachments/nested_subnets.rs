@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use api::{ApiError, ErrorKind, MakeRoomRequest};
 use ipnetwork::IpNetwork;
-use link::{LinkState, Links, NetlinkError, NetnsRef};
+use link::{LinkState, Links, NetlinkError, NetnsId, NetnsRef};
 
 use super::error::netns_error;
 use super::{Attachments, InterfaceId, Record, not_attached};
@@ -28,6 +28,10 @@ impl Attachments {
         let netns = NetnsRef::Path(PathBuf::from(request.netns));
         let opened = netns.open_container(self.0.links.netns().id());
         let opened = opened.map_err(|error| netns_error(&error))?;
+        let is_in_the_way = |other: &Record| may_be_in_the_way(other, &joining, opened.id());
+        if !self.records().iter().any(is_in_the_way) {
+            return Ok(());
+        }
         let inside = Links::open_in(&opened).await.map_err(internal)?;
         let devices = self.own_devices(&inside).await.map_err(internal)?;
         let mut has_hidden = false;
@@ -93,6 +97,18 @@ impl Attachments {
         let is_own = |device: &&LinkState| records.iter().any(|record| device.mac == Some(record.mac));
         Ok(devices.iter().filter(is_own).map(|device| device.index).collect())
     }
+}
+
+/// Returns true if another interface is in the namespace, or may be on its way there with a subnet of another size
+fn may_be_in_the_way(other: &Record, joining: &Record, netns: NetnsId) -> bool {
+    let is_of_other_size = |theirs: &IpNetwork| {
+        joining
+            .addresses
+            .iter()
+            .any(|own| own.prefix() != theirs.prefix())
+    };
+    let may_join = other.location.is_none() && other.addresses.iter().any(is_of_other_size);
+    other.id != joining.id && (other.is_in(netns) || may_join)
 }
 
 fn internal(error: impl std::fmt::Display) -> ApiError {

@@ -113,7 +113,10 @@ impl DockerWatcher {
         let joining = crate::labels::joining(&self.docker, join).await?;
         let container = self.cache.inspection(&joining.container)?;
         let connected = container.connected_to(&joining.network)?;
-        let domain = self.names_domain().await?;
+        let domain = match self.policies.last_names_domain() {
+            Some(domain) => domain,
+            None => self.names_domain().await?,
+        };
         if let Some(name) = container.name_in(&domain) {
             self.rename(key.clone(), None, name).await;
         }

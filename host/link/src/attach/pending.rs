@@ -5,11 +5,12 @@
 //! ```
 
 use model::{IfName, Mac};
+use rtnetlink::packet_route::link::{InfoData, InfoVeth};
 use rtnetlink::{LinkUnspec, LinkVeth};
 
 use crate::devices::links::Links;
 use crate::devices::sysctl::{self, SysctlWarning};
-use crate::error::NetlinkError;
+use crate::error::{NetlinkError, Tolerant as _};
 use crate::netns::EnterError;
 use crate::rtnl::state::LinkState;
 
@@ -62,17 +63,17 @@ impl PendingPair {
     /// Creates the pair. An existing pair is reused if its end was not moved yet; otherwise it belongs to a
     /// container that has ended, and is replaced
     pub async fn create(&self, links: &Links) -> Result<CreatedPair, PendingPairError> {
-        if let Some(mac) = self
-            .existing_mac(links)
-            .await
-            .map_err(|source| self.netlink(source))?
-        {
-            return Ok(CreatedPair {
-                mac,
-                warnings: Vec::new(),
-            });
+        let netlink = |source| self.netlink(source);
+        if !self.add(links).await.unless_exists().map_err(netlink)? {
+            if let Some(mac) = self.existing_mac(links).await.map_err(netlink)? {
+                return Ok(CreatedPair {
+                    mac,
+                    warnings: Vec::new(),
+                });
+            }
+            self.add(links).await.map_err(netlink)?;
         }
-        let created = self.create_new(links).await;
+        let created = self.set_up(links).await;
         if created.is_err()
             && let Err(error) = links.delete(&self.host_if).await
         {
@@ -100,13 +101,17 @@ impl PendingPair {
         Ok(None)
     }
 
-    async fn create_new(&self, links: &Links) -> Result<CreatedPair, PendingPairError> {
+    async fn add(&self, links: &Links) -> Result<(), NetlinkError> {
+        let mtu = u32::from(self.mtu);
+        let pending = LinkUnspec::new_with_name(self.pending_if.as_str()).mtu(mtu);
+        let pair = LinkVeth::new(self.host_if.as_str(), self.pending_if.as_str())
+            .mtu(mtu)
+            .set_info_data(InfoData::Veth(InfoVeth::Peer(pending.build())));
+        links.create(pair.build()).await
+    }
+
+    async fn set_up(&self, links: &Links) -> Result<CreatedPair, PendingPairError> {
         let netlink = |source| self.netlink(source);
-        let pair = LinkVeth::new(self.host_if.as_str(), self.pending_if.as_str());
-        links.create(pair.build()).await.map_err(netlink)?;
-        for end in [&self.host_if, &self.pending_if] {
-            links.set_mtu(end, self.mtu).await.map_err(netlink)?;
-        }
         let mut sysctls = sysctl::port(&self.host_if);
         // The host must not use this end before it is moved.
         sysctls.push(sysctl::ipv6_off(&self.pending_if));
@@ -118,25 +123,17 @@ impl PendingPair {
                 source,
             })?
             .warnings;
+        let mut up = LinkUnspec::new_with_name(self.host_if.as_str()).up();
         if let Some(master) = self.master {
-            links
-                .set_master(&self.host_if, Some(master))
-                .await
-                .map_err(netlink)?;
+            up = up.controller(master);
         }
-        let host = self.existing(links, &self.host_if).await?;
-        let up = LinkUnspec::new_with_index(host.index).up().build();
-        links.set(up).await.map_err(netlink)?;
-        let pending = self.existing(links, &self.pending_if).await?;
+        links.set(up.build()).await.map_err(netlink)?;
+        let pending = links.bare_link(&self.pending_if).await.map_err(netlink)?;
+        let pending = pending.ok_or_else(|| netlink(NetlinkError::NoDevice(self.pending_if.to_string())))?;
         Ok(CreatedPair {
             mac: pending.mac.unwrap_or_default(),
             warnings,
         })
-    }
-
-    async fn existing(&self, links: &Links, name: &IfName) -> Result<LinkState, PendingPairError> {
-        let found = links.link(name).await.map_err(|source| self.netlink(source))?;
-        found.ok_or_else(|| self.netlink(NetlinkError::NoDevice(name.to_string())))
     }
 
     fn netlink(&self, source: NetlinkError) -> PendingPairError {
