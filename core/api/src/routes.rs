@@ -134,6 +134,8 @@ routes! {
     MAKE_ROOM: POST "/v1/endpoints/make-room", MakeRoomRequest => ();
     /// Completes the setup of a moved interface: further addresses, routes, announcements to the neighbors
     JOIN_ENDPOINT: POST "/v1/endpoints/join", JoinRequest => Attached;
+    /// Ends the repairs of an interface that its runtime is about to move out of the container
+    WITHDRAW_ENDPOINT: POST "/v1/endpoints/withdraw", ContainerRequest => ();
     /// Removes an interface and its names; holds its addresses for a restart of the container
     DELETE_ENDPOINT: POST "/v1/endpoints/delete", ContainerRequest => ();
     /// Removes an interface that is unknown to its runtime, and releases the addresses of its container

@@ -6,8 +6,8 @@
 //!        │                                       ▼
 //!   ┌────────┐   Create   ┌─────────┐  Join  ┌──────────┐ ──┐ Attach, Detach: more or fewer addresses
 //!   │ Absent │ ─────────► │ Waiting │ ─────► │ Attached │   │ Lost while the container runs: a repair
-//!   └────────┘            └─────────┘        └──────────┘ ◄─┘ Add after a restart: the old interface ends first
-//!      ▲  ▲                    │                │    │
+//!   └────────┘            └─────────┘ ◄───── └──────────┘ ◄─┘ Add after a restart: the old interface ends first
+//!      ▲  ▲                    │     Withdraw   │    │
 //!      │  └─── Remove, Lost ───┴────────────────┘    │        the addresses are held for a return
 //!      └────── Leave ────────────────────────────────┘        the addresses are free at once
 //! ```
@@ -39,6 +39,8 @@ pub enum Event {
     Create,
     /// That runtime has moved it
     Join,
+    /// That runtime is about to move it back
+    Withdraw,
     /// An administrator removes addresses
     Detach,
     /// That has removed the last address, and with it the interface
@@ -112,8 +114,11 @@ impl Phase {
                 to(Attached).deleting().after(Ending::Hold)
             }
 
-            (Absent, Event::Join | Event::Detach | Event::Leave) => return Err(Refusal::NotAttached),
+            (Absent, Event::Join | Event::Withdraw | Event::Detach | Event::Leave) => {
+                return Err(Refusal::NotAttached);
+            }
             (Waiting | Attached, Event::Join) => to(Attached),
+            (Waiting | Attached, Event::Withdraw) => to(Waiting),
             (Waiting, Event::Detach | Event::Leave) => return Err(Refusal::NotStarted),
             (Attached, Event::Detach) => to(Attached),
             (Attached, Event::Leave) => to(Absent).after(Ending::Release),
@@ -180,6 +185,7 @@ mod tests {
             (Event::Add { is_there: true },          ["Attached",      "delete Hold Attached", "Exists"]),
             (Event::Create,                          ["Waiting",       "Waiting",              "Waiting"]),
             (Event::Join,                            ["NotAttached",   "Attached",             "Attached"]),
+            (Event::Withdraw,                        ["NotAttached",   "Waiting",              "Waiting"]),
             (Event::Detach,                          ["NotAttached",   "NotStarted",           "Attached"]),
             (Event::Leave,                           ["NotAttached",   "NotStarted",           "Release Absent"]),
             (Event::Remove,                          ["delete Absent", "delete Hold Absent",   "delete Hold Absent"]),

@@ -191,6 +191,20 @@ impl Attachments {
         Ok((inside, device))
     }
 
+    /// Leaves an interface to its runtime, which sets it down before it moves it back to the host
+    pub(crate) async fn withdraw_endpoint(&self, container: ContainerId) -> Result<(), ApiError> {
+        let id = InterfaceId::of(container);
+        let _guard = self.0.locks.interface(&id).await;
+        self.handle(&id, Event::Withdraw).await?;
+        let record = self.record(&id).ok_or_else(|| not_attached(&id))?;
+        self.publish(&Record {
+            netns: None,
+            location: None,
+            ..record
+        });
+        Ok(())
+    }
+
     /// Removes an interface, if it exists, wherever its other end is
     pub(crate) async fn delete_endpoint(&self, container: &ContainerId) -> Result<(), ApiError> {
         let id = InterfaceId::of(container.clone());

@@ -197,7 +197,8 @@ impl Attachments {
         // The steps after the creation of an interface are no faults of their own.
         let is_fault = |step: &&Step| !attached.created || matches!(step, Step::CreatePair);
         for (kind, found) in plan.steps().iter().filter(is_fault).filter_map(repair_of) {
-            repairs.done(kind, format_args!("container {}", record.id), found);
+            let subject = self.records().with_names(&format!("container {}", record.id));
+            repairs.done(kind, subject, found);
         }
         // A datapath needs separate requests for its ports. The other repairs stay if one fails.
         let joined = match host.filter(|_host| !attached.created) {

@@ -135,6 +135,7 @@ fn router(app: App) -> Router {
         MAKE_ROOM => |app, request| app.attachments.make_room(request).await,
         JOIN_ENDPOINT => |app, request| app.attachments.join_endpoint(request).await,
         ABANDON_ENDPOINT => |app, request| app.attachments.abandon(&request.container).await,
+        WITHDRAW_ENDPOINT => |app, request| app.attachments.withdraw_endpoint(request.container).await,
         DELETE_ENDPOINT => |app, request| app.attachments.delete_endpoint(&request.container).await,
         INTERFACES => |app, ()| Ok(app.attachments.interfaces()),
         ADD_INTERFACE => |app, request| app.add_interface(request).await,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use api::{EndpointRequest, InterfaceNaming, JoinRequest, routes};
+use api::{ContainerRequest, EndpointRequest, InterfaceNaming, JoinRequest, routes};
 use api_client::{Client, ClientError};
 use docker::create::{INTERFACE, INTERNAL_DNS};
 use docker::plugin::{
@@ -152,7 +152,7 @@ impl Driver {
             Call::DeleteNetwork => self.delete_network(body),
             Call::CreateEndpoint => self.create_endpoint(body).await,
             Call::Join => self.join(body).await,
-            Call::Leave => Ok(reply(&Done {})),
+            Call::Leave => self.leave(body).await,
             Call::DeleteEndpoint => self.delete_endpoint(body).await,
             Call::EndpointOperInfo => self.endpoint_info(body).await,
             Call::AllocateNetwork
@@ -365,6 +365,16 @@ impl Driver {
         let call: EndpointRef = parse_request(body)?;
         self.pending_joins.wait(&call.endpoint_id).await;
         Ok(reply(&EndpointInfo::default()))
+    }
+
+    /// Tells weaved, which would otherwise repair the interface while Docker takes it out of the container
+    async fn leave(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
+        let call: EndpointRef = parse_request(body)?;
+        if let Some(Endpoint { container, .. }) = self.cache.get(&call.endpoint_id) {
+            let request = ContainerRequest { container };
+            let _removal_follows = self.weaved.call_with(&routes::WITHDRAW_ENDPOINT, &request).await;
+        }
+        Ok(reply(&Done {}))
     }
 
     async fn delete_endpoint(&self, body: &[u8]) -> Result<Response<Body>, CallError> {

@@ -34,7 +34,7 @@ struct Stage {
 }
 
 /// Routes with the method POST that leave nothing to compare
-fn without_rows() -> [&'static str; 12] {
+fn without_rows() -> [&'static str; 13] {
     [
         routes::LOOKUP.path,
         routes::TRACE.path,
@@ -45,6 +45,8 @@ fn without_rows() -> [&'static str; 12] {
         routes::PREPARE_ENDPOINT.path,
         // The routes return at the join, which `docker-layout` shows.
         routes::MAKE_ROOM.path,
+        // The removal of the endpoint follows, and is stored.
+        routes::WITHDRAW_ENDPOINT.path,
         // Counters start from zero in each run.
         routes::DOCKER_CALLS.path,
         // The scenario `docker-agent-health` shows what lasts of these.
