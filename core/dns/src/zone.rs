@@ -52,7 +52,8 @@ impl Zone {
         &self.domain
     }
 
-    pub(crate) fn networks(&self) -> &Networks {
+    /// Returns the networks of Docker and podman
+    pub fn networks(&self) -> &Networks {
         &self.networks
     }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  attach, Docker, CNI, ──► life cycle ──► Records ──┬─► policies
-//!  events of the kernel                              ├─► DNS server
+//!  events of the kernel                              ├─► DNS server, fences between networks
 //!                                                    ├─► packet sizes, probes of the firewall
 //!                                                    └─► status, diagnosis
 //! ```
@@ -10,11 +10,13 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
+mod fence;
 mod labels;
 pub mod life_cycle;
 mod record;
 mod records;
 
+pub use fence::{ClosedNetworks, Fence};
 pub use labels::LabelsByWriter;
 pub use record::{InterfaceId, Location, Owner, Record};
 pub use records::Records;

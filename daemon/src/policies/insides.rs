@@ -14,7 +14,7 @@ use nix::net::if_::InterfaceFlags;
 use policy::{Direction, OpenWay, Outside, Rulebook};
 
 use super::interfaces::Interface;
-use super::namespace::Namespace;
+use crate::namespace::Namespace;
 
 /// Number of containers that one inspection visits; the next one goes on with the others
 const AT_ONCE: usize = 8;
@@ -265,7 +265,7 @@ impl Wanted {
 }
 
 /// Removes the rules of a container that may have ended
-pub(super) async fn remove_rules(namespace: &Namespace) {
+pub(crate) async fn remove_rules(namespace: &Namespace) {
     if let Err(cause) = namespace.visit(|| Ok(outside::remove()?)).await {
         log::debug!("cannot remove the rules of policies from a container: {cause}");
     }

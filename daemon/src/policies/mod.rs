@@ -19,7 +19,6 @@ mod host;
 mod insides;
 mod interfaces;
 mod leftovers;
-mod namespace;
 mod old_connections;
 mod preview;
 mod problems;
@@ -47,7 +46,7 @@ use self::denials::Denials;
 use self::events::Events;
 use self::failure::Fault;
 pub(crate) use self::host::HostParts;
-use self::namespace::Namespace;
+pub(crate) use self::insides::remove_rules;
 use self::requests::Lapse;
 use self::unconfirmed::Unconfirmed;
 use crate::driver::control_client::ControlClient;
@@ -336,17 +335,6 @@ impl Policies {
         let mut rounds = self.0.in_force.subscribe();
         let done = rounds.wait_for(|it| is_done(it)).await;
         done.map(|it| Arc::clone(&it)).unwrap_or_default()
-    }
-}
-
-/// Removes the rules from the containers of a state, before their host leaves the network
-pub(crate) async fn remove_from_containers(records: Vec<endpoints::Record>) {
-    let paths = records
-        .into_iter()
-        .filter(|record| record.pod.is_none())
-        .filter_map(|record| record.netns);
-    for namespace in paths.filter_map(Namespace::at) {
-        insides::remove_rules(&namespace).await;
     }
 }
 

@@ -8,8 +8,8 @@ use endpoints::Record;
 use netlink::TcpSocket;
 use netlink::netfilter::OldConnections;
 
-use super::namespace::Namespace;
 use super::{InForce, Policies};
+use crate::namespace::Namespace;
 
 /// Source and destination of a segment
 pub(super) type Segment = (SocketAddrV4, SocketAddrV4);

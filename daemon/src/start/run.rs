@@ -19,6 +19,7 @@ use super::listeners::Listeners;
 use super::restored;
 use crate::container_side;
 use crate::driver::control_task::{self, Control, Input, unix_ms};
+use crate::fences::Fencer;
 use crate::neighbor_tables;
 use crate::reconcile::Reconciler;
 use crate::routes::app::App;
@@ -76,6 +77,7 @@ impl Daemon {
             store: Arc::clone(&self.app.store),
         };
         let reconciler = self.reconciler();
+        tasks.spawn(stop.clone().run_until_cancelled_owned(self.fencer().run()));
         let Containers {
             attachments,
             host_leg,
@@ -198,6 +200,17 @@ impl Daemon {
             tap: self.tap.clone(),
             range: self.containers.range,
             dns_address: self.dns.as_ref().and_then(Dns::given_address),
+            repairs: self.containers.repairs.clone(),
+        }
+    }
+
+    fn fencer(&self) -> Fencer {
+        Fencer {
+            endpoints: self.app.reporter.endpoints.clone(),
+            zone: self.control.zone.subscribe(),
+            range: self.containers.range,
+            links: self.links.clone(),
+            device: self.containers.host_leg.device().clone(),
             repairs: self.containers.repairs.clone(),
         }
     }

@@ -12,6 +12,7 @@
 
 mod compat;
 pub mod container_side;
+pub mod fences;
 pub mod filter;
 pub mod masquerade;
 pub mod network_policy;

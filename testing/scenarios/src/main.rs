@@ -3,6 +3,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod addresses;
+mod apart;
 mod api_description;
 mod bad_input;
 mod bridge;

@@ -263,13 +263,18 @@ pub(crate) fn set_chain_once(table: &str, name: &str, chain: &Chain) -> Result<(
     Ok(NftOwner::open()?.run(&batch)?)
 }
 
-/// A table for both versions of IP in the calling thread's network namespace; its methods block
+/// A table in the calling thread's network namespace; its methods block
 #[derive(Debug)]
 pub(crate) struct GuestTable(Place);
 
 impl GuestTable {
+    /// Returns one for both versions of IP
     pub(crate) fn new(name: &str) -> Self {
         Self(Place::unlocked(Family::Inet, name))
+    }
+
+    pub(crate) fn for_ipv4(name: &str) -> Self {
+        Self(Place::unlocked(Family::Ipv4, name))
     }
 
     /// Replaces or removes it in one transaction

@@ -36,7 +36,7 @@ impl Netstat {
     }
 
     /// Parses pairs of lines: a group's names, and its values
-    fn parse(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         let lines: Vec<&str> = text.lines().collect();
         let (pairs, _rest) = lines.as_chunks::<2>();
         let mut values = BTreeMap::new();

@@ -9,6 +9,7 @@ use lab::weave::Launch;
 
 use super::PATIENCE;
 use super::callers::{install_podman, tree};
+use crate::apart::only_neighbor_hears;
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -112,5 +113,13 @@ fn are_apart(host: &Host) -> Result<()> {
             "{from} to {to}: {ping}"
         );
     }
-    Ok(())
+    let [app, db, stage, plain] = ["prod-app", "prod-db", "stage-db", "plain"].map(|container| {
+        move |command: &str| {
+            Ok(host
+                .shell(&format!("podman exec {container} /busybox {command}"))?
+                .stdout)
+        }
+    });
+    only_neighbor_hears(&app, &[], &db, &[&stage, &plain])?;
+    only_neighbor_hears(&plain, &[&address("prod-db")?], &plain, &[&db, &stage])
 }

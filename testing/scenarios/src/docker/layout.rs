@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::projects::resolves;
 use super::{PATIENCE, address_on, operate, two_hosts};
+use crate::apart::only_neighbor_hears;
 use crate::main_job;
 use crate::scenario::Scenario;
 
@@ -39,6 +40,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         print!("{}", operate(docker, commands)?.ok()?);
     }
     serves(&docker1, &docker2)?;
+    are_apart(&docker1, &docker2)?;
     is_listed(&docker1, &docker2)?;
     is_on_both_networks(&docker1, &docker2)?;
 
@@ -60,10 +62,16 @@ fn act(lab: &mut Lab) -> Result<()> {
     )?
     .ok()?;
     have(&docker2, &before).context("after docker compose stop and start")?;
+    let checked = operate(&docker2, "weavectl check")?.stdout;
+    ensure!(
+        checked.contains("\nok ") && !checked.contains("repaired"),
+        "weaved has taken the end of a container for a fault: {checked}"
+    );
     docker2.end_dockerd(Signal::SIGTERM)?;
     docker2.start_dockerd()?;
     have(&docker2, &before).context("after a restart of Docker")?;
     serves(&docker1, &docker2).context("after a restart of Docker")?;
+    are_apart(&docker1, &docker2).context("after a restart of Docker")?;
 
     joins_while_running(&docker1, &docker2)
 }
@@ -93,6 +101,26 @@ fn serves(docker1: &Docker, docker2: &Docker) -> Result<()> {
         ensure!(ping.stdout.contains("100% packet loss"), "{ping}");
     }
     resolves(docker2, "proxy", "db", &[])
+}
+
+/// Neither multicast nor a packet to an address passes between the networks, on one host and across hosts
+fn are_apart(docker1: &Docker, docker2: &Docker) -> Result<()> {
+    let shop_db = inside(docker1, "shop-db-1");
+    let shop_web = inside(docker2, "shop-web-1");
+    let blog_db = inside(docker1, "blog-db-1");
+    let proxy = inside(docker2, "proxy");
+    only_neighbor_hears(&shop_db, &[], &shop_web, &[&blog_db, &proxy])?;
+    let db = address_on(docker1, "shop-db-1", "shop_back")?.to_string();
+    only_neighbor_hears(&proxy, &[&db], &shop_web, &[&shop_db, &blog_db])
+}
+
+fn inside<'a>(docker: &'a Docker, container: &'a str) -> impl Fn(&str) -> Result<String> + 'a {
+    move |command| {
+        Ok(docker
+            .direct()
+            .script(&format!("$docker exec {container} {command}"))?
+            .stdout)
+    }
 }
 
 /// Lists name the networks and the containers as Docker does

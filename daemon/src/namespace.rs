@@ -7,14 +7,14 @@ use link::{NetnsId, NetnsRef};
 
 /// The namespace of a container; it is open only for a visit, since an open one could not end
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Namespace {
+pub(crate) struct Namespace {
     path: PathBuf,
-    pub(super) id: NetnsId,
+    pub(crate) id: NetnsId,
 }
 
 impl Namespace {
     /// Returns none while the interface is not in a container
-    pub(super) fn of(record: &Record) -> Option<Self> {
+    pub(crate) fn of(record: &Record) -> Option<Self> {
         Some(Self {
             path: record.netns.clone()?,
             id: record.location.as_ref()?.netns,
@@ -22,13 +22,13 @@ impl Namespace {
     }
 
     /// Returns the namespace that a path has now
-    pub(super) fn at(path: PathBuf) -> Option<Self> {
+    pub(crate) fn at(path: PathBuf) -> Option<Self> {
         let id = NetnsRef::Path(path.clone()).open().ok()?.id();
         Some(Self { path, id })
     }
 
     /// Runs a job on a thread in it; an error has its cause
-    pub(super) async fn visit<T: Send + 'static>(
+    pub(crate) async fn visit<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
     ) -> Result<T, String> {
