@@ -1,18 +1,15 @@
 //! The costs of 1,000 network policies in a real cluster of two nodes, most of whose pods exist only as objects.
 
-use std::io::{Read as _, Write as _};
 use std::net::UdpSocket;
-use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use lab::cluster::{Cluster, PATIENCE, Pod, Proxy, sleeper};
+use lab::cluster::{Api, Cluster, PATIENCE, Pod, Proxy, sleeper};
 use lab::parallel::at_once;
 use lab::topology::Lab;
 use lab::wait::wait_until;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::policy_costs::{POLICIES, policy};
 use crate::series::Series;
@@ -36,50 +33,31 @@ pub struct Policies {
     pub reads: Option<[f64; 2]>,
 }
 
-/// The socket of `kubectl proxy`, which takes requests faster than kubectl makes them
-struct Api(PathBuf);
-
-impl Api {
-    fn send(&self, method: &str, path: &str, body: &Value) -> Result<()> {
-        let (mut stream, body, mut reply) = (UnixStream::connect(&self.0)?, body.to_string(), String::new());
-        let kind = if method == "PATCH" {
-            "merge-patch+json"
-        } else {
-            "json"
-        };
-        let head = format!(
-            "Host: localhost\r\nContent-Type: application/{kind}\r\nContent-Length: {}",
-            body.len()
-        );
-        stream.write_all(format!("{method} {path} HTTP/1.0\r\n{head}\r\n\r\n{body}").as_bytes())?;
-        stream.read_to_string(&mut reply)?;
-        ensure!(reply.starts_with("HTTP/1.0 20"), "{method} {path}: {reply}");
-        Ok(())
-    }
-
-    fn add_pods(&self, numbers: std::ops::Range<usize>) -> Result<()> {
-        let add = |n: usize| {
-            let labels = json!({"app": format!("a{}", n % POLICIES), "tier": (["front", "back"][n % 2]), "team": "shop"});
-            let containers =
-                json!([{"name": "main", "image": "none", "ports": [{"name": "http", "containerPort": 80}]}]);
-            let spec = json!({"nodeName": "paper", "tolerations": [{"operator": "Exists"}], "containers": containers});
-            self.send(
-                "POST",
-                POD_PATH,
-                &json!({"metadata": {"name": format!("p{n}"), "labels": labels}, "spec": spec}),
-            )?;
-            let address = format!("10.47.{}.{}", 100 + n / 250, 1 + n % 250);
-            self.send(
-                "PATCH",
-                &format!("{POD_PATH}/p{n}/status"),
-                &json!({"status": {"podIP": address}}),
-            )
-        };
-        at_once(&[0, 1, 2, 3], |first| {
-            numbers.clone().skip(*first).step_by(4).try_for_each(add)
-        })
-        .map(drop)
-    }
+/// Creates pods that are only objects
+fn add_pods(api: &Api, numbers: std::ops::Range<usize>) -> Result<()> {
+    let add = |n: usize| {
+        let labels =
+            json!({"app": format!("a{}", n % POLICIES), "tier": (["front", "back"][n % 2]), "team": "shop"});
+        let containers =
+            json!([{"name": "main", "image": "none", "ports": [{"name": "http", "containerPort": 80}]}]);
+        let spec =
+            json!({"nodeName": "paper", "tolerations": [{"operator": "Exists"}], "containers": containers});
+        api.send(
+            "POST",
+            POD_PATH,
+            &json!({"metadata": {"name": format!("p{n}"), "labels": labels}, "spec": spec}),
+        )?;
+        let address = format!("10.47.{}.{}", 100 + n / 250, 1 + n % 250);
+        api.send(
+            "PATCH",
+            &format!("{POD_PATH}/p{n}/status"),
+            &json!({"status": {"podIP": address}}),
+        )
+    };
+    at_once(&[0, 1, 2, 3], |first| {
+        numbers.clone().skip(*first).step_by(4).try_for_each(add)
+    })
+    .map(drop)
 }
 
 pub(crate) fn measure(lab: &mut Lab) -> Result<Policies> {
@@ -93,10 +71,10 @@ pub(crate) fn measure(lab: &mut Lab) -> Result<Policies> {
     cluster.apply_all(&[real("client", 0), real("server", 1)])?;
     let (client, server) = (cluster.pod("client")?, cluster.pod("server")?);
 
-    api.add_pods(0..PODS[0])?;
+    add_pods(&api, 0..PODS[0])?;
     (0..POLICIES).try_for_each(|n| api.send("POST", POLICY_PATH, &policy(n)))?;
     let few = label_ms(&api, &client, &server)?;
-    api.add_pods(PODS[0]..PODS[1])?;
+    add_pods(&api, PODS[0]..PODS[1])?;
     let set_has_all = format!(
         "[ $(nft list table ip weave-policy | grep -o '10[.]47[.]' | wc -l) -ge {} ]",
         PODS[1] / 2
@@ -132,9 +110,7 @@ fn start(lab: &mut Lab, nodes: usize) -> Result<(Cluster, Api)> {
     cluster.wait_for_network()?;
     let paper = json!({"name": "paper", "labels": {"kubernetes.io/os": "windows"}});
     cluster.apply_all(&[json!({"apiVersion": "v1", "kind": "Node", "metadata": paper})])?;
-    cluster.sh("kubectl proxy --unix-socket proxy.sock >/dev/null 2>&1 &")?;
-    cluster.wait("test -S proxy.sock")?;
-    let api = Api(cluster.control.files().join("proxy.sock"));
+    let api = cluster.api()?;
     Ok((cluster, api))
 }
 
@@ -145,7 +121,7 @@ fn reads(lab: &mut Lab) -> Result<[f64; 2]> {
     let counter = format!("cat /sys/class/net/{}/statistics/rx_bytes", node.legs()[0].device);
     let received = || anyhow::Ok(node.sh(&counter)?.trim().parse::<f64>()?);
     let at_first = received()?;
-    api.add_pods(0..LISTED_PODS)?;
+    add_pods(&api, 0..LISTED_PODS)?;
     let with_pods = received()?;
     api.send("POST", POLICY_PATH, &policy(0))?;
     // weaved gets the policy only with all pods.

@@ -6,6 +6,7 @@
 //! ```
 //! `cargo xtask` downloads the programs.
 
+mod api;
 mod guest;
 mod node;
 mod plugin_calls;
@@ -20,6 +21,7 @@ use anyhow::{Context as _, Result};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
+pub use self::api::Api;
 use self::guest::Guest;
 pub use self::node::Proxy;
 pub use self::plugin_calls::PluginCalls;

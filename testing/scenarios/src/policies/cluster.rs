@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use api::PortProtocol::Udp;
-use lab::cluster::{Cluster, PATIENCE, Proxy, sleeper};
+use lab::cluster::{Api, Cluster, PATIENCE, Proxy, sleeper};
 use lab::judge::reach::{self, PORTS, Probe, Station};
 use lab::requirement::Kernel;
 use lab::topology::Lab;
@@ -46,11 +46,14 @@ fn station(cluster: &Cluster, name: &str) -> Result<Station> {
 /// Pods of the cases, each with a Service
 struct Pods<'a> {
     cluster: &'a Cluster,
+    api: Api,
     stations: Vec<Station>,
     /// Position of each station by its pod's name, with its ClusterIP
     known: BTreeMap<String, (usize, Ipv4Addr)>,
     /// Namespaces and pods, as they were last applied
     applied: Vec<Value>,
+    /// Paths of the present policies in the API
+    policies: Vec<String>,
 }
 
 fn cases(lab: &mut Lab) -> Result<()> {
@@ -59,15 +62,18 @@ fn cases(lab: &mut Lab) -> Result<()> {
     install(&cluster)?;
     let mut pods = Pods {
         cluster: &cluster,
+        api: cluster.api()?,
         stations: Vec::new(),
         known: BTreeMap::new(),
         applied: Vec::new(),
+        policies: Vec::new(),
     };
     // The blocks of generated policies lie around the addresses that the pods really have.
     let mut empty = generator::empty_cluster();
     pods.create(&empty)?;
     for pod in &mut empty.pods {
-        pod.address = cluster.pod_in(&pod.namespace, &pod.name)?.address;
+        let (position, _cluster_ip) = pods.known[&pod.full_name()];
+        pod.address = pods.stations[position].address;
     }
     let mut cases = generator::cases(&empty, GENERATED_CASES);
     cases.extend(recorded);
@@ -90,30 +96,33 @@ impl Pods<'_> {
     /// Returns the number of attempts
     fn check(&mut self, step: &Step) -> Result<usize> {
         self.create(step)?;
-        // Some policies of cyclonus have no kind.
-        let mut items = step.policies.clone();
-        for item in &mut items {
-            (item["apiVersion"], item["kind"]) = (json!("networking.k8s.io/v1"), json!("NetworkPolicy"));
-        }
-        // Both blocks of cyclonus have all pods, and one is a part of the other.
-        let policies = json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string();
-        let policies = policies
-            .replace("192.168.1.0/24", "10.0.0.0/8")
-            .replace("192.168.1.0/28", "10.32.0.0/12");
-        std::fs::write(self.cluster.control.files().join("policies.json"), policies)?;
-        let create = if step.policies.is_empty() {
-            ""
-        } else {
-            "kubectl create --validate=false --filename policies.json"
-        };
-        self.cluster.sh(&format!(
-            "kubectl delete networkpolicies --all --all-namespaces --wait=false\n{create}"
-        ))?;
+        self.replace_policies(&step.policies)?;
         let probes = step.probes(|pod| {
             let (position, cluster_ip) = self.known[&pod.full_name()];
             (position, vec![self.stations[position].address, cluster_ip])
         })?;
         reach::wait(&self.stations, &probes, PATIENCE).map(|()| probes.len())
+    }
+
+    fn replace_policies(&mut self, policies: &[Value]) -> Result<()> {
+        for path in self.policies.drain(..) {
+            self.api.send("DELETE", &path, &json!({}))?;
+        }
+        for policy in policies {
+            // Both blocks of cyclonus have all pods, and one is a part of the other.
+            let text = policy
+                .to_string()
+                .replace("192.168.1.0/24", "10.0.0.0/8")
+                .replace("192.168.1.0/28", "10.32.0.0/12");
+            let field = |name: &str| policy["metadata"][name].as_str().context("a policy has no name");
+            let path = format!(
+                "/apis/networking.k8s.io/v1/namespaces/{}/networkpolicies",
+                field("namespace")?
+            );
+            self.api.send("POST", &path, &serde_json::from_str(&text)?)?;
+            self.policies.push(format!("{path}/{}", field("name")?));
+        }
+        Ok(())
     }
 
     /// Creates and labels the namespaces and pods of a step; those of earlier steps stay
