@@ -100,8 +100,7 @@ pub fn measure(release: Release, rounds: u16, log: &mut impl FnMut(&str)) -> Res
                 alone: start(&proxied, &["--net=none"])?,
                 commands: Some(Commands {
                     run: ratio_of_runs(&proxied, &direct)?,
-                    compose: compose_up(&docker, &proxied, "weave")?
-                        / compose_up(&docker, &direct, "bridge")?,
+                    compose: ratio_of_projects(&docker)?,
                 }),
             };
             log(&format!(
@@ -132,6 +131,15 @@ fn ratio_of_runs(proxied: &Client, direct: &Client) -> Result<f64> {
         dockers += run(direct, OWN)?;
     }
     Ok(ours / dockers)
+}
+
+/// Likewise for `compose up`; each kind follows the removal of the other one once
+fn ratio_of_projects(docker: &Docker) -> Result<f64> {
+    let ours = || compose_up(docker, &docker.proxied(), "weave");
+    let dockers = || compose_up(docker, &docker.direct(), "bridge");
+    let first = ours()?;
+    let between = dockers()? + dockers()?;
+    Ok((first + ours()?) / between)
 }
 
 /// Returns the time of `docker run` on a network, in seconds

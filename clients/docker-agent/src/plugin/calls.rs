@@ -297,28 +297,21 @@ impl Driver {
         let Some(endpoint) = self.cache.get(&call.endpoint_id) else {
             return Err(CallError::Unknown(call.endpoint_id));
         };
-        let Some(interface) = endpoint.interface else {
+        let Some(interface) = endpoint.interface.clone() else {
             return Err(CallError::Unknown(call.endpoint_id));
         };
-        if !endpoint.by_proxy {
-            crate::labels::send_before_start(
-                &self.weaved,
-                &self.docker,
-                &self.images,
-                &endpoint.container,
-                &call,
-            )
-            .await;
-            if let Some(names) = self
-                .names
-                .as_ref()
-                .filter(|_| self.cache.last_addresses.is_docker_ready())
-            {
-                let naming = names.name_joining(&endpoint.container, &call);
-                let _otherwise_after_the_start = tokio::time::timeout(crate::labels::TIMEOUT, naming).await;
+        let labels = async {
+            if !endpoint.by_proxy {
+                let key = &endpoint.container;
+                crate::labels::send_before_start(&self.weaved, &self.docker, &self.images, key, &call).await;
             }
+        };
+        tokio::join!(labels, self.make_room(&endpoint.container, &call.sandbox_key));
+        // A newer Docker waits for the rest of the setup, so the names can follow while it moves the interface.
+        let mut names = Some(self.names_before_start(&endpoint, &call));
+        if let Some(names) = names.take_if(|_names| !self.docker.joins_existing_namespaces()) {
+            names.await;
         }
-        self.make_room(&endpoint.container, &call.sandbox_key).await;
         let hosts = self
             .cache
             .hosts_path(&endpoint.container)
@@ -346,7 +339,7 @@ impl Driver {
             &interface_to_complete.endpoint,
             &interface_to_complete.request.netns,
         );
-        let work = async move { complete(&weaved, &cache, interface_to_complete, pending).await };
+        let work = async move { complete(&weaved, &cache, interface_to_complete, names, pending).await };
         self.spawn(work);
         let rest_of_subnet = endpoint.narrowed.iter().flatten();
         let mut static_routes = Vec::from_iter(rest_of_subnet.map(|part| Route::connected(part.to_string())));
@@ -359,6 +352,20 @@ impl Driver {
             static_routes,
             disable_gateway_service: endpoint.by_proxy,
         }))
+    }
+
+    /// Returns the work that gives a container its names; the event of its connection repeats it
+    fn names_before_start(&self, endpoint: &Endpoint, call: &Join) -> impl Future<Output = ()> + use<> {
+        let is_needed = !endpoint.by_proxy && self.cache.last_addresses.is_docker_ready();
+        let names = self.names.clone().filter(|_names| is_needed);
+        let key = endpoint.container.clone();
+        let call = call.clone();
+        async move {
+            if let Some(names) = names {
+                let naming = names.name_joining(&key, &call);
+                let _otherwise_after_the_start = tokio::time::timeout(crate::labels::TIMEOUT, naming).await;
+            }
+        }
     }
 
     async fn endpoint_info(&self, body: &[u8]) -> Result<Response<Body>, CallError> {

@@ -30,17 +30,23 @@ pub(super) struct MovedInterface {
     pub(super) hosts: Option<(PathBuf, IpAddr)>,
 }
 
-/// Waits until the interface is in the container, and requests the remaining setup from weaved
+/// Waits until the interface is in the container, and requests the remaining setup from weaved; `names` is a part of it
 pub(super) async fn complete(
     weaved: &Client,
     cache: &EndpointCache,
     mut interface: MovedInterface,
+    names: Option<impl Future<Output = ()>>,
     pending: PendingJoin,
 ) {
     let hosts = interface.hosts.take();
+    let names = async {
+        if let Some(names) = names {
+            names.await;
+        }
+    };
     // Docker writes the file before or after it moves the interface.
     let network = async {
-        join_network(weaved, cache, interface, &pending).await;
+        tokio::join!(names, join_network(weaved, cache, interface, &pending));
         drop(pending);
     };
     tokio::join!(update_hosts(hosts), network);
