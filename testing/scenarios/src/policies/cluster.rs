@@ -58,7 +58,8 @@ struct Pods<'a> {
 
 fn cases(lab: &mut Lab) -> Result<()> {
     let recorded = cyclonus::cases()?;
-    let cluster = Cluster::start(lab, 2, 0, Proxy::Iptables)?;
+    // The guest's kernel has no match of iptables for SCTP.
+    let cluster = Cluster::start(lab, 2, 0, Proxy::Nftables)?;
     install(&cluster)?;
     let mut pods = Pods {
         cluster: &cluster,
@@ -79,9 +80,12 @@ fn cases(lab: &mut Lab) -> Result<()> {
     cases.extend(recorded);
     let begun = Instant::now();
     let mut attempts = 0;
-    for case in &cases {
+    for (number, case) in (1..).zip(&cases) {
         for step in &case.steps {
             attempts += pods.check(step).with_context(|| describe(case, step))?;
+        }
+        if number % 10 == 0 {
+            println!("{number} cases after {:.0?}", begun.elapsed());
         }
     }
     println!(
