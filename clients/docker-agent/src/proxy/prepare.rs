@@ -19,6 +19,10 @@ use crate::weaved::{is_temporary, with_address_timeout};
 /// Errors are left to the driver: clients of `docker run --rm` wait until Docker removes the container.
 pub(super) async fn prepare(shared: &Shared, container: &str) -> Option<Arc<Container>> {
     let weaved = shared.policies.weaved();
+    let allocates = match weaved.call(&routes::IPAM).await {
+        Err(error) if !matches!(error, ClientError::Refused(_)) => return None,
+        ipam => ipam.is_ok(),
+    };
     let inspected = Container::inspect(&shared.docker, &percent_encoded(container)).await;
     let inspected = Arc::new(inspected.ok()?);
     shared.cache.remember_inspection(&inspected);
@@ -28,10 +32,6 @@ pub(super) async fn prepare(shared: &Shared, container: &str) -> Option<Arc<Cont
     for (id, addresses) in stopped.filter_map(Connected::request_of_proxy) {
         let (Ok(container), Ok(addresses)) = (id.parse(), specs(addresses)) else {
             continue;
-        };
-        let allocates = match weaved.call(&routes::IPAM).await {
-            Err(error) if !matches!(error, ClientError::Refused(_)) => return None,
-            ipam => ipam.is_ok(),
         };
         // Otherwise they follow after the start.
         if let Ok(labeled) = shared
