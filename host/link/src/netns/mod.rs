@@ -138,6 +138,9 @@ impl Netns {
     ///
     /// Sockets opened by `job` stay in the namespace. The Tokio context is that of the caller, so sockets and
     /// tasks created by `job` belong to the caller's runtime. Dropping the future does not stop the job.
+    ///
+    /// `job` must not call `spawn_blocking`: a new thread of the pool would inherit the namespace, and keep it for the
+    /// jobs of all others.
     pub async fn run<T, F>(&self, job: F) -> Result<T, EnterError>
     where
         F: FnOnce() -> T + Send + 'static,

@@ -92,7 +92,8 @@ impl Drop for Descriptor {
         // SAFETY: nothing uses the field after this.
         let fd = unsafe { ManuallyDrop::take(&mut self.0) };
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn_blocking(|| drop(fd));
+            // This thread may be in a container, and a thread that it added to the pool would stay there.
+            runtime.spawn(async { drop(tokio::task::spawn_blocking(|| drop(fd))) });
         }
     }
 }

@@ -1,10 +1,11 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket};
+use std::time::Duration;
 
 use model::Vni;
 
 use super::*;
 use crate::Tunnel;
-use crate::testing::{sh, with_test_host};
+use crate::testing::{name, named_container, sh, with_test_host};
 
 const MTU: u16 = 1430;
 
@@ -84,5 +85,25 @@ fn oversize_socket_receives_what_the_kernel_neither_answers_nor_fragments() {
             }
             links.delete_index(index).await.unwrap();
         }
+    });
+}
+
+#[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
+fn socket_of_a_container_leaves_no_thread_of_the_runtime_in_it() {
+    with_test_host(|links| async move {
+        let container = named_container("web").open().unwrap();
+        let open_and_close = || drop(PacketSocket::open(&name("lo")).unwrap());
+        container.run(open_and_close).await.unwrap();
+        // The pool had no thread so far. These jobs keep all that it has by now busy, until the socket is long closed.
+        let mut jobs = tokio::task::JoinSet::new();
+        for _round in 0..20 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            jobs.spawn_blocking(|| {
+                std::thread::sleep(Duration::from_millis(200));
+                crate::Netns::current().unwrap().id()
+            });
+        }
+        assert_eq!(jobs.join_all().await, [links.netns().id(); 20]);
     });
 }
