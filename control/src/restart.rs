@@ -58,6 +58,14 @@ impl RestartTimers {
         self.awaited.contains(&peer)
     }
 
+    /// Returns this advice about unreachable hosts, unless they have had no time to connect
+    pub(crate) fn advice_or_wait(&self, advice: &'static str, now: Instant) -> &'static str {
+        match now < self.started + api::RECONNECT_TIME {
+            true => "weaved has just started, so give them a minute to connect",
+            false => advice,
+        }
+    }
+
     /// Handles a neighbor that has a path or left the network
     pub(crate) fn stop_awaiting(&mut self, peer: PeerName, now: Instant) {
         if !self.awaited.remove(&peer) || !self.awaited.is_empty() {

@@ -29,7 +29,7 @@ pub(super) fn problems(plane: &ControlPlane, now: Instant) -> Vec<Problem> {
     let status = ipam.status(now);
     [
         other_settings(ipam, config, &directory),
-        Vec::from_iter(few_voters(ipam, config, &directory)),
+        Vec::from_iter(few_voters(plane, ipam, config, now)),
         Vec::from_iter(few_founders(plane, &status)),
         shortages(plane, ipam, config, &status),
         disagreements(ipam, &directory),
@@ -60,7 +60,9 @@ fn other_settings(ipam: &Ipam, config: &IpamConfig, directory: &Directory) -> Ve
     ranges.chain(leases).map(problem).collect()
 }
 
-fn few_voters(ipam: &Ipam, config: &IpamConfig, directory: &Directory) -> Option<Problem> {
+fn few_voters(plane: &ControlPlane, ipam: &Ipam, config: &IpamConfig, now: Instant) -> Option<Problem> {
+    let advice = "Connect them, or remove those that are gone for good with 'weavectl rmpeer'";
+    let advice = plane.restart_timers.advice_or_wait(advice, now);
     let missing = ipam.missing_voters();
     let consequence = match config.is_strict {
         true => "this host stops allocating addresses",
@@ -70,10 +72,9 @@ fn few_voters(ipam: &Ipam, config: &IpamConfig, directory: &Directory) -> Option
         kind: ProblemKind::AddressVoters,
         subject: "addresses".to_owned(),
         message: format!(
-            "too few of the hosts that vote on the removal of others are reachable; missing: {}. Connect them, or \
-             remove those that are gone for good with 'weavectl rmpeer'; otherwise {consequence} within the time of \
-             --ipalloc-lease",
-            listed(&missing, directory)
+            "too few of the hosts that vote on the removal of others are reachable; missing: {}. {advice}; \
+             without them, {consequence} within the time of --ipalloc-lease",
+            listed(&missing, &plane.directory())
         ),
     })
 }

@@ -30,7 +30,8 @@ pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Ins
         });
     } else {
         problems.extend(alone(&connections));
-        problems.extend(ipam.filter(|_| connections.is_empty()).and_then(deserted));
+        let ipam = ipam.filter(|_| connections.is_empty());
+        problems.extend(ipam.and_then(|ipam| deserted(plane, ipam, now)));
     }
     problems
 }
@@ -98,7 +99,9 @@ fn alone(connections: &[Connection]) -> Option<Problem> {
 }
 
 /// Returns the problem of a host without targets, to which none of the other hosts connects
-fn deserted(ipam: &IpamStatus) -> Option<Problem> {
+fn deserted(plane: &ControlPlane, ipam: &IpamStatus, now: Instant) -> Option<Problem> {
+    let advice = "run weavectl check there, or weavectl rmpeer for a host that is gone";
+    let advice = plane.restart_timers.advice_or_wait(advice, now);
     let lost = ipam.unreachable().count();
     let names: Vec<&str> = ipam
         .unreachable()
@@ -108,10 +111,7 @@ fn deserted(ipam: &IpamStatus) -> Option<Problem> {
     (lost > 0).then(|| Problem {
         kind: ProblemKind::Peers,
         subject: format!("0 of {lost} peers connected"),
-        message: format!(
-            "no connection from {}: run weavectl check there, or weavectl rmpeer for a host that is gone",
-            names.join(", ")
-        ),
+        message: format!("no connection from {}: {advice}", names.join(", ")),
     })
 }
 

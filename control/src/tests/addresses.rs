@@ -133,3 +133,26 @@ fn name_shows_holder_without_list_unless_it_is_external() {
     world.run(SOON);
     assert_eq!(problems(&world, 0, ProblemKind::AddressConflict), ["10.9.0.1"]);
 }
+
+#[test]
+fn host_advises_no_removal_before_its_peers_had_time_to_connect() {
+    let mut world = line([Some(RANGE); 2]);
+    assert_one_allocation(&mut world);
+    world.cut(0, 1, Wire::Tcp);
+    for host in [0, 1] {
+        restart(&mut world, host, Some(RANGE));
+    }
+    let count = |world: &World, advice: &str| {
+        let hosts = world.hosts.iter();
+        let problems = hosts.flat_map(|host| host.plane().status(world.now()).problems);
+        problems
+            .filter(|problem| problem.message.contains(advice))
+            .count()
+    };
+    world.run(api::RECONNECT_TIME - Duration::from_secs(1));
+    let waiting = count(&world, "has just started");
+    assert_ne!(waiting, 0);
+    assert_eq!(count(&world, "rmpeer"), 0);
+    world.run(Duration::from_secs(2));
+    assert_eq!(count(&world, "rmpeer"), waiting);
+}

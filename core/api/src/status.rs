@@ -1,6 +1,7 @@
 //! State of this host.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ipnetwork::IpNetwork;
 use model::{IfName, NickName, PeerName, ShortId, Uid};
@@ -12,6 +13,11 @@ use crate::{
     ConnectionState, DnsStatus, DropReason, HandshakeFailure, HostStatus, IpamStatus, NamesFill, Problem,
     RelayCause, Repair, RepairKind, Security, StoreStatus,
 };
+
+/// Time after the start of weaved in which healthy peers may still be unreachable, so that nothing advises their removal
+///
+/// It is the longest pause between their attempts to connect.
+pub const RECONNECT_TIME: Duration = Duration::from_secs(45);
 
 /// The state of this host, as in `weavectl status`
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -360,7 +360,14 @@ fn leases(status: &StatusReport) -> Vec<Check> {
     let Some(ipam) = &status.ipam else {
         return vec![Check::skipped(id, "address allocation is disabled")];
     };
+    let has_just_started = status
+        .uptime_s
+        .is_some_and(|uptime| uptime < api::RECONNECT_TIME.as_secs());
     let warning = |peer @ PeerRef { name, nickname }: &PeerRef| {
+        if has_just_started {
+            let text = "is unreachable; weaved has just started here, so check again in a minute";
+            return Check::warning(id, text.to_owned()).of(nickname.as_str());
+        }
         let mut text = format!(
             "is unreachable, and keeps its addresses until its lease ends: start weaved there, or if the host is \
              gone, run weavectl rmpeer {}",
