@@ -88,14 +88,22 @@ impl Attachments {
 
     /// Replaces the own name of a container; names that were added individually stay
     pub(crate) async fn rename(&self, request: RenameRequest) -> Result<(), ApiError> {
+        let id = InterfaceId::of(request.container);
+        self.rename_interface(id, request.former, request.name).await
+    }
+
+    /// Like [`Self::rename`]; with a `former` name, an interface that has another one keeps that
+    pub(super) async fn rename_interface(
+        &self,
+        id: InterfaceId,
+        former: Option<String>,
+        name: String,
+    ) -> Result<(), ApiError> {
         let inner = &*self.0;
-        let (id, name) = (InterfaceId::of(request.container), request.name);
         inner.network.check_name(&name).await?;
         let guard = inner.locks.interface(&id).await;
         let mut record = self.record(&id).ok_or_else(|| not_attached(&id))?;
-        let is_other = request
-            .former
-            .is_some_and(|former| record.name.as_ref() != Some(&former));
+        let is_other = former.is_some_and(|former| record.name.as_ref() != Some(&former));
         if is_other || record.name.as_ref() == Some(&name) {
             return Ok(());
         }

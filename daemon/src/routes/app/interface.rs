@@ -9,7 +9,7 @@ use api::{
 use ipnetwork::{IpNetwork, Ipv4Network};
 
 use super::App;
-use super::networks::PODMAN_PREFIX;
+use crate::attachments::PODMAN_PREFIX;
 
 impl App {
     /// Creates an interface in a container

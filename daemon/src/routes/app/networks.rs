@@ -9,10 +9,8 @@ use ipnetwork::IpNetwork;
 use model::ContainerId;
 
 use super::App;
+use crate::attachments::PODMAN_PREFIX;
 use crate::peer_calls::Call;
-
-/// Prefix of the network in the requests of podman's plugin
-pub(super) const PODMAN_PREFIX: &str = "podman:";
 
 /// Directory with a file for each network of podman
 const PODMAN_NETWORKS: &str = "/etc/containers/networks";

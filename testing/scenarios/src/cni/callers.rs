@@ -28,7 +28,7 @@ cat >/etc/containers/containers.conf <<END
 containers = {cgroups = "disabled", default_ulimits = []}
 engine = {cgroup_manager = "cgroupfs", events_logger = "file", runtime = "crun"}
 END
-echo 'storage = {driver = "vfs", runroot = "/run/containers", graphroot = "/var/lib/containers"}' >/etc/containers/storage.conf"#;
+echo 'storage = {driver = "vfs", runroot = "/run/containers", graphroot = "/var/lib/containers/storage"}' >/etc/containers/storage.conf"#;
 
 /// Returns the directory with podman and `cni-caller`; skips the scenario without it
 pub(crate) fn tree() -> Result<PathBuf> {

@@ -53,6 +53,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         host.sh("podman exec prod-app /busybox true").map(Look::Done)
     })?;
     are_apart(&host)?;
+    names_follow_renames(&host)?;
 
     for (line, cause) in [
         ("--subnet 10.40.0.0/24 --gateway 10.40.0.1", "no --gateway"),
@@ -87,6 +88,28 @@ fn act(lab: &mut Lab) -> Result<()> {
     host.sh("podman exec plain /busybox ping -c1 -W10 prod-app")?;
     host.sh("podman exec prod-app /busybox ping -c1 -W10 plain")?;
     host.sh("podman rm --force --time 0 --all").map(drop)
+}
+
+fn names_follow_renames(host: &Host) -> Result<()> {
+    let resolves = |name: &str| {
+        let line = format!("podman exec prod-app /busybox nslookup -type=a {name}.weave.local");
+        anyhow::Ok(host.shell(&line)?.status.success())
+    };
+    for (former, name, is_weaved_away) in [("prod-db", "main-db", true), ("main-db", "prod-db", false)] {
+        if is_weaved_away {
+            host.kill_weaved()?;
+        }
+        host.sh(&format!("podman rename {former} {name}"))?;
+        if is_weaved_away {
+            host.launch(&Launch::plain())?;
+        }
+        wait_until(
+            &format!("{name} replaces {former}, and the alias stays"),
+            PATIENCE,
+            || Ok(resolves(name)? && !resolves(former)? && resolves("db")?),
+        )?;
+    }
+    Ok(())
 }
 
 fn are_apart(host: &Host) -> Result<()> {
