@@ -1,6 +1,7 @@
 //! All records of a host, as their readers get them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use api::Attachment;
 use ipnetwork::IpNetwork;
@@ -11,7 +12,8 @@ use crate::{InterfaceId, Record};
 /// One version of the records
 #[derive(Debug, Clone, Default)]
 pub struct Records {
-    all: BTreeMap<InterfaceId, Record>,
+    /// Shared, since a change copies the map while a reader has the version before
+    all: BTreeMap<InterfaceId, Arc<Record>>,
     version: u64,
 }
 
@@ -23,12 +25,12 @@ impl Records {
 
     /// Returns the record of an interface
     pub fn get(&self, id: &InterfaceId) -> Option<&Record> {
-        self.all.get(id)
+        self.all.get(id).map(Arc::as_ref)
     }
 
     /// Returns the records in the order of their ids
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Record> + Clone {
-        self.all.values()
+        self.all.values().map(Arc::as_ref)
     }
 
     /// Returns the addresses of all endpoints
@@ -80,7 +82,7 @@ impl Records {
     /// Adds or replaces a record
     pub fn insert(&mut self, record: Record) {
         self.version += 1;
-        self.all.insert(record.id.clone(), record);
+        self.all.insert(record.id.clone(), Arc::new(record));
     }
 
     /// Removes the record of an interface
@@ -92,7 +94,9 @@ impl Records {
 
 impl FromIterator<Record> for Records {
     fn from_iter<I: IntoIterator<Item = Record>>(records: I) -> Self {
-        let all = records.into_iter().map(|record| (record.id.clone(), record));
+        let all = records
+            .into_iter()
+            .map(|record| (record.id.clone(), Arc::new(record)));
         Self {
             all: all.collect(),
             version: 0,

@@ -45,6 +45,8 @@ struct Enforcer {
     /// The addresses of this host, and those of the network, in the last round
     host: Details,
     given: Arc<Given>,
+    /// The interfaces that the last round has needed
+    interfaces: Arc<Vec<Interface>>,
     is_lost: bool,
     /// The rules that are in force without a fault
     applied: Option<Arc<Rulebook>>,
@@ -68,6 +70,7 @@ impl Policies {
             filters_bridge: false,
             host: Details::default(),
             given: Arc::default(),
+            interfaces: Arc::default(),
             is_lost: self.0.starts_lost,
             applied: None,
         };
@@ -147,7 +150,10 @@ impl Enforcer {
                         inner.in_force.send_replace(Arc::clone(&in_force));
                         continue;
                     }
-                    Ok(()) = endpoints.changed() => break,
+                    Ok(()) = endpoints.changed() => match self.have_interfaces_changed() {
+                        true => break,
+                        false => continue,
+                    },
                     Ok(()) = failures.changed() => {
                         self.applied = None;
                         break;
@@ -160,6 +166,14 @@ impl Enforcer {
                 }
             }
         }
+    }
+
+    /// Most changes of a record, such as those of its check after an attach, mean nothing to policies
+    fn have_interfaces_changed(&self) -> bool {
+        let records = self.policies.0.parts.endpoints.borrow();
+        let mut pairs = records.iter().zip(self.interfaces.iter());
+        records.iter().len() != self.interfaces.len()
+            || pairs.any(|(record, last)| Interface::of(record) != *last)
     }
 
     /// Looks for the changes that no event reports
@@ -211,6 +225,7 @@ impl Enforcer {
             interfaces.extend(parts.endpoints.borrow().iter().map(Interface::of));
         }
         let interfaces = Arc::new(interfaces);
+        self.interfaces = Arc::clone(&interfaces);
         let (mut rulebook, mut report) = (None, None);
         if has_policies {
             self.host = self.policies.host_details().await;

@@ -8,7 +8,7 @@ use policy::{Claim, Identity};
 use crate::namespace::Namespace;
 
 /// An interface of a container of this host
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Interface {
     /// Its end on the host
     pub(super) device: String,

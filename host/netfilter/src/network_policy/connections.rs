@@ -118,8 +118,9 @@ fn spare_vxlan(port: u16, bounds: [Ipv4Addr; 2], ends: impl IntoIterator<Item = 
     let [first, last] = bounds.map(Ipv4Addr::to_bits);
     let common_bits = (first ^ last).leading_zeros() as u8;
     let covering = Ipv4Network::new(Ipv4Addr::from_bits(first), common_bits).expect("an address has 32 bits");
-    let mut rule = Vec::from_iter(ends.into_iter().map(|end| end.is_outside(covering.into())));
-    rule.extend([to_port(PortProtocol::Udp, port), ACCEPT]);
+    let mut rule = vec![to_port(PortProtocol::Udp, port)];
+    rule.extend(ends.into_iter().map(|end| end.is_outside(covering.into())));
+    rule.push(ACCEPT);
     rule
 }
 

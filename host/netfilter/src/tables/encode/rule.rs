@@ -145,6 +145,7 @@ impl Program {
                 self.compare(Operator::GreatherThanEqual, first);
                 self.compare(Operator::LessThanEqual, last);
             }
+            Test::Masked(mask, test) if mask.iter().all(|byte| *byte == u8::MAX) => self.apply(test),
             Test::Masked(mask, test) => {
                 self.expressions.push(Expressions::Bitwise(vec![
                     Bitwise::SourceRegister(Register::Reg1),
