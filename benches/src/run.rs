@@ -90,7 +90,7 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
     }
     if plan.wants(Measure::Policies) {
         log(Measure::Policies.label());
-        match pods::policy_costs::measure(&mut Lab::new()?) {
+        match pods::policy_costs::measure(&mut log) {
             Ok(costs) => report.policy_costs = Some(costs),
             Err(error) => log(&format!("  failed: {error:#}")),
         }

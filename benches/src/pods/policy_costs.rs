@@ -17,7 +17,9 @@ use crate::table::Table;
 /// Number of the policies that select both real pods; each other one selects ten pods on paper
 const SELECTING: usize = 10;
 pub(super) const POLICIES: usize = 1000;
-const TURNS: usize = 151;
+/// Number of pairs of networks; equal ones differ by some percent for as long as they exist
+const PAIRS: usize = 7;
+const TURNS: usize = 41;
 
 /// Times of a path, relative to those of another
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -47,8 +49,26 @@ pub(super) fn policy(n: usize) -> Value {
     })
 }
 
+/// Returns the medians of several comparisons; reports each to `log`
+pub(crate) fn measure(log: &mut impl FnMut(&str)) -> Result<PolicyCosts> {
+    let mut streams = Series::default();
+    let mut connections = Series::default();
+    for _pair in 0..PAIRS {
+        let PolicyCosts { stream, connection } = measure_pair(&mut Lab::new()?)?;
+        log(&format!(
+            "  a stream {stream:.3}, a new connection {connection:.3}"
+        ));
+        streams.push(stream);
+        connections.push(connection);
+    }
+    Ok(PolicyCosts {
+        stream: streams.median().unwrap_or_default(),
+        connection: connections.median().unwrap_or_default(),
+    })
+}
+
 /// Compares two networks, of which one has the policies; other pods would add no flow and no rule
-pub(crate) fn measure(lab: &mut Lab) -> Result<PolicyCosts> {
+fn measure_pair(lab: &mut Lab) -> Result<PolicyCosts> {
     let (nodes, with) = services::network(lab, "p", services::weave)?;
     let (_nodes, without) = services::network(lab, "n", services::weave)?;
     isolate(&nodes, &with)?;
@@ -105,13 +125,20 @@ fn compare(paths: [Path<'_>; 2]) -> Result<PolicyCosts> {
     let open = |(client, listener): &(&Namespace, TcpListener)| {
         client.enter(|| time(|| connect(listener).map(drop)))
     };
-    let mut ratios = <[Series; 2]>::default();
-    for _turn in 0..TURNS {
-        ratios[0].push(time(|| exchange(&streams[0]))? / time(|| exchange(&streams[1]))?);
-        ratios[1].push(open(&ends[0])? / open(&ends[1])?);
+    // One kind after the other: the kernel frees closed connections later, at the cost of the next turn.
+    Ok(PolicyCosts {
+        stream: median_ratio(|path| time(|| exchange(&streams[path])))?,
+        connection: median_ratio(|path| open(&ends[path]))?,
+    })
+}
+
+/// Returns the time of a turn on path 0, relative to the next one on path 1
+fn median_ratio(mut turn: impl FnMut(usize) -> Result<f64>) -> Result<f64> {
+    let mut ratios = Series::default();
+    for _pair in 0..TURNS {
+        ratios.push(turn(0)? / turn(1)?);
     }
-    let [stream, connection] = ratios.map(|series| series.median().unwrap_or_default());
-    Ok(PolicyCosts { stream, connection })
+    Ok(ratios.median().unwrap_or_default())
 }
 
 fn connect(listener: &TcpListener) -> std::io::Result<[TcpStream; 2]> {
