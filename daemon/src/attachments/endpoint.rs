@@ -69,9 +69,10 @@ impl Attachments {
         }
         log::info!("reserved {} for container {id}", text(&record.addresses));
         // Addresses of a previous life of the container that it does not request again.
-        let mut lost = allocation.previous;
-        lost.retain(|address| !record.addresses.contains(address));
-        inner.network.release_with_names(&id.key(), &lost).await;
+        inner
+            .network
+            .release_with_names(&id.key(), &allocation.previous, &record.addresses)
+            .await;
         self.add_name(&id, record.name, &record.addresses).await;
         Ok(Endpoint {
             interface: link::pending_end(&id.container, &id.name),

@@ -379,7 +379,7 @@ impl Attachments {
             let written = self.update(&record);
             inner
                 .network
-                .release_with_names(&id.key(), &detached.removed)
+                .release_with_names(&id.key(), &detached.removed, &record.addresses)
                 .await;
             (written, self.store_names_of(&id, false, guard).await)
         };

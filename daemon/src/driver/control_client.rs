@@ -207,7 +207,7 @@ impl ControlClient {
 
     /// Releases addresses of a container, except those that it had before
     pub(crate) async fn release_except(&self, container: &ContainerId, got: &[IpNetwork], had: &[IpNetwork]) {
-        for address in got.iter().filter(|address| !had.contains(address)) {
+        for address in unused(got, had) {
             if let IpNetwork::V4(address) = address {
                 self.release(container, Some(address.ip())).await;
             }
@@ -255,9 +255,14 @@ impl ControlClient {
         }
     }
 
-    /// Releases addresses of a container and removes their names
-    pub(crate) async fn release_with_names(&self, container: &ContainerId, addresses: &[IpNetwork]) {
-        for address in addresses {
+    /// Releases addresses of a container and removes their names, except for those that it keeps
+    pub(crate) async fn release_with_names(
+        &self,
+        container: &ContainerId,
+        addresses: &[IpNetwork],
+        kept: &[IpNetwork],
+    ) {
+        for address in unused(addresses, kept) {
             if let IpNetwork::V4(address) = address {
                 self.release(container, Some(address.ip())).await;
                 let filter = dns::Filter {
@@ -568,4 +573,12 @@ fn unexpected(response: &Response) -> ApiError {
 
 fn stopping() -> ApiError {
     ApiError::new(ErrorKind::NotReady, "weaved is stopping")
+}
+
+/// Returns the addresses that are not in use with any prefix length
+///
+/// The allocator answers a request for a wider subnet with the address that the container has in a narrower one.
+fn unused(addresses: &[IpNetwork], in_use: &[IpNetwork]) -> Vec<IpNetwork> {
+    let is_unused = |address: &IpNetwork| in_use.iter().all(|used| used.ip() != address.ip());
+    addresses.iter().copied().filter(is_unused).collect()
 }

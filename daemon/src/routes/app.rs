@@ -192,7 +192,9 @@ impl App {
             .into_iter()
             .filter(|address| !left.contains(address))
             .collect();
-        self.control.release_with_names(&host_container()?, &gone).await;
+        self.control
+            .release_with_names(&host_container()?, &gone, &left)
+            .await;
         let addresses = hidden?;
         self.rules_in_force.wait(&gone, false).await?;
         Ok(Hidden { addresses })

@@ -41,6 +41,29 @@ fn act(lab: &mut Lab) -> Result<()> {
     wait_overlaps(host2, 0)?;
     let address = only(&host3.attach_any(&lab.container("late")?, &[])?)?;
     ensure!(subnet.contains(address), "{address} is in use");
+    wider_requests_free_nothing(lab)
+}
+
+/// A request for the default subnet yields the holder's address in a narrower one, which its undoing must leave
+fn wider_requests_free_nothing(lab: &mut Lab) -> Result<()> {
+    const NARROW: &str = "net:10.40.9.0/24";
+    let host = lab.host("single")?;
+    host.launch(&Launch::plain())?;
+    let first = lab.container("first")?;
+    let of_first = only(&host.attach_any(&first, &[NARROW])?)?;
+    host.ctl(&["expose", NARROW])?;
+    for wider in ["net:default".to_owned(), format!("{of_first}/12")] {
+        host.weavectl(&["attach", &wider, first.namespace().name()])?
+            .refused()?;
+    }
+    host.ctl(&["expose", "net:default"])?;
+    host.ctl(&["hide", "net:default"])?;
+    let of_host = host.sh("ip -o -4 address show dev weave")?;
+    let next = only(&host.attach_any(&lab.container("next")?, &[NARROW])?)?;
+    ensure!(
+        next != of_first && of_host.contains("/24") && !of_host.contains(&format!(" {next}/")),
+        "{next} is given twice; the container has {of_first}, and the host {of_host}"
+    );
     Ok(())
 }
 
