@@ -18,11 +18,15 @@ use netfilter::fences;
 use netfilter::tables::TableError;
 use service::repairs::Repairs;
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
 
 use crate::namespace::Namespace;
 
-/// Interval in which failed writes are repeated, and the MAC address of the host is read again
+/// Interval in which rules are verified, failed writes repeated, and the addresses of the host read again
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Number of containers whose rules one check verifies
+const VERIFIED: usize = 32;
 
 /// Number of containers that are written at a time; each write mostly waits for the kernel
 const AT_ONCE: usize = 4;
@@ -48,11 +52,21 @@ struct Rules {
     host: Option<Mac>,
 }
 
+/// Rules that a container has got
+#[derive(Debug)]
+struct Written {
+    rules: Rules,
+    fingerprint: Option<u64>,
+    /// None before the first check; a firewall in the container flushes all rules soon after its start
+    verified: Option<Instant>,
+}
+
 impl Fencer {
     /// Follows the containers and the networks, until it is dropped
     pub(crate) async fn run(mut self) {
         let mut written = BTreeMap::new();
         let mut networks = self.closed_networks();
+        let mut next_check = Instant::now();
         loop {
             let wanted = self.wanted(&networks).await;
             let needs_checks = !wanted.is_empty();
@@ -62,12 +76,14 @@ impl Fencer {
             });
             self.repairs
                 .set_problem(ProblemKind::Firewall, "networks", problem);
-            let check = tokio::time::sleep(CHECK_INTERVAL);
-            tokio::pin!(check);
             loop {
                 tokio::select! {
                     Ok(()) = self.endpoints.changed() => break,
-                    () = &mut check, if needs_checks => break,
+                    () = sleep_until(next_check), if needs_checks => {
+                        forget_damaged(&mut written).await;
+                        next_check = Instant::now() + CHECK_INTERVAL;
+                        break;
+                    }
                     Ok(()) = self.zone.changed() => {
                         // The same value stays, since rules that share its subnets compare without a look at them.
                         let present = self.closed_networks();
@@ -90,15 +106,15 @@ impl Fencer {
 
     async fn wanted(&mut self, networks: &ClosedNetworks) -> BTreeMap<NetnsId, Rules> {
         let records = Arc::clone(&self.endpoints.borrow_and_update());
-        let fenced = |record| Some((networks.fence_of(record)?, Namespace::of(record)?));
-        let fenced = Vec::from_iter(records.iter().filter_map(fenced));
         let mut wanted = BTreeMap::new();
-        if fenced.is_empty() {
+        if networks.is_empty() {
             return wanted;
         }
         let devices = self.links.devices().await.unwrap_or_default();
         let own = devices.iter().find(|device| device.name == self.device);
-        for (fence, namespace) in fenced {
+        let of_host = own.map_or(&[][..], |own| &own.addresses);
+        let fenced = |record| Some((networks.fence_of(record, of_host)?, Namespace::of(record)?));
+        for (fence, namespace) in records.iter().filter_map(fenced) {
             let rules = wanted.entry(namespace.id).or_insert(Rules {
                 namespace,
                 fences: Vec::new(),
@@ -110,39 +126,64 @@ impl Fencer {
     }
 }
 
+/// Verifies the containers whose turn it is, and forgets the rules that another program has changed
+async fn forget_damaged(written: &mut BTreeMap<NetnsId, Written>) {
+    let mut in_turn = Vec::from_iter(written.values_mut());
+    in_turn.sort_by_key(|container| container.verified);
+    let mut damaged = Vec::new();
+    for container in in_turn.into_iter().take(VERIFIED) {
+        container.verified = Some(Instant::now());
+        let namespace = &container.rules.namespace;
+        let found = namespace.visit(|| Ok(fences::fingerprint()?)).await;
+        if found.is_ok_and(|found| found.is_none() || found != container.fingerprint) {
+            damaged.push(namespace.id);
+        }
+    }
+    written.retain(|id, _container| !damaged.contains(id));
+}
+
 /// Writes the rules that differ; returns the error for a container that lacks them
 async fn update(
-    written: &mut BTreeMap<NetnsId, Rules>,
+    written: &mut BTreeMap<NetnsId, Written>,
     wanted: BTreeMap<NetnsId, Rules>,
 ) -> Option<TableError> {
     let gone = Vec::from_iter(written.extract_if(.., |id, _rules| !wanted.contains_key(id)));
     let mut changed = Vec::from_iter(wanted.into_values());
-    changed.retain(|rules| written.get(&rules.namespace.id) != Some(rules));
+    changed.retain(|rules| {
+        written
+            .get(&rules.namespace.id)
+            .is_none_or(|last| last.rules != *rules)
+    });
     // A new container has no rules at all.
     changed.sort_by_key(|rules| written.contains_key(&rules.namespace.id));
     let mut writes = stream::iter(changed).map(write).buffer_unordered(AT_ONCE);
     let mut failure = None;
-    while let Some((rules, result)) = writes.next().await {
+    while let Some(result) = writes.next().await {
         match result {
-            Ok(()) => drop(written.insert(rules.namespace.id, rules)),
+            Ok(container) => drop(written.insert(container.rules.namespace.id, container)),
             Err(error) => failure = failure.or(error),
         }
     }
-    for (_id, rules) in gone {
-        remove(&rules.namespace).await;
+    for (_id, container) in gone {
+        remove(&container.rules.namespace).await;
     }
     failure
 }
 
 /// Writes the rules of a container; it fails without an error if the container has ended
-async fn write(rules: Rules) -> (Rules, Result<(), Option<TableError>>) {
+async fn write(rules: Rules) -> Result<Written, Option<TableError>> {
     let inside = rules.clone();
-    let job = move || Ok(fences::set(&inside.fences, inside.host));
-    let result = match rules.namespace.visit(job).await {
-        Ok(written) => written.map_err(Some),
-        Err(_has_ended) => Err(None),
+    let job = move || {
+        let set = fences::set(&inside.fences, inside.host);
+        Ok(set.map(|()| fences::fingerprint().unwrap_or_default()))
     };
-    (rules, result)
+    let visited = rules.namespace.visit(job).await;
+    let fingerprint = visited.map_err(|_has_ended| None)?.map_err(Some)?;
+    Ok(Written {
+        rules,
+        fingerprint,
+        verified: None,
+    })
 }
 
 /// Removes the rules of a container that may have ended

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api::InterfaceRoute;
 use ipnetwork::{IpNetwork, Ipv4Network};
 use model::IfName;
 
@@ -26,6 +27,8 @@ pub struct Fence {
     pub own: Vec<Ipv4Network>,
     /// The subnets of other networks
     pub foreign: Arc<BTreeSet<Ipv4Network>>,
+    /// The destinations of routes that its owner has added, as through a router; their unicast passes
+    pub routed: BTreeSet<IpNetwork>,
     /// It refuses only their multicast and broadcast
     ///
     /// An ordinary container may be older than a network around its address, and must keep its connections. The
@@ -44,9 +47,16 @@ impl ClosedNetworks {
         }
     }
 
+    /// Returns true if no network keeps to itself
+    pub fn is_empty(&self) -> bool {
+        self.subnets.is_empty()
+    }
+
     /// Returns the fence of an interface; none for a pod, and without another network
-    pub fn fence_of(&self, record: &Record) -> Option<Fence> {
-        if self.subnets.is_empty() || record.pod.is_some() {
+    ///
+    /// `host` has the addresses of this host. Each container of podman has a route through one of them.
+    pub fn fence_of(&self, record: &Record, host: &[IpNetwork]) -> Option<Fence> {
+        if self.is_empty() || record.pod.is_some() {
             return None;
         }
         let subnets = record.addresses.iter().filter_map(|address| match address {
@@ -60,8 +70,11 @@ impl ClosedNetworks {
         } else {
             &self.all_sources
         };
+        let avoids_host = |route: &&InterfaceRoute| host.iter().all(|own| Some(own.ip()) != route.gateway);
+        let routes = record.routes.iter().filter(avoids_host);
         Some(Fence {
             device: record.container_if.clone(),
+            routed: routes.map(|route| route.destination).collect(),
             own,
             foreign: Arc::clone(foreign),
             only_groups,
@@ -102,16 +115,31 @@ mod tests {
             let expected = Fence {
                 device: "ethwe".parse().unwrap(),
                 own: parsed(own),
+                routed: BTreeSet::new(),
                 foreign: Arc::new(parsed(&foreign)),
                 only_groups,
             };
-            assert_eq!(networks.fence_of(&record(addresses)), Some(expected));
+            assert_eq!(networks.fence_of(&record(addresses), &[]), Some(expected));
         }
+    }
+
+    #[test]
+    fn route_opens_its_destination_unless_it_leads_through_the_host() {
+        let route = |destination: &str, gateway: &str| InterfaceRoute {
+            destination: destination.parse().unwrap(),
+            gateway: gateway.parse().ok(),
+            metric: 0,
+        };
+        let mut record = record(&["10.33.0.2/22"]);
+        record.routes = vec![route("0.0.0.0/0", "10.33.0.1"), route(FAR, "10.33.0.200")];
+        let networks = ClosedNetworks::new(parsed(&[SHOP, FAR]), RANGE.parse().ok());
+        let fence = networks.fence_of(&record, &["10.33.0.1/22".parse().unwrap()]);
+        assert_eq!(fence.unwrap().routed, [FAR.parse().unwrap()].into());
     }
 
     #[test]
     fn nothing_is_fenced_without_a_closed_network() {
         let networks = ClosedNetworks::new(BTreeSet::new(), RANGE.parse().ok());
-        assert_eq!(networks.fence_of(&record(&["10.32.0.1/12"])), None);
+        assert_eq!(networks.fence_of(&record(&["10.32.0.1/12"]), &[]), None);
     }
 }

@@ -1,8 +1,10 @@
 //! The table inside a container that drops the packets of other networks.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 
 use endpoints::Fence;
+use ipnetwork::IpNetwork;
 use model::Mac;
 
 use crate::tables::rule::{DROP, INPUT_DEVICE, Ip, Rule, SOURCE_MAC};
@@ -22,11 +24,13 @@ const FIRST_GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 0);
 pub fn set(fences: &[Fence], host: Option<Mac>) -> Result<(), TableError> {
     let mut table = Table::default();
     let mut rules = Vec::new();
-    for (number, fence) in fences.iter().enumerate() {
-        let name = format!("foreign-{number}");
-        let subnets = fence.foreign.iter().map(|subnet| (*subnet).into()).collect();
-        table = table.with_set(&name, Set::networks(Ip::V4, &subnets));
-        rules.push(rule(fence, &name, host));
+    for fence in fences {
+        for mut rule in refusals(&mut table, fence) {
+            rule.push(INPUT_DEVICE.is(&fence.device));
+            rule.extend(host.map(|mac| SOURCE_MAC.is_not(&mac)));
+            rule.push(DROP);
+            rules.push(rule);
+        }
     }
     let table = table.with_chain(ChainKind::Filter, Hook::Prerouting, RAW, rules);
     GuestTable::for_ipv4(NAME).set(Some(&table))
@@ -37,15 +41,33 @@ pub fn remove() -> Result<(), TableError> {
     GuestTable::for_ipv4(NAME).set(None)
 }
 
-/// Returns a rule that most packets leave at its first test
-fn rule(fence: &Fence, foreign: &str, host: Option<Mac>) -> Rule {
+/// Returns a number that changes with the rules in the calling thread's network namespace; none without them
+pub fn fingerprint() -> std::io::Result<Option<u64>> {
+    GuestTable::for_ipv4(NAME).fingerprint()
+}
+
+/// Returns the tests for each kind of packet to drop, and adds their sets; most packets fail the first test
+fn refusals(table: &mut Table, fence: &Fence) -> Vec<Rule> {
+    let mut add_set = |stem: &str, networks: &BTreeSet<IpNetwork>| {
+        let name = format!("{stem}-{}", table.sets.len());
+        table.sets.insert(name.clone(), Set::networks(Ip::V4, networks));
+        name
+    };
     let source = Ip::V4.source();
-    let groups = [FIRST_GROUP, Ipv4Addr::BROADCAST].map(IpAddr::V4);
-    let is_to_group = Ip::V4.destination().is_between(&groups[0], &groups[1]);
-    let mut rule = Vec::from_iter(fence.only_groups.then_some(is_to_group));
-    rule.extend(fence.own.iter().map(|own| source.is_outside((*own).into())));
-    rule.extend([INPUT_DEVICE.is(&fence.device), source.is_in(foreign)]);
-    rule.extend(host.map(|mac| SOURCE_MAC.is_not(&mac)));
-    rule.push(DROP);
-    rule
+    let foreign = fence.foreign.iter().map(|subnet| (*subnet).into()).collect();
+    let is_foreign = source.is_in(&add_set("foreign", &foreign));
+    let is_stranger = Vec::from_iter(fence.own.iter().map(|own| source.is_outside((*own).into())));
+    let is_to_group = Ip::V4
+        .destination()
+        .is_between(&FIRST_GROUP.into(), &Ipv4Addr::BROADCAST.into());
+    if fence.only_groups {
+        return vec![[vec![is_to_group], is_stranger, vec![is_foreign]].concat()];
+    }
+    let has_no_route = source.is_not_in(&add_set("routed", &fence.routed));
+    // A client of DHCP has no address yet.
+    let has_address = source.is_not(&Ipv4Addr::UNSPECIFIED.into());
+    vec![
+        [is_stranger.clone(), vec![is_to_group, has_address]].concat(),
+        [is_stranger, vec![is_foreign, has_no_route]].concat(),
+    ]
 }

@@ -250,6 +250,7 @@ const DOCKER_NAMED: &[Scenario] = &[
     docker::subnets::SCENARIO,
     docker::layout::SCENARIO,
     docker::network_rules::SCENARIO,
+    docker::router::SCENARIO,
     docker::recovery::SCENARIO,
     docker::ways::SCENARIO,
     docker::renamed::SCENARIO,

@@ -2,6 +2,7 @@
 #![allow(unsafe_code)]
 
 use std::io::{self, IoSliceMut};
+use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd as _, RawFd};
 
 use nix::errno::Errno;
@@ -16,7 +17,7 @@ use tokio::io::unix::AsyncFd;
 use crate::events::cache::TYPE_OFFSET;
 use crate::frames::packet::{ACCEPT, DROP, IF_EQUAL, LOAD_BYTE, LOAD_HALF, RETURN, attach_filter, step};
 
-/// Watches devices, addresses and default routes in all namespaces that have an id in this one
+/// Watches devices, addresses and some routes in all namespaces that have an id in this one
 ///
 /// One socket serves all namespaces. It reports only that something changed; the reader then reads the state
 /// there.
@@ -101,18 +102,23 @@ fn receive(socket: RawFd) -> io::Result<Option<i32>> {
     }))
 }
 
-/// Filter program that drops the events of other routes than default ones, of which a router has no end
-const WITHOUT_OTHER_ROUTES: [libc::sock_filter; 7] = [
+/// Filter program that keeps, of all routes, the default ones and those of `ip route` to subnets; a router has no end
+/// of others
+const WITHOUT_OTHER_ROUTES: [libc::sock_filter; 10] = [
     step(LOAD_HALF, 0, 0, TYPE_OFFSET),
     step(IF_EQUAL, 1, 0, libc::RTM_NEWROUTE.to_be() as u32),
-    step(IF_EQUAL, 0, 2, libc::RTM_DELROUTE.to_be() as u32),
+    step(IF_EQUAL, 0, 5, libc::RTM_DELROUTE.to_be() as u32),
     step(LOAD_BYTE, 0, 0, PREFIX_OFFSET),
-    step(IF_EQUAL, 0, 1, 0),
+    step(IF_EQUAL, 3, 0, 0),
+    step(IF_EQUAL, 3, 0, Ipv4Addr::BITS),
+    step(LOAD_BYTE, 0, 0, PROTOCOL_OFFSET),
+    step(IF_EQUAL, 0, 1, libc::RTPROT_BOOT as u32),
     step(RETURN, 0, 0, ACCEPT),
     step(RETURN, 0, 0, DROP),
 ];
-/// Offset of `rtm_dst_len`
+/// Offsets of `rtm_dst_len` and `rtm_protocol`
 const PREFIX_OFFSET: u32 = 17;
+const PROTOCOL_OFFSET: u32 = 21;
 
 const GROUPS: [MulticastGroup; 5] = [
     MulticastGroup::Ipv4Route,
@@ -128,7 +134,27 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::testing::{attach, name, named_container, run, with_test_host};
+    use crate::testing::{attach, name, named_container, run, sh, with_test_host};
+
+    #[test]
+    #[cfg_attr(not(has_root), ignore = "needs root")]
+    fn reports_default_routes_and_those_of_people_to_subnets() {
+        with_test_host(|links| async move {
+            named_container("c1");
+            sh("ip netns set c1 7; ip -n c1 link set lo up");
+            let watch = links.watch_others().await.unwrap();
+            for (route, is_reported) in [
+                ("default proto bgp", true),
+                ("10.2.0.0/24", true),
+                ("10.3.0.0/24 proto bgp", false),
+                ("10.4.0.1/32", false),
+            ] {
+                sh(&format!("ip -n c1 route add {route} dev lo"));
+                let events = Vec::from_iter(std::iter::from_fn(|| receive(watch.0.as_raw_fd()).ok()));
+                assert_eq!(events.contains(&Some(7)), is_reported, "{route}");
+            }
+        });
+    }
 
     #[test]
     #[cfg_attr(not(has_root), ignore = "needs root")]

@@ -114,7 +114,7 @@ fn are_apart(docker1: &Docker, docker2: &Docker) -> Result<()> {
     only_neighbor_hears(&proxy, &[&db], &shop_web, &[&shop_db, &blog_db])
 }
 
-fn inside<'a>(docker: &'a Docker, container: &'a str) -> impl Fn(&str) -> Result<String> + 'a {
+pub(super) fn inside<'a>(docker: &'a Docker, container: &'a str) -> impl Fn(&str) -> Result<String> + 'a {
     move |command| {
         Ok(docker
             .direct()

@@ -33,6 +33,7 @@ pub(crate) mod recovery;
 pub(crate) mod renamed;
 pub(crate) mod resolvers;
 pub(crate) mod restarts;
+pub(crate) mod router;
 pub(crate) mod run;
 mod same_address;
 pub(crate) mod soak;
