@@ -14,7 +14,7 @@ use crate::{
     RelayCause, Repair, RepairKind, Security, StoreStatus,
 };
 
-/// Time after the start of weaved in which healthy peers may still be unreachable, so that nothing advises their removal
+/// Time after the start of weaved in which nothing advises the removal of unreachable peers
 ///
 /// It is the longest pause between their attempts to connect.
 pub const RECONNECT_TIME: Duration = Duration::from_secs(45);
