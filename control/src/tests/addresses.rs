@@ -138,9 +138,8 @@ fn name_shows_holder_without_list_unless_it_is_external() {
 fn host_advises_no_removal_before_its_peers_had_time_to_connect() {
     let mut world = line([Some(RANGE); 2]);
     assert_one_allocation(&mut world);
-    world.cut(0, 1, Wire::Tcp);
-    for host in [0, 1] {
-        restart(&mut world, host, Some(RANGE));
+    for wire in [Wire::Tcp, Wire::Vxlan, Wire::Sleeve] {
+        world.cut(0, 1, wire);
     }
     let count = |world: &World, advice: &str| {
         let hosts = world.hosts.iter();
@@ -149,7 +148,7 @@ fn host_advises_no_removal_before_its_peers_had_time_to_connect() {
             .filter(|problem| problem.message.contains(advice))
             .count()
     };
-    world.run(api::RECONNECT_TIME - Duration::from_secs(1));
+    world.run(api::RECONNECT_TIME - world.elapsed() - Duration::from_secs(1));
     let waiting = count(&world, "has just started");
     assert_ne!(waiting, 0);
     assert_eq!(count(&world, "rmpeer"), 0);
