@@ -115,7 +115,7 @@ impl Fencer {
         let of_host = own.map_or(&[][..], |own| &own.addresses);
         let fenced = |record| Some((networks.fence_of(record, of_host)?, Namespace::of(record)?));
         for (fence, namespace) in records.iter().filter_map(fenced) {
-            let rules = wanted.entry(namespace.id).or_insert(Rules {
+            let rules = wanted.entry(namespace.id).or_insert_with(|| Rules {
                 namespace,
                 fences: Vec::new(),
                 host: own.and_then(|own| own.mac),
