@@ -125,9 +125,12 @@ fn compare(paths: [Path<'_>; 2]) -> Result<PolicyCosts> {
     let open = |(client, listener): &(&Namespace, TcpListener)| {
         client.enter(|| time(|| connect(listener).map(drop)))
     };
+    let mut stream = |path: usize| time(|| exchange(&streams[path]));
+    // For the first two seconds of a busy flow, all hosts load the accelerator and attach it.
+    let _warm_up = median_ratio(&mut stream)?;
     // One kind after the other: the kernel frees closed connections later, at the cost of the next turn.
     Ok(PolicyCosts {
-        stream: median_ratio(|path| time(|| exchange(&streams[path])))?,
+        stream: median_ratio(stream)?,
         connection: median_ratio(|path| open(&ends[path]))?,
     })
 }
