@@ -383,7 +383,8 @@ impl ControlPlane {
         if self.hops.poll_timeout().is_some_and(|at| at <= now) {
             self.publish_hops(now);
         }
-        self.commands.extend(self.restart_timers.handle_timeout(now));
+        self.commands
+            .extend(self.restart_timers.handle_timeout(&self.mesh, now));
         if self.nicknames_due.is_some_and(|at| at <= now) {
             self.persist_nicknames();
         }

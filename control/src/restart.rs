@@ -8,21 +8,19 @@
 //! │ Waiting │                                    │ Soon │
 //! └────┬────┘                                    └──────┘
 //!      └──────────────────────────────────────────────────────────────────► reconcile
-//!                            the grace time is over
+//!                       the mesh has given up the others
 //! ```
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use gossip::Mesh;
 use model::PeerName;
 
 use crate::command::Command;
 
 /// Time after all neighbors have paths: the first path may be the sleeve, and fastdp follows a heartbeat later
 const RECONCILE_DELAY: Duration = Duration::from_secs(2);
-
-/// Delay of a timer from which this host counts as having paused
-const PAUSE: Duration = Duration::from_millis(50);
 
 /// Maximum delay for frames of containers, which wait in the TAP
 const READ_DELAY: Duration = Duration::from_secs(1);
@@ -37,18 +35,15 @@ pub(crate) struct RestartTimers {
     read_at: Option<Instant>,
     /// Time of the reconciliation; none if it is done
     reconcile_at: Option<Instant>,
-    /// A pause has delayed the reconciliation; it does so only once, since a busy host is always late
-    has_paused: bool,
 }
 
 impl RestartTimers {
-    /// Returns timers that wait for these neighbors, at most for the grace time
+    /// Returns timers that wait for these neighbors
     pub(crate) fn new(awaited: BTreeSet<PeerName>, grace: Duration, now: Instant) -> Self {
         Self {
             started: now,
             read_at: Some(if awaited.is_empty() { now } else { now + READ_DELAY }),
             reconcile_at: Some(now + grace),
-            has_paused: false,
             awaited,
         }
     }
@@ -86,15 +81,18 @@ impl RestartTimers {
     }
 
     /// Returns the commands that are due, each once
-    pub(crate) fn handle_timeout(&mut self, now: Instant) -> impl Iterator<Item = Command> + use<> {
+    pub(crate) fn handle_timeout(
+        &mut self,
+        mesh: &Mesh,
+        now: Instant,
+    ) -> impl Iterator<Item = Command> + use<> {
         let read = self.read_at.take_if(|at| *at <= now);
-        // After a pause of this host, the answers of the neighbors still wait in its sockets.
+        // Adopted flows are the only way to a neighbor that the mesh still waits for.
         if let Some(at) = &mut self.reconcile_at
-            && *at + PAUSE < now
-            && !self.awaited.is_empty()
-            && !std::mem::replace(&mut self.has_paused, true)
+            && *at <= now
+            && let Some(deadline) = mesh.restart_deadline()
         {
-            *at = now + RECONCILE_DELAY;
+            *at = deadline;
         }
         let reconcile = self.reconcile_at.take_if(|at| *at <= now);
         let commands = [

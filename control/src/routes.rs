@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gossip::Topology;
+use gossip::{Links, PeerRecord, Topology};
 use model::{PeerName, ShortId};
 use overlay::Carries;
+use replica::Signature;
 
+use crate::config::ControlConfig;
 use crate::hops::HopTable;
 
 /// Time for which a new neighbor may still send through a relay, because it learns of the connection later
@@ -30,6 +32,25 @@ impl TopologyRoutes {
             direct,
             hops: None,
         }
+    }
+
+    /// Returns the routes of a host that knows only itself, for a data plane that starts before the control plane
+    pub fn without_peers(config: &ControlConfig, short_id: ShortId) -> Self {
+        let own = PeerRecord {
+            name: config.name,
+            key: config.identity.key(),
+            nickname: config.nickname.clone(),
+            uid: config.uid,
+            epoch: config.epoch,
+            version: 0,
+            short_id,
+            addresses: Vec::new(),
+            connections: Links::default(),
+            disputes: Vec::new(),
+            signature: Signature::default(),
+        };
+        let peers = BTreeMap::from([(config.name, Arc::new(own))]);
+        Self::new(Arc::new(Topology::new(config.name, peers, None)), Arc::default())
     }
 
     pub(crate) fn with_hops(self, hops: Arc<HopTable>) -> Self {

@@ -349,6 +349,48 @@ fn pause_beyond_the_grace_time_keeps_adopted_flows_until_the_paths_are_back() {
 }
 
 #[test]
+fn neighbor_that_returns_late_has_the_grace_time_for_its_path() {
+    let mut world = connected();
+    world.kill(0);
+    world.cut(0, 1, Wire::All);
+    world.hosts[0].reconciled.clear();
+    world.boot(0);
+    world.run(ms(3000));
+    world.heal();
+    world.cut(0, 1, Wire::Vxlan);
+    world.cut(0, 1, Wire::Sleeve);
+
+    world.run(ms(4000));
+    assert_eq!(world.hosts[0].reconciled, []);
+
+    world.run(GRACE);
+    assert_eq!(world.hosts[0].reconciled.len(), 1, "no path was found");
+}
+
+#[test]
+fn each_returning_neighbor_renews_the_grace_time_of_the_others() {
+    let mut world = World::new([USUAL, USUAL, USUAL]);
+    world.connect(0, 1);
+    world.connect(0, 2);
+    world.run(ms(10_000));
+    world.kill(0);
+    world.kill(1);
+    world.kill(2);
+    world.hosts[0].reconciled.clear();
+    world.boot(0);
+    world.run(ms(3000));
+    world.boot(1);
+
+    world.run(ms(4000));
+    assert_eq!(world.hosts[0].plane().mesh.held(), [world.hosts[2].name()]);
+    assert_eq!(world.hosts[0].reconciled, []);
+
+    world.run(ms(2000));
+    assert_eq!(world.hosts[0].plane().mesh.held(), []);
+    assert_eq!(world.hosts[0].reconciled.len(), 1);
+}
+
+#[test]
 fn reads_frames_when_all_neighbors_have_paths_or_after_a_second() {
     let mut world = connected();
     assert_eq!(world.hosts[0].read, [Duration::ZERO], "after a first start");

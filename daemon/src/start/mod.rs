@@ -1,12 +1,13 @@
 //! The start of weaved: binds, opens and restores everything before the first task runs.
 //!
 //! ```text
-//!  Resources ──► ControlPlane ──► Datapath, Sleeve ──► Policies ──► Containers ──► filter, DNS server ──► Daemon
+//!  Resources ──► Datapath, Sleeve ──► Policies ──► Containers ──► filter, DNS server ──► ControlPlane ──► Daemon
 //! ```
 
 mod containers;
 mod dns;
 mod listeners;
+mod plane;
 mod previous_run;
 mod resources;
 mod restore;
@@ -23,24 +24,21 @@ use std::time::Instant;
 use ::dns::Zone;
 use anyhow::Context as _;
 use api::{PolicyMode, ProblemKind};
-use control::{ControlConfig, ControlPlane, Randomness};
+use control::ControlConfig;
 use dataplane::{Datapath, DatapathConfig, Kernel, Sleeve, TrafficTimer};
 use diagnosis::{PerfGate, Tracer, kernel_drops};
-use gossip::Entropy;
-use model::Uid;
 use netfilter::network_policy::PolicyTables;
 use netfilter::tables::Tables;
 use options::{NetworkPolicy, OnOff, WeavedArgs, WeavedOptions};
-use overlay::FastdpHere;
-use rand::rand_core::UnwrapErr;
+use rand::SeedableRng as _;
 use rand::rngs::{StdRng, SysRng};
-use rand::{Rng as _, SeedableRng as _};
 use service::repairs::Repairs;
 use store::Slot;
 use tokio::sync::{mpsc, watch};
 
 use self::containers::Containers;
 use self::dns::Dns;
+use self::plane::PreparedPlane;
 use self::resources::Resources;
 pub(crate) use self::resources::TAP;
 pub(crate) use self::run::Daemon;
@@ -48,7 +46,7 @@ use crate::attachments::Subscribers;
 use crate::big_tcp::PacketSizer;
 use crate::driver::connections::Connections;
 use crate::driver::control_client::ControlClient;
-use crate::driver::control_task::{Control, INPUT_QUEUE, Queues, REQUEST_QUEUE, unix_ms};
+use crate::driver::control_task::{Control, INPUT_QUEUE, Queues, REQUEST_QUEUE};
 use crate::latency::Latencies;
 use crate::policies::{self, Policies};
 use crate::routes::app::App;
@@ -58,16 +56,12 @@ use crate::status::{Agents, Reporter};
 /// Binds, opens and restores everything that weaved needs
 pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Result<Daemon> {
     let options = &args.options;
-    let now = Instant::now();
     let mut rng = StdRng::try_from_rng(&mut SysRng).context("cannot read random numbers from the kernel")?;
     let mut resources = Resources::open(args).await?;
     let is_restored = restored::correct(&resources, &options.datapath).await?;
     restored::adopt_exposures(&resources, &options.datapath).await?;
     let kernel = Kernel::select(options.fastdp(), &options.datapath, &resources.links).await;
-    let mut plane = control_plane(options, &resources, kernel.fastdp(), Uid(rng.next_u64()), now).await?;
-    if is_restored {
-        plane.doubt_addresses(now);
-    }
+    let prepared = PreparedPlane::read(options, &resources, kernel.fastdp(), &mut rng).await?;
 
     let (inputs, input_queue) = mpsc::channel(INPUT_QUEUE);
     let mut stored_policies = policies::Stored::read(&resources.store)?;
@@ -83,20 +77,26 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     }
     let config = DatapathConfig {
         awaits_policies: options.network_policy == NetworkPolicy::Enforce && stored_policies.has_policies(),
-        ..datapath_config(options, &resources, plane.config())
+        ..datapath_config(options, &resources, &prepared.config)
     };
-    plane.restore_policies(std::mem::take(&mut stored_policies.records), now);
+    let policy_records = std::mem::take(&mut stored_policies.records);
     let no_kernel_path = kernel.failure().filter(|_cause| config.clear_neighbors);
     let (heartbeats, heartbeat_queue) = mpsc::channel(INPUT_QUEUE);
-    let (datapath, port) =
-        Datapath::open(config, kernel, &resources.links, plane.routes(), heartbeats).await?;
+    let (datapath, port) = Datapath::open(
+        config,
+        kernel,
+        &resources.links,
+        prepared.routes.clone(),
+        heartbeats,
+    )
+    .await?;
     let sockets = std::mem::take(&mut resources.listeners.sleeve);
-    let sleeve = Sleeve::start(sockets, port, plane.forwarding());
+    let sleeve = Sleeve::start(sockets, port, prepared.forwarding());
     let sleeve = sleeve.context("cannot start the threads of the sleeve")?;
-    let overlay_mtu = plane.config().overlay_mtu;
+    let overlay_mtu = prepared.config.overlay_mtu;
     log::info!(
         "peer {} on port {}, container MTU {overlay_mtu}, {}, {} sleeve threads each way",
-        plane.config().name,
+        prepared.config.name,
         options.port,
         &*datapath,
         resources.listeners.sleeve_threads,
@@ -115,7 +115,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         },
         passes_multicast: options.policy_allow_multicast,
         exempt: options.policy_exempt.clone(),
-        name: plane.config().name,
+        name: prepared.config.name,
         links: resources.links.clone(),
         store: Arc::clone(&resources.store),
         control: client.clone(),
@@ -149,7 +149,6 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         device: containers.host_leg.device().clone(),
         dns_listeners: containers.dns_listeners.clone(),
     });
-    containers.restore(&mut plane, now).await?;
     let packet_filter = containers.packet_filter(options, &datapath).await;
     let (zone, zones) = watch::channel(Zone::new(options.dns.dns_domain.clone()));
     let local = dns_server::LocalEndpoints {
@@ -177,6 +176,14 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
             .flatten(),
     );
     resources.store.put(Slot::SERVED, &served).later();
+
+    let now = Instant::now();
+    let mut plane = prepared.start(&resources, now);
+    if is_restored {
+        plane.doubt_addresses(now);
+    }
+    plane.restore_policies(policy_records, now);
+    containers.restore(&mut plane, now).await?;
 
     let reporter = Arc::new(Reporter {
         policies,
@@ -266,34 +273,6 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         inputs,
         queries: query_queue,
     })
-}
-
-async fn control_plane(
-    options: &WeavedOptions,
-    resources: &Resources,
-    fastdp: FastdpHere,
-    uid: Uid,
-    now: Instant,
-) -> anyhow::Result<ControlPlane> {
-    let previous_run = restore::previous_run(options, &resources.store, unix_ms())?;
-    let host = resources.host(uid, previous_run.epoch, fastdp).await?;
-    let keys = &resources.network.keys;
-    let is_passive = previous_run.is_passive;
-    let mut plane = ControlPlane::new(
-        restore::config(options, host)?,
-        (keys.passwords(), keys.status()),
-        restore::persisted(&resources.store, previous_run, resources.pool.is_some())?,
-        Randomness {
-            mesh: Entropy::new(UnwrapErr(SysRng)),
-            neighbors: Entropy::new(UnwrapErr(SysRng)),
-        },
-        unix_ms(),
-        now,
-    );
-    if is_passive {
-        plane.await_neighbors();
-    }
-    Ok(plane)
 }
 
 const fn vxlan_port(options: &WeavedOptions) -> u16 {

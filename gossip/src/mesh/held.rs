@@ -1,5 +1,7 @@
 //! Neighbors that are kept through a restart, of this host or their own.
 
+use std::time::Instant;
+
 use model::PeerName;
 
 use super::Mesh;
@@ -26,6 +28,12 @@ impl Mesh {
             .iter()
             .filter(|(_, neighbor)| neighbor.state.conn().is_none());
         held.map(|(peer, _)| peer).collect()
+    }
+
+    /// Returns the time by which each neighbor from before this host's restart has a path or is given up; none if
+    /// that is so already
+    pub fn restart_deadline(&self) -> Option<Instant> {
+        self.neighbors.restart_deadline()
     }
 
     /// Returns true if a neighbor is held after silence, so that the loss of its path removes it

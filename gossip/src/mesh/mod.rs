@@ -186,7 +186,11 @@ impl Mesh {
         let peers = BTreeMap::from([(config.name, Arc::new(record))]);
         let topology = Arc::new(Topology::new(config.name, peers, None));
         outputs.event(Event::TopologyChanged(Arc::clone(&topology)));
-        let schedule = Schedule::new(&config.timers, &mut rng, now);
+        let mut schedule = Schedule::new(&config.timers, &mut rng, now);
+        if !config.held.is_empty() {
+            // A suspension before the first connection must not use up their holds either.
+            schedule.start_pulse(&config.timers, now);
+        }
         Self {
             announced: BTreeSet::from([config.name]),
             selection: Selection::new(config.name, config.mesh, config.discovery),

@@ -53,6 +53,9 @@ enum Relaying {
 /// Time that a returning neighbor needs for the paths to all of its own
 const RECOVERY: Duration = Duration::from_secs(2);
 
+/// Least gain for which a hold is renewed, so that a thousand returns at once do not each move all deadlines
+const RENEWAL: Duration = Duration::from_secs(1);
+
 /// Information from a neighbor's Hello, and its connection
 #[derive(Debug, Clone)]
 pub(crate) struct PeerInfo {
@@ -179,7 +182,31 @@ impl Neighbors {
             },
         );
         self.schedule(hello.name);
+        if before.as_ref().is_some_and(|neighbor| neighbor.info.is_none()) {
+            self.renew_earlier_holds(later(now, timers.restart_grace));
+        }
         before.is_some()
+    }
+
+    /// Holds the neighbors from before this host's restart until then: a busy host takes them back one by one
+    fn renew_earlier_holds(&mut self, renewed: Instant) {
+        for (peer, neighbor) in &mut self.all {
+            if let (None, State::Held { until, .. }) = (&neighbor.info, &mut neighbor.state)
+                && later(*until, RENEWAL) <= renewed
+            {
+                *until = renewed;
+                self.deadlines.set(*peer, Some(renewed));
+            }
+        }
+    }
+
+    /// Returns the end of the last wait for a neighbor from before this host's restart, or for its path
+    pub(crate) fn restart_deadline(&self) -> Option<Instant> {
+        let deadline = |neighbor: &Neighbor| match (&neighbor.info, neighbor.state) {
+            (None, State::Held { until, .. }) => Some(until),
+            (_, State::Held { .. } | State::Up { .. }) => neighbor.confirm,
+        };
+        self.all.values().filter_map(deadline).max()
     }
 
     /// Applies a change; returns the states before and after it, or the reason why the neighbor is down

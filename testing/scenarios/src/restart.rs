@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use lab::backend;
 use lab::judge::ping::Ping;
 use lab::ordinary;
@@ -47,6 +47,10 @@ pub(crate) const OF_A_RELAY: Scenario = Scenario::new(
 pub(crate) const LOST: u32 = 5;
 /// Number of restarts; the best one counts, because other programs of the machine can delay all hosts at once
 const ROUNDS: usize = 3;
+/// Delay of a start, beyond the default of `--restart-grace`
+const SLOW_START: Duration = Duration::from_secs(6);
+/// Delay of the first connection after such a start, within that grace time
+const LATE_CONNECTION: Duration = Duration::from_millis(2800);
 
 /// Full mesh: traffic to a container of the killed host, and between two others
 fn in_a_mesh(lab: &mut Lab) -> Result<()> {
@@ -74,6 +78,23 @@ fn of_a_relay(lab: &mut Lab) -> Result<()> {
     goes_on(b, Host::kill_weaved, &again, [(a, c), (a, b)], &[a, c])?;
     ping_all_pairs(&sites)?;
     Ok(())
+}
+
+/// Launches a weaved whose start takes longer than `--restart-grace`, as on a busy host with many containers
+pub(crate) fn launch_slowly(host: &Host, launch: &Launch) -> Result<()> {
+    std::thread::scope(|scope| {
+        let launching = scope.spawn(|| host.launch(launch));
+        // weaved binds its socket before it sets up the kernel.
+        while host.signal_weaved(Signal::SIGSTOP).is_err() && !launching.is_finished() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        std::thread::sleep(SLOW_START);
+        let resumed = host.signal_weaved(Signal::SIGCONT);
+        let launched = launching
+            .join()
+            .map_err(|_panic| anyhow!("the launch panicked"))?;
+        launched.and(resumed)
+    })
 }
 
 /// Method to end a weaved
@@ -167,7 +188,17 @@ fn for_long(lab: &mut Lab) -> Result<()> {
         &|| site2.host.signal_weaved(Signal::SIGSTOP),
         &|| site2.host.signal_weaved(Signal::SIGCONT),
     ];
-    for (change, begin, end) in [("stopped", stop, launch), ("not scheduled", suspend, resume)] {
+    let launch_late: &dyn Fn() -> Result<()> = &|| {
+        site1.host.signal_weaved(Signal::SIGSTOP)?;
+        launch_slowly(&site2.host, &again)?;
+        std::thread::sleep(LATE_CONNECTION);
+        site1.host.signal_weaved(Signal::SIGCONT)
+    };
+    for (change, begin, end) in [
+        ("stopped", stop, launch),
+        ("slow to start", stop, launch_late),
+        ("not scheduled", suspend, resume),
+    ] {
         let ping = site1.pinging(site2, Duration::from_millis(100))?;
         ping.wait_answers(5, MEETING)?;
         begin()?;

@@ -17,6 +17,7 @@ use lab::wait::{Look, promised, scaled, wait_for};
 use lab::weave::{Launch, MEETING, Version};
 use model::PathKind;
 
+use crate::restart::launch_slowly;
 use crate::scenario::{Scenario, Timed};
 use crate::why::why;
 
@@ -69,15 +70,22 @@ fn in_the_kernel(lab: &mut Lab) -> Result<()> {
     let (near, far, relay) = relayed_pair(&sites, |_| true)?;
     let talk = moves(near, far, Way::Kernel)?;
     is_visible(near, far)?;
-    for site in [relay, near, far] {
+    for (site, is_slow) in [(relay, false), (near, true), (far, false)] {
         site.host.stop()?;
         talk.wait_way(Way::Kernel, promised(MOVE))?;
-        site.host.launch(&joining(&sites, sparse())?)?;
+        let launch = joining(&sites, sparse())?;
+        match is_slow {
+            true => launch_slowly(&site.host, &launch)?,
+            false => site.host.launch(&launch)?,
+        }
         agree(&sites)?;
+        // Adopted flows carry the traffic before that; a host must know the path to keep it through the next stop.
+        near.host.wait_path(&far.host, PathKind::Fastdp, MEETING)?;
+        far.host.wait_path(&near.host, PathKind::Fastdp, MEETING)?;
         talk.wait_way(Way::Kernel, promised(MOVE))?;
     }
     ensure!(near.host.route_to(&far.host)?.cause.is_none());
-    talk.finish()?.is_whole()?;
+    talk.finish()?.is_whole().context("during the restarts")?;
     connect_connects(&sites)?;
     a_stopped_relay_is_replaced(&sites)
 }
