@@ -2,7 +2,7 @@
 
 mod multicast;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -86,6 +86,15 @@ pub(crate) struct Endpoint {
     pub(crate) dns_server: Option<Ipv4Addr>,
     /// Routes to the rest of its subnet, if Docker has got a longer prefix than the real one
     pub(crate) narrowed: Option<Vec<ipnetwork::Ipv4Network>>,
+    /// Names that weaved has accepted before the start of the container
+    pub(crate) early_names: Option<DockerNames>,
+}
+
+/// Names of a container on one network, without the domain
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct DockerNames {
+    pub(crate) own: String,
+    pub(crate) aliases: BTreeSet<String>,
 }
 
 /// Endpoint that takes over the multicast route of a removed one
@@ -189,6 +198,13 @@ impl EndpointCache {
         self.lock().endpoints.get(id).cloned()
     }
 
+    /// Stores the names that an endpoint has got before the start of its container
+    pub(crate) fn set_early_names(&self, id: &str, names: DockerNames) {
+        if let Some(endpoint) = self.lock().endpoints.get_mut(id) {
+            endpoint.early_names = Some(names);
+        }
+    }
+
     /// Sets the DNS name of a renamed container for its next start; nothing restores the name in the driver options
     pub(crate) fn set_renamed(&self, container: &ContainerId, name: Option<String>) {
         let renamed = &mut self.lock().renamed;
@@ -273,6 +289,7 @@ mod tests {
             naming: InterfaceNaming::Alternative,
             dns_server: None,
             narrowed: None,
+            early_names: None,
             address: None,
         }
     }

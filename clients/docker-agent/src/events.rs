@@ -1,7 +1,7 @@
 //! Synchronization with Docker: the containers at its start, then changes of containers and networks.
 //!
 //! Docker sends no container names to its drivers. This module adds the DNS names when the container joins, from an
-//! earlier inspection, and again after its start, which is when Docker reports them.
+//! earlier inspection, and corrects them after its start, which is when Docker reports them.
 
 mod addresses;
 mod internal;
@@ -221,7 +221,6 @@ impl DockerWatcher {
 
     /// Adds the labels and DNS names of a container that joined a network
     async fn on_container_connected(&self, id: &str, network: &str) -> Result<(), DockerError> {
-        let domain = self.names_domain().await;
         let Some(container) = self.container(id).await? else {
             return Ok(());
         };
@@ -235,13 +234,7 @@ impl DockerWatcher {
             };
             let Some(key) = key else { continue };
             self.send_labels(&key, &container).await;
-            if let Some(domain) = &domain {
-                // The driver options contain the name that the proxy chose, unless Docker renamed the container since.
-                if !connected.is_by_proxy() || names::is_renamed(&container, connected) {
-                    self.update_name(&key, &container, connected, domain).await;
-                }
-                self.add_aliases(&key, &container, connected, domain).await;
-            }
+            self.name_joined(&key, &container, connected).await;
         }
         Ok(())
     }
@@ -380,6 +373,7 @@ impl DockerWatcher {
             naming: InterfaceNaming::Unchanged,
             dns_server: None,
             narrowed: None,
+            early_names: None,
         };
         self.cache.insert_if_absent(&connected.endpoint_id, endpoint);
     }

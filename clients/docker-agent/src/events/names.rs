@@ -1,7 +1,5 @@
 //! DNS names of containers: Docker's name, which may change, and aliases.
 
-use std::collections::BTreeSet;
-
 use api::{ContainerSpec, ErrorKind, NameRequest, RenameRequest, routes};
 use api_client::ClientError;
 use docker::connected::Connected;
@@ -12,6 +10,7 @@ use model::ContainerId;
 use super::{DockerWatcher, key};
 use crate::container::Container;
 use crate::dockerd::DockerError;
+use crate::endpoint_cache::DockerNames;
 use crate::weaved::user_message;
 
 impl DockerWatcher {
@@ -87,15 +86,16 @@ impl DockerWatcher {
         }
     }
 
-    async fn rename(&self, container: ContainerId, former: Option<String>, name: String) {
+    /// Returns true if weaved has accepted the name
+    async fn rename(&self, container: ContainerId, former: Option<String>, name: String) -> bool {
         let request = RenameRequest {
             container,
             former,
             name,
         };
         match self.weaved.call_with(&routes::RENAME, &request).await {
-            Ok(()) => {}
-            Err(ClientError::Refused(refusal)) if refusal.kind == ErrorKind::NotFound => {}
+            Ok(()) => true,
+            Err(ClientError::Refused(refusal)) if refusal.kind == ErrorKind::NotFound => false,
             Err(error) => {
                 self.repeat_if_away(&error);
                 log::warn!(
@@ -104,6 +104,7 @@ impl DockerWatcher {
                     request.name,
                     user_message(&error)
                 );
+                false
             }
         }
     }
@@ -117,31 +118,54 @@ impl DockerWatcher {
             Some(domain) => domain,
             None => self.names_domain().await?,
         };
-        if let Some(name) = container.name_in(&domain) {
-            self.rename(key.clone(), None, name).await;
+        let has_name = match container.name_in(&domain) {
+            Some(name) => self.rename(key.clone(), None, name).await,
+            None => false,
+        };
+        let has_aliases = self.add_aliases(key, &container, connected, &domain).await;
+        if has_name && has_aliases {
+            self.cache
+                .set_early_names(&join.endpoint_id, docker_names(&container, connected));
         }
-        self.add_aliases(key, &container, connected, &domain).await;
         Some(())
     }
 
-    /// Adds the aliases of a container on a network
+    /// Adds the names of a container that has joined a network, unless it has got the same ones before its start
+    pub(super) async fn name_joined(&self, key: &ContainerId, container: &Container, connected: &Connected) {
+        let endpoint = self.cache.get(&connected.endpoint_id);
+        if endpoint.and_then(|endpoint| endpoint.early_names) == Some(docker_names(container, connected)) {
+            return;
+        }
+        let Some(domain) = self.names_domain().await else {
+            return;
+        };
+        // The driver options contain the name that the proxy chose, unless Docker renamed the container since.
+        if !connected.is_by_proxy() || is_renamed(container, connected) {
+            self.update_name(key, container, connected, &domain).await;
+        }
+        self.add_aliases(key, container, connected, &domain).await;
+    }
+
+    /// Adds the aliases of a container on a network; returns true if weaved has accepted all valid ones
     pub(super) async fn add_aliases(
         &self,
         key: &ContainerId,
         container: &Container,
         connected: &Connected,
         domain: &str,
-    ) {
-        // Docker lists the host name among the aliases only up to version 24.
-        let hostname = container.given_hostname().filter(|_| !connected.is_by_proxy());
-        let aliases: BTreeSet<&str> = connected.aliases(container.id()).chain(hostname).collect();
-        for alias in aliases {
-            let Some(name) = alias_in_domain(alias, domain) else {
+    ) -> bool {
+        let mut has_all = true;
+        for alias in docker_names(container, connected).aliases {
+            let Some(name) = alias_in_domain(&alias, domain) else {
                 log::debug!("alias {} is not a valid DNS name", alias.escape_debug());
                 continue;
             };
             // Docker 20.10 adds the hostname as an alias, which the proxy derived from the container's name.
             if connected.docker_name().is_some() && connected.name() == Some(&name) {
+                continue;
+            }
+            // Compose makes the container's own name an alias.
+            if !connected.is_by_proxy() && container.name_in(domain).as_ref() == Some(&name) {
                 continue;
             }
             let request = NameRequest {
@@ -151,6 +175,7 @@ impl DockerWatcher {
                 name: Some(name),
             };
             if let Err(error) = self.weaved.call_with(&routes::ADD_NAMES, &request).await {
+                has_all = false;
                 self.repeat_if_away(&error);
                 let name = request.name.unwrap_or_default();
                 log::warn!(
@@ -159,11 +184,22 @@ impl DockerWatcher {
                 );
             }
         }
+        has_all
+    }
+}
+
+fn docker_names(container: &Container, connected: &Connected) -> DockerNames {
+    // Docker lists the host name among the aliases only up to version 24.
+    let hostname = container.given_hostname().filter(|_| !connected.is_by_proxy());
+    let aliases = connected.aliases(container.id()).chain(hostname);
+    DockerNames {
+        own: container.name().to_owned(),
+        aliases: aliases.map(str::to_owned).collect(),
     }
 }
 
 /// Returns true if Docker renamed the container after the proxy connected it
-pub(super) fn is_renamed(container: &Container, connected: &Connected) -> bool {
+fn is_renamed(container: &Container, connected: &Connected) -> bool {
     connected
         .docker_name()
         .is_some_and(|name| name != container.name())

@@ -160,6 +160,48 @@ async fn names_container_that_joined_without_the_proxy() {
     assert!(weaved.try_recv().is_err());
 }
 
+#[tokio::test]
+async fn names_follow_a_start_only_if_the_early_ones_have_failed_or_changed() {
+    type Replies = fn(&str) -> Value;
+    let accepting: Replies = |path| match path == routes::ADD_NAMES.path {
+        true => json!([]),
+        false => Value::Null,
+    };
+    let failing: Replies = |_path| json!(0);
+    for (replies, early_aliases, repeats) in [
+        (accepting, json!(["db", "no name"]), false),
+        (accepting, json!([]), true),
+        (failing, json!(["db", "no name"]), true),
+    ] {
+        let directory = tempdir().unwrap();
+        let _docker = mock_server(&directory.path().join("docker.sock"), |path| match path {
+            "/networks/n2" => json!({"Name": "n2", "Containers": {"c2": {"EndpointID": "e2", "Name": "a2"}}}),
+            _other => docker(path),
+        });
+        let mut weaved = mock_server(&directory.path().join("weaved.sock"), replies);
+        let watcher = watcher(&directory);
+        let mut early = docker("/containers/c2/json");
+        early["NetworkSettings"]["Networks"]["n2"]["Aliases"] = early_aliases;
+        let early: Arc<Container> = Arc::new(serde_json::from_value(early).unwrap());
+        let key = "address:10.3.0.2".parse().unwrap();
+        watcher.cache.remember_inspection(&early);
+        watcher.store(early.connected_to("n2").unwrap(), &key);
+        let join = json!({"NetworkID": "n2", "EndpointID": "e2", "SandboxKey": ""});
+        let join = serde_json::from_value(join).unwrap();
+        watcher.name_joining(&key, &join).await.unwrap();
+        assert_eq!(next_name(&mut weaved).await[2], "a2.weave.local");
+        while weaved.try_recv().is_ok() {}
+
+        watcher.on_container_connected("c2", "n2").await.unwrap();
+
+        let mut requests = std::iter::from_fn(|| weaved.try_recv().ok());
+        assert_eq!(
+            requests.any(|(path, _body)| path == routes::ADD_NAMES.path),
+            repeats
+        );
+    }
+}
+
 /// Replies of a Docker that renamed containers: two with a name from Docker, and one whose client chose the DNS name
 fn renaming(path: &str) -> Value {
     let by_proxy = |options: Value, endpoint: &str| {

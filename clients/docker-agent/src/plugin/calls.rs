@@ -237,6 +237,7 @@ impl Driver {
             interface: Some(created.interface.to_string()),
             by_proxy: wanted.by_proxy,
             narrowed: narrowed.map(|narrowed| narrowed.routes),
+            early_names: None,
             multicast: (self.settings.multicast || is_of_old_driver) && network.has_multicast,
         };
         self.cache.insert(&call.endpoint_id, endpoint);
@@ -354,7 +355,7 @@ impl Driver {
         }))
     }
 
-    /// Returns the work that gives a container its names; the event of its connection repeats it
+    /// Returns the work that gives a container its names; the event of its connection makes up for a failure
     fn names_before_start(&self, endpoint: &Endpoint, call: &Join) -> impl Future<Output = ()> + use<> {
         let is_needed = !endpoint.by_proxy && self.cache.last_addresses.is_docker_ready();
         let names = self.names.clone().filter(|_names| is_needed);
