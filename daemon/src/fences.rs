@@ -160,8 +160,9 @@ async fn update(
     let mut failure = None;
     while let Some(result) = writes.next().await {
         match result {
-            Ok(container) => drop(written.insert(container.rules.namespace.id, container)),
-            Err(error) => failure = failure.or(error),
+            Ok(Some(container)) => drop(written.insert(container.rules.namespace.id, container)),
+            Ok(None) => {}
+            Err(error) => failure = failure.or(Some(error)),
         }
     }
     for (_id, container) in gone {
@@ -170,20 +171,21 @@ async fn update(
     failure
 }
 
-/// Writes the rules of a container; it fails without an error if the container has ended
-async fn write(rules: Rules) -> Result<Written, Option<TableError>> {
+/// Writes the rules of a container; returns none if the container has ended
+async fn write(rules: Rules) -> Result<Option<Written>, TableError> {
     let inside = rules.clone();
     let job = move || {
         let set = fences::set(&inside.fences, inside.host);
         Ok(set.map(|()| fences::fingerprint().unwrap_or_default()))
     };
-    let visited = rules.namespace.visit(job).await;
-    let fingerprint = visited.map_err(|_has_ended| None)?.map_err(Some)?;
-    Ok(Written {
+    let Ok(fingerprint) = rules.namespace.visit(job).await else {
+        return Ok(None);
+    };
+    Ok(Some(Written {
         rules,
-        fingerprint,
+        fingerprint: fingerprint?,
         verified: None,
-    })
+    }))
 }
 
 /// Removes the rules of a container that may have ended
