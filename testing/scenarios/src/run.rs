@@ -58,7 +58,7 @@ pub(crate) struct Selection<'a> {
     pub(crate) all: bool,
     /// Back end whose share of a whole run is selected
     pub(crate) share_of: Option<Backend>,
-    /// Stage of a whole run; none for the scenarios of both, with generous limits
+    /// Stage of a whole run; none for the scenarios of all, with generous limits
     pub(crate) stage: Option<Stage>,
     /// Back end of the hosts
     pub(crate) backend: Option<Backend>,
@@ -69,6 +69,8 @@ pub(crate) struct Selection<'a> {
 /// Stage of a whole run
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Stage {
+    /// Scenarios that need most of a CPU; they run beside the unit tests
+    Early,
     /// Scenarios that pass on a busy machine
     Together,
     /// Scenarios that check promises about time; nothing else may run
@@ -93,6 +95,7 @@ impl Selection<'_> {
         match run.scenario.timed {
             Timed::Always => Stage::Alone,
             Timed::InAll if self.all || !self.filters.is_empty() => Stage::Alone,
+            Timed::InAll | Timed::Never if run.scenario.is_early && self.filters.is_empty() => Stage::Early,
             Timed::InAll | Timed::Never => Stage::Together,
         }
     }

@@ -27,6 +27,8 @@ pub(crate) struct Scenario {
     pub(crate) limit: Duration,
     /// Runs that check its promises about time
     pub(crate) timed: Timed,
+    /// A whole run has it before all others
+    pub(crate) is_early: bool,
     /// The scenario itself
     pub(crate) act: fn(&mut Lab) -> Result<()>,
 }
@@ -44,6 +46,7 @@ impl Scenario {
             kernel: Kernel::Own,
             limit: LIMIT,
             timed: Timed::Never,
+            is_early: false,
             act,
         }
     }
@@ -61,6 +64,14 @@ impl Scenario {
     /// Sets the runs that check its promises about time
     pub(crate) const fn timed(self, timed: Timed) -> Self {
         Self { timed, ..self }
+    }
+
+    /// Has it run before the others, for programs whose timers alone would use up a share of a CPU
+    pub(crate) const fn early(self) -> Self {
+        Self {
+            is_early: true,
+            ..self
+        }
     }
 }
 

@@ -74,6 +74,11 @@ impl Runs {
         })
     }
 
+    /// Runs the scenarios that need most of a CPU, one after the other
+    pub(crate) fn early(&self, selection: Selection<'_>) -> Result<()> {
+        self.one_by_one("early", selection, "early| ")
+    }
+
     /// Runs the scenarios that pass on a busy machine, several at a time and with all back ends at once
     pub(crate) fn together(&self, selection: Selection<'_>) -> Result<()> {
         let mut workers = Vec::new();
@@ -97,10 +102,14 @@ impl Runs {
 
     /// Runs the scenarios that check promises about time, one after the other
     pub(crate) fn alone(&self, selection: Selection<'_>) -> Result<()> {
+        self.one_by_one("alone", selection, "")
+    }
+
+    fn one_by_one(&self, stage: &str, selection: Selection<'_>, label: &str) -> Result<()> {
         let run = |&backend: &Backend| {
             let mut arguments = self.arguments(backend, selection);
-            arguments.push("--stage=alone".to_owned());
-            self.on_usual_kernel(backend, &arguments, "")
+            arguments.push(format!("--stage={stage}"));
+            self.on_usual_kernel(backend, &arguments, label)
         };
         let results: Vec<_> = selection.backends.iter().map(run).collect();
         results.into_iter().collect()

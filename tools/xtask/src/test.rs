@@ -37,20 +37,21 @@ pub(crate) fn test(selection: Selection<'_>, lint: bool) -> Result<()> {
     stages.run("setup and build", || {
         threads::run(2, prepare).into_iter().collect::<Result<()>>()
     })?;
+    let runs = Runs::create(&workspace)?;
     if filters.is_empty() {
         let kernel_tests = kernel_tests()?;
         stages.attempt("skipped unit tests", || skips::unit_tests(&kernel_tests));
         // The first unit tests mostly wait.
         let part = |number| match number {
-            1 => unit_tests(all),
-            _ => with_open_vswitch(&kernel_tests).and_then(|()| documentation_tests()),
+            1 => unit_tests(all).and_then(|()| documentation_tests()),
+            _ => with_open_vswitch(&kernel_tests).and_then(|()| runs.early(selection)),
         };
         stages.attempt(
-            "unit tests, tests of the datapath, and documentation tests",
+            "unit tests, tests of the datapath, documentation tests, and early scenarios",
             || threads::run(2, part).into_iter().collect::<Result<()>>(),
         );
     }
-    scenarios(&mut stages, &workspace, selection, linter.as_deref())?;
+    scenarios(&mut stages, &runs, selection, linter.as_deref());
     if all {
         stages.attempt("the documentation as a website", docs::docs);
         stages.attempt("programs of cargo install", installed::test);
@@ -127,13 +128,7 @@ pub(crate) fn test_on(release: KernelOf, filters: &[String], backends: &[Backend
 }
 
 /// Runs the scenarios, and the static checks of this program beside them
-fn scenarios(
-    stages: &mut Stages,
-    workspace: &Workspace,
-    selection: Selection<'_>,
-    linter: Option<&Path>,
-) -> Result<()> {
-    let runs = Runs::create(workspace)?;
+fn scenarios(stages: &mut Stages, runs: &Runs, selection: Selection<'_>, linter: Option<&Path>) {
     let part = |number| match (number, linter) {
         (1, _) => runs.together(selection),
         (_, Some(linter)) => lint_when_idle(linter, selection.all),
@@ -150,7 +145,6 @@ fn scenarios(
         }
     }
     stages.attempt("results", || runs.conclude());
-    Ok(())
 }
 
 const fn named<'a>(filters: &'a [String], backends: &'a [Backend]) -> Selection<'a> {

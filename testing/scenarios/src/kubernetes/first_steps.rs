@@ -21,6 +21,7 @@ pub(crate) const MAIN_JOB: Scenario = Scenario::new(
     |lab| use_the_network(lab).map(drop),
 )
 .on(Kernel::OpenVswitch)
+.early()
 .within(LIMIT);
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
