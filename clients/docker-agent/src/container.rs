@@ -106,6 +106,18 @@ impl Container {
             .filter(|hostname| !hostname.is_empty())
     }
 
+    /// Returns the host name if the proxy has made it of Docker's name; a rename leaves it behind
+    pub(crate) fn derived_hostname(&self) -> Option<&str> {
+        let Config {
+            hostname, domainname, ..
+        } = &self.config;
+        let full = format!("{hostname}.{domainname}");
+        let is_derived = self.connected().any(|connected| {
+            connected.docker_name().is_some() && connected.name() == Some(full.trim_end_matches('.'))
+        });
+        is_derived.then_some(hostname)
+    }
+
     /// Returns Docker's name of the container
     pub(crate) fn name(&self) -> &str {
         self.name.trim_start_matches('/')

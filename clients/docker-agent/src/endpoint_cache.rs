@@ -86,8 +86,15 @@ pub(crate) struct Endpoint {
     pub(crate) dns_server: Option<Ipv4Addr>,
     /// Routes to the rest of its subnet, if Docker has got a longer prefix than the real one
     pub(crate) narrowed: Option<Vec<ipnetwork::Ipv4Network>>,
-    /// Names that weaved has accepted before the start of the container
-    pub(crate) early_names: Option<DockerNames>,
+    pub(crate) early_names: Option<EarlyNames>,
+}
+
+/// Names that were sent before the start of a container, from an inspection that may be outdated
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct EarlyNames {
+    pub(crate) names: DockerNames,
+    /// weaved has accepted all of them
+    pub(crate) are_complete: bool,
 }
 
 /// Names of a container on one network, without the domain
@@ -199,9 +206,9 @@ impl EndpointCache {
     }
 
     /// Stores the names that an endpoint has got before the start of its container
-    pub(crate) fn set_early_names(&self, id: &str, names: DockerNames) {
+    pub(crate) fn set_early_names(&self, id: &str, names: DockerNames, are_complete: bool) {
         if let Some(endpoint) = self.lock().endpoints.get_mut(id) {
-            endpoint.early_names = Some(names);
+            endpoint.early_names = Some(EarlyNames { names, are_complete });
         }
     }
 

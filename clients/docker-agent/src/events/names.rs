@@ -69,13 +69,9 @@ impl DockerWatcher {
         connected: &Connected,
         domain: &str,
     ) {
-        let name = match connected.is_by_proxy() {
-            true => connected
-                .docker_name()
-                .and_then(|_| self.policies.name_in(container.name(), domain)),
-            false => container.name_in(domain),
+        let Some(name) = self.own_name(container, connected, domain) else {
+            return;
         };
-        let Some(name) = name else { return };
         if connected.is_by_proxy() {
             // Docker sends the original name to the driver at every start.
             let renamed = is_renamed(container, connected).then(|| name.clone());
@@ -83,6 +79,17 @@ impl DockerWatcher {
         }
         if !connected.endpoint_id.is_empty() {
             self.rename(key.clone(), None, name).await;
+        }
+    }
+
+    /// Returns the full name of a container on a network; none if it is invalid, or the client of the proxy chose one
+    fn own_name(&self, container: &Container, connected: &Connected, domain: &str) -> Option<String> {
+        if connected.is_by_proxy() && connected.docker_name().is_none() {
+            None
+        } else if connected.is_by_proxy() || container.derived_hostname().is_some() {
+            self.policies.name_in(container.name(), domain)
+        } else {
+            container.name_in(domain)
         }
     }
 
@@ -113,27 +120,38 @@ impl DockerWatcher {
     pub(crate) async fn name_joining(&self, key: &ContainerId, join: &Join) -> Option<()> {
         let joining = crate::labels::joining(&self.docker, join).await?;
         let container = self.cache.inspection(&joining.container)?;
+        // A running container joins by `docker network connect`, whose aliases no inspection has yet.
+        if container.netns() == join.sandbox_key {
+            return None;
+        }
         let connected = container.connected_to(&joining.network)?;
         let domain = match self.policies.last_names_domain() {
             Some(domain) => domain,
             None => self.names_domain().await?,
         };
-        let has_name = match container.name_in(&domain) {
+        let names = docker_names(&container, connected);
+        // The caller may give up at any of the requests.
+        self.cache
+            .set_early_names(&join.endpoint_id, names.clone(), false);
+        let has_name = match self.own_name(&container, connected, &domain) {
             Some(name) => self.rename(key.clone(), None, name).await,
             None => false,
         };
         let has_aliases = self.add_aliases(key, &container, connected, &domain).await;
-        if has_name && has_aliases {
-            self.cache
-                .set_early_names(&join.endpoint_id, docker_names(&container, connected));
-        }
+        self.cache
+            .set_early_names(&join.endpoint_id, names, has_name && has_aliases);
         Some(())
     }
 
-    /// Adds the names of a container that has joined a network, unless it has got the same ones before its start
+    /// Sets the names of a container that has joined a network, unless it has got the same ones before its start
     pub(super) async fn name_joined(&self, key: &ContainerId, container: &Container, connected: &Connected) {
         let endpoint = self.cache.get(&connected.endpoint_id);
-        if endpoint.and_then(|endpoint| endpoint.early_names) == Some(docker_names(container, connected)) {
+        let early = endpoint.and_then(|endpoint| endpoint.early_names);
+        let names = docker_names(container, connected);
+        if early
+            .as_ref()
+            .is_some_and(|early| early.are_complete && early.names == names)
+        {
             return;
         }
         let Some(domain) = self.names_domain().await else {
@@ -143,7 +161,30 @@ impl DockerWatcher {
         if !connected.is_by_proxy() || is_renamed(container, connected) {
             self.update_name(key, container, connected, &domain).await;
         }
+        let own = self.own_name(container, connected, &domain);
+        let dropped = early
+            .iter()
+            .flat_map(|early| &early.names.aliases - &names.aliases);
+        let dropped = Vec::from_iter(dropped.filter_map(|alias| alias_in_domain(&alias, &domain)));
+        for name in dropped {
+            if own.as_ref() != Some(&name) {
+                self.remove_alias(key, &name).await;
+            }
+        }
         self.add_aliases(key, container, connected, &domain).await;
+    }
+
+    async fn remove_alias(&self, key: &ContainerId, name: &str) {
+        if let Err(error) = self
+            .weaved
+            .call_with(&routes::REMOVE_NAMES, &name_request(key, name))
+            .await
+        {
+            log::warn!(
+                "{key} keeps its former alias {name} until its next start: {}",
+                user_message(&error)
+            );
+        }
     }
 
     /// Adds the aliases of a container on a network; returns true if weaved has accepted all valid ones
@@ -165,19 +206,14 @@ impl DockerWatcher {
                 continue;
             }
             // Compose makes the container's own name an alias.
-            if !connected.is_by_proxy() && container.name_in(domain).as_ref() == Some(&name) {
+            if !connected.is_by_proxy() && self.own_name(container, connected, domain).as_ref() == Some(&name)
+            {
                 continue;
             }
-            let request = NameRequest {
-                force: false,
-                container: Some(ContainerSpec::Name(key.to_string())),
-                addresses: Vec::new(),
-                name: Some(name),
-            };
+            let request = name_request(key, &name);
             if let Err(error) = self.weaved.call_with(&routes::ADD_NAMES, &request).await {
                 has_all = false;
                 self.repeat_if_away(&error);
-                let name = request.name.unwrap_or_default();
                 log::warn!(
                     "cannot add the DNS name {name} to {key}: {}",
                     user_message(&error)
@@ -188,10 +224,23 @@ impl DockerWatcher {
     }
 }
 
+fn name_request(key: &ContainerId, name: &str) -> NameRequest {
+    NameRequest {
+        force: false,
+        container: Some(ContainerSpec::Name(key.to_string())),
+        addresses: Vec::new(),
+        name: Some(name.to_owned()),
+    }
+}
+
 fn docker_names(container: &Container, connected: &Connected) -> DockerNames {
     // Docker lists the host name among the aliases only up to version 24.
     let hostname = container.given_hostname().filter(|_| !connected.is_by_proxy());
-    let aliases = connected.aliases(container.id()).chain(hostname);
+    let derived = container.derived_hostname();
+    let aliases = connected
+        .aliases(container.id())
+        .chain(hostname)
+        .filter(|alias| Some(*alias) != derived);
     DockerNames {
         own: container.name().to_owned(),
         aliases: aliases.map(str::to_owned).collect(),

@@ -94,9 +94,35 @@ fn act(lab: &mut Lab) -> Result<()> {
     let other = on_network(&proxied, "c3", "n2")?;
     known(&docker1, &docker2, "more", &[other])?;
     known(&docker1, &docker2, "c3", &[own, other])?;
-    proxied.remove(&["c3"])?;
+    proxied.output(&["rename", "c3", "c4"])?;
+    known(&docker1, &docker2, "c4", &[own, other])?;
+    known(&docker1, &docker2, "c3", &[])?;
+    proxied.remove(&["c4"])?;
     known(&docker1, &docker2, "more", &[])?;
-    known(&docker1, &docker2, "c3", &[])
+    known(&docker1, &docker2, "c4", &[])?;
+    dropped_aliases_stay_away(&docker1, &docker2)
+}
+
+/// Connects a container again with another alias, first while it runs and then while it is stopped
+fn dropped_aliases_stay_away(near: &Docker, far: &Docker) -> Result<()> {
+    let client = near.direct();
+    let reconnect = |alias| {
+        client.output(&["network", "disconnect", "n1", "blue"])?;
+        client.output(&["network", "connect", "--alias", alias, "n1", "blue"])
+    };
+    let has_alias = |alias| known(near, far, alias, &[on_network(&client, "blue", "n1")?]);
+    client.sleeper("blue", &["--net=n1", "--network-alias=live"])?;
+    has_alias("live")?;
+
+    reconnect("standby")?;
+    has_alias("standby")?;
+    known(near, far, "live", &[])?;
+
+    client.output(&["kill", "blue"])?;
+    reconnect("retired")?;
+    client.output(&["start", "blue"])?;
+    has_alias("retired")?;
+    known(near, far, "standby", &[])
 }
 
 /// Returns the address on one of Docker's networks
