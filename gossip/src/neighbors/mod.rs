@@ -182,7 +182,7 @@ impl Neighbors {
             },
         );
         self.schedule(hello.name);
-        if before.as_ref().is_some_and(|neighbor| neighbor.info.is_none()) {
+        if before.as_ref().is_some_and(Neighbor::is_awaited_since_start) {
             self.renew_earlier_holds(later(now, timers.restart_grace));
         }
         before.is_some()
@@ -191,7 +191,8 @@ impl Neighbors {
     /// Holds the neighbors from before this host's restart until then: a busy host takes them back one by one
     fn renew_earlier_holds(&mut self, renewed: Instant) {
         for (peer, neighbor) in &mut self.all {
-            if let (None, State::Held { until, .. }) = (&neighbor.info, &mut neighbor.state)
+            if neighbor.is_awaited_since_start()
+                && let State::Held { until, .. } = &mut neighbor.state
                 && later(*until, RENEWAL) <= renewed
             {
                 *until = renewed;
@@ -202,9 +203,9 @@ impl Neighbors {
 
     /// Returns the end of the last wait for a neighbor from before this host's restart, or for its path
     pub(crate) fn restart_deadline(&self) -> Option<Instant> {
-        let deadline = |neighbor: &Neighbor| match (&neighbor.info, neighbor.state) {
-            (None, State::Held { until, .. }) => Some(until),
-            (_, State::Held { .. } | State::Up { .. }) => neighbor.confirm,
+        let deadline = |neighbor: &Neighbor| match neighbor.state {
+            State::Held { until, .. } if neighbor.is_awaited_since_start() => Some(until),
+            State::Held { .. } | State::Up { .. } => neighbor.confirm,
         };
         self.all.values().filter_map(deadline).max()
     }
@@ -376,6 +377,11 @@ impl Neighbor {
             is_ready: false,
             relaying: Relaying::Yes,
         }
+    }
+
+    /// Returns true for a neighbor from before this host's restart that has not connected in this run
+    const fn is_awaited_since_start(&self) -> bool {
+        self.info.is_none()
     }
 
     /// Returns the neighbor as the next start needs it

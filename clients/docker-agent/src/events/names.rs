@@ -195,6 +195,7 @@ impl DockerWatcher {
         connected: &Connected,
         domain: &str,
     ) -> bool {
+        let own = self.own_name(container, connected, domain);
         let mut has_all = true;
         for alias in docker_names(container, connected).aliases {
             let Some(name) = alias_in_domain(&alias, domain) else {
@@ -206,8 +207,7 @@ impl DockerWatcher {
                 continue;
             }
             // Compose makes the container's own name an alias.
-            if !connected.is_by_proxy() && self.own_name(container, connected, domain).as_ref() == Some(&name)
-            {
+            if !connected.is_by_proxy() && own.as_ref() == Some(&name) {
                 continue;
             }
             let request = name_request(key, &name);
