@@ -11,8 +11,9 @@ use rand::rngs::StdRng;
 use replica::{Keys, Malformed};
 
 use crate::config::ControlConfig;
+use crate::ipv6::Ipv6Hosts;
 use crate::networks::Registry;
-use crate::replicated::{ADDRESSES, HOLDERS, NETWORKS, POLICIES, Replicated};
+use crate::replicated::{ADDRESSES, HOLDERS, IPV6, NETWORKS, POLICIES, Replicated};
 
 /// The lists of addresses outside the allocation, the networks of runtimes, network policies, and the allocation of
 /// others on a host without one
@@ -20,6 +21,7 @@ use crate::replicated::{ADDRESSES, HOLDERS, NETWORKS, POLICIES, Replicated};
 pub(crate) struct Auxiliary {
     pub(crate) holders: Replicated<Holders>,
     pub(crate) networks: Replicated<Registry>,
+    pub(crate) ipv6: Replicated<Ipv6Hosts>,
     pub(crate) policies: Replicated<Shared>,
     relay: Option<Replicated<Relay>>,
 }
@@ -35,6 +37,11 @@ impl Auxiliary {
         Self {
             holders: Replicated::silent(holders, name, HOLDERS),
             networks: Replicated::silent(networks, name, NETWORKS),
+            ipv6: Replicated::silent(
+                Ipv6Hosts::new(name, config.identity.clone(), config.epoch),
+                name,
+                IPV6,
+            ),
             policies: Replicated::silent(Shared::new(name, config.identity.clone()), name, POLICIES),
             relay: relay.map(|relay| Replicated::silent(relay, name, ADDRESSES)),
         }
@@ -44,6 +51,7 @@ impl Auxiliary {
     pub(crate) fn is_on(&self, channel: Channel) -> bool {
         self.holders.is_on(channel)
             || self.networks.is_on(channel)
+            || self.ipv6.is_on(channel)
             || self.policies.is_on(channel)
             || self.relay.as_ref().is_some_and(|relay| relay.is_on(channel))
     }
@@ -51,6 +59,7 @@ impl Auxiliary {
     pub(crate) fn up(&mut self, neighbor: PeerName, now: Instant) {
         self.holders.up(neighbor, now);
         self.networks.up(neighbor, now);
+        self.ipv6.up(neighbor, now);
         self.policies.up(neighbor, now);
         if let Some(relay) = &mut self.relay {
             relay.up(neighbor, now);
@@ -60,6 +69,7 @@ impl Auxiliary {
     pub(crate) fn down(&mut self, neighbor: PeerName) {
         self.holders.down(neighbor);
         self.networks.down(neighbor);
+        self.ipv6.down(neighbor);
         self.policies.down(neighbor);
         if let Some(relay) = &mut self.relay {
             relay.down(neighbor);
@@ -70,6 +80,7 @@ impl Auxiliary {
     pub(crate) fn doubt(&mut self, neighbor: PeerName, now: Instant) {
         self.holders.doubt(neighbor, now);
         self.networks.doubt(neighbor, now);
+        self.ipv6.doubt(neighbor, now);
         self.policies.doubt(neighbor, now);
         if let Some(relay) = &mut self.relay {
             relay.doubt(neighbor, now);
@@ -79,6 +90,7 @@ impl Auxiliary {
     pub(crate) fn reachable(&mut self, peers: &BTreeSet<PeerName>, now: Instant) {
         self.holders.state.reachable(peers);
         self.networks.state.set_reachable(peers);
+        self.ipv6.state.set_reachable(peers);
         self.policies.state.set_reachable(peers, now);
         if let Some(relay) = &mut self.relay {
             relay.state.reachable(peers, now);
@@ -101,6 +113,10 @@ impl Auxiliary {
         if self.networks.is_on(channel) {
             self.networks.speak(now);
             return self.networks.handle_message(from, bytes, keys, topology, now);
+        }
+        if self.ipv6.is_on(channel) {
+            self.ipv6.speak(now);
+            return self.ipv6.handle_message(from, bytes, keys, topology, now);
         }
         if self.policies.is_on(channel) {
             self.policies.speak(now);
@@ -136,6 +152,13 @@ impl Auxiliary {
             self.networks.doubt_all(now);
         }
         self.networks.flood();
+        if !self.ipv6.state.is_empty() {
+            self.ipv6.speak(now);
+        }
+        if self.ipv6.state.take_sync_request() {
+            self.ipv6.doubt_all(now);
+        }
+        self.ipv6.flood();
         if !self.policies.state.is_empty() {
             self.policies.speak(now);
         }
@@ -146,6 +169,7 @@ impl Auxiliary {
         self.holders
             .poll_send()
             .or_else(|| self.networks.poll_send())
+            .or_else(|| self.ipv6.poll_send())
             .or_else(|| self.policies.poll_send())
             .or_else(|| {
                 let relay = self.relay.as_mut()?;
@@ -160,6 +184,7 @@ impl Auxiliary {
     pub(crate) fn handle_timeout(&mut self, now: Instant) {
         self.holders.handle_timeout(now);
         self.networks.handle_timeout(now);
+        self.ipv6.handle_timeout(now);
         self.policies.state.handle_timeout(now);
         self.policies.handle_timeout(now);
         if let Some(relay) = &mut self.relay {
@@ -174,6 +199,7 @@ impl Auxiliary {
         let others = [
             self.holders.poll_timeout(),
             self.networks.poll_timeout(),
+            self.ipv6.poll_timeout(),
             self.policies.poll_timeout(),
             self.policies.state.poll_timeout(),
         ];
@@ -186,6 +212,7 @@ impl Auxiliary {
         of_relay
             .saturating_add(self.holders.malformed())
             .saturating_add(self.networks.malformed())
+            .saturating_add(self.ipv6.malformed())
             .saturating_add(self.policies.malformed())
     }
 }

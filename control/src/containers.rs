@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::plane::ControlPlane;
 
 /// Container id for names of addresses outside the network, which any number of hosts may add
-pub const OUTSIDE: &str = "weave:extern";
+pub const OUTSIDE: &str = dns::OUTSIDE;
 
 /// A container that is attached since an earlier run
 #[derive(Debug, Clone)]

@@ -92,6 +92,7 @@ impl ControlPlane {
             self.names.doubt_all(now);
         }
         self.names.flood();
+        self.pass_ipv6_to_names();
         if let Some(zone) = self.names.state.take_zone() {
             self.commands.push_back(Command::PublishZone(zone));
             return true;

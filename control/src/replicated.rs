@@ -22,6 +22,9 @@ pub(crate) const POLICIES: Channel = Channel(7);
 /// Gossip channel for the networks of Docker and podman
 pub(crate) const NETWORKS: Channel = Channel(8);
 
+/// Gossip channel for the IPv6 prefixes of hosts, and the containers that have such an address
+pub(crate) const IPV6: Channel = Channel(9);
+
 /// A replicated state with its exchange between neighbors
 #[derive(Debug)]
 pub(crate) struct Replicated<R> {

@@ -1,6 +1,6 @@
 //! Requests to the control plane, and their responses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,6 +70,8 @@ pub enum MeshRequest {
     Peers(PeersPage),
     /// [`Response::Keys`]
     Keys,
+    /// [`Response::Ipv6`]
+    Ipv6Survey,
     /// [`Response::Directory`]
     Directory,
     /// [`Response::Targets`]
@@ -178,6 +180,8 @@ pub enum NamesRequest {
     },
     /// Removes all matching names: [`Response::NamesRemoved`]
     Remove(dns::Filter),
+    /// Calls [`ControlPlane::set_ipv6`](crate::ControlPlane::set_ipv6): [`Response::Done`]
+    SetIpv6(model::Ipv6Prefix, BTreeSet<Ipv4Addr>),
     /// [`Response::Names`]
     List,
     /// [`Response::ContainerNames`]
@@ -212,6 +216,8 @@ pub enum Response {
     Keys(Vec<PeerKey>),
     /// Names, nicknames and short ids of peers
     Directory(Directory),
+    /// The IPv6 prefixes of hosts
+    Ipv6(crate::Ipv6Survey),
     /// Peers to connect to
     Targets(Vec<Target>),
     /// The refused or accepted key

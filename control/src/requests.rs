@@ -41,6 +41,7 @@ impl ControlPlane {
             MeshRequest::Status => Response::Status(Box::new(self.status(now))),
             MeshRequest::Connections => Response::Connections(status::connections(self, now)),
             MeshRequest::Peers(page) => Response::Peers(status::peers(self, page)),
+            MeshRequest::Ipv6Survey => Response::Ipv6(self.ipv6_survey()),
             MeshRequest::Keys => Response::Keys(self.keys()),
             MeshRequest::Directory => {
                 Response::Directory(self.directory().with_causes(status::relay_causes(self, now)))

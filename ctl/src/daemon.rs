@@ -96,6 +96,11 @@ impl Daemon {
         }
     }
 
+    /// Returns the state of IPv6, if containers get it
+    pub(crate) fn ipv6(&self) -> Option<api::Ipv6Status> {
+        self.call(&routes::IPV6).ok().filter(|status| status.enabled)
+    }
+
     /// Same as [`Self::call_with`], but prints the cause of a wait of over a second to standard error
     pub(crate) fn call_with_progress<Request: Serialize, Response: DeserializeOwned>(
         &self,

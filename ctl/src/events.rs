@@ -64,6 +64,9 @@ struct State {
     /// Verdict of the policies on a forbidden connection
     #[serde(skip_serializing_if = "Option::is_none")]
     verdict: Option<PolicyVerdict>,
+    /// The addresses of that connection, if it is one over IPv6
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ipv6: Option<api::Ipv6Ends>,
     /// Host on which a policy was changed
     #[serde(skip_serializing_if = "Option::is_none")]
     author: Option<PeerRef>,
@@ -155,26 +158,31 @@ fn snapshot(daemon: &Daemon) -> Result<Snapshot> {
 
 /// Returns the connections that policies have forbidden after `last`, which becomes the time of the latest
 fn denials(daemon: &Daemon, last: &mut u64) -> Vec<Event> {
-    let mut denials = daemon.call(&routes::DENIALS).unwrap_or_default();
-    denials.retain(|denial| denial.unix_ms > *last);
-    *last = denials.last().map_or(*last, |latest| latest.unix_ms);
-    let event = |Denial {
-                     unix_ms,
-                     dropped,
-                     verdict,
-                 }| Event {
-        unix_ms,
-        kind: "policy",
-        subject: format!(
-            "{} -> {} {}",
-            verdict.egress.name,
-            verdict.ingress.name,
-            verdict.attempt.service()
-        ),
-        state: State {
-            verdict: Some(verdict),
-            ..State::from(if dropped { "dropped" } else { "audited" })
-        },
+    let mut denials = daemon.call(&routes::DUAL_STACK_DENIALS).unwrap_or_default();
+    denials.retain(|listed| listed.denial.unix_ms > *last);
+    *last = denials.last().map_or(*last, |latest| latest.denial.unix_ms);
+    let event = |listed: api::DualStackDenial| {
+        let Denial {
+            unix_ms,
+            dropped,
+            verdict,
+        } = listed.denial;
+        let version = if listed.ipv6.is_some() { " (IPv6)" } else { "" };
+        Event {
+            unix_ms,
+            kind: "policy",
+            subject: format!(
+                "{} -> {} {}{version}",
+                verdict.egress.name,
+                verdict.ingress.name,
+                verdict.attempt.service()
+            ),
+            state: State {
+                verdict: Some(verdict),
+                ipv6: listed.ipv6,
+                ..State::from(if dropped { "dropped" } else { "audited" })
+            },
+        }
     };
     denials.into_iter().map(event).collect()
 }

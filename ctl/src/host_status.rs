@@ -65,6 +65,9 @@ pub(crate) struct HostStatus {
     /// Containers of this host that policies protect less than it seems
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) policy_gaps: Vec<PolicyGap>,
+    /// Absent without `--ipv6-prefix`
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ipv6: Option<api::Ipv6Status>,
 }
 
 /// The process of weaved, as this host sees it
@@ -123,6 +126,7 @@ impl HostStatus {
             agent,
             process: None,
             policy_gaps: Vec::new(),
+            ipv6: None,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! `dns-add`, `dns-remove` and `dns-lookup`.
 
 use clap::{ArgAction, Args};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use anyhow::{Result, bail};
 use api::{Attachment, ContainerSpec, LookupRequest, NameRequest, routes};
@@ -170,7 +170,9 @@ fn request(args: &NameArgs) -> Result<NameRequest> {
     for (at, text) in args.args.iter().enumerate() {
         match text.parse() {
             Ok(address) => addresses.push(address),
-            Err(_not_an_address) if at + 1 == args.args.len() => container = Some(text.parse()?),
+            Err(_not_an_address) if at + 1 == args.args.len() && text.parse::<Ipv6Addr>().is_err() => {
+                container = Some(text.parse()?)
+            }
             Err(_not_an_address) => bail!("{text:?} is not an IPv4 address"),
         }
     }

@@ -1,7 +1,7 @@
 //! The pods behind an address of a Kubernetes Service, which weave-kube looks up in the pod of the DaemonSet.
 
 use std::io::ErrorKind;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -19,7 +19,7 @@ pub(crate) struct Service {
     /// `NAMESPACE/NAME`
     pub(crate) name: String,
     /// Ready endpoints with their target ports; none also if a ClusterIP does not have the port
-    pub(crate) backends: Vec<(Ipv4Addr, u16)>,
+    pub(crate) backends: Vec<(IpAddr, u16)>,
 }
 
 /// Returns the Service at an address, an IP protocol and a port; none outside a pod, or if there is no such Service
@@ -38,7 +38,7 @@ fn ask(program: &str, target: &str, protocol: u8, port: u16) -> Result<Option<Se
     let protocol = PortProtocol::ALL
         .into_iter()
         .find(|known| *known as u8 == protocol);
-    let (Ok(_address), Some(protocol)) = (target.parse::<Ipv4Addr>(), protocol) else {
+    let (Ok(_address), Some(protocol)) = (target.parse::<IpAddr>(), protocol) else {
         return Ok(None);
     };
     let line = [
@@ -85,7 +85,7 @@ mod tests {
     fn reads_the_output_of_weave_kube() {
         let read = |text| serde_json::from_str::<Option<Service>>(text).unwrap();
         let service = read(r#"{"name":"shop/web","backends":[["10.32.0.1",8080]]}"#).unwrap();
-        assert_eq!(service.backends, [(Ipv4Addr::new(10, 32, 0, 1), 8080)]);
+        assert_eq!(service.backends, [(IpAddr::from([10, 32, 0, 1]), 8080)]);
         assert_eq!(read("null\n"), None);
     }
 }

@@ -70,6 +70,7 @@ fn print_status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
         None => {
             let mut status = HostStatus::new(daemon.call(&routes::STATUS)?, find_agent(daemon.socket()));
             status.process = report::weaved_process(daemon.socket());
+            status.ipv6 = daemon.ipv6();
             status.policy_gaps = daemon.list_if_known(&routes::POLICY_GAPS)?;
             status
                 .policy_gaps

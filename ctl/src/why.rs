@@ -1,12 +1,14 @@
 //! `why`: whether a container reaches another one, and the cause if it does not.
 
-use std::net::Ipv4Addr;
+use std::fmt;
+use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use api::{Attempt, PolicyExplanation, PortProtocol, TraceRequest, VerdictRequest, routes};
 use api_client::ClientError;
 use clap::Args;
+use serde::Serialize;
 
 use crate::completion;
 use crate::daemon::Daemon;
@@ -28,9 +30,58 @@ pub(crate) struct WhyArgs {
     /// Port to connect to, for example tcp/80; for udp and sctp, only the network policies are asked
     #[arg(value_name = "PROTOCOL/PORT", value_parser = port)]
     pub(crate) port: Option<(PortProtocol, u16)>,
+    /// Ask only about IPv6, as an IPv6 address for FROM or TO does
+    #[arg(long, short = '6')]
+    pub(crate) ipv6: bool,
     /// Format of the output
     #[arg(long, short = 'o', value_enum, default_value_t = Format::Text)]
     pub(crate) format: Format,
+}
+
+impl WhyArgs {
+    fn asks_for_ipv6(&self) -> bool {
+        self.ipv6
+            || [&self.from, &self.to]
+                .iter()
+                .any(|end| end.parse::<Ipv6Addr>().is_ok())
+    }
+}
+
+/// A trace, and on a host with `--ipv6-prefix` the same probe over IPv6
+#[derive(Debug, Serialize)]
+struct Answer {
+    #[serde(flatten)]
+    trace: api::Trace,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ipv6: Option<api::Ipv6Probe>,
+    /// The text leaves out IPv4, whose verdict may differ
+    #[serde(skip)]
+    is_about_ipv6: bool,
+}
+
+impl fmt::Display for Answer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.is_about_ipv6 {
+            write!(f, "{}", text::Trace(&self.trace))?;
+        }
+        let Some(probe) = &self.ipv6 else {
+            return Ok(());
+        };
+        let ends = probe
+            .ends
+            .map(|ends| format!(" from {} to {}", ends.from, ends.to))
+            .unwrap_or_default();
+        match &probe.cause {
+            None => {
+                writeln!(f, "IPv6{ends} is delivered.")?;
+                let verdict = probe.policy.iter().filter(|_verdict| self.is_about_ipv6);
+                verdict
+                    .flat_map(api::PolicyVerdict::reasons)
+                    .try_for_each(|(reason, _allows)| writeln!(f, "  {}", clean(&reason)))
+            }
+            Some(cause) => writeln!(f, "IPv6{ends} is not delivered: {}", clean(cause)),
+        }
+    }
 }
 
 fn port(text: &str) -> Result<(PortProtocol, u16), String> {
@@ -42,6 +93,15 @@ fn port(text: &str) -> Result<(PortProtocol, u16), String> {
 }
 
 pub(crate) fn why(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
+    let mut ends = [&args.from, &args.to].into_iter();
+    if args.ipv6
+        && let Some(end) = ends.find(|end| end.parse::<IpAddr>().is_ok_and(|address| address.is_ipv4()))
+    {
+        return Err(anyhow::anyhow!(
+            "{end} is an IPv4 address; with -6, give a name or an IPv6 address"
+        ))
+        .context(CannotTell);
+    }
     let daemon = daemon.with_timeout(TIMEOUT)?;
     if args
         .port
@@ -56,7 +116,7 @@ pub(crate) fn why(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
     };
     let has_address = [&args.from, &args.to]
         .iter()
-        .any(|end| end.parse::<Ipv4Addr>().is_ok());
+        .any(|end| end.parse::<IpAddr>().is_ok());
     let has_policies = || {
         daemon
             .call(&routes::STATUS)
@@ -67,7 +127,17 @@ pub(crate) fn why(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
         Err(error) if error.is_not_found() && has_address && has_policies() => return verdict(args, &daemon),
         traced => traced.map_err(cannot_tell)?,
     };
-    print::answer(&trace, args.format, text::Trace)?;
+    let ipv6 = match daemon.call_with(&routes::PROBE_IPV6, &request) {
+        Err(error) if args.asks_for_ipv6() => return Err(cannot_tell(error)),
+        probed => probed.ok(),
+    };
+    let answer = Answer {
+        trace,
+        ipv6,
+        is_about_ipv6: args.asks_for_ipv6(),
+    };
+    print::answer(&answer, args.format, |answer| answer)?;
+    let Answer { trace, ipv6, .. } = answer;
     if let Some(verdict) = &trace.policy {
         // The probe may have come from a pod or a name that has several addresses.
         let attempt = verdict.attempt;
@@ -82,7 +152,11 @@ pub(crate) fn why(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
             .iter()
             .for_each(|note| print::warning(&clean(note)));
     }
-    match trace.delivered {
+    match ipv6
+        .filter(|_probe| args.asks_for_ipv6())
+        .map(|probe| probe.delivered)
+        .or(trace.delivered)
+    {
         Some(true) => Ok(()),
         Some(false) => Err(Undelivered.into()),
         None => Err(CannotTell.into()),
@@ -104,7 +178,27 @@ fn request_of(args: &WhyArgs) -> VerdictRequest {
 /// Prints only what the policies say
 fn verdict(args: &WhyArgs, daemon: &Daemon) -> Result<()> {
     let mut explanation = explain(&request_of(args), daemon)?;
-    let server = explanation.verdict.attempt.to.to_string();
+    if args.ipv6 && explanation.ipv6.is_none() {
+        let prefix = daemon
+            .ipv6()
+            .and_then(|status| status.prefix)
+            .context("this host has no IPv6 prefix; launch it with --ipv6-prefix")
+            .context(CannotTell)?;
+        let Attempt { from, to, .. } = explanation.verdict.attempt;
+        let [from, to] = [from, to].map(|end| prefix.address(end).to_string());
+        explanation = explain(
+            &VerdictRequest {
+                from,
+                to,
+                ..request_of(args)
+            },
+            daemon,
+        )?;
+    }
+    let server = explanation
+        .ipv6
+        .map_or(IpAddr::V4(explanation.verdict.attempt.to), |ends| ends.to.into())
+        .to_string();
     if explanation.verdict.ingress.name == server {
         let Attempt { protocol, port, .. } = explanation.verdict.attempt;
         if let Some(service) = services::backends(&server, protocol, port).context(CannotTell)? {
@@ -125,7 +219,7 @@ fn explain_service(
     service: &services::Service,
     daemon: &Daemon,
 ) -> Result<PolicyExplanation> {
-    let explain_pod = |(address, port): &(Ipv4Addr, u16)| {
+    let explain_pod = |(address, port): &(IpAddr, u16)| {
         let request = VerdictRequest {
             to: address.to_string(),
             port: *port,

@@ -13,7 +13,7 @@ use endpoints::{ClosedNetworks, Fence, Records};
 use futures_util::{StreamExt as _, stream};
 use ipnetwork::Ipv4Network;
 use link::{Links, NetnsId};
-use model::{IfName, Mac};
+use model::{IfName, Ipv6Prefix, Mac};
 use netfilter::fences;
 use netfilter::tables::TableError;
 use service::repairs::Repairs;
@@ -38,6 +38,7 @@ pub(crate) struct Fencer {
     /// It has the subnets of the networks
     pub(crate) zone: watch::Receiver<Zone>,
     pub(crate) range: Option<Ipv4Network>,
+    pub(crate) prefix: watch::Receiver<Option<Ipv6Prefix>>,
     pub(crate) links: Links,
     /// The device with the addresses of the host
     pub(crate) device: IfName,
@@ -50,6 +51,7 @@ struct Rules {
     namespace: Namespace,
     fences: Vec<Fence>,
     host: Option<Mac>,
+    prefix: Option<Ipv6Prefix>,
 }
 
 /// Rules that a container has got
@@ -119,6 +121,7 @@ impl Fencer {
                 namespace,
                 fences: Vec::new(),
                 host: own.and_then(|own| own.mac),
+                prefix: *self.prefix.borrow(),
             });
             rules.fences.push(fence);
         }
@@ -175,7 +178,7 @@ async fn update(
 async fn write(rules: Rules) -> Result<Option<Written>, TableError> {
     let inside = rules.clone();
     let job = move || {
-        let set = fences::set(&inside.fences, inside.host);
+        let set = fences::set(&inside.fences, inside.host, inside.prefix);
         Ok(set.map(|()| fences::fingerprint().unwrap_or_default()))
     };
     let Ok(fingerprint) = rules.namespace.visit(job).await else {

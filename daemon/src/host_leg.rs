@@ -3,6 +3,8 @@
 //! The wanted state is on disk. Each start restores the addresses and rules. After a change by another program, this
 //! module restores the addresses, and [`Tables`] the rules.
 
+mod ipv6;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +24,7 @@ use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::dns_addresses::ListenAddresses;
+use crate::dual_stack::DualStack;
 
 /// Returns [`HOST_CONTAINER`] as an id
 pub(crate) fn host_container() -> Result<model::ContainerId, ApiError> {
@@ -60,6 +63,7 @@ struct Inner {
     repairs: Repairs,
     translator: Translator,
     service_clients: ServiceClients,
+    dual_stack: DualStack,
     /// Locked while an address is found or made that serves as a gateway
     gateway: Mutex<()>,
     /// Locked during a change
@@ -84,14 +88,14 @@ impl HostLeg {
         links: Links,
         store: Arc<Store>,
         tables: Tables,
-        range: Option<Ipv4Network>,
+        (range, dual_stack): (Option<Ipv4Network>, DualStack),
         listen_addresses: ListenAddresses,
         repairs: Repairs,
         (translator, service_clients): (Translator, ServiceClients),
     ) -> anyhow::Result<Self> {
         let kept: Vec<Exposure> = store.value(Slot::EXPOSURES)?.unwrap_or_default();
         let name = store.value(Slot::EXPOSED_NAME)?;
-        listen_addresses.set_exposed(kept.iter().map(|exposure| &exposure.address));
+
         let to: ExposeTo = store.value(Slot::EXPOSED_TO)?.unwrap_or_default();
         let exposed = watch::Sender::new((!kept.is_empty()).then(|| to.clone()));
         let published = ArcSwap::from_pointee(kept.clone());
@@ -105,6 +109,7 @@ impl HostLeg {
             repairs,
             translator,
             service_clients,
+            dual_stack,
             gateway: Mutex::default(),
             state: Mutex::new(State {
                 exposures: exposures.collect(),
@@ -114,8 +119,10 @@ impl HostLeg {
             published,
             exposed,
         }));
+        leg.remove_former_prefix().await;
         leg.restore().await;
         let state = leg.0.state.lock().await;
+        leg.0.publish(&state);
         let _repeated = leg.0.write_rules(&state.exposures, &state.to).await;
         drop(state);
         Ok(leg)
@@ -145,7 +152,7 @@ impl HostLeg {
         })
     }
 
-    /// Returns the addresses
+    /// Returns the addresses, without the derived ones
     pub(crate) fn addresses(&self) -> Vec<IpNetwork> {
         self.0
             .published
@@ -192,6 +199,7 @@ impl HostLeg {
     ) -> Result<Vec<String>, ApiError> {
         let inner = &*self.0;
         let mut state = inner.state.lock().await;
+        inner.dual_stack.settle().await?;
         let mut wanted = state.exposures.clone();
         for address in addresses {
             let exposure = Exposure {
@@ -207,7 +215,7 @@ impl HostLeg {
             inner.revert(&[], &state).await;
             return Err(error);
         }
-        for address in addresses {
+        for address in &inner.dual_stack.with_derived(addresses) {
             let added = inner.links.add_address(inner.device(), *address).await;
             if let Err(error) = added {
                 inner.revert(addresses, &state).await;
@@ -231,13 +239,15 @@ impl HostLeg {
         state.to = to;
         inner.publish(&state);
         drop(state);
+        inner.dual_stack.publish().await;
+        self.forward_ipv6();
         let mut warnings = Vec::new();
-        if let Err(error) = inner.announce(addresses).await {
+        if let Err(error) = inner.announce(&inner.dual_stack.with_derived(addresses)).await {
             warnings.push(format!("the addresses were not announced: {error:#}"));
         }
         if masquerade && !link::sysctl::forwards_ipv4() {
             warnings.push(
-                "this host does not forward packets, so containers reach only this host; set net.ipv4.ip_forward=1"
+                "this host does not forward IPv4, so containers reach only this host by it; set net.ipv4.ip_forward=1"
                     .to_owned(),
             );
         }
@@ -284,14 +294,19 @@ impl HostLeg {
         }
         let mut wanted = state.exposures.clone();
         wanted.retain(|address, _| !gone.contains(address));
-        for address in &gone {
+        for address in &inner.dual_stack.with_derived(&gone) {
             let removed = inner.links.remove_address(inner.device(), *address).await;
             removed.map_err(|error| {
                 let error = anyhow::Error::from(error).context(format!("cannot remove {address}"));
                 ApiError::new(ErrorKind::Internal, format!("{error:#}"))
             })?;
         }
-        if !wanted.keys().any(IpNetwork::is_ipv6) {
+        if !inner
+            .dual_stack
+            .with_derived(wanted.keys())
+            .iter()
+            .any(IpNetwork::is_ipv6)
+        {
             // The host would stay reachable by its link-local address.
             let ipv6_off = vec![link::sysctl::ipv6_off(inner.device())];
             if let Err(error) = inner.links.write_sysctls(ipv6_off).await {
@@ -344,7 +359,7 @@ impl HostLeg {
         let inner = &*self.0;
         let state = inner.state.lock().await;
         let (mut complete, mut restored) = (true, Vec::new());
-        for address in state.exposures.keys() {
+        for address in &inner.dual_stack.with_derived(state.exposures.keys()) {
             match inner.links.add_address(inner.device(), *address).await {
                 Ok(false) => {}
                 Ok(true) => restored.push(*address),
@@ -417,10 +432,10 @@ impl Inner {
 
     /// Reverts an incomplete change: only the addresses in `previous` stay
     async fn revert(&self, addresses: &[IpNetwork], previous: &State) {
-        for address in addresses
+        let added = addresses
             .iter()
-            .filter(|address| !previous.exposures.contains_key(*address))
-        {
+            .filter(|address| !previous.exposures.contains_key(*address));
+        for address in &self.dual_stack.with_derived(added) {
             if let Err(error) = self.links.remove_address(self.device(), *address).await {
                 log::error!("cannot remove {address} from {}: {error}", self.device());
             }
@@ -430,7 +445,9 @@ impl Inner {
 
     /// Publishes the addresses to readers
     fn publish(&self, state: &State) {
-        self.listen_addresses.set_exposed(state.exposures.keys());
+        let addresses = self.dual_stack.with_derived(state.exposures.keys());
+        self.listen_addresses.set_exposed(addresses.iter());
+        self.dual_stack.set_exposed(&addresses);
         self.published
             .store(Arc::new(state.exposures.values().copied().collect()));
         let exposed = (!state.exposures.is_empty()).then(|| state.to.clone());
@@ -460,7 +477,13 @@ impl Inner {
                 .collect(),
             masqueraded: masqueraded.map(|exposure| exposure.address).collect(),
         };
-        rules.apply_for(self.service_clients, &self.tables).await
+        let ipv4 = rules.apply_for(self.service_clients, &self.tables).await;
+        let prefix = self.dual_stack.prefix().filter(|_prefix| !exposures.is_empty());
+        ipv4.and(
+            rules
+                .apply_to_derived(prefix, self.service_clients, &self.tables)
+                .await,
+        )
     }
 
     /// Announces the addresses to neighbors, because another host may have had them before

@@ -16,6 +16,7 @@ mod container_side;
 mod credentials;
 mod dns_addresses;
 mod driver;
+mod dual_stack;
 mod fences;
 mod host_leg;
 mod host_routes;

@@ -27,8 +27,14 @@ pub(crate) async fn report(
         let records = Arc::clone(&endpoints.borrow());
         let present = (records.addresses(), host_leg.addresses());
         if present != reported {
-            let containers = records.attachments().into_iter();
-            let containers = containers.map(|attached| (attached.container, attached.addresses));
+            // A derived address is as unique as its IPv4 address.
+            let containers = records.iter().map(|record| {
+                let given = record
+                    .addresses
+                    .iter()
+                    .filter(|address| !record.is_derived(address));
+                (record.id.container.clone(), given.copied().collect())
+            });
             let mut own: BTreeMap<IpAddr, ContainerId> = BTreeMap::new();
             for (id, addresses) in containers.chain(host.clone().map(|id| (id, present.1.clone()))) {
                 own.extend(addresses.iter().map(|address| (address.ip(), id.clone())));

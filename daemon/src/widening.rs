@@ -7,7 +7,7 @@ use api::AddressSpec;
 use endpoints::Record;
 use ipnetwork::{IpNetwork, Ipv4Network};
 use link::{Links, NetnsRef, Route};
-use model::IfName;
+use model::{IfName, Ipv6Prefix};
 use store::{Slot, Store, StoreError};
 
 /// The default subnet, after the narrower ones that it has replaced
@@ -81,18 +81,36 @@ impl Widening {
         if let Ok(netns) = NetnsRef::Path(path.clone()).open()
             && let Ok(inside) = Links::open_in(&netns).await
         {
-            self.connect(&inside, &record.container_if, &record.addresses)
-                .await;
+            self.connect(
+                &inside,
+                &record.container_if,
+                &record.addresses,
+                record.ipv6_prefix,
+            )
+            .await;
         }
     }
 
     /// Adds the route to a device with these addresses, if it needs it
-    pub(crate) async fn connect(&self, links: &Links, device: &IfName, addresses: &[IpNetwork]) {
-        if let Some(route) = self.route(addresses)
-            && let Ok(Some(index)) = links.index(device).await
-            && let Err(error) = links.add_route(index, route).await
-        {
-            log::warn!("{device} with {addresses:?} does not reach the wider default subnet: {error}");
+    pub(crate) async fn connect(
+        &self,
+        links: &Links,
+        device: &IfName,
+        addresses: &[IpNetwork],
+        prefix: Option<Ipv6Prefix>,
+    ) {
+        let Some(route) = self.route(addresses) else {
+            return;
+        };
+        let derived = prefix
+            .map(|prefix| prefix.derive([&route.destination]))
+            .unwrap_or_default();
+        for destination in [route.destination].into_iter().chain(derived) {
+            if let Ok(Some(index)) = links.index(device).await
+                && let Err(error) = links.add_route(index, Route { destination, ..route }).await
+            {
+                log::warn!("{device} with {addresses:?} does not reach the wider default subnet: {error}");
+            }
         }
     }
 }

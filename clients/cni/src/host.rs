@@ -29,6 +29,14 @@ pub(crate) fn filter_bridges() {
     );
 }
 
+/// Like [`filter_bridges`], for pods with IPv6
+pub(crate) fn filter_ipv6_of_bridges() {
+    enable(
+        "net.bridge.bridge-nf-call-ip6tables",
+        "on a bridge, pods reach no Service over IPv6; load br_netfilter",
+    );
+}
+
 fn enable(setting: &str, otherwise: &str) {
     let file = Path::new("/proc/sys").join(setting.replace('.', "/"));
     if fs::read_to_string(&file).is_ok_and(|value| value.trim() == "1") {

@@ -126,6 +126,15 @@ fn connect(
         host::filter_bridges();
     }
     let added = weaved.add(request)?;
+    if is_pod
+        && added
+            .interface
+            .addresses
+            .iter()
+            .any(|address| address.is_ipv6() && added.gateway_for(*address).is_some())
+    {
+        host::filter_ipv6_of_bridges();
+    }
     let given = given.map_or_else(|| config.allocated(&added.interface.addresses), Ok)?;
     let mut result = config.prev_result.clone();
     result.add(&added, &request.netns, &given);

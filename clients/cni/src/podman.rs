@@ -58,11 +58,16 @@ fn create(input: &[u8]) -> Result<Value, Failure> {
     let network = netavark::Network::parse(input)?;
     let spec = network.spec()?;
     // `weavectl cni install` creates this one, also while weaved is stopped.
-    if spec.name == DEFAULT_NETWORK && spec.subnets.is_empty() {
+    if spec.name == DEFAULT_NETWORK && spec.subnets.is_empty() && !network.needs_ipv6() {
         return Ok(created);
     }
     let weaved = Weaved::new(network.socket().map(Path::new))?;
     weaved.wait_until_ready(patience());
+    if network.needs_ipv6() && !weaved.get(&routes::IPV6)?.enabled {
+        let text = "weaved has no IPv6 addresses to give; launch it with --ipv6-prefix, or create the network \
+                    without --ipv6";
+        return Err(Code::Configuration.because(text.to_owned()));
+    }
     let request = CreateNetworkRequest::new(Runtime::Podman, spec);
     let granted = match weaved.call(&routes::CREATE_NETWORK, &request) {
         // Its first container reports it, and the status then shows a conflict.

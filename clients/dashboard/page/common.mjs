@@ -26,6 +26,7 @@
  * @property {number | null} containers
  * @property {Named[]} names
  * @property {Named[] | null} attached
+ * @property {Named[]} [ipv6]
  * @property {string[]} problems
  * @property {string | null} error
  * @property {Path[]} paths

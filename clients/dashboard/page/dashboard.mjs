@@ -2,7 +2,7 @@
 
 import { historyOf } from "./charts.mjs";
 import { byId, element, plural, rate, time, url } from "./common.mjs";
-import { containersOf, showOverview, showUpdated, warningsOf } from "./overview.mjs";
+import { allAddressesOf, containersOf, showOverview, showUpdated, warningsOf } from "./overview.mjs";
 import { probeForm } from "./probe.mjs";
 
 /** Kinds of paths between two hosts, with their names in the legend */
@@ -319,7 +319,7 @@ const rows = new Map();
 
 /** Returns the texts of a host that the search compares */
 const words = (host) =>
-  [host.name, host.id, ...host.addresses, ...host.names.flat(), ...containersOf(host).flat()].join(" ").toLowerCase();
+  [host.name, host.id, ...host.addresses, ...allAddressesOf(host).flat()].join(" ").toLowerCase();
 
 function showRow(host) {
   const kinds = {};
@@ -405,7 +405,7 @@ function factsOfHost(host) {
     const button = element("button", { click: () => select(host.id, path.to) }, hosts.get(path.to).name);
     return element("li", { class: `kind ${kind}` }, button, ` ${[nameOf(kind, path), ...text].join(", ")}`);
   });
-  const names = new Set([...containersOf(host), ...host.names].map(([name, address]) => `${name} (${address})`));
+  const names = new Set(allAddressesOf(host).map(([name, address]) => `${name} (${address})`));
   const former = `This host was ${host.replaces} before it lost its state or was reset.`;
   return element(
     "div",

@@ -11,6 +11,12 @@ import { byId, element, plural } from "./common.mjs";
 export const containersOf = (host) => host.attached ?? host.names;
 
 /**
+ * Returns all addresses and names of a host's containers, those of IPv6 last
+ * @param {Host} host
+ */
+export const allAddressesOf = (host) => [...containersOf(host), ...host.names, ...(host.ipv6 ?? [])];
+
+/**
  * Returns the findings that degrade no host: paths that fell back to the sleeve, and hosts without a current status
  * @param {Host[]} hosts
  */

@@ -71,7 +71,7 @@ async function probe(from, to) {
     if (!response.ok) throw new Error(await response.text());
     const trace = await response.json();
     if (trace.error) throw new Error(trace.error);
-    return traced(trace);
+    return [...traced(trace), ...(trace.ipv6 ? [overIpv6(trace.ipv6)] : [])];
   } catch (failure) {
     return [element("p", { class: "bad" }, /** @type {Error} */ (failure).message)];
   }
@@ -88,4 +88,9 @@ function traced({ delivered, probe, hosts: way, causes }) {
   });
   const lines = causes.map(({ peer, message }) => element("li", { class: "bad" }, `${peer.nickname}: ${message}`));
   return [element("p", { class: delivered ? "" : "bad" }, verdict), element("ul", {}, ...lines, ...hops)];
+}
+
+/** @param {{delivered: boolean, cause?: string}} probe */
+function overIpv6({ delivered, cause }) {
+  return element("p", { class: delivered ? "" : "bad" }, `IPv6: ${delivered ? "delivered" : cause}`);
 }

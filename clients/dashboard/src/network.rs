@@ -77,6 +77,9 @@ pub(crate) struct Host {
     names: Vec<(String, Ipv4Addr)>,
     /// Addresses of containers, each with a DNS name or the id of its container; absent until the host has answered
     attached: Option<Vec<(String, Ipv4Addr)>>,
+    /// The IPv6 addresses of these containers, in the same way
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ipv6: Vec<(String, IpAddr)>,
     problems: Vec<String>,
     /// Reason for a missing or old status
     error: Option<String>,
@@ -282,6 +285,19 @@ impl Known {
                 .is_none_or(|(_status, at)| *at < self.found_at)
     }
 
+    fn ipv6(&self) -> Vec<(String, IpAddr)> {
+        let containers = self.listing.iter().flat_map(|listing| &listing.containers);
+        let named = containers.flat_map(|container| {
+            let addresses = container.addresses.iter().filter(|address| address.is_ipv6());
+            let name = container
+                .names
+                .first()
+                .map_or_else(|| container.title(), String::as_str);
+            addresses.map(move |address| (name.to_owned(), address.ip()))
+        });
+        named.collect()
+    }
+
     fn attached(&self) -> Option<Vec<(String, Ipv4Addr)>> {
         let names: BTreeMap<_, _> = self
             .names
@@ -330,6 +346,7 @@ impl Known {
             containers: None,
             names: Vec::new(),
             attached: None,
+            ipv6: Vec::new(),
             problems: Vec::new(),
             error: None,
             paths: Vec::new(),
@@ -345,6 +362,7 @@ impl Known {
             containers: status.and_then(|status| status.containers),
             names: self.names.clone(),
             attached: self.attached(),
+            ipv6: self.ipv6(),
             problems: problems
                 .map(|problem| format!("{}: {}", problem.subject, problem.message))
                 .collect(),

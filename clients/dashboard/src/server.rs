@@ -160,8 +160,14 @@ async fn history(State(feed): State<Arc<Feed>>, Query(ends): Query<Ends>) -> Res
 
 /// Follows frames from one container to another; other sites cannot send the JSON body
 async fn why<S: Source>(State(source): State<Arc<S>>, Json(request): Json<TraceRequest>) -> Response {
-    match source.trace(request).await {
-        Ok(trace) => Json(trace).into_response(),
+    match source.trace(request.clone()).await {
+        Ok(trace) => {
+            let mut answer = serde_json::json!(trace);
+            if let Some(probe) = source.probe_ipv6(request).await {
+                answer["ipv6"] = serde_json::json!(probe);
+            }
+            Json(answer).into_response()
+        }
         // Not an HTTP error, which browsers report as one of the page.
         Err(error) => Json(serde_json::json!({ "error": error })).into_response(),
     }

@@ -1,6 +1,6 @@
 //! Source of the state of the network.
 
-use api::{Attachment, NameEntry, Peer, PeerQuery, PeerStatus, Trace, TraceRequest, routes};
+use api::{Attachment, Ipv6Probe, NameEntry, Peer, PeerQuery, PeerStatus, Trace, TraceRequest, routes};
 use api_client::{Client, ClientError};
 use ipnetwork::{IpNetwork, Ipv4Network};
 use model::PeerName;
@@ -21,6 +21,11 @@ pub trait Source: Send + Sync + 'static {
 
     /// Follows frames from one container to another
     fn trace(&self, request: TraceRequest) -> impl Future<Output = Result<Trace, String>> + Send;
+
+    /// Sends the same probe over IPv6; none if the network has no IPv6
+    fn probe_ipv6(&self, _request: TraceRequest) -> impl Future<Output = Option<Ipv6Probe>> + Send {
+        async { None }
+    }
 
     /// Returns the containers of a peer, by default of this host; none if they are not known
     fn containers(&self, _peer: Option<PeerName>) -> impl Future<Output = Option<Vec<Attachment>>> + Send {
@@ -66,6 +71,10 @@ impl Source for Client {
 
     async fn trace(&self, request: TraceRequest) -> Result<Trace, String> {
         self.call_with(&routes::TRACE, &request).await.map_err(text)
+    }
+
+    async fn probe_ipv6(&self, request: TraceRequest) -> Option<Ipv6Probe> {
+        self.call_with(&routes::PROBE_IPV6, &request).await.ok()
     }
 
     async fn containers(&self, peer: Option<PeerName>) -> Option<Vec<Attachment>> {

@@ -88,7 +88,7 @@ async fn attempt(agent: &Agent, api: &kube::Client, may_resume: bool) -> Result<
         predecessor.admits(&plan, has_password)?;
     }
     if let Some((survey, _nodes)) = &known {
-        let is_agreed = survey.registry.propose(api, plan.network, plan.range).await;
+        let is_agreed = survey.registry.propose(api, &plan).await;
         if !is_agreed.context("cannot record the network")? {
             let _never_closed = agent.survey.subscribe().changed().await;
             return Ok(None);

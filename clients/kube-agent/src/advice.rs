@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use anyhow::Result;
 use api::routes;
-use ipnetwork::Ipv4Network;
+use ipnetwork::{IpNetwork, Ipv4Network};
+use model::Ipv6Prefix;
 
 use crate::handover::ALL_AT_ONCE;
 use crate::nodes::Nodes;
 use crate::notices::Reason;
-use crate::ranges::Surroundings;
+use crate::ranges::{Surroundings, ipv6_pod_range};
 use crate::settings::Password;
 use crate::supervisor::Run;
 use crate::survey::Survey;
@@ -55,19 +56,34 @@ async fn compare(agent: &Agent) -> Result<bool> {
         .notices
         .set(Reason::PasswordUnused, is_unused.then_some(unused));
 
-    let has_ipv6 = nodes
-        .0
-        .get(&agent.settings.node)
-        .is_some_and(|own| own.has_ipv6_part);
-    let only_ipv4 = "this Node has an IPv6 range for pods, but they get only IPv4 addresses, so Services have no IPv6 \
-                     endpoints; give each Service the family IPv4";
-    agent
-        .notices
-        .set(Reason::OnlyIpv4, has_ipv6.then(|| only_ipv4.to_owned()));
+    if let Ok(ipv6) = agent.weaved.call(&routes::IPV6).await {
+        compare_ipv6(agent, &ipv6, &survey, &nodes);
+    }
     if let Some(ipam) = status.ipam {
         compare_range(agent, ipam.range, &survey, &nodes).await?;
     }
     Ok(true)
+}
+
+fn compare_ipv6(agent: &Agent, ipv6: &api::Ipv6Status, survey: &Survey, nodes: &Nodes) {
+    let unused =
+        ipv6_pod_range(survey, nodes).filter(|_range| !ipv6.enabled && agent.settings.ipv6.is_none());
+    let text = unused.map(|range| {
+        let cure = match Ipv6Prefix::try_from(range) {
+            Ok(_prefix) => "set WEAVE_IPV6_PREFIX=auto, and recreate the pods".to_owned(),
+            Err(error) => format!("that range does not suit WEAVE_IPV6_PREFIX: {error}"),
+        };
+        format!("the cluster has {range} for pods, but they get only IPv4 addresses; {cure}")
+    });
+    agent.notices.set(Reason::OnlyIpv4, text);
+
+    let both = ipv6
+        .prefix
+        .zip(survey.proxy.and_then(|proxy| proxy.ipv6_pod_range));
+    let text = both
+        .filter(|(prefix, theirs)| !theirs.is_supernet_of(prefix.whole()))
+        .map(|(prefix, theirs)| differing_range(prefix.whole().into(), theirs.into()));
+    agent.notices.set(Reason::Ipv6RangeDiffers, text);
 }
 
 async fn compare_range(agent: &Agent, range: Ipv4Network, survey: &Survey, nodes: &Nodes) -> Result<()> {
@@ -90,12 +106,14 @@ async fn compare_range(agent: &Agent, range: Ipv4Network, survey: &Survey, nodes
         .map_or(surroundings.pod_range, |proxy| proxy.pod_range);
     let differing =
         of_proxy.filter(|theirs| !theirs.is_supernet_of(range) && agent.settings.move_from.is_none());
-    let text = differing.map(|theirs| {
-        format!(
-            "pods have addresses of {range}, and the cluster expects {theirs}; unless the clusterCIDR of kube-proxy \
-             is {range} or empty, it masquerades the clients of Services, which policies then do not recognize"
-        )
-    });
+    let text = differing.map(|theirs| differing_range(range.into(), theirs.into()));
     agent.notices.set(Reason::PodRangeDiffers, text);
     Ok(())
+}
+
+fn differing_range(range: IpNetwork, theirs: IpNetwork) -> String {
+    format!(
+        "pods have addresses of {range}, and the cluster expects {theirs}; unless the clusterCIDR of kube-proxy \
+         is {range} or empty, it masquerades the clients of Services, which policies then do not recognize"
+    )
 }

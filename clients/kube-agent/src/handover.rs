@@ -141,6 +141,7 @@ mod tests {
             let plan = Plan {
                 network: network.parse().unwrap(),
                 range: pods.map(range),
+                ipv6_prefix: None,
                 sets_state_aside: false,
             };
             let is_admitted = |peers| predecessor(peers).admits(&plan, has_password).is_ok();

@@ -45,7 +45,7 @@ pub(crate) struct Node {
     pub(crate) created: Option<SystemTime>,
     /// Its part of the cluster's IPv4 range for pods, which this network does not keep to
     pub(crate) pod_part: Option<Ipv4Network>,
-    pub(crate) has_ipv6_part: bool,
+    pub(crate) ipv6_part: Option<Ipv6Network>,
     /// It has the label [`MOVED_LABEL`]
     pub(crate) has_moved: bool,
     /// Its condition that confirms the label, if it has one
@@ -155,7 +155,7 @@ fn reduce(node: v1::Node) -> (String, Node) {
             .is_some_and(|it| it.reason.as_deref() == Some(conditions::IS_UP)),
         created: node.metadata.creation_timestamp.map(|time| time.0.into()),
         pod_part: parts().find_map(|part| part.parse().ok()),
-        has_ipv6_part: parts().any(|part| part.parse::<Ipv6Network>().is_ok()),
+        ipv6_part: parts().find_map(|part| part.parse().ok()),
         has_moved: moved.is_some_and(|value| value == "true"),
         confirms_move: [("True", true), ("False", false)]
             .into_iter()
@@ -213,7 +213,7 @@ pub(crate) mod tests {
         });
         let (_name, node) = reduce(serde_json::from_value(node).unwrap());
         assert_eq!(node.pod_part, "10.244.1.0/24".parse().ok());
-        assert!(node.has_ipv6_part && !node.has_network);
+        assert!(node.ipv6_part.is_some() && !node.has_network);
     }
 
     #[test]

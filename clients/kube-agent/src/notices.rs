@@ -21,6 +21,7 @@ pub(crate) enum Reason {
     PodRangeDiffers,
     /// The cluster has IPv6 for pods
     OnlyIpv4,
+    Ipv6RangeDiffers,
     /// The plugin portmap is missing
     NoHostPorts,
 }
@@ -33,7 +34,7 @@ impl Reason {
             Self::UpdateStopped => Some("WeaveUpdateStopped"),
             Self::RangeCollides | Self::PasswordUnused => None,
             Self::RangeHidesRoute => Some("WeaveRangeHidesRoute"),
-            Self::PodRangeDiffers => Some("WeavePodRangeDiffers"),
+            Self::PodRangeDiffers | Self::Ipv6RangeDiffers => Some("WeavePodRangeDiffers"),
             Self::OnlyIpv4 => Some("WeaveOnlyIPv4"),
             Self::NoHostPorts => Some("WeaveNoHostPorts"),
         }

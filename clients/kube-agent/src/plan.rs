@@ -9,11 +9,11 @@ use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
 use ipnetwork::Ipv4Network;
-use model::NetworkName;
-use options::IpallocRange;
+use model::{Ipv6Prefix, NetworkName};
+use options::{IpallocRange, Ipv6Choice};
 
 use crate::nodes::Nodes;
-use crate::ranges::Surroundings;
+use crate::ranges::{Surroundings, ipv6_pod_range};
 use crate::settings::Settings;
 use crate::state::State;
 use crate::survey::Survey;
@@ -27,6 +27,8 @@ pub(crate) struct Plan {
     pub(crate) network: NetworkName,
     /// None leaves it to weaved's state
     pub(crate) range: Option<Ipv4Network>,
+    /// None leaves it to the variable of the pod
+    pub(crate) ipv6_prefix: Option<Ipv6Prefix>,
     /// The state on this node is that of another cluster
     pub(crate) sets_state_aside: bool,
 }
@@ -34,14 +36,19 @@ pub(crate) struct Plan {
 impl Plan {
     /// Returns the plan of a node that has run before, for a start without the API server
     pub(crate) fn resume(settings: &Settings, state: &State) -> Option<Self> {
-        let (network, range) = match state {
+        let (network, range, last_prefix) = match state {
             State::Absent => return None,
-            State::Unmarked { .. } => (NetworkName::WEAVE, None),
-            State::Marked(mark) => (mark.network, mark.range),
+            State::Unmarked { .. } => (NetworkName::WEAVE, None, None),
+            State::Marked(mark) => (mark.network, mark.range, mark.ipv6_prefix),
         };
         Some(Self {
             network: settings.network.unwrap_or(network),
             range: settings.range.map_or(range, fixed),
+            ipv6_prefix: match settings.ipv6 {
+                Some(Ipv6Choice::Prefix(prefix)) => Some(prefix),
+                Some(Ipv6Choice::Off) => None,
+                Some(Ipv6Choice::Auto) | None => last_prefix,
+            },
             sets_state_aside: false,
         })
     }
@@ -59,6 +66,7 @@ impl Plan {
             if matches!(state, State::Unmarked { .. }) {
                 plan.network = settings.network.or(registry.network).unwrap_or(plan.network);
             }
+            plan.ipv6_prefix = ipv6_prefix(settings, plan.ipv6_prefix, false, (survey, nodes))?;
             return Ok(plan);
         }
         let is_running = registry
@@ -99,9 +107,38 @@ impl Plan {
         Ok(Self {
             network,
             range,
+            ipv6_prefix: ipv6_prefix(
+                settings,
+                None,
+                has_own_name && registry.network.is_none(),
+                (survey, nodes),
+            )?,
             sets_state_aside,
         })
     }
+}
+
+/// Returns the IPv6 prefix; only a new installation takes that of the cluster without being asked
+fn ipv6_prefix(
+    settings: &Settings,
+    of_last_run: Option<Ipv6Prefix>,
+    is_new: bool,
+    (survey, nodes): (&Survey, &Nodes),
+) -> Result<Option<Ipv6Prefix>> {
+    let known = survey.registry.ipv6_prefix.or(of_last_run);
+    let of_cluster = |range| {
+        Ipv6Prefix::try_from(range)
+            .with_context(|| format!("the cluster's range {range} cannot be the WEAVE_IPV6_PREFIX"))
+    };
+    let of_cluster = ipv6_pod_range(survey, nodes).map(of_cluster).transpose();
+    Ok(match settings.ipv6 {
+        Some(Ipv6Choice::Off) => None,
+        Some(Ipv6Choice::Prefix(prefix)) => Some(prefix),
+        Some(Ipv6Choice::Auto) if known.is_none() => of_cluster?,
+        // With a range that is too small, pods get IPv4, and an Event tells.
+        None if known.is_none() && is_new => of_cluster.unwrap_or_default(),
+        Some(Ipv6Choice::Auto) | None => known,
+    })
 }
 
 /// Returns the range of an option that names one

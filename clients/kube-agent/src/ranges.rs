@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use anyhow::{Context as _, Result};
-use ipnetwork::{IpNetwork, Ipv4Network};
+use ipnetwork::{IpNetwork, Ipv4Network, Ipv6Network};
 use link::{Links, Routed};
 use options::standard_ranges;
 
@@ -112,6 +112,12 @@ impl Taken {
             self.network, self.user
         )
     }
+}
+
+/// Returns the cluster's IPv6 range for pods, or else the first part of it that a Node has
+pub(crate) fn ipv6_pod_range(survey: &Survey, nodes: &Nodes) -> Option<Ipv6Network> {
+    let of_proxy = survey.proxy.and_then(|proxy| proxy.ipv6_pod_range);
+    of_proxy.or_else(|| nodes.0.values().filter_map(|node| node.ipv6_part).min())
 }
 
 /// Returns the smallest range of the usual size or more that has the podCIDRs of all Nodes

@@ -1,7 +1,7 @@
 //! The peers that Nodes have been, so that the addresses of a deleted Node return.
 //!
 //! The ConfigMap `weave-net` has an entry for each: the peer's name, and the name and uid of its Node. A peer without
-//! an entry is a host outside the cluster, and is never removed. Two further keys have the name and the range of the
+//! an entry is a host outside the cluster, and is never removed. Further keys have the name and the ranges of the
 //! network, for new nodes and for hosts that join from outside.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,16 +12,18 @@ use ipnetwork::Ipv4Network;
 use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use model::{NetworkName, PeerName};
+use model::{Ipv6Prefix, NetworkName, PeerName};
 use serde_json::{Value, json};
 
 use crate::nodes::Nodes;
+use crate::plan::Plan;
 
 /// Name of the ConfigMap and of the DaemonSet
 pub(crate) const NAME: &str = "weave-net";
 
 const NETWORK: &str = "network";
 const RANGE: &str = "range";
+const IPV6_PREFIX: &str = "ipv6-prefix";
 
 /// In place of the uid, after another peer has become that Node
 const REPLACED: &str = "replaced";
@@ -60,6 +62,7 @@ pub(crate) struct Registry {
     pub(crate) entries: Vec<Entry>,
     pub(crate) network: Option<NetworkName>,
     pub(crate) range: Option<Ipv4Network>,
+    pub(crate) ipv6_prefix: Option<Ipv6Prefix>,
 }
 
 impl Registry {
@@ -71,26 +74,24 @@ impl Registry {
             version: map.metadata.resource_version,
             entries: data.iter().filter_map(Entry::parse).collect(),
             network: data.get(NETWORK).and_then(|text| text.trim().parse().ok()),
+            ipv6_prefix: data.get(IPV6_PREFIX).and_then(|text| text.trim().parse().ok()),
             range: data.get(RANGE).and_then(|text| text.trim().parse().ok()),
         })
     }
 
-    /// Fills in the name and the range where they are missing; returns false if another node may have been first
-    pub(crate) async fn propose(
-        &self,
-        api: &kube::Client,
-        network: NetworkName,
-        range: Option<Ipv4Network>,
-    ) -> kube::Result<bool> {
-        let network = self.network.or(Some(network));
-        let range = self.range.or(range);
-        if (network, range) == (self.network, self.range) {
+    /// Fills in the name and the range where they are missing, and sets the IPv6 prefix; returns false if another node
+    /// may have been first
+    pub(crate) async fn propose(&self, api: &kube::Client, plan: &Plan) -> kube::Result<bool> {
+        let network = self.network.or(Some(plan.network));
+        let range = self.range.or(plan.range);
+        let prefix = plan.ipv6_prefix;
+        if (network, range, prefix) == (self.network, self.range, self.ipv6_prefix) {
             return Ok(true);
         }
         let if_unchanged = json!({"resourceVersion": self.version});
         match send(
             api,
-            json!({"metadata": if_unchanged, "data": {NETWORK: network, RANGE: range}}),
+            json!({"metadata": if_unchanged, "data": {NETWORK: network, RANGE: range, IPV6_PREFIX: prefix}}),
         )
         .await
         {

@@ -7,7 +7,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ const IS_AWAY: &str = "try again when it is back, or name a pod of the Service i
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Destination {
     /// ClusterIP, external or load balancer address, or address of a Node
-    address: Ipv4Addr,
+    address: IpAddr,
     /// Protocol
     #[arg(value_parser = ["TCP", "UDP", "SCTP"])]
     protocol: String,
@@ -47,7 +47,7 @@ struct Found {
     /// `NAMESPACE/NAME`
     name: String,
     /// Ready endpoints with their ports
-    backends: BTreeSet<(Ipv4Addr, u16)>,
+    backends: BTreeSet<(IpAddr, u16)>,
 }
 
 /// Prints the Service as JSON, or null; an error goes to stderr as one line
@@ -97,7 +97,9 @@ async fn look_up(destination: &Destination) -> Result<Option<Found>> {
     let slices = list(Api::namespaced(api, &namespace), of_service, |_slice| true).await?;
     Ok(Some(Found {
         name: format!("{namespace}/{name}"),
-        backends: port.map(|port| backends(port, &slices)).unwrap_or_default(),
+        backends: port
+            .map(|port| backends(port, &slices, destination.address))
+            .unwrap_or_default(),
     }))
 }
 
@@ -189,11 +191,12 @@ impl Destination {
     }
 }
 
-/// Returns the ready IPv4 endpoints of a port, whose number in each slice is found by its name
-fn backends(port: &ServicePort, slices: &[EndpointSlice]) -> BTreeSet<(Ipv4Addr, u16)> {
+/// Returns the ready endpoints of a port, whose number in each slice is found by its name
+fn backends(port: &ServicePort, slices: &[EndpointSlice], address: IpAddr) -> BTreeSet<(IpAddr, u16)> {
+    let version = if address.is_ipv4() { "IPv4" } else { "IPv6" };
     let name = port.name.as_deref().unwrap_or_default();
     let mut backends = BTreeSet::new();
-    for slice in slices.iter().filter(|slice| slice.address_type == "IPv4") {
+    for slice in slices.iter().filter(|slice| slice.address_type == version) {
         let mut ports = slice.ports.iter().flatten();
         let target = ports.find(|target| target.name.as_deref().unwrap_or_default() == name);
         let Some(target) = target.and_then(|target| u16::try_from(target.port?).ok()) else {
@@ -213,7 +216,7 @@ fn backends(port: &ServicePort, slices: &[EndpointSlice]) -> BTreeSet<(Ipv4Addr,
             backends.extend(
                 address
                     .filter(|_| is_ready)
-                    .map(|address: Ipv4Addr| (address, target)),
+                    .map(|address: IpAddr| (address, target)),
             );
         }
     }

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use api::{AddressSpec, ExposeScope};
 use ipnetwork::Ipv4Network;
 use model::{IfName, NetworkName, Target};
-use options::IpallocRange;
+use options::{IpallocRange, Ipv6Choice};
 
 /// Variables of Weave Net that weaved has under another name
 const RENAMED: [(&str, &str); 3] = [
@@ -46,6 +46,7 @@ const IGNORED: [(&str, Option<&str>, &str); 3] = [
 pub(crate) const INIT: &str = "WEAVE_IPALLOC_INIT";
 pub(crate) const NETWORK: &str = "WEAVE_NETWORK";
 pub(crate) const RANGE: &str = "WEAVE_IPALLOC_RANGE";
+pub(crate) const IPV6_PREFIX: &str = "WEAVE_IPV6_PREFIX";
 
 /// Defaults of `HANDOVER_TIMEOUT` and `STATUS_GRACE`
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -85,6 +86,7 @@ pub(crate) struct Settings {
     /// Name and range of the network, if the operator has chosen them
     pub(crate) network: Option<NetworkName>,
     pub(crate) range: Option<IpallocRange>,
+    pub(crate) ipv6: Option<Ipv6Choice>,
     pub(crate) password: Password,
     pub(crate) datapath: IfName,
     /// Address under which pods reach the API server, usually the first one of the Services
@@ -134,6 +136,10 @@ impl Settings {
                 .map(|text| parse(NETWORK, &text))
                 .transpose()?,
             range: range.map(|text| parse("IPALLOC_RANGE", &text)).transpose()?,
+            ipv6: pod
+                .option("ipv6-prefix")
+                .map(|text| parse(IPV6_PREFIX, &text))
+                .transpose()?,
             password: pod.password(),
             datapath: parse("WEAVE_DATAPATH", &datapath)?,
             api_server: pod

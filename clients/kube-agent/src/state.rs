@@ -33,6 +33,8 @@ pub(crate) struct Mark {
     pub(crate) cluster: Option<String>,
     pub(crate) network: NetworkName,
     pub(crate) range: Option<Ipv4Network>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ipv6_prefix: Option<model::Ipv6Prefix>,
     /// Address of the node on the network
     pub(crate) gateway: Option<IpNetwork>,
 }

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::admission::{self, Admission};
 use crate::notices::Reason;
-use crate::settings::{EXPOSE_IP, INIT, NETWORK, RANGE};
+use crate::settings::{EXPOSE_IP, INIT, IPV6_PREFIX, NETWORK, RANGE};
 use crate::state::{self, Mark};
 use crate::turn::Turn;
 use crate::{Agent, host};
@@ -214,6 +214,7 @@ async fn prepare_state(agent: &Agent, admission: &mut Admission) -> Result<()> {
             .and_then(|survey| survey.cluster.clone()),
         network: admission.plan.network,
         range: admission.plan.range,
+        ipv6_prefix: admission.plan.ipv6_prefix,
         gateway,
     };
     mark.write(directory)
@@ -267,6 +268,17 @@ fn start(agent: &Agent, admission: &Admission, followed: Followed) -> Result<Chi
     let mut command = weaved(agent);
     command.env(NETWORK, admission.plan.network.as_str());
     command.envs(admission.plan.range.map(|range| (RANGE, range.to_string())));
+    if let Some(prefix) = admission.plan.ipv6_prefix {
+        command.env(IPV6_PREFIX, prefix.to_string());
+        // The default addresses for metrics then serve both versions.
+        for (name, value) in &agent.settings.variables {
+            command.envs(
+                value
+                    .strip_prefix("0.0.0.0:")
+                    .map(|port| (name, format!("[::]:{port}"))),
+            );
+        }
+    }
     command.envs(
         admission
             .password

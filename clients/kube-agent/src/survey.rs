@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use ipnetwork::Ipv4Network;
+use ipnetwork::{Ipv4Network, Ipv6Network};
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::Api;
@@ -43,6 +43,7 @@ pub(crate) struct Survey {
 pub(crate) struct Proxy {
     /// It masquerades the clients of Services that are outside this range
     pub(crate) pod_range: Option<Ipv4Network>,
+    pub(crate) ipv6_pod_range: Option<Ipv6Network>,
 }
 
 /// Keeps the survey current
@@ -148,6 +149,7 @@ impl Proxy {
         let configuration: Configuration = yaml_serde::from_str(yaml).ok()?;
         let mut ranges = configuration.ranges.split(',');
         Some(Self {
+            ipv6_pod_range: ranges.clone().find_map(|range| range.trim().parse().ok()),
             pod_range: ranges.find_map(|range| range.trim().parse().ok()),
         })
     }

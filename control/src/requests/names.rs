@@ -21,6 +21,10 @@ impl ControlPlane {
         let directory = self.directory();
         let names = self.config.has_names.then_some(&mut self.names.state);
         let response = match request {
+            NamesRequest::SetIpv6(prefix, addresses) => {
+                self.set_ipv6(prefix, addresses);
+                Ok(Response::Done)
+            }
             NamesRequest::List => {
                 let entry = |listed: dns::Listed<'_>| name_entry(&listed, &directory);
                 let entries = names.map(|names| names.entries().map(entry).collect());

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnetwork::IpNetwork;
-use model::{ContainerId, IfName, Mac};
+use model::{ContainerId, IfName, Ipv6Prefix, Mac};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -114,6 +114,23 @@ pub struct Interface {
     pub addresses: Vec<IpNetwork>,
     /// Routes through it, except those of its addresses
     pub routes: Vec<InterfaceRoute>,
+}
+
+impl AddedInterface {
+    /// Returns the address of this host in the subnet of an address, of either version
+    pub fn gateway_for(&self, address: IpNetwork) -> Option<IpAddr> {
+        let gateway = self.gateway?;
+        let gateway = match address.ip() {
+            IpAddr::V4(_) => IpAddr::V4(gateway),
+            IpAddr::V6(ipv6) => {
+                let mut own = crate::ipv4_addresses(&self.interface.addresses).into_iter();
+                own.find_map(|ipv4| Ipv6Prefix::between(ipv4, ipv6))?
+                    .address(gateway)
+                    .into()
+            }
+        };
+        address.contains(gateway).then_some(gateway)
+    }
 }
 
 /// Reply to the request for an interface

@@ -258,7 +258,7 @@ impl Attempt {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct VerdictRequest {
-    /// Client: the id, DNS name or pod of a container, or any IPv4 address
+    /// Client: the id, DNS name or pod of a container, or any address; an IPv6 address at either end asks about IPv6
     pub from: String,
     /// Server, in the same way
     pub to: String,

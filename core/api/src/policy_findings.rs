@@ -85,6 +85,9 @@ pub struct PolicyExplanation {
     /// Translated addresses, open interfaces and dropped frames of both ends; one line each
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// The addresses of a connection over IPv6
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ipv6: Option<crate::Ipv6Ends>,
 }
 
 impl From<PolicyVerdict> for PolicyExplanation {
@@ -93,6 +96,7 @@ impl From<PolicyVerdict> for PolicyExplanation {
             verdict,
             escapes: false,
             notes: Vec::new(),
+            ipv6: None,
         }
     }
 }

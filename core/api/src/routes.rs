@@ -10,12 +10,13 @@ use crate::openapi::Description;
 use crate::schema::Network;
 use crate::{
     AddedInterface, AttachRequest, Attached, Attachment, BanRequest, Banned, ConnectRequest, Connection,
-    ContainerRequest, DetachRequest, Detached, DockerCalls, Endpoint, EndpointRequest, ExposeRequest,
-    Exposed, Flow, ForgetRequest, Health, Hidden, HideRequest, Interface, InterfaceRef, InterfaceRequest,
-    IpamStatus, JoinRequest, LookupRequest, MacEntry, NameEntry, NameRequest, NetworksRequest, OffloadTest,
-    PasswordChanged, PasswordRequest, Peer, PeerKey, PeerQuery, PeerStatus, PeersPage, Perf, PerfRequest,
-    Ping, PingRequest, RemovePeersRequest, RemovedPeer, RenameRequest, Report, ReserveRequest, StatusReport,
-    Stopping, SubnetRequest, Trace, TraceRequest, UnicastRoute,
+    ContainerRequest, DetachRequest, Detached, DockerCalls, DualStackDenial, Endpoint, EndpointRequest,
+    ExposeRequest, Exposed, Flow, ForgetRequest, Health, Hidden, HideRequest, Interface, InterfaceRef,
+    InterfaceRequest, IpamStatus, Ipv6Probe, Ipv6Status, JoinRequest, LookupRequest, MacEntry, NameEntry,
+    NameRequest, NetworksRequest, OffloadTest, PasswordChanged, PasswordRequest, Peer, PeerKey, PeerQuery,
+    PeerStatus, PeersPage, Perf, PerfRequest, Ping, PingRequest, RemovePeersRequest, RemovedPeer,
+    RenameRequest, Report, ReserveRequest, StatusReport, Stopping, SubnetRequest, Trace, TraceRequest,
+    UnicastRoute,
 };
 use crate::{
     AgentHealth, AgentRequest, ClusterUpdate, Denial, InterfaceLabels, LabelChange, LabelRequest,
@@ -80,6 +81,10 @@ macro_rules! schema {
 
 /// [`FLOWS`] with the stage of each flow
 pub static STAGED_FLOWS: Route<(), Vec<StagedFlow>> = Route::new(Method::GET, "/v1/flows");
+
+/// [`DENIALS`] with the addresses of connections over IPv6
+pub static DUAL_STACK_DENIALS: Route<(), Vec<DualStackDenial>> =
+    Route::new(Method::GET, "/v1/policies/denials");
 
 routes! {
     /// Readiness and process of weaved
@@ -207,7 +212,7 @@ routes! {
     /// Verdict of the policies on a connection, with its reasons
     POLICY_VERDICT: GET "/v1/policies/verdict", VerdictRequest => PolicyVerdict;
     /// The latest connections that policies have forbidden on this host, at a limited rate
-    DENIALS: GET "/v1/policies/denials", () => Vec<Denial>;
+    DENIALS: GET "/v1/policies/denials", () => Vec<Denial> as Vec<DualStackDenial>;
     /// The latest changes of policies, and frames that have not passed the port of a container of this host
     POLICY_EVENTS: GET "/v1/policies/events", () => Vec<PolicyEvent>;
     /// Containers of all hosts that policies protect less than it seems
@@ -218,6 +223,12 @@ routes! {
     PREVIEW_POLICIES: POST "/v1/policies/preview", PoliciesRequest => PolicyPreview;
     /// Follows frames from one container to another, and sends a probe
     TRACE: POST "/v1/trace", TraceRequest => Trace;
+    /// Sends a probe over IPv6 from one container to another
+    PROBE_IPV6: POST "/v1/ipv6/probe", TraceRequest => Ipv6Probe;
+    /// The prefix of the containers' IPv6 addresses, and the containers and hosts without it
+    IPV6: GET "/v1/ipv6", () => Ipv6Status;
+    /// Has `--ipv6-prefix=auto` choose its prefix now, unless it has one
+    SETTLE_IPV6: POST "/v1/ipv6/settle", () => Ipv6Status;
     /// Adds response times of calls between Docker and weave-docker to the metrics
     DOCKER_CALLS: POST "/v1/docker/calls", DockerCalls => ();
     /// Takes a sign of life of weave-docker or weave-kube; 12 s without the next one are a problem

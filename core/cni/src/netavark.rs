@@ -94,6 +94,11 @@ impl Network {
         self.options.get(SOCKET).map(String::as_str)
     }
 
+    /// Returns true if it is created with `--ipv6`
+    pub const fn needs_ipv6(&self) -> bool {
+        self.ipv6_enabled
+    }
+
     /// Returns the network as all hosts know it
     pub fn spec(&self) -> Result<NetworkSpec, Failure> {
         let mut spec = NetworkSpec::new(self.name.as_str());
@@ -118,8 +123,6 @@ impl Network {
             "the driver has no --gateway, because each host is the gateway of its containers, with an address of its own"
         } else if self.subnets.iter().any(|subnet| subnet.lease_range.is_some()) {
             "the driver has no --ip-range, because weaved divides the subnet among the hosts; give a smaller --subnet"
-        } else if self.ipv6_enabled {
-            "the driver has no IPv6 addresses to give; create the network without --ipv6"
         } else if !self.network_dns_servers.is_empty() {
             "the driver has no --dns, because weaved is the name server; use --dns of podman run"
         } else if self.routes.iter().any(is_special) {
@@ -139,7 +142,10 @@ impl Network {
                     ..
                 },
             ] => Ok(Some(subnet)),
-            _ => Err(invalid("the network", "give it one IPv4 subnet, or none")),
+            _ => Err(invalid(
+                "the network",
+                "give it one IPv4 subnet, or none; that of IPv6 follows from weaved's --ipv6-prefix",
+            )),
         }
     }
 }
@@ -294,7 +300,7 @@ impl Call {
 /// Returns the reply to the start of a container
 pub fn status(added: &AddedInterface) -> Value {
     let interface = &added.interface;
-    let subnet = |address| json!({"ipnet": address, "gateway": added.gateway});
+    let subnet = |address: &IpNetwork| json!({"ipnet": address, "gateway": added.gateway_for(*address)});
     let subnets: Vec<Value> = interface.addresses.iter().map(subnet).collect();
     let server = added.gateway.filter(|_| added.dns_domain.is_some());
     json!({
@@ -348,7 +354,6 @@ mod tests {
                 r#"{"name": "n", "routes": [{"destination": "10.9.0.0/24", "route_type": "blackhole"}]}"#,
                 "another type",
             ),
-            (r#"{"name": "n", "ipv6_enabled": true}"#, "without --ipv6"),
         ] {
             assert!(
                 create(network.as_bytes()).unwrap_err().message.contains(text),

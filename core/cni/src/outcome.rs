@@ -103,7 +103,7 @@ impl Outcome {
             .extend(ends.iter().filter_map(Value::as_object).cloned());
         let index = self.interfaces.len().checked_sub(1);
         self.ips.extend(interface.addresses.iter().map(|address| {
-            let own = added.gateway.map(IpAddr::V4).filter(|own| address.contains(*own));
+            let own = added.gateway_for(*address);
             Ip {
                 address: *address,
                 gateway: own.or_else(|| given.gateway(*address)),

@@ -4,6 +4,9 @@ use std::net::Ipv4Addr;
 
 use model::{ContainerId, HostName, PeerName};
 
+/// Container id for names of addresses outside the network, which any number of hosts may add
+pub const OUTSIDE: &str = "weave:extern";
+
 /// Name of a container with one of its addresses
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {

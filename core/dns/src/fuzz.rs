@@ -95,6 +95,9 @@ pub fn query(bytes: &[u8]) {
             let name = if n < 30 { "many" } else { "c1.sub" };
             let _added = names.add(name, container(n), Ipv4Addr::new(10, 32, 0, n));
         }
+        if let Ok(prefix) = "fd00:77::/96".parse() {
+            names.change_ipv6(prefix, (0..35).map(|n| (Ipv4Addr::new(10, 32, 0, n), 1)));
+        }
         names.zone().clone()
     });
     let authority = Authority {

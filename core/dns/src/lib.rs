@@ -55,7 +55,7 @@ mod zone;
 pub use answer::{Answer, Authority, Networks, Transport, refused, servfail};
 pub use budget::{Fill, MAX_ENTRIES, MAX_TEXT_BYTES, MAX_WAITING_BYTES, MAX_WEIGHT, MAX_ZONES, Refused};
 pub use copies::RETENTION;
-pub use entry::{Entry, Filter, Listed};
+pub use entry::{Entry, Filter, Listed, OUTSIDE};
 // Release 0.1.0 had these in this crate.
 pub use model::{Domain, HostName, MAX_LABEL_BYTES, MAX_NAME_BYTES, NameError, NameProblem as Problem};
 pub use names::{AddError, Names};

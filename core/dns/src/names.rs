@@ -107,11 +107,10 @@ impl Names {
         {
             return Ok(false);
         }
-        let (name, container) = (entry.name.clone(), entry.container.clone());
-        let added = self.own.add(entry).map_err(|_full| AddError::Full)?;
-        self.zone.insert(&name, address);
+        let added = self.own.add(entry.clone()).map_err(|_full| AddError::Full)?;
+        self.zone.insert_all([&entry].into_iter());
         self.steps = STEPS;
-        self.containers.entry(container).or_default().insert(added);
+        self.containers.entry(entry.container).or_default().insert(added);
         Ok(true)
     }
 
@@ -148,7 +147,7 @@ impl Names {
         };
         for added in &meant {
             if let Some(entry) = self.own.remove(*added) {
-                self.zone.remove(&entry.name, entry.address);
+                self.zone.remove_all([&entry].into_iter());
                 self.steps = STEPS;
                 if let Slot::Occupied(mut of) = self.containers.entry(entry.container) {
                     of.get_mut().remove(added);
@@ -239,6 +238,16 @@ impl Names {
     /// Replaces the networks whose names hold only for their own containers
     pub fn set_networks(&mut self, networks: crate::Networks) {
         self.zone.set_networks(networks);
+    }
+
+    /// Sets the prefix of IPv6 addresses, and counts hosts on which an address has got (1) or lost (-1) its derived one
+    pub fn change_ipv6(
+        &mut self,
+        prefix: model::Ipv6Prefix,
+        changes: impl IntoIterator<Item = (Ipv4Addr, i32)>,
+    ) {
+        self.zone.change_ipv6(prefix, changes);
+        self.steps = STEPS;
     }
 
     /// Returns the lookup index if it changed since the last call

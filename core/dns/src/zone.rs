@@ -4,6 +4,8 @@
 //! the previous version. So it is split into [`SHARDS`] behind reference counts: a clone copies one pointer, and a
 //! change copies only its shard, if another clone exists.
 
+mod ipv6;
+
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -21,6 +23,7 @@ pub struct Zone {
     names: Shards<Arc<str>, Node>,
     addresses: Shards<Ipv4Addr, Hosts>,
     networks: Arc<Networks>,
+    dual_stack: ipv6::DualStack,
     version: u32,
 }
 
@@ -43,6 +46,7 @@ impl Zone {
             names: Shards::default(),
             addresses: Shards::default(),
             networks: Arc::default(),
+            dual_stack: ipv6::DualStack::default(),
             version: 1,
         }
     }
@@ -105,22 +109,24 @@ impl Zone {
 
     /// Adds entries, grouped by name for speed: one name may have all of them
     pub(crate) fn insert_all<'a>(&mut self, entries: impl Iterator<Item = &'a Entry>) {
-        for (key, records) in by_name(entries) {
+        for (key, records) in by_name(entries.inspect(|entry| self.dual_stack.count(entry, 1))) {
             self.insert_under(key, &records);
         }
     }
 
     /// Removes entries, grouped by name for speed
     pub(crate) fn remove_all<'a>(&mut self, entries: impl Iterator<Item = &'a Entry>) {
-        for (key, records) in by_name(entries) {
+        for (key, records) in by_name(entries.inspect(|entry| self.dual_stack.count(entry, -1))) {
             self.remove_under(&key, &records);
         }
     }
 
+    #[cfg(test)]
     pub(crate) fn insert(&mut self, name: &HostName, address: Ipv4Addr) {
         self.insert_under(name.key(), &[(address, name)]);
     }
 
+    #[cfg(test)]
     pub(crate) fn remove(&mut self, name: &HostName, address: Ipv4Addr) {
         self.remove_under(&name.key(), &[(address, name)]);
     }

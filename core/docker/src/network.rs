@@ -43,7 +43,8 @@ pub fn rewrite(body: &[u8], driver: &str) -> Option<Vec<u8>> {
 pub struct NewNetwork<'a> {
     /// Its name, and the subnets and options that the client has given
     pub spec: NetworkSpec,
-    has_config: bool,
+    /// The entries of its IPAM configuration, unless one of them is for IPv4
+    ipv6_config: Option<Vec<Value>>,
     network: Object,
     ipam: Object,
     options: Object,
@@ -71,11 +72,14 @@ impl<'a> NewNetwork<'a> {
         let config: Vec<Map<String, Value>> = ipam.read("Config")?;
         let mut spec = with_config(NetworkSpec::new(name), &config);
         spec.internal = network.read("Internal");
-        // Docker refuses what is left, such as IPv6, with the driver's reason.
-        let is_understood = config.is_empty() || !spec.subnets.is_empty();
+        let lacks_ipv4 = config
+            .iter()
+            .all(|entry| text(entry, "Subnet").is_some_and(|subnet| subnet.contains(':')));
+        // Docker refuses what is left.
+        let is_understood = lacks_ipv4 || !spec.subnets.is_empty();
         is_understood.then_some(Self {
             spec,
-            has_config: !config.is_empty(),
+            ipv6_config: lacks_ipv4.then(|| config.into_iter().map(Value::Object).collect()),
             network,
             ipam,
             options,
@@ -90,11 +94,13 @@ impl<'a> NewNetwork<'a> {
             self.options.insert(NAME_OPTION, json(&granted.name));
             self.ipam.set("Options", self.options.to_string());
         }
-        if !self.has_config && !granted.subnets.is_empty() {
+        if let Some(of_ipv6) = self.ipv6_config
+            && !granted.subnets.is_empty()
+        {
             let config = |subnet: &Ipv4Network| serde_json::json!({ "Subnet": subnet.to_string() });
             self.ipam.set(
                 "Config",
-                json(&Vec::from_iter(granted.subnets.iter().map(config))),
+                json(&Vec::from_iter(granted.subnets.iter().map(config).chain(of_ipv6))),
             );
         }
         self.network.set("IPAM", self.ipam.to_string());

@@ -11,6 +11,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 mod fence;
+mod ipv6;
 mod labels;
 pub mod life_cycle;
 mod record;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use api::{Attachment, ipv4_addresses};
 use ipnetwork::IpNetwork;
-use model::{ContainerId, IfName, Mac, NetnsId};
+use model::{ContainerId, IfName, Ipv6Prefix, Mac, NetnsId};
 use serde::{Deserialize, Serialize};
 
 use crate::LabelsByWriter;
@@ -51,6 +51,9 @@ pub struct Record {
     pub mac: Mac,
     /// Its addresses, of either IP version
     pub addresses: Vec<IpNetwork>,
+    /// It has an address with this prefix for each IPv4 address, unless its container has turned IPv6 off
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ipv6_prefix: Option<Ipv6Prefix>,
     /// Addresses that weaved selected
     #[serde(default)]
     pub chosen: Vec<IpNetwork>,
@@ -183,6 +186,7 @@ impl Record {
             container_if: id.name.clone(),
             mac: Mac::default(),
             addresses: Vec::new(),
+            ipv6_prefix: None,
             chosen: Vec::new(),
             multicast_route: false,
             name: None,

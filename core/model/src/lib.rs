@@ -27,6 +27,7 @@ mod deadlines;
 pub mod fuzz;
 mod hostname;
 mod ifname;
+mod ipv6_prefix;
 mod mac;
 mod netns;
 mod network;
@@ -45,6 +46,7 @@ pub use counter::bump;
 pub use deadlines::Deadlines;
 pub use hostname::{Domain, HostName, MAX_LABEL_BYTES, MAX_NAME_BYTES, NameError, NameProblem};
 pub use ifname::{IfName, IfNameError};
+pub use ipv6_prefix::{Ipv6Prefix, Ipv6PrefixError};
 pub use mac::{Mac, MacError};
 pub use netns::NetnsId;
 pub use network::{NetworkName, NetworkNameError};
@@ -54,5 +56,7 @@ pub use target::{Target, TargetError};
 pub use text::is_invisible;
 pub use time::{later, until_next};
 pub use underlay::{Underlay, unspecified_like};
-pub use veth_names::{HOST_END_PREFIX, PENDING_END_PREFIX, host_end, pending_end};
+pub use veth_names::{
+    HOST_END_PREFIX, PENDING_END_PREFIX, SLEEVE_DEVICE, TUNNEL_PREFIX, host_end, pending_end,
+};
 pub use vni::{ShortId, ShortIdError, Vni};

@@ -36,6 +36,11 @@ fn end(prefix: &str, container: &ContainerId, container_if: &IfName) -> IfName {
 pub const HOST_END_PREFIX: &str = "vethwepl";
 /// Prefix of the ends that will be moved into containers
 pub const PENDING_END_PREFIX: &str = "vethwepc";
+
+/// Beginning of the names of a bridge's VXLAN devices
+pub const TUNNEL_PREFIX: &str = "vxw";
+/// Name of the sleeve's TAP device
+pub const SLEEVE_DEVICE: &str = "weave-sleeve";
 const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 
 #[cfg(test)]

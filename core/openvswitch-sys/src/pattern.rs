@@ -92,7 +92,15 @@ pub struct Pattern {
     pub ip_src: Masked<u32>,
     /// Destination of IPv4
     pub ip_dst: Masked<u32>,
-    /// Number of the protocol above IPv4
+    /// Source of IPv6
+    pub ipv6_src: Masked<u128>,
+    /// Destination of IPv6
+    pub ipv6_dst: Masked<u128>,
+    /// Type of ICMPv6
+    pub icmpv6_type: Masked<u8>,
+    /// Target of a neighbor solicitation or advertisement; zero if the kernel finds the message invalid
+    pub nd_target: Masked<u128>,
+    /// Number of the protocol above IP
     pub protocol: Masked<u8>,
     /// Source port of TCP, UDP or SCTP
     pub src_port: Masked<u16>,
@@ -155,6 +163,10 @@ impl Pattern {
             && agree(self.arp_sender, other.arp_sender)
             && self.ip_src.overlaps(other.ip_src)
             && self.ip_dst.overlaps(other.ip_dst)
+            && self.ipv6_src.overlaps(other.ipv6_src)
+            && self.ipv6_dst.overlaps(other.ipv6_dst)
+            && self.icmpv6_type.overlaps(other.icmpv6_type)
+            && self.nd_target.overlaps(other.nd_target)
             && self.protocol.overlaps(other.protocol)
             && self.src_port.overlaps(other.src_port)
             && self.dst_port.overlaps(other.dst_port)

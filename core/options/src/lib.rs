@@ -29,6 +29,7 @@ pub mod env_file;
 mod environment;
 mod given;
 mod ipalloc;
+mod ipv6;
 mod layer;
 mod logging;
 mod number;
@@ -52,6 +53,7 @@ pub use docker::{
 pub use environment::{parse, parse_command, try_parse_from, variable_of, with_variables};
 pub use given::Given;
 pub use ipalloc::{DEFAULT_RANGE, IpallocInit, IpallocRange, standard_ranges};
+pub use ipv6::Ipv6Choice;
 pub use layer::{Flags, Layer, PASSWORD, Source, Value, names};
 pub use logging::{LogFilter, LogFilterError, LogFormat, LogOptions};
 pub use peers::{IncompleteAddress, check_peers, peer_list};

@@ -11,6 +11,7 @@ use model::{Domain, IfName, NetworkName, NickName, PeerName, Target};
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::Ipv6Choice;
 use crate::dns_address::{DnsAddress, with_port};
 use crate::ipalloc::{IpallocInit, IpallocRange, subnet};
 use crate::logging::LogOptions;
@@ -110,6 +111,10 @@ pub struct WeavedOptions {
     /// pods reach --metrics-address
     #[arg(long)]
     pub kubernetes: bool,
+    /// Give each container an IPv6 address too, made of this prefix and its IPv4 address: a /96 or shorter, the same on
+    /// all hosts; auto for a unique local one
+    #[arg(long, value_name = "PREFIX", default_value = "none")]
+    pub ipv6_prefix: Ipv6Choice,
     /// Range of another pod network, whose connections to Services of this one are masqueraded [default: none]
     #[arg(long, value_name = "CIDR", value_parser = subnet)]
     pub masquerade_from: Option<Ipv4Network>,

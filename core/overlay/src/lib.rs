@@ -52,6 +52,6 @@ pub use mac_table::{LearnResult, MacTable, Station};
 pub use routes::{Carries, Path, Routes, Tunnel};
 pub use switch::{
     Admission, Audience, Command, Config, Counters, Decision, DryRun, DryRunInput, DumpedFlow, ECHO, Event,
-    Exit, Guards, Lane, Oversize, Place, PortRole, Refusals, RuleId, SeenFlow, Shortage, Stage, Switch,
-    SwitchOutput, Verdict,
+    Exit, Guards, Ipv6Guards, Lane, Oversize, Place, PortRole, Refusals, RuleId, SeenFlow, Shortage, Stage,
+    Switch, SwitchOutput, Verdict,
 };

@@ -5,12 +5,12 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use api::{PolicyOrigin, PortProtocol};
-use ipnetwork::IpNetwork;
+
 use model::Mac;
 use serde::Serialize;
 
 use crate::plan::{Allow, Guard, Members, Peers, Plan, PortRange, merge_ranges};
-use crate::spec::{Block, Cidr, Direction, Peer, Policy, Rule};
+use crate::spec::{Block, Direction, Peer, Policy, Rule};
 use crate::world::{Workload, World};
 
 /// An interface of this host
@@ -101,9 +101,7 @@ impl Compiler {
     ) -> (Plan, BTreeMap<Ipv4Addr, Guard>) {
         let before = std::mem::replace(&mut self.world, world);
         let mut known = std::mem::take(&mut self.compiled);
-        if !Arc::ptr_eq(&before.of_cluster, &self.world.of_cluster)
-            || !Arc::ptr_eq(&before.of_network, &self.world.of_network)
-        {
+        if !before.has_policies_of(&self.world) {
             known.clear();
         }
         let changed_sets = self.sets.follow(&before, &self.world);
@@ -395,25 +393,7 @@ impl Rules<'_> {
 
 /// Returns the IPv4 addresses of blocks, as ranges that are ascending and apart
 fn ranges<'a>(blocks: impl Iterator<Item = &'a Block>) -> Vec<(Ipv4Addr, Ipv4Addr)> {
-    // Each ends before its second number.
-    let bounds = |Cidr(network): &Cidr| match network {
-        IpNetwork::V4(it) => Some((
-            u64::from(it.network().to_bits()),
-            u64::from(it.broadcast().to_bits()) + 1,
-        )),
-        IpNetwork::V6(_) => None,
-    };
-    let mut parts = Vec::new();
-    for block in blocks {
-        let Some((mut start, end)) = bounds(&block.cidr) else {
-            continue;
-        };
-        let gaps: BTreeSet<_> = block.except.iter().filter_map(bounds).collect();
-        for (gap_start, gap_end) in gaps.into_iter().chain([(end, end)]) {
-            parts.extend((start < gap_start).then_some((start, gap_start)));
-            start = start.max(gap_end);
-        }
-    }
+    let mut parts = blocks.flat_map(Block::ranges).collect();
     merge_ranges(&mut parts);
     let address = |bits: u64| Ipv4Addr::from_bits(bits as u32);
     parts

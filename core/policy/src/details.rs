@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
-use model::Mac;
+use model::{Ipv6Prefix, Mac};
 use serde::{Deserialize, Serialize};
 
 use crate::frames::Given;
@@ -46,6 +46,9 @@ pub struct Details {
     pub audits: bool,
     /// Interfaces of its isolated containers that no policy covers
     pub open_ways: Vec<OpenWay>,
+    /// It checks the IPv6 sources of its containers against this prefix
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ipv6_prefix: Option<Ipv6Prefix>,
 }
 
 /// An interface outside this network by which an isolated container escapes its policies

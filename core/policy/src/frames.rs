@@ -9,12 +9,13 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use api::{Attempt, PortProtocol};
 use model::Mac;
 
+use crate::ipv6::Ipv6Attempt;
 use crate::plan::{Allow, Guard};
 
 /// The addresses that weaved has given to the containers and hosts of a network
@@ -52,17 +53,25 @@ pub enum FrameFault {
     SourceAddress(Ipv4Addr, Option<Ipv4Addr>),
     /// The container has sent a frame with a VLAN tag
     Tagged,
-    /// The container is isolated, and has sent another protocol than IPv4 and ARP
+    /// The container is isolated, and has sent a frame that no rule can allow
     SentOther,
-    /// The container is isolated, and the frame for it has another protocol than IPv4 and ARP
+    /// The container is isolated, and no rule can allow the frame for it
     ReceivedOther,
     /// The frame for the container has an address that weaved did not give it
     Destination,
     /// No rule lets the container receive this multicast or broadcast
     Group(Attempt),
+    /// Like [`Self::SourceAddress`], for IPv6
+    Ipv6Source(Ipv6Addr, Option<Ipv6Addr>),
+    /// Like [`Self::Group`], for IPv6
+    Ipv6Group(Ipv6Attempt),
+    /// The container has sent a router advertisement or a redirect
+    RouterMessage,
+    /// The container has sent IPv6 whose headers do not tell what it carries
+    HiddenProtocol,
 }
 
-/// A finding of the kernel or of the switch that is no forbidden connection
+/// A finding of the kernel or of the switch that is no forbidden connection over IPv4
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Notice {
@@ -76,10 +85,12 @@ pub enum Notice {
     /// A TCP segment from or to an isolated container belongs to a connection whose start conntrack has not seen
     Unseen {
         /// Its sender
-        source: SocketAddrV4,
+        source: SocketAddr,
         /// Its receiver
-        destination: SocketAddrV4,
+        destination: SocketAddr,
     },
+    /// The policies forbid a connection over IPv6
+    DeniedIpv6(Ipv6Attempt),
 }
 
 impl Given {
@@ -102,7 +113,15 @@ impl Given {
 impl FrameFault {
     /// Returns true if the container has sent the frame with a source that it must not use
     pub const fn is_forgery(self) -> bool {
-        matches!(self, Self::SourceMac(_) | Self::SourceAddress(..) | Self::Tagged)
+        matches!(
+            self,
+            Self::SourceMac(_)
+                | Self::SourceAddress(..)
+                | Self::Tagged
+                | Self::Ipv6Source(..)
+                | Self::RouterMessage
+                | Self::HiddenProtocol
+        )
     }
 }
 
@@ -110,13 +129,18 @@ impl fmt::Display for FrameFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::SourceMac(mac) => write!(f, "it sends with the MAC address {mac}, which is not its own"),
-            Self::SourceAddress(from, None) => write!(f, "it claims {from}, which is not its own"),
-            Self::SourceAddress(from, Some(to)) => {
-                write!(f, "it sends to {to} from {from}, which is not its own")
-            }
+            Self::SourceAddress(from, to) => write_forged(f, from, to.as_ref()),
+            Self::Ipv6Source(from, to) => write_forged(f, from, to.as_ref()),
+            Self::RouterMessage => f.write_str("it sends a router advertisement or a redirect"),
+            Self::HiddenProtocol => f.write_str("it sends IPv6 whose extension headers hide the protocol"),
+            Self::Ipv6Group(attempt) => write!(
+                f,
+                "no rule lets it receive multicast from {} to {}",
+                attempt.from, attempt.to
+            ),
             Self::Tagged => f.write_str("it sends a frame with a VLAN tag"),
-            Self::SentOther => f.write_str("it is isolated, and sends IPv6 or another protocol than IPv4"),
-            Self::ReceivedOther => f.write_str("it is isolated, and gets IPv6 or another protocol than IPv4"),
+            Self::SentOther => write!(f, "it is isolated, and sends {UNJUDGED}"),
+            Self::ReceivedOther => write!(f, "it is isolated, and gets {UNJUDGED}"),
             Self::Destination => f.write_str("it gets a packet for an address that is not its own"),
             Self::Group(attempt) => write!(
                 f,
@@ -126,6 +150,16 @@ impl fmt::Display for FrameFault {
                 attempt.to
             ),
         }
+    }
+}
+
+/// The frames that no rule can allow
+const UNJUDGED: &str = "IPv6 without an address of --ipv6-prefix, or another protocol than IP";
+
+fn write_forged<A: fmt::Display>(f: &mut fmt::Formatter<'_>, from: &A, to: Option<&A>) -> fmt::Result {
+    match to {
+        Some(to) => write!(f, "it sends to {to} from {from}, which is not its own"),
+        None => write!(f, "it claims {from}, which is not its own"),
     }
 }
 

@@ -7,7 +7,9 @@ use crate::world::NAMESPACE_NAME;
 
 impl Spec {
     /// Returns a line for each part of a rule that cannot work outside Kubernetes, such as a named port
-    pub fn pitfalls(&self) -> Vec<String> {
+    ///
+    /// `has_ipv6` tells that containers have IPv6 addresses.
+    pub fn pitfalls(&self, has_ipv6: bool) -> Vec<String> {
         let mut lines = Vec::new();
         for (direction, list) in [(Direction::Ingress, "ingress"), (Direction::Egress, "egress")] {
             if !self.isolates(direction) {
@@ -18,7 +20,7 @@ impl Spec {
                 continue;
             }
             for (index, rule) in self.rules(direction).iter().enumerate() {
-                let of_peers = rule.peers.iter().filter_map(of_peer);
+                let of_peers = rule.peers.iter().filter_map(|peer| of_peer(peer, has_ipv6));
                 let of_ports = rule.ports.iter().filter_map(of_port);
                 let distinct: BTreeSet<String> = of_peers.chain(of_ports).collect();
                 lines.extend(
@@ -32,10 +34,10 @@ impl Spec {
     }
 }
 
-fn of_peer(peer: &Peer) -> Option<String> {
+fn of_peer(peer: &Peer, has_ipv6: bool) -> Option<String> {
     if let Some(block) = &peer.ip_block {
-        let pitfall = "an ipBlock of IPv6 matches nothing, since rules allow only IPv4";
-        return block.cidr.0.is_ipv6().then(|| pitfall.to_owned());
+        let pitfall = "an ipBlock of IPv6 matches nothing, since this host has no --ipv6-prefix";
+        return (block.cidr.0.is_ipv6() && !has_ipv6).then(|| pitfall.to_owned());
     }
     let mut pods = peer.pod_selector.iter();
     if pods.any(|pods| pods.confines("k8s-app", &["kube-dns", "coredns", "node-local-dns"])) {
@@ -132,6 +134,6 @@ mod tests {
     }
 
     fn pitfalls(spec: &Value) -> Vec<String> {
-        Spec::parse(spec).unwrap().pitfalls()
+        Spec::parse(spec).unwrap().pitfalls(false)
     }
 }

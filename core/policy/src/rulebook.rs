@@ -8,6 +8,7 @@ use api::{PolicyOrigin, PortProtocol};
 
 use crate::compile::{Compiler, Endpoint};
 use crate::frames::{Given, Sources};
+use crate::ipv6::{Ipv6Rules, Twins};
 use crate::plan::{Allow, Guard, Peers, Plan, PortRange};
 use crate::spec::Direction;
 use crate::stand_in;
@@ -30,6 +31,8 @@ pub struct Rulebook {
     pub passes_multicast: bool,
     /// The rules for the other interfaces of containers, by the name of their end on the host
     pub outside: BTreeMap<String, Outside>,
+    /// None without `--ipv6-prefix`; isolated containers then have no IPv6
+    pub ipv6: Option<Ipv6Rules>,
     /// The containers for which policies cover only this network, for ingress and for egress
     uncovered: BTreeMap<String, [bool; 2]>,
 }
@@ -44,6 +47,8 @@ pub struct Outside {
     pub ingress: Option<Vec<Allow>>,
     /// Allowed servers; none for all
     pub egress: Option<Vec<Allow>>,
+    /// The rules for IPv6, and the meaning of their addresses; without them, no IPv6 passes
+    pub ipv6: Option<(Arc<Twins>, Box<Self>)>,
 }
 
 /// The settings and the state of a host that its rules depend on
@@ -89,7 +94,8 @@ impl Rulebook {
 
     /// Returns true if a rule reads [`Self::given`], which takes a pass over all containers of the network
     pub fn needs_given(&self) -> bool {
-        let guards = self.plan.guards.values();
+        let of_ipv6 = self.ipv6.iter().flat_map(|ipv6| ipv6.plan.guards.values());
+        let guards = self.plan.guards.values().chain(of_ipv6);
         let mut ingress = guards.flat_map(|guard| guard.ingress.iter().flatten());
         self.has_foreign_sources() || ingress.any(|rule| rule.concerns_groups() && rule.has_blocks())
     }
@@ -121,6 +127,7 @@ impl Compiler {
             let outside = Outside {
                 ingress: outside(Direction::Ingress),
                 egress: outside(Direction::Egress),
+                ipv6: None,
             };
             if outside != Outside::default() {
                 rulebook.outside.insert(endpoint.device.clone(), outside);

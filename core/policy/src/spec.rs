@@ -1,5 +1,6 @@
 //! The `spec` of a NetworkPolicy. Reading refuses what the API server refuses, and every unknown field.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -9,6 +10,7 @@ use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
+use crate::ipv6::Twins;
 use crate::selector::Selector;
 
 /// Maximum length of a `spec` in JSON
@@ -152,6 +154,9 @@ pub(crate) struct Block {
         skip_serializing_if = "Vec::is_empty"
     )]
     pub(crate) except: Vec<Cidr>,
+    /// Its addresses in a world for IPv6, in the form of [`Self::ranges`]
+    #[serde(skip)]
+    twins: Option<Vec<(u64, u64)>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -225,6 +230,25 @@ impl Spec {
         }
     }
 
+    /// Returns the networks of its blocks, and those of their exceptions
+    pub(crate) fn networks(&self) -> impl Iterator<Item = IpNetwork> {
+        let clients = self.ingress.iter().flat_map(|rule| &rule.from);
+        let servers = self.egress.iter().flat_map(|rule| &rule.to);
+        let blocks = clients.chain(servers).filter_map(|peer| peer.ip_block.as_ref());
+        blocks
+            .flat_map(|block| block.except.iter().chain([&block.cidr]))
+            .map(|cidr| cidr.0)
+    }
+
+    /// Makes its blocks stand for the twins of their IPv6 addresses
+    pub(crate) fn use_twins(&mut self, twins: &Twins) {
+        let clients = self.ingress.iter_mut().flat_map(|rule| &mut rule.from);
+        let servers = self.egress.iter_mut().flat_map(|rule| &mut rule.to);
+        for block in clients.chain(servers).filter_map(|peer| peer.ip_block.as_mut()) {
+            block.twins = Some(block.ranges_by(|network| twins.of_block(network)));
+        }
+    }
+
     /// Returns the keys of the containers' labels that it reads
     pub(crate) fn keys(&self) -> impl Iterator<Item = &String> {
         let from = self.ingress.iter().flat_map(|rule| &rule.from);
@@ -261,7 +285,36 @@ impl Peer {
 }
 
 impl Block {
+    /// Returns its IPv4 addresses, as ascending ranges that each end before their second number
+    pub(crate) fn ranges(&self) -> Vec<(u64, u64)> {
+        let of_ipv4 = |network| match network {
+            IpNetwork::V4(network) => vec![(
+                network.network().to_bits().into(),
+                u64::from(network.broadcast().to_bits()) + 1,
+            )],
+            IpNetwork::V6(_) => Vec::new(),
+        };
+        self.twins.clone().unwrap_or_else(|| self.ranges_by(of_ipv4))
+    }
+
+    fn ranges_by(&self, ranges_of: impl Fn(IpNetwork) -> Vec<(u64, u64)>) -> Vec<(u64, u64)> {
+        let gaps: BTreeSet<(u64, u64)> = self.except.iter().flat_map(|cidr| ranges_of(cidr.0)).collect();
+        let mut parts = Vec::new();
+        for (mut start, end) in ranges_of(self.cidr.0) {
+            for &(gap_start, gap_end) in gaps.range((start, 0)..(end, 0)).chain(&[(end, end)]) {
+                parts.extend((start < gap_start).then_some((start, gap_start)));
+                start = start.max(gap_end);
+            }
+        }
+        parts
+    }
+
     pub(crate) fn contains(&self, address: Ipv4Addr) -> bool {
+        if let Some(twins) = &self.twins {
+            return twins
+                .iter()
+                .any(|&(start, end)| (start..end).contains(&address.to_bits().into()));
+        }
         let has = |Cidr(network): &Cidr| network.contains(address.into());
         has(&self.cidr) && !self.except.iter().any(has)
     }

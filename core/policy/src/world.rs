@@ -74,6 +74,11 @@ impl World {
         }
     }
 
+    /// Returns true if both share their lists of policies
+    pub(crate) fn has_policies_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.of_cluster, &other.of_cluster) && Arc::ptr_eq(&self.of_network, &other.of_network)
+    }
+
     /// Returns the number of policies
     pub fn policy_count(&self) -> usize {
         self.of_cluster.len() + self.of_network.len()

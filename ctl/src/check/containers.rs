@@ -1,12 +1,33 @@
 //! Checks of the containers of this host against each other, and against those of the neighbors.
 
-use api::{Attachment, StatusReport};
+use api::{Attachment, Ipv6Status, StatusReport};
 
 use super::{Check, Facts};
 
 pub(super) fn checks(facts: &Facts) -> impl Iterator<Item = Check> {
     let running = facts.status.iter();
-    running.flat_map(|status| [duplicate_address(facts, status), duplicate_mac(facts, status)])
+    running
+        .flat_map(|status| [duplicate_address(facts, status), duplicate_mac(facts, status)])
+        .chain(facts.ipv6.iter().map(ipv6))
+}
+
+/// The faults of the prefix itself are among those of the address range
+fn ipv6(status: &Ipv6Status) -> Check {
+    let id = "ipv6";
+    let hosts = Vec::from_iter(status.hosts_without.iter().map(|host| host.nickname.as_str())).join(", ");
+    let containers = status.containers_without.join(", ");
+    match status.prefix {
+        None => Check::skipped(id, "--ipv6-prefix=auto chooses its prefix with the first address"),
+        Some(prefix) if !hosts.is_empty() => Check::warning(
+            id,
+            format!("containers on {hosts} have only IPv4; launch weaved there with --ipv6-prefix={prefix}"),
+        ),
+        Some(_) if !containers.is_empty() => Check::warning(
+            id,
+            format!("only IPv4 for {containers}; recreate a pod, and turn IPv6 on in any other container"),
+        ),
+        Some(prefix) => Check::ok(id, format!("all containers have addresses of {prefix}")),
+    }
 }
 
 fn duplicate_address(facts: &Facts, status: &StatusReport) -> Check {

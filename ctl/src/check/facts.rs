@@ -94,6 +94,8 @@ pub(super) struct Facts {
     pub(super) containers: Vec<Attachment>,
     /// Containers of all hosts that policies protect less than it seems
     pub(super) policy_gaps: Vec<api::PolicyGap>,
+    /// None without `--ipv6-prefix`
+    pub(super) ipv6: Option<api::Ipv6Status>,
     /// Broadcast frames per second; none without flows for them, as on a bridge
     pub(super) broadcast_rate: Option<u64>,
     /// Packets without a flow that were lost or limited while the other facts were read
@@ -151,6 +153,7 @@ impl Facts {
             connections,
             containers: list(responding, &routes::CONTAINERS),
             policy_gaps: list(responding, &routes::POLICY_GAPS),
+            ipv6: responding.and_then(Daemon::ipv6),
             broadcast_rate: responding.and_then(broadcast_rate),
             macs: list(responding, &routes::MACS),
             resolvers: dns

@@ -55,7 +55,7 @@ pub(super) fn apply(request: &PoliciesRequest, daemon: &Daemon) -> Result<()> {
     let patient = daemon.with_timeout(TIMEOUT)?;
     let before = patient.call(&routes::POLICIES)?;
     send(request, daemon)?;
-    effects::warn_of_content(request, &before);
+    effects::warn_of_content(request, &before, patient.ipv6().is_some());
     match patient.call(&routes::POLICIES) {
         Ok(after) => effects::tell_selected(request, &after),
         // The change is stored, so the command has succeeded.
@@ -72,7 +72,11 @@ pub(super) fn apply(request: &PoliciesRequest, daemon: &Daemon) -> Result<()> {
 pub(super) fn preview(request: &PoliciesRequest, daemon: &Daemon) -> Result<()> {
     let patient = daemon.with_timeout(TIMEOUT)?;
     let preview = patient.call_with(&routes::PREVIEW_POLICIES, request)?;
-    effects::warn_of_content(request, &patient.call(&routes::POLICIES)?);
+    effects::warn_of_content(
+        request,
+        &patient.call(&routes::POLICIES)?,
+        patient.ipv6().is_some(),
+    );
     preview
         .warnings
         .iter()

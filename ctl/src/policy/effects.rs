@@ -12,7 +12,7 @@ use crate::print;
 const NAMED: usize = 20;
 
 /// Warns of rules that cannot work here, and of policies that cover less than they did in this list
-pub(super) fn warn_of_content(request: &PoliciesRequest, before: &[ListedPolicy]) {
+pub(super) fn warn_of_content(request: &PoliciesRequest, before: &[ListedPolicy], has_ipv6: bool) {
     let before = of_network(before);
     for change in &request.changes {
         let name = &change.policy;
@@ -26,7 +26,7 @@ pub(super) fn warn_of_content(request: &PoliciesRequest, before: &[ListedPolicy]
                  apply it with --whole-container"
             ));
         }
-        for pitfall in spec.pitfalls() {
+        for pitfall in spec.pitfalls(has_ipv6) {
             print::warning(&format!("{name}, {pitfall}"));
         }
     }

@@ -20,6 +20,22 @@ impl Display for HostPage<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(status) = self;
         write!(f, "{}", Status(&status.weaved, status.agent.as_ref()))?;
+        if let Some(ipv6) = &status.ipv6 {
+            let prefix = ipv6.prefix.map(|prefix| prefix.to_string());
+            field(
+                f,
+                "IPv6",
+                prefix.as_deref().unwrap_or("auto, chosen with the first address"),
+            )?;
+            let hosts = ipv6
+                .hosts_without
+                .iter()
+                .map(|host| format!("host {}", host.nickname));
+            let without = Vec::from_iter(ipv6.containers_without.iter().cloned().chain(hosts));
+            if !without.is_empty() {
+                field(f, "IPv4 only", clean(&without.join(", ")))?;
+            }
+        }
         if let Some(WeavedProcess { options, log }) = &status.process {
             field(f, "Log", clean(log))?;
             if !options.is_empty() {

@@ -114,6 +114,7 @@ impl Attachments {
         interface: &InterfaceId,
         requested: &[AddressSpec],
     ) -> Result<Allocation, ApiError> {
+        self.0.dual_stack.refuse_derived(requested)?;
         let id = &interface.key();
         let previous = self
             .record(interface)
@@ -124,18 +125,24 @@ impl Attachments {
         // The container returned, so it owns the held addresses again.
         let was_held = self.0.held.lock().await.end(id);
         let is_chosen = |address: &IpNetwork| !requested.contains(&AddressSpec::Address(*address));
-        match self.0.network.acquire(id, requested, &previous).await {
-            Ok(addresses) => Ok(Allocation {
+        let allocation = match self.0.network.acquire(id, requested, &previous).await {
+            Ok(addresses) => Allocation {
                 chosen: addresses.iter().copied().filter(is_chosen).collect(),
                 addresses,
                 previous,
                 was_held,
-            }),
+            },
             Err(error) => {
                 self.release_held(id, was_held).await;
-                Err(error)
+                return Err(error);
             }
+        };
+        // After the first allocation, from which all hosts draw the same prefix.
+        if let Err(error) = self.0.dual_stack.settle().await {
+            self.revert(interface, &allocation).await;
+            return Err(error);
         }
+        Ok(allocation)
     }
 
     /// Reverts an allocation for a container that could not be attached

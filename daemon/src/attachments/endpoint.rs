@@ -61,6 +61,7 @@ impl Attachments {
             labels: LabelsByWriter::new(true),
             ..Record::new(id.clone())
         };
+        record.derive_ipv6(self.0.dual_stack.prefix());
         self.relabel(&mut record, &self.take_ahead(&id.container));
         let spec = InterfaceSpec::of(&record);
         if let Err(error) = self.connect(&mut record, spec).await {
@@ -97,7 +98,11 @@ impl Attachments {
         let guard = inner.locks.lock(keys.into()).await;
         self.handle(&id, Event::Join).await?;
         let record = self.record(&id).filter(|record| record.mac == waiting.mac);
-        let record = record.ok_or_else(|| not_attached(&id))?;
+        let mut record = record.ok_or_else(|| not_attached(&id))?;
+        // The container may have IPv6 turned off. If it has not, its next check adds the address.
+        if !found.addresses.iter().any(|address| record.is_derived(address)) {
+            record.drop_derived();
+        }
         self.undo_evasions(&record, &inside, &found).await;
         let found = name_interface(&inside, found, &id, request.naming).await;
         let dns_server = match request.dns_server {

@@ -168,6 +168,9 @@ impl Attachments {
         if let Some(routes) = plan.kept_routes() {
             record.routes = routes.iter().map(stored_route).collect();
         }
+        if plan.lacks_ipv6() {
+            record.drop_derived();
+        }
         // Most checks end here, and do not enter the container again.
         if let Some(host) = &host
             && plan.steps().is_empty()

@@ -61,6 +61,7 @@ impl Attachments {
             hairpin: request.hairpin,
             ..Record::new(id.clone())
         };
+        record.derive_ipv6(self.0.dual_stack.prefix());
         self.relabel(&mut record, &self.take_ahead(&id.container));
         let mut spec = InterfaceSpec::of(&record);
         spec.mac = request.mac;

@@ -13,6 +13,7 @@ mod endpoint;
 mod ensure;
 mod error;
 mod interface;
+mod ipv6;
 mod kept_labels;
 mod labels;
 mod locks;
@@ -59,6 +60,7 @@ use self::transitions::not_attached;
 pub(crate) use self::unrecorded::{correct_records, is_assigned};
 use crate::address_pool::refuse_routed;
 use crate::driver::control_client::ControlClient;
+use crate::dual_stack::DualStack;
 use crate::widening::Widening;
 
 /// Number of interfaces that are set up at once; each takes a thread and some descriptors
@@ -78,6 +80,7 @@ struct Inner {
     /// Time for which addresses are held for a container that ended
     hold: Duration,
     widening: Widening,
+    dual_stack: DualStack,
     /// Only the task with the lock of an interface changes its record; readers take snapshots
     records: watch::Sender<Arc<Records>>,
     locks: Locks,
@@ -99,6 +102,7 @@ pub(crate) struct Settings {
     /// Time for which addresses are held for a container that ended
     pub(crate) hold: Duration,
     pub(crate) widening: Widening,
+    pub(crate) dual_stack: DualStack,
 }
 
 /// The readers of the records, and the signs by which a request knows that they have followed
@@ -129,7 +133,12 @@ impl Attachments {
         settings: Settings,
         subscribers: Subscribers,
     ) -> anyhow::Result<Self> {
-        let Settings { mtu, hold, widening } = settings;
+        let Settings {
+            mtu,
+            hold,
+            widening,
+            dual_stack,
+        } = settings;
         let kept_labels = KeptLabels::read(&store)?;
         let mut records = Vec::new();
         let mut gone = Vec::new();
@@ -189,6 +198,8 @@ impl Attachments {
             mtu,
             hold,
             widening,
+            stale_connections: StaleConnections::start(dual_stack.subscribe()),
+            dual_stack,
             records: subscribers.records,
             locks: Locks::default(),
             kernel_work: Semaphore::new(PARALLEL_SETUPS),
@@ -198,7 +209,6 @@ impl Attachments {
             served_by_dns: subscribers.served_by_dns,
             labels_ahead: Mutex::default(),
             kept_labels,
-            stale_connections: StaleConnections::start(),
         }));
         for (id, number) in timers {
             attachments.release_after_hold(id, number);
@@ -240,7 +250,12 @@ impl Attachments {
                 record.addresses.push(*address);
             }
         }
+        let has_others = record
+            .addresses
+            .iter()
+            .any(|own| !granted.contains(own) && !record.is_derived(own));
         record.chosen.extend(&allocation.chosen);
+        let added = self.derive_for(&mut record, &granted);
         record.multicast_route |= request.multicast_route;
         record.name = name.clone().or(record.name);
         self.relabel(&mut record, &relabeling);
@@ -248,7 +263,7 @@ impl Attachments {
         let spec = InterfaceSpec {
             netns: Some(reference),
             mac: None,
-            addresses: granted.clone(),
+            addresses: added,
             multicast_route: request.multicast_route,
             routes: Vec::new(),
         };
@@ -259,7 +274,7 @@ impl Attachments {
         log::info!("container {id} attached with {}", text(&record.addresses));
         let warnings = Vec::from_iter(self.add_name(&id, name, &granted).await);
         // The addresses of an earlier request keep their names.
-        let has_others = record.addresses.len() > granted.len();
+
         if let Err(error) = self.store_names_of(&id, has_others || had_name, guard).await {
             log::error!("container {id} may lose names after a restart: {}", error.message);
         }
@@ -330,6 +345,8 @@ impl Attachments {
             return Err(error);
         }
         self.keep_labels(record);
+        // Before the names, so that no resolver remembers that they have no IPv6 address.
+        inner.dual_stack.publish().await;
         change.announce(record, change.added()).await;
         Ok(())
     }
@@ -341,13 +358,23 @@ impl Attachments {
         let (id, guard) = self.lock_in(&reference, self.interface_of(id)).await;
         self.handle(&id, Event::Detach).await?;
         let mut record = self.record(&id).ok_or_else(|| not_attached(&id))?;
-        let wanted = inner.network.select(&request.addresses, &record.addresses)?;
+        inner.dual_stack.refuse_derived(&request.addresses)?;
+        let mut wanted = inner.network.select(&request.addresses, &record.addresses)?;
         for address in &wanted {
             if !record.addresses.contains(address) {
                 let text = format!("container {id} does not have {address}");
                 return Err(ApiError::new(ErrorKind::NotFound, text));
             }
         }
+        let derived = record
+            .ipv6_prefix
+            .map(|prefix| prefix.derive(&wanted))
+            .unwrap_or_default();
+        wanted.extend(
+            derived
+                .into_iter()
+                .filter(|address| record.addresses.contains(address)),
+        );
         let netns = record.netns.clone().ok_or_else(|| not_attached(&id))?;
         let detach = Detach {
             netns: NetnsRef::Path(netns),
@@ -391,6 +418,8 @@ impl Attachments {
         if let Err(error) = names_stored {
             log::error!("container {id} may lose names after a restart: {}", error.message);
         }
+        // Like `attach`, the reply names only the addresses that a user can ask for.
+        detached.removed.retain(|address| !record.is_derived(address));
         Ok(Detached {
             container: id.container,
             addresses: detached.removed,

@@ -36,7 +36,7 @@ impl Attachments {
         let devices = self.own_devices(&inside).await.map_err(internal)?;
         let mut has_hidden = false;
         for address in &joining.addresses {
-            if let IpNetwork::V4(address) = address {
+            if address.is_ipv4() || joining.is_derived(address) {
                 has_hidden |= inside.hide_routes(&devices, *address).await.map_err(internal)?;
             }
         }
@@ -62,8 +62,12 @@ impl Attachments {
             let Some(narrowed) = device.addresses.iter().find(is_narrowed) else {
                 continue;
             };
-            // In this order, because a device that loses its last address loses all routes.
+            // A device that loses its last IPv4 address loses all routes, and it can have an IPv6 address only once.
             let widened = async {
+                if real.is_ipv6() {
+                    inside.remove_address(&device.name, *narrowed).await?;
+                    return inside.add_address(&device.name, *real).await;
+                }
                 inside.add_address(&device.name, *real).await?;
                 inside.remove_address(&device.name, *narrowed).await
             };
@@ -105,7 +109,7 @@ fn may_be_in_the_way(other: &Record, joining: &Record, netns: NetnsId) -> bool {
         joining
             .addresses
             .iter()
-            .any(|own| own.prefix() != theirs.prefix())
+            .any(|own| own.is_ipv4() == theirs.is_ipv4() && own.prefix() != theirs.prefix())
     };
     let may_join = other.location.is_none() && other.addresses.iter().any(is_of_other_size);
     other.id != joining.id && (other.is_in(netns) || may_join)

@@ -187,11 +187,14 @@ impl Attachments {
             .map_err(AttachError::from)?;
         let was_down = earlier_losses.is_some() && earlier_losses != carrier_losses;
         let purpose = Purpose::Repair { was_down, repairs };
+        // The container may have turned IPv6 on again.
+        let mut wanted = before.clone();
+        wanted.derive_ipv6(before.ipv6_prefix);
         let spec = |mac| InterfaceSpec {
             mac: Some(mac),
-            ..InterfaceSpec::of(before)
+            ..InterfaceSpec::of(&wanted)
         };
-        let mut record = before.clone();
+        let mut record = wanted.clone();
         let change = match self.ensure(&mut record, spec(before.mac), purpose).await {
             Err(EnsureError::Attach(obstacle)) => {
                 let Some(mac) = self.resolve(before, &netns, obstacle).await? else {

@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use model::Ipv6Prefix;
+use netlink::netfilter::Entries;
 use tokio::sync::watch;
 
 /// Time in which further containers may end, to share a pass over the conntrack table
@@ -17,14 +19,16 @@ pub(super) struct StaleConnections(watch::Sender<BTreeSet<Ipv4Addr>>);
 
 impl StaleConnections {
     /// Starts a task that removes their entries for UDP
-    pub(super) fn start() -> Self {
+    pub(super) fn start(prefix: watch::Receiver<Option<Ipv6Prefix>>) -> Self {
         let (sender, mut ended) = watch::channel(BTreeSet::new());
         let taker = sender.clone();
         tokio::spawn(async move {
             while ended.wait_for(|addresses| !addresses.is_empty()).await.is_ok() {
                 tokio::time::sleep(GATHER).await;
                 let addresses = taker.send_replace(BTreeSet::new());
-                let forget = move || netlink::netfilter::forget_datagrams(&addresses);
+                let of_ipv6 = prefix.borrow().map(|prefix| Entries::Ipv6(prefix.whole().ip()));
+                let mut versions = [Entries::Ipv4].into_iter().chain(of_ipv6);
+                let forget = move || versions.try_for_each(|entries| entries.forget_datagrams(&addresses));
                 if let Ok(Err(error)) = tokio::task::spawn_blocking(forget).await {
                     log::warn!(
                         "cannot remove the conntrack entries of ended containers ({error}); they expire when idle"

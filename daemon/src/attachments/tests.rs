@@ -423,6 +423,7 @@ impl Host {
             accelerator: true,
             overlay_mtu: 1400,
             returns_replies: false,
+            has_ipv6: false,
             awaits_policies: false,
         };
         let routes = TopologyRoutes::new(topology(), Arc::default());
@@ -435,6 +436,13 @@ impl Host {
         );
         let datapath = opened.await.unwrap().0;
         let store = Arc::new(Store::open(Path::new(STATE)).unwrap());
+        let records = watch::Sender::default();
+        let dual_stack = DualStack::open(
+            options::Ipv6Choice::Off,
+            Arc::clone(&store),
+            network.clone(),
+            records.subscribe(),
+        );
         let attachments = Attachments::open(
             links.clone(),
             datapath.clone(),
@@ -444,9 +452,10 @@ impl Host {
                 mtu: 1400,
                 hold: Duration::ZERO,
                 widening: Widening::default(),
+                dual_stack: dual_stack.unwrap(),
             },
             Subscribers {
-                records: watch::Sender::default(),
+                records,
                 admission: Box::new(WithoutPolicies),
                 served_by_dns: watch::channel(0).1,
             },

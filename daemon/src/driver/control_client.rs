@@ -1,6 +1,6 @@
 //! Requests of other tasks to the control task.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -483,6 +483,22 @@ impl ControlClient {
     /// Returns names, nicknames and short ids of peers
     pub(crate) async fn directory(&self) -> Result<Directory, ApiError> {
         expect!(self.call(MeshRequest::Directory).await?, Response::Directory)
+    }
+
+    /// Returns the IPv6 prefixes of the other hosts
+    pub(crate) async fn ipv6_survey(&self) -> Result<control::Ipv6Survey, ApiError> {
+        expect!(self.call(MeshRequest::Ipv6Survey).await?, Response::Ipv6)
+    }
+
+    /// Sets the addresses of this host whose holders have the derived address too
+    pub(crate) async fn set_ipv6(
+        &self,
+        prefix: model::Ipv6Prefix,
+        addresses: BTreeSet<Ipv4Addr>,
+    ) -> Result<(), ApiError> {
+        self.call(NamesRequest::SetIpv6(prefix, addresses))
+            .await
+            .map(|_done| ())
     }
 
     /// Returns, adds or removes targets, depending on the request

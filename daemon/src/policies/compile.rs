@@ -5,7 +5,10 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use api::PolicyMode;
-use policy::{Circumstances, Compiler, Details, Endpoint, FullReport, Given, HostReport, Rulebook, World};
+use policy::{
+    Circumstances, Compiler, Details, Endpoint, FullReport, Given, HostReport, Ipv6Compiler, Ipv6World,
+    Rulebook, World,
+};
 
 use super::interfaces::Interface;
 use super::unconfirmed::STAND_INS;
@@ -29,6 +32,7 @@ pub(super) struct Inputs {
 #[derive(Debug)]
 pub(super) struct Compiled {
     pub(super) world: Arc<World>,
+    pub(super) ipv6: Option<Ipv6World>,
     /// None if this host ignores policies
     pub(super) rulebook: Option<Arc<Rulebook>>,
     /// The report, without what only the writes tell
@@ -37,7 +41,11 @@ pub(super) struct Compiled {
 }
 
 impl Inputs {
-    pub(super) fn compile(self, inner: &Inner, compiler: &mut Compiler) -> Compiled {
+    pub(super) fn compile(
+        self,
+        inner: &Inner,
+        (compiler, for_ipv6): &mut (Compiler, Ipv6Compiler),
+    ) -> Compiled {
         let parts = &inner.parts;
         let own = HostReport {
             claims: self.interfaces.iter().map(|it| it.claim.clone()).collect(),
@@ -66,6 +74,11 @@ impl Inputs {
         let is_on = parts.mode != PolicyMode::Off;
         let mut rulebook = is_on.then(|| compiler.rulebook(Arc::clone(&world), &endpoints, &circumstances));
 
+        let ipv6 = self.host.ipv6_prefix.map(|prefix| for_ipv6.world(&world, prefix));
+        if let Some(rulebook) = &mut rulebook {
+            for_ipv6.add_to(rulebook, &endpoints, &circumstances);
+        }
+
         let mut details = self.host;
         details.macs.extend(self.interfaces.iter().map(|it| it.mac));
         let guards = rulebook.iter().flat_map(|rulebook| rulebook.plan.guards.values());
@@ -75,12 +88,16 @@ impl Inputs {
         let mut summary = HostReport::with_keys(own.claims, self.label_keys);
         summary.isolates = !details.isolated.is_empty();
         let report = FullReport::new(summary, details);
+        let reports = || self.others.iter().map(Arc::as_ref).chain([&report]);
+        if let Some(rules) = rulebook.as_mut().and_then(|rulebook| rulebook.ipv6.as_mut()) {
+            rules.distrust_other_hosts(reports());
+        }
         if let Some(rulebook) = rulebook.as_mut().filter(|rulebook| rulebook.needs_given()) {
-            let reports = self.others.iter().map(Arc::as_ref).chain([&report]);
-            rulebook.given = Arc::new(Given::collect(&world, reports, &self.given));
+            rulebook.given = Arc::new(Given::collect(&world, reports(), &self.given));
         }
         Compiled {
             world,
+            ipv6,
             rulebook: rulebook.map(Arc::new),
             report,
             lacks_stand_ins,

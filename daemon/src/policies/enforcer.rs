@@ -7,7 +7,9 @@ use std::time::Duration;
 use api::{Attempt, PolicyMode};
 use dataplane::Enforcement;
 use netfilter::network_policy::read_log;
-use policy::{Compiler, Details, FullReport, Given, Notice, Record, Rulebook, Snapshot, Subject};
+use policy::{
+    Compiler, Details, FullReport, Given, Ipv6Compiler, Notice, Opening, Record, Rulebook, Snapshot, Subject,
+};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 
@@ -31,7 +33,7 @@ type Reported = (Option<Arc<FullReport>>, Option<Arc<Record>>);
 struct Enforcer {
     policies: Policies,
     records: Records,
-    compiler: Compiler,
+    compiler: (Compiler, Ipv6Compiler),
     problems: Problems,
     insides: Insides,
     denials: mpsc::Sender<Attempt>,
@@ -60,7 +62,7 @@ impl Policies {
         let enforcer = Enforcer {
             policies: self.clone(),
             records: Records::default(),
-            compiler: Compiler::default(),
+            compiler: (Compiler::default(), Ipv6Compiler::default()),
             problems: Problems::default(),
             insides: Insides::default(),
             denials: denials.clone(),
@@ -89,7 +91,7 @@ impl Policies {
         };
         let record = async {
             while let Some(attempt) = denied.recv().await {
-                self.record_denial(attempt);
+                self.record_denial(Opening::Ipv4(attempt));
             }
         };
         let followers = (
@@ -231,6 +233,7 @@ impl Enforcer {
             self.host = self.policies.host_details().await;
             let compiled = self.compile(Arc::clone(&interfaces), &next.snapshot).await;
             next.lacks_stand_ins = compiled.lacks_stand_ins;
+            next.ipv6 = compiled.ipv6;
             (next.world, rulebook, report) = (compiled.world, compiled.rulebook, Some(compiled.report));
         } else {
             (self.compiler, self.given) = Default::default();
@@ -311,11 +314,15 @@ impl Enforcer {
         let parts = &self.policies.0.parts;
         let tables = &parts.tables;
         let plan = rulebook.map(|rulebook| &*rulebook.plan);
+        let ipv4 = tables.set_connections(plan).await;
+        let ipv6 = tables
+            .set_ipv6_connections(rulebook.and_then(|rulebook| rulebook.ipv6.as_ref()))
+            .await;
         let mut writes = Writes {
             audits: plan.is_some_and(|plan| plan.audits),
             isolates: plan.is_some_and(|plan| plan.isolated() > 0),
             passes_netfilter: parts.datapath.capabilities().passes_netfilter,
-            connections: tables.set_connections(plan).await.err(),
+            connections: ipv4.and(ipv6).err(),
             ports_or_flows: None,
         };
         let filtered = self.filters_bridge || self.reported.is_none();

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use api::{PolicyEvent, PolicyMode};
 use model::{Bucket, PeerName};
-use policy::{FrameFault, Notice, Record, Snapshot, Subject};
+use policy::{FrameFault, Notice, Opening, Record, Snapshot, Subject};
 use tokio::sync::mpsc;
 
 use super::denials::{EVENTS, KEPT};
@@ -60,7 +60,8 @@ impl Events {
     /// Returns true if a fault gets an event now
     fn admits(&mut self, device: &str, fault: FrameFault, now: Instant) -> bool {
         self.quiet.retain(|_fault, until| *until > now);
-        let is_distinct = fault.is_forgery() || matches!(fault, FrameFault::Group(_));
+        let is_distinct =
+            fault.is_forgery() || matches!(fault, FrameFault::Group(_) | FrameFault::Ipv6Group(_));
         let is_same = |(known, other): &(String, FrameFault)| {
             known == device
                 && (*other == fault || !is_distinct && discriminant(other) == discriminant(&fault))
@@ -142,6 +143,8 @@ impl Policies {
                     self.record_frame(&device, fault);
                 } else if let Notice::Unseen { source, destination } = notice {
                     segments.insert((source, destination));
+                } else if let Notice::DeniedIpv6(attempt) = notice {
+                    self.record_denial(Opening::Ipv6(attempt));
                 }
             }
             let begun = Instant::now();

@@ -10,7 +10,7 @@ use control::Directory;
 use futures_util::future::join_all;
 use ipnetwork::IpNetwork;
 use model::PeerName;
-use policy::{Direction, FullReport, OpenWay};
+use policy::{Direction, FullReport, OpenWay, Opening};
 
 use super::{InForce, Policies};
 use crate::driver::control_task::unix_ms;
@@ -36,10 +36,10 @@ impl Policies {
     }
 
     /// Returns the verdict on a connection, with what the policies alone do not tell
-    pub(crate) async fn explain(&self, attempt: Attempt) -> Result<PolicyExplanation, ApiError> {
+    pub(crate) async fn explain(&self, opening: Opening) -> Result<PolicyExplanation, ApiError> {
         let in_force = self.in_force();
         let directory = self.0.parts.control.directory().await?;
-        let mut explanation = in_force.explain(attempt, &directory);
+        let mut explanation = in_force.explain_either(opening, &directory);
         let attempt = explanation.verdict.attempt;
         let names = [
             &explanation.verdict.egress.name,
@@ -94,6 +94,23 @@ impl Policies {
 }
 
 impl InForce {
+    fn explain_either(&self, opening: Opening, directory: &Directory) -> PolicyExplanation {
+        let ipv6 = match (opening, &self.ipv6) {
+            (Opening::Ipv4(attempt), _) => return self.explain(attempt, directory),
+            (Opening::Ipv6(_), ipv6) => ipv6.as_ref(),
+        };
+        let plain = self.judge(opening);
+        let of_twins = Self {
+            world: ipv6.map(|ipv6| Arc::clone(&ipv6.world)).unwrap_or_default(),
+            ..self.clone()
+        };
+        let mut explanation = of_twins.explain(plain.attempt, directory);
+        explanation.verdict.egress.name = plain.egress.name;
+        explanation.verdict.ingress.name = plain.ingress.name;
+        explanation.ipv6 = opening.ipv6_ends();
+        explanation
+    }
+
     fn explain(&self, attempt: Attempt, directory: &Directory) -> PolicyExplanation {
         let mut notes = Vec::new();
         let has_alias = [attempt.from, attempt.to]

@@ -31,6 +31,7 @@ impl Policies {
     pub(super) async fn host_details(&self) -> Details {
         let mut details = Details::default();
         details.audits = self.0.parts.mode == PolicyMode::Audit;
+        details.ipv6_prefix = *self.0.parts.ipv6_prefix.borrow();
         details.passes_multicast = self.0.parts.passes_multicast;
         let (Some(host), Ok(devices)) = (self.0.host.get(), self.0.parts.links.devices().await) else {
             return details;

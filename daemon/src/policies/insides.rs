@@ -1,17 +1,17 @@
 //! The other interfaces of isolated containers: their rules, or the report that they have none.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use anyhow::Context as _;
-use api::Attempt;
+
 use link::NetnsId;
-use model::IfName;
+use model::{IfName, Ipv6Prefix};
 use netfilter::network_policy::outside;
 use netlink::netfilter::OldConnections;
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
-use policy::{Direction, OpenWay, Outside, Rulebook};
+use policy::{Direction, OpenWay, Opening, Outside, Rulebook};
 
 use super::interfaces::Interface;
 use crate::namespace::Namespace;
@@ -59,7 +59,7 @@ struct Found {
     interfaces: Vec<String>,
     /// Their IPv4 addresses
     addresses: BTreeSet<Ipv4Addr>,
-    denied: BTreeSet<Attempt>,
+    denied: BTreeSet<Opening>,
 }
 
 impl Insides {
@@ -102,7 +102,7 @@ impl Insides {
     }
 
     /// Visits some containers, and repairs their rules; returns true if the report changes, and the new denials
-    pub(super) async fn inspect(&mut self) -> (bool, Vec<Attempt>) {
+    pub(super) async fn inspect(&mut self) -> (bool, Vec<Opening>) {
         let ids = self.containers.keys().copied();
         let (later, earlier): (Vec<_>, Vec<_>) = ids.partition(|id| Some(*id) > self.last_inspected);
         let (mut has_changed, mut denials) = (false, Vec::new());
@@ -203,7 +203,7 @@ impl Wanted {
         };
         outside::set(rules, &self.own, self.audits)?;
         let mut sockets = netlink::tcp_sockets().context("cannot list its sockets")?;
-        sockets.retain(|it| !it.local.ip().is_loopback() && !self.addresses.contains(it.local.ip()));
+        sockets.retain(|it| !it.local.ip().is_loopback() && self.is_outside(it.local.ip()));
         if !sockets.is_empty() {
             let table = OldConnections::open()?;
             for (client, server) in sockets.iter().map(netlink::TcpSocket::ends) {
@@ -219,6 +219,7 @@ impl Wanted {
     fn look(&self) -> anyhow::Result<Found> {
         let mut interfaces = BTreeMap::new();
         let mut local = BTreeSet::new();
+        let mut local_ipv6 = BTreeSet::new();
         for found in getifaddrs()? {
             let is_other = !found.flags.contains(InterfaceFlags::IFF_LOOPBACK)
                 && !self.own.iter().any(|own| own.as_str() == found.interface_name);
@@ -227,6 +228,7 @@ impl Wanted {
             };
             local.extend(address.as_sockaddr_in().map(|it| it.ip()));
             let ipv6 = address.as_sockaddr_in6().map(|it| it.ip());
+            local_ipv6.extend(ipv6);
             let ipv6 = ipv6
                 .filter(|it| !it.is_unicast_link_local())
                 .map(|it| it.to_string());
@@ -242,25 +244,46 @@ impl Wanted {
             addresses: local,
             ..Found::default()
         };
-        if self.rules.is_some() {
+        if let Some(rules) = &self.rules {
             found.fingerprint = outside::fingerprint()?;
-            found.denied = outside::denials()?
+            found.denied = outside::denials(rules)?
                 .into_iter()
-                .map(|it| self.on_network(it, &found.addresses))
+                .map(|it| self.on_network(it, &found.addresses, &local_ipv6))
                 .collect();
         }
         Ok(found)
     }
 
     /// Replaces the container's address on another interface with that by which policies know it
-    fn on_network(&self, mut attempt: Attempt, local: &BTreeSet<Ipv4Addr>) -> Attempt {
-        let own = if local.contains(&attempt.to) {
-            &mut attempt.to
-        } else {
-            &mut attempt.from
-        };
-        *own = self.addresses.first().copied().unwrap_or(*own);
-        attempt
+    fn on_network(
+        &self,
+        mut opening: Opening,
+        ipv4: &BTreeSet<Ipv4Addr>,
+        ipv6: &BTreeSet<Ipv6Addr>,
+    ) -> Opening {
+        match (&mut opening, self.addresses.first(), self.prefix()) {
+            (Opening::Ipv4(attempt), Some(own), _) if ipv4.contains(&attempt.to) => attempt.to = *own,
+            (Opening::Ipv4(attempt), Some(own), _) => attempt.from = *own,
+            (Opening::Ipv6(attempt), Some(own), Some(prefix)) if ipv6.contains(&attempt.to) => {
+                attempt.to = prefix.address(*own)
+            }
+            (Opening::Ipv6(attempt), Some(own), Some(prefix)) => attempt.from = prefix.address(*own),
+            (_, _, _) => {}
+        }
+        opening
+    }
+
+    fn prefix(&self) -> Option<Ipv6Prefix> {
+        let (twins, _rules) = self.rules.as_ref()?.ipv6.as_ref()?;
+        Some(twins.prefix())
+    }
+
+    /// Returns true if the rules judge the connections of an address of the container
+    fn is_outside(&self, address: IpAddr) -> bool {
+        match address {
+            IpAddr::V4(address) => !self.addresses.contains(&address),
+            IpAddr::V6(address) => self.prefix().is_some_and(|prefix| !prefix.contains(address)),
+        }
     }
 }
 

@@ -48,7 +48,7 @@ impl Interface {
     }
 }
 
-pub(super) fn identity_of(record: &Record) -> Identity {
+pub(crate) fn identity_of(record: &Record) -> Identity {
     if let Some(pod) = &record.pod {
         return Identity::Pod {
             pod: pod.clone(),

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use api::Attempt;
-use link::{FirstPacket, forget_unanswered, tracked_connections};
+use netlink::netfilter::{Entries, FirstPacket, tracked_connections};
+use policy::World;
 
 use super::{InForce, Policies};
 
@@ -51,21 +52,28 @@ fn forget_refused(in_force: &InForce) -> std::io::Result<u32> {
     let guards = in_force.plan.iter().flat_map(|plan| plan.guards.values());
     // This host drops attempts at these before they get an entry, and may reach them itself.
     let own: BTreeSet<_> = guards.flat_map(|guard| &guard.addresses).collect();
-    let mut refuses = in_force.world.refusals();
-    forget_unanswered(
-        |FirstPacket {
-             from,
-             to,
-             protocol,
-             port,
-         }| {
-            !own.contains(&to)
-                && refuses(Attempt {
-                    from,
-                    to,
-                    protocol,
-                    port,
-                })
-        },
-    )
+    let forget = |entries: Entries, world: &World| {
+        let mut refuses = world.refusals();
+        entries.forget_unanswered(
+            |FirstPacket {
+                 from,
+                 to,
+                 protocol,
+                 port,
+             }| {
+                !own.contains(&to)
+                    && !from.is_unspecified()
+                    && refuses(Attempt {
+                        from,
+                        to,
+                        protocol,
+                        port,
+                    })
+            },
+        )
+    };
+    let of_ipv6 = in_force.ipv6.as_ref().map_or(Ok(0), |ipv6| {
+        forget(Entries::Ipv6(ipv6.twins.prefix().whole().ip()), &ipv6.world)
+    });
+    Ok(forget(Entries::Ipv4, &in_force.world)? + of_ipv6?)
 }

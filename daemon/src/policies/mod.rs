@@ -31,12 +31,12 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use api::{ApiError, ErrorKind, PolicyMode, PolicyStatus};
+use api::{ApiError, ErrorKind, PolicyMode, PolicyStatus, PolicyVerdict};
 use dataplane::Datapath;
 use link::Links;
-use model::PeerName;
+use model::{Ipv6Prefix, PeerName};
 use netfilter::network_policy::PolicyTables;
-use policy::{Details, FullReport, Guard, Plan, Record, Snapshot, Subject, World};
+use policy::{Details, FullReport, Guard, Ipv6World, Opening, Plan, Record, Snapshot, Subject, World};
 use service::repairs::Repairs;
 use store::{Slot, Store, StoreError};
 use tokio::sync::watch;
@@ -47,6 +47,7 @@ use self::events::Events;
 use self::failure::Fault;
 pub(crate) use self::host::HostParts;
 pub(crate) use self::insides::remove_rules;
+pub(crate) use self::interfaces::identity_of;
 use self::requests::Lapse;
 use self::unconfirmed::Unconfirmed;
 use crate::driver::control_client::ControlClient;
@@ -91,6 +92,7 @@ pub(crate) struct Parts {
     pub(crate) datapath: Datapath,
     pub(crate) tables: PolicyTables,
     pub(crate) repairs: Repairs,
+    pub(crate) ipv6_prefix: watch::Receiver<Option<Ipv6Prefix>>,
     pub(crate) snapshots: watch::Receiver<Snapshot>,
     pub(crate) endpoints: watch::Receiver<Arc<endpoints::Records>>,
 }
@@ -102,6 +104,8 @@ struct InForce {
     number: u64,
     snapshot: Snapshot,
     world: Arc<World>,
+    /// None without a prefix, or without policies
+    ipv6: Option<Ipv6World>,
     plan: Option<Arc<Plan>>,
     fault: Option<Fault>,
     /// The report of this host
@@ -119,6 +123,17 @@ struct InForce {
 }
 
 impl InForce {
+    fn judge(&self, opening: Opening) -> PolicyVerdict {
+        match (opening, &self.ipv6) {
+            (Opening::Ipv4(attempt), _) => self.world.judge(attempt),
+            (Opening::Ipv6(attempt), Some(ipv6)) => ipv6.judge(attempt),
+            // No policy applies, so any prefix gives the verdict.
+            (Opening::Ipv6(attempt), None) => {
+                Ipv6World::of(&World::default(), Ipv6Prefix::drawn_from(0)).judge(attempt)
+            }
+        }
+    }
+
     fn guards(&self) -> impl Iterator<Item = (&String, &Arc<Guard>)> {
         self.plan.iter().flat_map(|plan| &plan.guards)
     }
@@ -222,7 +237,7 @@ impl Policies {
         if self.in_force().world.policy_count() == 0 {
             return Ok(());
         }
-        let identity = &interfaces::identity_of(endpoint);
+        let identity = &identity_of(endpoint);
         let is_known = || {
             let cluster = lock(&self.0.cluster);
             cluster.is_away() || !cluster.objects.awaits(identity)

@@ -1,26 +1,28 @@
 //! TCP connections whose start conntrack has not seen: the sockets of the container tell who their server is.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, SocketAddr};
 
-use api::{Attempt, PolicyMode};
+use api::{PolicyMode, PortProtocol};
 use endpoints::Record;
+use ipnetwork::IpNetwork;
 use netlink::TcpSocket;
 use netlink::netfilter::OldConnections;
+use policy::Opening;
 
 use super::{InForce, Policies};
 use crate::namespace::Namespace;
 
 /// Source and destination of a segment
-pub(super) type Segment = (SocketAddrV4, SocketAddrV4);
+pub(super) type Segment = (SocketAddr, SocketAddr);
 
 /// Seconds for which an entry lasts that only lets a segment get its reset
 const FOR_RESET: u32 = 10;
 
 /// A connection whose entry in conntrack has to be right
 struct Entry {
-    client: SocketAddrV4,
-    server: SocketAddrV4,
+    client: SocketAddr,
+    server: SocketAddr,
     /// A missing entry is added; one that needs NAT has to come from the client's next segment
     is_added: bool,
     mark: u32,
@@ -52,19 +54,16 @@ impl Policies {
     /// Does the same for the connections of some segments
     pub(super) async fn orient_segments(&self, segments: &BTreeSet<Segment>) {
         let (in_force, records) = (self.in_force(), self.0.parts.endpoints.borrow().clone());
-        let ends: BTreeSet<Ipv4Addr> = segments
+        let ends: BTreeSet<IpAddr> = segments
             .iter()
-            .flat_map(|(from, to)| [*from.ip(), *to.ip()])
+            .flat_map(|(from, to)| [from.ip(), to.ip()])
             .collect();
         let isolated = in_force.isolated();
         for record in records
             .iter()
             .filter(|record| isolated.contains(record.host_if.as_str()))
         {
-            if api::ipv4_addresses(&record.addresses)
-                .iter()
-                .any(|own| ends.contains(own))
-            {
+            if record.addresses.iter().any(|own| ends.contains(&own.ip())) {
                 self.orient(&in_force, record, Some(segments)).await;
             }
         }
@@ -104,18 +103,29 @@ impl Policies {
         sockets: &[TcpSocket],
         only: Option<&BTreeSet<Segment>>,
     ) -> Vec<Entry> {
-        let own = api::ipv4_addresses(&record.addresses);
-        let is_on_link =
-            |address: &Ipv4Addr| record.addresses.iter().any(|it| it.contains((*address).into()));
+        let judged = record
+            .addresses
+            .iter()
+            .filter(|address| address.is_ipv4() || record.is_derived(address));
+        let own = Vec::from_iter(judged.map(IpNetwork::ip));
+        let is_on_link = |address: IpAddr| record.addresses.iter().any(|it| it.contains(address));
         let has_datapath = !self.0.parts.datapath.capabilities().passes_netfilter;
         let exposed = in_force
             .details_of(self.0.parts.name)
             .map_or(&[][..], |it| &it.exposed);
-        let entry = |(client, server), peer: &Ipv4Addr| Entry {
+        let is_host = |peer: IpAddr| {
+            let twin = record.ipv6_prefix.and_then(|prefix| prefix.ipv4_of(peer));
+            exposed.iter().any(|own| *own == peer || Some(*own) == twin)
+        };
+        let forbidden = |client: SocketAddr, server| {
+            Opening::new(client.ip(), server, PortProtocol::Tcp as u8)
+                .filter(|opening| !in_force.judge(*opening).allowed)
+        };
+        let entry = |(client, server), peer: IpAddr| Entry {
             client,
             server,
             is_added: true,
-            mark: match has_datapath && is_on_link(peer) && !exposed.contains(peer) {
+            mark: match has_datapath && is_on_link(peer) && !is_host(peer) {
                 true => dataplane::DIRECT_MARK,
                 false => 0,
             },
@@ -123,16 +133,18 @@ impl Policies {
         };
         let mut unanswered = only.cloned().unwrap_or_default();
         let mut entries = Vec::new();
-        for socket in sockets.iter().filter(|socket| own.contains(socket.local.ip())) {
+        for socket in sockets.iter().filter(|socket| own.contains(&socket.local.ip())) {
             let has_arrived = unanswered.remove(&(socket.remote, socket.local));
             if !(has_arrived || only.is_none_or(|only| only.contains(&(socket.local, socket.remote)))) {
                 continue;
             }
             let (client, server) = socket.ends();
-            let attempt = Attempt::tcp(*client.ip(), server);
+
             // Its next segment is not new, and so the rules of an audit do not report it.
-            if self.0.parts.mode == PolicyMode::Audit && !in_force.world.judge(attempt).allowed {
-                self.record_denial_in(attempt, &in_force.world);
+            if self.0.parts.mode == PolicyMode::Audit
+                && let Some(opening) = forbidden(client, server)
+            {
+                self.record_denial_in(opening, in_force);
             }
             entries.push(Entry {
                 is_added: has_arrived || socket.is_server || is_on_link(socket.remote.ip()),
@@ -140,8 +152,11 @@ impl Policies {
             });
         }
         // The container has lost such a connection, and tells its peer so if that may reach it.
-        for (from, to) in unanswered.into_iter().filter(|(_from, to)| own.contains(to.ip())) {
-            if in_force.world.judge(Attempt::tcp(*from.ip(), to)).allowed {
+        for (from, to) in unanswered
+            .into_iter()
+            .filter(|(_from, to)| own.contains(&to.ip()))
+        {
+            if forbidden(from, to).is_none() {
                 entries.push(Entry {
                     seconds: Some(FOR_RESET),
                     ..entry((from, to), from.ip())

@@ -1,19 +1,23 @@
 //! The effect that a change of policies would have, from the labels and the sockets of all hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ApiError, Attempt, ErrorKind, IsolatedContainer, PoliciesRequest, PolicyChange, PolicyPreview};
+use api::{
+    ApiError, ErrorKind, IsolatedContainer, PoliciesRequest, PolicyChange, PolicyPreview, PolicyVerdict,
+    PortProtocol,
+};
 use futures_util::{StreamExt as _, stream};
 use model::PeerName;
-use policy::{Direction, HostReport, Policy, Spec, World, check_name};
+use policy::{Direction, HostReport, Ipv6World, Opening, Policy, Spec, check_name};
 use serde::{Deserialize, Serialize};
 
 use super::interfaces::Interface;
 use super::old_connections::sockets;
 use super::requests::{AT_ONCE, CHANGE_TIMEOUT};
-use super::{Policies, lock};
+use super::{InForce, Policies, lock};
 use crate::peer_calls::Call;
 
 /// Time in which a host reads the sockets of its containers
@@ -30,8 +34,9 @@ pub(crate) struct Inventory {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Connection {
-    /// It has the container's address on this network, whichever interface it takes
-    attempt: Attempt,
+    /// The container has its address on this network, whichever interface it takes
+    client: IpAddr,
+    server: SocketAddr,
     /// Its direction for the container, if it takes another interface
     outside: Option<Direction>,
 }
@@ -56,19 +61,30 @@ impl Policies {
                 inventory.is_partial |= !own.is_empty();
                 continue;
             };
-            connections.extend(sockets.into_iter().map(|mut socket| {
+            connections.extend(sockets.into_iter().filter_map(|mut socket| {
                 let direction = if socket.is_server {
                     Direction::Ingress
                 } else {
                     Direction::Egress
                 };
-                let outside = (!own.contains(socket.local.ip())).then_some(direction);
+                let outside = record
+                    .addresses
+                    .iter()
+                    .all(|own| own.ip() != socket.local.ip())
+                    .then_some(direction);
+                let first = match socket.local {
+                    SocketAddr::V4(_) => IpAddr::V4(*first),
+                    SocketAddr::V6(_) => record.ipv6_prefix?.address(*first).into(),
+                };
                 if outside.is_some() {
-                    socket.local.set_ip(*first);
+                    socket.local.set_ip(first);
                 }
                 let (client, server) = socket.ends();
-                let attempt = Attempt::tcp(*client.ip(), server);
-                Connection { attempt, outside }
+                Some(Connection {
+                    client: client.ip(),
+                    server,
+                    outside,
+                })
             }));
         }
         inventory.connections = connections.into_iter().collect();
@@ -113,7 +129,13 @@ impl Policies {
             let reports = inventories.values().map(|it| &it.report);
             lock(&self.0.cluster).objects.world(policies, reports)
         });
-        let mut ending = BTreeSet::new();
+        let prefix = *self.0.parts.ipv6_prefix.borrow();
+        let [present, future] = [present, future].map(|world| InForce {
+            ipv6: prefix.map(|prefix| Ipv6World::of(&world, prefix)),
+            world: Arc::new(world),
+            ..InForce::default()
+        });
+        let mut ending = BTreeMap::new();
         for (host, inventory) in &inventories {
             let addresses = inventory
                 .report
@@ -131,10 +153,17 @@ impl Policies {
                         .push(IsolatedContainer::new(directory.peer(*host), name, directions));
                 }
             }
-            let ends = |it: &&Connection| it.passes(&present) && !it.passes(&future);
-            ending.extend(inventory.connections.iter().filter(ends).map(|it| it.attempt));
+            let passing = inventory
+                .connections
+                .iter()
+                .filter(|connection| connection.refusal(&present).is_none());
+            ending.extend(
+                passing
+                    .filter_map(|connection| connection.refusal(&future))
+                    .map(|verdict| (verdict.attempt, verdict)),
+            );
         }
-        preview.ending = ending.into_iter().map(|attempt| future.judge(attempt)).collect();
+        preview.ending = ending.into_values().collect();
         Ok(preview)
     }
 
@@ -162,19 +191,22 @@ impl Policies {
 }
 
 impl Connection {
-    fn passes(&self, world: &World) -> bool {
+    /// Returns the verdict if it forbids the connection
+    fn refusal(&self, policies: &InForce) -> Option<PolicyVerdict> {
+        let world = &policies.world;
+        let verdict = policies.judge(Opening::new(self.client, self.server, PortProtocol::Tcp as u8)?);
         let is_judged = self.outside.is_none_or(|direction| {
             let own = if direction == Direction::Ingress {
-                self.attempt.to
+                verdict.attempt.to
             } else {
-                self.attempt.from
+                verdict.attempt.from
             };
             world
                 .workloads
                 .get(&own)
                 .is_some_and(|it| world.covers_whole(it, direction))
         });
-        !is_judged || world.judge(self.attempt).allowed
+        (is_judged && !verdict.allowed).then_some(verdict)
     }
 }
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
-    ApiError, Attempt, ErrorKind, ListedPolicy, PoliciesChanged, PoliciesRequest, PolicyMode, PolicyOrigin,
+    ApiError, ErrorKind, ListedPolicy, PoliciesChanged, PoliciesRequest, PolicyMode, PolicyOrigin,
     PolicyVerdict,
 };
 use futures_util::{StreamExt as _, stream};
 use model::PeerName;
-use policy::{Direction, Record, Subject};
+use policy::{Direction, Opening, Record, Subject};
 
 use super::{InForce, Policies};
 use crate::driver::control_task::durable;
@@ -71,8 +71,8 @@ impl Policies {
     }
 
     /// Returns the verdict on a connection
-    pub(crate) fn verdict(&self, attempt: Attempt) -> PolicyVerdict {
-        self.in_force().world.judge(attempt)
+    pub(crate) fn verdict(&self, opening: Opening) -> PolicyVerdict {
+        self.in_force().judge(opening)
     }
 
     /// Returns true if the network has a policy

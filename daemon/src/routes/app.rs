@@ -144,6 +144,7 @@ impl App {
         if !request.force {
             self.attachments.refuse_routed(&request.addresses).await?;
         }
+        self.reporter.dual_stack.refuse_derived(&request.addresses)?;
         let had = self.host_leg.addresses();
         let wanted = self.beside_gateways(&host, &request.addresses, &had).await?;
         let addresses = self.control.acquire(&host, &wanted, &had).await?;
@@ -173,13 +174,18 @@ impl App {
         }
         let named = self.attachments.store_names(&host).await;
         warnings.extend(named.err().map(|error| error.message));
-        warnings.extend(self.rules_in_force.wait(&addresses, true).await?);
+        warnings.extend(
+            self.rules_in_force
+                .wait(&self.reporter.dual_stack.with_derived(addresses.iter()), true)
+                .await?,
+        );
         let addresses = addresses.to_vec();
         Ok(Exposed { addresses, warnings })
     }
 
     /// Removes addresses of this host
     pub(crate) async fn hide(&self, request: HideRequest) -> Result<Hidden, ApiError> {
+        self.reporter.dual_stack.refuse_derived(&request.addresses)?;
         let had = self.host_leg.addresses();
         let addresses = match request.addresses.is_empty() {
             true => had.clone(),
@@ -198,6 +204,19 @@ impl App {
         let addresses = hidden?;
         self.rules_in_force.wait(&gone, false).await?;
         Ok(Hidden { addresses })
+    }
+
+    /// Has `--ipv6-prefix=auto` choose, after the initial allocation from which all hosts draw the same prefix
+    pub(crate) async fn settle_ipv6(&self) -> Result<api::Ipv6Status, ApiError> {
+        let dual_stack = &self.reporter.dual_stack;
+        if dual_stack.is_enabled()
+            && dual_stack.prefix().is_none()
+            && self.control.ipam_status().await.is_ok()
+        {
+            self.control.prime().await?;
+        }
+        dual_stack.settle().await?;
+        dual_stack.status().await
     }
 
     pub(crate) async fn prime(&self) -> Result<IpamStatus, ApiError> {
@@ -351,6 +370,7 @@ impl App {
             let free_ratio = supply.free as f64 / supply.size.max(1) as f64;
             metrics::register_supply(&mut registry, free_ratio, supply.own);
         }
+        metrics::register_ipv6(&mut registry, &self.reporter.dual_stack.status().await?);
         metrics::register_blocked(&mut registry, &self.reporter.policies);
         Ok(registry)
     }

@@ -114,6 +114,9 @@ fn router(app: App) -> Router {
         PEER_CONTAINERS => |app, query| app.peer_containers(query).await,
         TEST_OFFLOADS => |app, query| app.tracer.test_offloads(query).await,
         TRACE => |app, request| app.tracer.trace(request).await,
+        PROBE_IPV6 => |app, request| app.tracer.probe_ipv6(request).await,
+        IPV6 => |app, ()| app.reporter.dual_stack.status().await,
+        SETTLE_IPV6 => |app, ()| app.settle_ipv6().await,
         PERF => |app, request| app.tracer.perf(request).await,
         PING => |app, request| app.ping(request).await,
 
@@ -163,12 +166,12 @@ fn router(app: App) -> Router {
         CHANGE_POLICIES => |app, request| app.reporter.policies.change(request).await,
         UPDATE_CLUSTER => |app, update| app.reporter.policies.update_cluster(update).await,
         POLICY_VERDICT => |app, request| app.tracer.verdict(request).await,
-        DENIALS => |app, ()| Ok(app.reporter.policies.denials()),
+        DUAL_STACK_DENIALS => |app, ()| Ok(app.reporter.policies.denials()),
         POLICY_EVENTS => |app, ()| Ok(app.reporter.policies.events()),
         POLICY_GAPS => |app, ()| app.reporter.policies.gaps().await,
         EXPLAIN_POLICIES => |app, request| {
-            let attempt = app.tracer.verdict(request).await?.attempt;
-            app.reporter.policies.explain(attempt).await
+            let opening = app.tracer.opening(request).await?;
+            app.reporter.policies.explain(opening).await
         },
         PREVIEW_POLICIES => |app, request| app.reporter.policies.preview(request).await,
 

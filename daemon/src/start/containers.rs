@@ -24,6 +24,7 @@ use crate::attachments::{Admission, Attachments, Settings, Subscribers};
 use crate::container_side;
 use crate::dns_addresses::ListenAddresses;
 use crate::driver::control_client::ControlClient;
+use crate::dual_stack::DualStack;
 use crate::host_leg::HostLeg;
 use crate::policies::Policies;
 use crate::port_guard::PortGuard;
@@ -60,7 +61,7 @@ impl Containers {
         datapath: &Datapath,
         client: &ControlClient,
         overlay_mtu: u16,
-        (tables, repairs): (Tables, Repairs),
+        (tables, repairs, dual_stack): (Tables, Repairs, DualStack),
         subscribers: Subscribers,
     ) -> anyhow::Result<Self> {
         let Resources {
@@ -82,6 +83,7 @@ impl Containers {
                 mtu: overlay_mtu,
                 hold: options.ipalloc.ipalloc_hold.get(),
                 widening: widening.clone(),
+                dual_stack: dual_stack.clone(),
             },
             subscribers,
         )
@@ -90,7 +92,7 @@ impl Containers {
             links.clone(),
             Arc::clone(store),
             tables.clone(),
-            range,
+            (range, dual_stack.clone()),
             listen_addresses.clone(),
             repairs.clone(),
             (
@@ -106,7 +108,12 @@ impl Containers {
         )
         .await?;
         widening
-            .connect(links, host_leg.device(), &host_leg.addresses())
+            .connect(
+                links,
+                host_leg.device(),
+                &host_leg.addresses(),
+                dual_stack.prefix(),
+            )
             .await;
         let side = container_side::read(links, &options.datapath, range).await?;
         let metrics = resources.listeners.metrics.as_ref();

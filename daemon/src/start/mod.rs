@@ -29,7 +29,7 @@ use dataplane::{Datapath, DatapathConfig, Kernel, Sleeve, TrafficTimer};
 use diagnosis::{PerfGate, Tracer, kernel_drops};
 use netfilter::network_policy::PolicyTables;
 use netfilter::tables::Tables;
-use options::{NetworkPolicy, OnOff, WeavedArgs, WeavedOptions};
+use options::{Ipv6Choice, NetworkPolicy, OnOff, WeavedArgs, WeavedOptions};
 use rand::SeedableRng as _;
 use rand::rngs::{StdRng, SysRng};
 use service::repairs::Repairs;
@@ -47,6 +47,7 @@ use crate::big_tcp::PacketSizer;
 use crate::driver::connections::Connections;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::{Control, INPUT_QUEUE, Queues, REQUEST_QUEUE};
+use crate::dual_stack::{self, DualStack};
 use crate::latency::Latencies;
 use crate::policies::{self, Policies};
 use crate::routes::app::App;
@@ -59,15 +60,18 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let mut rng = StdRng::try_from_rng(&mut SysRng).context("cannot read random numbers from the kernel")?;
     let mut resources = Resources::open(args).await?;
     let is_restored = restored::correct(&resources, &options.datapath).await?;
-    restored::adopt_exposures(&resources, &options.datapath).await?;
+    restored::adopt_exposures(&resources, options).await?;
     let kernel = Kernel::select(options.fastdp(), &options.datapath, &resources.links).await;
     let prepared = PreparedPlane::read(options, &resources, kernel.fastdp(), &mut rng).await?;
 
     let (inputs, input_queue) = mpsc::channel(INPUT_QUEUE);
     let mut stored_policies = policies::Stored::read(&resources.store)?;
     let repairs = Repairs::default();
+    let ipv6 = dual_stack::possible_choice(options, prepared.config.overlay_mtu, &repairs)?;
     let tables = Tables::new(options.datapath.clone(), repairs.clone());
-    let policy_tables = PolicyTables::new(tables.clone()).with_vxlan_port(vxlan_port(options));
+    let policy_tables = PolicyTables::new(tables.clone())
+        .with_vxlan_port(vxlan_port(options))
+        .with_ipv6(ipv6 != Ipv6Choice::Off);
     // The packet filter must keep its rules for a bridge that the previous run has filtered.
     policy_tables.filters_own_bridge(&resources.links).await;
     if options.network_policy == NetworkPolicy::Enforce {
@@ -106,6 +110,12 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let pool = resources.pool;
     let client = ControlClient::new(requests, pool.map(|pool| pool.default_subnet));
     let (records, endpoints) = watch::channel(Arc::default());
+    let dual_stack = DualStack::open(
+        ipv6,
+        Arc::clone(&resources.store),
+        client.clone(),
+        endpoints.clone(),
+    )?;
     let (snapshot, snapshots) = watch::channel(policy::Snapshot::default());
     let parts = policies::Parts {
         mode: match options.network_policy {
@@ -124,6 +134,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         repairs: repairs.clone(),
         snapshots,
         endpoints: endpoints.clone(),
+        ipv6_prefix: dual_stack.subscribe(),
     };
     let policies = Policies::new(parts, stored_policies);
     let (served_by_dns, dns_follows) = watch::channel(0);
@@ -138,7 +149,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         &datapath,
         &client,
         overlay_mtu,
-        (tables, repairs),
+        (tables, repairs, dual_stack.clone()),
         subscribers,
     )
     .await?;
@@ -184,9 +195,13 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     }
     plane.restore_policies(policy_records, now);
     containers.restore(&mut plane, now).await?;
+    if let Some((prefix, addresses)) = dual_stack.holders() {
+        plane.set_ipv6(prefix, addresses);
+    }
 
     let reporter = Arc::new(Reporter {
         policies,
+        dual_stack,
         control: client.clone(),
         endpoints: endpoints.clone(),
         host_leg: containers.host_leg.clone(),
@@ -292,6 +307,7 @@ fn datapath_config(options: &WeavedOptions, resources: &Resources, config: &Cont
         accelerator: options.accelerator == OnOff::On,
         overlay_mtu: config.overlay_mtu,
         returns_replies: options.kubernetes,
+        has_ipv6: options.ipv6_prefix != Ipv6Choice::Off,
         awaits_policies: false,
     }
 }

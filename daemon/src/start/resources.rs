@@ -24,7 +24,7 @@ use crate::credentials::password::password;
 use crate::routes::server::Server;
 
 /// Device of the sleeve
-pub(crate) const TAP: &str = "weave-sleeve";
+pub(crate) const TAP: &str = model::SLEEVE_DEVICE;
 
 /// Files, sockets and secrets
 pub(super) struct Resources {

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use api::{AddressSpec, ConnectionState, ErrorKind, ExposeRequest};
 use ipnetwork::IpNetwork;
-use model::IfName;
+use model::{IfName, Ipv6Prefix};
+use options::{Ipv6Choice, WeavedOptions};
 use store::{Restored, Slot};
 
 use super::resources::Resources;
@@ -41,12 +42,19 @@ pub(super) async fn correct(resources: &Resources, device: &IfName) -> anyhow::R
 }
 
 /// Keeps the addresses that this host had on the network when it lost its state; containers use them as gateways
-pub(super) async fn adopt_exposures(resources: &Resources, device: &IfName) -> anyhow::Result<()> {
+pub(super) async fn adopt_exposures(resources: &Resources, options: &WeavedOptions) -> anyhow::Result<()> {
+    let device = &options.datapath;
     if resources.standing.is_member() {
         return Ok(());
     }
     let present = resources.links.link(device).await?.map(|device| device.addresses);
-    let assigned = present.into_iter().flatten().filter(attachments::is_assigned);
+    let mut present = present.unwrap_or_default();
+    if options.ipv6_prefix != Ipv6Choice::Off {
+        let own = api::ipv4_addresses(&present);
+        let is_derived = |ipv6| own.iter().any(|ipv4| Ipv6Prefix::between(*ipv4, ipv6).is_some());
+        present.retain(|address| !matches!(address, IpNetwork::V6(address) if is_derived(address.ip())));
+    }
+    let assigned = present.into_iter().filter(attachments::is_assigned);
     let exposure = |address: IpNetwork| Exposure {
         apart: false,
         address,

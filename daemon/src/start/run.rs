@@ -168,6 +168,13 @@ impl Daemon {
                 stop.clone(),
             ));
         }
+        let dual_stack = self
+            .app
+            .reporter
+            .dual_stack
+            .clone()
+            .run(attachments.clone(), host_leg.clone());
+        tasks.spawn(stop.clone().run_until_cancelled_owned(dual_stack));
         tasks.spawn(host_leg.watch(stop.clone()));
         let sizes = reconciler.packet_sizer.clone().run(
             self.links.clone(),
@@ -210,6 +217,7 @@ impl Daemon {
         Fencer {
             endpoints: self.app.reporter.endpoints.clone(),
             zone: self.control.zone.subscribe(),
+            prefix: self.app.reporter.dual_stack.subscribe(),
             range: self.containers.range,
             links: self.links.clone(),
             device: self.containers.host_leg.device().clone(),

@@ -1,9 +1,10 @@
 //! The state of this host, as the diagnosis asks for it.
 
-use api::{Attachment, Attempt, Connection, IpamStatus, NameEntry, Peer, PeersPage, PolicyVerdict, Problem};
+use api::{Attachment, Connection, IpamStatus, NameEntry, Peer, PeersPage, PolicyVerdict, Problem};
 use control::Directory;
 use diagnosis::{Host, Reply};
-use model::PeerName;
+use model::{Ipv6Prefix, PeerName};
+use policy::Opening;
 
 use super::Reporter;
 use crate::client_disconnect;
@@ -45,8 +46,12 @@ impl Host for Reporter {
         self.policies.exist()
     }
 
-    fn verdict(&self, attempt: Attempt) -> PolicyVerdict {
-        self.policies.verdict(attempt)
+    fn verdict(&self, opening: Opening) -> PolicyVerdict {
+        self.policies.verdict(opening)
+    }
+
+    fn ipv6_prefix(&self) -> Option<Ipv6Prefix> {
+        self.dual_stack.prefix()
     }
 
     fn packet_size(&self) -> Option<u32> {

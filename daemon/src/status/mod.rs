@@ -34,6 +34,7 @@ use crate::big_tcp::PacketSizer;
 use crate::dns_addresses::ListenAddresses;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::unix_ms;
+use crate::dual_stack::DualStack;
 use crate::host_leg::{HostLeg, host_container};
 use crate::policies::Policies;
 use crate::port_guard::PortGuard;
@@ -48,6 +49,7 @@ pub(crate) struct Reporter {
     pub(crate) endpoints: watch::Receiver<Arc<Records>>,
     pub(crate) policies: Policies,
     pub(crate) host_leg: HostLeg,
+    pub(crate) dual_stack: DualStack,
     /// The DNS server, if it is enabled
     pub(crate) dns: Option<View>,
     pub(crate) listen_addresses: ListenAddresses,
@@ -111,6 +113,9 @@ impl Reporter {
                 self.agents.problems(),
                 store_problems(&store),
                 self.dns.as_ref().map(View::problems).unwrap_or_default(),
+                self.dual_stack
+                    .problems(&self.links, self.host_leg.device())
+                    .await?,
                 control.problems,
             ]
             .concat(),
@@ -179,7 +184,7 @@ impl Reporter {
 
     pub(crate) async fn containers(&self) -> Result<Vec<Attachment>, ApiError> {
         let mut all = Vec::new();
-        let addresses = self.host_leg.addresses();
+        let addresses = self.host_leg.all_addresses();
         if let Some(mac) = self.host_leg.mac().await
             && !addresses.is_empty()
         {
@@ -224,7 +229,7 @@ impl Reporter {
         HostStatus {
             filter: filter_status.filter,
             filter_error: filter_status.error,
-            exposed: self.host_leg.addresses(),
+            exposed: self.host_leg.all_addresses(),
             exposed_to: self.host_leg.to(),
         }
     }

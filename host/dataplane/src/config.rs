@@ -38,6 +38,8 @@ pub struct DatapathConfig {
     pub overlay_mtu: u16,
     /// The switch reverts the host's translations in replies; on a bridge, br_netfilter does it
     pub returns_replies: bool,
+    /// Containers get IPv6 addresses
+    pub has_ipv6: bool,
     /// An earlier run had policies, so no new flow leads to a container until they are set
     pub awaits_policies: bool,
 }

@@ -76,6 +76,7 @@ pub(crate) fn config() -> DatapathConfig {
         accelerator: true,
         overlay_mtu: 1400,
         returns_replies: false,
+        has_ipv6: false,
         awaits_policies: false,
     }
 }

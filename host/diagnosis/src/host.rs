@@ -3,13 +3,14 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use api::{ApiError, Attachment, Attempt, Connection, IpamStatus, NameEntry, Peer, PolicyVerdict, Problem};
+use api::{ApiError, Attachment, Connection, IpamStatus, NameEntry, Peer, PolicyVerdict, Problem};
 use control::Directory;
 use dataplane::{Datapath, Sleeve};
 use endpoints::Records;
 use futures_util::future::BoxFuture;
 use link::Links;
-use model::{Domain, IfName, PeerName};
+use model::{Domain, IfName, Ipv6Prefix, PeerName};
+use policy::Opening;
 use tokio::sync::watch;
 
 /// Result of a question to another task
@@ -57,7 +58,9 @@ pub trait Host: Debug + Send + Sync {
     /// Returns true if the network has a policy
     fn has_policies(&self) -> bool;
     /// Returns the verdict of the policies on a connection
-    fn verdict(&self, attempt: Attempt) -> PolicyVerdict;
+    fn verdict(&self, opening: Opening) -> PolicyVerdict;
+    /// Returns the prefix of the containers' IPv6 addresses
+    fn ipv6_prefix(&self) -> Option<Ipv6Prefix>;
     /// Returns the size of the packets that containers send with BIG TCP
     fn packet_size(&self) -> Option<u32>;
     /// Returns true if the client of the request that this task serves has disconnected

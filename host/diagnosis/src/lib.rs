@@ -14,6 +14,7 @@
 mod decide;
 mod examine;
 mod host;
+mod ipv6;
 pub mod kernel_drops;
 mod locate;
 mod offloads;
@@ -62,6 +63,8 @@ enum Query {
     },
     /// Send a probe: [`Probe`]
     Probe(ProbeQuery),
+    /// Send its echoes and its connection to the derived address: [`Probe`]
+    ProbeIpv6(ProbeQuery),
     /// Decide for a frame: [`api::TraceDecision`]
     Decide(DecisionQuery),
     /// Read the route and the port of a container: [`api::EndSettings`]
@@ -287,7 +290,8 @@ impl Tracer {
             Query::Offloads { mark, station } => to_json(self.probe_offloads(mark, Some(station)).await),
             Query::BeginPerf(query) => to_json(self.begin_perf(query).await),
             Query::EndPerf(query) => to_json(Ok(self.end_perf(query).await)),
-            Query::Probe(query) => to_json(self.probe(query).await),
+            Query::Probe(query) => to_json(self.probe(query, false).await),
+            Query::ProbeIpv6(query) => to_json(self.probe(query, true).await),
             Query::Sightings { mark } => to_json::<Vec<Sighting>>(Ok(self.watches.take(mark))),
         };
         Some(answer.unwrap_or_default())

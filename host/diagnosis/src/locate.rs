@@ -1,12 +1,12 @@
 //! Search for containers on all hosts.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use api::{ApiError, ErrorKind, TraceEnd, TraceRequest, ipv4_networks};
 use futures_util::StreamExt as _;
 use futures_util::stream;
-use ipnetwork::Ipv4Network;
+use ipnetwork::{IpNetwork, Ipv4Network};
 use model::PeerName;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +20,9 @@ const AT_ONCE: usize = 32;
 pub(super) struct Found {
     end: TraceEnd,
     networks: Vec<Ipv4Network>,
+    /// Its addresses of both versions; hosts of earlier releases tell none
+    #[serde(default)]
+    pub(super) addresses: Vec<IpNetwork>,
     /// The address was part of the search
     is_address_given: bool,
 }
@@ -140,7 +143,13 @@ impl Tracer {
     pub(super) async fn locate(&self, text: &str) -> Result<Vec<Found>, ApiError> {
         let own = self.parts.host.directory().await?.own();
         let containers = self.parts.host.named_containers().await?;
-        let address = text.parse::<Ipv4Addr>().ok();
+        let derived_from = || {
+            self.parts
+                .host
+                .ipv6_prefix()?
+                .ipv4_of(text.parse::<Ipv6Addr>().ok()?)
+        };
+        let address = text.parse::<Ipv4Addr>().ok().or_else(derived_from);
         let found = containers.into_iter().filter_map(|container| {
             let networks = ipv4_networks(&container.addresses);
             let is_address_given = networks.iter().any(|network| Some(network.ip()) == address);
@@ -158,6 +167,7 @@ impl Tracer {
                 },
                 networks,
                 is_address_given,
+                addresses: container.addresses,
             })
         });
         Ok(found.collect())

@@ -1,27 +1,42 @@
 //! Network policies as the cause of a lost probe.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use api::{
-    ApiError, Attempt, PolicyVerdict, PortProtocol, Trace, TraceCause, TraceCauseKind as Kind, VerdictRequest,
+    ApiError, Attempt, ErrorKind, PolicyVerdict, PortProtocol, Trace, TraceCause, TraceCauseKind as Kind,
+    VerdictRequest,
 };
+use policy::Opening;
 
 use super::Tracer;
 
 impl Tracer {
     /// Returns the verdict of the policies on a connection between containers or any addresses
     pub async fn verdict(&self, request: VerdictRequest) -> Result<PolicyVerdict, ApiError> {
-        let address = async |text: &str| match text.parse::<Ipv4Addr>() {
+        Ok(self.parts.host.verdict(self.opening(request).await?))
+    }
+
+    /// Returns the connection that a request means: one over IPv6 if either end is such an address
+    pub async fn opening(&self, request: VerdictRequest) -> Result<Opening, ApiError> {
+        let is_ipv6 = [&request.from, &request.to]
+            .iter()
+            .any(|end| end.parse::<Ipv6Addr>().is_ok());
+        let prefix = is_ipv6.then(|| self.ipv6_prefix()).transpose()?;
+        let address = async |text: &str| match text.parse::<IpAddr>() {
             Ok(address) => Ok(address),
-            Err(_a_name) => self.find(text).await.map(|found| found.address()),
+            Err(_a_name) => self.find(text).await.map(|found| {
+                prefix.map_or(IpAddr::V4(found.address()), |prefix| {
+                    prefix.address(found.address()).into()
+                })
+            }),
         };
         let (from, to) = tokio::try_join!(address(&request.from), address(&request.to))?;
-        Ok(self.parts.host.verdict(Attempt {
-            from,
-            to,
-            protocol: request.protocol,
-            port: request.port,
-        }))
+        Opening::new(from, (to, request.port).into(), request.protocol).ok_or_else(|| {
+            ApiError::new(
+                ErrorKind::BadInput,
+                format!("{from} and {to} are of different versions of IP"),
+            )
+        })
     }
 
     /// Adds the verdict to a trace, and replaces the causes that are only effects of policies
@@ -31,12 +46,12 @@ impl Tracer {
             return;
         }
         let judge = |protocol, port| {
-            policies.verdict(Attempt {
+            policies.verdict(Opening::Ipv4(Attempt {
                 from: trace.from.address,
                 to: trace.to.address,
                 protocol,
                 port,
-            })
+            }))
         };
         let echo = judge(Attempt::ICMP, 0);
         let verdict = trace

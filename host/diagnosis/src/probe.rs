@@ -1,7 +1,7 @@
 //! Probe from a container: ICMP echoes of both sizes, and a TCP connection.
 
 use std::io::{self, Read as _};
-use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -26,15 +26,20 @@ const CONNECT: Duration = Duration::from_millis(1500);
 /// Lengths of headers
 const ETHERNET: usize = 14;
 const IPV4: usize = 20;
+const IPV6: usize = 40;
 const ICMP: usize = 8;
 
-/// Types of ICMP messages (RFC 792)
+/// Types of ICMP messages (RFC 792 and 4443)
 const ECHO_REPLY: u8 = 0;
 const ECHO: u8 = 8;
+const IPV6_ECHO: u8 = 128;
+const IPV6_ECHO_REPLY: u8 = 129;
 
 /// A probe in the namespace of its container
 struct Sender {
     query: ProbeQuery,
+    /// The address of the query, or the one that is derived from it
+    to: IpAddr,
     /// Address and MAC address of the container
     own: (Ipv4Addr, Mac),
     mtu: u16,
@@ -43,7 +48,11 @@ struct Sender {
 
 impl Tracer {
     /// Sends a probe from a container of this host
-    pub(super) async fn probe(&self, query: ProbeQuery) -> Result<Probe, ApiError> {
+    pub(super) async fn probe(&self, query: ProbeQuery, over_ipv6: bool) -> Result<Probe, ApiError> {
+        let to = match over_ipv6 {
+            true => self.ipv6_prefix()?.address(query.to).into(),
+            false => IpAddr::V4(query.to),
+        };
         let container = self
             .container(&query.container)
             .ok_or_else(|| ApiError::new(ErrorKind::NotFound, "the container is not attached any more"))?;
@@ -66,6 +75,7 @@ impl Tracer {
         let mtu = self.parts.overlay_mtu;
         let sender = Sender {
             query,
+            to,
             own: (own.ip(), container.mac),
             mtu,
             sequence: 0,
@@ -79,7 +89,11 @@ impl Tracer {
 
 impl Sender {
     fn run(mut self) -> Probe {
-        let socket = match Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4)) {
+        let (domain, protocol) = match self.to {
+            IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4),
+            IpAddr::V6(_) => (Domain::IPV6, Protocol::ICMPV6),
+        };
+        let socket = match Socket::new(domain, Type::RAW, Some(protocol)) {
             Ok(socket) => socket,
             Err(error) => return unsent(format!("cannot open an ICMP socket: {error}")),
         };
@@ -88,7 +102,7 @@ impl Sender {
         let (mut large_echo, mut direct_echo) = (None, None);
         if echo.is_answered() {
             large_echo = Some(self.echo(&socket, self.mtu.into()));
-        } else {
+        } else if self.to.is_ipv4() {
             direct_echo = Some(self.direct_echo(&socket).unwrap_or_else(not_sent));
         }
         Probe {
@@ -96,14 +110,18 @@ impl Sender {
             large_echo,
             direct_echo,
             neighbor: self.neighbor(),
-            rivals: self.rivals(),
+            rivals: if self.to.is_ipv4() {
+                self.rivals()
+            } else {
+                Vec::new()
+            },
             tcp: self.query.tcp_port.map(|port| self.connect(port)),
         }
     }
 
     /// Sends echoes in IP packets of this size until one is answered
     fn echo(&mut self, socket: &Socket, size: usize) -> Echo {
-        let to = SockAddr::from(SocketAddrV4::new(self.query.to, 0));
+        let to = SockAddr::from(SocketAddr::new(self.to, 0));
         for _ in 0..TRIES {
             let message = self.message(size);
             let sent = Instant::now();
@@ -136,8 +154,13 @@ impl Sender {
     fn message(&mut self, size: usize) -> Vec<u8> {
         self.sequence = self.sequence.wrapping_add(1);
         let mark = self.query.mark.to_be_bytes();
-        let mut message = vec![0; size.saturating_sub(IPV4).max(ICMP + mark.len())];
-        message[0] = ECHO;
+        let (header, kind) = if self.to.is_ipv4() {
+            (IPV4, ECHO)
+        } else {
+            (IPV6, IPV6_ECHO)
+        };
+        let mut message = vec![0; size.saturating_sub(header).max(ICMP + mark.len())];
+        message[0] = kind;
         message[4..6].copy_from_slice(&mark[..2]);
         message[6..8].copy_from_slice(&self.sequence.to_be_bytes());
         message[ICMP..ICMP + mark.len()].copy_from_slice(&mark);
@@ -183,12 +206,19 @@ impl Sender {
     }
 
     fn is_reply(&self, packet: &[u8]) -> bool {
-        let header = packet.first().map_or(0, |first| usize::from(first & 0xf) * 4);
+        // A socket for ICMPv6 has the kernel handle the IP header and the checksum.
+        let (header, kind) = match self.to {
+            IpAddr::V4(_) => (
+                packet.first().map_or(0, |first| usize::from(first & 0xf) * 4),
+                ECHO_REPLY,
+            ),
+            IpAddr::V6(_) => (0, IPV6_ECHO_REPLY),
+        };
         let Some(message) = packet.get(header..) else {
             return false;
         };
         let mark = self.query.mark.to_be_bytes();
-        message.first() == Some(&ECHO_REPLY)
+        message.first() == Some(&kind)
             && message.get(6..8) == Some(&self.sequence.to_be_bytes()[..])
             && message.get(ICMP..ICMP + mark.len()) == Some(&mark[..])
     }
@@ -233,7 +263,7 @@ impl Sender {
     }
 
     fn connect(&self, port: u16) -> PortState {
-        match TcpStream::connect_timeout(&(self.query.to, port).into(), CONNECT) {
+        match TcpStream::connect_timeout(&(self.to, port).into(), CONNECT) {
             Ok(_connection) => PortState::Open,
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => PortState::Closed,
             Err(_no_response) => PortState::Filtered,

@@ -150,6 +150,14 @@ impl Task {
 
     /// Returns the sender of a query from this address
     pub(super) fn asker(&self, from: IpAddr) -> Asker {
+        // A container has the same view and the same limits over both versions.
+        let prefix = from
+            .is_ipv6()
+            .then(|| self.responder.zone.borrow().ipv6_prefix())
+            .flatten();
+        let from = prefix
+            .and_then(|prefix| prefix.ipv4_of(from))
+            .map_or(from, IpAddr::V4);
         self.inside.unwrap_or_else(|| self.responder.clients.asker(from))
     }
 }

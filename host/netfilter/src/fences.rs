@@ -4,70 +4,112 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use endpoints::Fence;
-use ipnetwork::IpNetwork;
-use model::Mac;
+use ipnetwork::{IpNetwork, Ipv4Network};
+use model::{Ipv6Prefix, Mac};
 
-use crate::tables::rule::{DROP, INPUT_DEVICE, Ip, Rule, SOURCE_MAC};
-use crate::tables::{ChainKind, GuestTable, Hook, Set, Table, TableError};
+use crate::tables::rule::{
+    DROP, INPUT_DEVICE, Ip, LINK_LOCAL, OUTPUT_DEVICE, Rule, SOURCE_MAC, accept_discovery, goto,
+};
+use crate::tables::{Chain, ChainKind, GuestTable, Hook, Set, Table, TableError};
 
 const NAME: &str = "weave-networks";
 
 /// Priority before conntrack
 const RAW: i32 = -300;
 
-/// The first address of multicast; all later ones are of multicast or broadcast
-const FIRST_GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 0);
-
 /// Replaces the rules; what the host sends or routes passes, by the MAC address of its own device
 ///
 /// It blocks, and acts in the calling thread's network namespace.
-pub fn set(fences: &[Fence], host: Option<Mac>) -> Result<(), TableError> {
-    let mut table = Table::default();
-    let mut rules = Vec::new();
-    for fence in fences {
-        for mut rule in refusals(&mut table, fence) {
-            rule.push(INPUT_DEVICE.is(&fence.device));
-            rule.extend(host.map(|mac| SOURCE_MAC.is_not(&mac)));
-            rule.push(DROP);
-            rules.push(rule);
-        }
-    }
-    let table = table.with_chain(ChainKind::Filter, Hook::Prerouting, RAW, rules);
-    GuestTable::for_ipv4(NAME).set(Some(&table))
+pub fn set(fences: &[Fence], host: Option<Mac>, prefix: Option<Ipv6Prefix>) -> Result<(), TableError> {
+    GuestTable::for_version(Ip::V4, NAME).set(Some(&table(fences, host, None)))?;
+    let for_ipv6 = prefix.map(|prefix| table(fences, host, Some(prefix)));
+    GuestTable::for_version(Ip::V6, NAME).set(for_ipv6.as_ref())
 }
 
 /// Removes the rules from the calling thread's network namespace, if there are any
 pub fn remove() -> Result<(), TableError> {
-    GuestTable::for_ipv4(NAME).set(None)
+    Ip::ALL
+        .into_iter()
+        .try_for_each(|ip| GuestTable::for_version(ip, NAME).set(None))
 }
 
 /// Returns a number that changes with the rules in the calling thread's network namespace; none without them
 pub fn fingerprint() -> std::io::Result<Option<u64>> {
-    GuestTable::for_ipv4(NAME).fingerprint()
+    let [ipv4, ipv6] = Ip::ALL.map(|ip| GuestTable::for_version(ip, NAME).fingerprint());
+    let ipv6 = ipv6.unwrap_or_default().unwrap_or_default();
+    Ok(ipv4?.map(|ipv4| ipv4 ^ ipv6.rotate_left(1)))
+}
+
+/// Returns the table for IPv6 with a prefix, and that for IPv4 without one
+fn table(fences: &[Fence], host: Option<Mac>, prefix: Option<Ipv6Prefix>) -> Table {
+    let mut table = Table::default();
+    let mut refuse = DROP;
+    if prefix.is_some() {
+        // The kernel confirms a neighbor from its link-local address.
+        let unless_discovery = [accept_discovery(), vec![vec![DROP]]].concat();
+        table
+            .chains
+            .insert("refuse".to_owned(), Chain::regular(unless_discovery));
+        refuse = goto("refuse");
+    }
+    let mut arriving = Vec::new();
+    let mut leaving = Vec::new();
+    for fence in fences {
+        let mut refusals = refusals(&mut table, fence, prefix);
+        // A link-local address does not tell to which network its holder belongs.
+        if prefix.is_some() && !fence.only_groups {
+            let is_link_local = Ip::V6.source().is_inside(LINK_LOCAL);
+            leaving.push(vec![
+                is_link_local.clone(),
+                OUTPUT_DEVICE.is(&fence.device),
+                refuse.clone(),
+            ]);
+            refusals.push(vec![is_link_local]);
+        }
+        for mut rule in refusals {
+            rule.push(INPUT_DEVICE.is(&fence.device));
+            rule.extend(host.map(|mac| SOURCE_MAC.is_not(&mac)));
+            rule.push(refuse.clone());
+            arriving.push(rule);
+        }
+    }
+    if !leaving.is_empty() {
+        table = table.with_chain(ChainKind::Filter, Hook::Output, RAW, leaving);
+    }
+    table.with_chain(ChainKind::Filter, Hook::Prerouting, RAW, arriving)
 }
 
 /// Returns the tests for each kind of packet to drop, and adds their sets; most packets fail the first test
-fn refusals(table: &mut Table, fence: &Fence) -> Vec<Rule> {
+fn refusals(table: &mut Table, fence: &Fence, prefix: Option<Ipv6Prefix>) -> Vec<Rule> {
+    let ip = if prefix.is_some() { Ip::V6 } else { Ip::V4 };
+    let network =
+        |subnet: &Ipv4Network| prefix.map_or(IpNetwork::V4(*subnet), |prefix| prefix.network(*subnet).into());
     let mut add_set = |stem: &str, networks: &BTreeSet<IpNetwork>| {
         let name = format!("{stem}-{}", table.sets.len());
-        table.sets.insert(name.clone(), Set::networks(Ip::V4, networks));
+        table.sets.insert(name.clone(), Set::networks(ip, networks));
         name
     };
-    let source = Ip::V4.source();
-    let foreign = fence.foreign.iter().map(|subnet| (*subnet).into()).collect();
-    let is_foreign = source.is_in(&add_set("foreign", &foreign));
-    let is_stranger = Vec::from_iter(fence.own.iter().map(|own| source.is_outside((*own).into())));
-    let is_to_group = Ip::V4
-        .destination()
-        .is_between(&FIRST_GROUP.into(), &Ipv4Addr::BROADCAST.into());
+    let source = ip.source();
+    let is_foreign = source.is_in(&add_set("foreign", &fence.foreign.iter().map(network).collect()));
+    let is_stranger = Vec::from_iter(fence.own.iter().map(|own| source.is_outside(network(own))));
+    // The highest addresses need no route: those of multicast, and of broadcast or of the link.
+    let (first, last) = ip.either(
+        (Ip::V4.multicast(), Ipv4Addr::BROADCAST.into()),
+        (LINK_LOCAL, Ip::V6.multicast().broadcast()),
+    );
+    let is_to_group = ip.destination().is_between(&first.network(), &last);
     if fence.only_groups {
         return vec![[vec![is_to_group], is_stranger, vec![is_foreign]].concat()];
     }
     let has_no_route = source.is_not_in(&add_set("routed", &fence.routed));
     // A client of DHCP has no address yet.
-    let has_address = source.is_not(&Ipv4Addr::UNSPECIFIED.into());
+    let has_address = Vec::from_iter(
+        prefix
+            .is_none()
+            .then(|| source.is_not(&Ipv4Addr::UNSPECIFIED.into())),
+    );
     vec![
-        [is_stranger.clone(), vec![is_to_group, has_address]].concat(),
+        [is_stranger.clone(), vec![is_to_group], has_address].concat(),
         [is_stranger, vec![is_foreign, has_no_route]].concat(),
     ]
 }

@@ -5,23 +5,18 @@
 //! other host masquerades them.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
 
 use api::{ApiError, ErrorKind};
 use ipnetwork::{IpNetwork, Ipv4Network};
-use model::IfName;
+use model::{IfName, Ipv6Prefix};
 
 use crate::tables::rule::{self, End, Ip, OUTPUT_DEVICE, RETURN, Statement, Tuple};
 use crate::tables::{Chain, ChainKind, Hook, Purpose, Set, Table, TableError, Tables};
 
-/// Destinations of IPv4 multicast
-const MULTICAST: Ipv4Network =
-    Ipv4Network::new_checked(Ipv4Addr::new(224, 0, 0, 0), 4).expect("a valid length");
-
 /// Usual priority of source NAT
 const SRCNAT: i32 = 100;
 
-/// Input for the rules, which apply only to IPv4; any address of a network stands for the network
+/// Input for the rules; any address of a network stands for the network
 #[derive(Debug)]
 pub struct Masquerade {
     /// Networks of containers; traffic between them keeps its addresses
@@ -64,17 +59,52 @@ impl Masquerade {
 
     /// Like [`Self::apply`], and also masquerades these clients
     pub async fn apply_for(&self, clients: ServiceClients, tables: &Tables) -> Result<(), ApiError> {
-        let has_rules = !self.masqueraded.is_empty()
-            || !self.apart.is_empty()
-            || (self.publishes && !self.host.sees_replies);
-        let table = has_rules.then(|| clients.add_to(self.table(tables.device()), tables.device()));
+        let table = self
+            .has_rules()
+            .then(|| clients.add_to(self.table(Ip::V4, tables.device()), Ip::V4, tables.device()));
         let outcome = tables.set_table(Purpose::Masquerade, table).await;
         outcome.map_err(|error| explain(&error))
     }
 
-    fn table(&self, device: &IfName) -> Table {
-        let from = |set| Ip::V4.source().is_in(set);
-        let to = |set| Ip::V4.destination().is_in(set);
+    /// Writes the like of these rules for the addresses that a prefix derives, or removes them without one
+    ///
+    /// A global prefix is routed, so its containers keep their addresses.
+    pub async fn apply_to_derived(
+        &self,
+        prefix: Option<Ipv6Prefix>,
+        clients: ServiceClients,
+        tables: &Tables,
+    ) -> Result<(), ApiError> {
+        let table = prefix.and_then(|prefix| {
+            let derived = |networks| BTreeSet::from_iter(prefix.derive(networks));
+            let rules = Self {
+                inside: derived(&self.inside),
+                masqueraded: if prefix.is_unique_local() {
+                    derived(&self.masqueraded)
+                } else {
+                    BTreeSet::new()
+                },
+                apart: derived(&self.apart),
+                ..*self
+            };
+            let clients = ServiceClients {
+                network: None,
+                ..clients
+            };
+            (rules.has_rules() || clients.own)
+                .then(|| clients.add_to(rules.table(Ip::V6, tables.device()), Ip::V6, tables.device()))
+        });
+        let outcome = tables.set_table(Purpose::Ipv6Masquerade, table).await;
+        outcome.map_err(|error| explain(&error))
+    }
+
+    fn has_rules(&self) -> bool {
+        !self.masqueraded.is_empty() || !self.apart.is_empty() || (self.publishes && !self.host.sees_replies)
+    }
+
+    fn table(&self, ip: Ip, device: &IfName) -> Table {
+        let from = |set| ip.source().is_in(set);
+        let to = |set| ip.destination().is_in(set);
         let inward = || OUTPUT_DEVICE.is(device);
         let masquerade = |random_ports| Statement::Masquerade { random_ports };
         let mut rules = Vec::new();
@@ -90,10 +120,10 @@ impl Masquerade {
             }
             rules.push(vec![inward(), rule::is_translated(), RETURN]);
             // IPVS translates without that status. kube-proxy's rule has to see such a packet, to clear its mark.
-            let asked_for = Ip::V4.of_connection(Tuple::Original, End::Destination);
+            let asked_for = ip.of_connection(Tuple::Original, End::Destination);
             rules.push(vec![inward(), asked_for.is_not_in("masqueraded"), RETURN]);
         }
-        let multicast = Ip::V4.destination().is_inside(MULTICAST.into());
+        let multicast = ip.destination().is_inside(ip.multicast());
         rules.extend([
             vec![from("inside"), to("inside"), RETURN],
             vec![from("masqueraded"), multicast, RETURN],
@@ -105,25 +135,25 @@ impl Masquerade {
             vec![inward(), to("masqueraded"), masquerade(false)],
         ]);
         let mut table = Table::default()
-            .with_set("inside", Set::networks(Ip::V4, &self.inside))
-            .with_set("masqueraded", Set::networks(Ip::V4, &self.masqueraded))
+            .with_set("inside", Set::networks(ip, &self.inside))
+            .with_set("masqueraded", Set::networks(ip, &self.masqueraded))
             .with_chain(ChainKind::Nat, Hook::Postrouting, SRCNAT, rules);
         if !self.apart.is_empty() {
-            let chain = Chain::base(ChainKind::Filter, Hook::Forward, 0, self.separations(device));
+            let chain = Chain::base(ChainKind::Filter, Hook::Forward, 0, self.separations(ip, device));
             table.chains.insert("apart".to_owned(), chain);
         }
         table
     }
 
     /// Returns the rules that drop packets which this host would route from or to a network that is apart
-    fn separations(&self, device: &IfName) -> Vec<rule::Rule> {
+    fn separations(&self, ip: Ip, device: &IfName) -> Vec<rule::Rule> {
         // A rule of its own: any test of the status fails for a reply whose request has not passed this host.
         let mut rules = vec![vec![rule::is_translated(), RETURN]];
         for network in &self.apart {
             for (near, far) in [(End::Source, End::Destination), (End::Destination, End::Source)] {
                 let address = |end| match end {
-                    End::Source => Ip::V4.source(),
-                    End::Destination => Ip::V4.destination(),
+                    End::Source => ip.source(),
+                    End::Destination => ip.destination(),
                 };
                 rules.push(vec![
                     address(near).is_inside(*network),
@@ -139,8 +169,8 @@ impl Masquerade {
 }
 
 impl ServiceClients {
-    fn add_to(self, mut table: Table, device: &IfName) -> Table {
-        let source = Ip::V4.source();
+    fn add_to(self, mut table: Table, ip: Ip, device: &IfName) -> Table {
+        let source = ip.source();
         let own = self.own.then(rule::has_no_input_device);
         let others = self.network.map(|network| source.is_inside(network.into()));
         let masquerade = |client| {

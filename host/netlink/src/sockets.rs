@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use rtnetlink::packet_core::{NLM_F_DUMP, NetlinkSerializable};
 use rtnetlink::sys::protocols::NETLINK_SOCK_DIAG;
@@ -10,21 +10,21 @@ use rtnetlink::sys::protocols::NETLINK_SOCK_DIAG;
 use crate::messages::attribute;
 use crate::requests::Requests;
 
-/// One end of a TCP connection over IPv4
+/// One end of a TCP connection
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct TcpSocket {
     /// This end
-    pub local: SocketAddrV4,
+    pub local: SocketAddr,
     /// The other end
-    pub remote: SocketAddrV4,
+    pub remote: SocketAddr,
     /// This end has accepted the connection
     pub is_server: bool,
 }
 
 impl TcpSocket {
     /// Returns the client and the server
-    pub const fn ends(&self) -> (SocketAddrV4, SocketAddrV4) {
+    pub const fn ends(&self) -> (SocketAddr, SocketAddr) {
         match self.is_server {
             true => (self.remote, self.local),
             false => (self.local, self.remote),
@@ -42,15 +42,19 @@ pub fn tcp_sockets() -> io::Result<Vec<TcpSocket>> {
         requests.run(&Dump(family as u8), NLM_F_DUMP, |reply| {
             match Found::read(reply.payload()) {
                 Some(found) if found.state == TCP_LISTEN => drop(listeners.insert(found.local)),
-                Some(found) => sockets.extend(found.socket()),
+                Some(found) => sockets.push(found.socket()),
                 None => {}
             }
         })?;
     }
     for socket in &mut sockets {
         let addresses: [IpAddr; 3] = [
-            (*socket.local.ip()).into(),
-            Ipv4Addr::UNSPECIFIED.into(),
+            socket.local.ip(),
+            if socket.local.is_ipv4() {
+                Ipv4Addr::UNSPECIFIED.into()
+            } else {
+                socket.local.ip()
+            },
             Ipv6Addr::UNSPECIFIED.into(),
         ];
         let listens = |address| listeners.contains(&SocketAddr::new(address, socket.local.port()));
@@ -108,15 +112,12 @@ impl Found {
         })
     }
 
-    fn socket(&self) -> Option<TcpSocket> {
-        let (SocketAddr::V4(local), SocketAddr::V4(remote)) = (self.local, self.remote) else {
-            return None;
-        };
-        Some(TcpSocket {
-            local,
-            remote,
+    const fn socket(&self) -> TcpSocket {
+        TcpSocket {
+            local: self.local,
+            remote: self.remote,
             is_server: self.is_passive,
-        })
+        }
     }
 }
 

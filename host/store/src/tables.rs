@@ -80,6 +80,8 @@ impl Slot {
     pub const NETWORKS: Self = Self("networks");
     /// `KnownNetworks`: the networks of Docker and podman on all hosts, which take the place of [`Self::NETWORKS`]
     pub const KNOWN_NETWORKS: Self = Self("known-networks");
+    /// `Ipv6Prefix`: the last prefix of the containers' IPv6 addresses
+    pub const IPV6_PREFIX: Self = Self("ipv6-prefix");
     /// Map of `policy::Record`: policies of the network, and the reports of hosts about their containers
     pub const POLICIES: Self = Self("policy");
     /// Map of `ClusterObject`: policies, namespaces and pods of Kubernetes

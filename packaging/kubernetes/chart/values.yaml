@@ -9,6 +9,10 @@ imagePullSecrets: []
 # else 10.32.0.0/12, else another one that fits.
 range: ""
 
+# Prefix of the pods' IPv6 addresses, auto for the cluster's range, or none. By default, a running network stays as it
+# is, and a new one is dual-stack if its cluster is.
+ipv6Prefix: ""
+
 move:
   # Range of the pod network from which the cluster moves node by node, such as 10.244.0.0/16
   from: ""

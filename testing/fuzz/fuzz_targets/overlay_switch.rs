@@ -23,6 +23,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         preinstall_limit: 8,
         oversize_pid: (how & 1 != 0).then_some(7),
         returns_replies: how & 4 != 0,
+        has_ipv6: how & 8 != 0,
         ..Config::default()
     };
     let mut now = Instant::now();

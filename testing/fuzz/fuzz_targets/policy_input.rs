@@ -19,7 +19,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         .map(|json| Policy::new(&json).spec);
     for spec in read.into_iter().map(|entry| entry.spec).chain(lenient) {
         assert_eq!(Spec::parse(&spec.to_json()).as_ref(), Ok(&spec));
-        let _lines = spec.pitfalls();
+        let _lines = spec.pitfalls(false);
     }
     let identity = Identity::from_seed([1; 32].into());
     let name = identity.peer_name();

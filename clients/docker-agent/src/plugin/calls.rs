@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::complete_join::{MovedInterface, complete};
+use super::ipv6::{LatestAddresses, check_pair, prefix_among};
 use super::multicast_failover::move_multicast_route;
 use super::networks::NewNetworks;
 use super::pending_joins::PendingJoins;
@@ -51,6 +52,7 @@ pub(crate) struct Driver {
     settings: DriverSettings,
     pending_joins: Arc<PendingJoins>,
     pub(super) new_networks: NewNetworks,
+    pub(super) latest_addresses: LatestAddresses,
     /// Docker has removed an endpoint from before the start of this program, and may release its address next
     pub(super) has_missed_endpoint: AtomicBool,
     /// Knows the names of containers
@@ -127,6 +129,7 @@ impl Driver {
             settings,
             pending_joins: Arc::default(),
             new_networks: NewNetworks::default(),
+            latest_addresses: LatestAddresses::default(),
             has_missed_endpoint: AtomicBool::new(false),
             names: None,
             tasks,
@@ -182,6 +185,7 @@ impl Driver {
 
     async fn create_endpoint(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: CreateEndpoint = parse_request(body)?;
+        check_pair(&call.interface)?;
         let wanted = RequestedEndpoint::from(&call);
         let addresses = specs(&wanted.addresses).map_err(|source| CallError::Addresses {
             text: wanted.addresses.clone(),
@@ -215,10 +219,15 @@ impl Driver {
             }
             Some(_) | None => None,
         };
-        let address = match &narrowed {
-            Some(narrowed) => narrowed.address.to_string(),
-            None => v4.map_or_else(String::new, ToString::to_string),
-        };
+        let address = narrowed
+            .as_ref()
+            .map(|narrowed| narrowed.address)
+            .or_else(|| api::ipv4_networks(&created.addresses).first().copied());
+        // Docker sets it before the container starts, also on a network without `enable_ipv6`.
+        let derived = address
+            .and_then(|address| Some(prefix_among(&created.addresses, address.ip())?.network(address)));
+        let derived = derived.map(|address| address.to_string()).unwrap_or_default();
+        let address = address.map(|address| address.to_string()).unwrap_or_default();
         let network = self.cache.network(&call.network_id);
         // In Weave Net, the options of the proxy did not apply to the driver.
         let is_of_old_driver = self.settings.as_weave_net && !wanted.by_proxy;
@@ -253,7 +262,7 @@ impl Driver {
             interface: Interface {
                 address: unless_set(&call.interface.address, address),
                 mac_address: unless_set(&call.interface.mac_address, created.mac.to_string()),
-                ..Interface::default()
+                address_ipv6: unless_set(&call.interface.address_ipv6, derived),
             },
         }))
     }

@@ -35,6 +35,13 @@ impl Driver {
     /// Allocates an address
     pub(super) async fn request_address(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: AddressRequest = parse_request(body)?;
+        if let Some(subnet) = super::ipv6::origin_of(&call.pool_id) {
+            let address = self.ipv6_address(&call, subnet).await?.to_string();
+            return Ok(reply(&AddressAnswer {
+                address,
+                ..AddressAnswer::default()
+            }));
+        }
         let pool: Pool = call.pool_id.parse()?;
         if !call.is_gateway() {
             self.cache.repeat_removals(&self.weaved).await?;
@@ -52,6 +59,7 @@ impl Driver {
             (false, address) if self.new_networks.is_creating(pool.subnet) => pool.address(address)?,
             (false, address) => self.allocate(pool.address(address)?).await?,
         };
+        self.latest_addresses.lock().insert(pool.subnet, address.ip());
         Ok(reply(&AddressAnswer {
             address: address.to_string(),
             ..AddressAnswer::default()

@@ -8,6 +8,7 @@ mod calls;
 mod complete_join;
 mod hosts;
 mod ipam;
+mod ipv6;
 mod multicast_failover;
 mod nesting;
 mod networks;

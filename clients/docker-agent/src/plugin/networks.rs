@@ -54,6 +54,8 @@ struct NewPool {
     since: Instant,
     requests: u32,
     is_checked: bool,
+    /// The name of its network, if an option tells it
+    name: Option<String>,
 }
 
 impl NewNetworks {
@@ -62,13 +64,27 @@ impl NewNetworks {
         self.lock().pools.contains_key(&subnet)
     }
 
+    /// Returns the subnets of the networks with this name that Docker is creating, the newest first
+    pub(super) fn subnets_of(&self, name: Option<&String>) -> Vec<Ipv4Network> {
+        let state = self.lock();
+        let mut pools = Vec::from_iter(
+            state
+                .pools
+                .iter()
+                .filter(|(_subnet, pool)| pool.name.as_ref() == name),
+        );
+        pools.sort_by_key(|(_subnet, pool)| pool.since);
+        pools.into_iter().rev().map(|(subnet, _pool)| *subnet).collect()
+    }
+
     /// Returns the number of requests for the subnet
-    fn add_request(&self, subnet: Ipv4Network, is_checked: bool) -> u32 {
+    fn add_request(&self, subnet: Ipv4Network, name: Option<&String>, is_checked: bool) -> u32 {
         let mut state = self.lock();
         let pool = state.pools.entry(subnet).or_insert_with(|| NewPool {
             since: Instant::now(),
             requests: 0,
             is_checked,
+            name: name.cloned(),
         });
         pool.requests += 1;
         pool.requests
@@ -87,6 +103,9 @@ impl Driver {
     /// Returns the requested subnet, that of the named network, or the default one
     pub(super) async fn request_pool(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: PoolRequest = parse_request(body)?;
+        if call.v6 {
+            return Ok(reply(&self.ipv6_pool(&call).await?));
+        }
         let mut pool = Pool::of(&call, Ipv4Network::from(Ipv4Addr::UNSPECIFIED))?;
         let is_open = call.pool.is_empty();
         // A network may have several subnets, which come one at a time: those that are given are checked later.
@@ -96,7 +115,7 @@ impl Driver {
         }
         let requests = self
             .new_networks
-            .add_request(pool.subnet, is_open && name.is_some());
+            .add_request(pool.subnet, name, is_open && name.is_some());
         if is_open && requests > MAX_REQUESTS {
             let subnet = pool.subnet;
             return Err(CallError::Refused(format!(

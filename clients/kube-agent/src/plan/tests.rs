@@ -65,6 +65,7 @@ fn marked(cluster: &str) -> State {
         cluster: Some(cluster.to_owned()),
         network: "earlier".parse().unwrap(),
         range: Some(range("10.32.0.0/12")),
+        ipv6_prefix: None,
         gateway: None,
     })
 }
@@ -131,4 +132,40 @@ fn only_the_state_of_another_cluster_is_set_aside() {
     }
     case.state = marked(UID);
     case.expect("earlier", Some("10.32.0.0/12"), false);
+}
+
+#[test]
+fn only_a_new_installation_takes_the_ipv6_range_without_being_asked() {
+    let prefix_of = |case: &Case, part: &str| {
+        let mut nodes = cluster(2);
+        nodes
+            .0
+            .values_mut()
+            .for_each(|node| node.ipv6_part = part.parse().ok());
+        let plan = Plan::decide(
+            &read(&case.variables)?.0,
+            &case.state,
+            (&case.survey, &nodes),
+            &surroundings(None, &[]),
+        )?;
+        anyhow::Ok(plan.ipv6_prefix.map(String::from).unwrap_or_default())
+    };
+    let mut case = Case::new_cluster();
+    assert_eq!(prefix_of(&case, "fd00:10:244::/64").unwrap(), "fd00:10:244::/96");
+    assert_eq!(prefix_of(&case, "fd00:10:244::/112").unwrap(), "");
+
+    case.survey.registry.network = "recorded".parse().ok();
+    for state in [State::Absent, of_0_3_0(200), marked(UID)] {
+        case.state = state;
+        assert_eq!(prefix_of(&case, "fd00:10:244::/64").unwrap(), "");
+    }
+    case.variables.push(("WEAVE_IPV6_PREFIX", "auto"));
+    assert_eq!(prefix_of(&case, "fd00:10:244::/64").unwrap(), "fd00:10:244::/96");
+    assert!(format!("{:#}", prefix_of(&case, "fd00:10:244::/112").unwrap_err()).contains("too long"));
+
+    case.variables.pop();
+    case.survey.registry.ipv6_prefix = "fd00:77::/96".parse().ok();
+    assert_eq!(prefix_of(&case, "fd00:10:244::/64").unwrap(), "fd00:77::/96");
+    case.variables.push(("WEAVE_IPV6_PREFIX", "none"));
+    assert_eq!(prefix_of(&case, "fd00:10:244::/64").unwrap(), "");
 }

@@ -59,7 +59,7 @@ fn backends_are_the_ready_endpoints_with_the_port_of_their_slice() {
     let port = serde_json::from_value(json!({"name": "http", "port": 80})).unwrap();
     let found = Found {
         name: "shop/web".to_owned(),
-        backends: backends(&port, &slices),
+        backends: backends(&port, &slices, [10, 96, 0, 1].into()),
     };
     assert_eq!(
         json!(found),

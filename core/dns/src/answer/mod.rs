@@ -3,6 +3,7 @@
 //! | query | reply |
 //! |---|---|
 //! | `A` of a name in the domain | its addresses, those in the client's subnets first, otherwise in random order |
+//! | `AAAA` of such a name | in the same way, the derived addresses that its containers have |
 //! | other type of an existing name, or a name with only others below it | no records, with the SOA |
 //! | unknown name in the domain | NXDOMAIN, with the SOA |
 //! | the domain itself | its SOA and NS |
@@ -18,6 +19,7 @@ mod reply;
 mod reverse;
 mod scope;
 
+use std::borrow::Cow;
 use std::net::Ipv4Addr;
 
 use hickory_proto::op::ResponseCode;
@@ -151,6 +153,11 @@ impl Authority {
                         let drawn = order::draw(addresses, subnets, reply.room(), rng);
                         reply.addresses(&drawn, addresses.len());
                     }
+                    Data::Addresses(addresses) if question.kind == RecordType::AAAA => {
+                        if add_ipv6(&mut reply, &question, addresses, subnets, zone, rng).is_none() {
+                            return Answer::NeedsSubnets;
+                        }
+                    }
                     Data::Host(host) if matches_type(RecordType::PTR) => reply.host(host),
                     Data::Domain => {
                         if matches_type(RecordType::SOA) {
@@ -185,8 +192,7 @@ impl Authority {
             None => {}
         }
         if question.is_single() {
-            let whole = format!("{name}.{}", domain.as_str().to_ascii_lowercase());
-            return match zone.find(&whole) {
+            return match zone.find(&whole_name(question, domain)) {
                 Found::Addresses(addresses) => Decision::Found(Data::Addresses(addresses), None),
                 Found::Below => Decision::Found(Data::Nothing, None),
                 Found::Nothing if is_host_lookup(question.kind) => unknown_label(name),
@@ -194,7 +200,7 @@ impl Authority {
             };
         }
         let Some(reverse) = Reverse::read(name) else {
-            return Decision::Forward;
+            return decide_ipv6_reverse(name, zone);
         };
         if let Some(host) = reverse.address().and_then(|address| zone.host(address)) {
             return Decision::Found(Data::Host(host), Some(reverse::ADDRESS_LABELS));
@@ -255,6 +261,51 @@ enum Data<'a> {
     Host(&'a HostName),
     Domain,
     Nothing,
+}
+
+/// Writes the IPv6 addresses of a name with these IPv4 addresses; none if their order needs the client's subnets
+fn add_ipv6(
+    reply: &mut Reply<'_>,
+    question: &Question,
+    addresses: &[(Ipv4Addr, u32)],
+    subnets: Option<&[Ipv4Network]>,
+    zone: &Zone,
+    rng: &mut impl Rng,
+) -> Option<()> {
+    if let Some(prefix) = zone.ipv6_prefix() {
+        let addresses = zone.with_ipv6(&whole_name(question, zone.domain()), addresses);
+        let subnets = if addresses.len() > 1 { subnets? } else { &[] };
+        let drawn = order::draw(&addresses, subnets, reply.ipv6_room(), rng);
+        reply.ipv6_addresses(prefix, &drawn, addresses.len());
+    }
+    Some(())
+}
+
+fn decide_ipv6_reverse<'a>(name: &str, zone: &'a Zone) -> Decision<'a> {
+    let authority = Some(reverse::PREFIX_LABELS);
+    match zone
+        .ipv6_prefix()
+        .and_then(|prefix| reverse::BelowPrefix::read(name, prefix))
+    {
+        Some(reverse::BelowPrefix::Derived(address)) => {
+            match zone.host(address).filter(|_host| zone.has_ipv6(address)) {
+                Some(host) => Decision::Found(Data::Host(host), authority),
+                None => Decision::NoName(authority),
+            }
+        }
+        Some(reverse::BelowPrefix::Between) => Decision::Found(Data::Nothing, authority),
+        Some(reverse::BelowPrefix::Invalid) => Decision::NoName(authority),
+        None => Decision::Forward,
+    }
+}
+
+/// Returns the queried name, with the domain if it is a single label
+fn whole_name<'a>(question: &'a Question, domain: &Domain) -> Cow<'a, str> {
+    let name = question.key.as_str();
+    match question.is_single() {
+        true => format!("{name}.{}", domain.as_str().to_ascii_lowercase()).into(),
+        false => name.into(),
+    }
 }
 
 fn labels(domain: &Domain) -> usize {

@@ -11,7 +11,7 @@ use hickory_proto::rr::RecordType;
 use super::Transport;
 use super::query::{HEADER_BYTES, Question, has_opt};
 use crate::zone::Zone;
-use model::HostName;
+use model::{HostName, Ipv6Prefix};
 
 /// Longest datagram for a client without EDNS (RFC 1035, 4.2.1)
 const UDP_BYTES: usize = 512;
@@ -88,6 +88,21 @@ impl<'a> Reply<'a> {
         for address in addresses {
             self.record(Section::Answer, 0, RecordType::A, |bytes| {
                 bytes.extend_from_slice(&address.octets());
+            });
+        }
+    }
+
+    /// Like [`Self::room`], for IPv6
+    pub(super) const fn ipv6_room(&self) -> usize {
+        self.limit.saturating_sub(self.bytes.len()) / IPV6_ADDRESS_BYTES
+    }
+
+    /// Like [`Self::addresses`], for those that are derived from these
+    pub(super) fn ipv6_addresses(&mut self, prefix: Ipv6Prefix, addresses: &[Ipv4Addr], all: usize) {
+        self.truncated = all > addresses.len();
+        for address in addresses {
+            self.record(Section::Answer, 0, RecordType::AAAA, |bytes| {
+                bytes.extend_from_slice(&prefix.address(*address).octets())
             });
         }
     }
@@ -212,6 +227,7 @@ fn opt(bytes: &mut Vec<u8>, code: ResponseCode, dnssec: bool) {
 
 /// Bytes of an address record: pointer, type, class, TTL, length, address
 const ADDRESS_BYTES: usize = 16;
+const IPV6_ADDRESS_BYTES: usize = 28;
 
 /// An OPT record without options (RFC 6891, 6.1.2)
 const OPT_BYTES: usize = 11;

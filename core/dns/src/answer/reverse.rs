@@ -1,8 +1,9 @@
-//! Reverse names of addresses: the four octets backwards, below `in-addr.arpa`.
+//! Reverse names of addresses: the four octets backwards, below `in-addr.arpa`, or 32 digits below `ip6.arpa`.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::Ipv4Network;
+use model::Ipv6Prefix;
 
 /// Number of labels of the reverse name of an address
 pub(super) const ADDRESS_LABELS: usize = 4 + 2;
@@ -67,6 +68,41 @@ impl Reverse {
             .map(|network| network.prefix())
             .min()?;
         Some(usize::from(widest.div_ceil(8).max(1)).saturating_add(2))
+    }
+}
+
+/// Number of labels of the reverse name of an IPv6 prefix
+pub(super) const PREFIX_LABELS: usize = PREFIX_DIGITS + 2;
+
+const PREFIX_DIGITS: usize = Ipv6Prefix::LENGTH as usize / 4;
+const ADDRESS_DIGITS: usize = 32;
+
+/// Name at or below the reverse name of the IPv6 prefix
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum BelowPrefix {
+    /// That of the address which is derived from this one
+    Derived(Ipv4Addr),
+    /// It has too few digits, and so only others below it
+    Between,
+    Invalid,
+}
+
+impl BelowPrefix {
+    /// Parses a name in lower case
+    pub(super) fn read(name: &str, prefix: Ipv6Prefix) -> Option<Self> {
+        let labels = name.strip_suffix(".ip6.arpa")?.rsplit('.');
+        let digits = labels
+            .clone()
+            .map_while(|label| label.parse::<char>().ok()?.to_digit(16));
+        let padded = digits.clone().chain(std::iter::repeat(0)).take(ADDRESS_DIGITS);
+        let bits = padded.fold(0, |bits: u128, digit| bits << 4 | u128::from(digit));
+        let ipv4 = prefix.ipv4_of(Ipv6Addr::from_bits(bits))?;
+        match digits.count() {
+            ..PREFIX_DIGITS => None,
+            known if known > ADDRESS_DIGITS || known < labels.count() => Some(Self::Invalid),
+            ADDRESS_DIGITS => Some(Self::Derived(ipv4)),
+            _ => Some(Self::Between),
+        }
     }
 }
 

@@ -1,4 +1,5 @@
 mod each_kind;
+mod ipv6;
 
 use hickory_proto::op::{Edns, Message, OpCode, Query};
 use hickory_proto::rr::{Name, RData, Record};

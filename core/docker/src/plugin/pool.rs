@@ -25,7 +25,8 @@ pub struct Pool {
 pub enum PoolError {
     /// IPv6 subnet
     #[error(
-        "weave has no IPv6 addresses to give: create the network without --ipv6 (enable_ipv6 in compose)"
+        "weave has no IPv6 addresses to give: launch it with --ipv6-prefix, or create the network without \
+         --ipv6 (enable_ipv6 in compose)"
     )]
     Ipv6,
     /// Not a network address with prefix length

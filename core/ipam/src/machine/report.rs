@@ -29,6 +29,13 @@ impl Ipam {
             .map(|(reason, count)| (*reason, *count))
     }
 
+    /// Returns the number that identifies this allocation on all its hosts; none before it has begun
+    pub fn lineage(&self) -> Option<u64> {
+        self.cluster
+            .configuration()
+            .map(|configuration| configuration.slot.lineage.0)
+    }
+
     /// Returns the status for operators
     pub fn status(&self, now: Instant) -> Status {
         let pending = self.allocation.pending();
@@ -39,10 +46,7 @@ impl Ipam {
             owners: self.owners(),
             active: self.allocation.active_within(self.cluster.range()),
             pending,
-            lineage: self
-                .cluster
-                .configuration()
-                .map(|configuration| configuration.slot.lineage.0),
+            lineage: self.lineage(),
             index: self
                 .cluster
                 .configuration()

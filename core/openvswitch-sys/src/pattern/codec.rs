@@ -75,6 +75,10 @@ impl Pattern {
                 .filter(|_| masks.arp_sender == Some(Mac::BROADCAST)),
             ip_src: under(values.ip_src, masks.ip_src),
             ip_dst: under(values.ip_dst, masks.ip_dst),
+            ipv6_src: under(values.ipv6_src, masks.ipv6_src),
+            ipv6_dst: under(values.ipv6_dst, masks.ipv6_dst),
+            icmpv6_type: under(values.icmpv6_type, masks.icmpv6_type),
+            nd_target: under(values.nd_target, masks.nd_target),
             protocol: under(values.protocol, masks.protocol),
             src_port: under(values.src_port, masks.src_port),
             dst_port: under(values.dst_port, masks.dst_port),
@@ -108,6 +112,7 @@ impl Pattern {
         let header = |kind| headers.value(kind).unwrap_or_default();
         let address = |header, offset| Masked::exact(u32::from_be_bytes(bytes_at(header, offset)));
         let short = |header, offset| Masked::exact(u16::from_be_bytes(bytes_at(header, offset)));
+        let byte = |header, offset| Masked::exact(u8::from_be_bytes(bytes_at(header, offset)));
         if ethertype == Some(ETH_P_ARP) {
             let arp = header(OVS_KEY_ATTR_ARP);
             fields.ip_src = address(arp, 0);
@@ -116,7 +121,17 @@ impl Pattern {
             let ipv4 = header(OVS_KEY_ATTR_IPV4);
             fields.ip_src = address(ipv4, 0);
             fields.ip_dst = address(ipv4, 4);
-            fields.protocol = Masked::exact(u8::from_be_bytes(bytes_at(ipv4, IPV4_PROTOCOL)));
+            fields.protocol = byte(ipv4, IPV4_PROTOCOL);
+        } else if ethertype == Some(ETH_P_IPV6) {
+            let address = |header, offset| Masked::exact(u128::from_be_bytes(bytes_at(header, offset)));
+            let ipv6 = header(OVS_KEY_ATTR_IPV6);
+            fields.ipv6_src = address(ipv6, 0);
+            fields.ipv6_dst = address(ipv6, 16);
+            fields.protocol = byte(ipv6, IPV6_PROTOCOL);
+            fields.icmpv6_type = byte(header(OVS_KEY_ATTR_ICMPV6), 0);
+            fields.nd_target = address(header(OVS_KEY_ATTR_ND), 0);
+        }
+        if matches!(ethertype, Some(ETH_P_IP | ETH_P_IPV6)) {
             let ports = ports_attribute(protocol.unwrap_or(fields.protocol.value));
             let ports = ports.map(header).unwrap_or_default();
             fields.src_port = short(ports, 0);
@@ -175,6 +190,13 @@ impl Pattern {
                 w.put(OVS_KEY_ATTR_IPV4, [source, destination, rest].as_flattened());
                 self.write_transport(w, side);
             }
+            // A flow for all of IPv6 keeps the id under which earlier runs have installed it.
+            ETH_P_IPV6 if !(self.ipv6_src.is_any() && self.ipv6_dst.is_any() && self.protocol.is_any()) => {
+                let addresses = [self.ipv6_src, self.ipv6_dst].map(|address| address.on(side).to_be_bytes());
+                let rest = [0, 0, 0, 0, self.protocol.on(side), 0, 0, 0];
+                w.put(OVS_KEY_ATTR_IPV6, &[addresses.as_flattened(), &rest].concat());
+                self.write_transport(w, side);
+            }
             _ if side == Side::Key => write_header(w, ethertype),
             _ => {}
         }
@@ -188,8 +210,14 @@ impl Pattern {
         }
         if protocol == TCP {
             w.put(OVS_KEY_ATTR_TCP_FLAGS, &self.tcp_flags.on(side).to_be_bytes());
-        } else if protocol == ICMP {
+        } else if protocol == ICMP && self.ethertype == Some(ETH_P_IP) {
             w.put(OVS_KEY_ATTR_ICMP, &[0; 2]);
+        } else if protocol == ICMPV6 && self.ethertype == Some(ETH_P_IPV6) {
+            w.put(OVS_KEY_ATTR_ICMPV6, &[self.icmpv6_type.on(side), 0]);
+            if WITH_TARGET.contains(&self.icmpv6_type.value) {
+                let target = self.nd_target.on(side).to_be_bytes();
+                w.put(OVS_KEY_ATTR_ND, &[&target[..], &[0; 12]].concat());
+            }
         }
     }
 }
@@ -208,3 +236,11 @@ fn bytes_at<const N: usize>(header: &[u8], offset: usize) -> [u8; N] {
 const ARP_SENDER_MAC: usize = 10;
 /// Offset of `ipv4_proto` in `struct ovs_key_ipv4`
 const IPV4_PROTOCOL: usize = 8;
+
+/// Offset of `ipv6_proto` in `struct ovs_key_ipv6`
+const IPV6_PROTOCOL: usize = 36;
+
+const ICMPV6: u8 = 58;
+
+/// The types of ICMPv6 that have `struct ovs_key_nd`: neighbor solicitation and advertisement
+const WITH_TARGET: [u8; 2] = [135, 136];

@@ -1,7 +1,7 @@
 //! Text form of patterns, with the names that `ovs-dpctl` gives the fields.
 
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use model::Mac;
 
@@ -33,10 +33,24 @@ impl Pattern {
                 bits => fields.push(format!("{name}({first}/{bits})")),
             }
         }
-        match self.protocol.mask {
-            0 => {}
-            u8::MAX => fields.push(format!("nw_proto({})", self.protocol.value)),
-            mask => fields.push(format!("nw_proto({}/{mask:#x})", self.protocol.value)),
+        for (name, address) in [
+            ("ipv6_src", self.ipv6_src),
+            ("ipv6_dst", self.ipv6_dst),
+            ("nd_target", self.nd_target),
+        ] {
+            let first = Ipv6Addr::from_bits(address.value);
+            match address.mask.leading_ones() {
+                0 => {}
+                128 => fields.push(format!("{name}({first})")),
+                bits => fields.push(format!("{name}({first}/{bits})")),
+            }
+        }
+        for (name, number) in [("nw_proto", self.protocol), ("icmpv6_type", self.icmpv6_type)] {
+            match number.mask {
+                0 => {}
+                u8::MAX => fields.push(format!("{name}({})", number.value)),
+                mask => fields.push(format!("{name}({}/{mask:#x})", number.value)),
+            }
         }
         for (name, port) in [("tp_src", self.src_port), ("tp_dst", self.dst_port)] {
             match port.mask {

@@ -56,6 +56,18 @@ proptest! {
     }
 
     #[test]
+    fn masked_fields_of_ipv6_round_trip(addresses: [(u128, u128); 3], icmpv6_type in 135_u8..=136) {
+        let [ipv6_src, ipv6_dst, nd_target] = addresses.map(|(value, mask)| Masked::new(value, mask));
+        let pattern = Pattern {
+            ipv6_src, ipv6_dst, nd_target,
+            protocol: Masked::exact(58),
+            icmpv6_type: Masked::exact(icmpv6_type),
+            ..Pattern::default().of_type(ETH_P_IPV6)
+        };
+        prop_assert_eq!(decoded(&pattern), pattern);
+    }
+
+    #[test]
     fn arbitrary_bytes_never_panic(key in samples::attribute_soup(), mask in samples::attribute_soup()) {
         let _text = Pattern::decode(Attrs::new(&key), Attrs::new(&mask)).to_string();
         let _id = Pattern::of_packet(Attrs::new(&key)).ufid();

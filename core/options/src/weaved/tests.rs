@@ -142,6 +142,7 @@ fn prints_every_option_as_an_argument() {
         "--ipalloc-lease=0",
         "--ipalloc-range=10.48.0.0/16",
         "--ipalloc-strict",
+        "--ipv6-prefix=fd00:77::/96",
         "--kubernetes",
         "--masquerade-from=10.244.0.0/16",
         "--mesh=sparse",

@@ -1,7 +1,7 @@
 //! Frames of the simulation.
 
 use model::Mac;
-use openvswitch_sys::uapi::ETH_P_IP;
+use openvswitch_sys::uapi::{ETH_P_IP, ETH_P_IPV6};
 use openvswitch_sys::{Masked, Pattern, PortNo, Tag, TunnelKey, Vlans};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,6 +26,9 @@ pub(crate) struct Payload {
     /// The sender inside of ARP, if it is not the source of the frame
     pub(crate) arp_sender: Option<Mac>,
     pub(crate) addresses: [u32; 2],
+    /// Source, destination, and the target of neighbor discovery
+    pub(crate) ipv6: [u128; 3],
+    pub(crate) icmpv6_type: u8,
     pub(crate) protocol: u8,
     pub(crate) ports: [u16; 2],
     pub(crate) tcp_flags: u16,
@@ -72,6 +75,10 @@ impl Frame {
         key.ct_mark = Masked::exact(0);
         key.arp_sender = payload.arp_sender.or(key.src);
         [key.ip_src, key.ip_dst] = payload.addresses.map(Masked::exact);
+        if payload.ethertype == Some(ETH_P_IPV6) {
+            [key.ipv6_src, key.ipv6_dst, key.nd_target] = payload.ipv6.map(Masked::exact);
+            key.icmpv6_type = Masked::exact(payload.icmpv6_type);
+        }
         key.protocol = Masked::exact(payload.protocol);
         [key.src_port, key.dst_port] = payload.ports.map(Masked::exact);
         key.tcp_flags = Masked::exact(payload.tcp_flags);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use openvswitch_sys::uapi::{ETH_P_IP, OVS_ACTION_ATTR_CT};
+use openvswitch_sys::uapi::{ETH_P_IP, ETH_P_IPV6, OVS_ACTION_ATTR_CT};
 use openvswitch_sys::{Action, FlowKey, Pattern, Ufid};
 
 use crate::{Command, DumpedFlow};
@@ -64,7 +64,7 @@ impl Kernel {
             )
         };
         assert!(
-            pattern.ethertype == Some(ETH_P_IP) || !actions.iter().any(tracks),
+            matches!(pattern.ethertype, Some(ETH_P_IP | ETH_P_IPV6)) || !actions.iter().any(tracks),
             "the kernel refuses ct in {pattern}"
         );
         let has_ports = !pattern.src_port.is_any() || !pattern.dst_port.is_any();

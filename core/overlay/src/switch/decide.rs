@@ -87,12 +87,13 @@ pub(super) struct State {
     pub(super) oversize_pid: Option<u32>,
     /// See [`Config::returns_replies`](super::Config::returns_replies)
     pub(super) returns_replies: bool,
+    pub(super) has_ipv6: bool,
     /// MAC address of the host's own port
     pub(super) host_mac: Option<Mac>,
     /// None if the network has no policies
     pub(super) guards: Option<Guards>,
     /// The same, compiled
-    pub(super) rules: Rules,
+    pub(super) rules: [Rules; 2],
     /// See [`Switch::count_pairs`](super::Switch::count_pairs)
     pub(super) counts_pairs: bool,
 }

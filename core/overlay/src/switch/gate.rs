@@ -13,10 +13,11 @@ use openvswitch_sys::uapi::{
     OVS_CS_F_REPLY_DIR,
 };
 use openvswitch_sys::{Check, FlowKey, PortNo, Stage, Tracked};
-use policy::{FrameFault, Given, Guard, Kind, flow};
+use policy::{FrameFault, Given, Guard, Kind, Twins, flow};
 
 use super::Place;
 use super::decide::State;
+use super::stages::Version;
 
 /// The policies for the ports of a datapath
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,9 +34,30 @@ pub struct Guards {
     pub given: Arc<Given>,
     /// Isolated containers receive all multicast
     pub passes_multicast: bool,
+    /// None if isolated containers have no IPv6
+    pub ipv6: Option<Ipv6Guards>,
+}
+
+/// The part of [`Guards`] for IPv6; see [`policy::Ipv6Rules`]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Ipv6Guards {
+    /// The meaning of the addresses in the guards
+    pub twins: Arc<Twins>,
+    /// The guards of the same ports as for IPv4; only their rules differ
+    pub ports: BTreeMap<PortNo, Arc<Guard>>,
+    /// The only stations of other hosts from which IPv6 is accepted; none for all
+    pub checked_senders: Option<Arc<BTreeSet<Mac>>>,
 }
 
 impl Guards {
+    pub(super) fn ports_for(&self, version: Version) -> &BTreeMap<PortNo, Arc<Guard>> {
+        static NONE: BTreeMap<PortNo, Arc<Guard>> = BTreeMap::new();
+        match version {
+            Version::Ipv4 => &self.ports,
+            Version::Ipv6 => self.ipv6.as_ref().map_or(&NONE, |ipv6| &ipv6.ports),
+        }
+    }
+
     /// Returns true if a container may receive an IPv4 packet for a group
     pub(super) fn hears(&self, guard: &Guard, packet: Attempt) -> bool {
         self.passes_multicast && packet.to.is_multicast() || guard.hears_group(packet, &self.given)
@@ -181,24 +203,31 @@ impl State {
             Some(Check::Connection(_)) if key.dst.is_group() || is_from_host || is_for_host => true,
             Some(Check::Connection(packet)) => {
                 receiver.is_none_or(|port| self.accepts(port, packet.addresses))
-                    && self.judge(key, packet).passes
+                    && self.judge(key, packet, Version::Ipv4).passes
             }
         }
     }
 
     /// Judges a packet by the rules of those of its ends that are on this host
-    pub(super) fn judge(&self, key: &FlowKey, packet: Tracked) -> Judged {
+    pub(super) fn judge(&self, key: &FlowKey, packet: Tracked, version: Version) -> Judged {
         let unreported = |passes, port_bits, is_unseen| Judged {
             passes,
             denial: None,
             port_bits,
             is_unseen,
         };
-        if packet.is(OVS_CS_F_RELATED) && packet.protocol == Attempt::ICMP {
+        if packet.is(OVS_CS_F_RELATED) && packet.protocol == version.icmp() {
             return unreported(true, [0; 2], false);
         }
-        let sender = self.guard(key.in_port);
-        let receiver = self.receiving_port(key).and_then(|port| self.guard(port));
+        let guard = |port| {
+            self.guards
+                .as_ref()?
+                .ports_for(version)
+                .get(&port)
+                .map(Arc::as_ref)
+        };
+        let sender = guard(key.in_port);
+        let receiver = self.receiving_port(key).and_then(guard);
         let is_enforced = self.enforced().is_some();
         if packet.is_midstream && [sender, receiver].into_iter().flatten().any(Guard::is_isolated) {
             return unreported(!is_enforced, [16; 2], true);

@@ -62,6 +62,9 @@ impl Switch {
             Some(Finding::Denied(attempt)) if self.report_denial(attempt, owner, now) => {
                 planned.life = Life::Never
             }
+            Some(Finding::DeniedIpv6(attempt)) if self.report_ipv6_denial(attempt, owner, now) => {
+                planned.life = Life::Never
+            }
             // A list too long for a flow has a miss for each frame, and a stream to one group must pass.
             Some(Finding::Multicast) if installed_at.is_none() && planned.life != Life::Never => {
                 self.charge_for(Source::Groups(owner), packet.dst(), now)?;
@@ -70,7 +73,11 @@ impl Switch {
                 self.charge_for(Source::UnknownDestinations(owner), packet.dst(), now)?;
             }
             Some(
-                Finding::Denied(_) | Finding::Unseen(..) | Finding::Multicast | Finding::UnknownDestination,
+                Finding::Denied(_)
+                | Finding::DeniedIpv6(_)
+                | Finding::Unseen(..)
+                | Finding::Multicast
+                | Finding::UnknownDestination,
             )
             | None => {}
         }

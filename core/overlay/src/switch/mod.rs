@@ -47,7 +47,7 @@ pub use compat::SeenFlow;
 pub use decide::Decision;
 pub use dry_run::{DryRun, DryRunInput};
 pub use echo::ECHO;
-pub use gate::Guards;
+pub use gate::{Guards, Ipv6Guards};
 pub use macs::Place;
 pub use observe::Shortage;
 pub use oversize::Oversize;
@@ -108,6 +108,8 @@ pub struct Config {
     pub oversize_pid: Option<u32>,
     /// The datapath reverts the translations of the host, or returns the replies through the host
     pub returns_replies: bool,
+    /// Containers have IPv6 addresses, whose flows then exist ahead like those of IPv4
+    pub has_ipv6: bool,
 }
 
 impl Default for Config {
@@ -130,6 +132,7 @@ impl Default for Config {
             mtu: 1500,
             oversize_pid: None,
             returns_replies: false,
+            has_ipv6: false,
         }
     }
 }
@@ -265,9 +268,10 @@ impl Switch {
                 mtu: config.mtu,
                 oversize_pid: config.oversize_pid,
                 returns_replies: config.returns_replies,
+                has_ipv6: config.has_ipv6,
                 host_mac: None,
                 guards: None,
-                rules: Rules::default(),
+                rules: <[Rules; 2]>::default(),
                 counts_pairs: false,
             },
             shared,

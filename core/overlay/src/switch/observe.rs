@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use model::{PeerName, later};
 use openvswitch_sys::Ufid;
 
-use super::stages::{Lane, Stage};
+use super::stages::{Lane, Rules, Stage};
 use super::{Place, Switch};
 
 /// Time for which a limit counts as reached after it has refused something
@@ -59,10 +59,16 @@ impl Switch {
             .map(|_time| Shortage::Stations {
                 limit: self.config.max_macs,
             });
-        let policies = self.state.rules.excess().map(|needed| Shortage::PolicyFlows {
-            needed,
-            limit: self.config.preinstall_limit,
-        });
+        let policies = self
+            .state
+            .rules
+            .iter()
+            .filter_map(Rules::excess)
+            .max()
+            .map(|needed| Shortage::PolicyFlows {
+                needed,
+                limit: self.config.preinstall_limit,
+            });
         [flows, stations, policies].into_iter().flatten().collect()
     }
 

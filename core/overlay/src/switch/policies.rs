@@ -1,17 +1,18 @@
 //! Changes of network policies, and the reports of forbidden packets.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddrV4;
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Instant;
 
 use api::Attempt;
 use model::{Mac, bump};
 use openvswitch_sys::{Pattern, PortNo};
-use policy::FrameFault;
+use policy::{FrameFault, Ipv6Attempt};
 
 use super::gate::Guards;
 use super::limit::Source;
-use super::stages::{Life, Rules, Stage, arp_broadcaster, is_flood};
+use super::stages::{Life, Rules, Stage, Version, arp_broadcaster, is_flood};
 use super::{Place, Switch};
 
 /// Maximum number of denials that wait to be taken
@@ -26,10 +27,11 @@ pub struct Refusals {
     pub forged: u64,
     /// Some of these connections, since the last [`Switch::take_denials`]
     denials: Vec<Attempt>,
+    ipv6_denials: Vec<Ipv6Attempt>,
     /// Some of the frames that have not passed a port, since the last [`Switch::take_refused_frames`]
     frames: Vec<(PortNo, FrameFault)>,
     /// Some of the segments of unknown connections, since the last [`Switch::take_unseen`]
-    unseen: Vec<[SocketAddrV4; 2]>,
+    unseen: Vec<[SocketAddr; 2]>,
 }
 
 impl Switch {
@@ -38,7 +40,10 @@ impl Switch {
         if self.state.guards == guards {
             return;
         }
-        let rules = Rules::compile(guards.as_ref(), &self.state.rules, self.config.preinstall_limit);
+        let rules = Version::ALL.map(|version| {
+            let before = &self.state.rules[version as usize];
+            Rules::compile(guards.as_ref(), version, before, self.config.preinstall_limit)
+        });
         let old_rules = std::mem::replace(&mut self.state.rules, rules);
         let old_guards = std::mem::replace(&mut self.state.guards, guards);
         if self.is_adopting {
@@ -51,13 +56,17 @@ impl Switch {
             self.delete(ufid);
         }
         match (&old_guards, &self.state.guards) {
-            (Some(old), Some(new)) if (old.audits, old.closes_host) == (new.audits, new.closes_host) => {
+            (Some(old), Some(new)) if old.has_settings_of(new) => {
                 let ports = self.state.ports.keys().copied();
                 let changed = ports.filter(|port| {
-                    old.ports.get(port) != new.ports.get(port)
+                    Version::ALL
+                        .iter()
+                        .any(|version| old.ports_for(*version).get(port) != new.ports_for(*version).get(port))
                         || old.foreign.contains(port) != new.foreign.contains(port)
                 });
                 let mut changed: BTreeSet<PortNo> = changed.collect();
+                let senders = old.checked_senders().zip(new.checked_senders());
+                let senders = Vec::from_iter(senders.into_iter().flat_map(|(old, new)| old ^ new));
                 if old.given != new.given {
                     // The flows that exist ahead for the own MAC address of a container do not depend on these.
                     let has_foreign_mac = |port: &&PortNo| {
@@ -77,6 +86,9 @@ impl Switch {
                     on_demand.into_iter().for_each(|ufid| self.revalidate(ufid, now));
                 }
                 self.guards_changed(&changed, &old_rules, now);
+                for mac in senders {
+                    self.refresh_station(mac, now);
+                }
             }
             (Some(_) | None, _) => self.reconcile_all(now),
         }
@@ -92,13 +104,18 @@ impl Switch {
         std::mem::take(&mut self.refusals.denials)
     }
 
+    /// Like [`Self::take_denials`], for IPv6
+    pub fn take_ipv6_denials(&mut self) -> Vec<Ipv6Attempt> {
+        std::mem::take(&mut self.refusals.ipv6_denials)
+    }
+
     /// Returns the frames that have not passed the port of a container since the last call, or would not have
     pub fn take_refused_frames(&mut self) -> Vec<(PortNo, FrameFault)> {
         std::mem::take(&mut self.refusals.frames)
     }
 
     /// Returns the sources and destinations of the segments for which conntrack has had no connection
-    pub fn take_unseen(&mut self) -> Vec<[SocketAddrV4; 2]> {
+    pub fn take_unseen(&mut self) -> Vec<[SocketAddr; 2]> {
         std::mem::take(&mut self.refusals.unseen)
     }
 
@@ -116,7 +133,7 @@ impl Switch {
     }
 
     /// Returns false if the sender of the segment is above the rate of reports
-    pub(super) fn report_unseen(&mut self, ends: [SocketAddrV4; 2], owner: Place, now: Instant) -> bool {
+    pub(super) fn report_unseen(&mut self, ends: [SocketAddr; 2], owner: Place, now: Instant) -> bool {
         let is_reported = self.limits.take(Source::Denials(owner), now);
         if is_reported && self.refusals.unseen.len() < MAX_DENIALS {
             self.refusals.unseen.push(ends);
@@ -126,31 +143,51 @@ impl Switch {
 
     /// Counts a forbidden packet; returns false if its sender is above the rate of reports
     pub(super) fn report_denial(&mut self, attempt: Attempt, owner: Place, now: Instant) -> bool {
-        bump(&mut self.refusals.denied);
-        let is_reported = self.limits.take(Source::Denials(owner), now);
+        let is_reported = self.count_denial(owner, now);
         if is_reported && self.refusals.denials.len() < MAX_DENIALS {
             self.refusals.denials.push(attempt);
         }
         is_reported
     }
 
+    pub(super) fn report_ipv6_denial(&mut self, attempt: Ipv6Attempt, owner: Place, now: Instant) -> bool {
+        let is_reported = self.count_denial(owner, now);
+        if is_reported && self.refusals.ipv6_denials.len() < MAX_DENIALS {
+            self.refusals.ipv6_denials.push(attempt);
+        }
+        is_reported
+    }
+
+    fn count_denial(&mut self, owner: Place, now: Instant) -> bool {
+        bump(&mut self.refusals.denied);
+        self.limits.take(Source::Denials(owner), now)
+    }
+
     /// Updates the flows of ports with other guards, and the stages of rules
-    fn guards_changed(&mut self, ports: &BTreeSet<PortNo>, before: &Rules, now: Instant) {
-        let rules = &self.state.rules;
+    fn guards_changed(&mut self, ports: &BTreeSet<PortNo>, before: &[Rules; 2], now: Instant) {
+        let versions = || self.state.rules.iter().zip(before);
         let affected = self.flows.select(|flow| {
-            let is_replaced = Stage::of(&flow.pattern).is_some_and(|stage| rules.is_replaced(before, stage));
+            let is_replaced = Stage::of(&flow.pattern)
+                .is_some_and(|stage| versions().any(|(rules, before)| rules.is_replaced(before, stage)));
             let is_from_port = flow.pattern.in_port.is_some_and(|port| ports.contains(&port));
             is_replaced || is_from_port || is_flood(&flow.pattern) && arp_broadcaster(&flow.pattern).is_none()
         });
-        let services = rules.new_service_samples(before);
-        let changed_peers = rules.changed_peers(before);
-        self.missing_peers.extend(rules.new_peers(before));
+        let services = versions()
+            .flat_map(|(rules, before)| rules.new_service_samples(before))
+            .collect();
+        let changed_peers =
+            BTreeSet::from_iter(versions().flat_map(|(rules, before)| rules.changed_peers(before)));
+        let new_peers = BTreeSet::from_iter(versions().flat_map(|(rules, before)| rules.new_peers(before)));
+        self.missing_peers.extend(new_peers);
         for ufid in affected {
             self.revalidate(ufid, now);
         }
         for peer in changed_peers {
-            if let Ok(planned) = self.state.plan(&Stage::peer_sample(peer)) {
-                self.revalidate(planned.pattern.ufid(), now);
+            let sample = Stage::peer_sample(peer);
+            for packet in self.state.ipv6_samples(&sample).into_iter().chain([sample]) {
+                if let Ok(planned) = self.state.plan(&packet) {
+                    self.revalidate(planned.pattern.ufid(), now);
+                }
             }
             self.missing_peers.push(peer);
         }
@@ -161,5 +198,20 @@ impl Switch {
                 self.refresh_station(mac, now);
             }
         }
+    }
+}
+
+impl Guards {
+    /// Returns true if both agree in all that affects the flows of every port
+    fn has_settings_of(&self, other: &Self) -> bool {
+        let twins = |guards: &Self| guards.ipv6.as_ref().map(|ipv6| Arc::clone(&ipv6.twins));
+        self.audits == other.audits
+            && self.closes_host == other.closes_host
+            && twins(self) == twins(other)
+            && self.checked_senders().is_some() == other.checked_senders().is_some()
+    }
+
+    pub(super) fn checked_senders(&self) -> Option<&BTreeSet<Mac>> {
+        self.ipv6.as_ref()?.checked_senders.as_deref()
     }
 }

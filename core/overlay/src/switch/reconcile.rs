@@ -32,8 +32,17 @@ impl Switch {
         self.want_all(self.state.echo_samples(), now);
         self.want_all(self.state.shared_samples(), now);
         let nothing = Rules::default();
-        self.want_all(self.state.rules.new_service_samples(&nothing), now);
-        self.missing_peers = self.state.rules.new_peers(&nothing);
+        let rules = self.state.rules.iter();
+        self.missing_peers = rules
+            .clone()
+            .flat_map(|rules| rules.new_peers(&nothing))
+            .collect();
+        self.want_all(
+            rules
+                .flat_map(|rules| rules.new_service_samples(&nothing))
+                .collect(),
+            now,
+        );
         self.install_missing_peers(now);
     }
 
@@ -45,9 +54,10 @@ impl Switch {
         self.want_all(due.into_iter().map(Stage::peer_sample).collect(), now);
     }
 
-    /// Installs the flows that exist ahead for these packets
+    /// Installs the flows that exist ahead for these packets, and for their like in IPv6
     pub(super) fn want_all(&mut self, samples: Vec<Pattern>, now: Instant) {
-        for sample in samples {
+        let of_ipv6 = Vec::from_iter(samples.iter().flat_map(|sample| self.state.ipv6_samples(sample)));
+        for sample in samples.into_iter().chain(of_ipv6) {
             if let Ok(planned) = self.state.plan(&sample)
                 && planned.life == Life::Ahead
             {

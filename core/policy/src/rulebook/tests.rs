@@ -81,7 +81,7 @@ fn only_a_policy_for_the_whole_container_has_rules_outside() {
     let whole = Spec::parse(&database()).unwrap().for_whole_container().to_json();
     let whole = rulebook(&world(&[whole]), &host);
     assert_eq!(Vec::from_iter(whole.outside.keys()), ["db"]);
-    let Outside { ingress, egress } = &whole.outside["db"];
+    let Outside { ingress, egress, .. } = &whole.outside["db"];
     let first = &ingress.as_ref().unwrap()[0];
     assert!(first.has_peer(Ipv4Addr::new(192, 0, 2, 1)) && !first.has_peer(address("web")));
     assert_eq!(egress, &Some(vec![to_name_server(&host.name_servers[0])]));

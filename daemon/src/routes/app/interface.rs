@@ -23,12 +23,17 @@ impl App {
             true => Some(self.gateway(&request, &mut warnings).await?),
             false => None,
         };
-        for route in request
-            .routes
-            .iter_mut()
-            .filter(|route| route.destination.is_ipv4())
-        {
-            route.gateway = route.gateway.or_else(|| gateway.map(Into::into));
+        let derived = self
+            .reporter
+            .dual_stack
+            .prefix()
+            .zip(gateway)
+            .map(|(prefix, gateway)| prefix.address(gateway));
+        for route in request.routes.iter_mut().filter(|route| route.gateway.is_none()) {
+            route.gateway = match route.destination {
+                IpNetwork::V4(_) => gateway.map(Into::into),
+                IpNetwork::V6(_) => derived.map(Into::into),
+            };
         }
         let (interface, of_names) = self.attachments.add_interface(request, netns).await?;
         warnings.extend(of_names);
@@ -96,6 +101,8 @@ impl App {
             warnings.extend(exposed.warnings);
             addresses = exposed.addresses;
         }
+        // A reload of the sysctls may have turned it off since; the plugin sees to that of IPv4.
+        self.host_leg.forward_ipv6();
         let gateway = ipv4_addresses(&addresses)
             .first()
             .copied()

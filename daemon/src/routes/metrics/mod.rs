@@ -3,6 +3,7 @@
 mod families;
 mod former;
 mod handlers;
+mod ipv6;
 mod policies;
 mod process;
 mod relays;
@@ -23,6 +24,7 @@ use prometheus_client::registry::Registry;
 
 use self::families::Families;
 pub(crate) use self::handlers::{policy_routes, routes, routes_in};
+pub(crate) use self::ipv6::register_ipv6;
 pub(crate) use self::policies::register_blocked;
 use crate::latency::Latencies;
 

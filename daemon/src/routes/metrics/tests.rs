@@ -109,6 +109,9 @@ fn in_dialect(dialect: Dialect) -> String {
         dialect,
     );
     register_supply(&mut registry, 0.5, 250);
+    let mut ipv6 = api::Ipv6Status::default();
+    ipv6.enabled = true;
+    register_ipv6(&mut registry, &ipv6);
     let mut text = String::new();
     prometheus_text::encode(&mut text, &registry).unwrap();
     text

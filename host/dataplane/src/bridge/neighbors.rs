@@ -12,7 +12,7 @@ use overlay::{Carries, Routes as _};
 use crate::backend::Change;
 
 /// Start of the names of VXLAN devices; the peer's name follows
-pub(crate) const PREFIX: &str = "vxw";
+pub(crate) const PREFIX: &str = model::TUNNEL_PREFIX;
 
 /// Number of devices that neighbors may have however many containers there are: half of the ports of a bridge
 const MIN_TUNNELS: usize = 512;

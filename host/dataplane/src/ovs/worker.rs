@@ -97,6 +97,7 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
             mtu: config.overlay_mtu,
             oversize_pid: Some(datapath.action_pid()),
             returns_replies: config.returns_replies,
+            has_ipv6: config.has_ipv6,
             ..Config::default()
         };
         let macs = Arc::clone(&tables.macs);

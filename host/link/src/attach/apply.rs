@@ -107,6 +107,7 @@ impl AttachPlan {
             inside: Links::open_in(&netns).await?,
             netns: &netns,
             indexes: [None; 2],
+            has_enabled_ipv6: false,
             created: false,
             added: Vec::new(),
             warnings: Vec::new(),
@@ -146,6 +147,7 @@ struct Execution<'a> {
     netns: &'a Netns,
     /// Indexes of the ends on the host and in the container, once a step has needed them
     indexes: [Option<u32>; 2],
+    has_enabled_ipv6: bool,
     created: bool,
     added: Vec<IpNetwork>,
     warnings: Vec<Warning>,
@@ -229,7 +231,8 @@ impl Execution<'_> {
         let on_host = sysctl::port(&self.attach.host_if);
         let mut inside = sysctl::endpoint(&self.attach.container_if);
         if self.attach.addresses.iter().any(IpNetwork::is_ipv6) {
-            inside.push(sysctl::ipv6_on(&self.attach.container_if));
+            inside.extend(sysctl::ipv6_endpoint(&self.attach.container_if));
+            self.has_enabled_ipv6 = true;
         }
         let mut warnings = self.host.write_sysctls(on_host).await?.warnings;
         warnings.extend(self.inside.write_sysctls(inside).await?.warnings);
@@ -251,9 +254,9 @@ impl Execution<'_> {
 
     async fn add_address(&mut self, address: IpNetwork) -> Result<(), StepError> {
         let index = self.index(End::Container).await?;
-        if address.is_ipv6() {
+        if address.is_ipv6() && !std::mem::replace(&mut self.has_enabled_ipv6, true) {
             // IPv6 may be disabled on a pair that was attached without IPv6 addresses.
-            let ipv6_on = vec![sysctl::ipv6_on(&self.attach.container_if)];
+            let ipv6_on = sysctl::ipv6_endpoint(&self.attach.container_if);
             let warnings = self.inside.write_sysctls(ipv6_on).await?.warnings;
             self.warnings.extend(warnings.into_iter().map(Warning::Sysctl));
         }
@@ -270,6 +273,10 @@ impl Execution<'_> {
         let flags = NLM_F_CREATE | NLM_F_EXCL;
         if self.inside.rtnl.change(message, flags).await.unless_exists()? {
             self.record(UndoStep::RemoveMulticastRoute(index));
+            if self.attach.addresses.iter().any(IpNetwork::is_ipv6) {
+                // The runtime may be turning IPv6 off in this moment.
+                let _only_a_preference = self.inside.route_ipv6_multicast(index).await;
+            }
         } else {
             self.warnings.push(Warning::OtherMulticastRoute);
         }

@@ -4,10 +4,12 @@
 //! longest match. The local table takes ordinary routes too, needs no rule, and Docker does not read it. So a route
 //! that waits there still carries its traffic.
 
-use ipnetwork::Ipv4Network;
+use std::net::IpAddr;
+
+use ipnetwork::IpNetwork;
 use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_EXCL};
+use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteType};
-use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 
 use crate::devices::links::Links;
 use crate::error::{NetlinkError, Tolerant as _};
@@ -18,8 +20,9 @@ const LOCAL: u8 = libc::RT_TABLE_LOCAL;
 
 impl Links {
     /// Hides the routes through these devices that overlap a subnet, except the default route; false if none does
-    pub async fn hide_routes(&self, devices: &[u32], subnet: Ipv4Network) -> Result<bool, NetlinkError> {
-        let overlaps = |destination: Ipv4Network| destination.prefix() > 0 && destination.overlaps(subnet);
+    pub async fn hide_routes(&self, devices: &[u32], subnet: IpNetwork) -> Result<bool, NetlinkError> {
+        let overlaps =
+            |destination: IpNetwork| destination.prefix() > 0 && crate::overlap(destination, subnet);
         self.move_routes(devices, MAIN, LOCAL, overlaps).await
     }
 
@@ -35,11 +38,11 @@ impl Links {
         devices: &[u32],
         from: u8,
         to: u8,
-        is_selected: impl Fn(Ipv4Network) -> bool,
+        is_selected: impl Fn(IpNetwork) -> bool,
     ) -> Result<bool, NetlinkError> {
         let dump = |socket: &mut RequestSocket| {
-            let mut request = RouteMessage::default();
-            request.header.address_family = AddressFamily::Inet;
+            // Without a family, the kernel lists the routes of all.
+            let request = RouteMessage::default();
             socket.dump(
                 RouteNetlinkMessage::GetRoute(request),
                 Checks::Lenient,
@@ -72,12 +75,19 @@ impl Links {
     }
 }
 
-fn destination(route: &RouteMessage) -> Option<Ipv4Network> {
+fn destination(route: &RouteMessage) -> Option<IpNetwork> {
     route.attributes.iter().find_map(|attribute| {
-        let RouteAttribute::Destination(RouteAddress::Inet(address)) = attribute else {
+        let address: IpAddr = if let RouteAttribute::Destination(RouteAddress::Inet(address)) = attribute {
+            (*address).into()
+        } else if let RouteAttribute::Destination(RouteAddress::Inet6(address)) = attribute {
+            (*address).into()
+        } else {
             return None;
         };
-        Ipv4Network::new(*address, route.header.destination_prefix_length).ok()
+        // Kernels before 5.11 list their own route for IPv6 multicast as unicast, in the local table.
+        IpNetwork::new(address, route.header.destination_prefix_length)
+            .ok()
+            .filter(|_| !address.is_multicast())
     })
 }
 

@@ -17,6 +17,7 @@ pub struct AttachPlan {
     pub(super) netns: NetnsId,
     pub(super) steps: Vec<Step>,
     pub(super) kept_routes: Option<Vec<Route>>,
+    pub(super) lacks_ipv6: bool,
 }
 
 impl AttachPlan {
@@ -28,6 +29,11 @@ impl AttachPlan {
     /// Returns the routes through an interface that needs no repair, which are as its owner wants them
     pub fn kept_routes(&self) -> Option<&[Route]> {
         self.kept_routes.as_deref()
+    }
+
+    /// Returns true if a repair leaves out IPv6 addresses, because the container has turned IPv6 off
+    pub const fn lacks_ipv6(&self) -> bool {
+        self.lacks_ipv6
     }
 
     /// Leaves the announcement to the caller; each one is copied to all ports
@@ -62,6 +68,7 @@ impl Attach {
             netns: netns.id(),
             steps,
             kept_routes: None,
+            lacks_ipv6: false,
         })
     }
 

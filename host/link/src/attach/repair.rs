@@ -44,6 +44,15 @@ impl Attach {
             true => Vec::new(),
             false => lost_addresses(&self.addresses, &end, &inside).await?,
         };
+        let mut lacks_ipv6 = false;
+        if self.addresses.iter().any(IpNetwork::is_ipv6) {
+            let ipv6_on = sysctl::ipv6_on(&end.name);
+            lacks_ipv6 = !netns
+                .run(move || ipv6_on.is_set())
+                .await
+                .map_err(OpenError::from)?;
+        }
+        self.addresses.retain(|address| address.is_ipv4() || !lacks_ipv6);
         let has_lost_routes = !is_port && (was_down || !end.up || !self.addresses.is_empty());
         self.multicast_route &= has_lost_routes;
         let mut steps = self.steps_for_existing_pair(&host, &end, &inside).await?;
@@ -60,6 +69,7 @@ impl Attach {
         }
         Ok(AttachPlan {
             kept_routes: routes.filter(|_| !has_lost_routes),
+            lacks_ipv6,
             attach: self,
             netns: netns.id(),
             steps,
@@ -67,7 +77,7 @@ impl Attach {
     }
 }
 
-/// Returns the addresses that no device of the container has, and that its interface can have
+/// Returns the addresses that no device of the container has
 async fn lost_addresses(
     wanted: &[IpNetwork],
     end: &LinkState,
@@ -79,13 +89,6 @@ async fn lost_addresses(
         let devices = inside.list().await?;
         let present = devices.iter().flat_map(|device| &device.addresses);
         lost.retain(|address| present.clone().all(|present| present.ip() != address.ip()));
-    }
-    if lost.iter().any(IpNetwork::is_ipv6) {
-        let ipv6_on = sysctl::ipv6_on(&end.name);
-        let has_ipv6 = inside.netns().run(move || ipv6_on.is_set()).await;
-        if !has_ipv6.map_err(OpenError::from)? {
-            lost.retain(IpNetwork::is_ipv4);
-        }
     }
     Ok(lost)
 }

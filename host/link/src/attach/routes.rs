@@ -2,9 +2,9 @@
 
 use std::cell::Cell;
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
-use ipnetwork::IpNetwork;
+use ipnetwork::{IpNetwork, Ipv6Network};
 use netlink::Message;
 use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_EXCL};
 use rtnetlink::packet_route::route::{
@@ -16,6 +16,15 @@ use super::plan::is_multicast;
 use crate::devices::links::Links;
 use crate::error::{NetlinkError, Tolerant as _};
 use crate::rtnl::Checks;
+
+/// The kernel gives each device such a route with the metric 256, in the local table
+const IPV6_MULTICAST: Route = Route {
+    destination: IpNetwork::V6(
+        Ipv6Network::new_checked(Ipv6Addr::new(0xff00, 0, 0, 0, 0, 0, 0, 0), 8).expect("a valid length"),
+    ),
+    gateway: None,
+    metric: 255,
+};
 use crate::rtnl::state;
 
 /// Number of routes that are read: a container with more is a router, which restores its own
@@ -42,25 +51,30 @@ impl fmt::Display for Route {
 impl Links {
     /// Adds a route through a device; `false` if the destination has one with this priority
     pub async fn add_route(&self, index: u32, route: Route) -> Result<bool, NetlinkError> {
-        let mut message = request(route.destination.is_ipv4(), index);
-        let header = &mut message.header;
-        header.destination_prefix_length = route.destination.prefix();
-        (header.protocol, header.kind) = (RouteProtocol::Boot, RouteType::Unicast);
-        if route.gateway.is_none() {
-            header.scope = RouteScope::Link;
-        }
-        message.attributes.extend([
-            RouteAttribute::Destination(route.destination.network().into()),
-            RouteAttribute::Priority(route.metric),
-        ]);
-        let gateway = route
-            .gateway
-            .map(|gateway| RouteAttribute::Gateway(gateway.into()));
-        message.attributes.extend(gateway);
+        let message = description(index, route);
         let added = self
             .rtnl
             .change(RouteNetlinkMessage::NewRoute(message), NLM_F_CREATE | NLM_F_EXCL);
         added.await.unless_exists()
+    }
+
+    /// Has IPv6 multicast leave by a device, unless an earlier call has chosen another one
+    pub async fn route_ipv6_multicast(&self, index: u32) -> Result<(), NetlinkError> {
+        let mut message = description(index, IPV6_MULTICAST);
+        message.header.table = libc::RT_TABLE_LOCAL;
+        message.header.kind = RouteType::Multicast;
+        let request = RouteNetlinkMessage::NewRoute(message);
+        self.rtnl
+            .change(request, NLM_F_CREATE | NLM_F_EXCL)
+            .await
+            .unless_exists()
+            .map(drop)
+    }
+
+    /// Removes a route that [`Self::add_route`] has added; `false` if it is gone
+    pub async fn remove_route(&self, index: u32, route: Route) -> Result<bool, NetlinkError> {
+        let message = RouteNetlinkMessage::DelRoute(description(index, route));
+        self.rtnl.change(message, 0).await.unless_absent()
     }
 
     /// Returns the routes through a device that were added by hand: neither by the kernel, nor by a routing daemon
@@ -119,5 +133,24 @@ fn request(is_ipv4: bool, index: u32) -> RouteMessage {
     };
     message.header.table = RouteHeader::RT_TABLE_MAIN;
     message.attributes.push(RouteAttribute::Oif(index));
+    message
+}
+
+fn description(index: u32, route: Route) -> RouteMessage {
+    let mut message = request(route.destination.is_ipv4(), index);
+    let header = &mut message.header;
+    header.destination_prefix_length = route.destination.prefix();
+    (header.protocol, header.kind) = (RouteProtocol::Boot, RouteType::Unicast);
+    if route.gateway.is_none() {
+        header.scope = RouteScope::Link;
+    }
+    message.attributes.extend([
+        RouteAttribute::Destination(route.destination.network().into()),
+        RouteAttribute::Priority(route.metric),
+    ]);
+    let gateway = route
+        .gateway
+        .map(|gateway| RouteAttribute::Gateway(gateway.into()));
+    message.attributes.extend(gateway);
     message
 }

@@ -75,6 +75,58 @@ pub fn endpoint(device: &IfName) -> Vec<Sysctl> {
     ]
 }
 
+/// Returns the sysctls that enable IPv6 on such a device, with the same timers
+pub fn ipv6_endpoint(device: &IfName) -> Vec<Sysctl> {
+    let setting = |group: &str, name: &str, value| Sysctl {
+        path: PathBuf::from(format!("{IPV6}/{group}/{device}/{name}")),
+        value,
+        ipv6: true,
+    };
+    vec![
+        setting("neigh", "base_reachable_time_ms", "5000"),
+        setting("neigh", "delay_first_probe_time", "2"),
+        setting("neigh", "ucast_solicit", "1"),
+        // A router looks for neighbors from its link-local address, which that test would withhold for a second or two.
+        setting("conf", "accept_dad", "0"),
+        ipv6_on(device),
+    ]
+}
+
+/// Has the calling thread's network namespace forward IPv6; returns false if it did so before
+///
+/// The kernel then drops the default routes of router advertisements, and ignores further ones, except on devices
+/// with `accept_ra` 2. So each device that accepts them now gets that value first.
+pub fn forward_ipv6() -> Result<bool, SysctlWarning> {
+    let setting = |device: &Path, name: &str, value| Sysctl {
+        path: device.join(name),
+        value,
+        ipv6: true,
+    };
+    let devices = Path::new(IPV6).join("conf");
+    let forwarding = setting(&devices.join("all"), "forwarding", "1");
+    if forwarding.is_set() {
+        return Ok(false);
+    }
+    let listed = fs::read_dir(&devices).map_err(|source| SysctlWarning {
+        path: devices,
+        value: "accept_ra=2",
+        source,
+    })?;
+    let mut directories = Directories::default();
+    for device in listed.flatten().map(|entry| entry.path()) {
+        if setting(&device, "accept_ra", "1").is_set() && setting(&device, "forwarding", "0").is_set() {
+            write_one(&setting(&device, "accept_ra", "2"), &mut directories)?;
+        }
+    }
+    write_one(&forwarding, &mut directories)
+}
+
+/// Returns a setting for all devices under `net.ipv6.conf`; none if the kernel has no IPv6
+pub fn ipv6_flag(name: &str) -> Option<bool> {
+    let value = fs::read_to_string(format!("{IPV6}/conf/all/{name}")).ok()?;
+    Some(value.trim() != "0")
+}
+
 /// Returns the sysctls of an interface that is not the only one of its container on the network
 ///
 /// By default each interface would answer ARP for the addresses of all, and draw their frames to the wrong port.

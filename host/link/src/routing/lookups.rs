@@ -57,10 +57,14 @@ impl Links {
         Ok(hop)
     }
 
-    /// Returns true if a bridge has its own setting to pass frames to the rules for IPv4
-    pub async fn calls_iptables(&self, bridge: &IfName) -> Result<bool, NetlinkError> {
+    /// Returns whether a bridge has its own settings to pass frames to the rules for IPv4, and to those for IPv6
+    pub async fn calls_iptables(&self, bridge: &IfName) -> Result<[bool; 2], NetlinkError> {
         let settings = self.bridge_settings(bridge).await?;
-        Ok(settings.contains(&InfoBridge::NfCallIpTables(true)))
+        Ok([
+            InfoBridge::NfCallIpTables(true),
+            InfoBridge::NfCallIp6Tables(true),
+        ]
+        .map(|on| settings.contains(&on)))
     }
 
     /// Returns the number of stations that a bridge has learned, and its limit; none without one, as before Linux 6.7

@@ -7,7 +7,7 @@ use api::{ApiError, ErrorKind};
 use ipnetwork::IpNetwork;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::iptables::{Family, Filter};
+use super::iptables::Filter;
 use crate::container_side::ContainerSide;
 use crate::subprocess::SubprocessError;
 
@@ -104,15 +104,12 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
-    /// Adds the result of writing chains; a host may lack `iptables` or IPv6
+    /// Adds the result of writing chains; a host may lack `iptables`
     pub(super) fn add(&mut self, filter: &Filter, result: &Result<(), SubprocessError>) {
-        if filter.family() == Family::V6 {
-            return;
-        }
         if let Err(error) = result
             && (filter.has_program() || matches!(error, SubprocessError::Slow(_)))
         {
-            self.error = Some(format!("iptables: {error}"));
+            self.error = Some(format!("{}: {error}", filter.family().programs()[0]));
         }
         self.warnings.extend(
             filter.barrier().map(|rule| {

@@ -71,12 +71,12 @@ impl Family {
     }
 
     /// Returns true if the kernel filters the frames of the network's bridge with these rules
-    pub(super) fn filters_bridge(self, has_own_setting: bool) -> bool {
-        let switch = match self {
-            Self::V4 => "/proc/sys/net/bridge/bridge-nf-call-iptables",
-            Self::V6 => "/proc/sys/net/bridge/bridge-nf-call-ip6tables",
+    pub(super) fn filters_bridge(self, [own_ipv4, own_ipv6]: [bool; 2]) -> bool {
+        let (switch, has_own_setting) = match self {
+            Self::V4 => ("/proc/sys/net/bridge/bridge-nf-call-iptables", own_ipv4),
+            Self::V6 => ("/proc/sys/net/bridge/bridge-nf-call-ip6tables", own_ipv6),
         };
-        let is_on = |text: String| text.trim() == "1" || has_own_setting && self == Self::V4;
+        let is_on = |text: String| text.trim() == "1" || has_own_setting;
         std::fs::read_to_string(switch).is_ok_and(is_on)
     }
 }
@@ -104,6 +104,8 @@ pub(super) struct Filter {
     chosen: Option<(Instant, Duration)>,
     /// Rule of FORWARD that drops all routed packets, as a command
     barrier: Option<String>,
+    /// The error of a program that has written chains, and can no longer list them
+    listing_error: Option<String>,
 }
 
 impl Filter {
@@ -117,6 +119,7 @@ impl Filter {
             is_legacy: false,
             chosen: None,
             barrier: None,
+            listing_error: None,
         }
     }
 
@@ -150,6 +153,15 @@ impl Filter {
     /// Returns the rule that drops all routed packets before those of weaved
     pub(super) fn barrier(&self) -> Option<&str> {
         self.barrier.as_deref()
+    }
+
+    /// Returns the name of its program, and the problem if that can no longer list the chains of weaved
+    pub(super) fn problem(&self) -> (&'static str, Option<String>) {
+        let program = self.family.programs()[usize::from(self.is_legacy)];
+        let family = if self.family == Family::V4 { "ip" } else { "ip6" };
+        let problem = self.listing_error.as_ref().map(|error| format!("weaved cannot change its chains: {error}; if nft has written that table, run nft delete table \
+                 {family} filter, and restore your rules with {program}"));
+        (program, problem)
     }
 
     /// Forgets the choice of the legacy program from time to time
@@ -259,9 +271,17 @@ impl Filter {
 
     /// Returns the listing of the table, and the program that created it
     async fn list(&mut self) -> Result<(&'static str, String), SubprocessError> {
+        self.listing_error = None;
         if let Some(program) = self.program {
             match run(program, &["-w", "-S"], "").await {
                 Ok(listing) => return Ok((program, listing)),
+                // The chains are still in force, so others in the legacy table would not replace them.
+                Err(error @ SubprocessError::Refused(_))
+                    if self.reports_changes && !self.written.is_empty() =>
+                {
+                    self.listing_error = Some(error.to_string());
+                    return Err(error);
+                }
                 Err(_gone) => self.program = None,
             }
         }

@@ -14,6 +14,7 @@ mod ports;
 mod table;
 mod tunnel_guard;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -208,11 +209,15 @@ impl FilterReconciler {
             if chains.filter.has_second_table() {
                 // The usual chains protect weaved, so these only accept what others would drop.
                 let result = legacy.reconcile(&write, wanted(true), is_reported).await;
-                outcome.add(&legacy.filter, &result);
+                if is_reached_over(&host, family) {
+                    outcome.add(&legacy.filter, &result);
+                }
             } else {
                 legacy.checked = None;
             }
-            outcome.add(&chains.filter, &result);
+            if is_reached_over(&host, family) {
+                outcome.add(&chains.filter, &result);
+            }
             // A host may have no IPv6.
             if family == Family::V4 {
                 filtered = result;
@@ -312,6 +317,14 @@ impl FilterReconciler {
     }
 }
 
+/// Returns true if containers may use this version to reach the host
+fn is_reached_over(host: &HostState<'_>, family: Family) -> bool {
+    let is_routable_ipv6 =
+        |address: &IpAddr| matches!(address, IpAddr::V6(address) if !address.is_unicast_link_local());
+    family == Family::V4
+        || host.exposed.is_some() && host.container_side.addresses.iter().any(is_routable_ipv6)
+}
+
 /// Returns the wanted chains for one IP version; `by_table` is set if the nftables table protects weaved
 fn wanted(
     host: &HostState<'_>,
@@ -322,8 +335,8 @@ fn wanted(
     let rules = |chain| match chain {
         Chain::Input if !by_table => policy::input(host),
         Chain::Forward if !by_table => policy::only_drops(policy::forward(host, bridged)),
-        // Containers use only IPv4 addresses of the DNS server.
-        Chain::Dns if has_names && family == Family::V4 => policy::dns_queries(host),
+
+        Chain::Dns if has_names && is_reached_over(host, family) => policy::dns_queries(host),
         Chain::Bridged if bridged => vec![policy::between_containers(host)],
         Chain::Exposed if host.exposed.is_some() => policy::forward(host, false),
         Chain::Input | Chain::Forward | Chain::Dns | Chain::Bridged | Chain::Exposed => Vec::new(),
@@ -370,7 +383,10 @@ impl Chains {
                 return Ok(());
             }
         }
-        match filter.reconcile(write.device, write.ports, &wanted).await {
+        let outcome = filter.reconcile(write.device, write.ports, &wanted).await;
+        let (program, problem) = filter.problem();
+        write.repairs.set_problem(ProblemKind::Firewall, program, problem);
+        match outcome {
             Ok(was_damaged) => {
                 if was_damaged {
                     let subject = format_args!("{:?} rules of {}", filter.family(), write.device);

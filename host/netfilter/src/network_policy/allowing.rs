@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use api::PortProtocol;
 use policy::{Allow, Direction, Members, Peers, PortRange, merge_ranges};
 
+use super::version::Version;
 use crate::tables::rule::{
     CONNECTION_PROTOCOL, End, Field, Ip, PROTOCOL, Rule, SERVER_PORT, Statement, Tuple,
 };
@@ -21,20 +22,23 @@ pub(super) enum View {
 
 impl View {
     /// Returns the address of the end that the rules of this direction protect
-    pub(super) fn own(self, direction: Direction) -> Field<IpAddr> {
+    pub(super) fn own(self, ip: Ip, direction: Direction) -> Field<IpAddr> {
         match (self, direction) {
-            (Self::Conntrack, Direction::Egress) => Ip::V4.of_connection(Tuple::Original, End::Source),
-            (Self::Conntrack, Direction::Ingress) => Ip::V4.of_connection(Tuple::Reply, End::Source),
-            (Self::Headers, Direction::Egress) => Ip::V4.source(),
-            (Self::Headers, Direction::Ingress) => Ip::V4.destination(),
+            (Self::Conntrack, Direction::Egress) => ip.of_connection(Tuple::Original, End::Source),
+            (Self::Conntrack, Direction::Ingress) => ip.of_connection(Tuple::Reply, End::Source),
+            (Self::Headers, Direction::Egress) => ip.source(),
+            (Self::Headers, Direction::Ingress) => ip.destination(),
         }
     }
 
-    pub(super) fn peer(self, direction: Direction) -> Field<IpAddr> {
-        self.own(match direction {
-            Direction::Ingress => Direction::Egress,
-            Direction::Egress => Direction::Ingress,
-        })
+    pub(super) fn peer(self, ip: Ip, direction: Direction) -> Field<IpAddr> {
+        self.own(
+            ip,
+            match direction {
+                Direction::Ingress => Direction::Egress,
+                Direction::Egress => Direction::Ingress,
+            },
+        )
     }
 
     /// Returns the protocol, and the port of the server
@@ -47,14 +51,14 @@ impl View {
 }
 
 /// Returns a name for some rules and their use, which stays while the members of their selectors change
-pub(super) fn shape(allows: &[Allow], usage: impl Hash) -> String {
+pub(super) fn shape(version: &Version, allows: &[Allow], usage: impl Hash) -> String {
     let mut digest = Digest(blake3::Hasher::new());
-    usage.hash(&mut digest);
+    (version.ip(), usage).hash(&mut digest);
     for Allow { peers, ports } in allows {
         (peers.as_ref().map(Vec::len), ports.as_ref().map(Vec::len)).hash(&mut digest);
         for peers in peers.iter().flatten() {
             match peers {
-                Peers::Ranges(ranges) => (true, ranges).hash(&mut digest),
+                Peers::Ranges(ranges) => (true, version.ranges(ranges)).hash(&mut digest),
                 Peers::Set(members) => (false, &members.name).hash(&mut digest),
             }
         }
@@ -66,30 +70,41 @@ pub(super) fn shape(allows: &[Allow], usage: impl Hash) -> String {
 }
 
 /// Adds the sets of the selectors in some rules to the table
-pub(super) fn add_members<'a>(table: &mut Table, allows: impl IntoIterator<Item = &'a Allow>) {
+pub(super) fn add_members<'a>(
+    table: &mut Table,
+    version: &Version,
+    allows: impl IntoIterator<Item = &'a Allow>,
+) {
     for peers in allows.into_iter().flat_map(|allow| allow.peers.iter().flatten()) {
         if let Peers::Set(members) = peers {
             table
                 .sets
-                .insert(set_name(members), Set::shared(&members.addresses));
+                .insert(set_name(version, members), version.set(&members.addresses));
         }
     }
 }
 
-fn set_name(members: &Members) -> String {
-    format!("peers-{}", members.name)
+fn set_name(version: &Version, members: &Members) -> String {
+    format!("{}-{}", version.name("peers"), members.name)
 }
 
 /// Returns rules that end with these statements for the allowed packets, and adds all but [`add_members`] to the table
 pub(super) fn allowing(
     table: &mut Table,
     allows: &[Allow],
-    (direction, view): (Direction, View),
+    (version, direction, view): (&Version, Direction, View),
     then: &[Statement],
 ) -> Vec<Rule> {
     let mut rules = Vec::new();
     for allow in allows {
-        let mut peer = |peers| Some(is_among(table, view.peer(direction), peers));
+        let mut peer = |peers| {
+            Some(is_among(
+                table,
+                version,
+                view.peer(version.ip(), direction),
+                peers,
+            ))
+        };
         let peers = allow
             .peers
             .as_ref()
@@ -139,19 +154,19 @@ fn has_port(table: &mut Table, view: View, protocol: PortProtocol, ports: &[Port
 }
 
 /// Returns the test of an address for these peers, and adds its set to the table
-fn is_among(table: &mut Table, address: Field<IpAddr>, peers: &Peers) -> Statement {
+fn is_among(table: &mut Table, version: &Version, address: Field<IpAddr>, peers: &Peers) -> Statement {
     let (name, set) = match peers {
         Peers::Ranges(ranges) => {
-            if let [(first, last)] = ranges[..] {
-                return address.is_between(&first.into(), &last.into());
+            let ranges = version.ranges(ranges);
+            if let [(first, last)] = &ranges[..] {
+                return address.is_between(first, last);
             }
-            let ends = ranges.iter().map(|&(first, last)| (first.into(), last.into()));
             (
-                format!("blocks-{}", digest(ranges)),
-                Set::address_ranges(Ip::V4, ends),
+                format!("{}-{}", version.name("blocks"), digest(&ranges)),
+                Set::address_ranges(version.ip(), ranges.into_iter()),
             )
         }
-        Peers::Set(members) => return address.is_in(&set_name(members)),
+        Peers::Set(members) => return address.is_in(&set_name(version, members)),
     };
     let test = address.is_in(&name);
     table.sets.insert(name, set);

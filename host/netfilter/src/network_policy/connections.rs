@@ -21,9 +21,10 @@ use super::allowing::{View, add_members, allowing, shape};
 use super::denials::{UNSEEN, report};
 use super::parts::{Parts, SharedParts};
 use super::services::{self, Service};
+use super::version::Version;
 use crate::tables::rule::{
-    ACCEPT, DROP, End, Field, Ip, OUTPUT_DEVICE, RETURN, Rule, State, Statement, TCP_FLAGS, count, goto,
-    has_state, is_not_translated, is_reply, jump, to_port,
+    ACCEPT, DROP, End, Field, Ip, OUTPUT_DEVICE, RETURN, Rule, State, Statement, TCP_FLAGS, accept_discovery,
+    count, goto, has_state, is_not_translated, is_reply, jump, to_port,
 };
 use crate::tables::{Chain, Counter, Hook, Set, Table};
 
@@ -33,7 +34,7 @@ const BEFORE_SNAT: i32 = 94;
 const AFTER_IPVS: i32 = 212;
 
 /// The parts of the table for the isolated addresses
-pub(super) type AddressParts = Parts<Ipv4Addr, Arc<Guard>>;
+pub(super) type AddressParts = Parts<Ipv4Addr, (Version, Arc<Guard>)>;
 
 const VIEWS: [View; 2] = [View::Conntrack, View::Headers];
 
@@ -45,43 +46,48 @@ const SYN: u8 = 0x02;
 
 pub(super) fn table(
     plan: &Plan,
+    version: &Version,
     device: &IfName,
     vxlan_port: Option<u16>,
     denied: &Counter,
     parts: &mut AddressParts,
 ) -> Table {
+    let ip = version.ip();
     let mut isolated = BTreeMap::new();
     for guard in plan.guards.values().filter(|guard| guard.is_isolated()) {
         isolated.extend(
             guard
                 .addresses
                 .iter()
-                .map(|address| (*address, Arc::clone(guard))),
+                .map(|address| (*address, (version.clone(), Arc::clone(guard)))),
         );
     }
     let bounds = [isolated.first_key_value(), isolated.last_key_value()];
     let bounds = bounds.map(|end| end.map_or(Ipv4Addr::UNSPECIFIED, |(address, _guard)| *address));
     let mut table = Table {
-        parts: parts.update(isolated, |address, guard, shared| part(*address, guard, shared)),
+        parts: parts.update(isolated, |address, (_version, guard), shared| {
+            part(version, *address, guard, shared)
+        }),
         counters: vec![denied.clone()],
         only_reports: plan.audits,
-        ..isolating(&BTreeSet::new())
+        ..isolating(ip, &BTreeSet::new())
     };
     table.chains.insert("deny".to_owned(), deny(plan, denied));
     table.chains.insert(UNSEEN.to_owned(), unseen(plan, device));
-    let ends = [Ip::V4.source(), Ip::V4.destination()];
+    let ends = [ip.source(), ip.destination()];
     let of_isolated = ends.map(|end| vec![end.is_in("isolated"), goto(UNSEEN)]);
     table
         .chains
         .insert("midstream".to_owned(), Chain::regular(of_isolated.into()));
-    let input = entry(&mut table, "input", &[Direction::Egress]);
+    let input = entry(&mut table, ip, "input", &[Direction::Egress]);
     let postrouting = entry(
         &mut table,
+        ip,
         "postrouting",
         &[Direction::Egress, Direction::Ingress],
     );
-    let arriving = vxlan_port.map(|port| spare_vxlan(port, bounds, [Ip::V4.source()]));
-    let leaving = vxlan_port.map(|port| spare_vxlan(port, bounds, ends));
+    let arriving = vxlan_port.map(|port| spare_vxlan(port, version, bounds, [ip.source()]));
+    let leaving = vxlan_port.map(|port| spare_vxlan(port, version, bounds, ends));
     table
         .with_paired_chain(Hook::Input, AFTER_IPVS, Vec::from_iter(arriving), input)
         .with_paired_chain(
@@ -93,12 +99,12 @@ pub(super) fn table(
 }
 
 /// Returns the rules of a hook that lead to those of the containers, and adds its maps and chains
-fn entry(table: &mut Table, hook: &str, directions: &[Direction]) -> Vec<Rule> {
+fn entry(table: &mut Table, ip: Ip, hook: &str, directions: &[Direction]) -> Vec<Rule> {
     let [tracked, untracked] = VIEWS.map(|view| {
         let lookup = |&direction: &Direction| {
             let map = map_name(direction, view);
-            table.sets.insert(map.clone(), Set::jumps(Ip::V4, [].into_iter()));
-            vec![view.own(direction).selects_chain(&map)]
+            table.sets.insert(map.clone(), Set::jumps(ip, [].into_iter()));
+            vec![view.own(ip, direction).selects_chain(&map)]
         };
         Vec::from_iter(directions.iter().map(lookup))
     });
@@ -107,19 +113,31 @@ fn entry(table: &mut Table, hook: &str, directions: &[Direction]) -> Vec<Rule> {
         vec![is_untracked(), goto(&by_headers)],
         vec![is_new(), TCP_FLAGS.has_no_bit_of(&SYN), jump("midstream")],
     ];
-    table.chains.insert(by_headers, Chain::regular(untracked));
+    // conntrack leaves neighbor discovery untracked.
+    let discovery = ip.either(Vec::new(), accept_discovery());
+    table
+        .chains
+        .insert(by_headers, Chain::regular([discovery, untracked].concat()));
     [first, tracked].concat()
 }
 
 /// Returns a rule that spares VXLAN packets all lookups, if their addresses are far from those of isolated containers
 ///
 /// Frames that the accelerator carries meet no other rule of policies.
-fn spare_vxlan(port: u16, bounds: [Ipv4Addr; 2], ends: impl IntoIterator<Item = Field<IpAddr>>) -> Rule {
+fn spare_vxlan(
+    port: u16,
+    version: &Version,
+    bounds: [Ipv4Addr; 2],
+    ends: impl IntoIterator<Item = Field<IpAddr>>,
+) -> Rule {
     let [first, last] = bounds.map(Ipv4Addr::to_bits);
     let common_bits = (first ^ last).leading_zeros() as u8;
     let covering = Ipv4Network::new(Ipv4Addr::from_bits(first), common_bits).expect("an address has 32 bits");
     let mut rule = vec![to_port(PortProtocol::Udp, port)];
-    rule.extend(ends.into_iter().map(|end| end.is_outside(covering.into())));
+    rule.extend(
+        ends.into_iter()
+            .map(|end| end.is_outside(version.network(covering))),
+    );
     rule.push(ACCEPT);
     rule
 }
@@ -156,10 +174,10 @@ fn deny(plan: &Plan, denied: &Counter) -> Chain {
 }
 
 /// Returns a table with the sets of some isolated addresses
-fn isolating(addresses: &BTreeSet<IpAddr>) -> Table {
+fn isolating(ip: Ip, addresses: &BTreeSet<IpAddr>) -> Table {
     Table::default()
-        .with_set("isolated", Set::addresses(Ip::V4, addresses))
-        .with_set("itself", Set::address_pairs(Ip::V4, addresses))
+        .with_set("isolated", Set::addresses(ip, addresses))
+        .with_set("itself", Set::address_pairs(ip, addresses))
 }
 
 fn map_name(direction: Direction, view: View) -> String {
@@ -167,18 +185,19 @@ fn map_name(direction: Direction, view: View) -> String {
 }
 
 /// Returns the chains of an address, and the elements that lead to them
-fn part(address: Ipv4Addr, guard: &Guard, parts: &mut SharedParts) -> Table {
-    let mut table = isolating(&BTreeSet::from([address.into()]));
+fn part(version: &Version, address: Ipv4Addr, guard: &Guard, parts: &mut SharedParts) -> Table {
+    let ip = version.ip();
+    let mut table = isolating(ip, &BTreeSet::from([version.address(address)]));
     for direction in [Direction::Egress, Direction::Ingress] {
         let Some(allows) = guard.rules(direction) else {
             continue;
         };
-        add_members(&mut table, allows);
+        add_members(&mut table, version, allows);
         for view in VIEWS {
             // It is named after its rules, so that containers share it, and other chains can change without it.
-            let shared = format!("rules-{}", shape(allows, (direction, view)));
+            let shared = format!("rules-{}", shape(version, allows, (direction, view)));
             let rules = parts.add(&mut table, &shared, |part| {
-                add_rules(part, &shared, allows, (direction, view));
+                add_rules(part, &shared, allows, (version, direction, view));
             });
             // A saved ruleset does not load if an element of a map has got another verdict since.
             let map = map_name(direction, view);
@@ -188,7 +207,7 @@ fn part(address: Ipv4Addr, guard: &Guard, parts: &mut SharedParts) -> Table {
                 View::Headers => Chain::regular(vec![vec![goto(&shared)]]),
             };
             table.chains.insert(own.clone(), chain);
-            let element = Set::jumps(Ip::V4, [(address.into(), own)].into_iter());
+            let element = Set::jumps(ip, [(version.address(address), own)].into_iter());
             table.sets.insert(map, element);
         }
     }
@@ -196,7 +215,7 @@ fn part(address: Ipv4Addr, guard: &Guard, parts: &mut SharedParts) -> Table {
 }
 
 /// Adds a chain with this name; the rules of a [`Service`] get one of their own, so that their ports are tested once
-fn add_rules(table: &mut Table, name: &str, allows: &[Allow], usage: (Direction, View)) {
+fn add_rules(table: &mut Table, name: &str, allows: &[Allow], usage: (&Version, Direction, View)) {
     let (services, others) = services::split(allows);
     let last_rules = Chain::regular(last_rules(table, &others, usage));
     if services.is_empty() {
@@ -217,12 +236,17 @@ fn add_rules(table: &mut Table, name: &str, allows: &[Allow], usage: (Direction,
     table.chains.insert(last, last_rules);
 }
 
-fn last_rules(table: &mut Table, allows: &[Allow], (direction, view): (Direction, View)) -> Vec<Rule> {
-    let mut rules = allowing(table, allows, (direction, view), &[RETURN]);
+fn last_rules(
+    table: &mut Table,
+    allows: &[Allow],
+    (version, direction, view): (&Version, Direction, View),
+) -> Vec<Rule> {
+    let ip = version.ip();
+    let mut rules = allowing(table, allows, (version, direction, view), &[RETURN]);
     // A container reaches itself through a Service, and its host reaches it for health checks.
     rules.push(vec![
-        view.own(direction)
-            .with_other_is_in(view.peer(direction), "itself"),
+        view.own(ip, direction)
+            .with_other_is_in(view.peer(ip, direction), "itself"),
         RETURN,
     ]);
     if direction == Direction::Ingress {

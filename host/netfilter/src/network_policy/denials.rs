@@ -1,13 +1,13 @@
 //! The packets that the rules of policies report.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddr};
 
 use api::{Attempt, PortProtocol};
 use model::Mac;
 use netlink::netfilter::{LoggedPacket, PacketLog};
 use nix::net::if_::if_indextoname;
-use policy::{FrameFault, Notice};
+use policy::{FrameFault, Notice, Opening};
 use tokio::sync::mpsc;
 
 use crate::tables::rule::Statement;
@@ -15,8 +15,8 @@ use crate::tables::rule::Statement;
 /// Group of the statement `log`
 const GROUP: u16 = 6783;
 
-/// The longest IPv4 header, and two ports
-const HEADERS: u32 = 60 + 4;
+/// Enough for the usual headers of IP, and for ports or the target of a neighbor advertisement
+const HEADERS: u32 = 128;
 
 /// Prefix for the segments of connections whose start conntrack has not seen
 pub(super) const UNSEEN: &str = "unseen";
@@ -33,10 +33,13 @@ pub(super) enum Refusal {
     ReceivedOther,
     Destination,
     Group,
+    Target,
+    Router,
+    Hidden,
 }
 
 impl Refusal {
-    pub(super) const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 12] = [
         Self::SourceMac,
         Self::ArpMac,
         Self::ArpAddress,
@@ -46,6 +49,9 @@ impl Refusal {
         Self::ReceivedOther,
         Self::Destination,
         Self::Group,
+        Self::Target,
+        Self::Router,
+        Self::Hidden,
     ];
 
     /// Returns the name of its chain, which is also its prefix in the log
@@ -60,6 +66,9 @@ impl Refusal {
             Self::ReceivedOther => "received-other",
             Self::Destination => "other-destination",
             Self::Group => "unwanted-group",
+            Self::Target => "forged-target",
+            Self::Router => "forged-router",
+            Self::Hidden => "forged-headers",
         }
     }
 
@@ -76,14 +85,24 @@ impl Refusal {
                 let address: [u8; 4] = *payload.get(ARP_SENDER + 6..)?.first_chunk()?;
                 FrameFault::SourceAddress(Ipv4Addr::from(address), None)
             }
-            Self::SourceAddress => {
-                attempt(payload).map(|it| FrameFault::SourceAddress(it.from, Some(it.to)))?
+            Self::SourceAddress => match Headers::read(payload)?.attempt()? {
+                Opening::Ipv4(attempt) => FrameFault::SourceAddress(attempt.from, Some(attempt.to)),
+                Opening::Ipv6(attempt) => FrameFault::Ipv6Source(attempt.from, Some(attempt.to)),
+            },
+            Self::Target => {
+                let target: [u8; 16] = *Headers::read(payload)?.transport.get(TARGET..)?.first_chunk()?;
+                FrameFault::Ipv6Source(target.into(), None)
             }
+            Self::Router => FrameFault::RouterMessage,
+            Self::Hidden => FrameFault::HiddenProtocol,
             Self::Tagged => FrameFault::Tagged,
             Self::SentOther => FrameFault::SentOther,
             Self::ReceivedOther => FrameFault::ReceivedOther,
             Self::Destination => FrameFault::Destination,
-            Self::Group => FrameFault::Group(attempt(payload)?),
+            Self::Group => match Headers::read(payload)?.attempt()? {
+                Opening::Ipv4(attempt) => FrameFault::Group(attempt),
+                Opening::Ipv6(attempt) => FrameFault::Ipv6Group(attempt),
+            },
         };
         let port = match self.is_forgery() || self == Self::SentOther {
             true => packet.input_port(),
@@ -96,6 +115,9 @@ impl Refusal {
 
 /// Offset of the sender's MAC address in ARP, which its IPv4 address follows
 const ARP_SENDER: usize = 8;
+
+/// Offset of the target in a neighbor advertisement
+const TARGET: usize = 8;
 
 /// Returns the statements that report a packet, at a limited rate; one without a prefix is of a forbidden connection
 pub(super) const fn report(prefix: Option<&'static str>) -> [Statement; 2] {
@@ -120,7 +142,12 @@ pub async fn read_log(denials: &mpsc::Sender<Attempt>, notices: &mpsc::Sender<No
     loop {
         let send = |packet: LoggedPacket<'_>| {
             if packet.prefix().is_empty() {
-                let _counted_anyway = attempt(packet.payload()).map(|attempt| denials.try_send(attempt));
+                let _counted_anyway =
+                    match Headers::read(packet.payload()).and_then(|headers| headers.attempt()) {
+                        Some(Opening::Ipv4(attempt)) => denials.try_send(attempt).is_ok(),
+                        Some(Opening::Ipv6(attempt)) => notices.try_send(Notice::DeniedIpv6(attempt)).is_ok(),
+                        None => false,
+                    };
             } else {
                 let _next_packet_repeats_it = notice(packet).map(|notice| notices.try_send(notice));
             }
@@ -139,35 +166,39 @@ fn notice(packet: LoggedPacket<'_>) -> Option<Notice> {
             .find(|it| it.name() == prefix)?
             .notice(packet);
     }
-    let (source, destination, _protocol) = ends(packet.payload())?;
+    let Headers {
+        source, destination, ..
+    } = Headers::read(packet.payload())?;
     Some(Notice::Unseen { source, destination })
 }
 
-fn attempt(packet: &[u8]) -> Option<Attempt> {
-    let (source, destination, protocol) = ends(packet)?;
-    Some(Attempt {
-        from: *source.ip(),
-        to: *destination.ip(),
-        protocol,
-        port: destination.port(),
-    })
+/// The headers of an IP packet; without ports, these are 0
+struct Headers<'a> {
+    source: SocketAddr,
+    destination: SocketAddr,
+    protocol: u8,
+    transport: &'a [u8],
 }
 
-/// Returns the source, the destination and the protocol of an IPv4 packet; without ports, these are 0
-fn ends(packet: &[u8]) -> Option<(SocketAddrV4, SocketAddrV4, u8)> {
-    let header = etherparse::Ipv4HeaderSlice::from_slice(packet).ok()?;
-    let protocol = header.protocol().0;
-    let port = |offset: usize| {
-        let port = packet
-            .get(header.slice().len() + offset..)
-            .and_then(<[u8]>::first_chunk);
-        let port = port.filter(|_port| PortProtocol::of(protocol).is_some());
-        port.map_or(0, |port| u16::from_be_bytes(*port))
-    };
-    let source = SocketAddrV4::new(header.source_addr(), port(0));
-    Some((
-        source,
-        SocketAddrV4::new(header.destination_addr(), port(2)),
-        protocol,
-    ))
+impl<'a> Headers<'a> {
+    fn read(packet: &'a [u8]) -> Option<Self> {
+        let (ip, _cut_off) = etherparse::LaxIpSlice::from_slice(packet).ok()?;
+        let protocol = ip.payload().ip_number.0;
+        let transport = ip.payload().payload;
+        let port = |offset: usize| {
+            let port = transport.get(offset..).and_then(<[u8]>::first_chunk);
+            let port = port.filter(|_port| PortProtocol::of(protocol).is_some());
+            port.map_or(0, |port| u16::from_be_bytes(*port))
+        };
+        Some(Self {
+            source: SocketAddr::new(ip.source_addr(), port(0)),
+            destination: SocketAddr::new(ip.destination_addr(), port(2)),
+            protocol,
+            transport,
+        })
+    }
+
+    fn attempt(&self) -> Option<Opening> {
+        Opening::new(self.source.ip(), self.destination, self.protocol)
+    }
 }

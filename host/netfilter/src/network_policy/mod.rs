@@ -11,16 +11,18 @@ pub mod outside;
 mod parts;
 mod ports;
 mod services;
+mod version;
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use link::Links;
-use policy::{Plan, Rulebook};
+use policy::{Ipv6Rules, Plan, Rulebook};
 use tokio::sync::watch;
 
 pub use self::denials::{read_denials, read_log};
+use self::version::Version;
 use crate::subprocess;
 use crate::tables::{Counter, Purpose, Tables};
 
@@ -33,9 +35,11 @@ const BRIDGE_CALLS_IP: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 pub struct PolicyTables {
     tables: Tables,
     vxlan_port: Option<u16>,
-    denied: Counter,
+    has_ipv6: bool,
+    /// For IPv4 and IPv6, like the parts for addresses
+    denied: [Counter; 2],
     forged: Counter,
-    address_parts: Arc<Mutex<connections::AddressParts>>,
+    address_parts: Arc<Mutex<[connections::AddressParts; 2]>>,
     port_parts: Arc<Mutex<ports::PortParts>>,
 }
 
@@ -45,7 +49,8 @@ impl PolicyTables {
         Self {
             tables,
             vxlan_port: None,
-            denied: Counter::new("denied"),
+            has_ipv6: false,
+            denied: ["denied"; 2].map(Counter::new),
             forged: Counter::new("forged"),
             address_parts: Arc::default(),
             port_parts: Arc::default(),
@@ -60,22 +65,46 @@ impl PolicyTables {
         }
     }
 
+    /// Returns tables that also judge the IPv6 on a bridge, or do not
+    pub fn with_ipv6(self, has_ipv6: bool) -> Self {
+        Self { has_ipv6, ..self }
+    }
+
     /// Sets the rules for connections; without an isolated container there are none
     ///
     /// An error has its cause and its remedy.
     pub async fn set_connections(&self, plan: Option<&Plan>) -> Result<(), String> {
-        let plan = plan.filter(|plan| plan.isolated() > 0);
-        let table = plan.map(|plan| {
-            connections::table(
-                plan,
-                self.tables.device(),
-                self.vxlan_port,
-                &self.denied,
-                &mut lock(&self.address_parts),
-            )
-        });
+        self.set_connections_in(Purpose::Policy, plan.map(|plan| (plan, Version::Ipv4)))
+            .await
+    }
+
+    /// Like [`Self::set_connections`], for IPv6
+    pub async fn set_ipv6_connections(&self, rules: Option<&Ipv6Rules>) -> Result<(), String> {
+        let plan = rules.map(|rules| (&*rules.plan, Version::Ipv6(Arc::clone(&rules.twins))));
+        self.set_connections_in(Purpose::Ipv6Policy, plan).await
+    }
+
+    async fn set_connections_in(
+        &self,
+        purpose: Purpose,
+        plan: Option<(&Plan, Version)>,
+    ) -> Result<(), String> {
+        let table = plan
+            .filter(|(plan, _version)| plan.isolated() > 0)
+            .map(|(plan, version)| {
+                let index = version.ip() as usize;
+                let parts = &mut lock(&self.address_parts)[index];
+                connections::table(
+                    plan,
+                    &version,
+                    self.tables.device(),
+                    self.vxlan_port,
+                    &self.denied[index],
+                    parts,
+                )
+            });
         self.tables
-            .set_table(Purpose::Policy, table)
+            .set_table(purpose, table)
             .await
             .map_err(|error| error.to_string())
     }
@@ -103,9 +132,12 @@ impl PolicyTables {
 
     /// Returns true if the frames of the network's bridge pass the rules for connections, by its own setting
     pub async fn filters_own_bridge(&self, links: &Links) -> bool {
-        let is_set = links.calls_iptables(self.tables.device()).await == Ok(true);
-        self.tables.set_filters_own_bridge(is_set);
-        is_set && Path::new(BRIDGE_SETTINGS).exists()
+        let settings = links
+            .calls_iptables(self.tables.device())
+            .await
+            .unwrap_or_default();
+        self.tables.set_filters_own_bridge(settings);
+        settings == [true, self.has_ipv6] && Path::new(BRIDGE_SETTINGS).exists()
     }
 
     /// Changes that setting, and loads br_netfilter for it; other bridges stay as they are
@@ -113,7 +145,9 @@ impl PolicyTables {
         if filters {
             load_br_netfilter().await?;
         }
-        if self.filters_own_bridge(links).await != filters {
+        let filters = [filters, filters && self.has_ipv6];
+        self.filters_own_bridge(links).await;
+        if self.tables.filters_own_bridge() != filters {
             let set = links.set_calls_iptables(self.tables.device(), filters).await;
             set.map_err(std::io::Error::other)?;
             self.tables.set_filters_own_bridge(filters);
@@ -142,8 +176,9 @@ impl PolicyTables {
     /// Returns the numbers of packets of forbidden connections, and of frames with a foreign source
     pub fn refused(&self) -> (u64, u64) {
         let device = self.tables.device();
+        let [ipv4, ipv6] = &self.denied;
         (
-            self.denied.packets(Purpose::Policy, device),
+            ipv4.packets(Purpose::Policy, device) + ipv6.packets(Purpose::Ipv6Policy, device),
             self.forged.packets(Purpose::Ports, device),
         )
     }

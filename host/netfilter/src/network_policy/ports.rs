@@ -2,17 +2,21 @@
 //!
 //! An audit has the same table, in which only the last verdicts differ.
 
-use std::net::Ipv4Addr;
+mod ipv6;
+
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use api::PortProtocol;
 use link::HOST_END_PREFIX;
 use model::Mac;
-use policy::{Allow, Direction, Guard, MULTICAST, Rulebook, Sources};
+use policy::{Allow, Direction, Given, Guard, Rulebook, Sources, Twins};
 
+use self::ipv6::Ipv6Port;
 use super::allowing::{View, add_members, allowing, digest, shape};
 use super::denials::{Refusal, report};
 use super::parts::{Parts, SharedParts};
+use super::version::Version;
 use crate::tables::rule::{
     ACCEPT, ARP_SENDER_ADDRESS, ARP_SENDER_MAC, DESTINATION_MAC, DROP, ETHER_TYPE, Field, INPUT_DEVICE, Ip,
     OUTPUT_DEVICE, Rule, SOURCE_MAC, Statement, count, goto,
@@ -28,6 +32,7 @@ const PRIORITY: i32 = -312;
 /// Types of frames
 const IPV4: u16 = 0x0800;
 const ARP: u16 = 0x0806;
+const IPV6: u16 = 0x86dd;
 const TAG: u16 = 0x8100;
 const OUTER_TAG: u16 = 0x88a8;
 
@@ -46,6 +51,7 @@ pub(super) type PortParts = Parts<String, PortInput>;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct PortInput {
     guard: Arc<Guard>,
+    ipv6: Option<(Arc<Twins>, Arc<Guard>)>,
     sources: Sources,
     is_cut_off: bool,
     knows_macs: bool,
@@ -60,6 +66,10 @@ pub(super) fn table(rulebook: &Rulebook, closes: bool, forged: &Counter, parts: 
     let inputs = plan.guards.iter().map(|(device, guard)| {
         let input = PortInput {
             guard: Arc::clone(guard),
+            ipv6: rulebook
+                .ipv6
+                .as_ref()
+                .and_then(|ipv6| Some((Arc::clone(&ipv6.twins), Arc::clone(ipv6.plan.guards.get(device)?)))),
             sources: rulebook.sources_of(device),
             is_cut_off: closes && guard.is_isolated() && !plan.audits,
             knows_macs: rulebook.given.macs.is_some(),
@@ -74,7 +84,15 @@ pub(super) fn table(rulebook: &Rulebook, closes: bool, forged: &Counter, parts: 
         ..Table::default()
     };
     add_refusals(&mut table, if plan.audits { ACCEPT } else { DROP }, forged);
-    add_given(&mut table, rulebook);
+    let given = &rulebook.given;
+    add_given(&mut table, &Version::Ipv4, given);
+    table
+        .sets
+        .extend(given.macs.iter().map(|macs| (MACS.to_owned(), Set::macs(macs))));
+    let mut of_unchecked_hosts = rulebook
+        .ipv6
+        .as_ref()
+        .and_then(|rules| ipv6::add_shared(&mut table, rules, rulebook));
     for side in SIDES {
         table
             .sets
@@ -93,7 +111,17 @@ pub(super) fn table(rulebook: &Rulebook, closes: bool, forged: &Counter, parts: 
         // An interface that is being attached has no guard yet.
         let close_unknown = vec![device.starts_with(HOST_END_PREFIX), goto(FLOODED)];
         let rules = vec![vec![device.selects_chain(map)], close_unknown];
-        table = table.with_paired_chain(hook, PRIORITY, Vec::from_iter(spare_others), rules);
+        table = table.with_paired_chain(
+            hook,
+            PRIORITY,
+            of_unchecked_hosts
+                .take()
+                .into_iter()
+                .flatten()
+                .chain(spare_others)
+                .collect(),
+            rules,
+        );
     }
     table
 }
@@ -102,7 +130,16 @@ pub(super) fn table(rulebook: &Rulebook, closes: bool, forged: &Counter, parts: 
 fn part(device: &str, input: &PortInput, parts: &mut SharedParts) -> Table {
     let mut table = Table::default();
     let guard = &input.guard;
-    let groups = guard.ingress.as_ref();
+    let mut groups_of = |version: &Version, guard: &Guard| {
+        let allows = guard.ingress.as_ref()?;
+        Some(add_groups(
+            &mut table,
+            parts,
+            version,
+            allows,
+            input.passes_multicast,
+        ))
+    };
     let port = Port {
         device,
         mac: guard.mac,
@@ -110,7 +147,11 @@ fn part(device: &str, input: &PortInput, parts: &mut SharedParts) -> Table {
         is_isolated: guard.is_isolated(),
         is_foreign: input.sources == Sources::Foreign,
         knows_macs: input.knows_macs,
-        groups: groups.map(|allows| add_groups(&mut table, parts, allows, input.passes_multicast)),
+        groups: groups_of(&Version::Ipv4, guard),
+        ipv6: input.ipv6.as_ref().map(|(twins, guard)| Ipv6Port {
+            prefix: twins.prefix(),
+            groups: groups_of(&Version::Ipv6(Arc::clone(twins)), guard),
+        }),
         always: match input.sources == Sources::Any {
             true => Some(ACCEPT),
             false => input.is_cut_off.then_some(DROP),
@@ -136,28 +177,27 @@ fn add_refusals(table: &mut Table, verdict: Statement, forged: &Counter) {
 }
 
 /// Adds the addresses of the network, and the chain for foreign sources: [`policy::Given::spares_packet`]
-fn add_given(table: &mut Table, rulebook: &Rulebook) {
-    let given = &rulebook.given;
-    table.sets.insert(GIVEN.to_owned(), Set::shared(&given.addresses));
-    table
-        .sets
-        .insert(ISOLATED.to_owned(), Set::shared(&given.isolated));
-    table
-        .sets
-        .extend(given.macs.iter().map(|macs| (MACS.to_owned(), Set::macs(macs))));
-    let (source, destination) = (Ip::V4.source(), Ip::V4.destination());
-    let rules = vec![
-        vec![ARP_SENDER_ADDRESS.is_in(GIVEN), refuse(Refusal::ArpAddress)],
-        vec![source.is_in(ISOLATED), refuse(Refusal::SourceAddress)],
-        vec![destination.is_in(ISOLATED), refuse(Refusal::SourceAddress)],
+fn add_given(table: &mut Table, version: &Version, addresses: &Given) {
+    let [given, isolated] = [GIVEN, ISOLATED].map(|stem| version.name(stem));
+    let source = version.ip().source();
+    let destination = version.ip().destination();
+    let of_arp = (*version == Version::Ipv4)
+        .then(|| vec![ARP_SENDER_ADDRESS.is_in(GIVEN), refuse(Refusal::ArpAddress)]);
+    let rules = of_arp.into_iter().chain([
+        vec![source.is_in(&isolated), refuse(Refusal::SourceAddress)],
+        vec![destination.is_in(&isolated), refuse(Refusal::SourceAddress)],
         vec![
-            source.is_in(GIVEN),
-            destination.is_not_in(GIVEN),
+            source.is_in(&given),
+            destination.is_not_in(&given),
             refuse(Refusal::SourceAddress),
         ],
         vec![ACCEPT],
-    ];
-    table.chains.insert("foreign".to_owned(), Chain::regular(rules));
+    ]);
+    table
+        .chains
+        .insert(version.name("foreign"), Chain::regular(rules.collect()));
+    table.sets.insert(given, version.set(&addresses.addresses));
+    table.sets.insert(isolated, version.set(&addresses.isolated));
 }
 
 fn refuse(refusal: Refusal) -> Statement {
@@ -168,6 +208,7 @@ fn refuse(refusal: Refusal) -> Statement {
 fn add_groups(
     table: &mut Table,
     parts: &mut SharedParts,
+    version: &Version,
     allows: &[Allow],
     passes_multicast: bool,
 ) -> String {
@@ -179,19 +220,23 @@ fn add_groups(
     for ports in allows.iter_mut().filter_map(|allow| allow.ports.as_mut()) {
         ports.retain(|range| range.protocol == PortProtocol::Udp);
     }
-    add_members(table, &allows);
-    let name = format!("groups-{}", shape(&allows, passes_multicast));
+    add_members(table, version, &allows);
+    let name = format!("groups-{}", shape(version, &allows, passes_multicast));
     parts.add(table, &name, |part| {
-        let [first, last] = [MULTICAST.0, MULTICAST.1].map(Into::into);
-        let is_multicast = || vec![Ip::V4.destination().is_between(&first, &last), ACCEPT];
+        let ip = version.ip();
+        let is_multicast = || vec![ip.destination().is_inside(ip.multicast()), ACCEPT];
         let mut rules = Vec::from_iter(passes_multicast.then(is_multicast));
         for allow in allows {
-            let mut then = Vec::from_iter(allow.has_blocks().then(|| Ip::V4.source().is_in(GIVEN)));
+            let mut then = Vec::from_iter(
+                allow
+                    .has_blocks()
+                    .then(|| ip.source().is_in(&version.name(GIVEN))),
+            );
             then.push(ACCEPT);
             rules.extend(allowing(
                 part,
                 &[allow],
-                (Direction::Ingress, View::Headers),
+                (version, Direction::Ingress, View::Headers),
                 &then,
             ));
         }
@@ -214,6 +259,7 @@ struct Port<'a> {
     knows_macs: bool,
     /// The chain for the multicast that it receives, unless it gets all
     groups: Option<String>,
+    ipv6: Option<Ipv6Port>,
     /// The verdict on all its frames, if it is exempt or cut off
     always: Option<Statement>,
 }
@@ -243,6 +289,7 @@ impl Port<'_> {
         for address in addresses {
             rules.push(vec![Ip::V4.source().is(&(*address).into()), ACCEPT]);
         }
+        rules.extend(self.ipv6.iter().flat_map(|ipv6| ipv6.sent(self)));
         rules.push(self.unless_its_mac(ARP_SENDER_MAC, refuse(Refusal::ArpMac)));
         // A probe for a duplicate address has no sender.
         for address in addresses.iter().chain([&Ipv4Addr::UNSPECIFIED]) {
@@ -262,17 +309,19 @@ impl Port<'_> {
     fn received(&self) -> Vec<Rule> {
         let is_unicast = || DESTINATION_MAC.has_no_bit_of(&GROUP_BIT);
         // Most frames end at the first rule.
-        let is_its_own = |address: &Ipv4Addr| {
-            let has_address = Ip::V4.destination().is(&(*address).into());
+        let is_its_own = |address: IpAddr| {
+            let has_address = Ip::of(address).destination().is(&address);
             vec![DESTINATION_MAC.is(&self.mac), has_address, ACCEPT]
         };
-        let mut rules = Vec::from_iter(self.addresses.iter().map(is_its_own));
+        let derived = self.ipv6.iter().flat_map(|ipv6| ipv6.addresses(self));
+        let addresses = Vec::from_iter(self.addresses.iter().copied().map(IpAddr::V4).chain(derived));
+        let mut rules = Vec::from_iter(addresses.iter().copied().map(is_its_own));
         let is_flooded = self.unless_its_mac(DESTINATION_MAC, goto(FLOODED));
         rules.push([vec![is_unicast()], is_flooded].concat());
-        for address in self.addresses.iter().filter(|_address| self.is_foreign) {
+        for address in addresses.iter().filter(|_address| self.is_foreign) {
             rules.push(vec![
                 is_unicast(),
-                Ip::V4.destination().is(&(*address).into()),
+                Ip::of(*address).destination().is(address),
                 ACCEPT,
             ]);
         }
@@ -286,6 +335,7 @@ impl Port<'_> {
             ETHER_TYPE.is(&IPV4),
             self.groups.as_deref().map_or(ACCEPT, goto),
         ]);
+        rules.extend(self.ipv6.iter().flat_map(|ipv6| ipv6.received(self)));
         rules.push(vec![self.unless_isolated(Refusal::ReceivedOther)]);
         rules
     }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
-use model::{IfName, Mac};
+use model::{IfName, Ipv6Prefix, Mac};
 
 use super::Counter;
 use super::rule::{Constant, Ip, Rule, Statement, Verdict, device_bytes, goto};
@@ -73,6 +73,8 @@ pub(crate) struct Set {
     pub(super) elements: BTreeSet<Element>,
     /// Further elements, which may be too many to copy or compare at each change
     pub(super) members: Arc<BTreeSet<Ipv4Addr>>,
+    /// The members stand for the IPv6 addresses that are derived from them
+    pub(super) prefix: Option<Ipv6Prefix>,
 }
 
 /// Type of the keys of a set
@@ -82,8 +84,10 @@ pub(super) enum Key {
     Port,
     Device,
     Mac,
-    /// Two IPv4 addresses, a protocol and a port, each in four bytes
-    Attempt,
+    /// Two addresses, then a protocol and a port in four bytes each
+    Attempt(Ip),
+    /// The last 32 bits of the target of a neighbor advertisement
+    TargetSuffix,
 }
 
 /// An element of a set, with keys as the kernel has them
@@ -239,6 +243,7 @@ impl Set {
             kind,
             elements: elements.into_iter().collect(),
             members: Arc::default(),
+            prefix: None,
         }
     }
 
@@ -282,8 +287,8 @@ impl Set {
     }
 
     /// Returns a set in which rules record up to `size` connections for some seconds
-    pub(crate) fn recent_attempts(size: u32, seconds: u32) -> Self {
-        Self::new(Key::Attempt, SetKind::Recent { size, seconds }, [])
+    pub(crate) fn recent_attempts(ip: Ip, size: u32, seconds: u32) -> Self {
+        Self::new(Key::Attempt(ip), SetKind::Recent { size, seconds }, [])
     }
 
     /// Returns a set of names of devices
@@ -315,6 +320,23 @@ impl Set {
         Self {
             members: Arc::clone(addresses),
             ..Self::new(Key::Address(Ip::V4), SetKind::Values, [])
+        }
+    }
+
+    /// Like [`Self::shared`], for the IPv6 addresses that are derived from these
+    pub(crate) fn derived(prefix: Ipv6Prefix, addresses: &Arc<BTreeSet<Ipv4Addr>>) -> Self {
+        Self {
+            key: Key::Address(Ip::V6),
+            prefix: Some(prefix),
+            ..Self::shared(addresses)
+        }
+    }
+
+    /// Like [`Self::shared`], for a lookup of [`TARGET_SUFFIX`](super::rule::TARGET_SUFFIX)
+    pub(crate) fn target_suffixes(addresses: &Arc<BTreeSet<Ipv4Addr>>) -> Self {
+        Self {
+            key: Key::TargetSuffix,
+            ..Self::shared(addresses)
         }
     }
 

@@ -57,7 +57,7 @@ impl Encoder<'_> {
             }
             None => self.add_set(name, new),
         }
-        let members = new.members.iter().map(member);
+        let members = new.members.iter().map(|address| new.member(*address));
         self.add_elements(name, new.elements.iter().cloned().chain(members));
     }
 }
@@ -65,11 +65,18 @@ impl Encoder<'_> {
 impl Set {
     /// Returns the elements that another set lacks
     fn without<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = Element> + 'a {
-        let members = self.members.difference(&other.members).map(member);
+        let members = self
+            .members
+            .difference(&other.members)
+            .map(|address| self.member(*address));
         self.elements.difference(&other.elements).cloned().chain(members)
     }
-}
 
-fn member(address: &Ipv4Addr) -> Element {
-    Element::of(&IpAddr::V4(*address))
+    fn member(&self, address: Ipv4Addr) -> Element {
+        Element::of(
+            &self
+                .prefix
+                .map_or(IpAddr::V4(address), |prefix| prefix.address(address).into()),
+        )
+    }
 }

@@ -36,6 +36,7 @@ pub use self::error::TableError;
 use self::owner::Owner;
 pub(crate) use self::place::Purpose;
 use self::place::{Family, Place};
+use self::rule::Ip;
 use self::write::{Check, Written, write};
 pub use crate::compat::probe;
 use crate::rule_changes::RuleChanges;
@@ -60,8 +61,8 @@ pub struct Tables {
     failures: watch::Sender<()>,
     /// A table was written since the last check
     has_written: Arc<AtomicBool>,
-    /// The bridge of the network passes its frames to the rules for IPv4, whatever other bridges do
-    filters_own_bridge: Arc<AtomicBool>,
+    /// The bridge of the network passes its frames to the rules for IPv4 and IPv6, whatever other bridges do
+    filters_own_bridge: Arc<[AtomicBool; 2]>,
 }
 
 #[derive(Debug, Default)]
@@ -136,15 +137,19 @@ impl Tables {
         self.failures.send_replace(());
     }
 
-    /// Returns true if the bridge of the network has its own setting to pass frames to the rules for IPv4
-    pub(crate) fn filters_own_bridge(&self) -> bool {
-        self.filters_own_bridge.load(Ordering::Relaxed)
+    /// Returns whether the bridge of the network has its own settings to pass frames to the rules for IPv4 and IPv6
+    pub(crate) fn filters_own_bridge(&self) -> [bool; 2] {
+        self.filters_own_bridge
+            .each_ref()
+            .map(|setting| setting.load(Ordering::Relaxed))
     }
 
-    /// Records that setting; the policy of the chain FORWARD applies to the frames with it
-    pub(crate) fn set_filters_own_bridge(&self, filters: bool) {
-        if self.filters_own_bridge.swap(filters, Ordering::Relaxed) != filters {
-            self.notify();
+    /// Records these settings; the policy of the chain FORWARD applies to the frames with them
+    pub(crate) fn set_filters_own_bridge(&self, filters: [bool; 2]) {
+        for (setting, filters) in self.filters_own_bridge.iter().zip(filters) {
+            if setting.swap(filters, Ordering::Relaxed) != filters {
+                self.notify();
+            }
         }
     }
 
@@ -218,7 +223,7 @@ impl Tables {
             self.has_written.store(true, Ordering::Relaxed);
         }
         if let Err(error) = &outcome {
-            let is_news = !had_failed && purpose == Purpose::Masquerade;
+            let is_news = !had_failed && matches!(purpose, Purpose::Masquerade | Purpose::Ipv6Masquerade);
             // The status reports a failure of the filter, and probes report the effects of the other tables.
             let level = if is_news {
                 log::Level::Error
@@ -273,8 +278,8 @@ impl GuestTable {
         Self(Place::unlocked(Family::Inet, name))
     }
 
-    pub(crate) fn for_ipv4(name: &str) -> Self {
-        Self(Place::unlocked(Family::Ipv4, name))
+    pub(crate) fn for_version(ip: Ip, name: &str) -> Self {
+        Self(Place::unlocked(Family::of(ip), name))
     }
 
     /// Replaces or removes it in one transaction

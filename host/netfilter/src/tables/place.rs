@@ -13,9 +13,11 @@ use super::rule::{ACCEPT, Ip, Rule, Statement, has_mark};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Purpose {
     Policy,
+    Ipv6Policy,
     Ports,
     Filter,
     Masquerade,
+    Ipv6Masquerade,
     NoNat,
     NoTrack,
     Ipv6,
@@ -23,11 +25,13 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::Policy,
+        Self::Ipv6Policy,
         Self::Ports,
         Self::Filter,
         Self::Masquerade,
+        Self::Ipv6Masquerade,
         Self::NoNat,
         Self::NoTrack,
         Self::Ipv6,
@@ -35,13 +39,13 @@ impl Purpose {
     ];
 
     /// Tables without which containers are open
-    pub(super) const URGENT: [Self; 2] = [Self::Policy, Self::Ports];
+    pub(super) const URGENT: [Self; 3] = [Self::Policy, Self::Ipv6Policy, Self::Ports];
 
     /// Returns the name of the table
     pub(crate) fn table(self, device: &IfName) -> String {
         let suffix = match self {
-            Self::Filter | Self::Masquerade => "",
-            Self::Policy => "-policy",
+            Self::Filter | Self::Masquerade | Self::Ipv6Masquerade => "",
+            Self::Policy | Self::Ipv6Policy => "-policy",
             Self::Ports => "-ports",
             Self::NoNat => "-nonat",
             Self::NoTrack => "-notrack",
@@ -62,7 +66,7 @@ impl Purpose {
                 Self::Masquerade | Self::Policy => Family::Ipv4,
                 Self::Ports => Family::Bridge,
                 // Each chain costs time for all packets of its family.
-                Self::Ipv6 => Family::Ipv6,
+                Self::Ipv6 | Self::Ipv6Masquerade | Self::Ipv6Policy => Family::Ipv6,
                 Self::Filter | Self::NoNat | Self::NoTrack | Self::Trace => Family::Inet,
             },
             name: self.table(device),

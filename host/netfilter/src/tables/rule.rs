@@ -4,11 +4,12 @@
 //! test that the packet has this header.
 
 use std::marker::PhantomData;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use api::PortProtocol;
-use ipnetwork::IpNetwork;
+use ipnetwork::{IpNetwork, Ipv6Network};
 use model::{IfName, Mac, Vni};
+use policy::discovery::{HARMLESS, NEIGHBOR_ADVERTISEMENT, NEIGHBOR_SOLICITATION};
 
 pub(crate) type Rule = Vec<Statement>;
 
@@ -27,11 +28,21 @@ pub(crate) const ARP_SENDER_ADDRESS: Field<IpAddr> = Field::of(Source::ArpSender
 pub(crate) const PROTOCOL: Field<u8> = Field::of(Source::Protocol);
 pub(crate) const TCP_FLAGS: Field<u8> = Field::of(Source::TcpFlags);
 pub(crate) const ICMPV6_TYPE: Field<u8> = Field::of(Source::Icmpv6Type);
+pub(crate) const HOP_LIMIT: Field<u8> = Field::of(Source::HopLimit);
+/// Target of a packet that is known to be a neighbor advertisement
+pub(crate) const TARGET: Field<IpAddr> = Field::of(Source::Target);
+/// The last 32 bits of that target
+pub(crate) const TARGET_SUFFIX: Field<IpAddr> = Field::of(Source::TargetSuffix);
 /// Network identifier of a UDP datagram that is known to be VXLAN
 pub(crate) const VNI: Field<Vni> = Field::of(Source::Vni);
 pub(crate) const CONNECTION_PROTOCOL: Field<u8> = Field::of(Source::ConnectionProtocol);
 /// Port on which the server of a connection listens, after any translation
 pub(crate) const SERVER_PORT: Field<u16> = Field::of(Source::ServerPort);
+
+/// The link-local addresses of IPv6
+pub(crate) const LINK_LOCAL: IpNetwork = IpNetwork::V6(
+    Ipv6Network::new_checked(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0), 10).expect("a valid length"),
+);
 
 /// A version of IP
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -88,6 +99,9 @@ pub(crate) enum Source {
     Port(End, u8),
     TcpFlags,
     Icmpv6Type,
+    HopLimit,
+    Target,
+    TargetSuffix,
     Vni,
     RouteType(End),
     ConnectionState,
@@ -133,7 +147,7 @@ pub(crate) enum Statement {
     /// Adds the value of the source to a named set, or renews it there
     Record(Source, &'static str),
     /// Adds the client, the server, the protocol and the port of the connection to a set of attempts
-    RecordAttempt(&'static str),
+    RecordAttempt(Ip, &'static str),
     Masquerade {
         random_ports: bool,
     },
@@ -203,6 +217,15 @@ impl Ip {
     /// Returns an address of a tracked connection
     pub(crate) const fn of_connection(self, tuple: Tuple, end: End) -> Field<IpAddr> {
         Field::of(Source::ConnectionAddress(tuple, end, self))
+    }
+
+    /// Returns the destinations of multicast
+    pub(crate) fn multicast(self) -> IpNetwork {
+        let first = self.either(
+            IpAddr::from([224, 0, 0, 0]),
+            IpAddr::from([0xff00, 0, 0, 0, 0, 0, 0, 0]),
+        );
+        IpNetwork::new(first, self.either(4, 8)).expect("both versions have that many bits")
     }
 
     /// Returns the name of one of the two sets that a table for both versions needs
@@ -350,6 +373,15 @@ pub(crate) fn is_translated() -> Statement {
 
 pub(crate) fn is_not_translated() -> Statement {
     Field::of(Source::ConnectionStatus).has_no_bit_of(&DESTINATION_IS_TRANSLATED)
+}
+
+/// Returns rules that accept neighbor discovery and the reports of multicast listeners, unless a router has passed them
+pub(crate) fn accept_discovery() -> Vec<Rule> {
+    let of_neighbors = ICMPV6_TYPE.is_between(&NEIGHBOR_SOLICITATION, &NEIGHBOR_ADVERTISEMENT);
+    let to_group = Ip::V6.destination().is_inside(Ip::V6.multicast());
+    let mut rules = vec![vec![of_neighbors, HOP_LIMIT.is(&u8::MAX), ACCEPT]];
+    rules.extend(HARMLESS.map(|kind| vec![ICMPV6_TYPE.is(&kind), to_group.clone(), ACCEPT]));
+    rules
 }
 
 pub(crate) fn is_ipv6() -> Statement {

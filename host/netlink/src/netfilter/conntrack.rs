@@ -3,7 +3,7 @@
 mod old;
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::{fs, io};
 
 use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_DUMP};
@@ -230,58 +230,97 @@ pub struct FirstPacket {
 ///
 /// It blocks for one pass over the table. Such an entry has no end: each datagram of a client renews it.
 pub fn forget_datagrams(addresses: &BTreeSet<Ipv4Addr>) -> io::Result<()> {
-    let is_stale = |entry: &[u8]| {
-        let sent = first_packet(entry)?;
-        let client = address(attribute(entry, CTA_TUPLE_ORIG)?, CTA_IP_V4_SRC)?;
-        let has_end = addresses.contains(&client) || addresses.contains(&sent.to);
-        Some(has_end && sent.protocol == Transport::Udp as u8)
-    };
-    forget(&[], is_stale).map(drop)
+    Entries::Ipv4.forget_datagrams(addresses)
 }
 
 /// Removes chosen entries that have had no reply, like [`forget_datagrams`]; returns their number
-pub fn forget_unanswered(mut is_chosen: impl FnMut(FirstPacket) -> bool) -> io::Result<u32> {
-    // Kernels before 5.15 ignore the filter.
-    let filter = [(CTA_STATUS, 0), (CTA_STATUS_MASK, IPS_SEEN_REPLY)];
-    let filter = filter.map(|(kind, bits)| encode(kind, &bits.to_be_bytes()));
-    forget(&filter.concat(), |entry| {
-        Some(status(entry)? & IPS_SEEN_REPLY == 0 && is_chosen(first_packet(entry)?))
-    })
+pub fn forget_unanswered(is_chosen: impl FnMut(FirstPacket) -> bool) -> io::Result<u32> {
+    Entries::Ipv4.forget_unanswered(is_chosen)
 }
 
-fn forget(filter: &[u8], mut is_chosen: impl FnMut(&[u8]) -> Option<bool>) -> io::Result<u32> {
-    let socket = Nfnetlink::open(libc::NFPROTO_IPV4 as u8)?;
-    let mut requests = Vec::new();
-    socket.ask(CT_GET, NLM_F_DUMP, filter, |entry| {
-        // Other zones belong to other programs. Without a tuple, the kernel would remove all entries.
-        if attribute(entry, CTA_ZONE).is_none() && is_chosen(entry) == Some(true) {
-            let tuple = attribute(entry, CTA_TUPLE_ORIG);
-            requests.extend(tuple.map(|tuple| encode(CTA_TUPLE_ORIG | NLA_F_NESTED, tuple)));
-        }
-    })?;
-    let remove = |request: &Vec<u8>| socket.ask(CT_DELETE, NLM_F_ACK, request, |_none| {});
-    requests
-        .iter()
-        .try_for_each(remove)
-        .map(|()| requests.len() as u32)
+/// The entries of one version of IP
+#[derive(Debug, Clone, Copy)]
+pub enum Entries {
+    /// Those of IPv4
+    Ipv4,
+    /// Those of IPv6; an address with these first 96 bits counts as its last 32, and any other as 0.0.0.0
+    Ipv6(Ipv6Addr),
 }
 
-fn first_packet(entry: &[u8]) -> Option<FirstPacket> {
-    let reply = attribute(entry, CTA_TUPLE_REPLY)?;
-    let transport = attribute(reply, CTA_TUPLE_PROTO)?;
-    let port = attribute(transport, CTA_PROTO_SRC_PORT).and_then(|port| port.try_into().ok());
-    Some(FirstPacket {
-        from: address(reply, CTA_IP_V4_SRC + 1)?,
-        to: address(reply, CTA_IP_V4_SRC)?,
-        protocol: *attribute(transport, CTA_PROTO_NUM)?.first()?,
-        port: port.map_or(0, u16::from_be_bytes),
-    })
+impl Entries {
+    /// Like [`forget_datagrams`]
+    pub fn forget_datagrams(self, addresses: &BTreeSet<Ipv4Addr>) -> io::Result<()> {
+        let is_stale = |entry: &[u8]| {
+            let sent = self.first_packet(entry)?;
+            let client = self.address(attribute(entry, CTA_TUPLE_ORIG)?, SOURCE)?;
+            let has_end = addresses.contains(&client) || addresses.contains(&sent.to);
+            Some(has_end && sent.protocol == Transport::Udp as u8)
+        };
+        self.forget(&[], is_stale).map(drop)
+    }
+
+    /// Like [`forget_unanswered`]
+    pub fn forget_unanswered(self, mut is_chosen: impl FnMut(FirstPacket) -> bool) -> io::Result<u32> {
+        // Kernels before 5.15 ignore the filter.
+        let filter = [(CTA_STATUS, 0), (CTA_STATUS_MASK, IPS_SEEN_REPLY)];
+        let filter = filter.map(|(kind, bits)| encode(kind, &bits.to_be_bytes()));
+        self.forget(&filter.concat(), |entry| {
+            Some(status(entry)? & IPS_SEEN_REPLY == 0 && is_chosen(self.first_packet(entry)?))
+        })
+    }
+
+    fn forget(self, filter: &[u8], mut is_chosen: impl FnMut(&[u8]) -> Option<bool>) -> io::Result<u32> {
+        let socket = Nfnetlink::open(match self {
+            Self::Ipv4 => libc::NFPROTO_IPV4 as u8,
+            Self::Ipv6(_) => libc::NFPROTO_IPV6 as u8,
+        })?;
+        let mut requests = Vec::new();
+        socket.ask(CT_GET, NLM_F_DUMP, filter, |entry| {
+            // Other zones belong to other programs. Without a tuple, the kernel would remove all entries.
+            if attribute(entry, CTA_ZONE).is_none() && is_chosen(entry) == Some(true) {
+                let tuple = attribute(entry, CTA_TUPLE_ORIG);
+                requests.extend(tuple.map(|tuple| encode(CTA_TUPLE_ORIG | NLA_F_NESTED, tuple)));
+            }
+        })?;
+        let remove = |request: &Vec<u8>| socket.ask(CT_DELETE, NLM_F_ACK, request, |_none| {});
+        requests
+            .iter()
+            .try_for_each(remove)
+            .map(|()| requests.len() as u32)
+    }
+
+    fn first_packet(self, entry: &[u8]) -> Option<FirstPacket> {
+        let reply = attribute(entry, CTA_TUPLE_REPLY)?;
+        let transport = attribute(reply, CTA_TUPLE_PROTO)?;
+        let port = attribute(transport, CTA_PROTO_SRC_PORT).and_then(|port| port.try_into().ok());
+        Some(FirstPacket {
+            from: self.address(reply, DESTINATION)?,
+            to: self.address(reply, SOURCE)?,
+            protocol: *attribute(transport, CTA_PROTO_NUM)?.first()?,
+            port: port.map_or(0, u16::from_be_bytes),
+        })
+    }
+
+    fn address(self, tuple: &[u8], end: u16) -> Option<Ipv4Addr> {
+        let addresses = attribute(tuple, CTA_TUPLE_IP)?;
+        let Self::Ipv6(prefix) = self else {
+            return attribute(addresses, CTA_IP_V4_SRC + end)?
+                .first_chunk::<4>()
+                .copied()
+                .map(Ipv4Addr::from);
+        };
+        let (leading, ipv4) = attribute(addresses, CTA_IP_V6_SRC + end)?.split_last_chunk::<4>()?;
+        Some(if prefix.octets().starts_with(leading) {
+            (*ipv4).into()
+        } else {
+            Ipv4Addr::UNSPECIFIED
+        })
+    }
 }
 
-fn address(tuple: &[u8], kind: u16) -> Option<Ipv4Addr> {
-    let address = attribute(attribute(tuple, CTA_TUPLE_IP)?, kind)?;
-    <[u8; 4]>::try_from(address).ok().map(Ipv4Addr::from)
-}
+/// Distances of the attributes of a tuple's addresses from that of its source
+const SOURCE: u16 = 0;
+const DESTINATION: u16 = 1;
 
 fn status(entry: &[u8]) -> Option<u32> {
     attribute(entry, CTA_STATUS)?

@@ -12,8 +12,8 @@ mod watch;
 pub use batch::{NftBatch, NftOwner};
 pub use compat::NftAttributes;
 pub use conntrack::{
-    Connection, Conntrack, FirstPacket, OldConnections, Transport, forget_datagrams, forget_unanswered,
-    tracked_connections,
+    Connection, Conntrack, Entries, FirstPacket, OldConnections, Transport, forget_datagrams,
+    forget_unanswered, tracked_connections,
 };
 pub use netlink_packet_netfilter::nftables;
 pub use packet_log::{LoggedPacket, PacketLog};

@@ -28,7 +28,12 @@ impl State {
             None => {}
             Some(Place::Peer(peer)) => {
                 samples.extend([Lane::Cleared, Lane::Open, Lane::Isolated].map(to));
-                samples.extend(self.expected_way(peer).map(from));
+                if let Some(sent) = &self.expected_way(peer).map(from) {
+                    match self.distrusts_ipv6_of(sent) {
+                        true => samples.extend([sent.of_type(ETH_P_IP), sent.of_type(ETH_P_ARP)]),
+                        false => samples.push(*sent),
+                    }
+                }
             }
             Some(Place::Port(port)) => {
                 let guard = self.guard(port);
@@ -76,7 +81,7 @@ impl State {
     /// Returns the samples of a port that do not depend on its stations
     pub(in crate::switch) fn port_samples(&self, port: PortNo) -> Vec<Pattern> {
         let way = Way::of_port(port);
-        let mut samples = vec![way.narrow(Stage::Sender.pattern())];
+        let mut samples = vec![way.narrow(Stage::Sender.pattern()).of_type(ETH_P_IP)];
         if self.is_local(port) {
             samples.push(broadcast(Lane::Cleared, way));
             samples.extend(finish_samples(Exit::Port(port)));

@@ -12,15 +12,16 @@ use openvswitch_sys::check::{DIRECT_MARK, SYN};
 use openvswitch_sys::uapi::{ETH_P_IP, OVS_CS_F_NEW, OVS_CS_F_REPLY_DIR, OVS_CS_F_SRC_NAT};
 use openvswitch_sys::{Action, Masked, Pattern, PortNo};
 
-use super::{Exit, Lane, Life, Planned, Stage};
+use super::{Exit, Lane, Life, Planned, Stage, Version};
 use crate::DropReason;
 use crate::switch::PortRole;
 use crate::switch::decide::State;
 
 pub(super) const ICMP: u8 = 1;
-const TCP: u8 = 6;
+pub(super) const TCP: u8 = 6;
+pub(super) const SCTP: u8 = 132;
 /// ICMP, TCP, UDP and SCTP, whose first packets have their flows ahead
-const USUAL_PROTOCOLS: [u8; 4] = [ICMP, TCP, 17, 132];
+const USUAL_PROTOCOLS: [u8; 4] = [ICMP, TCP, 17, SCTP];
 
 impl State {
     /// Returns the actions that lead to [`Stage::Finish`]; `needs_lookup` if conntrack has not seen the packet yet
@@ -105,7 +106,7 @@ impl State {
             (true, Exit::Judged) => vec![Stage::Refused.step()],
             (true, Exit::Any | Exit::Port(_)) => vec![onward],
         };
-        let is_usual = USUAL_PROTOCOLS.contains(&protocol);
+        let is_usual = USUAL_PROTOCOLS.contains(&protocol) || protocol == Version::of(packet).icmp();
         Planned::new(
             pattern,
             actions,

@@ -128,7 +128,7 @@ impl State {
                 life = Life::WhileUsed;
             }
         }
-        let actions = match self.rules.of_receiver(port) {
+        let actions = match self.rules_for(packet).of_receiver(port) {
             Some(rules) => vec![Action::Conntrack, Stage::Rules(rules).step()],
             None => unless_isolated,
         };

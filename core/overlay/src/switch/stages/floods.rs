@@ -12,8 +12,9 @@ use openvswitch_sys::uapi::{ETH_P_ARP, ETH_P_IP};
 use openvswitch_sys::{Action, Masked, Pattern, PortNo};
 use policy::{FrameFault, Guard};
 
+use super::ipv6::is_discovery;
 use super::refusals::addresses;
-use super::{Audience, Finding, Lane, Life, Planned, Stage};
+use super::{Audience, Finding, Lane, Life, Planned, Stage, Version};
 use crate::DropReason;
 use crate::forwarding::is_link_local_group;
 use crate::switch::Place;
@@ -25,6 +26,9 @@ use crate::switch::ingress::{Ingress, Way};
 const GROUP_SIZE: u32 = 32;
 /// Bits of a multicast address that one flow covers: all groups of IPv4 begin alike, and all of IPv6
 const MULTICAST_PREFIX: u64 = 0xffff_0000_0000;
+
+/// The first of the groups of IPv6, where its neighbor discovery goes
+pub(super) const IPV6_GROUPS: Mac = Mac::new([0x33, 0x33, 0, 0, 0, 0]);
 
 /// Returns true if a flow may copy frames to the ports of this host
 pub(in crate::switch) fn is_flood(pattern: &Pattern) -> bool {
@@ -47,11 +51,14 @@ pub(in crate::switch) fn is_flood(pattern: &Pattern) -> bool {
     }
 }
 
-/// Returns the port whose ARP broadcasts this flow floods; they reach all ports, whatever their guards are
+/// Returns the port whose ARP or neighbor discovery this flow floods; these reach all ports, whatever their guards are
 pub(in crate::switch) fn arp_broadcaster(pattern: &Pattern) -> Option<PortNo> {
     let is_broadcast = pattern.ethertype == Some(ETH_P_ARP) && pattern.exact_dst() == Some(Mac::BROADCAST);
     let is_local = Stage::of(pattern) == Some(Stage::Destination(Lane::Cleared));
-    pattern.in_port.filter(|_port| is_broadcast && is_local)
+    let is_discovery = pattern.dst() == IPV6_GROUPS && is_discovery(pattern.icmpv6_type.value());
+    pattern
+        .in_port
+        .filter(|_port| (is_broadcast || is_discovery) && is_local)
 }
 
 /// The effect of policies on a flood
@@ -98,8 +105,12 @@ impl State {
         if !dst.is_group() {
             return Ok(planned.at_most(Life::Short).finding(Finding::UnknownDestination));
         }
-        let carries_arp = planned.pattern.ethertype.is_none_or(|kind| kind == ETH_P_ARP);
-        Ok(match (dst == Mac::BROADCAST, from.place) {
+
+        let is_for_ipv6 = self.has_ipv6 && dst.to_bits() & MULTICAST_PREFIX == IPV6_GROUPS.to_bits();
+        // Without policies, one flow serves all groups of IPv6, and so its neighbor discovery.
+        let carries_arp = planned.pattern.ethertype.is_none_or(|kind| kind == ETH_P_ARP)
+            || is_for_ipv6 && self.guards.is_none() && Version::of(packet) == Version::Ipv6;
+        Ok(match (dst == Mac::BROADCAST || is_for_ipv6, from.place) {
             (true, Place::Port(_)) if carries_arp => planned,
             (true, Place::Peer(peer)) if carries_arp => planned.at_most(self.life_of(from.way, peer)),
             (_, _) => planned.at_most(Life::Lasting).finding(Finding::Multicast),
@@ -176,18 +187,20 @@ impl State {
             (_, Some(ETH_P_ARP)) => {}
             (_, Some(ETH_P_IP)) => {
                 reach.audience = Audience::Listening;
-                let sender = self.guard(in_port).filter(|guard| guard.egress.is_some());
+                let ports = guards.ports_for(Version::of(packet));
+                let sender = ports.get(&in_port).filter(|guard| guard.egress.is_some());
                 if sender.is_some() || guards.ports.values().any(|guard| guard.ingress.is_some()) {
                     let attempt = narrow_to_packet(pattern, packet);
                     reach.life = Life::WhileUsed;
                     reach.denial = sender
                         .filter(|guard| !guard.sends_to_group(attempt))
                         .map(|_guard| attempt);
-                    let refuses = |guard: &Guard| !guards.hears(guard, attempt);
-                    let refusing = self.guarded(in_port, refuses).next();
-                    reach.refusal = refusing.map(|port| (port, FrameFault::Group(attempt)));
-                    let hears = |guard: &Guard| guard.ingress.is_some() && !refuses(guard);
-                    reach.further = self.guarded(in_port, hears).collect();
+                    let hears =
+                        |port: &PortNo| ports.get(port).is_some_and(|guard| guards.hears(guard, attempt));
+                    let isolated = self.guarded(in_port, |guard| guard.ingress.is_some());
+                    let (hearing, refusing): (Vec<_>, Vec<_>) = isolated.partition(hears);
+                    reach.refusal = refusing.first().map(|port| (*port, FrameFault::Group(attempt)));
+                    reach.further = hearing;
                 }
             }
             (_, Some(_)) => self.spare_isolated(&mut reach, in_port),

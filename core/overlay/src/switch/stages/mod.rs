@@ -8,19 +8,22 @@ mod ahead;
 mod connections;
 mod destination;
 mod floods;
+mod ipv6;
 mod refusals;
 mod rules;
 mod source;
 mod stage;
 mod verdicts;
 
-use std::net::SocketAddrV4;
+use std::net::SocketAddr;
 
 use api::Attempt;
+use openvswitch_sys::uapi::ETH_P_IPV6;
 use openvswitch_sys::{Action, Pattern, PortNo};
-use policy::FrameFault;
+use policy::{FrameFault, Ipv6Attempt};
 
 pub(super) use self::floods::{arp_broadcaster, is_flood};
+pub(super) use self::ipv6::Version;
 pub(super) use self::rules::Rules;
 pub(super) use self::source::pair_key;
 pub use self::stage::{Audience, Exit, Lane, RuleId, Stage};
@@ -64,8 +67,9 @@ pub(super) enum Finding {
     Forged,
     /// The policies forbid its connection
     Denied(Attempt),
+    DeniedIpv6(Ipv6Attempt),
     /// conntrack has not seen the start of its connection; it has this source and destination
-    Unseen(SocketAddrV4, SocketAddrV4),
+    Unseen(SocketAddr, SocketAddr),
     UnknownDestination,
     Multicast,
 }
@@ -128,6 +132,18 @@ impl Planned {
 impl State {
     /// Returns the flow for a packet; fails if its input is not, or no longer, one that this host accepts
     pub(super) fn plan(&self, packet: &Pattern) -> Result<Planned, DropReason> {
+        match packet.ethertype == Some(ETH_P_IPV6) && self.tracks_ipv6() {
+            true => self.ipv6_flow(packet),
+            false => self.plan_in_stage(packet),
+        }
+    }
+
+    /// Returns the stages of rules for a packet
+    fn rules_for(&self, packet: &Pattern) -> &Rules {
+        &self.rules[Version::of(packet) as usize]
+    }
+
+    fn plan_in_stage(&self, packet: &Pattern) -> Result<Planned, DropReason> {
         let Some(stage) = Stage::of(packet) else {
             // A flow of release 0.3.0 has recirculated the packet without changing it.
             return Ok(self.source_flow(packet)?.at_most(Life::Never));

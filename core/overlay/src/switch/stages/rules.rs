@@ -14,7 +14,7 @@ use openvswitch_sys::{Masked, PortNo};
 use policy::{Allow, Guard, Peers, merge_ranges};
 
 use self::prefixes::{Span, prefix_around, prefixes};
-use super::{RuleId, Stage};
+use super::{RuleId, Stage, Version};
 use crate::switch::Guards;
 
 /// The stages of rules that the guards of a datapath need
@@ -93,10 +93,15 @@ struct PeerKey {
 
 impl Rules {
     /// Compiles the guards that differ from those of `before`; no id of that gets another content
-    pub(in crate::switch) fn compile(guards: Option<&Guards>, before: &Self, budget: usize) -> Self {
+    pub(in crate::switch) fn compile(
+        guards: Option<&Guards>,
+        version: Version,
+        before: &Self,
+        budget: usize,
+    ) -> Self {
         let mut rules = Self::default();
         let mut fresh: Vec<Arc<Compiled>> = Vec::new();
-        let ports = guards.iter().flat_map(|guards| &guards.ports);
+        let ports = guards.iter().flat_map(|guards| guards.ports_for(version));
         for (port, guard) in ports.filter(|(_port, guard)| guard.is_isolated()) {
             let mut candidates = before.ports.get(port).into_iter().chain(&fresh);
             let known = candidates.find(|compiled| compiled.has_rules_of(guard)).cloned();

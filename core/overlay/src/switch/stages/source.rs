@@ -4,7 +4,7 @@
 //! container. The kernel matches tags in each lookup, so the last kind would need its own copy of all later stages.
 
 use model::{Mac, ShortId, Vni};
-use openvswitch_sys::uapi::{ETH_P_ARP, ETH_P_IP};
+use openvswitch_sys::uapi::{ETH_P_ARP, ETH_P_IP, ETH_P_IPV6};
 use openvswitch_sys::{Action, FlowKey, Masked, Pattern, PortNo};
 use policy::{FrameFault, Guard};
 
@@ -54,6 +54,14 @@ impl State {
             _ if key.vlans != from.way.peer_tags => self.tagged_flow(pattern.to(key.dst), packet),
             Place::Port(port) if self.is_host(port) => self.counted(self.host_flow(pattern, packet)),
             Place::Port(port) => self.counted(self.container_flow(pattern, port, packet)),
+            Place::Peer(peer) if self.distrusts_ipv6_of(packet) => {
+                let planned = match packet.ethertype {
+                    Some(ETH_P_IPV6) => Planned::new(pattern, Vec::new(), Life::Lasting),
+                    Some(ETH_P_IP | ETH_P_ARP) => self.remote_flow(pattern, &from, peer),
+                    Some(_) | None => self.remote_flow(pattern, &from, peer).at_most(Life::Lasting),
+                };
+                planned.for_type_of(packet)
+            }
             Place::Peer(peer) => self.remote_flow(pattern, &from, peer),
         };
         if let Some(fault) = fault {
@@ -137,7 +145,7 @@ impl State {
                     _ if guard.is_some() => pattern.ip_src = Masked::exact(address.to_bits()),
                     _ => {}
                 }
-                let is_isolated = self.rules.of_sender(port).is_some();
+                let is_isolated = self.rules_for(packet).of_sender(port).is_some();
                 let lane = if is_isolated { Lane::Isolated } else { Lane::Open };
                 let life = if is_own { Life::Ahead } else { Life::WhileUsed };
                 (lane, life, self.source_fault(port, addresses(packet)))
@@ -171,7 +179,7 @@ fn entering(pattern: Pattern, lane: Lane, life: Life) -> Planned {
 }
 
 /// A frame with a foreign source gets no flow, since there is no end of such sources
-fn forged(port: PortNo, fault: FrameFault) -> Planned {
+pub(super) fn forged(port: PortNo, fault: FrameFault) -> Planned {
     Planned::in_passing(Vec::new())
         .finding(Finding::Forged)
         .reporting(port, fault)

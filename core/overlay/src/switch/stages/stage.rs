@@ -9,7 +9,8 @@
 //!                                                       └── forbidden ─► REFUSED ◄──┘   │
 //!            a port, the host, or DESTINATION again ◄── FINISH ◄────────────────────────┘
 //! ```
-//! Only IPv4 between containers takes the way through conntrack, and only with policies or `--kubernetes`.
+//! Only IP between containers takes the way through conntrack, and only with policies or `--kubernetes`. IPv6 needs
+//! `--ipv6-prefix` for that, and [follows the plans for IPv4](super::ipv6).
 //!
 //! The kernel's flows have no priorities, so those of one stage must not overlap, and none can be a default. A step
 //! to the next stage carries nothing but a constant id. Rules that containers share therefore cannot know where a

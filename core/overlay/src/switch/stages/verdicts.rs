@@ -4,22 +4,21 @@
 //! that is installed ahead drops anything. A forbidden packet finds no flow, so it is reported while weaved runs, and
 //! lost while weaved is away.
 
-use std::net::SocketAddrV4;
+use std::net::SocketAddr;
 
 use openvswitch_sys::check::SYN;
 use openvswitch_sys::uapi::{ETH_P_IP, OVS_CS_F_INVALID, OVS_CS_F_NEW, OVS_CS_F_RELATED, OVS_CS_F_REPLY_DIR};
 use openvswitch_sys::{Action, Masked, Pattern, PortPrefix, Tracked};
 
-use super::connections::ICMP;
+use super::connections::{ICMP, TCP};
 use super::refusals::addresses;
 use super::rules::{Allowed, End, Rules};
-use super::{Exit, Finding, Life, Planned, RuleId, Stage, pair_key};
+use super::{Exit, Finding, Life, Planned, RuleId, Stage, Version, pair_key};
 use crate::DropReason;
 use crate::switch::decide::State;
 
 /// The bits of a connection's state that a verdict depends on
 const JUDGED_STATES: u32 = OVS_CS_F_NEW | OVS_CS_F_RELATED | OVS_CS_F_REPLY_DIR | OVS_CS_F_INVALID;
-const TCP: u8 = 6;
 
 impl State {
     pub(super) fn sender_flow(&self, packet: &Pattern) -> Result<Planned, DropReason> {
@@ -30,7 +29,7 @@ impl State {
         }
         let mut pattern = Stage::Sender.pattern().of_type(ETH_P_IP);
         pattern.in_port = Some(port);
-        let actions = match self.rules.of_sender(port) {
+        let actions = match self.rules_for(packet).of_sender(port) {
             Some(rules) => vec![Stage::Rules(rules).step()],
             None => self.accept(End::Sender),
         };
@@ -38,7 +37,7 @@ impl State {
     }
 
     pub(super) fn rules_flow(&self, id: RuleId, packet: &Pattern) -> Planned {
-        let Some(services) = self.rules.services().get(&id) else {
+        let Some(services) = self.rules_for(packet).services().get(&id) else {
             return Planned::in_passing(vec![Stage::Refused.step()]);
         };
         let mut pattern = Stage::Rules(id).pattern().of_type(ETH_P_IP);
@@ -47,7 +46,7 @@ impl State {
             pattern.ct_state = packet.ct_state.widened(OVS_CS_F_RELATED);
             pattern.protocol = Masked::exact(protocol);
             // Errors about a connection pass. A connection that a helper of conntrack has expected is rare.
-            return match protocol == ICMP {
+            return match protocol == Version::of(packet).icmp() {
                 true => Planned::new(pattern, self.accept(services.end), Life::Ahead),
                 false => Planned::new(pattern, vec![Stage::Refused.step()], Life::Lasting),
             };
@@ -60,7 +59,7 @@ impl State {
         let (protocols, ports, allowed) = table.lookup(protocol, server_port.value());
         *port_field = ports;
         pattern.protocol = protocols;
-        let life = self.rules.life_of_allowing(Stage::Rules(id));
+        let life = self.rules_for(packet).life_of_allowing(Stage::Rules(id));
         match allowed {
             Allowed::All => Planned::new(pattern, self.accept(services.end), life),
             Allowed::Listed(peers) => Planned::new(pattern, vec![Stage::Peers(peers).step()], life),
@@ -69,7 +68,7 @@ impl State {
     }
 
     pub(super) fn peers_flow(&self, id: RuleId, packet: &Pattern) -> Planned {
-        let Some(list) = self.rules.peers().get(&id) else {
+        let Some(list) = self.rules_for(packet).peers().get(&id) else {
             return Planned::in_passing(vec![Stage::Refused.step()]);
         };
         let mut pattern = Stage::Peers(id).pattern().of_type(ETH_P_IP);
@@ -79,7 +78,7 @@ impl State {
         };
         let (addresses, is_peer) = list.lookup(other_end.value());
         *address_field = addresses;
-        let life = self.rules.life_of_allowing(Stage::Peers(id));
+        let life = self.rules_for(packet).life_of_allowing(Stage::Peers(id));
         match is_peer {
             true => Planned::new(pattern, self.accept(list.end()), life),
             false => self.unlisted(pattern),
@@ -95,7 +94,7 @@ impl State {
             return Planned::in_passing(passing);
         }
         let connection = tracked(packet);
-        let judged = self.judge(&pair_key(packet), connection);
+        let judged = self.judge(&pair_key(packet), connection, Version::of(packet));
         let mut pattern = Stage::Refused.pattern().to(packet.dst()).of_type(ETH_P_IP);
         pattern.in_port = packet.in_port;
         pattern.ct_state = packet.ct_state.widened(JUDGED_STATES);
@@ -111,8 +110,8 @@ impl State {
         let actions = if judged.passes { passing } else { Vec::new() };
         if judged.is_unseen {
             let [from, to] = connection.addresses;
-            let source = SocketAddrV4::new(from, packet.src_port.value());
-            let destination = SocketAddrV4::new(to, packet.dst_port.value());
+            let source = SocketAddr::new(from.into(), packet.src_port.value());
+            let destination = SocketAddr::new(to.into(), packet.dst_port.value());
             return Planned::new(pattern, actions, Life::Short).finding(Finding::Unseen(source, destination));
         }
         match judged.denial {

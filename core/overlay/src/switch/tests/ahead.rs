@@ -192,8 +192,7 @@ fn direct_connections_are_committed_by_their_first_segment_alone() {
         frame.payload.ct_state = OVS_CS_F_NEW;
         let run = bench.send(2, &frame);
         assert_eq!((run.out.len(), run.is_committed), (0, false));
-        let ends =
-            [(ip(2), 80), (ip(client), 40_000)].map(|(ip, port)| std::net::SocketAddrV4::new(ip, port));
+        let ends = [(ip(2), 80), (ip(client), 40_000)].map(std::net::SocketAddr::from);
         assert_eq!(bench.ovs.switch.take_unseen(), [ends]);
     }
 }

@@ -1,5 +1,7 @@
 //! The stages against the plain decision, for any frame after any changes.
 
+mod ipv6;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::PortProtocol;
@@ -101,6 +103,7 @@ fn guards() -> impl Strategy<Value = Guards> {
             closes_host,
             given: Arc::new(given),
             passes_multicast,
+            ipv6: None,
         }
     })
 }
@@ -130,6 +133,8 @@ fn payload() -> impl Strategy<Value = Payload> {
             ethertype,
             arp_sender,
             addresses: [0; 2],
+            ipv6: [0; 3],
+            icmpv6_type: 0,
             protocol,
             ports: if [1, 47].contains(&protocol) {
                 [0; 2]
@@ -253,7 +258,12 @@ impl Bench {
             Step::Guards(guards) => switch.set_guards(guards, now),
             Step::Members(members) => {
                 let mut guards = switch.state.guards.clone();
-                for guard in guards.iter_mut().flat_map(|guards| guards.ports.values_mut()) {
+                let of_both_versions = guards.iter_mut().flat_map(|Guards { ports, ipv6, .. }| {
+                    ports
+                        .values_mut()
+                        .chain(ipv6.iter_mut().flat_map(|ipv6| ipv6.ports.values_mut()))
+                });
+                for guard in of_both_versions {
                     let guard = Arc::make_mut(guard);
                     let allows = guard.ingress.iter_mut().chain(&mut guard.egress).flatten();
                     let peers = allows.flat_map(|allow| allow.peers.iter_mut().flatten());

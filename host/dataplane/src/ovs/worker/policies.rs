@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use odp::{Dpif, FlowTable, Upcalls};
-use overlay::{Guards, PortRole};
-use policy::{Guard, Notice, Sources};
+use overlay::{Guards, Ipv6Guards, PortRole};
+use policy::{Guard, Ipv6Rules, Notice, Sources};
 
 use super::Worker;
 use crate::backend::{Enforcement, Refused};
@@ -52,12 +52,36 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
                     .foreign
                     .extend((sources == Sources::Foreign).then_some(*port));
             }
+            guards.ipv6 = rulebook.ipv6.as_ref().map(|ipv6| self.ipv6_guards(ipv6, &guards));
             guards
         });
         self.switch.set_guards(guards, now);
     }
 
+    fn ipv6_guards(&self, rules: &Ipv6Rules, ipv4: &Guards) -> Ipv6Guards {
+        let mut ports = ipv4.ports.clone();
+        for (port, guard) in &mut ports {
+            if let Some(for_ipv6) = self
+                .ports
+                .get(port)
+                .and_then(|(name, _role)| rules.plan.guards.get(name))
+            {
+                *guard = Arc::clone(for_ipv6);
+            }
+        }
+        Ipv6Guards {
+            twins: Arc::clone(&rules.twins),
+            ports,
+            checked_senders: rules.checked_senders.clone(),
+        }
+    }
+
     pub(super) fn report_denials(&mut self) {
+        let of_ipv6 = self
+            .switch
+            .take_ipv6_denials()
+            .into_iter()
+            .map(Notice::DeniedIpv6);
         let denials = self.switch.take_denials();
         let (frames, unseen) = (self.switch.take_refused_frames(), self.switch.take_unseen());
         let Some(enforcement) = &self.enforcement else {
@@ -75,7 +99,7 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
         let unseen = unseen.into_iter();
         let unseen = unseen.map(|[source, destination]| Notice::Unseen { source, destination });
         if let Some(reports) = &enforcement.notices {
-            for notice in frames.chain(unseen) {
+            for notice in frames.chain(unseen).chain(of_ipv6) {
                 let _next_packet_repeats_it = reports.try_send(notice);
             }
         }

@@ -186,9 +186,15 @@ impl Links {
         self.of_kind(name, LinkKind::Bridge).await
     }
 
-    /// Has one bridge pass its frames to the rules for IPv4, or follow the setting of the host again
-    pub async fn set_calls_iptables(&self, bridge: &IfName, calls: bool) -> Result<(), NetlinkError> {
-        let setting = LinkBridge::new(bridge.as_str()).append_info_data(InfoBridge::NfCallIpTables(calls));
+    /// Has one bridge pass its frames to the rules for IPv4 and for IPv6, or follow the settings of the host again
+    pub async fn set_calls_iptables(
+        &self,
+        bridge: &IfName,
+        [ipv4, ipv6]: [bool; 2],
+    ) -> Result<(), NetlinkError> {
+        let setting = LinkBridge::new(bridge.as_str())
+            .append_info_data(InfoBridge::NfCallIpTables(ipv4))
+            .append_info_data(InfoBridge::NfCallIp6Tables(ipv6));
         self.set_bridge_port(setting.build()).await
     }
 
@@ -294,7 +300,7 @@ impl Links {
         let index = self.existing(name).await?;
         if address.is_ipv6() {
             // If IPv6 stays disabled, the kernel rejects the address below.
-            let _refused_below = self.write_sysctls(vec![sysctl::ipv6_on(name)]).await;
+            let _refused_below = self.write_sysctls(sysctl::ipv6_endpoint(name)).await;
         }
         self.add_address_at(index, address).await
     }

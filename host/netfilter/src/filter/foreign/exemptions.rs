@@ -4,8 +4,8 @@ use std::io;
 use std::net::{IpAddr, Ipv6Addr};
 
 use api::PortProtocol::Udp;
-use ipnetwork::Ipv6Network;
 use model::{IfName, Mac};
+use policy::discovery::NEIGHBOR_SOLICITATION;
 
 use super::probe::STATION;
 use crate::tables::ChainKind::{Filter, Nat};
@@ -15,12 +15,6 @@ use crate::tables::rule::{
     to_port,
 };
 use crate::tables::{Purpose, Set, Table};
-
-/// Destinations of IPv6 multicast
-const MULTICAST: Ipv6Network =
-    Ipv6Network::new_checked(Ipv6Addr::new(0xff00, 0, 0, 0, 0, 0, 0, 0), 8).expect("a valid length");
-/// Type of ICMPv6 that asks for the MAC address of a neighbor (RFC 4861)
-const NEIGHBOR_SOLICITATION: u8 = 135;
 
 /// Priority before all usual ones
 const FIRST: i32 = -1000;
@@ -83,7 +77,7 @@ pub(super) fn ipv6_use(device: &IfName) -> Table {
         Ip::V6.source().record_in("sources"),
         Statement::Quota("first"),
     ];
-    let unicast = [Ip::V6.destination().is_outside(MULTICAST.into())];
+    let unicast = [Ip::V6.destination().is_outside(Ip::V6.multicast())];
     let solicitation = [
         Ip::V6.source().is_not(&Ipv6Addr::UNSPECIFIED.into()),
         ICMPV6_TYPE.is(&NEIGHBOR_SOLICITATION),

@@ -234,6 +234,7 @@ fn successor(mut key: Vec<u8>) -> Option<Vec<u8>> {
 /// Returns the length of a set's keys, and their type and byte order, which only `nft list` reads
 fn describe_key(key: Key, has_pairs: bool) -> [SetAttribute; 3] {
     // include/datatype.h of nftables, and udata.h of libnftnl
+    const TYPE_INTEGER: u32 = 4;
     const TYPE_IPADDR: u32 = 7;
     const TYPE_IP6ADDR: u32 = 8;
     const TYPE_ETHERADDR: u32 = 9;
@@ -250,10 +251,12 @@ fn describe_key(key: Key, has_pairs: bool) -> [SetAttribute; 3] {
         Key::Address(Ip::V4) => (TYPE_IPADDR, 4, BYTEORDER_BIG_ENDIAN),
         Key::Address(Ip::V6) => (TYPE_IP6ADDR, 16, BYTEORDER_BIG_ENDIAN),
         Key::Mac => (TYPE_ETHERADDR, 6, BYTEORDER_BIG_ENDIAN),
-        Key::Attempt => {
-            let parts = [TYPE_IPADDR, TYPE_IPADDR, TYPE_INET_PROTOCOL, TYPE_INET_SERVICE];
+        Key::TargetSuffix => (TYPE_INTEGER, 4, BYTEORDER_BIG_ENDIAN),
+        Key::Attempt(ip) => {
+            let address = ip.either(TYPE_IPADDR, TYPE_IP6ADDR);
+            let parts = [address, address, TYPE_INET_PROTOCOL, TYPE_INET_SERVICE];
             let kind = parts.into_iter().fold(0, |kind, part| kind << TYPE_BITS | part);
-            (kind, 16, BYTEORDER_INVALID)
+            (kind, ip.either(16, 40), BYTEORDER_INVALID)
         }
         Key::Port => (TYPE_INET_SERVICE, 2, BYTEORDER_BIG_ENDIAN),
         Key::Device => (TYPE_IFNAME, libc::IFNAMSIZ as u32, BYTEORDER_HOST_ENDIAN),
@@ -262,11 +265,36 @@ fn describe_key(key: Key, has_pairs: bool) -> [SetAttribute; 3] {
         true => (kind << TYPE_BITS | kind, 2 * length, BYTEORDER_INVALID),
         false => (kind, length, order),
     };
-    let order = order.to_ne_bytes();
-    let note = [&[UDATA_SET_KEYBYTEORDER, order.len() as u8], &order[..]].concat();
+    let mut note = user_data(UDATA_SET_KEYBYTEORDER, &order.to_ne_bytes());
+    if key == Key::TargetSuffix {
+        note.extend(type_of_target_suffix());
+    }
     [
         SetAttribute::KeyType(kind),
         SetAttribute::KeyLen(length),
         SetAttribute::UserData(note),
     ]
+}
+
+/// Returns the note `typeof @th,160,32`; `nft` before 1.0.9 has no name for that field, and so none for its type
+fn type_of_target_suffix() -> Vec<u8> {
+    // udata.h of libnftnl, and expression.h and proto.h of nftables
+    const UDATA_SET_KEY_TYPEOF: u8 = 3;
+    const TYPEOF_EXPR: u8 = 0;
+    const TYPEOF_DATA: u8 = 1;
+    const EXPR_PAYLOAD: u32 = 7;
+    const PROTO_BASE_TRANSPORT_HDR: u32 = 3;
+
+    // Protocol, field, base, offset and length, as in payload.c of nftables
+    let payload = (0..).zip([0, 0, PROTO_BASE_TRANSPORT_HDR, 160, 32]);
+    let payload = Vec::from_iter(payload.flat_map(|(kind, value)| user_data(kind, &value.to_ne_bytes())));
+    let expression = [
+        user_data(TYPEOF_EXPR, &EXPR_PAYLOAD.to_ne_bytes()),
+        user_data(TYPEOF_DATA, &payload),
+    ];
+    user_data(UDATA_SET_KEY_TYPEOF, &expression.concat())
+}
+
+fn user_data(kind: u8, value: &[u8]) -> Vec<u8> {
+    [&[kind, value.len() as u8], value].concat()
 }

@@ -88,9 +88,9 @@ impl Program {
                 self.other("log", [group].into_iter().chain(prefix));
             }
             Statement::Record(source, set) => self.record(&[*source], set)?,
-            Statement::RecordAttempt(set) => {
+            Statement::RecordAttempt(ip, set) => {
                 let [client, server] = [Tuple::Original, Tuple::Reply]
-                    .map(|tuple| Source::ConnectionAddress(tuple, End::Source, Ip::V4));
+                    .map(|tuple| Source::ConnectionAddress(tuple, End::Source, *ip));
                 self.record(
                     &[client, server, Source::ConnectionProtocol, Source::ServerPort],
                     set,
@@ -288,7 +288,8 @@ fn header_of(source: Source, family: Family) -> Option<(Source, Vec<u8>)> {
         Source::ArpSenderMac | Source::ArpSenderAddress => Some(ether_type(libc::ETH_P_ARP)),
         Source::Port(_, number) => Some(protocol(number.into())),
         Source::TcpFlags => Some(protocol(libc::IPPROTO_TCP)),
-        Source::Icmpv6Type => Some(protocol(libc::IPPROTO_ICMPV6)),
+        Source::HopLimit => header_of(Source::Address(End::Source, Ip::V6), family),
+        Source::Icmpv6Type | Source::Target | Source::TargetSuffix => Some(protocol(libc::IPPROTO_ICMPV6)),
         Source::Mark
         | Source::InputIndex
         | Source::InputType
@@ -333,6 +334,9 @@ fn load_of(source: Source, family: Family) -> Load {
         Source::Port(end, _) => transport(either(end, 0, 2)),
         Source::TcpFlags => transport(13),
         Source::Icmpv6Type => transport(0),
+        Source::HopLimit => network(7),
+        Source::Target => transport(8),
+        Source::TargetSuffix => transport(20),
         // The fifth to seventh byte of the VXLAN header, which follows the eight bytes of UDP
         Source::Vni => transport(12),
         Source::RouteType(end) => Load::RouteType(end),
@@ -355,6 +359,7 @@ fn length_of(source: Source) -> usize {
         Source::IpVersion
         | Source::Protocol
         | Source::TcpFlags
+        | Source::HopLimit
         | Source::Icmpv6Type
         | Source::ConnectionDirection
         | Source::ConnectionProtocol => 1,
@@ -365,7 +370,9 @@ fn length_of(source: Source) -> usize {
         | Source::ArpSenderAddress
         | Source::RouteType(_)
         | Source::ConnectionState
+        | Source::TargetSuffix
         | Source::ConnectionStatus => 4,
+        Source::Target => 16,
         Source::Mac(_) | Source::ArpSenderMac => 6,
         Source::InputDevice | Source::OutputDevice => libc::IFNAMSIZ,
         Source::Address(_, ip) | Source::ConnectionAddress(_, _, ip) => ip.either(4, 16),

@@ -1,7 +1,7 @@
 //! Entries for TCP connections whose start conntrack has not seen.
 
 use std::io;
-use std::net::SocketAddrV4;
+use std::net::SocketAddr;
 
 use nix::errno::Errno;
 use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL};
@@ -19,33 +19,48 @@ const DEFAULT_TIMEOUT: u32 = 5 * 24 * 3600;
 
 /// The table of the calling thread's network namespace; its methods block
 #[derive(Debug)]
-pub struct OldConnections(Nfnetlink);
+pub struct OldConnections {
+    ipv4: Nfnetlink,
+    ipv6: Nfnetlink,
+}
 
 impl OldConnections {
     /// Opens the table
     pub fn open() -> io::Result<Self> {
-        Nfnetlink::open(libc::NFPROTO_IPV4 as u8).map(Self)
+        Ok(Self {
+            ipv4: Nfnetlink::open(libc::NFPROTO_IPV4 as u8)?,
+            ipv6: Nfnetlink::open(libc::NFPROTO_IPV6 as u8)?,
+        })
+    }
+
+    const fn socket_for(&self, end: SocketAddr) -> &Nfnetlink {
+        if end.is_ipv4() { &self.ipv4 } else { &self.ipv6 }
     }
 
     /// Removes an entry that has the server as its client; returns true if the connection has a right entry
     ///
     /// A right one may have missed some segments, so conntrack stops checking its window.
-    pub fn correct(&self, client: SocketAddrV4, server: SocketAddrV4) -> io::Result<bool> {
+    pub fn correct(&self, client: SocketAddr, server: SocketAddr) -> io::Result<bool> {
         let (forward, backward) = (tcp(client, server), tcp(server, client));
         // With NAT, each end knows only one of the two tuples.
         for connection in [forward, backward] {
             let tuple = original(&connection);
-            let Some(entry) = find(&self.0, &tuple)? else {
+            let Some(entry) = find(self.socket_for(client), &tuple)? else {
                 continue;
             };
             let first = attribute(&entry, CTA_TUPLE_ORIG).and_then(|first| connection.with_ends_of(first));
             if first == Some(backward) {
-                self.0.ask(CT_DELETE, NLM_F_ACK, &tuple, |_none| {})?;
+                self.socket_for(client)
+                    .ask(CT_DELETE, NLM_F_ACK, &tuple, |_none| {})?;
                 return Ok(false);
             }
             if is_plain(&entry) {
-                self.0
-                    .ask(CT_NEW, NLM_F_ACK, &[tuple, without_window()].concat(), |_none| {})?;
+                self.socket_for(client).ask(
+                    CT_NEW,
+                    NLM_F_ACK,
+                    &[tuple, without_window()].concat(),
+                    |_none| {},
+                )?;
             }
             return Ok(true);
         }
@@ -53,7 +68,7 @@ impl OldConnections {
     }
 
     /// Adds the entry of an established connection, unless there is one
-    pub fn add(&self, client: SocketAddrV4, server: SocketAddrV4, mark: u32) -> io::Result<()> {
+    pub fn add(&self, client: SocketAddr, server: SocketAddr, mark: u32) -> io::Result<()> {
         let seconds = match setting("netfilter/nf_conntrack_tcp_timeout_established") {
             0 => DEFAULT_TIMEOUT,
             seconds => seconds,
@@ -62,13 +77,7 @@ impl OldConnections {
     }
 
     /// The same for an entry that ends after some seconds without a segment
-    pub fn add_for(
-        &self,
-        seconds: u32,
-        client: SocketAddrV4,
-        server: SocketAddrV4,
-        mark: u32,
-    ) -> io::Result<()> {
+    pub fn add_for(&self, seconds: u32, client: SocketAddr, server: SocketAddr, mark: u32) -> io::Result<()> {
         let liberal = [IP_CT_TCP_FLAG_BE_LIBERAL; 2];
         let mut state = CTA_PROTOINFO_TCP_FLAGS
             .map(|kind| encode(kind, &liberal))
@@ -86,18 +95,21 @@ impl OldConnections {
             ),
         ];
         let flags = NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL;
-        match self.0.ask(CT_NEW, flags, &attributes.concat(), |_none| {}) {
+        match self
+            .socket_for(client)
+            .ask(CT_NEW, flags, &attributes.concat(), |_none| {})
+        {
             Err(error) if error.raw_os_error() == Some(Errno::EEXIST as i32) => Ok(()),
             added => added,
         }
     }
 }
 
-fn tcp(source: SocketAddrV4, destination: SocketAddrV4) -> Connection {
+const fn tcp(source: SocketAddr, destination: SocketAddr) -> Connection {
     Connection {
         transport: Transport::Tcp,
-        source: source.into(),
-        destination: destination.into(),
+        source,
+        destination,
     }
 }
 
