@@ -22,6 +22,7 @@ mod faults;
 mod firewall;
 mod hostile;
 mod interface;
+mod ipv6;
 mod isolation;
 mod kernel_path;
 mod kubernetes;

@@ -129,9 +129,15 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
         kubernetes::download()?;
     }
     let includes = |slow: &str| all || named.iter().any(|name| slow.contains(name.as_str()));
-    if ["cni-callers", "podman-networks", "docker-ways", "kubernetes-gc"]
-        .into_iter()
-        .any(includes)
+    if [
+        "cni-callers",
+        "podman-networks",
+        "podman-ipv6",
+        "docker-ways",
+        "kubernetes-gc",
+    ]
+    .into_iter()
+    .any(includes)
     {
         cni_callers::download()?;
     }

@@ -14,6 +14,8 @@ kind: Service
 metadata: {name: kube-dns, namespace: kube-system}
 spec:
   clusterIP: "@ADDRESS@"
+  clusterIPs: ["@ADDRESSES@"]
+  ipFamilyPolicy: PreferDualStack
   selector: {app: coredns}
   ports: [{name: udp, port: 53, protocol: UDP}, {name: tcp, port: 53}]
 ---

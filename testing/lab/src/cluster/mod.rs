@@ -107,15 +107,25 @@ impl Cluster {
         let (control, outside) = (lab.router("control")?, lab.host("outside")?);
         lab.segment(&nodes.iter().chain([&control]).collect::<Vec<_>>(), ETHERNET)?;
         lab.link(&control, &outside, ETHERNET)?;
+        if profile == Profile::DualStack {
+            nodes
+                .iter()
+                .chain([&control, &outside])
+                .try_for_each(Host::add_ipv6)?;
+            control
+                .namespace()
+                .output(&["sysctl", "net.ipv6.conf.all.forwarding=1"])?;
+        }
         for host in nodes.iter().chain([&outside]) {
-            let router = control.address_for(host)?.to_string();
-            host.namespace()
-                .ip(&["route", "add", "default", "via", &router])?;
+            for router in profile.addresses(control.address_for(host)?) {
+                host.namespace()
+                    .ip(&["route", "add", "default", "via", &router])?;
+            }
         }
         // An error from the router would look like a refusal by kube-proxy.
-        control
-            .namespace()
-            .ip(&["route", "add", "blackhole", profile.service_range()])?;
+        for range in profile.service_range().split(',') {
+            control.namespace().ip(&["route", "add", "blackhole", range])?;
+        }
         let directory = control.files().join("boot");
         fs::create_dir_all(&directory)?;
         inside::boot(&control, &directory)?;
@@ -331,6 +341,10 @@ impl Cluster {
     pub fn add_dns(&self) -> Result<()> {
         self.wait("kubectl --namespace kube-system get serviceaccount default")?;
         let objects = include_str!("dns.yaml").replace("@TOOLS@", &self.tools.to_string_lossy());
+        let objects = objects.replace(
+            "@ADDRESSES@",
+            &self.profile.addresses(self.profile.service(10)).join("\", \""),
+        );
         self.apply(&objects.replace("@ADDRESS@", &self.profile.service(10).to_string()))
     }
 

@@ -63,7 +63,8 @@ pub(super) fn set_variables(command: &mut Command, cluster: &Cluster, host: &Hos
     command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
     command
         .env("NODE", host.name())
-        .env("ADDRESS", host.address()?.to_string());
+        .env("ADDRESS", host.address()?.to_string())
+        .env("ADDRESSES", cluster.profile.addresses(host.address()?).join(","));
     command
         .env("PROXY", cluster.proxy.name())
         .env("CLUSTER", cluster.files())

@@ -1,7 +1,7 @@
 # Boots a node in namespaces of its own: the usual paths, containerd, kube-proxy and kubelet.
 #
 # variables: NODE, ADDRESS, PROXY (mode of kube-proxy), CLUSTER (its files), TOOLS, RUNTIME (directory of containerd),
-# DISK (what outlasts a reboot), LOGS, PROFILE, POD_RANGE, DNS_SERVICE
+# DISK (what outlasts a reboot), LOGS, PROFILE, POD_RANGE, DNS_SERVICE, ADDRESSES (of both versions of IP)
 PATH=/run/bin:$RUNTIME:$TOOLS/bin:$PATH
 if [ ! -d "$DISK/etc" ]; then
     mkdir -p "$DISK/lib" "$DISK/opt/cni/bin"
@@ -100,7 +100,7 @@ serve containerd --config /run/containerd.toml
 # A scenario can change these, and end the program that has read them.
 echo "$PROXY" >/run/proxy-mode
 echo "$POD_RANGE" >/run/pod-range
-echo "$ADDRESS" >/run/node-address
+echo "$ADDRESSES" >/run/node-address
 proxy() {
     pods=$(cat /run/pod-range)
     # The size of the conntrack table belongs to the whole machine.

@@ -4,6 +4,8 @@ use std::net::Ipv4Addr;
 
 use serde_json::{Value, json};
 
+use crate::ipv6::IpVersion;
+
 /// Ranges and files of a cluster
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Profile {
@@ -13,6 +15,8 @@ pub enum Profile {
     Kubeadm,
     /// `kubeadm init --pod-network-cidr=10.244.0.0/16`
     PodRange,
+    /// The same with an IPv6 range for pods, one for Services, and IPv6 addresses of the nodes
+    DualStack,
     /// k3s without its flannel: Services inside weaved's default range, and plugins that are absolute links. The API
     /// server also has a single self-signed certificate.
     K3s,
@@ -22,15 +26,35 @@ impl Profile {
     /// Returns the address of the Service with this number
     pub const fn service(self, number: u8) -> Ipv4Addr {
         match self {
-            Self::Prepared | Self::Kubeadm | Self::PodRange => Ipv4Addr::new(10, 96, 0, number),
+            Self::Prepared | Self::Kubeadm | Self::PodRange | Self::DualStack => {
+                Ipv4Addr::new(10, 96, 0, number)
+            }
             Self::K3s => Ipv4Addr::new(10, 43, 0, number),
         }
+    }
+
+    /// Returns the versions of IP that the cluster has
+    pub fn versions(self) -> &'static [IpVersion] {
+        if self == Self::DualStack {
+            &IpVersion::ALL
+        } else {
+            &[IpVersion::V4]
+        }
+    }
+
+    /// Returns the addresses that a Service or a node with this one has
+    pub fn addresses(self, address: Ipv4Addr) -> Vec<String> {
+        self.versions()
+            .iter()
+            .map(|version| version.of(address).to_string())
+            .collect()
     }
 
     pub(super) const fn service_range(self) -> &'static str {
         match self {
             Self::Prepared => "10.96.0.0/16",
             Self::Kubeadm | Self::PodRange => "10.96.0.0/12",
+            Self::DualStack => "10.96.0.0/12,fd00:96::/112",
             Self::K3s => "10.43.0.0/16",
         }
     }
@@ -41,6 +65,7 @@ impl Profile {
             Self::Prepared => "10.32.0.0/12",
             Self::Kubeadm => "",
             Self::PodRange => "10.244.0.0/16",
+            Self::DualStack => "10.244.0.0/16,fd00:77::/56",
             Self::K3s => "10.42.0.0/16",
         }
     }
@@ -49,7 +74,7 @@ impl Profile {
     pub(super) fn node_ranges(self) -> String {
         match self {
             Self::Prepared | Self::Kubeadm => String::new(),
-            Self::PodRange | Self::K3s => {
+            Self::PodRange | Self::K3s | Self::DualStack => {
                 format!("--allocate-node-cidrs --cluster-cidr={}", self.pod_range())
             }
         }
@@ -64,7 +89,7 @@ impl Profile {
         let metadata = json!({"name": "kube-proxy", "namespace": "kube-system"});
         let data = json!({"config.conf": settings});
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data});
-        matches!(self, Self::Kubeadm | Self::PodRange).then_some(map)
+        matches!(self, Self::Kubeadm | Self::PodRange | Self::DualStack).then_some(map)
     }
 
     /// Returns the variables of the scripts

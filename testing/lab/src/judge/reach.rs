@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use api::PortProtocol;
 use socket2::{Domain, Socket, Type};
 
+use crate::ipv6::IpVersion;
 use crate::namespace::Namespace;
 use crate::wait::{Look, scaled, wait_for};
 
@@ -24,6 +25,8 @@ pub struct Station {
     pub namespace: Namespace,
     /// Its address
     pub address: Ipv4Addr,
+    /// The version in which it serves, and in which it takes the addresses of its probes
+    pub version: IpVersion,
     tcp: Vec<TcpListener>,
     udp: Vec<UdpSocket>,
     /// A raw socket, since not every kernel has SCTP
@@ -52,11 +55,20 @@ enum Client {
 impl Station {
     /// Opens the servers
     pub fn open(namespace: &Namespace, address: Ipv4Addr) -> Result<Self> {
+        Self::open_in(IpVersion::V4, namespace, address)
+    }
+
+    /// Opens the servers for one version of IP
+    pub fn open_in(version: IpVersion, namespace: &Namespace, address: Ipv4Addr) -> Result<Self> {
+        let domain = Domain::for_address(version.any(0));
         namespace.enter(|| {
             let bound = |kind, port: u16| {
-                let socket = Socket::new(Domain::IPV4, Type::nonblocking(kind), None)?;
+                let socket = Socket::new(domain, Type::nonblocking(kind), None)?;
                 socket.set_reuse_address(true)?;
-                socket.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into())?;
+                if version == IpVersion::V6 {
+                    socket.set_only_v6(true)?;
+                }
+                socket.bind(&version.any(port).into())?;
                 anyhow::Ok(socket)
             };
             let listener =
@@ -65,12 +77,13 @@ impl Station {
             Ok(Self {
                 namespace: namespace.clone(),
                 address,
+                version,
                 tcp: PORTS.into_iter().map(listener).collect::<Result<_>>()?,
                 udp: PORTS
                     .into_iter()
                     .map(|port| Ok(bound(Type::DGRAM, port)?.into()))
                     .collect::<Result<_>>()?,
-                sctp: Socket::new(Domain::IPV4, Type::RAW.nonblocking(), sctp)?.into(),
+                sctp: Socket::new(domain, Type::RAW.nonblocking(), sctp)?.into(),
             })
         })
     }
@@ -78,6 +91,8 @@ impl Station {
     /// Answers; adds the tags of the SCTP packets that have arrived
     fn serve(&self, tags: &mut Vec<u32>) {
         let mut bytes = [0; 128];
+        // A raw socket of IPv6 gets no IP header.
+        let headers = if self.version == IpVersion::V4 { 32 } else { 12 };
         self.tcp
             .iter()
             .for_each(|listener| while listener.accept().is_ok() {});
@@ -88,28 +103,30 @@ impl Station {
         }
         while self.sctp.recv(&mut bytes).is_ok() {
             // After the headers of IP and SCTP: the type of the chunk, and the tag of an INIT.
-            let [kind, _, _, _, a, b, c, d] = std::array::from_fn(|at| bytes[32 + at]);
+            let [kind, _, _, _, a, b, c, d] = std::array::from_fn(|at| bytes[headers + at]);
             tags.extend((kind == 1).then(|| u32::from_be_bytes([a, b, c, d])));
         }
     }
 
     fn start(&self, probe: &Probe, tag: u32) -> Result<Client> {
-        let to = SocketAddr::from((probe.to, probe.service.1));
+        let to = self.version.at(probe.to, probe.service.1);
+        let domain = Domain::for_address(to);
         Ok(match probe.service.0 {
             PortProtocol::Tcp => {
-                let socket = Socket::new(Domain::IPV4, Type::STREAM.nonblocking(), None)?;
+                let socket = Socket::new(domain, Type::STREAM.nonblocking(), None)?;
                 socket.set_linger(Some(Duration::ZERO))?;
                 let _in_progress = socket.connect(&to.into());
                 Client::Tcp(socket.into())
             }
             PortProtocol::Udp => {
-                let socket = Socket::new(Domain::IPV4, Type::DGRAM.nonblocking(), None)?;
+                let socket = Socket::new(domain, Type::DGRAM.nonblocking(), None)?;
                 socket.connect(&to.into())?;
                 socket.send(b"?")?;
                 Client::Udp(socket.into())
             }
             PortProtocol::Sctp => {
-                self.sctp.send_to(&sctp_init(to.port(), tag), to)?;
+                self.sctp
+                    .send_to(&sctp_init(to.port(), tag), SocketAddr::new(to.ip(), 0))?;
                 Client::Sctp
             }
         })
@@ -175,7 +192,7 @@ pub fn attempt(stations: &[Station], probes: &[Probe]) -> Result<()> {
         let (from, (protocol, port)) = (stations[probe.from].address, probe.service);
         format!(
             "{from} -> {} {}/{port} {}",
-            probe.to,
+            stations[probe.from].version.of(probe.to),
             protocol.id(),
             if *is_answered { "passes" } else { "fails" }
         )

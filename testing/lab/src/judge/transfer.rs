@@ -2,7 +2,7 @@
 //! datagrams.
 
 use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -27,10 +27,11 @@ pub fn pattern(length: usize) -> Vec<u8> {
 pub fn tcp(
     from: &Namespace,
     to: &Namespace,
-    address: Ipv4Addr,
+    address: impl Into<IpAddr>,
     bytes: &[u8],
     patience: Duration,
 ) -> Result<Duration> {
+    let address: IpAddr = address.into();
     let begun = Instant::now();
     let listener = to.enter(|| Ok(TcpListener::bind((address, 0))?))?;
     let far = listener.local_addr()?;

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use lab::docker::Docker;
+use lab::ipv6::PREFIX_FLAG;
 use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
 use lab::wait::{Look, wait_for, wait_until};
@@ -10,6 +11,7 @@ use lab::weave::Launch;
 use super::PATIENCE;
 use super::callers::{install_podman, tree};
 use crate::apart::only_neighbor_hears;
+use crate::ipv6::wait_output;
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -19,20 +21,17 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 )
 .on(Kernel::AnyInAll);
 
+pub(crate) const IPV6: Scenario = Scenario::new(
+    "podman-ipv6",
+    "containers of podman have IPv6 with names and published ports, and their networks stay apart",
+    ipv6,
+)
+.on(Kernel::AnyInAll);
+
 const SERVER: &str = "--cap-add NET_RAW --rootfs /run/root /busybox httpd -f -h /etc";
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let tree = tree()?;
-    let host = lab.host("host1")?;
-    let [_with_own_mounts] = Docker::boot([&host])?;
-    host.launch(&Launch::plain())?;
-    install_podman(&host, &tree)?;
-    host.sh(&format!(
-        "mkdir -p /run/weave; ln -s {} /run/weave/weaved.sock",
-        host.socket().display()
-    ))?;
-    // Docker's policy would drop what the host routes.
-    host.sh("iptables -P FORWARD ACCEPT")?;
+    let (host, _with_own_mounts) = host_with_podman(lab, &Launch::plain())?;
     for network in ["prod", "stage"] {
         host.sh(&format!("podman network create -d weave {network}"))?;
         host.sh(&format!(
@@ -145,4 +144,42 @@ fn are_apart(host: &Host) -> Result<()> {
     });
     only_neighbor_hears(&app, &[], &db, &[&stage, &plain])?;
     only_neighbor_hears(&plain, &[&address("prod-db")?], &plain, &[&db, &stage])
+}
+
+fn host_with_podman(lab: &mut Lab, launch: &Launch) -> Result<(Host, Docker)> {
+    let tree = tree()?;
+    let host = lab.host("host1")?;
+    let [docker] = Docker::boot([&host])?;
+    host.launch(launch)?;
+    install_podman(&host, &tree)?;
+    host.sh(&format!(
+        "mkdir -p /run/weave; ln -s {} /run/weave/weaved.sock",
+        host.socket().display()
+    ))?;
+    // Docker's policy would drop what the host routes.
+    host.sh("iptables -P FORWARD ACCEPT")?;
+    Ok((host, docker))
+}
+
+fn ipv6(lab: &mut Lab) -> Result<()> {
+    let (host, _with_own_mounts) = host_with_podman(lab, &Launch::plain().flag(PREFIX_FLAG))?;
+    host.sh(
+        "podman network create -d weave --ipv6 --subnet 10.40.1.0/24 shop; ip address add fd99::1 dev lo",
+    )?;
+    host.sh(&format!(
+        "podman run -d --name db --network shop --ip 10.40.1.9 -p 8080:80 {SERVER}"
+    ))?;
+    wait_output("fd00:77::a28:109", || {
+        host.sh("podman inspect db --format '{{.NetworkSettings.Networks.shop.GlobalIPv6Address}}'")
+    })?;
+    let run = |network: &str, line: &str| {
+        host.shell(&format!(
+            "podman run --rm --network {network} --cap-add NET_RAW --rootfs /run/root /busybox {line}"
+        ))
+    };
+    run("shop", "ping -6 -c1 -W20 db")?.ok()?;
+    run("weave", "wget -q -O- http://[fd99::1]:8080/hostname")?.ok()?;
+    let ping = run("weave", "ping -6 -c1 -W2 fd00:77::a28:109")?;
+    ensure!(ping.stdout.contains("0 packets received"), "{ping}");
+    Ok(())
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, ensure};
 use lab::download::downloaded;
 use lab::fault::program::precede;
+use lab::ipv6::PREFIX_FLAG;
 use lab::judge::nft;
 use lab::requirement::Skip;
 use lab::topology::{Container, ETHERNET, Host, Lab};
@@ -58,7 +59,7 @@ impl Place {
     /// Launches weaved, has it write the tables for masquerading and for policies, and tests them by connections
     fn works(&self) -> Result<()> {
         let host = &self.host;
-        host.launch(&Launch::plain().path(self.path()?.as_ref()))?;
+        host.launch(&Launch::plain().flag(PREFIX_FLAG).path(self.path()?.as_ref()))?;
         host.ctl(&["expose", "10.32.0.100/24"])?;
         let containers = [(&self.database, "db"), (&self.web, "web"), (&self.job, "job")];
         for (number, (container, name)) in (1..).zip(containers) {
@@ -103,7 +104,14 @@ impl Place {
                 "{table} is not in {text}"
             );
         }
-        for part in ["masquerade", "10.32.0.0/24", "192.0.2.8", "1024-65535"] {
+        for part in [
+            "masquerade",
+            "10.32.0.0/24",
+            "192.0.2.8",
+            "1024-65535",
+            "fd00:77::a20:1",
+            "given-targets",
+        ] {
             ensure!(text.contains(part), "{part} is not in {text}");
         }
         let json = namespace.output(&[&nft, "--json", "list", "ruleset"])?;

@@ -4,6 +4,7 @@ mod caller;
 pub(crate) mod changing_nodes;
 mod clashes;
 pub(crate) mod collection;
+pub(crate) mod dual_stack;
 pub(crate) mod first_steps;
 pub(crate) mod from_flannel;
 pub(crate) mod helm;

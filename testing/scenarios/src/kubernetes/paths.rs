@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use anyhow::{Context as _, Result, ensure};
 use lab::cluster::{Cluster, PATIENCE, sleeper};
 use lab::command::Background;
+use lab::ipv6::IpVersion;
 use lab::topology::Host;
 use lab::wait::{Look, wait_for};
 use serde_json::{Value, json};
@@ -13,11 +14,13 @@ use crate::policies::{app, policy};
 
 /// A web server in the current directory, which answers with the client's address and 1 MiB
 const SERVE: &str = r#"mkdir -p cgi-bin
-printf '%s\n' '#!/bin/sh' 'printf "Status: 200\r\n\r\n"; echo $REMOTE_ADDR; head -c 1048576 /dev/zero' >cgi-bin/source
+printf '%s\n' '#!/bin/sh' 'source=${REMOTE_ADDR#"["}; source=${source%"]"}' \
+    'printf "Status: 200\r\n\r\n"; echo ${source#::ffff:}; head -c 1048576 /dev/zero' >cgi-bin/source
 chmod +x cgi-bin/source
-exec busybox httpd -f -p 0.0.0.0:80"#;
+exec busybox httpd -f -p 80"#;
 
-const CURL: &str = "curl --noproxy '*' --silent --show-error --fail --connect-timeout 3 --max-time 30";
+const CURL: &str =
+    "curl --globoff --noproxy '*' --silent --show-error --fail --connect-timeout 3 --max-time 30";
 
 /// A pod or a host, as a client
 pub(super) struct Place<'a> {
@@ -60,6 +63,16 @@ impl<'a> Paths<'a> {
                 service(&format!("{name}-local"), name, local),
             ]);
         }
+        for service in services
+            .iter_mut()
+            .filter(|_service| cluster.profile.versions().len() > 1)
+        {
+            let spec = &mut service["spec"];
+            spec["ipFamilyPolicy"] = json!("RequireDualStack");
+            if let Some(address) = spec["clusterIP"].as_str() {
+                spec["clusterIPs"] = json!(cluster.profile.addresses(address.parse()?));
+            }
+        }
         // Pods come last, because their starts take the CPU from the API server.
         cluster.apply_all(&services)?;
         cluster.apply_all(&servers)?;
@@ -75,8 +88,16 @@ impl<'a> Paths<'a> {
         })
     }
 
-    /// Tries all 22 paths
+    /// Tries all 22 paths, in each version of IP that the cluster has
     pub(super) fn check(&self) -> Result<()> {
+        self.cluster
+            .profile
+            .versions()
+            .iter()
+            .try_for_each(|version| self.check_in(*version))
+    }
+
+    fn check_in(&self, version: IpVersion) -> Result<()> {
         let [a, b, c] = &self.pods;
         let [node1, node2, outside] = [a.host, c.host, &self.cluster.outside].map(Place::of_host);
         let (node1, node2, outside) = (&node1?, &node2?, &outside?);
@@ -112,34 +133,48 @@ impl<'a> Paths<'a> {
             ("pod to hostPort, same node", a, (at_1, 8022), gateway1),
             ("pod to hostPort, other node", a, (at_2, 8023), at_1),
         ] {
+            let server = version.at(address, port);
+            let source = version.of(source);
             let get = format!(
-                "{CURL} http://{address}:{port}/cgi-bin/source | {{ read -r source; echo $source $(wc -c); }}"
+                "{CURL} http://{server}/cgi-bin/source | {{ read -r source; echo $source $(wc -c); }}"
             );
             self.expect(client, &get, &format!("{source} 1048576\n"))
                 .context(what)?;
             println!("{what}: 1 MiB, the server sees {source}");
         }
         // Masquerading can give a client any port, also that of weaved.
-        let from_control_port = format!("{CURL} --local-port 6783 http://{at_1}:8021/cgi-bin/source | wc -l");
+        let from_control_port = format!(
+            "{CURL} --local-port 6783 http://{}/cgi-bin/source | wc -l",
+            version.at(at_1, 8021)
+        );
         self.expect(outside, &from_control_port, "1\n")?;
         // 7 is curl's status for a connection that is refused; a time limit has 28.
         self.expect(
             b,
-            &format!("{CURL} http://{} || echo status $?", service(99)),
+            &format!("{CURL} http://{} || echo status $?", version.at(service(99), 80)),
             "status 7\n",
         )?;
+        let kind = if version == IpVersion::V4 { "A" } else { "AAAA" };
         for pod in [a, c] {
             self.expect(
                 pod,
-                &format!("dig +short @{} b.default.svc.cluster.local", service(10)),
-                &format!("{}\n", service(22)),
+                &format!(
+                    "dig +short @{} b.default.svc.cluster.local {kind}",
+                    version.of(service(10))
+                ),
+                &format!("{}\n", version.of(service(22))),
             )?;
         }
+        // The Service of the API server has only the first version of a cluster.
+        let api_server = match version {
+            IpVersion::V4 => version.at(service(1), 443),
+            IpVersion::V6 => version.at(self.cluster.control.address()?, 6443),
+        };
         let authority = self.cluster.control.files().join("ca.crt");
         self.expect(
             a,
             &format!(
-                "{CURL} --cacert {} https://{}/livez",
+                "{CURL} --cacert {} --connect-to ::{api_server} https://{}/livez",
                 authority.display(),
                 service(1)
             ),
@@ -148,7 +183,7 @@ impl<'a> Paths<'a> {
         for node in [at_1, at_2] {
             self.expect(
                 a,
-                &format!("{CURL} http://{node}:6782/metrics"),
+                &format!("{CURL} http://{}/metrics", version.at(node, 6782)),
                 "\nweave_connections",
             )?;
         }
@@ -190,20 +225,35 @@ impl<'a> Paths<'a> {
             ("allowed ClusterIP, the other way", c, service(21), 0),
             ("its own ClusterIP", a, service(21), 0),
         ] {
-            let get = format!(
-                "{CURL} --output /dev/null http://{address}:{port}/cgi-bin/source && echo status 0 || echo status $?"
-            );
-            self.expect(client, &get, &format!("status {status}\n"))
-                .with_context(|| format!("with policies, {what}"))?;
+            for server in self
+                .cluster
+                .profile
+                .versions()
+                .iter()
+                .map(|version| version.at(address, port))
+            {
+                let get = format!(
+                    "{CURL} --output /dev/null http://{server}/cgi-bin/source && echo status 0 || echo status $?"
+                );
+                self.expect(client, &get, &format!("status {status}\n"))
+                    .with_context(|| format!("with policies, {what}"))?;
+            }
         }
-        let (service, node) = (service(21).0, c.host.address()?);
+        let newest = self
+            .cluster
+            .profile
+            .versions()
+            .iter()
+            .max()
+            .context("the cluster has no IP")?;
+        let (service, node) = (newest.of(service(21).0), c.host.address()?);
         for (line, expected) in [
             (
-                format!("{} {service}", b.address),
+                format!("{} {service}", newest.of(b.address)),
                 "policies allow 0 of its 1 ready pods",
             ),
             (
-                format!("{} {service}", c.address),
+                format!("{} {service}", newest.of(c.address)),
                 "policies allow 1 of its 1 ready pods",
             ),
             (

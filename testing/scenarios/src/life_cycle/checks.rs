@@ -1,13 +1,14 @@
 //! One look at the network: the addresses of the interfaces, the connections, and the names.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{Name, RecordType};
 use lab::backend::Backend;
+use lab::ipv6::IpVersion;
 use lab::wait::scaled;
 
 use super::driver::Driver;
@@ -110,8 +111,12 @@ impl Checks {
         socket.connect(NAME_SERVER)?;
         socket.set_read_timeout(Some(scaled(RESPONSE)))?;
         let mut symptoms = Vec::new();
-        for promise in model.name_promises(host) {
-            let mut returned = resolve(&socket, &promise.name)?;
+        let promises = model.name_promises(host);
+        for (promise, kind) in promises
+            .iter()
+            .flat_map(|promise| [(promise, RecordType::A), (promise, RecordType::AAAA)])
+        {
+            let mut returned = resolve(&socket, &promise.name, kind)?;
             for &holder in &promise.holders {
                 // A container without an address has its own symptom.
                 if addresses
@@ -170,10 +175,12 @@ fn duplicates(addresses: &Addresses, driver: &Driver<'_>) -> Result<Vec<Symptom>
 }
 
 /// Asks without `dig`: a check has dozens of names, and a guest takes long to start a program
-fn resolve(socket: &UdpSocket, name: &str) -> Result<BTreeSet<Ipv4Addr>> {
+///
+/// An IPv6 address counts as the one that it is derived from.
+fn resolve(socket: &UdpSocket, name: &str, kind: RecordType) -> Result<BTreeSet<Ipv4Addr>> {
     let mut query = Message::query();
     let name = Name::from_ascii(format!("{name}.weave.local."))?;
-    query.add_query(Query::query(name, RecordType::A));
+    query.add_query(Query::query(name, kind));
     socket.send(&query.to_vec()?)?;
     let mut bytes = [0; 1500];
     let length = socket.recv(&mut bytes)?;
@@ -184,6 +191,13 @@ fn resolve(socket: &UdpSocket, name: &str) -> Result<BTreeSet<Ipv4Addr>> {
     );
     let records = response.answers.iter();
     records
-        .map(|record| Ok(record.data.to_string().parse()?))
+        .map(|record| match record.data.to_string().parse()? {
+            IpAddr::V4(address) => Ok(address),
+            IpAddr::V6(address) => {
+                let ipv4 = Ipv4Addr::from_bits(address.to_bits() as u32);
+                ensure!(IpVersion::V6.of(ipv4) == address, "{address} has another prefix");
+                Ok(ipv4)
+            }
+        })
         .collect()
 }

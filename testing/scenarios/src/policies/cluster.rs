@@ -6,7 +6,8 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use api::PortProtocol::Udp;
-use lab::cluster::{Api, Cluster, PATIENCE, Proxy, sleeper};
+use lab::cluster::{Api, Cluster, PATIENCE, Profile, Proxy, sleeper};
+use lab::ipv6::IpVersion;
 use lab::judge::reach::{self, PORTS, Probe, Station};
 use lab::requirement::Kernel;
 use lab::topology::Lab;
@@ -15,17 +16,25 @@ use serde_json::{Value, json};
 
 use super::agreement::describe;
 use super::cases::{Pod, Service, Step, generator, services};
-use super::{app, cyclonus, only, policy};
+use super::{app, cyclonus, only, policy, with_blocks_of};
 use crate::kubernetes::{LIMIT, install};
 use crate::scenario::Scenario;
 
 pub(crate) const CASES: Scenario = Scenario::new(
     "kubernetes-policy-cases",
     "real packets agree with generated cases and all of cyclonus, by the address of a pod and by its ClusterIP",
-    cases,
+    |lab| cases(lab, IpVersion::V4),
 )
 .on(Kernel::Any)
 .within(LIMIT.saturating_mul(4));
+
+pub(crate) const IPV6_CASES: Scenario = Scenario::new(
+    "kubernetes-policy-ipv6",
+    "on a dual-stack cluster, real packets agree with generated cases, also by Services that have only IPv6",
+    |lab| cases(lab, IpVersion::V6),
+)
+.on(Kernel::Any)
+.within(LIMIT.saturating_mul(2));
 
 pub(crate) const IN_TIME: Scenario = Scenario::new(
     "kubernetes-policy-gaps",
@@ -46,6 +55,7 @@ fn station(cluster: &Cluster, name: &str) -> Result<Station> {
 /// Pods of the cases, each with a Service
 struct Pods<'a> {
     cluster: &'a Cluster,
+    version: IpVersion,
     api: Api,
     stations: Vec<Station>,
     /// Position of each station by its pod's name, with its ClusterIP
@@ -56,13 +66,17 @@ struct Pods<'a> {
     policies: Vec<String>,
 }
 
-fn cases(lab: &mut Lab) -> Result<()> {
-    let recorded = cyclonus::cases()?;
+fn cases(lab: &mut Lab, version: IpVersion) -> Result<()> {
+    let (profile, recorded) = match version {
+        IpVersion::V4 => (Profile::Prepared, cyclonus::cases()?),
+        IpVersion::V6 => (Profile::DualStack, Vec::new()),
+    };
     // The guest's kernel has no match of iptables for SCTP.
-    let cluster = Cluster::start(lab, 2, 0, Proxy::Nftables)?;
+    let cluster = Cluster::start_as(profile, lab, 2, 0, Proxy::Nftables)?;
     install(&cluster)?;
     let mut pods = Pods {
         cluster: &cluster,
+        version,
         api: cluster.api()?,
         stations: Vec::new(),
         known: BTreeMap::new(),
@@ -114,7 +128,7 @@ impl Pods<'_> {
         }
         for policy in policies {
             // Both blocks of cyclonus have all pods, and one is a part of the other.
-            let text = policy
+            let text = with_blocks_of(self.version, policy)
                 .to_string()
                 .replace("192.168.1.0/24", "10.0.0.0/8")
                 .replace("192.168.1.0/28", "10.32.0.0/12");
@@ -165,6 +179,7 @@ impl Pods<'_> {
             if !ports.is_empty() {
                 pod["spec"]["containers"][0]["ports"] = ports.iter().map(container_port).collect();
             }
+            let cluster_ip = self.version.of(cluster_ip);
             let spec = json!({"selector": {"lab": name}, "clusterIP": cluster_ip, "ports": service_ports});
             let metadata = json!({"name": name, "namespace": namespace});
             objects.extend([
@@ -187,7 +202,8 @@ impl Pods<'_> {
         for wanted in &step.pods {
             if self.known[&wanted.full_name()].0 == self.stations.len() {
                 let pod = self.cluster.pod_in(&wanted.namespace, &wanted.name)?;
-                self.stations.push(Station::open(&pod.namespace, pod.address)?);
+                self.stations
+                    .push(Station::open_in(self.version, &pod.namespace, pod.address)?);
             }
         }
         Ok(())

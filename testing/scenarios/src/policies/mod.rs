@@ -9,6 +9,7 @@ mod datagrams;
 mod detours;
 pub(crate) mod earlier_release;
 pub(crate) mod hosts;
+pub(crate) mod ipv6;
 pub(crate) mod lapses;
 mod old_streams;
 pub(crate) mod services;
@@ -16,7 +17,9 @@ pub(crate) mod table;
 pub(crate) mod whole;
 
 use anyhow::{Result, ensure};
+use ipnetwork::Ipv4Network;
 use lab::command::Finished;
+use lab::ipv6::IpVersion;
 use lab::topology::Host;
 use lab::wait::PATIENCE;
 use serde_json::{Value, json};
@@ -59,4 +62,24 @@ pub(crate) fn apply_with(host: &Host, options: &[&str], policies: &[Value]) -> R
     let applied = host.weavectl(&[&["policy", "apply", "-f", &file.to_string_lossy()], options].concat())?;
     ensure!(applied.status.success(), "{applied}");
     Ok(applied)
+}
+
+/// Returns a policy whose blocks of containers are those of another version of IP
+pub(crate) fn with_blocks_of(version: IpVersion, policy: &Value) -> Value {
+    match policy {
+        Value::Object(fields) => fields
+            .iter()
+            .map(|(key, value)| (key.clone(), with_blocks_of(version, value)))
+            .collect(),
+        Value::Array(values) => values
+            .iter()
+            .map(|value| with_blocks_of(version, value))
+            .collect(),
+        Value::String(text) if version == IpVersion::V6 => match text.parse::<Ipv4Network>() {
+            Ok(block) if block.prefix() == 0 => json!("::/0"),
+            Ok(block) => json!(format!("{}/{}", version.of(block.ip()), 96 + block.prefix())),
+            Err(_no_block) => policy.clone(),
+        },
+        Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null => policy.clone(),
+    }
 }

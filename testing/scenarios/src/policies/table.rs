@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use api::PortProtocol::{self, Sctp, Tcp, Udp};
+use lab::ipv6::IpVersion;
 use lab::judge::reach::{self, PORTS, Probe, Station};
 use lab::requirement::Kernel;
 use lab::topology::{Host, Lab};
@@ -25,7 +26,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 .on(Kernel::Any);
 
 /// Name, label and host of the containers 10.2.0.1, 10.2.0.2, …; the third host has only the sleeve
-const CONTAINERS: [(&str, &str, usize); 6] = [
+pub(super) const CONTAINERS: [(&str, &str, usize); 6] = [
     ("db", "db", 0),
     ("web1", "web", 0),
     ("other", "other", 0),
@@ -34,7 +35,7 @@ const CONTAINERS: [(&str, &str, usize); 6] = [
     ("cache", "cache", 2),
 ];
 
-fn policies() -> [Value; 3] {
+pub(super) fn policies() -> [Value; 3] {
     let block = json!({"ipBlock": {"cidr": "10.2.0.0/29", "except": ["10.2.0.0/30"]}});
     let ports = json!([{"port": 80}, {"port": 90}, {"protocol": "UDP", "port": 81, "endPort": 99}]);
     // So many peers of the same ports get a chain of their own in nftables.
@@ -57,7 +58,7 @@ fn policies() -> [Value; 3] {
     ]
 }
 
-fn is_allowed(from: &str, to: &str, service: (PortProtocol, u16)) -> bool {
+pub(super) fn is_allowed(from: &str, to: &str, service: (PortProtocol, u16)) -> bool {
     match (from, to) {
         ("web1", "db") => matches!(service, (Tcp, 80) | (Udp, 81)),
         ("web2", "db") => matches!(service, (Tcp, 80) | (Udp | Sctp, 81)),
@@ -68,7 +69,10 @@ fn is_allowed(from: &str, to: &str, service: (PortProtocol, u16)) -> bool {
     }
 }
 
-fn probes(stations: &[Station], is_allowed: fn(&str, &str, (PortProtocol, u16)) -> bool) -> Vec<Probe> {
+pub(super) fn probes(
+    stations: &[Station],
+    is_allowed: fn(&str, &str, (PortProtocol, u16)) -> bool,
+) -> Vec<Probe> {
     let mut probes = Vec::new();
     for (from, (client, ..)) in CONTAINERS.into_iter().enumerate() {
         for ((server, ..), station) in CONTAINERS
@@ -91,37 +95,62 @@ fn probes(stations: &[Station], is_allowed: fn(&str, &str, (PortProtocol, u16)) 
 }
 
 /// Time to wait for a byte that must not arrive
-const SILENCE: Duration = Duration::from_millis(700);
+pub(super) const SILENCE: Duration = Duration::from_millis(700);
+
+/// The hosts with their containers
+pub(super) struct Stage {
+    pub(super) hosts: [Host; 3],
+    pub(super) stations: Vec<Station>,
+    _vxlan_port: UdpSocket,
+}
+
+impl Stage {
+    pub(super) fn new(lab: &mut Lab, launch: &Launch, version: IpVersion) -> Result<Self> {
+        let hosts = lab.hosts_on_segment(["host1", "host2", "host3"])?;
+        let [host1, host2, host3] = &hosts;
+
+        launch_mesh(&[host1, host2], launch, usual_path())?;
+        // With the port of VXLAN in use, a host keeps its back end and takes the sleeve.
+        let _vxlan_port = host3
+            .namespace()
+            .enter(|| Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 6784))?))?;
+        host3.launch(&launch.clone().peer(host1.address()?))?;
+        for host in [host1, host2] {
+            host.wait_path(host3, PathKind::Sleeve, PATIENCE)?;
+        }
+        let mut stations = Vec::new();
+        for (number, (name, app, host)) in (1..).zip(CONTAINERS) {
+            let container = lab.container(name)?;
+            let line = [
+                &format!("10.2.0.{number}/24"),
+                "--hostname",
+                name,
+                "--label",
+                &format!("app={app}"),
+            ];
+            hosts[host].attach(&container, &line)?;
+            stations.push(Station::open_in(
+                version,
+                container.namespace(),
+                Ipv4Addr::new(10, 2, 0, number),
+            )?);
+        }
+        Ok(Self {
+            hosts,
+            stations,
+            _vxlan_port,
+        })
+    }
+}
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let hosts = lab.hosts_on_segment(["host1", "host2", "host3"])?;
-    let [host1, host2, host3] = &hosts;
     let launch = Launch::plain().flag("--ipalloc-range=none");
-    launch_mesh(&[host1, host2], &launch, usual_path())?;
-    // With the port of VXLAN in use, a host keeps its back end and takes the sleeve.
-    let _taken = host3
-        .namespace()
-        .enter(|| Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 6784))?))?;
-    host3.launch(&launch.clone().peer(host1.address()?))?;
-    for host in [host1, host2] {
-        host.wait_path(host3, PathKind::Sleeve, PATIENCE)?;
-    }
-    let mut stations = Vec::new();
-    for (number, (name, app, host)) in (1..).zip(CONTAINERS) {
-        let container = lab.container(name)?;
-        let line = [
-            &format!("10.2.0.{number}/24"),
-            "--hostname",
-            name,
-            "--label",
-            &format!("app={app}"),
-        ];
-        hosts[host].attach(&container, &line)?;
-        stations.push(Station::open(
-            container.namespace(),
-            Ipv4Addr::new(10, 2, 0, number),
-        )?);
-    }
+    let Stage {
+        hosts,
+        stations,
+        _vxlan_port,
+    } = Stage::new(lab, &launch, IpVersion::V4)?;
+    let [host1, host2, host3] = &hosts;
     let (open, table) = (probes(&stations, |_, _, _| true), probes(&stations, is_allowed));
     reach::wait(&stations, &open, PATIENCE)?;
     pays_nothing(host1)?;
@@ -188,10 +217,14 @@ fn pays_nothing(host: &Host) -> Result<()> {
 }
 
 /// Returns the ends of a connection at the client and at the server
-fn connect(client: &Station, server: &Station, listener: &TcpListener) -> Result<(TcpStream, TcpStream)> {
+pub(super) fn connect(
+    client: &Station,
+    server: &Station,
+    listener: &TcpListener,
+) -> Result<(TcpStream, TcpStream)> {
     let near = client.namespace.enter(|| {
         Ok(TcpStream::connect_timeout(
-            &(server.address, 90).into(),
+            &server.version.at(server.address, 90),
             PATIENCE,
         )?)
     })?;
@@ -199,7 +232,7 @@ fn connect(client: &Station, server: &Station, listener: &TcpListener) -> Result
 }
 
 /// Returns true if a byte of the server arrives: the direction that could pass for a new connection
-fn passes((near, far): &mut (TcpStream, TcpStream), limit: Duration) -> Result<bool> {
+pub(super) fn passes((near, far): &mut (TcpStream, TcpStream), limit: Duration) -> Result<bool> {
     near.set_read_timeout(Some(scaled(limit)))?;
     far.write_all(b"!")?;
     match near.read(&mut [0; 64]) {

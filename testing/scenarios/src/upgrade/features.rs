@@ -70,6 +70,8 @@ impl Features {
         let sites = direct::start(lab, |number| {
             let common = Launch::plain().version(version).password(PASSWORD).flag(SUBNET);
             let launch = LATER_FLAGS.iter().fold(common, |launch, flag| launch.flag(flag));
+            // Releases without this option ignore its variable.
+            let launch = launch.environment("WEAVE_IPV6_PREFIX", "fd00:77::/96");
             // The paths to the first host are encrypted.
             if number == 0 { launch } else { launch.flag(TRUSTED) }
         })?;

@@ -179,6 +179,7 @@ impl Machine {
             format!("--state-dir={}", self.host.state_dir().display()),
             format!("--log-file={}", self.host.log_file().display()),
             format!("--nickname={}", self.id),
+            lab::ipv6::PREFIX_FLAG.to_owned(),
         ];
         line.extend(self.id.has_services().then(|| "--kubernetes".to_owned()));
         line.extend(peer.map(Host::address).transpose()?.map(|peer| peer.to_string()));

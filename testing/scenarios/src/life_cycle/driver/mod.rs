@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use lab::command::Background;
 use lab::fault::Fault;
+use lab::ipv6::IpVersion;
 use lab::topology::{Container, ETHERNET, Host, Lab};
 use lab::weave::usual_path;
 use serde_json::{Value, json};
@@ -132,13 +133,18 @@ impl<'lab> Driver<'lab> {
         let mut rules = String::new();
         for (service, server) in &model.services {
             if let Some(server) = addresses.get(server) {
-                writeln!(rules, "ip daddr {} dnat to {server}", service_address(*service))?;
+                for (family, version) in ["ip", "ip6"].into_iter().zip(IpVersion::ALL) {
+                    let [service, server] =
+                        [service_address(*service), *server].map(|address| version.of(address));
+                    writeln!(rules, "{family} daddr {service} dnat {family} to {server}")?;
+                }
             }
         }
         // Nothing may leave by a default route for a Service without a server.
         let table = format!(
-            "table ip proxy\ndelete table ip proxy\ntable ip proxy {{ chain services {{\n\
-             type nat hook prerouting priority -100\n{rules}ip daddr 10.96.0.0/16 drop\n}}\n}}"
+            "table inet proxy\ndelete table inet proxy\ntable inet proxy {{ chain services {{\n\
+             type nat hook prerouting priority -100\n{rules}ip daddr 10.96.0.0/16 drop\n\
+             ip6 daddr fd00:96::/112 drop\n}}\n}}"
         );
         for host in HOSTS
             .into_iter()

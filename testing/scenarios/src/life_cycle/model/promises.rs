@@ -5,6 +5,7 @@ use std::fmt;
 
 use api::PortProtocol;
 use lab::backend::Backend;
+use lab::ipv6::IpVersion;
 
 use super::{Link, Model, Policies};
 use crate::life_cycle::step::{
@@ -24,6 +25,7 @@ pub(crate) struct Route {
     pub(crate) service: Option<ServiceId>,
     pub(crate) protocol: PortProtocol,
     pub(crate) port: u16,
+    pub(crate) version: IpVersion,
 }
 
 /// Age of a connection
@@ -53,7 +55,8 @@ pub(crate) struct NamePromise {
 }
 
 impl Model {
-    /// Returns the connections that a check tries: by TCP and UDP between all pairs, and to the Services
+    /// Returns the connections that a check tries: by TCP and UDP between all pairs, and to the Services, in
+    /// both versions of IP
     pub(crate) fn routes(&self) -> Vec<Route> {
         let is_active = |container: &ContainerId| self.containers[container].duty == Duty::Active;
         let active: Vec<ContainerId> = self.all_running().filter(is_active).collect();
@@ -66,6 +69,7 @@ impl Model {
                     service,
                     protocol,
                     port,
+                    version: IpVersion::V4,
                 };
                 // Each pair has the low port in one direction, and the high one in the other.
                 let port = if client < server { LOW_PORT } else { HIGH_PORT };
@@ -78,6 +82,9 @@ impl Model {
             }
         }
         routes
+            .into_iter()
+            .flat_map(|route| IpVersion::ALL.map(|version| Route { version, ..route }))
+            .collect()
     }
 
     /// Returns the promise about a connection between running containers
@@ -197,6 +204,11 @@ impl fmt::Display for Route {
         if let Some(service) = self.service {
             write!(f, " by {service}")?;
         }
-        write!(f, " {}/{}", self.protocol.id(), self.port)
+        let version = if self.version == IpVersion::V6 {
+            " over IPv6"
+        } else {
+            ""
+        };
+        write!(f, " {}/{}{version}", self.protocol.id(), self.port)
     }
 }

@@ -10,6 +10,7 @@ use crate::life_cycle::step::parse_list;
 const PAIR: &str = "start box1 host1 attach web active; start box2 host2 attach db active";
 
 const ROUTE: Route = Route {
+    version: lab::ipv6::IpVersion::V4,
     client: ContainerId(1),
     server: ContainerId(2),
     service: None,

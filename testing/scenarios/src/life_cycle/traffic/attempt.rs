@@ -150,13 +150,13 @@ impl Call {
         let token = rand::random::<u64>().to_be_bytes();
         // An error of the network leaves the call silent.
         let client = if probe.route.protocol == PortProtocol::Udp {
-            let socket = UdpSocket::from(bound(Type::DGRAM, probe.source_port)?);
+            let socket = UdpSocket::from(bound(probe.route.version, Type::DGRAM, probe.source_port)?);
             let _silent = socket
                 .connect(probe.destination)
                 .and_then(|()| socket.send(&token));
             Client::Udp(socket)
         } else {
-            let socket = bound(Type::STREAM, probe.source_port)?;
+            let socket = bound(probe.route.version, Type::STREAM, probe.source_port)?;
             let _in_progress = socket.connect(&probe.destination.into());
             let stream = TcpStream::from(socket);
             prepare(&stream)?;

@@ -5,7 +5,7 @@ mod station;
 mod stream;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use api::PortProtocol;
 use lab::backend::Backend;
+use lab::ipv6::IpVersion;
 use lab::wait::scaled;
 
 use self::attempt::{Attempt, Probe, Progress, close_in_order};
@@ -157,10 +158,10 @@ impl Traffic {
             probes.push(Probe {
                 route,
                 kind: Kind::New,
-                destination: SocketAddr::from((address, route.port)),
+                destination: route.version.at(address, route.port),
                 source_port,
             });
-            if let Some(used_port) = self.stations[&route.client].used_port
+            if let Some(used_port) = self.stations[&route.client].used_ports[route.version as usize]
                 && route.protocol == PortProtocol::Udp
             {
                 // Once for each pair, and to the port that the connection to the Service had.
@@ -171,7 +172,7 @@ impl Traffic {
                 probes.push(Probe {
                     route,
                     kind: Kind::FromUsedPort,
-                    destination: SocketAddr::from((address, route.port)),
+                    destination: route.version.at(address, route.port),
                     source_port: used_port,
                 });
             }
@@ -243,7 +244,8 @@ impl Traffic {
         if self.is_awaited(outcome, model) {
             let knows = |own, peer| self.stations[&own].knows(addresses[&peer]);
             let client_knows = route.service.is_some() || knows(route.client, route.server);
-            connection.lacks_neighbor = !client_knows || !knows(route.server, route.client);
+            connection.lacks_neighbor =
+                route.version == IpVersion::V4 && (!client_knows || !knows(route.server, route.client));
             return Some(Symptom::Blocked(connection));
         }
         let is_forbidden = self.promise(outcome, model) == Promise::DoesNotReach;
@@ -263,7 +265,8 @@ impl Traffic {
             if route.service.is_some() && route.port == LOW_PORT {
                 close_in_order(client, server)?;
                 if let Some(station) = self.stations.get_mut(&route.client) {
-                    station.used_port = station.used_port.max(Some(probe.source_port));
+                    let used_port = &mut station.used_ports[route.version as usize];
+                    *used_port = Some(probe.source_port).max(*used_port);
                 }
             } else {
                 self.fresh_streams

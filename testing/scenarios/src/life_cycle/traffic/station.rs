@@ -1,10 +1,11 @@
 //! The servers in a container, and what its kernel shows.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use lab::ipv6::IpVersion;
 use lab::namespace::enter;
 use nix::ifaddrs::getifaddrs;
 use socket2::{Domain, Socket, Type};
@@ -19,28 +20,28 @@ pub(crate) struct Station {
     pub(super) datagrams: UdpSocket,
     /// Number of the container's ends before this start
     pub(super) ends: u32,
-    /// Source port of its last closed connection to a Service
-    pub(super) used_port: Option<u16>,
+    /// Source port of its last closed connection to a Service, over IPv4 and over IPv6
+    pub(super) used_ports: [Option<u16>; 2],
 }
 
 impl Station {
-    /// Opens the servers
+    /// Opens the servers, whose sockets of IPv6 take both versions
     pub(super) fn open(namespace: PathBuf, ends: u32) -> Result<Self> {
         let listen = |port| {
-            let socket = bound(Type::STREAM, port)?;
+            let socket = bound(IpVersion::V6, Type::STREAM, port)?;
             socket.listen(128)?;
             anyhow::Ok(TcpListener::from(socket))
         };
         let (listeners, datagrams) = enter(&namespace, || {
             let listeners = [listen(LOW_PORT)?, listen(HIGH_PORT)?];
-            Ok((listeners, bound(Type::DGRAM, LOW_PORT)?.into()))
+            Ok((listeners, bound(IpVersion::V6, Type::DGRAM, LOW_PORT)?.into()))
         })?;
         Ok(Self {
             namespace,
             listeners,
             datagrams,
             ends,
-            used_port: None,
+            used_ports: [None; 2],
         })
     }
 
@@ -58,11 +59,12 @@ impl Station {
 }
 
 /// Returns a socket that never blocks, with this port; 0 leaves the choice to the kernel
-pub(super) fn bound(kind: Type, port: u16) -> Result<Socket> {
-    let socket = Socket::new(Domain::IPV4, kind.nonblocking(), None)?;
+pub(super) fn bound(version: IpVersion, kind: Type, port: u16) -> Result<Socket> {
+    let address = version.any(port);
+    let socket = Socket::new(Domain::for_address(address), kind.nonblocking(), None)?;
     if port != 0 {
         socket.set_reuse_address(true)?;
-        socket.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into())?;
+        socket.bind(&address.into())?;
     }
     Ok(socket)
 }

@@ -1,0 +1,147 @@
+//! A running network that gets a prefix, another one, or none.
+
+use anyhow::{Result, ensure};
+use lab::ipv6::IpVersion::V6;
+use lab::ipv6::PREFIX_FLAG;
+use lab::judge::ping::Ping;
+use lab::requirement::Kernel;
+use lab::topology::{Host, Lab};
+use lab::wait::wait_until;
+use lab::weave::{Launch, Version, launch_mesh, usual_path};
+
+use super::{PATIENCE, addresses, attach, resolve, wait_output, wait_ping, wait_status};
+use crate::policies::{apply, only};
+use crate::scenario::Scenario;
+
+pub(crate) const PREFIXES: Scenario = Scenario::new(
+    "ipv6-prefixes",
+    "running containers follow the option, hosts agree on auto, and each fault of a prefix is named and \
+     cured",
+    prefixes,
+)
+.on(Kernel::AnyInAll);
+
+pub(crate) const EARLIER_RELEASE: Scenario = Scenario::new(
+    "upgrade-ipv6",
+    "a host of 0.3.0 keeps IPv4, has no AAAA records and forges no IPv6; its upgrade and rollback keep its \
+     containers",
+    earlier_release,
+)
+.on(Kernel::Any);
+
+fn relaunch(host: &Host, prefix: &str) -> Result<()> {
+    host.kill_weaved()?;
+    host.launch(&Launch::plain().flag(&format!("--ipv6-prefix={prefix}")))
+}
+
+fn prefixes(lab: &mut Lab) -> Result<()> {
+    let [host1, host2, host3] = lab.hosts_on_segment(["host1", "host2", "host3"])?;
+    launch_mesh(&[&host1, &host2], &Launch::plain(), usual_path())?;
+    let (db, db_address) = attach(lab, &host1, "db")?;
+    let (web, _address) = attach(lab, &host2, "web")?;
+    host1.ctl(&["expose"])?;
+    ensure!(addresses(db.namespace(), "ethwe")?.is_empty() && !host1.sh("nft list tables")?.contains("ip6"));
+
+    // Neither host can tell the other what it draws.
+    host2.kill_weaved()?;
+    relaunch(&host1, "auto")?;
+    wait_status(&host1, "IPv6: fd")?;
+    host1.kill_weaved()?;
+    host2.launch(&Launch::plain().flag("--ipv6-prefix=auto"))?;
+    wait_status(&host2, "IPv6: fd")?;
+    host1.launch(&Launch::plain().flag("--ipv6-prefix=auto"))?;
+    wait_until("db has a name over IPv6", PATIENCE, || {
+        Ok(resolve(&host2, &["db", "AAAA"])?.starts_with("fd"))
+    })?;
+    wait_ping(web.namespace(), resolve(&host2, &["db", "AAAA"])?.parse()?)?;
+
+    relaunch(&host1, "fd00:77::/64")?;
+    wait_status(&host2, "host1 has fd00:77::/96")?;
+    wait_output("NOERROR", || resolve(&host2, &["db", "AAAA"]))?;
+    relaunch(&host2, "fd00:77::/96")?;
+    wait_ping(web.namespace(), V6.of(db_address))?;
+    ensure!(addresses(db.namespace(), "ethwe")? == format!("{}/108", V6.of(db_address)));
+    faults(&host3, &host1)?;
+
+    relaunch(&host1, "none")?;
+    wait_output("", || {
+        Ok(addresses(db.namespace(), "ethwe")? + &addresses(host1.namespace(), "weave")?)
+    })?;
+    wait_status(&host2, "IPv4 only: host host1")?;
+    ensure!(!host1.sh("nft list tables")?.contains("ip6"));
+    wait_ping(web.namespace(), db_address.into())
+}
+
+fn faults(host: &Host, member: &Host) -> Result<()> {
+    for (flags, expected) in [
+        (["--mtu=1279", PREFIX_FLAG], "use --mtu=1280"),
+        (["--mtu=1280", "--ipv6-prefix=fd00:77::/97"], "too long"),
+    ] {
+        let refusal = host
+            .try_launch(&Launch::plain().flag(flags[0]).flag(flags[1]))?
+            .refused()?;
+        ensure!(refusal.contains(expected), "{refusal}");
+    }
+    host.change_mtu(member, 1300)?;
+    let launch = Launch::plain().flag("--ipv6-prefix=auto").peer(member.address()?);
+    host.launch(&launch)?;
+    wait_status(host, "use --mtu=1280")?;
+    host.kill_weaved()?;
+    host.launch(&launch.flag("--mtu=1280"))?;
+    wait_status(host, "IPv6: fd00:77::/96")?;
+
+    let device = host.leg_towards(member)?.device;
+    host.sh(&format!("ip route add fd00:77::/64 dev {device}"))?;
+    wait_status(host, "overlaps fd00:77::/64")?;
+    ensure!(
+        host.weavectl(&["check"])?
+            .stdout
+            .contains("overlaps fd00:77::/64")
+    );
+    host.sh("sysctl net.ipv6.conf.all.disable_ipv6=1")?;
+    wait_status(host, "set net.ipv6.conf.all.disable_ipv6=0")?;
+    host.sh("sysctl net.ipv6.conf.all.disable_ipv6=0")?;
+    wait_status(host, "ok: ")
+}
+
+fn earlier_release(lab: &mut Lab) -> Result<()> {
+    let [earlier, present] = lab.hosts_on_segment(["earlier", "present"])?;
+    let released = Launch::plain().version(Version::Released(releases::V0_3_0));
+    earlier.launch(&released)?;
+    present.launch(&Launch::plain().flag(PREFIX_FLAG).peer(earlier.address()?))?;
+    let (db, db_address) = attach(lab, &present, "db")?;
+    let (web, web_address) = attach(lab, &earlier, "web")?;
+    wait_output(&web_address.to_string(), || resolve(&present, &["web", "A"]))?;
+    ensure!(resolve(&present, &["web", "AAAA"])? == "NOERROR");
+    wait_status(&present, "IPv4 only: host earlier")?;
+
+    // Any container of that host could take this address.
+    let taken = format!("{}/108", V6.of(web_address));
+    web.namespace()
+        .ip(&["address", "add", &taken, "dev", "ethwe", "nodad"])?;
+    wait_ping(web.namespace(), V6.of(db_address))?;
+    apply(&present, &[only("web", "db")])?;
+    wait_ping(web.namespace(), db_address.into())?;
+    ensure!(
+        Ping::to(V6.of(db_address)).count(2).run(web.namespace())?.lost() == 2,
+        "an unchecked source has matched a rule"
+    );
+    web.namespace()
+        .ip(&["address", "delete", &taken, "dev", "ethwe"])?;
+    wait_status(&earlier, "ok")?;
+
+    for _before_and_after_a_rollback in 0..2 {
+        relaunch(&earlier, "auto")?;
+        wait_ping(web.namespace(), V6.of(db_address))?;
+        wait_output(&V6.of(web_address).to_string(), || {
+            resolve(&present, &["web", "AAAA"])
+        })?;
+        relaunch(&earlier, "none")?;
+        wait_output("", || addresses(web.namespace(), "ethwe"))?;
+        earlier.stop()?;
+        std::fs::remove_file(earlier.state_dir().join("launch.env"))?;
+        earlier.launch(&released)?;
+        wait_ping(db.namespace(), web_address.into())?;
+    }
+    Ok(())
+}

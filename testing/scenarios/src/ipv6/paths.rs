@@ -1,0 +1,99 @@
+//! IPv6 of isolated containers on each path between hosts.
+
+use std::net::IpAddr;
+
+use anyhow::{Context, Result};
+use lab::ipv6::IpVersion::V6;
+use lab::ipv6::{IpVersion, PREFIX_FLAG};
+use lab::judge::ping::Ping;
+use lab::judge::transfer;
+use lab::requirement::Kernel;
+use lab::topology::{Container, ETHERNET, Lab};
+use lab::wait::wait_until;
+use lab::weave::{Launch, usual_path};
+use model::PathKind;
+
+use super::{PATIENCE, attach};
+use crate::policies::{apply, only};
+use crate::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "ipv6-paths",
+    "isolated containers exchange large IPv6 packets over both underlays, sealed, and on paths around an \
+     MTU of 1280",
+    act,
+)
+.on(Kernel::Any);
+
+fn act(lab: &mut Lab) -> Result<()> {
+    for (number, (underlay, password)) in [
+        (IpVersion::V4, None),
+        (V6, None),
+        (IpVersion::V4, Some("a long password of the lab")),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let names = ["near", "far"].map(|name| format!("{name}{number}"));
+        let [near, far] = lab.hosts_on_segment([&names[0], &names[1]])?;
+        let mut launch = Launch::plain().flag(PREFIX_FLAG);
+        if let Some(password) = password {
+            launch = launch.password(password);
+        }
+        for host in [&near, &far] {
+            host.add_ipv6()?;
+            host.launch(
+                &launch
+                    .clone()
+                    .flag(&format!("--host={}", underlay.of(host.address()?))),
+            )?;
+        }
+        near.ctl(&["connect", &underlay.at(far.address()?, 6783).to_string()])?;
+        near.wait_path(
+            &far,
+            if password.is_some() {
+                PathKind::Sleeve
+            } else {
+                usual_path()
+            },
+            PATIENCE,
+        )?;
+        let names = ["web", "db"].map(|name| format!("{name}{number}"));
+        let (web, _address) = attach(lab, &near, &names[0])?;
+        let (db, address) = attach(lab, &far, &names[1])?;
+        apply(&near, &[only(&names[0], &names[1]), only("nobody", &names[0])])?;
+        for mtu in [ETHERNET, 1400, 1350, 1330, 1329, 1000] {
+            if underlay == V6 && mtu < 1280 {
+                continue;
+            }
+            near.change_mtu(&far, mtu)?;
+            far.change_mtu(&near, mtu)?;
+            carries(&web, &db, V6.of(address))
+                .with_context(|| format!("over {underlay:?} with {password:?} and an MTU of {mtu}"))?;
+        }
+        near.stop()?;
+        far.stop()?;
+    }
+    Ok(())
+}
+
+/// Sends fragments, and a stream that begins without a known path MTU
+fn carries(client: &Container, server: &Container, address: IpAddr) -> Result<()> {
+    wait_until("a large echo", PATIENCE, || {
+        Ok(Ping::to(address)
+            .payload(4000)
+            .count(1)
+            .run(client.namespace())?
+            .lost()
+            == 0)
+    })?;
+    client.namespace().ip(&["-6", "route", "flush", "cache"])?;
+    transfer::tcp(
+        client.namespace(),
+        server.namespace(),
+        address,
+        &transfer::pattern(1 << 20),
+        PATIENCE,
+    )
+    .map(drop)
+}
