@@ -68,6 +68,8 @@ pub enum Measure {
     Pods,
     /// Network policies in a cluster of many pods; with Open vSwitch, between two containers
     Policies,
+    /// IPv6, relative to IPv4
+    Ipv6,
 }
 
 impl Figure {
@@ -92,7 +94,7 @@ impl Figure {
 
 impl Measure {
     /// All, in order of execution
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Stream,
         Self::PacedStream,
         Self::Streams,
@@ -109,6 +111,7 @@ impl Measure {
         Self::Growth,
         Self::Pods,
         Self::Policies,
+        Self::Ipv6,
     ];
 
     /// Returns the text for progress reports
@@ -130,6 +133,7 @@ impl Measure {
             Self::Growth => "a weaved beside many routes or containers",
             Self::Pods => "pods of Kubernetes",
             Self::Policies => "network policies",
+            Self::Ipv6 => "IPv6",
         }
     }
 
@@ -154,6 +158,7 @@ impl Measure {
                 | Self::Growth
                 | Self::Pods
                 | Self::Policies
+                | Self::Ipv6
         )
     }
 }

@@ -60,7 +60,8 @@ impl Lengths {
             | Measure::Containers
             | Measure::Growth
             | Measure::Pods
-            | Measure::Policies => Duration::ZERO,
+            | Measure::Policies
+            | Measure::Ipv6 => Duration::ZERO,
         }
     }
 }
@@ -143,7 +144,8 @@ pub fn measure_path(measure: Measure, path: &Path, lengths: &Lengths) -> Result<
         | Measure::Containers
         | Measure::Growth
         | Measure::Pods
-        | Measure::Policies => Vec::new(),
+        | Measure::Policies
+        | Measure::Ipv6 => Vec::new(),
     };
     Ok(figures)
 }

@@ -57,6 +57,7 @@ impl Plan {
                             | Measure::Growth
                             | Measure::Pods
                             | Measure::Policies
+                            | Measure::Ipv6
                     )
                 })
                 .collect(),
@@ -135,6 +136,7 @@ impl Plan {
             if_wanted(Measure::Setups, has_open_vswitch, SETUPS * setups),
             if_wanted(Measure::Growth, true, GROWTH),
             if_wanted(Measure::Pods, true, PODS),
+            if_wanted(Measure::Ipv6, true, IPV6 * setups),
             if_wanted(
                 Measure::Policies,
                 true,
@@ -167,6 +169,9 @@ const SETUPS: Duration = Duration::from_secs(7);
 
 /// Expected duration of the measurements with many routes and containers
 const GROWTH: Duration = Duration::from_secs(100);
+
+/// Expected duration of one round of IPv6
+const IPV6: Duration = Duration::from_secs(40);
 
 /// Expected duration of the measurements for Kubernetes
 const PODS: Duration = Duration::from_secs(150);

@@ -18,7 +18,7 @@ use crate::names::{self, Names};
 use crate::path::{Conditions, Way};
 use crate::pods::accelerator::{self, AcceleratorCosts};
 use crate::pods::instructions::{self, Instructions};
-use crate::pods::{Pods, Policies, PolicyCosts};
+use crate::pods::{Pods, Policies, PolicyCosts, ipv6};
 use crate::scale::{self, Scale};
 use crate::series::Series;
 use crate::table::Table;
@@ -75,6 +75,9 @@ pub struct Report {
     /// The cost of an attach with policies, if measured
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy_attaches: Option<crate::pods::PolicyAttaches>,
+    /// The cost of IPv6, one sample per round, if measured
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ipv6: Vec<ipv6::Ipv6Costs>,
     /// Networks of many hosts, if measured
     #[serde(default)]
     pub networks: Vec<Scale>,
@@ -94,12 +97,13 @@ pub(crate) enum Part {
     Containers,
     Pods,
     Policies,
+    Ipv6,
     Growth,
     Networks,
 }
 
 /// All parts with their headings, in the order of the text
-pub(crate) const PARTS: [(Part, &str); 13] = [
+pub(crate) const PARTS: [(Part, &str); 14] = [
     (Part::Paths, "Paths"),
     (Part::Accelerator, "The accelerator"),
     (Part::Instructions, "Instructions with Open vSwitch"),
@@ -111,6 +115,7 @@ pub(crate) const PARTS: [(Part, &str); 13] = [
     (Part::Containers, "Docker"),
     (Part::Pods, "Kubernetes"),
     (Part::Policies, "Network policies"),
+    (Part::Ipv6, "IPv6"),
     (Part::Growth, "Hosts with many routes or containers"),
     (Part::Networks, "Networks of many hosts"),
 ];
@@ -217,6 +222,7 @@ impl Report {
                     .as_ref()
                     .map(crate::pods::PolicyAttaches::table),
             ],
+            Part::Ipv6 => vec![ipv6::table(&self.ipv6, self.has_open_vswitch)],
             Part::Growth => vec![self.growth.as_ref().map(Growth::table)],
             Part::Networks => vec![self.networks.first().map(|_any| scale::table(&self.networks))],
         };
@@ -242,6 +248,7 @@ impl Report {
             Part::Containers => self.containers.clear(),
             Part::Pods => self.pods = None,
             Part::Policies => (self.policies, self.policy_costs, self.policy_attaches) = (None, None, None),
+            Part::Ipv6 => self.ipv6.clear(),
             Part::Growth => self.growth = None,
             Part::Networks => self.networks.clear(),
         }

@@ -105,6 +105,15 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
             Err(error) => log(&format!("  failed: {error:#}")),
         }
     }
+    if plan.wants(Measure::Ipv6) {
+        for round in 1..=plan.setups {
+            log(&format!("round {round} of {}, IPv6", plan.setups));
+            match pods::ipv6::measure(&mut Lab::new()?) {
+                Ok(costs) => report.ipv6.push(costs),
+                Err(error) => log(&format!("  failed: {error:#}")),
+            }
+        }
+    }
     Ok(report)
 }
 

@@ -4,6 +4,7 @@ pub mod accelerator;
 mod adds;
 mod agent;
 pub mod instructions;
+pub mod ipv6;
 pub(crate) mod policies;
 pub(crate) mod policy_attaches;
 pub(crate) mod policy_costs;

@@ -1,7 +1,7 @@
 //! The cost of network policies for each packet: the policies of a pair of pods, and the times of two paths.
 
 use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{IpAddr, TcpListener, TcpStream};
 
 use anyhow::Result;
 use lab::namespace::Namespace;
@@ -31,7 +31,7 @@ pub struct PolicyCosts {
 }
 
 /// A client, a server, and the address of that
-type Path<'a> = (&'a Namespace, &'a Namespace, Ipv4Addr);
+pub(super) type Path<'a> = (&'a Namespace, &'a Namespace, IpAddr);
 
 /// Returns a policy; the last one for the real pods allows their traffic, by a selector with half of all pods
 pub(super) fn policy(n: usize) -> Value {
@@ -74,7 +74,8 @@ fn measure_pair(lab: &mut Lab) -> Result<PolicyCosts> {
     isolate(&nodes, &with)?;
     apply(&nodes[0], (SELECTING..POLICIES).map(policy))?;
     compare(
-        [&with, &without].map(|[client, server]| (client.namespace(), server.namespace(), services::SERVER)),
+        [&with, &without]
+            .map(|[client, server]| (client.namespace(), server.namespace(), services::SERVER.into())),
     )
 }
 
@@ -104,7 +105,7 @@ pub(super) fn apply(host: &Host, policies: impl Iterator<Item = Value>) -> Resul
 }
 
 /// Returns the times of the first path, relative to those of the second; they take turns
-fn compare(paths: [Path<'_>; 2]) -> Result<PolicyCosts> {
+pub(super) fn compare(paths: [Path<'_>; 2]) -> Result<PolicyCosts> {
     let [first, second] =
         paths.map(|(_client, server, address)| server.enter(|| Ok(TcpListener::bind((address, 0))?)));
     let ends = [(paths[0].0, first?), (paths[1].0, second?)];
@@ -136,7 +137,7 @@ fn compare(paths: [Path<'_>; 2]) -> Result<PolicyCosts> {
 }
 
 /// Returns the time of a turn on path 0, relative to the next one on path 1
-fn median_ratio(mut turn: impl FnMut(usize) -> Result<f64>) -> Result<f64> {
+pub(super) fn median_ratio(mut turn: impl FnMut(usize) -> Result<f64>) -> Result<f64> {
     let mut ratios = Series::default();
     for _pair in 0..TURNS {
         ratios.push(turn(0)? / turn(1)?);

@@ -135,7 +135,7 @@ const QUICK_IN_GUEST: [&str; 3] = ["kernel-vxlan", "fastdp", "fastdp-relay"];
 /// not depend on Open vSwitch, or take many minutes there
 const MEASURES_IN_GUEST: [&str; 2] = [
     "stream,packets,round-trips,one-thread,first,newcomers,flood,setups",
-    "paced-stream,streams,idle,pods",
+    "paced-stream,streams,idle,pods,ipv6",
 ];
 
 const BORINGTUN: &str = "boringtun";
