@@ -117,6 +117,18 @@ impl Masquerade {
                     from("inside"),
                     masquerade(false),
                 ]);
+            } else {
+                // A bridge keeps the client's MAC address after DNAT, and the server drops other networks' frames.
+                rules.extend(self.apart.iter().map(|subnet| {
+                    vec![
+                        inward(),
+                        rule::is_translated(),
+                        from("inside"),
+                        ip.source().is_outside(*subnet),
+                        ip.destination().is_inside(*subnet),
+                        masquerade(false),
+                    ]
+                }));
             }
             rules.push(vec![inward(), rule::is_translated(), RETURN]);
             // IPVS translates without that status. kube-proxy's rule has to see such a packet, to clear its mark.

@@ -178,7 +178,9 @@ fn ipv6(lab: &mut Lab) -> Result<()> {
         ))
     };
     run("shop", "ping -6 -c1 -W20 db")?.ok()?;
-    run("weave", "wget -q -O- http://[fd99::1]:8080/hostname")?.ok()?;
+    for address in ["[fd99::1]", "172.17.0.1"] {
+        run("weave", &format!("wget -q -O- http://{address}:8080/hostname"))?.ok()?;
+    }
     let ping = run("weave", "ping -6 -c1 -W2 fd00:77::a28:109")?;
     ensure!(ping.stdout.contains("0 packets received"), "{ping}");
     Ok(())
