@@ -17,7 +17,8 @@ EXIT STATUS:
 pub(crate) const LAUNCH: &str = "\
 weaved runs as a systemd service if systemd has a unit for it, and as a background process otherwise. \
 A flag takes precedence over /etc/weave/weave.conf. If neither sets them, the settings of the network stay as at the \
-last launch: address range, default subnet, network name, password, port, DNS domain, MTU and peers. Other options \
+last launch: address range, default subnet, IPv6 prefix, network name, password, port, DNS domain, MTU and peers. \
+Other options \
 have their defaults. \
 weave-docker uses the flags of the last launch: if they differ, it is restarted, which closes connections through \
 the proxy. A port opened with -H closes at the next launch without it.

@@ -146,7 +146,8 @@ pub struct WithoutSubnet<'a> {
 impl<'a> WithoutSubnet<'a> {
     /// Returns nothing for other requests
     pub fn parse(body: &'a [u8], driver: &str) -> Option<Self> {
-        let request = NewNetwork::parse(body, driver).filter(|request| !request.has_config)?;
+        let request = NewNetwork::parse(body, driver)
+            .filter(|request| request.ipv6_config.as_ref().is_some_and(Vec::is_empty))?;
         let name = request.spec.name.clone();
         Some(Self { name, request })
     }

@@ -14,11 +14,12 @@ use super::docker_settings::{Docker, Variables};
 use super::record::{FILE_FLAGS, Record};
 
 /// Settings of the network, which stay when a later launch omits them; weaved itself stores the peers
-const KEPT: [&str; 10] = [
+const KEPT: [&str; 11] = [
     "ipalloc-range",
     "ipalloc-default-subnet",
     "ipalloc-lease",
     "ipalloc-strict",
+    "ipv6-prefix",
     "network",
     PASSWORD,
     "password-file",

@@ -24,10 +24,9 @@ impl Tracer {
         let prefix = is_ipv6.then(|| self.ipv6_prefix()).transpose()?;
         let address = async |text: &str| match text.parse::<IpAddr>() {
             Ok(address) => Ok(address),
-            Err(_a_name) => self.find(text).await.map(|found| {
-                prefix.map_or(IpAddr::V4(found.address()), |prefix| {
-                    prefix.address(found.address()).into()
-                })
+            Err(_a_name) => self.find(text).await.map(|found| match prefix {
+                Some(prefix) => IpAddr::V6(prefix.address(found.address())),
+                None => IpAddr::V4(found.address()),
             }),
         };
         let (from, to) = tokio::try_join!(address(&request.from), address(&request.to))?;

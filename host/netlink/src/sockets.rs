@@ -189,9 +189,7 @@ mod tests {
             let sockets = tcp_sockets().unwrap();
             let is_server = |stream: &TcpStream| {
                 let ends = (stream.local_addr().unwrap(), stream.peer_addr().unwrap());
-                let found = sockets
-                    .iter()
-                    .find(|it| (it.local.into(), it.remote.into()) == ends);
+                let found = sockets.iter().find(|it| (it.local, it.remote) == ends);
                 found.unwrap().is_server
             };
             assert_eq!([is_server(&client), is_server(&server)], [false, true]);

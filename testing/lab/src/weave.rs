@@ -339,6 +339,13 @@ impl Host {
         self.ctl(&["stop"]).map(drop)
     }
 
+    /// Runs `weavectl restart` with these flags
+    pub fn restart_with(&self, flags: &[&str]) -> Result<()> {
+        let state = self.state_dir().display().to_string();
+        self.ctl(&[&["restart", "--state-dir", &state], flags].concat())
+            .map(drop)
+    }
+
     /// Returns the process id of weaved, from the kernel's credentials of the socket
     pub fn weaved_pid(&self) -> Result<i32> {
         let stream = UnixStream::connect(self.socket()).context("weaved does not listen")?;

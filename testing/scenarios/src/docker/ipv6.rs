@@ -110,7 +110,7 @@ fn stays_apart(docker: &Docker) -> Result<()> {
     for (from, to) in [("plain", "db"), ("db", "plain")] {
         let echoes = || inside(to, "grep -w Icmp6InEchos /proc/net/snmp6");
         let before = echoes()?;
-        let setting = inside(to, "cat /proc/sys/net/ipv6/conf/ethwe/accept_ra")?;
+        let setting = inside(to, "cat /proc/sys/net/ipv6/conf/ethwe0/accept_ra")?;
         ensure!(setting.trim() == "0", "{to} accepts router advertisements");
         let addresses = inside(to, "ip -brief -6 address show dev ethwe")?;
         let addresses = Vec::from_iter(

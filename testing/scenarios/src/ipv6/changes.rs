@@ -61,6 +61,21 @@ fn prefixes(lab: &mut Lab) -> Result<()> {
     relaunch(&host2, "fd00:77::/96")?;
     wait_ping(web.namespace(), V6.of(db_address))?;
     ensure!(addresses(db.namespace(), "ethwe")? == format!("{}/108", V6.of(db_address)));
+    host1.stop()?;
+    let state = host1.state_dir().display().to_string();
+    let log = host1.log_file().display().to_string();
+    host1.ctl(&[
+        "launch",
+        "--no-systemd",
+        "--no-docker",
+        "--nickname=host1",
+        "--state-dir",
+        &state,
+        "--log-file",
+        &log,
+    ])?;
+    wait_status(&host1, "IPv6: fd00:77::/96")?;
+
     faults(&host3, &host1)?;
 
     relaunch(&host1, "none")?;
@@ -136,10 +151,10 @@ fn earlier_release(lab: &mut Lab) -> Result<()> {
         wait_output(&V6.of(web_address).to_string(), || {
             resolve(&present, &["web", "AAAA"])
         })?;
-        relaunch(&earlier, "none")?;
+        earlier.restart_with(&["--default", "ipv6-prefix"])?;
         wait_output("", || addresses(web.namespace(), "ethwe"))?;
         earlier.stop()?;
-        std::fs::remove_file(earlier.state_dir().join("launch.env"))?;
+
         earlier.launch(&released)?;
         wait_ping(db.namespace(), web_address.into())?;
     }

@@ -12,7 +12,7 @@ use crate::scenario::Scenario;
 
 pub(crate) const PATHS: Scenario = Scenario::new(
     "kubernetes-dual-stack",
-    "on a dual-stack cluster, all paths and policies work over both versions, in each mode of kube-proxy",
+    "on a dual-stack cluster, all paths and policies work over both versions; IPVS only on Open vSwitch",
     paths,
 )
 .on(Kernel::Any)
@@ -31,7 +31,9 @@ fn paths(lab: &mut Lab) -> Result<()> {
     let cluster = Cluster::start_as(Profile::DualStack, lab, 2, 0, Proxy::Iptables)?;
     install(&cluster)?;
     let paths = Paths::create(&cluster, [&cluster.nodes[0], &cluster.nodes[1]])?;
-    for mode in [Proxy::Iptables, Proxy::Nftables, Proxy::Ipvs] {
+    // A kernel without Open vSwitch may lack IPVS too.
+    let ipvs = lab::backend::is_openvswitch().then_some(Proxy::Ipvs);
+    for mode in [Proxy::Iptables, Proxy::Nftables].into_iter().chain(ipvs) {
         cluster
             .nodes
             .iter()

@@ -120,6 +120,7 @@ fn clients_read(host: &Host, exceptions: &[Exception]) -> Result<()> {
 
 fn back_to_latest(lab: &mut Lab, features: &Features) -> Result<()> {
     let host = &features.near.host;
+    host.restart_with(&["--default", "ipv6-prefix"])?;
     restart_as(host, Version::Previous)?;
     features.work()?;
     Runtime::of(host, Version::Previous, POD)?.ok("CHECK", (&features.pod, "eth0"), &cni_fields())?;

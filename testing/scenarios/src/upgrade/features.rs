@@ -7,6 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use anyhow::{Context as _, Result, ensure};
 use api::PortProtocol::{Tcp, Udp};
 use api::routes;
+use lab::ipv6::PREFIX_FLAG;
 use lab::judge::conversation::{Conversation, Way};
 use lab::judge::reach::{self, Probe, Station};
 use lab::judge::{dig, nft};
@@ -69,9 +70,11 @@ impl Features {
     pub(super) fn start(lab: &mut Lab, version: Version) -> Result<Self> {
         let sites = direct::start(lab, |number| {
             let common = Launch::plain().version(version).password(PASSWORD).flag(SUBNET);
-            let launch = LATER_FLAGS.iter().fold(common, |launch, flag| launch.flag(flag));
-            // Releases without this option ignore its variable.
-            let launch = launch.environment("WEAVE_IPV6_PREFIX", "fd00:77::/96");
+            let unreleased = (version == Version::This).then_some(PREFIX_FLAG);
+            let launch = LATER_FLAGS
+                .into_iter()
+                .chain(unreleased)
+                .fold(common, Launch::flag);
             // The paths to the first host are encrypted.
             if number == 0 { launch } else { launch.flag(TRUSTED) }
         })?;

@@ -50,7 +50,7 @@ pub(super) fn check([server, client, stranger]: [&Station; 3], is_open: bool) ->
     let cut_in_options = |packet: Packet| packet.behind_options().behind_options().split_at(8);
     let udp = |source, port| Packet::datagram(source, to, port);
     let advertises = |target| Packet::discovery(own, to, 136, target);
-    let cases: [(&str, &Station, Packet, fn(Packet) -> Vec<Packet>, bool); 19] = [
+    let cases: [(&str, &Station, Packet, Disguise, bool); 19] = [
         ("a stranger", stranger, udp(own, OPEN_PORT), whole, false),
         ("a forged source", stranger, udp(friend, OPEN_PORT), whole, false),
         (
@@ -307,3 +307,6 @@ impl Packet {
         .concat()
     }
 }
+
+/// Turns a packet into those that are sent
+type Disguise = fn(Packet) -> Vec<Packet>;
