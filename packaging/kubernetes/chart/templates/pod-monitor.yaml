@@ -16,5 +16,7 @@ spec:
       relabelings:
         - {sourceLabels: [__meta_kubernetes_pod_ip], targetLabel: __address__, replacement: "$1:{{ $port }}"}
         - {sourceLabels: [__meta_kubernetes_pod_node_name], targetLabel: node}
+        # The alerts and the dashboard select the job weave.
+        - {targetLabel: job, replacement: {{ eq $port 6782 | ternary "weave" "weave-policies" }}}
     {{- end }}
 {{- end }}
