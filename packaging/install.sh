@@ -16,6 +16,10 @@ if [ "${1:-}" = --uninstall ]; then
     if has_systemd; then
         systemctl disable --now weave-docker.service weaved.service 2>/dev/null || true
     fi
+    # The links of `weavectl cni install` would lead nowhere, and fail each container of containerd or podman.
+    if [ "$(readlink /opt/cni/bin/weave-cni)" = /usr/bin/weave-cni ]; then
+        weavectl cni uninstall || true
+    fi
     find usr -type f -o -type l | while read -r file; do rm -f "/$file"; done
     find usr -depth -type d -path '*/weave*' | while read -r directory; do rmdir "/$directory"; done
     has_systemd && systemctl daemon-reload

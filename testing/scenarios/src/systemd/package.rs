@@ -230,7 +230,10 @@ impl Computer {
             again == attached,
             "attached before: {attached}, and after a removal: {again}"
         );
+        self.run(&["weavectl", "cni", "install"])?;
         self.apt(&["purge", "weave"])?;
+        let plugins = self.run(&["find", "/opt", "-type", "l"])?;
+        ensure!(plugins.is_empty(), "a purge left {plugins}");
         let after = Traces::of(&self.site, &self.machine)?;
         ensure!(
             after == *before,

@@ -86,8 +86,9 @@ fn upgrade_and_remove(site: &Site, format: &Format, machine: &Machine) -> Result
         "after an upgrade: {new:?}"
     );
     is_attached(machine, site)?;
+    machine.sh("weavectl cni install")?;
     machine.sh(format.remove)?;
-    let left = "find /usr /etc/systemd -name '*weave*' ! -path '*/weave-lab*'";
+    let left = "find /usr /opt /etc/cni /etc/systemd -name '*weave*' ! -path '*/weave-lab*'";
     let left = machine.sh(left)?;
     ensure!(left.is_empty(), "a removal left {left}");
     // The state stays for the next installation.
