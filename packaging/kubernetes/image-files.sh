@@ -1,12 +1,16 @@
 #!/bin/sh
-# Fills a directory with the files of the image weave-kube: our programs, and this Debian's nft and iptables.
+# Fills a directory with the files of the image weave-kube: our programs, and Debian's nft and iptables.
 #
-# usage: image-files.sh PROGRAMS DIRECTORY
+# usage: image-files.sh PROGRAMS DIRECTORY [PACKAGES]
+#
+# PACKAGES is a directory of .deb files for the architecture of the programs. Without it, the image gets the tools of
+# this machine, and no licenses.
 set -eu
 programs=$1
 root=$2
-mkdir -p "$root/usr/bin" "$root/usr/sbin" "$root/usr/lib" "$root/usr/lib64" "$root/usr/share/doc" "$root/etc" \
-    "$root/run" "$root/var" "$root/home/weave"
+packages=${3:-}
+mkdir -p "$root/usr/bin" "$root/usr/sbin" "$root/usr/lib" "$root/usr/lib64" "$root/etc" "$root/run" "$root/var" \
+    "$root/home/weave"
 for directory in bin sbin lib lib64; do ln -s "usr/$directory" "$root/$directory"; done
 # containerd says /var/run/netns.
 ln -s ../run "$root/var/run"
@@ -18,19 +22,17 @@ done
 ln -s weavectl "$root/usr/bin/weave"
 ln -s /usr/bin/weavectl "$root/home/weave/weave"
 
-# Prints the libraries of programs; nothing for a static one
-libraries() { ldd "$@" 2>/dev/null | sed -n 's,^[[:space:]].*[[:space:]]\(/[^ ]*\) (.*,\1,p; s,^[[:space:]]*\(/[^ ]*\) (.*,\1,p'; }
-
-tools="/usr/sbin/nft /usr/sbin/xtables-nft-multi /usr/sbin/xtables-legacy-multi $(echo /usr/lib/*/xtables/*.so)"
-# shellcheck disable=SC2086 # no path has a space
-files=$(printf '%s\n' $tools $(libraries $tools "$root"/usr/bin/*) | sort -u)
-for file in $files; do
-    mkdir -p "$root$(dirname "$file")/"
-    case $file in
-        */xtables/*) cp --no-dereference "$file" "$root$file" ;;
-        *) cp "$file" "$root$file" ;;
-    esac
-done
+system=
+if [ -n "$packages" ]; then
+    system=$(mktemp --directory)
+    trap 'rm -rf "$system"' EXIT
+    for package in "$packages"/*.deb; do dpkg-deb --vextract "$package" "$system" >"$package.files"; done
+fi
+extensions=$(cd "$system/" && echo usr/lib/*/xtables)
+libraries=$(dirname "$extensions")
+mkdir -p "$root/$libraries"
+cp -R "$system/$extensions" "$root/$libraries/"
+for tool in nft xtables-nft-multi xtables-legacy-multi; do cp "$system/usr/sbin/$tool" "$root/usr/sbin/"; done
 for family in iptables ip6tables; do
     for action in "" -save -restore; do
         ln -s xtables-nft-multi "$root/usr/sbin/$family$action"
@@ -38,11 +40,32 @@ for family in iptables ip6tables; do
     done
 done
 
-# Licenses, and the versions whose sources Debian has
-for package in $(for file in $files; do
-    case $file in */xtables/*) ;; *) echo "*/$(basename "$(readlink -f "$file")")" ;; esac
-done | (set -f; xargs dpkg-query --search 2>/dev/null) | sed -n 's/^\([a-z0-9.+-]*\)\(:[a-z0-9]*\)\{0,1\}: .*/\1/p' | sort -u); do
-    [ ! -e "/usr/share/doc/$package/copyright" ] || cp "/usr/share/doc/$package/copyright" "$root/usr/share/doc/$package"
-    dpkg-query --show "$package"
-done >"$root/usr/share/doc/packages"
+# Copies the libraries that these files need; unlike ldd, readelf understands every architecture
+copy_libraries() {
+    for name in $(LC_ALL=C readelf --dynamic "$@" | sed -n 's/.*(NEEDED).*\[\(.*\)\]/\1/p' | sort -u); do
+        [ ! -e "$root/$libraries/$name" ] || continue
+        library=$system/$libraries/$name
+        [ -e "$library" ] || library=$system/${libraries#usr/}/$name
+        cp "$library" "$root/$libraries/"
+        copy_libraries "$library"
+    done
+}
+copy_libraries "$root"/usr/bin/* "$root"/usr/sbin/* "$root/$extensions"/*.so
+loader=$(LC_ALL=C readelf --program-headers "$root/usr/sbin/nft" | sed -n 's/.*interpreter: \(.*\)\]/\1/p')
+ln -s "/$libraries/$(basename "$loader")" "$root$loader"
+
+# Records each package of which the image has a file, where scanners of images look for it
+record_packages() {
+    mkdir -p "$root/var/lib/dpkg/status.d" "$root/usr/share/doc"
+    cp -R "$system/usr/share/common-licenses" "$root/usr/share/"
+    cp "$system/usr/lib/os-release" "$root/etc/"
+    find "$root/usr/sbin" "$root/$libraries" -type f -printf '/%f$\n' >"$system/copied"
+    for package in "$packages"/*.deb; do
+        grep --quiet --file "$system/copied" "$package.files" || continue
+        name=$(dpkg-deb --field "$package" Package)
+        dpkg-deb --field "$package" >"$root/var/lib/dpkg/status.d/$name"
+        install -D -m 644 "$system/usr/share/doc/$name/copyright" "$root/usr/share/doc/$name/copyright"
+    done
+}
+[ -z "$packages" ] || record_packages
 chmod -R go=u,go-w "$root"

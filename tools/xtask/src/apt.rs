@@ -9,6 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
+use crate::architecture::Architecture;
 use crate::command::{output, run_quietly};
 use crate::release::ubuntu_keys;
 
@@ -28,11 +29,27 @@ pub(crate) enum Archive {
 #[derive(Debug)]
 pub(crate) struct Apt {
     scratch: PathBuf,
+    /// None for that of this machine
+    architecture: Option<Architecture>,
 }
 
 impl Apt {
     /// Downloads the package lists of these suites to a new directory below this one
     pub(crate) fn open(directory: &Path, archive: Archive, suites: &[&str]) -> Result<Self> {
+        Self::open_with(directory, archive, suites, None)
+    }
+
+    /// Like [`Self::open`], for the release of Debian on which the packages build
+    pub(crate) fn for_packages(directory: &Path, architecture: Architecture) -> Result<Self> {
+        Self::open_with(directory, Archive::Debian, &["bookworm"], Some(architecture))
+    }
+
+    fn open_with(
+        directory: &Path,
+        archive: Archive,
+        suites: &[&str],
+        architecture: Option<Architecture>,
+    ) -> Result<Self> {
         let (url, keys) = match archive {
             Archive::Debian => ("http://deb.debian.org/debian", DEBIAN_KEYS.into()),
             Archive::Ubuntu => ("http://archive.ubuntu.com/ubuntu", ubuntu_keys()?),
@@ -44,6 +61,7 @@ impl Apt {
         );
         let apt = Self {
             scratch: directory.join(format!("scratch-{}", suites.join("-"))),
+            architecture,
         };
         fs::remove_dir_all(&apt.scratch).ok();
         for name in ["lists/partial", "cache/archives/partial"] {
@@ -80,18 +98,23 @@ impl Apt {
         Ok(names.map(str::to_owned).collect())
     }
 
-    /// Downloads exactly these packages, and unpacks them into a directory
-    pub(crate) fn unpack(&self, packages: &[String], tree: &Path) -> Result<()> {
+    /// Downloads exactly these packages; returns the directory of their files
+    pub(crate) fn download(&self, packages: &[String]) -> Result<PathBuf> {
         let downloads = self.path("downloads");
-        for directory in [&downloads, tree] {
-            fs::create_dir_all(directory).context("cannot create a directory for packages")?;
-        }
+        fs::create_dir_all(&downloads).context("cannot create a directory for packages")?;
         run_quietly(
             self.command("apt-get")
                 .arg("download")
                 .args(packages)
                 .current_dir(&downloads),
         )?;
+        Ok(downloads)
+    }
+
+    /// Downloads exactly these packages, and unpacks them into a directory
+    pub(crate) fn unpack(&self, packages: &[String], tree: &Path) -> Result<()> {
+        let downloads = self.download(packages)?;
+        fs::create_dir_all(tree).context("cannot create a directory for packages")?;
         for package in fs::read_dir(&downloads)? {
             run_quietly(Command::new("dpkg-deb").arg("-x").arg(package?.path()).arg(tree))?;
         }
@@ -113,6 +136,11 @@ impl Apt {
             command
                 .arg("-o")
                 .arg(format!("{option}={}", self.path(name).display()));
+        }
+        if let Some(name) = self.architecture.map(Architecture::debian_name) {
+            for option in ["APT::Architecture", "APT::Architectures"] {
+                command.arg("-o").arg(format!("{option}={name}"));
+            }
         }
         // The directory may be readable only by root; and only the packages' entries of the lists are needed.
         command.args(["-o", "APT::Sandbox::User=root", "-o", "Acquire::Languages=none"]);

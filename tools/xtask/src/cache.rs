@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 
+use crate::command::{cargo, run};
+
 /// Variable with another directory for the cache
 const VARIABLE: &str = "WEAVE_LAB_CACHE";
 
@@ -14,6 +16,18 @@ const VARIABLE: &str = "WEAVE_LAB_CACHE";
 /// interrupted build leaves no entry.
 pub(crate) fn entry(name: &str, build: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     entry_in(&directory()?, name, build)
+}
+
+/// Returns the program of a crate, given as `NAME@VERSION`, which cargo builds at the first call
+pub(crate) fn cargo_tool(package: &str) -> Result<PathBuf> {
+    let directory = entry(package, |directory| {
+        run(cargo()
+            .args(["install", "--quiet", "--locked", "--debug", package])
+            .args(["--config=profile.dev.debug=false", "--root"])
+            .arg(directory))
+    })?;
+    let (name, _version) = package.split_once('@').context("a tool needs a version")?;
+    Ok(directory.join("bin").join(name))
 }
 
 /// Returns the directory of the cache

@@ -6,6 +6,7 @@
 //!
 //! The guest ends in every case: by itself, at its time limit, or with this program, even if that is killed.
 
+pub(crate) mod arm64;
 mod lab_kernel;
 mod registers;
 mod release_kernel;

@@ -77,11 +77,5 @@ fn fuzz_targets(workspace: &Workspace) -> Result<()> {
 
 /// Checks the manifests with `cargo-shear`, which cargo builds at the first run
 fn unused_dependencies(workspace: &Workspace) -> Result<()> {
-    let directory = cache::entry(CARGO_SHEAR, |directory| {
-        run(cargo()
-            .args(["install", "--quiet", "--locked", "--debug", CARGO_SHEAR])
-            .args(["--config=profile.dev.debug=false", "--root"])
-            .arg(directory))
-    })?;
-    run(Command::new(directory.join("bin/cargo-shear")).current_dir(&workspace.root))
+    run(Command::new(cache::cargo_tool(CARGO_SHEAR)?).current_dir(&workspace.root))
 }

@@ -6,6 +6,7 @@
 //!  lint ───► static checks, which `test --lint` runs beside the scenarios
 //!  docs ───► weave-book ─► website in target/book
 //!  package ─► static programs ─► .deb, .rpm, tarball, container image
+//!  release ─► package for amd64 and arm64 ─► SBOM, joint images, chart ─► the main job on arm64
 //!  vagrant ─► package ─► virtual machines with Debian's own kernel
 //!  fuzz ───► cargo-fuzz ─► every target for a while
 //!  bench ──► static programs ─► weave-bench on either kernel ─► one report of both ─► docs/benchmarks.md
@@ -21,12 +22,14 @@ use clap::{Parser, Subcommand};
 
 mod addresses;
 mod apt;
+mod architecture;
 mod bench;
 mod bpf;
 mod build;
 mod cache;
 mod cni_callers;
 mod command;
+mod conda;
 mod demo;
 mod docs;
 mod freeze;
@@ -79,7 +82,7 @@ enum Task {
         #[arg(value_name = "SCENARIO")]
         scenarios: Vec<String>,
         /// Include slow scenarios, those about the datapath on the kernels of releases, --installed, --addresses,
-        /// and a minute of each fuzz target
+        /// --release, and a minute of each fuzz target
         #[arg(long, conflicts_with = "scenarios")]
         all: bool,
         /// Run scenarios in a virtual machine with the kernel of this release, by default those about the datapath
@@ -97,6 +100,9 @@ enum Task {
         /// Simulate 10,000 histories of the address allocation, also beside the code of earlier releases
         #[arg(long, exclusive = true)]
         addresses: bool,
+        /// Build a release, run it on arm64, and publish it to a registry on loopback
+        #[arg(long, exclusive = true)]
+        release: bool,
     },
     /// Measure every path between two hosts, compared with the kernel's own VXLAN
     Bench(bench::Args),
@@ -117,6 +123,12 @@ enum Task {
         /// Only these formats
         #[arg(value_enum)]
         formats: Vec<package::Format>,
+    },
+    /// Build all files of a release in target/publish, for amd64 and arm64
+    Release {
+        /// Place of the images, as HOST/PATH; the chart and the manifest name it
+        #[arg(long, value_parser = package::release::parse_registry)]
+        registry: String,
     },
     /// Record the interface of a release in testing/releases/VERSION, for the tests of all later versions
     Snapshot {
@@ -155,6 +167,7 @@ fn main() -> ExitCode {
             topic: Some(demo::Topic::Kubernetes),
         } => demo::kubernetes(),
         Task::Test { installed: true, .. } => installed::test(),
+        Task::Test { release: true, .. } => package::release::test(),
         Task::Test { addresses: true, .. } => addresses::simulate(),
         Task::Test {
             scenarios,
@@ -183,6 +196,7 @@ fn main() -> ExitCode {
         Task::Docs => docs::docs(),
         Task::Setup => setup::setup_for_tests(&[], false),
         Task::Package { formats } => package::package(&formats),
+        Task::Release { registry } => package::release::release(&registry),
         Task::Snapshot { version } => snapshot::snapshot(&version),
         Task::Freeze { version } => freeze::freeze(&version),
         Task::Vagrant(args) => vagrant::vagrant(&args),

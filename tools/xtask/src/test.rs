@@ -55,6 +55,7 @@ pub(crate) fn test(selection: Selection<'_>, lint: bool) -> Result<()> {
     if all {
         stages.attempt("the documentation as a website", docs::docs);
         stages.attempt("programs of cargo install", installed::test);
+        stages.attempt("a release", crate::package::release::test);
         stages.attempt("histories of the address allocation", addresses::simulate);
         stages.attempt("a network of a thousand simulated hosts", || {
             thousand_hosts("many_hosts")

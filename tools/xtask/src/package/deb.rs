@@ -6,15 +6,14 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 
-use super::description::{Package, debian_architecture};
+use super::description::Package;
 use super::tree::{CONFIGURATION, copy, remove_earlier};
 use crate::command::{output, run_quietly};
 
-const MAINTAINER: &str = "The weave authors <weave@example.org>";
 const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
 pub(super) fn build(package: &Package<'_>) -> Result<PathBuf> {
-    let architecture = debian_architecture();
+    let architecture = package.architecture.debian_name();
     let root = package.output.join("deb");
     remove_earlier(&root)?;
     run_quietly(Command::new("cp").arg("-a").arg(&package.tree.root).arg(&root))?;
@@ -35,9 +34,9 @@ pub(super) fn build(package: &Package<'_>) -> Result<PathBuf> {
     let text =
         fs::read_to_string(&template).with_context(|| format!("cannot read {}", template.display()))?;
     let text = text
-        .replace("@VERSION@", package.version)
+        .replace("@VERSION@", &package.origin.version)
         .replace("@ARCHITECTURE@", architecture)
-        .replace("@MAINTAINER@", MAINTAINER)
+        .replace("@MAINTAINER@", &package.origin.maintainer)
         .replace("@SIZE@", size);
     fs::write(control.join("control"), text).context("cannot write the control file")?;
     let configuration = CONFIGURATION.map(|path| format!("/{path}\n")).concat();
@@ -47,13 +46,13 @@ pub(super) fn build(package: &Package<'_>) -> Result<PathBuf> {
     run_quietly(Command::new("sh").args(["-c", sums]).current_dir(&root))?;
     let file = package
         .output
-        .join(format!("weave_{}_{architecture}.deb", package.version));
+        .join(format!("weave_{}_{architecture}.deb", package.origin.version));
     run_quietly(
         Command::new("dpkg-deb")
             .args(["--root-owner-group", "-Zxz", "--build"])
             .arg(&root)
             .arg(&file)
-            .env("SOURCE_DATE_EPOCH", package.epoch),
+            .env("SOURCE_DATE_EPOCH", &package.origin.epoch),
     )?;
     fs::remove_dir_all(&root).context("cannot remove temporary files")?;
     Ok(file)
@@ -63,10 +62,11 @@ pub(super) fn build(package: &Package<'_>) -> Result<PathBuf> {
 fn changelog(package: &Package<'_>, root: &Path) -> Result<()> {
     let mut date = Command::new("date");
     date.args(["--utc", "--rfc-email"])
-        .arg(format!("--date=@{}", package.epoch));
+        .arg(format!("--date=@{}", package.origin.epoch));
     let text = format!(
-        "weave ({}) unstable; urgency=medium\n\n  * See CHANGELOG.md in this directory.\n\n -- {MAINTAINER}  {}",
-        package.version,
+        "weave ({}) unstable; urgency=medium\n\n  * See CHANGELOG.md in this directory.\n\n -- {}  {}",
+        package.origin.version,
+        package.origin.maintainer,
         output(&mut date)?
     );
     let file = root.join("usr/share/doc/weave/changelog");

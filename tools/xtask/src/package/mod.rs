@@ -12,6 +12,9 @@
 mod deb;
 mod description;
 mod image;
+mod notices;
+mod programs;
+pub(crate) mod release;
 mod rpm;
 mod tarball;
 mod tree;
@@ -21,11 +24,15 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use clap::ValueEnum;
+use nix::sys::stat::{Mode, umask};
 
-use self::description::{Package, architecture};
+use self::description::{Origin, Package};
+pub(crate) use self::programs::{static_build, static_programs};
 use self::tree::Tree;
+use crate::apt::DEBIAN_KEYS;
+use crate::architecture::Architecture;
 use crate::build::Workspace;
-use crate::command::{cargo, output, run, run_quietly};
+use crate::command::output;
 use crate::setup::{Needed, setup_only};
 use crate::stage::Stages;
 
@@ -33,8 +40,12 @@ use crate::stage::Stages;
 const NEEDED: &[Needed] = &[
     ("dpkg-deb", "dpkg", "builds the .deb"),
     ("rpmbuild", "rpm", "builds the .rpm"),
-    ("nft", "nftables", "is a part of the image for Kubernetes"),
-    ("iptables-legacy", "iptables", "is another part"),
+    (
+        DEBIAN_KEYS,
+        "debian-archive-keyring",
+        "verifies the tools in the image for Kubernetes",
+    ),
+    ("readelf", "binutils", "finds their libraries"),
 ];
 
 /// Kind of package
@@ -59,20 +70,50 @@ pub(crate) fn package(formats: &[Format]) -> Result<()> {
         some => some,
     };
     let workspace = Workspace::find()?;
-    let output_directory = workspace.directory("package")?;
+    let directory = workspace.directory("package")?;
     let mut stages = Stages::default();
+    let files = build(
+        &workspace,
+        Architecture::of_this_machine()?,
+        formats,
+        &directory,
+        &mut stages,
+    )?;
+    checksums(&directory, &files)?;
+    stages.summary();
+    for file in &files {
+        println!("{}", file.display());
+    }
+    Ok(())
+}
+
+/// Builds packages into a directory, and returns their files
+fn build(
+    workspace: &Workspace,
+    architecture: Architecture,
+    formats: &[Format],
+    directory: &Path,
+    stages: &mut Stages,
+) -> Result<Vec<PathBuf>> {
+    // Packages have the modes of the files and directories that are created from here on.
+    umask(Mode::S_IWGRP | Mode::S_IWOTH);
     stages.run("setup", || setup_only(NEEDED))?;
-    let programs = stages.run("static programs", || static_programs(&workspace))?;
-    let epoch = commit_time(&workspace)?;
+    let programs = stages.run("static programs", || programs::build(workspace, architecture))?;
     let tree = stages.run("files", || {
-        Tree::create(&workspace, &programs, &output_directory.join("tree"))
+        let weavectl = static_programs(workspace)?.join("weavectl");
+        Tree::create(
+            workspace,
+            &programs,
+            &weavectl,
+            &workspace.directory("package")?.join("tree"),
+        )
     })?;
     let package = Package {
         tree: &tree,
         programs: &programs,
-        version: workspace.version()?,
-        epoch: epoch.trim(),
-        output: &output_directory,
+        architecture,
+        origin: &Origin::read(workspace)?,
+        output: directory,
     };
     let mut files = Vec::new();
     for format in formats {
@@ -85,56 +126,7 @@ pub(crate) fn package(formats: &[Format]) -> Result<()> {
         };
         files.push(stages.run(name, || build(&package))?);
     }
-    checksums(&output_directory, &files)?;
-    stages.summary();
-    for file in &files {
-        println!("{}", file.display());
-    }
-    Ok(())
-}
-
-/// Builds static programs, and returns their directory
-pub(crate) fn static_programs(workspace: &Workspace) -> Result<PathBuf> {
-    let (mut command, target) = static_build(&workspace.root)?;
-    run(&mut command)?;
-    Ok(workspace.directory(&target)?.join("dist"))
-}
-
-/// Returns the command that builds static programs from these sources, and their target
-pub(crate) fn static_build(root: &Path) -> Result<(Command, String)> {
-    setup_only(&[("musl-gcc", "musl-tools", "links programs statically")])?;
-    let target = format!("{}-unknown-linux-musl", architecture());
-    // Without rustup, the toolchain has to have the target already.
-    let _optional = run_quietly(Command::new("rustup").args(["target", "add", &target]));
-    let home = std::env::var("CARGO_HOME").or_else(|_unset| {
-        let home = std::env::var("HOME").context("HOME is not set")?;
-        anyhow::Ok(format!("{home}/.cargo"))
-    })?;
-    let flags = format!(
-        "-Cforce-unwind-tables=no --remap-path-prefix={}=weave --remap-path-prefix={home}=cargo",
-        root.display()
-    );
-    let mut command = cargo();
-    command.args(["build", "--profile=dist", "--locked", "--target", &target]);
-    // By packages: the whole workspace would select the features that only tests need.
-    command.args([
-        "--package=daemon",
-        "--package=ctl",
-        "--package=docker-agent",
-        "--package=cni-plugin",
-        "--package=kube-agent",
-    ]);
-    command.env("RUSTFLAGS", flags);
-    Ok((command, target))
-}
-
-fn commit_time(workspace: &Workspace) -> Result<String> {
-    output(
-        Command::new("git")
-            .arg("-C")
-            .arg(&workspace.root)
-            .args(["log", "-1", "--format=%ct"]),
-    )
+    Ok(files)
 }
 
 /// Writes `SHA256SUMS` in the format of `sha256sum --check`

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 
-use super::description::{Package, architecture};
+use super::description::Package;
 use super::tree::{CONFIGURATION, remove_earlier};
 use crate::command::run_quietly;
 
@@ -22,12 +22,12 @@ pub(super) fn build(package: &Package<'_>) -> Result<PathBuf> {
         .map(|path| format!("%config(noreplace) /{path}"))
         .join("\n");
     let text = text
-        .replace("@VERSION@", package.version)
+        .replace("@VERSION@", &package.origin.version)
         .replace("@TREE@", &package.tree.root.to_string_lossy())
         .replace("@CONFIGURATION@", &configuration);
     fs::write(&specification, text).context("cannot write the specification")?;
     let mut build = Command::new("rpmbuild");
-    build.args(["-bb", "--quiet", "--target", architecture()]);
+    build.args(["-bb", "--quiet", "--target", package.architecture.name()]);
     for (name, value) in [
         ("_topdir", top.to_string_lossy().as_ref()),
         ("_buildhost", "localhost"),
@@ -35,15 +35,27 @@ pub(super) fn build(package: &Package<'_>) -> Result<PathBuf> {
         ("clamp_mtime_to_source_date_epoch", "1"),
         // The programs are static and have no debug information.
         ("debug_package", "%{nil}"),
+        ("_build_id_links", "none"),
         ("__os_install_post", "%{nil}"),
     ] {
         build.arg("--define").arg(format!("{name} {value}"));
     }
-    run_quietly(build.arg(&specification).env("SOURCE_DATE_EPOCH", package.epoch))?;
-    let name = format!("weave-{}-1.{}.rpm", package.version, architecture());
+    run_quietly(
+        build
+            .arg(&specification)
+            .env("SOURCE_DATE_EPOCH", &package.origin.epoch),
+    )?;
+    let name = format!(
+        "weave-{}-1.{}.rpm",
+        package.origin.version,
+        package.architecture.name()
+    );
     let file = package.output.join(&name);
-    fs::rename(top.join("RPMS").join(architecture()).join(&name), &file)
-        .with_context(|| format!("rpmbuild did not create {name}"))?;
+    fs::rename(
+        top.join("RPMS").join(package.architecture.name()).join(&name),
+        &file,
+    )
+    .with_context(|| format!("rpmbuild did not create {name}"))?;
     fs::remove_dir_all(&top).context("cannot remove temporary files")?;
     Ok(file)
 }

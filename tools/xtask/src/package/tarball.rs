@@ -4,17 +4,21 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
-use super::description::{Package, architecture};
+use super::description::Package;
 use super::tree::copy;
 use crate::command::run_quietly;
 
 pub(super) fn build(package: &Package<'_>) -> Result<PathBuf> {
     let tree = &package.tree.root;
-    let name = format!("weave-{}-linux-{}", package.version, architecture());
+    let name = format!(
+        "weave-{}-linux-{}",
+        package.origin.version,
+        package.architecture.name()
+    );
     let installer = package.output.join("install.sh");
     copy(&package.tree.packaging.join("install.sh"), &installer, 0o755)?;
     let file = package.output.join(format!("{name}.tar.gz"));
-    let mut tar = package.archive();
+    let mut tar = package.origin.archive();
     tar.arg("--transform")
         .arg(format!("flags=r;s,^,{name}/,"))
         .args(["--use-compress-program", "gzip -9 --no-name", "--file"])

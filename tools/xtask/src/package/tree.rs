@@ -1,5 +1,7 @@
 //! Files of all packages, in the places where they are installed.
 
+use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
@@ -7,6 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 
+use super::notices;
 use crate::build::Workspace;
 use crate::command::{run, run_quietly};
 
@@ -53,8 +56,13 @@ pub(super) struct Tree {
 }
 
 impl Tree {
-    /// Creates the tree from programs in this directory
-    pub(super) fn create(workspace: &Workspace, programs: &Path, root: &Path) -> Result<Self> {
+    /// Creates the tree from the programs in a directory; `weavectl` is one that this machine can run
+    pub(super) fn create(
+        workspace: &Workspace,
+        programs: &Path,
+        weavectl: &Path,
+        root: &Path,
+    ) -> Result<Self> {
         remove_earlier(root)?;
         for program in PROGRAMS {
             copy(
@@ -67,11 +75,10 @@ impl Tree {
         for (from, to) in FILES {
             copy(&workspace.root.join(from), &root.join(to), 0o644)?;
         }
+        notices::write(workspace, &root.join(notices::DIRECTORY))?;
         let generated = workspace.directory("package")?.join("generated");
         remove_earlier(&generated)?;
-        run(Command::new(programs.join("weavectl"))
-            .arg("generate")
-            .arg(&generated))?;
+        run(Command::new(weavectl).arg("generate").arg(&generated))?;
         copy(&generated.join("share"), &root.join("usr/share"), 0o644)?;
         copy(&generated.join("weave.conf"), &root.join(OPTIONS), 0o644)?;
         let script = workspace.root.join("packaging/configure-host.sh");
@@ -95,6 +102,12 @@ impl Tree {
             packaging: workspace.root.join("packaging"),
         })
     }
+}
+
+/// Returns the names of the entries of a directory
+pub(super) fn names_in(directory: &Path) -> Result<BTreeSet<OsString>> {
+    let entries = fs::read_dir(directory).with_context(|| format!("cannot list {}", directory.display()))?;
+    entries.map(|entry| Ok(entry?.file_name())).collect()
 }
 
 /// Removes a directory that an earlier run may have left
