@@ -159,8 +159,12 @@ impl Filter {
     pub(super) fn problem(&self) -> (&'static str, Option<String>) {
         let program = self.family.programs()[usize::from(self.is_legacy)];
         let family = if self.family == Family::V4 { "ip" } else { "ip6" };
-        let problem = self.listing_error.as_ref().map(|error| format!("weaved cannot change its chains: {error}; if nft has written that table, run nft delete table \
-                 {family} filter, and restore your rules with {program}"));
+        let problem = self.listing_error.as_ref().map(|error| {
+            format!(
+                "weaved cannot change its chains: {error}; if nft has written that table, run nft delete \
+                 table {family} filter, and restore your rules with {program}"
+            )
+        });
         (program, problem)
     }
 

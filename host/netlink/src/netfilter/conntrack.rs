@@ -241,9 +241,9 @@ pub fn forget_unanswered(is_chosen: impl FnMut(FirstPacket) -> bool) -> io::Resu
 /// The entries of one version of IP
 #[derive(Debug, Clone, Copy)]
 pub enum Entries {
-    /// Those of IPv4
+    /// Connections over IPv4
     Ipv4,
-    /// Those of IPv6; an address with these first 96 bits counts as its last 32, and any other as 0.0.0.0
+    /// Connections over IPv6; an address with these first 96 bits counts as its last 32, and any other as 0.0.0.0
     Ipv6(Ipv6Addr),
 }
 
