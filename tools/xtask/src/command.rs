@@ -1,7 +1,7 @@
 //! Execution of other programs.
 
 use std::io::{BufRead as _, BufReader};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail};
@@ -100,6 +100,13 @@ pub(crate) fn output(command: &mut Command) -> Result<String> {
         bail!("`{line}` failed ({})", output.status);
     }
     String::from_utf8(output.stdout).with_context(|| format!("`{line}` printed no text"))
+}
+
+/// Returns the SHA-256 of a file, in hexadecimal
+pub(crate) fn sha256(file: &Path) -> Result<String> {
+    let line = output(Command::new("sha256sum").arg(file))?;
+    let digest = line.split_whitespace().next();
+    digest.map(str::to_owned).context("sha256sum printed nothing")
 }
 
 /// Returns true if a program is in the PATH

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::command::{output, run_quietly};
+use crate::command::{run_quietly, sha256};
 use crate::setup::{Needed, setup_only};
 
 /// The name of a file, and its SHA-256
@@ -59,8 +59,7 @@ fn fetch(directory: &Path, name: &str, hash: &str) -> Result<()> {
         "--output",
     ]);
     run_quietly(curl.arg(&file).arg(format!("{CHANNEL}/{name}")))?;
-    let sum = output(Command::new("sha256sum").arg(&file))?;
-    ensure!(sum.starts_with(hash), "its SHA-256 is not {hash}");
+    ensure!(sha256(&file)? == hash, "its SHA-256 is not {hash}");
     run_quietly(
         Command::new("sh")
             .args(["-e", "-c", UNPACK, name])

@@ -19,7 +19,7 @@ use super::notices;
 use super::tree::{PROGRAMS, copy, names_in, remove_earlier};
 use crate::apt::Apt;
 use crate::architecture::Architecture;
-use crate::command::{output, run_quietly};
+use crate::command::{output, run_quietly, sha256};
 
 const CONFIGURATION: &str = "application/vnd.oci.image.config.v1+json";
 const LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
@@ -241,10 +241,4 @@ fn store(root: &Path, file: &Path) -> Result<Blob> {
     };
     fs::rename(file, root.join(blob.path())).context("cannot move a part of the image")?;
     Ok(blob)
-}
-
-fn sha256(file: &Path) -> Result<String> {
-    let line = output(Command::new("sha256sum").arg(file))?;
-    let digest = line.split_whitespace().next();
-    digest.map(str::to_owned).context("sha256sum printed nothing")
 }

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result};
 
 use crate::apt::{Apt, Archive};
 use crate::cache;
-use crate::command::{output, run_quietly};
+use crate::command::{run_quietly, sha256};
 use crate::setup::{Needed, setup_only};
 
 /// Release of the sources. Before Linux 6.16, a guest intercepts system calls only by ptrace, which is slower.
@@ -39,7 +39,7 @@ pub(crate) fn provide() -> Result<PathBuf> {
 fn recipe_hash() -> Result<String> {
     let mut recipe = tempfile::NamedTempFile::new()?;
     write!(recipe, "{SUITE}\n{OPTIONS}{BUILD}")?;
-    let sum = output(Command::new("sha256sum").arg(recipe.path()))?;
+    let sum = sha256(recipe.path())?;
     Ok(sum.chars().take(12).collect())
 }
 
