@@ -7,5 +7,5 @@ mod tcp_progress;
 
 pub use environment::take_variable;
 pub use socket_buffers::{set_receive_buffer, set_send_buffer, socket_drops};
-pub use socket_option::{get_option, set_option};
+pub use socket_option::{get_option, query_option, set_option};
 pub use tcp_progress::TcpProgress;

@@ -12,19 +12,30 @@ pub fn get_option<const N: usize>(
     level: c_int,
     option: c_int,
 ) -> Result<[u32; N], Errno> {
-    let mut value = [0; N];
-    let mut length = size_of_val(&value) as libc::socklen_t;
-    // SAFETY: the kernel writes at most `length` bytes to `value`, and any are valid; both outlive the call.
+    let mut value = [[0; 4]; N];
+    query_option(socket, level, option, value.as_flattened_mut())?;
+    Ok(value.map(u32::from_ne_bytes))
+}
+
+/// Reads an option whose buffer also has the request
+pub fn query_option(
+    socket: &impl AsRawFd,
+    level: c_int,
+    option: c_int,
+    buffer: &mut [u8],
+) -> Result<(), Errno> {
+    let mut length = libc::socklen_t::try_from(buffer.len()).map_err(|_too_long| Errno::EINVAL)?;
+    // SAFETY: the kernel reads and writes at most `length` bytes of `buffer`; both outlive the call.
     Errno::result(unsafe {
         libc::getsockopt(
             socket.as_raw_fd(),
             level,
             option,
-            value.as_mut_ptr().cast(),
+            buffer.as_mut_ptr().cast(),
             &raw mut length,
         )
-    })?;
-    Ok(value)
+    })
+    .map(drop)
 }
 
 /// Sets an option

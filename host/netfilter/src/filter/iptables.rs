@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use model::IfName;
 
+use super::legacy::{self, Digest};
 use super::placement::{self, Chain, FORWARD, Hook, INPUT};
 use super::policy::{Device, Rule, Traffic, Verdict};
 use super::ports::{DOMAIN_PORT, Ports};
@@ -106,6 +107,8 @@ pub(super) struct Filter {
     barrier: Option<String>,
     /// The error of a program that has written chains, and can no longer list them
     listing_error: Option<String>,
+    /// The legacy table at the last check, if that found nothing to change
+    verified: Option<Digest>,
 }
 
 impl Filter {
@@ -120,6 +123,7 @@ impl Filter {
             chosen: None,
             barrier: None,
             listing_error: None,
+            verified: None,
         }
     }
 
@@ -140,9 +144,32 @@ impl Filter {
         self.reports_changes && self.family.has_older_table()
     }
 
-    /// Returns true if the kernel reports changes of these rules by other programs
-    pub(super) const fn reports_changes(&self) -> bool {
-        self.reports_changes
+    /// Returns true if the chains need a check although the kernel has reported no change
+    pub(super) fn needs_check(&self) -> bool {
+        !self.reports_changes
+            && (self.may_choose_better() || self.verified.is_none() || self.verified != self.digest())
+    }
+
+    /// Returns true if the usual program is due for another attempt; after the longest pause, that takes a change
+    fn may_choose_better(&self) -> bool {
+        let [_usual, legacy] = self.family.programs();
+        let (_first, longest) = CHOICE_PAUSES;
+        self.program == Some(legacy)
+            && self
+                .chosen
+                .is_some_and(|(at, pause)| pause < longest && at.elapsed() >= pause)
+    }
+
+    fn digest(&self) -> Option<Digest> {
+        match self.reports_changes {
+            true => None,
+            false => legacy::digest(self.family, "filter"),
+        }
+    }
+
+    /// Returns true if no program can list the rules, and none has written chains of weaved
+    pub(super) const fn is_unused(&self) -> bool {
+        self.program.is_none() && self.written.is_empty()
     }
 
     /// Returns true if a program can list the rules
@@ -220,6 +247,8 @@ impl Filter {
         ports: Ports,
         wanted: &[Wanted],
     ) -> Result<bool, SubprocessError> {
+        self.verified = None;
+        let before = self.digest();
         let (program, listing) = self.list().await?;
         let family = self.family;
         let lines = |wanted: &Wanted| -> Vec<String> {
@@ -259,6 +288,7 @@ impl Filter {
             script.push_str(&hook.place(wanted.chain));
         }
         if script.is_empty() {
+            self.verified = before.filter(|before| self.digest() == Some(*before));
             return Ok(false);
         }
         let script = format!("*filter\n{script}COMMIT\n");

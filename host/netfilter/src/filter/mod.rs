@@ -8,6 +8,7 @@ mod dropping_rules;
 mod foreign;
 mod in_force;
 mod iptables;
+mod legacy;
 mod placement;
 mod policy;
 mod ports;
@@ -16,7 +17,7 @@ mod tunnel_guard;
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::{ExposeTo, PacketFilter, ProblemKind, RepairKind};
 use link::RulesetWatch;
@@ -43,8 +44,6 @@ use crate::tables::{self, Purpose, Tables};
 const BURST_DELAY: Duration = Duration::from_millis(100);
 /// Interval of checks for changes that the kernel does not report: legacy rules, and loading of br_netfilter
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Interval of checks of rules whose changes the kernel reports
-const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Status of the packet filter
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,8 +78,8 @@ pub struct FilterReconciler {
 #[derive(Debug)]
 struct Chains {
     filter: Filter,
-    /// Last written chains, with the time of the last check
-    checked: Option<(Vec<Wanted>, Instant)>,
+    /// Last written chains
+    checked: Option<Vec<Wanted>>,
 }
 
 /// Sources of VXLAN packets on a host whose bridge has tunnels
@@ -366,7 +365,7 @@ impl Chains {
 
     /// Writes the chains if they differ from the wanted ones
     ///
-    /// Checks are rare, because running a program costs more than all other work on an idle host.
+    /// Only a change causes a check, because running a program costs more than all other work on an idle host.
     async fn reconcile(
         &mut self,
         write: &Write<'_>,
@@ -374,14 +373,9 @@ impl Chains {
         is_reported: bool,
     ) -> Result<(), SubprocessError> {
         let filter = &mut self.filter;
-        if let Some((last, checked)) = &self.checked
-            && *last == wanted
-        {
-            let is_empty = wanted.iter().all(|wanted| wanted.rules.is_empty());
-            let is_unchanged = filter.reports_changes() && !is_reported;
-            if is_empty || (is_unchanged && checked.elapsed() < AUDIT_INTERVAL) {
-                return Ok(());
-            }
+        let is_empty = wanted.iter().all(|wanted| wanted.rules.is_empty());
+        if self.checked.as_ref() == Some(&wanted) && (is_empty || !(is_reported || filter.needs_check())) {
+            return Ok(());
         }
         let outcome = filter.reconcile(write.device, write.ports, &wanted).await;
         let (program, problem) = filter.problem();
@@ -394,12 +388,14 @@ impl Chains {
                         .repairs
                         .done(RepairKind::PacketFilter, subject, "were changed");
                 }
-                self.checked = Some((wanted, Instant::now()));
+                self.checked = Some(wanted);
                 Ok(())
             }
             Err(error) => {
                 log::debug!("{:?}: {error}", filter.family());
-                self.checked = None;
+                // A kernel without such rules has no chains to remove.
+                let is_done = is_empty && filter.is_unused() && matches!(error, SubprocessError::Refused(_));
+                self.checked = is_done.then_some(wanted);
                 Err(error)
             }
         }

@@ -18,6 +18,12 @@ pub fn time_of_children(pid: i32) -> Result<Duration> {
     time_in(&format!("/proc/{pid}/stat"), CHILDREN)
 }
 
+/// Returns the page faults of the programs that a process has run to their end; even the shortest one adds some
+pub fn faults_of_children(pid: i32) -> Result<u64> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    field(&stat, FAULTS_OF_CHILDREN).context("unexpected format of a process's stat")
+}
+
 /// Returns the CPU time of a process's first thread
 pub fn time_of_first_thread(pid: i32) -> Result<Duration> {
     time_in(&format!("/proc/{pid}/task/{pid}/stat"), OWN)
@@ -42,7 +48,8 @@ pub(crate) fn state_of(pid: i32) -> Result<char> {
     after_name.chars().next().context("no state")
 }
 
-/// Positions of times after the name of a process
+/// Positions of fields after the name of a process
+const FAULTS_OF_CHILDREN: usize = 8;
 const OWN: usize = 11;
 const CHILDREN: usize = 13;
 
@@ -54,12 +61,15 @@ fn time_in(path: &str, at: usize) -> Result<Duration> {
 }
 
 fn ticks(stat: &str, at: usize) -> Option<u64> {
+    let user = field(stat, at)?;
+    let system = field(stat, at + 1)?;
+    Some(user + system)
+}
+
+fn field(stat: &str, at: usize) -> Option<u64> {
     // The name, in parentheses, may contain any character.
     let (_name, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_whitespace().skip(at);
-    let user: u64 = fields.next()?.parse().ok()?;
-    let system: u64 = fields.next()?.parse().ok()?;
-    Some(user + system)
+    rest.split_whitespace().nth(at)?.parse().ok()
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! weaved beside the rules of others, and beside real firewalls and network managers.
 
 mod bridged;
+pub(crate) mod idle;
 mod managers;
 mod nft_programs;
 mod order;

@@ -25,6 +25,7 @@ use self::probe::{Prober, Sources};
 use self::survey::Survey;
 use super::in_force::InForce;
 use super::iptables::Family;
+use super::legacy::{self, Digest};
 use super::tunnel_guard::SOURCE_CHAIN;
 use crate::rule_changes::RuleChanges;
 use crate::subprocess::SubprocessError;
@@ -34,7 +35,7 @@ use crate::tables::{Purpose, Tables};
 const INTERVAL: Duration = Duration::from_millis(2500);
 /// Delay after a change, because changes come in bursts
 const BURST_DELAY: Duration = Duration::from_millis(150);
-/// Interval of surveys and probes without a known change
+/// Interval of probes, and of comparisons of the legacy tables, without a known change
 const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
 /// Delay after a failure
 const RETRY: Duration = Duration::from_secs(15);
@@ -65,6 +66,11 @@ pub struct ForeignRules {
     earliest_survey: Instant,
     /// Names of the legacy tables, whose changes the kernel does not report
     legacy: String,
+    /// The legacy tables at the last survey; none if another survey is needed
+    surveyed: Option<Vec<Digest>>,
+    /// `nft` has refused the last survey
+    was_refused: bool,
+    open_vswitch_tracks: bool,
     /// Recent sources of IPv6 traffic; none before the first reading
     ipv6: Option<Vec<Ipv6Addr>>,
     prober: Option<Prober>,
@@ -85,6 +91,9 @@ impl ForeignRules {
             next_survey: now,
             earliest_survey: now,
             legacy: String::new(),
+            surveyed: None,
+            was_refused: false,
+            open_vswitch_tracks: false,
             ipv6: None,
             prober: None,
             open_at: now,
@@ -107,7 +116,7 @@ impl ForeignRules {
                 self.rules_changed();
             }
             if Instant::now() >= self.next_survey {
-                self.read_rules().await;
+                self.audit().await;
             }
             self.write_tables().await;
             if let Err(error) = self.probe(self.sources(&addresses)).await {
@@ -127,11 +136,34 @@ impl ForeignRules {
 
     fn rules_changed(&mut self) {
         self.next_survey = self.earliest_survey;
+        self.surveyed = None;
         self.passed = None;
     }
 
-    async fn read_rules(&mut self) {
+    /// Reads what the kernel does not report, and starts programs only if rules have changed
+    async fn audit(&mut self) {
         self.passed = None;
+        self.open_vswitch_tracks = survey::open_vswitch_tracks();
+        let digests = legacy::all_digests();
+        if digests.is_some() && digests == self.surveyed {
+            self.next_survey = Instant::now() + AUDIT_INTERVAL;
+        } else {
+            self.surveyed = digests;
+            self.read_rules().await;
+        }
+        if self.is_at_risk(Family::V6)
+            && let Ok(sources) = exemptions::ipv6_sources(self.host.tables.device())
+        {
+            if sources.is_empty() && self.ipv6.as_ref() != Some(&sources) {
+                // Only a new table reports the first packet.
+                let _repeated = self.host.tables.set_table(Purpose::Ipv6, None).await;
+            }
+            self.ipv6 = Some(sources);
+        }
+    }
+
+    async fn read_rules(&mut self) {
+        let was_refused = std::mem::take(&mut self.was_refused);
         let (usual, least) = match Survey::read(self.host.tables.device(), self.host.vxlan).await {
             Ok(survey) => {
                 if let (Some(signal), None) = (survey.crash, self.survey.crash) {
@@ -151,6 +183,11 @@ impl ForeignRules {
             Err(error) => {
                 log::debug!("cannot read the rules of other programs: nft: {error}");
                 self.survey.assume_the_worst();
+                self.was_refused = matches!(error, SubprocessError::Refused(_));
+                // A second refusal is final, as on a kernel without nftables.
+                if !(was_refused && self.was_refused) {
+                    self.surveyed = None;
+                }
                 match error {
                     SubprocessError::Slow(_) => {
                         // A host with so many rules has NAT as well.
@@ -164,15 +201,6 @@ impl ForeignRules {
             }
         };
         (self.next_survey, self.earliest_survey) = (Instant::now() + usual, Instant::now() + least);
-        if self.is_at_risk(Family::V6)
-            && let Ok(sources) = exemptions::ipv6_sources(self.host.tables.device())
-        {
-            if sources.is_empty() && self.ipv6.as_ref() != Some(&sources) {
-                // Only a new table reports the first packet.
-                let _repeated = self.host.tables.set_table(Purpose::Ipv6, None).await;
-            }
-            self.ipv6 = Some(sources);
-        }
     }
 
     /// Returns true if frames of containers pass rules of others that could harm them
@@ -197,7 +225,7 @@ impl ForeignRules {
             Ok(None)
         };
         let mut no_track = None;
-        if survey.tracks && !survey.needs_tracking {
+        if (survey.tracks || self.open_vswitch_tracks) && !survey.needs_tracking {
             let outward = links
                 .outward(std::slice::from_ref(device))
                 .await

@@ -18,7 +18,7 @@ pub(super) struct Survey {
     pub(super) drops: bool,
     /// Others have chains that translate addresses
     pub(super) translates: bool,
-    /// The kernel tracks connections, for some rule or for Open vSwitch
+    /// The kernel tracks connections for some rule
     pub(super) tracks: bool,
     /// A rule may accept or translate VXLAN packets only if they are tracked
     pub(super) needs_tracking: bool,
@@ -32,10 +32,7 @@ pub(super) struct Survey {
 impl Survey {
     /// Reads the rules of nftables, and of both kinds of iptables
     pub(super) async fn read(device: &IfName, vxlan: u16) -> Result<Self, SubprocessError> {
-        let mut survey = Self {
-            tracks: open_vswitch_tracks(),
-            ..Self::default()
-        };
+        let mut survey = Self::default();
         let ruleset = match nft::run(&["-s", "-t", "list", "ruleset"]).await {
             Err(error) if error.is_missing() => {
                 survey.assume_the_worst();
@@ -135,7 +132,7 @@ impl Survey {
 }
 
 /// Returns true if Open vSwitch is loaded and connections are tracked: on older kernels the module alone turns that on
-fn open_vswitch_tracks() -> bool {
+pub(super) fn open_vswitch_tracks() -> bool {
     std::path::Path::new("/sys/module/openvswitch").exists() && netlink::netfilter::tracked_connections() > 0
 }
 
