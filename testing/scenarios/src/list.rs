@@ -211,6 +211,7 @@ const SLOW: &[Scenario] = &[
     docker::power_cut::SCENARIO,
     systemd::package::SCENARIO,
     systemd::package_formats::SCENARIO,
+    systemd::package::rollback::SCENARIO,
     crate::firewall::idle::SCENARIO,
     docker::image::SCENARIO,
 ];

@@ -8,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result};
 use releases::Release;
 
+use crate::architecture::Architecture;
 use crate::build::Workspace;
 use crate::command::{cargo, run};
 use crate::{cache, package};
@@ -38,6 +39,13 @@ curve25519-dalek.opt-level = 2
 ring.opt-level = 2
 "#;
 
+/// The profile of packages, for a test of their files and scripts
+const UNOPTIMIZED_DIST: &str = r#"
+[profile.dist]
+inherits = "dev"
+strip = true
+"#;
+
 /// Kind of build
 #[derive(Debug, Clone, Copy)]
 enum Profile {
@@ -63,6 +71,39 @@ pub(crate) fn optimized(links: &Path, is_static: bool) -> Result<()> {
         Profile::Release
     };
     provide(&[releases::LATEST], links, profile)
+}
+
+/// Has the latest release build its own Debian package, unless the cache has it
+pub(crate) fn debian_package() -> Result<()> {
+    const FILE: &str = "latest.deb";
+    let Release { version, commit } = releases::LATEST;
+    let workspace = Workspace::find()?;
+    let entry = cache::entry(&format!("package-{commit}"), |directory| {
+        println!("packaging release {version}");
+        let scratch = tempfile::tempdir_in(workspace.scratch()?)?;
+        let clone = scratch.path();
+        // Its xtask reads the time of the commit from git.
+        run(Command::new("git")
+            .args(["clone", "--quiet", "--no-checkout"])
+            .arg(&workspace.root)
+            .arg(clone))?;
+        run(Command::new("git")
+            .args(["checkout", "--quiet", commit])
+            .current_dir(clone))?;
+        replace_profiles(&clone.join("Cargo.toml"))?;
+        run(cargo()
+            .args(["xtask", "package", "deb"])
+            .current_dir(clone)
+            .env("CARGO_TARGET_DIR", clone.join("target")))?;
+        let architecture = Architecture::of_this_machine()?.debian_name();
+        let package = clone.join(format!("target/package/weave_{version}_{architecture}.deb"));
+        fs::copy(package, directory.join(FILE))
+            .map(drop)
+            .context("cannot keep the package")
+    })?;
+    fs::copy(entry.join(FILE), workspace.directory(DIRECTORY)?.join(FILE))
+        .map(drop)
+        .context("cannot copy the package")
 }
 
 /// Unpacks the sources of a release below a directory; returns their own directory
@@ -147,5 +188,6 @@ fn build(release: Release, profile: Profile, scratch: &Path, directory: &Path) -
 fn replace_profiles(manifest: &Path) -> Result<()> {
     let text = fs::read_to_string(manifest).context("cannot read the manifest")?;
     let (rest, _profiles) = text.split_once("\n[profile.").context("no profile")?;
-    fs::write(manifest, format!("{rest}{DEBUG_PROFILE}")).context("cannot write the manifest")
+    fs::write(manifest, format!("{rest}{DEBUG_PROFILE}{UNOPTIMIZED_DIST}"))
+        .context("cannot write the manifest")
 }

@@ -141,6 +141,9 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
     {
         cni_callers::download()?;
     }
+    if includes("package-rollback") {
+        previous::debian_package()?;
+    }
     if includes("nft-versions") {
         nft_versions::download()?;
     }

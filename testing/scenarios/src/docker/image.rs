@@ -17,7 +17,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 );
 
 fn act(lab: &mut Lab) -> Result<()> {
-    let image = built("-image-amd64.tar")?;
+    let image = built(concat!("weave-", env!("CARGO_PKG_VERSION"), "-image-amd64.tar"))?;
     let sites = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
     let [site1, site2] = &sites;
     site2.host.launch(&Launch::plain())?;

@@ -347,6 +347,8 @@ struct Traces {
     in_the_container: BTreeSet<String>,
     processes: BTreeSet<String>,
     files: BTreeSet<String>,
+    /// Packet filter rules, IPsec policies and filters of the network card
+    rules: String,
 }
 
 impl Traces {
@@ -369,6 +371,10 @@ impl Traces {
             in_the_container: container,
             processes: processes.filter(|name| name.contains("weave")).collect(),
             files: files.lines().map(str::to_owned).collect(),
+            rules: site.host.sh(
+                "{ nft list tables; iptables-save; ip6tables-save; } | grep weave; \
+                 ip xfrm policy; tc filter show dev eth0 ingress; true",
+            )?,
         })
     }
 }

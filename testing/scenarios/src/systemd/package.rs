@@ -1,5 +1,7 @@
 //! The Debian package on hosts with different releases: install, launch, Docker, upgrade, reboot, remove, purge.
 
+pub(crate) mod rollback;
+
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -28,11 +30,13 @@ const RELEASES: [&str; 3] = ["bookworm", "trixie", "noble"];
 /// Time limit for Docker after a boot
 const BOOT: Duration = Duration::from_secs(60);
 
-fn act(lab: &mut Lab) -> Result<()> {
-    let (package, files) = (built(".deb")?, lab.files());
-    let systems = RELEASES.map(installed);
+/// Boots a host for each release, with the package and the image of containers in `/mnt`
+fn boot<const N: usize>(lab: &mut Lab, releases: [&str; N]) -> Result<Vec<Computer>> {
+    let package = built(".deb")?;
+    let files = lab.files();
+    let systems = releases.map(installed);
     make_image(&files)?;
-    let sites = on_one_network(lab, RELEASES, ETHERNET)?;
+    let sites = on_one_network(lab, releases, ETHERNET)?;
     let mut computers = Vec::new();
     for (site, system) in sites.into_iter().zip(systems) {
         let system = system?;
@@ -48,6 +52,11 @@ fn act(lab: &mut Lab) -> Result<()> {
             machine,
         });
     }
+    Ok(computers)
+}
+
+fn act(lab: &mut Lab) -> Result<()> {
+    let mut computers = boot(lab, RELEASES)?;
     let before = computers
         .iter()
         .map(Computer::prepare)
@@ -66,7 +75,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 
     if let [first, second, ..] = computers.as_slice() {
         first.readers()?;
-        first.upgrade(second)?;
+        first.upgrade(second, "/mnt/weave.deb")?;
     }
     let last = computers.pop().context("no host")?;
     computers.push(last.reboot()?);
@@ -131,6 +140,7 @@ impl Computer {
     /// Installs the package and joins the network, by the same command on every host
     fn install(&self, hosts: &[String]) -> Result<()> {
         self.apt(&["install", "/mnt/weave.deb"])?;
+        self.run(&["test", "-s", "/etc/weave/weave.conf"])?;
         self.run(&[
             "systemd-analyze",
             "verify",
@@ -162,12 +172,12 @@ impl Computer {
         self.run(&[&["apt-get", "--yes"], words].concat())
     }
 
-    /// Installs the package again under a ping from another host
-    fn upgrade(&self, other: &Self) -> Result<()> {
+    /// Installs a package over the present one, under a ping from another host
+    fn upgrade(&self, other: &Self, package: &str) -> Result<()> {
         let ping = other.site.pinging(&self.site, Duration::from_millis(10))?;
         ping.wait_answers(20, MEETING)?;
         let old = Unit::of(&self.machine)?;
-        self.apt(&["install", "--reinstall", "/mnt/weave.deb"])?;
+        self.apt(&["install", "--reinstall", "--allow-downgrades", package])?;
         let new = Unit::of(&self.machine)?;
         ensure!(
             new.is_running() && new.pid != old.pid,
@@ -176,7 +186,7 @@ impl Computer {
         is_attached(&self.machine, &self.site)?;
         ping.wait_answers(500, MEETING)?;
         let pings = ping.finish()?;
-        println!("upgrade: {} of {} packets lost", pings.lost(), pings.sent);
+        println!("{package}: {} of {} packets lost", pings.lost(), pings.sent);
         pings.all_answered()?;
         Ok(())
     }
@@ -231,6 +241,10 @@ impl Computer {
             "attached before: {attached}, and after a removal: {again}"
         );
         self.run(&["weavectl", "cni", "install"])?;
+        self.purge(before)
+    }
+
+    fn purge(&self, before: &Traces) -> Result<()> {
         self.apt(&["purge", "weave"])?;
         let plugins = self.run(&["find", "/opt", "-type", "l"])?;
         ensure!(plugins.is_empty(), "a purge left {plugins}");

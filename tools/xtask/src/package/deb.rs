@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result};
 
 use super::description::Package;
-use super::tree::{CONFIGURATION, copy, remove_earlier};
+use super::tree::{OPTIONS, UFW_PROFILE, copy, remove_earlier};
 use crate::command::{output, run_quietly};
 
 const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
@@ -17,6 +17,10 @@ pub(super) fn build(package: &Package<'_>) -> Result<PathBuf> {
     let root = package.output.join("deb");
     remove_earlier(&root)?;
     run_quietly(Command::new("cp").arg("-a").arg(&package.tree.root).arg(&root))?;
+    // postinst installs it. Its comments change with each release, so dpkg would stop each upgrade of an edited
+    // configuration file with a question.
+    fs::rename(root.join(OPTIONS), root.join("usr/lib/weave/weave.conf"))
+        .context("cannot move weave.conf")?;
     let control = root.join("DEBIAN");
     fs::create_dir(&control).context("cannot create the directory DEBIAN")?;
     for script in SCRIPTS {
@@ -39,8 +43,7 @@ pub(super) fn build(package: &Package<'_>) -> Result<PathBuf> {
         .replace("@MAINTAINER@", &package.origin.maintainer)
         .replace("@SIZE@", size);
     fs::write(control.join("control"), text).context("cannot write the control file")?;
-    let configuration = CONFIGURATION.map(|path| format!("/{path}\n")).concat();
-    fs::write(control.join("conffiles"), configuration)
+    fs::write(control.join("conffiles"), format!("/{UFW_PROFILE}\n"))
         .context("cannot write the list of configuration files")?;
     let sums = "find usr -type f -print0 | sort -z | xargs -0 md5sum > DEBIAN/md5sums";
     run_quietly(Command::new("sh").args(["-c", sums]).current_dir(&root))?;

@@ -44,8 +44,9 @@ const FILES: [(&str, &str); 11] = [
 ];
 
 /// Configuration files, which an upgrade does not replace if they were changed
-pub(super) const CONFIGURATION: [&str; 2] = [OPTIONS, "etc/ufw/applications.d/weave"];
-const OPTIONS: &str = "etc/weave/weave.conf";
+pub(super) const CONFIGURATION: [&str; 2] = [OPTIONS, UFW_PROFILE];
+pub(super) const UFW_PROFILE: &str = "etc/ufw/applications.d/weave";
+pub(super) const OPTIONS: &str = "etc/weave/weave.conf";
 
 /// Directory with the files of all packages
 #[derive(Debug)]
