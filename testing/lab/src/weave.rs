@@ -346,6 +346,20 @@ impl Host {
             .map(drop)
     }
 
+    /// Restarts weaved with the programs of another version, as after the installation of its package
+    pub fn restart_as(&self, version: Version) -> Result<()> {
+        let state = self.state_dir().display().to_string();
+        self.weavectl_of(version, &["restart", "--state-dir", &state])?
+            .ok()?;
+        let running = std::fs::read_link(format!("/proc/{}/exe", self.weaved_pid()?))?;
+        ensure!(
+            running == version.program("weaved")?.canonicalize()?,
+            "{} runs instead of {version}",
+            running.display()
+        );
+        Ok(())
+    }
+
     /// Returns the process id of weaved, from the kernel's credentials of the socket
     pub fn weaved_pid(&self) -> Result<i32> {
         let stream = UnixStream::connect(self.socket()).context("weaved does not listen")?;

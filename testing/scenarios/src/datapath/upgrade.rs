@@ -78,9 +78,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 
 /// Restarts weaved with another version, and waits until only the flows of that one are left
 fn replace_weaved(host: &Host, neighbor: &Host, version: Version) -> Result<()> {
-    let state = host.state_dir().display().to_string();
-    host.weavectl_of(version, &["restart", "--state-dir", &state])?
-        .ok()?;
+    host.restart_as(version)?;
     host.wait_path(neighbor, PathKind::Fastdp, PATIENCE)?;
     let (new, old) = match version == Version::This {
         true => (OF_STAGES, OF_PAIRS),

@@ -1,6 +1,5 @@
 //! Releases meet a host with every feature in use: their clients read it, and it goes back to their weaved.
 
-use std::fs;
 use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
@@ -80,7 +79,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     clients_read(host, &[&of_flows[..], &[PUBLISHED]].concat())?;
 
     back_to_latest(lab, &features).with_context(|| format!("back to {}", LATEST.version))?;
-    restart_as(host, Version::This)?;
+    host.restart_as(Version::This)?;
     features.work().context("upgraded again")?;
 
     needs_the_step_of_hide(&features)?;
@@ -121,7 +120,7 @@ fn clients_read(host: &Host, exceptions: &[Exception]) -> Result<()> {
 fn back_to_latest(lab: &mut Lab, features: &Features) -> Result<()> {
     let host = &features.near.host;
     host.restart_with(&["--default", "ipv6-prefix"])?;
-    restart_as(host, Version::Previous)?;
+    host.restart_as(Version::Previous)?;
     features.work()?;
     Runtime::of(host, Version::Previous, POD)?.ok("CHECK", (&features.pod, "eth0"), &cni_fields())?;
     let new = lab.container("new")?;
@@ -132,20 +131,6 @@ fn back_to_latest(lab: &mut Lab, features: &Features) -> Result<()> {
     Ok(())
 }
 
-/// Restarts weaved with the programs of another version, as after the installation of its package
-fn restart_as(host: &Host, version: Version) -> Result<()> {
-    let state = host.state_dir().display().to_string();
-    host.weavectl_of(version, &["restart", "--state-dir", &state])?
-        .ok()?;
-    let running = fs::read_link(format!("/proc/{}/exe", host.weaved_pid()?))?;
-    ensure!(
-        running == version.program("weaved")?.canonicalize()?,
-        "{} runs instead of {version}",
-        running.display()
-    );
-    Ok(())
-}
-
 /// Checks that the weaved of 0.2.0 refuses the state of a host that is still exposed
 fn needs_the_step_of_hide(features: &Features) -> Result<()> {
     let host = &features.near.host;
@@ -153,7 +138,7 @@ fn needs_the_step_of_hide(features: &Features) -> Result<()> {
     let launch = features.oldest_options().version(Version::Released(V0_2_0));
     let error = host.try_launch(&launch)?.refused()?;
     ensure!(error.contains("published"), "{error}");
-    restart_as(host, Version::This)
+    host.restart_as(Version::This)
 }
 
 /// Takes the documented steps that follow `hide`
