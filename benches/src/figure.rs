@@ -137,14 +137,6 @@ impl Measure {
         }
     }
 
-    /// Returns true if the result depends on the CPU time that other programs leave
-    pub const fn needs_control(self) -> bool {
-        matches!(
-            self,
-            Self::Stream | Self::Streams | Self::Packets | Self::OneThread
-        )
-    }
-
     /// Returns true if it is measured for every path
     pub const fn is_of_ways(self) -> bool {
         !matches!(

@@ -35,6 +35,7 @@
 #![forbid(unsafe_code)]
 
 pub mod containers;
+mod control;
 pub mod figure;
 pub mod growth;
 pub mod idle;
@@ -52,5 +53,6 @@ pub mod report;
 pub mod run;
 pub mod scale;
 pub mod series;
+mod summary;
 pub mod table;
 pub mod target;

@@ -61,6 +61,11 @@ impl Machine {
         }
     }
 
+    /// Returns the version of the measured weaved, with its commit
+    pub(crate) fn weaved(&self) -> &str {
+        self.versions.get("weaved").map_or("weaved", String::as_str)
+    }
+
     /// Returns the kind of kernel
     pub const fn place(&self) -> &'static str {
         if self.is_guest { "guest" } else { "native" }
@@ -92,7 +97,9 @@ const PROGRAMS: [&str; 3] = ["iperf3", "ovs-dpctl", "rustc"];
 fn version(program: &Path) -> Option<(String, String)> {
     let said = run_here(&[program.to_str()?, "--version"]).ok()?.ok().ok()?;
     let name = program.file_name()?.to_str()?;
-    Some((name.to_owned(), said.lines().next()?.trim().to_owned()))
+    // Nebula does not print its name.
+    let line = said.lines().next()?.trim().replace("Version:", name);
+    Some((name.to_owned(), line))
 }
 
 fn profile(program: &Path) -> &'static str {

@@ -1,5 +1,6 @@
 //! The page of measured figures, `docs/benchmarks.md`, and the runs from which it is generated.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
@@ -9,26 +10,32 @@ use jiff::Timestamp;
 use jiff::tz::Offset;
 use serde_json::Value;
 
-use crate::plot;
 use crate::report::{PARTS, Part, Report};
+use crate::summary;
 use crate::table::Table;
 
 /// File with the runs, one in each line
 const RUNS: &str = "benchmarks.json";
 
-const INTRODUCTION: &str = "\
-# Benchmarks
+const CHART: &str = "comparison.svg";
 
-This page is generated from [the samples](benchmarks.json) of the runs below. [Measuring](measuring.md) has the method
-and the limits of each measurement. A cell shows the median, the lowest and the highest sample, and in bold the median
-ratio to the kernel's own VXLAN device on a bridge. *Native* is the machine's own kernel. *Guest* is User Mode Linux on
-it, with one CPU and slow system calls: compare its paths with each other, not with native ones. Instructions are
-counted in another guest, a stock kernel under QEMU.
+const LEGEND: &str = "\
+The hosts are network namespaces on one machine, so the figures show the cost of software, without a network card or a
+wire. In the comparisons above, all hosts track connections, as they do with Docker or Kubernetes. *Flannel's layout*,
+in tables *routed VXLAN*, has the devices and routes that flannel creates. *Plain routing* has no tunnel, so it needs an
+underlay that routes the addresses of containers. Slow and new connections do not gain from
+[the accelerator](#the-accelerator). [Measuring](measuring.md) has the method and the limits of each measurement.
+
+A cell shows the median, the lowest and the highest sample, and in bold the median ratio to the kernel's own VXLAN
+device on a bridge. A question mark replaces a ratio whose [control](measuring.md#controls) was off by more than 5 %.
+*Native* is the machine's own kernel. A *guest* has one CPU and slow system calls: compare its figures with each other,
+not with native ones. A guest with User Mode Linux (UML) also interprets BPF, so the accelerator saves nothing there.
 ";
 
 /// Adds runs of a command to those in the directory `docs`, and rewrites the page and its chart
 ///
-/// Each part of a new run replaces the same part of earlier runs on that kind of kernel.
+/// Each part of a new run replaces the same part of earlier runs on that kind of kernel. Runs of another commit
+/// are dropped.
 pub fn publish(docs: &Path, new: Vec<Report>, command: &str) -> Result<()> {
     let path = docs.join(RUNS);
     let mut runs = if path.exists() { read(&path)? } else { Vec::new() };
@@ -55,6 +62,7 @@ fn read(path: &Path) -> Result<Vec<Report>> {
 }
 
 fn add(runs: &mut Vec<Report>, new: Report) {
+    runs.retain(|run| run.machine.weaved() == new.machine.weaved());
     for run in runs
         .iter_mut()
         .filter(|run| run.machine.is_guest == new.machine.is_guest)
@@ -92,23 +100,28 @@ fn compact(runs: &[Report]) -> Result<String> {
 
 /// Returns the names and texts of the generated files
 fn files(runs: &[Report]) -> [(&'static str, String); 2] {
-    [
-        ("benchmarks.md", page(runs)),
-        ("throughput.svg", plot::throughput(runs)),
-    ]
+    [("benchmarks.md", page(runs)), (CHART, summary::chart(runs))]
 }
 
 fn page(runs: &[Report]) -> String {
-    let mut page = format!("{INTRODUCTION}\n{}", conditions(runs));
+    let sentences = summary::sentences(runs).join("\n");
+    let weaved = runs.first().map_or("weaved", |run| run.machine.weaved());
+    let mut page = format!(
+        "# Benchmarks\n\n{sentences}\n\n![weaved beside flannel, plain routing and wireguard-go]({CHART})\n\n\
+         All figures describe {weaved}. This page is generated from [the samples]({RUNS}) of [its runs](#runs).\n\n\
+         {LEGEND}"
+    );
     for (part, heading) in PARTS {
         let _infallible = writeln!(page, "\n## {heading}");
-        if part == Part::Paths {
-            page.push_str("\n![One TCP stream over each path](throughput.svg)\n");
-        }
         let before = page.len();
         for (number, run) in (1..).zip(runs) {
             let Some(text) = run.text(part) else { continue };
-            let _infallible = write!(page, "\nRun {number}, {}", run.machine.place());
+            let backend = if run.has_open_vswitch {
+                "Open vSwitch"
+            } else {
+                "Bridge"
+            };
+            let _infallible = write!(page, "\n{backend}, {}, run {number}", run.machine.place());
             if part == Part::Paths {
                 let _infallible = write!(page, ", rounds: {}", run.rounds);
             }
@@ -118,12 +131,21 @@ fn page(runs: &[Report]) -> String {
             page.push_str("\nNot measured.\n");
         }
     }
-    page
+    let versions: BTreeSet<&str> = runs
+        .iter()
+        .flat_map(|run| run.machine.versions.values())
+        .map(String::as_str)
+        .collect();
+    format!(
+        "{page}\n## Runs\n\n{}\nPrograms: {}.\n",
+        conditions(runs),
+        Vec::from_iter(versions).join(", ")
+    )
 }
 
 /// Returns a table with a row for each run
 fn conditions(runs: &[Report]) -> Table {
-    let mut table = Table::new(["run", "command", "day", "machine", "build profile", "versions"]);
+    let mut table = Table::new(["run", "command", "day", "machine", "build profile"]);
     for (number, run) in (1..).zip(runs) {
         let machine = &run.machine;
         let time = Timestamp::from_second(machine.time.cast_signed()).unwrap_or_default();
@@ -133,7 +155,6 @@ fn conditions(runs: &[Report]) -> Table {
             Offset::UTC.to_datetime(time).date().to_string(),
             machine.to_string(),
             machine.profile.clone(),
-            machine.versions.values().cloned().collect::<Vec<_>>().join(", "),
         ]);
     }
     table
@@ -193,6 +214,32 @@ mod tests {
         assert_eq!(runs, [paths.clone(), names.clone(), guest.clone()]);
         add(&mut runs, paths.clone());
         assert_eq!(runs, [names, paths, guest]);
+    }
+
+    #[test]
+    fn run_of_another_commit_replaces_all() {
+        let mut later = report(&[]);
+        later.names = vec![sample(0.1, 1000)];
+        later
+            .machine
+            .versions
+            .insert("weaved".to_owned(), "weaved 9.0.0 (0123456789ab)".to_owned());
+
+        let mut runs = vec![report(&[(Way::KernelVxlan, [4.0; 3])])];
+        add(&mut runs, later.clone());
+        assert_eq!(runs, [later]);
+    }
+
+    #[test]
+    fn page_describes_one_commit_whole() {
+        let runs = read(&docs().join(RUNS)).unwrap();
+        let commits: BTreeSet<_> = runs.iter().map(|run| run.machine.weaved()).collect();
+        assert_eq!(commits.len(), 1, "{commits:?}");
+        assert_eq!(summary::sentences(&runs).len(), 5);
+        let page = page(&runs);
+        for unwanted in ["Not measured", "≤", "≥", "release before"] {
+            assert!(!page.contains(unwanted), "the page has {unwanted:?}");
+        }
     }
 
     fn docs() -> PathBuf {

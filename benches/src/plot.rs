@@ -40,12 +40,12 @@ pub fn scale(networks: &[Scale]) -> String {
 }
 
 /// Bar from zero to the middle one of three values
-struct Bar {
-    label: String,
+pub(crate) struct Bar {
+    pub(crate) label: String,
     /// Lowest, median and highest value
-    range: [f64; 3],
-    is_weaved: bool,
-    text: String,
+    pub(crate) range: [f64; 3],
+    pub(crate) is_weaved: bool,
+    pub(crate) text: String,
 }
 
 fn title(report: &Report) -> String {
@@ -75,7 +75,7 @@ fn ways(report: &Report) -> Vec<Bar> {
 }
 
 /// Returns an image with a titled panel for each list of bars
-fn image(panels: impl Iterator<Item = (String, Vec<Bar>)>) -> String {
+pub(crate) fn image(panels: impl Iterator<Item = (String, Vec<Bar>)>) -> String {
     let mut body = String::new();
     let mut top = MARGIN;
     for (title, bars) in panels {
@@ -133,7 +133,7 @@ fn escaped(text: &str) -> String {
 const WIDTH: f64 = 860.0;
 const MARGIN: f64 = 16.0;
 /// Left end of the bars
-const LABELS: f64 = 170.0;
+const LABELS: f64 = 230.0;
 /// Space to the right of the longest bar
 const VALUES: f64 = 130.0;
 const ROW: f64 = 28.0;
@@ -149,11 +149,12 @@ mod tests {
         let ways = [
             (Way::KernelVxlan, [4.0, 8.0, 6.0]),
             (Way::SleeveClear, [3.0, 3.0, 3.0]),
+            (Way::Control, [4.0, 8.0, 6.0]),
         ];
         let svg = throughput(&[report(&ways)]);
-        // 8 of 8 would be 560 wide.
-        assert!(svg.contains("x=\"170.0\" y=\"49.0\" width=\"420.0\""), "{svg}");
-        assert!(svg.contains("x=\"170.0\" y=\"77.0\" width=\"210.0\""), "{svg}");
+        // 8 of 8 would be 500 wide.
+        assert!(svg.contains("x=\"230.0\" y=\"49.0\" width=\"375.0\""), "{svg}");
+        assert!(svg.contains("x=\"230.0\" y=\"77.0\" width=\"187.5\""), "{svg}");
         assert!(svg.contains(">3.00 (0.50×)<"), "{svg}");
     }
 }

@@ -8,6 +8,7 @@ use lab::requirement::Kernel;
 use serde::{Deserialize, Serialize};
 
 use crate::containers::{self, Starts};
+use crate::control;
 use crate::figure::Figure;
 use crate::growth::Growth;
 use crate::idle::Idle;
@@ -181,10 +182,16 @@ impl Report {
         Some(again.ratios_to(self.series(Way::KernelVxlan, figure)?))
     }
 
-    /// Returns the median ratio to the kernel's VXLAN device on a bridge, by round
+    /// Returns the median ratio to the kernel's VXLAN device on a bridge, by round; none unless the control is steady
     pub fn ratio(&self, row: &Row, figure: Figure) -> Option<f64> {
-        let yardstick = self.series(Way::KernelVxlan, figure)?;
-        row.figures.get(&figure)?.ratio_to(yardstick)
+        self.ratio_between(row.way, Way::KernelVxlan, figure)
+    }
+
+    /// Returns the median ratio of two paths, by round; none unless the control is steady
+    pub(crate) fn ratio_between(&self, way: Way, reference: Way, figure: Figure) -> Option<f64> {
+        self.control(figure).filter(control::is_steady)?;
+        self.series(way, figure)?
+            .ratio_to(self.series(reference, figure)?)
     }
 
     /// Returns the measured parts with their texts
@@ -293,13 +300,10 @@ impl Report {
         let Some(series) = row.figures.get(&figure) else {
             return "–".to_owned();
         };
-        let ratio = self
-            .ratio(row, figure)
-            .filter(|_ratio| row.way != Way::KernelVxlan);
-        match ratio {
-            Some(ratio) => format!("{series} **{ratio:.2}×**"),
-            None => series.to_string(),
+        if row.way == Way::KernelVxlan || self.series(Way::KernelVxlan, figure).is_none() {
+            return series.to_string();
         }
+        format!("{series} **{}**", control::shown(self.ratio(row, figure)))
     }
 }
 
@@ -336,6 +340,7 @@ pub(crate) mod tests {
         let mut report = report(&[
             (Way::KernelVxlan, [4.0, 5.0, 3.0]),
             (Way::SleeveClear, [2.0, 2.5, 1.5]),
+            (Way::Control, [4.0, 5.0, 3.0]),
         ]);
         report.ways.push(Row {
             way: Way::Fastdp,
@@ -346,10 +351,11 @@ pub(crate) mod tests {
         let expected = "\
 native, Linux 6.1.0, 2 × CPU, load 0.10 at the start, 3 rounds
 
-| throughput            | 1 TCP stream, Gbit/s       |
-|-----------------------|----------------------------|
-| kernel VXLAN + bridge | 4.00 (3.00–5.00)           |
-| sleeve, clear         | 2.00 (1.50–2.50) **0.50×** |
+| throughput              | 1 TCP stream, Gbit/s       |
+|-------------------------|----------------------------|
+| kernel VXLAN + bridge   | 4.00 (3.00–5.00)           |
+| sleeve, clear           | 2.00 (1.50–2.50) **0.50×** |
+| control: the same again | 4.00 (3.00–5.00) **1.00×** |
 
 fastdp: no Open vSwitch
 ";
@@ -365,5 +371,16 @@ fastdp: no Open vSwitch
         let without = text.replace(r#","names":[],"containers":[]"#, "");
         assert_ne!(without, text);
         assert_eq!(serde_json::from_str::<Report>(&without).unwrap(), report);
+    }
+
+    #[test]
+    fn ratios_are_withheld_if_the_control_is_off() {
+        let noisy = report(&[
+            (Way::KernelVxlan, [4.0; 3]),
+            (Way::FastdpRelay, [5.64; 3]),
+            (Way::Control, [4.3; 3]),
+        ]);
+        let text = noisy.text(Part::Paths).unwrap();
+        assert!(text.contains("5.64 **?**") && !text.contains('×'), "{text}");
     }
 }

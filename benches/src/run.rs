@@ -193,10 +193,7 @@ fn measure_ways(
 
 impl Open {
     fn path_for(&self, measure: Measure) -> Option<Rc<Path>> {
-        let is_excluded = self.row.way == Way::Control && !measure.needs_control();
-        self.path
-            .clone()
-            .filter(|_path| !is_excluded && !self.failed.contains(&measure))
+        self.path.clone().filter(|_path| !self.failed.contains(&measure))
     }
 
     fn record(

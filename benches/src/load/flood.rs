@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::batch::{BATCH, Batch};
 use super::station::{Frame, Mac, PacketSocket, fresh};
+use crate::control;
+use crate::series::Series;
 use crate::table::{Line, Table};
 
 /// Frames per second: ten times weaved's limit for unknown stations of one container
@@ -48,14 +50,21 @@ impl Flood {
 
 /// Returns the results as a table
 pub(crate) fn table(rounds: &[Flood]) -> Option<Table> {
-    let lines: &[Line<Flood>] = &[
+    let mut lines: Vec<Line<Flood>> = vec![
         ("alone, Gbit/s", |it| it.alone),
         ("beside frames that the kernel drops, Gbit/s", |it| it.dropped),
         ("beside frames of unknown stations, Gbit/s", |it| it.strangers),
-        ("relative to the stream alone", Flood::kept),
-        ("relative to that beside dropped frames", Flood::kept_of_sending),
     ];
-    Table::of_rounds("a stream beside 2,000 frames per second", rounds, lines)
+    // The control is the stream alone, in the next round.
+    let repeats: Series = rounds
+        .windows(2)
+        .map(|pair| pair[1].alone / pair[0].alone)
+        .collect();
+    if control::is_steady(&repeats) {
+        lines.push(("relative to the stream alone", Flood::kept));
+        lines.push(("relative to that beside dropped frames", Flood::kept_of_sending));
+    }
+    Table::of_rounds("a stream beside 2,000 frames per second", rounds, &lines)
 }
 
 /// Runs a stream between two hosts, and beside it, on the sending host, each kind of traffic in each round

@@ -194,10 +194,12 @@ impl Way {
         let both @ [near, far] = hosts.each_ref();
         lab.link(near, far, ETHERNET)?;
         for host in both {
-            if matches!(
-                self,
-                Self::KernelVxlanConntrack | Self::RoutedVxlanConntrack | Self::FastdpBridgeConntrack
-            ) {
+            if self.is_in_user_space()
+                || matches!(
+                    self,
+                    Self::KernelVxlanConntrack | Self::RoutedVxlanConntrack | Self::FastdpBridgeConntrack
+                )
+            {
                 kernel::track_connections(host)?;
             } else if matches!(self, Self::KernelVxlanBig | Self::FastdpBridgeBig) {
                 host.namespace().set_packet_size("eth0", kernel::BIG_PACKET)?;

@@ -19,7 +19,8 @@ use nix::sys::socket::{setsockopt, sockopt};
 use serde::{Deserialize, Serialize};
 
 use super::services::{self, SERVER, SERVICE, exchange, trip};
-use crate::path::{TAP, bridge_with_vxlan, route_as_flannel};
+use crate::control;
+use crate::path::{TAP, bridge_with_vxlan, route_as_flannel, route_plainly};
 use crate::series::Series;
 use crate::table::Table;
 
@@ -36,9 +37,10 @@ const BURST: u32 = 32;
 /// A way to connect two pods
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-enum Layout {
+pub(crate) enum Layout {
     /// The only one without conntrack
     Bare,
+    Routed,
     Flannel,
     Off,
     On,
@@ -49,7 +51,7 @@ enum Layout {
 /// Work that is timed
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-enum Load {
+pub(crate) enum Load {
     Trip,
     Packet,
     Stream,
@@ -83,8 +85,9 @@ struct Network {
 }
 
 impl Layout {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::Bare,
+        Self::Routed,
         Self::Flannel,
         Self::Off,
         Self::On,
@@ -95,6 +98,7 @@ impl Layout {
     const fn label(self) -> &'static str {
         match self {
             Self::Bare => "kernel VXLAN + bridge",
+            Self::Routed => "plain routing, conntrack",
             Self::Flannel => "routed VXLAN, conntrack",
             Self::Off => "weaved, `--accelerator=off`, conntrack",
             Self::On => "weaved, conntrack",
@@ -106,6 +110,7 @@ impl Layout {
     fn create(self, lab: &mut Lab, tag: &str) -> Result<([Host; 2], [Container; 2])> {
         let join: services::Join = match self {
             Self::Bare | Self::Control => return bare(lab, tag),
+            Self::Routed => route_plainly,
             Self::Flannel => route_as_flannel,
             Self::Off => {
                 |nodes, pods| services::weave_with(Launch::plain().flag("--accelerator=off"), nodes, pods)
@@ -175,13 +180,17 @@ impl Network {
     fn open(lab: &mut Lab, tag: &str, layout: Layout) -> Result<Self> {
         let (nodes, pods) = layout.create(lab, tag)?;
         let [client, server] = pods.each_ref().map(Container::namespace);
+        // After each pause between its turns, TCP would begin with a small window, and may then split messages for good.
+        for pod in [client, server] {
+            pod.sysctl("ipv4/tcp_slow_start_after_idle", "0")?;
+        }
         let stream_to = |target: &str| {
             let ends = <[TcpStream; 2]>::from(connect(client, target, server)?);
             ends.iter().try_for_each(|end| end.set_nodelay(true))?;
             anyhow::Ok(ends)
         };
         let direct = format!("{SERVER}:{PORT}");
-        let has_service = matches!(layout, Layout::Flannel | Layout::Kubernetes);
+        let has_service = matches!(layout, Layout::Routed | Layout::Flannel | Layout::Kubernetes);
         let [from, to] = nodes.each_ref().map(Host::namespace);
         let mut many = udp_pairs(client, server, SERVER, MANY + 1)?;
         let mut between_hosts = udp_pairs(from, to, nodes[1].address()?, 1)?;
@@ -318,8 +327,10 @@ fn once_each<T>(items: &[T], mut step: impl FnMut(&T) -> io::Result<()>) -> Resu
 /// Measures all layouts in this number of rounds
 pub fn measure(rounds: u16) -> Result<Vec<AcceleratorCosts>> {
     let (_soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    let files = hard.max(3 * (MANY * Layout::ALL.len()) as u64);
-    setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
+    let sockets_of_layout = 2 * (MANY + 2 * SLOW);
+    let files = hard.max((sockets_of_layout * Layout::ALL.len()) as u64);
+    setrlimit(Resource::RLIMIT_NOFILE, files, files)
+        .with_context(|| format!("cannot allow {files} open files"))?;
     let mut lab = Lab::new()?;
     let mut all = Vec::new();
     for (tag, layout) in ('a'..).zip(Layout::ALL) {
@@ -330,7 +341,13 @@ pub fn measure(rounds: u16) -> Result<Vec<AcceleratorCosts>> {
     let begun = Instant::now();
     while begun.elapsed() < WARM_UP {
         for (network, _costs) in &all {
-            for load in [Load::Trip, Load::Packet, Load::ServiceTrip] {
+            for load in [
+                Load::Stream,
+                Load::ServiceStream,
+                Load::Trip,
+                Load::Packet,
+                Load::ServiceTrip,
+            ] {
                 network.turn(load)?;
             }
         }
@@ -349,22 +366,28 @@ pub fn measure(rounds: u16) -> Result<Vec<AcceleratorCosts>> {
     Ok(all.into_iter().map(|(_network, costs)| costs).collect())
 }
 
+/// Returns the median ratio of two layouts; none unless the control of that load is steady
+pub(crate) fn ratio(rows: &[AcceleratorCosts], layout: Layout, reference: Layout, load: Load) -> Option<f64> {
+    let times = |layout: Layout, load: Load| rows.iter().find(|row| row.layout == layout)?.times.get(&load);
+    let direct = load.reference();
+    let repeats = times(Layout::Control, direct)?.ratios_to(times(Layout::Bare, direct)?);
+    let ratio = times(layout, load)?.ratio_to(times(reference, direct)?)?;
+    control::is_steady(&repeats).then_some(ratio)
+}
+
 /// Returns the median ratios of busy flows to the bare layout, and of the others to weaved without the accelerator
 pub(crate) fn tables(rows: &[AcceleratorCosts]) -> Vec<Option<Table>> {
     let table = |title: &str, loads: &[Load], reference: Layout, layouts: &[Layout]| {
-        let reference = rows.iter().find(|row| row.layout == reference)?;
         let labels = loads.iter().map(|load| load.label());
         let mut table = Table::new(std::iter::once(title).chain(labels));
         for row in rows.iter().filter(|row| layouts.contains(&row.layout)) {
-            let ratio = |load: &Load| {
-                row.times
-                    .get(load)?
-                    .ratio_to(reference.times.get(&load.reference())?)
+            let cell = |load: &Load| match row.times.contains_key(load) {
+                true => control::shown(ratio(rows, row.layout, reference, *load)),
+                false => "–".to_owned(),
             };
-            let cell = |load| ratio(load).map_or_else(|| "–".to_owned(), |ratio| format!("{ratio:.2}×"));
             table.row(std::iter::once(row.layout.label().to_owned()).chain(loads.iter().map(cell)));
         }
-        Some(table)
+        (!rows.is_empty()).then_some(table)
     };
     let busy = "cost of a busy flow, relative to kernel VXLAN + bridge";
     let others = "cost of other traffic, relative to `--accelerator=off`";

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::policy_costs;
 use super::services::{self, Ends, SERVER, SERVICE, time};
+use crate::control;
 use crate::path::{route_as_flannel, route_plainly};
 use crate::series::Series;
 use crate::table::Table;
@@ -165,9 +166,15 @@ pub fn measure(mut log: impl FnMut(&str)) -> Result<Vec<Instructions>> {
 pub(crate) fn table(rows: &[Instructions]) -> Option<Table> {
     let reference = rows.iter().find(|row| row.layout == Layout::Flannel)?;
     let figures = |row: &Instructions| [Some(row.exchange), row.service, Some(row.stream)];
-    let cell = |(count, reference): (Option<f64>, Option<f64>)| match count.zip(reference) {
-        Some((count, reference)) => format!("{count:.0} **{:.2}×**", count / reference),
-        None => "–".to_owned(),
+    let again = rows.iter().find(|row| row.layout == Layout::Control)?;
+    let cell = |row: &Instructions, column: usize| {
+        let count = figures(row)[column]?;
+        let reference = figures(reference)[column]?;
+        let is_steady = control::is_steady(&Series::from_iter([figures(again)[column]? / reference]));
+        Some(format!(
+            "{count:.0} **{}**",
+            control::shown(is_steady.then_some(count / reference))
+        ))
     };
     let mut table = Table::new([
         "instructions, relative to routed VXLAN",
@@ -176,7 +183,7 @@ pub(crate) fn table(rows: &[Instructions]) -> Option<Table> {
         "60 kB and back",
     ]);
     for row in rows {
-        let cells = figures(row).into_iter().zip(figures(reference)).map(cell);
+        let cells = [0, 1, 2].map(|column| cell(row, column).unwrap_or_else(|| "–".to_owned()));
         table.row(std::iter::once(row.layout.label().to_owned()).chain(cells));
     }
     Some(table)

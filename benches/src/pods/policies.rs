@@ -174,31 +174,23 @@ fn label_ms(api: &Api, client: &Pod, server: &Pod) -> Result<f64> {
 impl Policies {
     pub(crate) fn table(&self) -> Table {
         let ([few, many], [agent, weaved]) = (self.label_ms, self.memory_mb);
-        let mut table = Table::new(["1,000 policies and 10,000 pods, on a bridge", "median", "target"]);
-        for (label, value, target) in [
-            ("a changed label, ms", format!("{many:.1}"), "–"),
-            (
-                "the same, relative to 100 pods",
-                format!("{:.2}", many / few),
-                "≤ 2",
-            ),
+        let mut table = Table::new(["1,000 policies and 10,000 pods, on a bridge", "median"]);
+        for (label, value) in [
+            ("a changed label, ms", format!("{many:.1}")),
+            ("the same with 100 pods, ms", format!("{few:.1}")),
             (
                 "peak memory of weave-kube and weaved, MB",
                 format!("{agent:.1} + {weaved:.1}"),
-                "≤ 80",
             ),
         ] {
-            table.row([label.to_owned(), value, target.to_owned()]);
+            table.row([label.to_owned(), value]);
         }
         let labels = [
-            (
-                "bytes to a node while 1,000 pods start without a policy, relative to their JSON",
-                "–",
-            ),
-            ("the same for the first policy", "≤ 0.2"),
+            "bytes to a node while 1,000 pods start without a policy, relative to their JSON",
+            "the same for the first policy",
         ];
-        for ((label, target), share) in labels.into_iter().zip(self.reads.into_iter().flatten()) {
-            table.row([label.to_owned(), format!("{share:.3}"), target.to_owned()]);
+        for (label, share) in labels.into_iter().zip(self.reads.into_iter().flatten()) {
+            table.row([label.to_owned(), format!("{share:.3}")]);
         }
         table
     }

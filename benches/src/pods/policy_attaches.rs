@@ -42,19 +42,16 @@ pub(crate) fn measure(lab: &mut Lab) -> Result<PolicyAttaches> {
 }
 
 impl PolicyAttaches {
-    pub(crate) fn table(&self) -> Table {
+    /// Returns the median of the large host, relative to that of the small one
+    pub(crate) fn ratio(&self) -> Option<f64> {
         let Self([small, large]) = self;
-        let ratio = large
-            .median()
-            .zip(small.median())
-            .map(|(large, small)| large / small);
-        let mut table = Table::new(["an attach, with a policy for each container", "median", "target"]);
-        for (label, value, target) in [
-            ("beside 20 containers, CPU ms", small.to_string(), "–"),
-            ("beside 200 containers, CPU ms", large.to_string(), "–"),
-            ("the ratio", format!("{:.2}", ratio.unwrap_or_default()), "≤ 2"),
-        ] {
-            table.row([label.to_owned(), value, target.to_owned()]);
+        Some(large.median()? / small.median()?)
+    }
+
+    pub(crate) fn table(&self) -> Table {
+        let mut table = Table::new(["an attach, with a policy for each container", "median"]);
+        for (count, times) in CONTAINERS.iter().zip(&self.0) {
+            table.row([format!("beside {count} containers, CPU ms"), times.to_string()]);
         }
         table
     }

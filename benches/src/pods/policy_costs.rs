@@ -162,13 +162,10 @@ impl PolicyCosts {
             true => "1,000 policies, with Open vSwitch",
             false => "1,000 policies, on a bridge",
         };
-        let mut table = Table::new([title, "median", "target"]);
-        for (what, ratio, target) in [
-            ("a stream", self.stream, "≤ 1.03"),
-            ("a new connection", self.connection, "≤ 1.2"),
-        ] {
+        let mut table = Table::new([title, "median"]);
+        for (what, ratio) in [("a stream", self.stream), ("a new connection", self.connection)] {
             let label = format!("time of {what}, relative to no policies");
-            table.row([label, format!("{ratio:.3}"), target.to_owned()]);
+            table.row([label, format!("{ratio:.2}")]);
         }
         table
     }

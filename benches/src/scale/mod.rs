@@ -229,7 +229,9 @@ pub fn table(networks: &[Scale]) -> Table {
             .chain(heads.iter().map(String::as_str)),
     );
     let mut row = |label: &str, value: &dyn Fn(&Scale) -> String| {
-        table.row([label.to_owned()].into_iter().chain(networks.iter().map(value)));
+        if networks.iter().any(|network| value(network) != NOT_MEASURED) {
+            table.row([label.to_owned()].into_iter().chain(networks.iter().map(value)));
+        }
     };
     row("all started at once, until all agree", &|it| {
         format!("{:.1} s", it.start_s)
@@ -281,8 +283,10 @@ pub fn table(networks: &[Scale]) -> Table {
     table
 }
 
+const NOT_MEASURED: &str = "-";
+
 fn or_dash<T>(measured: Option<T>, text: impl FnOnce(T) -> String) -> String {
-    measured.map_or_else(|| "-".to_owned(), text)
+    measured.map_or_else(|| NOT_MEASURED.to_owned(), text)
 }
 
 /// Kills weaved, and ends the forwarding of its kernel, for which neighbors would hold the host
@@ -325,7 +329,7 @@ mod tests {
         };
         let text = table(&[scale(100), scale(200)]).to_string();
         assert!(text.contains("100 hosts") && text.contains("200 hosts"), "{text}");
-        assert_eq!(text.lines().count(), 22);
+        assert_eq!(text.lines().count(), 15);
         assert!(
             text.contains("| 0.25") && text.contains("less than 0.25"),
             "{text}"

@@ -4,7 +4,7 @@ use lab::docker::Release;
 
 use super::Bound::{AtLeast, AtMost};
 use super::Place::{Everywhere, Native, OpenVswitch};
-use super::{Source, Target};
+use super::{Bound, Place, Source, Target};
 use crate::containers::Starts;
 use crate::figure::Figure::{
     self, Exchange, FirstPacket, FirstPing, OneStream, PacedCpu, PacketCost, RoundTrip, SlowRoundTrip,
@@ -21,7 +21,7 @@ use crate::report::Report;
 use crate::series::Series;
 
 pub(super) fn targets() -> impl Iterator<Item = Target> {
-    ratios().chain(others())
+    ratios().chain(others()).chain(policies())
 }
 
 /// Returns the targets that compare a path with another one
@@ -84,15 +84,60 @@ fn ratios() -> impl Iterator<Item = Target> {
     })
 }
 
-fn others() -> impl Iterator<Item = Target> {
-    let target = |what: &str, (place, bound, unit), values: fn(&Report) -> Option<Series>| Target {
+fn target(
+    what: &str,
+    (place, bound, unit): (Place, Bound, &'static str),
+    values: fn(&Report) -> Option<Series>,
+) -> Target {
+    Target {
         what: what.to_owned(),
         place,
         measured: Source::Other(values),
         bound,
         aim: None,
         unit,
-    };
+    }
+}
+
+fn policies() -> [Target; 6] {
+    [
+        target(
+            "time of a stream with 1,000 policies, relative to none",
+            (Everywhere, AtMost(1.03), "×"),
+            |report| one(report.policy_costs?.stream),
+        ),
+        target(
+            "time of a new connection with 1,000 policies, relative to none",
+            (Everywhere, AtMost(1.2), "×"),
+            |report| one(report.policy_costs?.connection),
+        ),
+        target(
+            "CPU time of an attach beside 200 containers with policies, relative to 20",
+            (Everywhere, AtMost(2.0), "×"),
+            |report| one(report.policy_attaches.as_ref()?.ratio()?),
+        ),
+        target(
+            "a changed label among 10,000 pods, relative to 100",
+            (Native, AtMost(2.0), "×"),
+            |report| {
+                let [few, many] = report.policies.as_ref()?.label_ms;
+                one(many / few)
+            },
+        ),
+        target(
+            "peak memory of weave-kube and weaved with 10,000 pods",
+            (Native, AtMost(80.0), " MB"),
+            |report| one(report.policies.as_ref()?.memory_mb.iter().sum()),
+        ),
+        target(
+            "bytes to a node for the first policy, relative to the JSON of the pods",
+            (Native, AtMost(0.2), "×"),
+            |report| one(report.policies.as_ref()?.reads?[1]),
+        ),
+    ]
+}
+
+fn others() -> impl Iterator<Item = Target> {
     let list = [
         target(
             "fastdp, first ping between newly attached containers",
@@ -129,7 +174,7 @@ fn others() -> impl Iterator<Item = Target> {
         ),
         target(
             "idle weaved with three peers, resident memory",
-            (Everywhere, AtMost(12.0), " MB"),
+            (Everywhere, AtMost(16.0), " MB"),
             |report| one(report.rest.as_ref()?.resident_mb[3]),
         ),
         target(

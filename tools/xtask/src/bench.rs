@@ -56,7 +56,7 @@ pub(crate) struct Args {
     /// Measure the accelerator instead: time on this machine's kernel, and instructions as with --instructions
     #[arg(long, conflicts_with_all = ["quick", "rounds", "only", "measure", "with_boringtun", "scale", "svg", "json", "instructions"])]
     accelerator: bool,
-    /// Put the results into docs/benchmarks.json and docs/benchmarks.md; sections that are not measured stay
+    /// Put the results into docs/benchmarks.json and docs/benchmarks.md; other sections of the same commit stay
     #[arg(long)]
     publish: bool,
     /// Only generate docs/benchmarks.md from docs/benchmarks.json
@@ -182,6 +182,7 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
         files: workspace.directory("bench")?,
     };
     let runs = match &args.scale {
+        Some(hosts) if args.publish => vec![driver.scale(hosts, args, &mut stages)?],
         Some(hosts) => {
             let build = || previous::optimized(&driver.releases(), args.programs.is_none());
             stages.run("the release before", build)?;
@@ -193,12 +194,25 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
         None => driver.paths(args, &mut stages)?,
     };
     if args.publish {
-        let words: Vec<String> = std::env::args().skip(1).collect();
+        let words = without_programs(std::env::args().skip(1));
         publish.arg(format!("--command=cargo xtask {}", words.join(" ")));
         stages.run("docs/benchmarks.md", || run(publish.args(runs)))?;
     }
     stages.summary();
     Ok(())
+}
+
+/// Returns a command line without `--programs`: the page names their commit, and no directory of this machine
+fn without_programs(mut words: impl Iterator<Item = String>) -> Vec<String> {
+    let mut kept = Vec::new();
+    while let Some(word) = words.next() {
+        if word == "--programs" {
+            words.next();
+        } else if !word.starts_with("--programs=") {
+            kept.push(word);
+        }
+    }
+    kept
 }
 
 /// Builds weave-bench from the dependencies of the tests; its own code generates load and takes times, so it is
@@ -228,13 +242,13 @@ impl Driver {
     fn scale(&self, hosts: &str, args: &Args, stages: &mut Stages) -> Result<PathBuf> {
         let json = args.json.clone().unwrap_or_else(|| self.files.join("scale.json"));
         let svg = args.svg.clone().unwrap_or_else(|| self.files.join("scale.svg"));
-        let words = [
+        let mut words = vec![
             "scale".to_owned(),
             format!("--hosts={hosts}"),
-            "--with-previous".to_owned(),
             format!("--json={}", json.display()),
             format!("--svg={}", svg.display()),
         ];
+        words.extend((!args.publish).then(|| "--with-previous".to_owned()));
         stages.run("networks of many hosts", || {
             self.run(Kernel::Native, &words, args)
         })?;
