@@ -80,6 +80,8 @@ struct Chains {
     filter: Filter,
     /// Last written chains
     checked: Option<Vec<Wanted>>,
+    /// The last check has failed
+    has_failed: bool,
 }
 
 /// Sources of VXLAN packets on a host whose bridge has tunnels
@@ -360,6 +362,7 @@ impl Chains {
         Self {
             filter,
             checked: None,
+            has_failed: false,
         }
     }
 
@@ -378,8 +381,23 @@ impl Chains {
             return Ok(());
         }
         let outcome = filter.reconcile(write.device, write.ports, &wanted).await;
+        let had_failed = std::mem::replace(&mut self.has_failed, outcome.is_err());
+        let obstacle = match &outcome {
+            // One refusal may come from a change that another program makes at the same time.
+            Err(error)
+                if matches!(error, SubprocessError::Slow(_)) || (had_failed && filter.has_program()) =>
+            {
+                Some(format!(
+                    "weaved cannot restore its chains, and keeps trying: {error}; if lslocks shows a program that holds \
+                     xtables.lock, end it"
+                ))
+            }
+            Ok(_) | Err(_) => None,
+        };
         let (program, problem) = filter.problem();
-        write.repairs.set_problem(ProblemKind::Firewall, program, problem);
+        write
+            .repairs
+            .set_problem(ProblemKind::Firewall, program, problem.or(obstacle));
         match outcome {
             Ok(was_damaged) => {
                 if was_damaged {

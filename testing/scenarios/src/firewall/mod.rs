@@ -62,6 +62,12 @@ pub(crate) const SLOW: &[Scenario] = &[
         nft_programs::versions,
     ),
     fault(
+        "firewall-blocked",
+        "a host is degraded while iptables refuses its chains, or waits for a lock",
+        Own,
+        order::blocked,
+    ),
+    fault(
         "firewall-fallback",
         "iptables replaces a table that cannot be written, and one failure does not select iptables-legacy for good",
         Own,

@@ -13,7 +13,7 @@ use lab::wait::{PATIENCE, wait_until};
 use lab::weave::Launch;
 
 use super::traffic::connects;
-use crate::faults::reports::{check_names, sh};
+use crate::faults::reports::{check_names, recovers, sh, status_names};
 
 const EXPOSE: [&str; 2] = ["expose", "10.32.0.100/24"];
 
@@ -157,6 +157,23 @@ pub(super) fn in_force(lab: &mut Lab) -> Result<()> {
     })?;
     let rules = ruleset()?;
     ensure!(rules.contains("masquerade"), "after the lock: {rules}");
+    Ok(())
+}
+
+pub(super) fn blocked(lab: &mut Lab) -> Result<()> {
+    let place = Place::new(lab)?;
+    let host = &place.site.host;
+    place.launch()?;
+    host.weavectl(&EXPOSE)?.ok()?;
+    // The real lock is a file of this machine, which other scenarios need.
+    for obstacle in ["exit 4", "exec sleep 60"] {
+        let failing = precede(host, "iptables-restore", obstacle)?;
+        sh(host.namespace(), "iptables -F FORWARD")?;
+        status_names(host, "cannot restore its chains")?;
+        fs::remove_file(failing)?;
+        recovers(host)?;
+        wait_until("the chains pass packets", PATIENCE, || place.reaches_outside())?;
+    }
     Ok(())
 }
 
