@@ -47,6 +47,8 @@ fi
 %preun
 if [ "$1" -eq 0 ] && [ -d /run/systemd/system ]; then
     systemctl disable --now weave-docker.service weaved.service
+elif [ "$1" -eq 0 ]; then
+    weavectl stop 2>/dev/null || true
 fi
 if [ "$1" -eq 0 ] && [ "$(readlink /opt/cni/bin/weave-cni)" = /usr/bin/weave-cni ]; then
     weavectl cni uninstall || true

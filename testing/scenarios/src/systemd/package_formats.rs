@@ -20,6 +20,10 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 /// System of both hosts; its `rpm` runs the scripts of the package, as on a distribution with RPM
 const SYSTEM: &str = "trixie";
 
+const LINK_A_DIRECTORY: &str = "mv /usr/share/zsh /opt/zsh && ln -s /opt/zsh /usr/share/zsh";
+const SYSTEM_IS_INTACT: &str =
+    "test -L /usr/share/zsh && setpriv --reuid=65534 --regid=65534 --clear-groups sh -c 'weavectl --version'";
+
 /// A package format, and its commands
 struct Format {
     /// Name of the host with it
@@ -43,9 +47,10 @@ const FORMATS: [Format; 2] = [
     Format {
         host: "tarball",
         end: ".tar.gz",
-        install: "tar -C /mnt -xf /mnt/weave.tar.gz && /mnt/weave-*/install.sh",
+        // As a user with a strict umask unpacks it
+        install: "umask 077; tar -C /mnt --no-same-permissions -xf /mnt/weave.tar.gz && /mnt/weave-*/install.sh",
         upgrade: "/mnt/weave-*/install.sh",
-        remove: "/mnt/weave-*/install.sh --uninstall",
+        remove: "! /mnt/weave-*/install.sh --remove && /mnt/weave-*/install.sh --uninstall",
     },
 ];
 
@@ -62,7 +67,12 @@ fn act(lab: &mut Lab) -> Result<()> {
     }
     let first = sites[0].host.address()?.to_string();
     for (_site, format, machine) in &hosts {
-        for line in [format.install, &format!("weavectl launch {first}")] {
+        for line in [
+            LINK_A_DIRECTORY,
+            format.install,
+            SYSTEM_IS_INTACT,
+            &format!("weavectl launch {first}"),
+        ] {
             machine.sh(line).with_context(|| format.host)?;
         }
     }
@@ -93,5 +103,15 @@ fn upgrade_and_remove(site: &Site, format: &Format, machine: &Machine) -> Result
     ensure!(left.is_empty(), "a removal left {left}");
     // The state stays for the next installation.
     machine.sh("test -e /var/lib/weave/weaved.redb")?;
+
+    // Without systemd, a removal stops weaved too.
+    machine.sh(format.install)?;
+    machine.sh("mv /run/systemd/system /run/systemd/hidden && weavectl launch --no-docker")?;
+    machine.sh(format.remove)?;
+    let processes = site.host.namespace().processes()?;
+    ensure!(
+        processes.iter().all(|process| process.name != "weaved"),
+        "weaved runs after its removal"
+    );
     Ok(())
 }
