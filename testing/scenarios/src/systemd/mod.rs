@@ -372,8 +372,8 @@ impl Traces {
             processes: processes.filter(|name| name.contains("weave")).collect(),
             files: files.lines().map(str::to_owned).collect(),
             rules: site.host.sh(
-                "{ nft list tables; iptables-save; ip6tables-save; } | grep weave; \
-                 ip xfrm policy; tc filter show dev eth0 ingress; true",
+                "{ nft list tables; iptables-save; ip6tables-save; } | sed -n /weave/p; \
+                 ip xfrm policy; tc filter show dev eth0 ingress",
             )?,
         })
     }
