@@ -108,7 +108,7 @@ fn page(runs: &[Report]) -> String {
     let weaved = runs.first().map_or("weaved", |run| run.machine.weaved());
     let mut page = format!(
         "# Benchmarks\n\n{sentences}\n\n![weaved beside flannel, plain routing and wireguard-go]({CHART})\n\n\
-         All figures describe {weaved}. This page is generated from [the samples]({RUNS}) of [its runs](#runs).\n\n\
+         All figures describe {weaved}.\nThis page is generated from [the samples]({RUNS}) of [its runs](#runs).\n\n\
          {LEGEND}"
     );
     for (part, heading) in PARTS {
@@ -137,9 +137,9 @@ fn page(runs: &[Report]) -> String {
         .map(String::as_str)
         .collect();
     format!(
-        "{page}\n## Runs\n\n{}\nPrograms: {}.\n",
+        "{page}\n## Runs\n\n{}\nThe runs used these programs:\n\n- {}\n",
         conditions(runs),
-        Vec::from_iter(versions).join(", ")
+        Vec::from_iter(versions).join("\n- ")
     )
 }
 

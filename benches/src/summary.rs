@@ -1,4 +1,4 @@
-//! The opening of the page of benchmarks: weaved beside flannel, plain routing and wireguard-go, in words and as a chart.
+//! The opening of the page of benchmarks: weaved beside flannel, plain routing and wireguard-go.
 
 use crate::figure::Figure;
 use crate::path::Way;
@@ -12,12 +12,12 @@ pub(crate) fn sentences(runs: &[Report]) -> Vec<String> {
     let with_open_vswitch = |load| open_vswitch.and_then(|run| comparison(run, load));
     let sentences = [
         with_open_vswitch(Load::Trip).map(|cost| {
-            format!("With Open vSwitch, a short request and its reply on a busy connection take {cost}.")
+            format!("With Open vSwitch, a short request and its reply on a busy connection take\n{cost}.")
         }),
-        with_open_vswitch(Load::Stream).map(|cost| format!("There, 60 kB in each direction take {cost}.")),
+        with_open_vswitch(Load::Stream).map(|cost| format!("There, 60 kB in each direction take\n{cost}.")),
         bridge
             .and_then(|run| comparison(run, Load::Trip))
-            .map(|cost| format!("With a bridge, the short request takes {cost}.")),
+            .map(|cost| format!("With a bridge, the short request takes\n{cost}.")),
         runs.iter().find_map(encryption),
         memory(runs),
     ];
@@ -62,8 +62,8 @@ fn comparison(run: &Report, load: Load) -> Option<String> {
 fn encryption(run: &Report) -> Option<String> {
     let gigabits = |way| run.series(way, Figure::OneStream)?.median();
     Some(format!(
-        "With a password, one TCP stream reaches {:.1} Gbit/s where wireguard-go reaches {:.1}, and a round trip \
-         takes {:.2}× its time.",
+        "With a password, one TCP stream reaches {:.1} Gbit/s where wireguard-go reaches {:.1},\n\
+         and a round trip takes {:.2}× its time.",
         gigabits(Way::SleeveEncrypted)?,
         gigabits(Way::WireguardGo)?,
         run.ratio_between(Way::SleeveEncrypted, Way::WireguardGo, Figure::Exchange)?

@@ -180,7 +180,7 @@ impl Network {
     fn open(lab: &mut Lab, tag: &str, layout: Layout) -> Result<Self> {
         let (nodes, pods) = layout.create(lab, tag)?;
         let [client, server] = pods.each_ref().map(Container::namespace);
-        // After each pause between its turns, TCP would begin with a small window, and may then split messages for good.
+        // After each pause, TCP would begin with a small window, and may then split messages for good.
         for pod in [client, server] {
             pod.sysctl("ipv4/tcp_slow_start_after_idle", "0")?;
         }

@@ -388,8 +388,8 @@ impl Chains {
                 if matches!(error, SubprocessError::Slow(_)) || (had_failed && filter.has_program()) =>
             {
                 Some(format!(
-                    "weaved cannot restore its chains, and keeps trying: {error}; if lslocks shows a program that holds \
-                     xtables.lock, end it"
+                    "weaved cannot restore its chains, and keeps trying: {error}; if lslocks shows a program that \
+                     holds xtables.lock, end it"
                 ))
             }
             Ok(_) | Err(_) => None,

@@ -14,7 +14,7 @@ use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "no-programs-while-idle",
-    "an idle weaved starts no program, with rules of nftables, of iptables-legacy or none, and still restores its chains",
+    "an idle weaved starts no program, whichever rules its host has, and still restores its chains",
     act,
 )
 .on(Kernel::Any);
