@@ -3,6 +3,7 @@
 //! The wanted state is on disk. Each start restores the addresses and rules. After a change by another program, this
 //! module restores the addresses, and [`Tables`] the rules.
 
+mod alias;
 mod ipv6;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ use store::{Slot, Store, Written};
 use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::alias::Alias;
 use crate::dns_addresses::ListenAddresses;
 use crate::dual_stack::DualStack;
 
@@ -375,6 +377,10 @@ impl HostLeg {
                 }
             }
         }
+        if !restored.is_empty() {
+            // The device may be a new one.
+            alias::write(&inner.links, inner.device(), &state.exposures, &state.to).await;
+        }
         (complete, restored)
     }
 
@@ -458,12 +464,13 @@ impl Inner {
         });
     }
 
-    /// Writes the rules; after a failure, [`Tables`] keeps trying
+    /// Writes the rules, and the alias that describes them; after a failure, [`Tables`] keeps trying
     async fn write_rules(
         &self,
         exposures: &BTreeMap<IpNetwork, Exposure>,
         to: &ExposeTo,
     ) -> Result<(), ApiError> {
+        alias::write(&self.links, self.device(), exposures, to).await;
         let masqueraded = exposures.values().filter(|exposure| exposure.masquerade);
         let apart = exposures.values().filter(|exposure| exposure.apart);
         let rules = Masquerade {

@@ -2,6 +2,7 @@
 
 use api::Labels;
 use link::Links;
+use model::ContainerId;
 use serde::{Deserialize, Serialize};
 
 use super::{InterfaceId, Record};
@@ -27,6 +28,9 @@ struct Alias {
     /// A hash of labels that are too long
     #[serde(default, skip_serializing_if = "Option::is_none")]
     digest: Option<u32>,
+    /// The runtime's name of the network, which CHECK and GC of CNI need
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    network: Option<ContainerId>,
 }
 
 fn digest(labels: &Labels) -> u32 {
@@ -40,8 +44,9 @@ fn digest(labels: &Labels) -> u32 {
 impl Alias {
     /// Returns the text, without as few parts as possible
     fn text(mut self) -> Option<String> {
-        let cuts: [fn(&mut Self); 4] = [
+        let cuts: [fn(&mut Self); 5] = [
             |_whole| {},
+            |it| it.network = None,
             |it| {
                 if !it.labels.is_empty() {
                     it.unlabeled = true;
@@ -75,6 +80,7 @@ pub(super) async fn write(record: &Record, links: &Links) {
         unlabeled: labels.is_none(),
         overrides: record.labels.administrator.is_some(),
         digest: None,
+        network: record.network.clone(),
     };
     let Some(text) = alias.text() else { return };
     if let Err(error) = links.set_alias(&record.host_if, text).await {
@@ -99,6 +105,7 @@ pub(super) async fn read(record: &mut Record, links: &Links) {
         record.id = alias.id;
         record.name = alias.name;
         record.pod = alias.pod;
+        record.network = alias.network;
     }
 }
 
@@ -148,6 +155,7 @@ mod tests {
                 unlabeled: false,
                 overrides: false,
                 digest: None,
+                network: None,
             };
             let label: Alias = serde_json::from_str(&label.text().unwrap()).unwrap();
             json!([label.pod, label.labels, label.unlabeled])

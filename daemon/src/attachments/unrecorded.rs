@@ -124,9 +124,17 @@ async fn find_by_id(links: &Links, ends: &mut BTreeSet<IfName>, spec: &Container
 async fn find_by_namespace(links: &Links, ends: &mut BTreeSet<IfName>, devices: &[LinkState]) -> Vec<Record> {
     let mut seen = BTreeSet::from([links.netns().id()]);
     let mut found = Vec::new();
-    let of_processes = processes().map(|pid| (NetnsRef::Pid(pid), pid.to_string()));
+    let mut of_runtimes = Vec::new();
+    let mut of_other_processes = Vec::new();
+    for pid in processes() {
+        match runtime_id(pid) {
+            Some(id) => of_runtimes.push((NetnsRef::Pid(pid), id)),
+            None => of_other_processes.push((NetnsRef::Pid(pid), pid.to_string())),
+        }
+    }
     let named = entries(Path::new(NAMED)).map(|name| (NetnsRef::Path(Path::new(NAMED).join(&name)), name));
-    for (reference, name) in of_processes.chain(named) {
+    // A name outlasts a process that only visits the namespace.
+    for (reference, name) in of_runtimes.into_iter().chain(named).chain(of_other_processes) {
         let Ok(netns) = reference.open_container(links.netns().id()) else {
             continue;
         };
@@ -147,12 +155,7 @@ async fn find_by_namespace(links: &Links, ends: &mut BTreeSet<IfName>, devices: 
             let (Ok(true), Some(mac), Ok(path)) = (is_pair, device.mac, reference.path()) else {
                 continue;
             };
-            let of_runtime = if let NetnsRef::Pid(pid) = reference {
-                runtime_id(pid)
-            } else {
-                None
-            };
-            let mut id = of_runtime.unwrap_or_else(|| name.clone());
+            let mut id = name.clone();
             if found
                 .iter()
                 .any(|other: &Record| other.id.container.as_str() == id)
@@ -166,6 +169,7 @@ async fn find_by_namespace(links: &Links, ends: &mut BTreeSet<IfName>, devices: 
                 netns: Some(path),
                 host_if: end.name.clone(),
                 container_if: device.name.clone(),
+                hairpin: end.hairpin,
                 mac,
                 addresses,
                 ..Record::new(InterfaceId::of(id))

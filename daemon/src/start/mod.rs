@@ -60,7 +60,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let mut rng = StdRng::try_from_rng(&mut SysRng).context("cannot read random numbers from the kernel")?;
     let mut resources = Resources::open(args).await?;
     let is_restored = restored::correct(&resources, &options.datapath).await?;
-    restored::adopt_exposures(&resources, options).await?;
+    restored::adopt_exposures(&resources, options, is_restored).await?;
     let kernel = Kernel::select(options.fastdp(), &options.datapath, &resources.links).await;
     let prepared = PreparedPlane::read(options, &resources, kernel.fastdp(), &mut rng).await?;
 

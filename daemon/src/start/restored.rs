@@ -13,7 +13,7 @@ use store::{Restored, Slot};
 
 use super::resources::Resources;
 use crate::attachments;
-use crate::host_leg::Exposure;
+use crate::host_leg::{Alias, Exposure};
 use crate::routes::app::App;
 
 /// Pause between attempts
@@ -42,9 +42,16 @@ pub(super) async fn correct(resources: &Resources, device: &IfName) -> anyhow::R
 }
 
 /// Keeps the addresses that this host had on the network when it lost its state; containers use them as gateways
-pub(super) async fn adopt_exposures(resources: &Resources, options: &WeavedOptions) -> anyhow::Result<()> {
+///
+/// They also replace those of a restored backup, if the kernel has all their options.
+pub(super) async fn adopt_exposures(
+    resources: &Resources,
+    options: &WeavedOptions,
+    is_restored: bool,
+) -> anyhow::Result<()> {
     let device = &options.datapath;
-    if resources.standing.is_member() {
+    let alias = Alias::read(&resources.links, device).await?;
+    if resources.standing.is_member() && !(is_restored && alias.complete) {
         return Ok(());
     }
     let present = resources.links.link(device).await?.map(|device| device.addresses);
@@ -55,16 +62,15 @@ pub(super) async fn adopt_exposures(resources: &Resources, options: &WeavedOptio
         present.retain(|address| !matches!(address, IpNetwork::V6(address) if is_derived(address.ip())));
     }
     let assigned = present.into_iter().filter(attachments::is_assigned);
-    let exposure = |address: IpNetwork| Exposure {
-        apart: false,
-        address,
-        masquerade: address.is_ipv4(),
-    };
-    let exposures: Vec<Exposure> = assigned.map(exposure).collect();
-    if !exposures.is_empty() {
-        log::warn!("{device} keeps its addresses; repeat 'weavectl expose' if you had given it options");
-        resources.store.put(Slot::EXPOSURES, &exposures).later();
+    let exposures: Vec<Exposure> = assigned.map(|address| alias.exposure(address)).collect();
+    if exposures.is_empty() {
+        return Ok(());
     }
+    if !alias.complete {
+        log::warn!("{device} keeps its addresses; repeat 'weavectl expose' if you had given it options");
+    }
+    resources.store.put(Slot::EXPOSURES, &exposures).later();
+    resources.store.put(Slot::EXPOSED_TO, &alias.to).later();
     Ok(())
 }
 

@@ -380,8 +380,20 @@ impl Backend for Bridge {
 
 /// Creates the bridge unless it exists
 pub(crate) async fn create(Context { config, links, .. }: &Context) -> anyhow::Result<()> {
-    let mac = Some(config.peer.mac());
-    links.ensure_bridge(&config.name, config.overlay_mtu, mac).await?;
+    let mac = config.peer.mac();
+    let before = links.link(&config.name).await?;
+    links
+        .ensure_bridge(&config.name, config.overlay_mtu, Some(mac))
+        .await?;
+    // A host that has lost its state has a new name, and containers would go on sending to the old address.
+    if let Some(before) = before.filter(|bridge| bridge.mac != Some(mac))
+        && let Err(error) = link::announce(links.netns(), &config.name, mac, &before.addresses).await
+    {
+        log::warn!(
+            "containers were not told the new MAC address of {}: {error}",
+            config.name
+        );
+    }
     Ok(())
 }
 

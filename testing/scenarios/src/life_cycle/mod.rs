@@ -54,9 +54,11 @@ const LONG_SEEDS: Range<u64> = 1..11;
 const LONG_LENGTH: usize = 60;
 
 /// Lists of steps that have failed once
-const REGRESSIONS: [&str; 2] = [
+const REGRESSIONS: [&str; 3] = [
     "start box1 host1 project db active; stop-weaved host1; crash box1; start-weaved host1",
     "start box1 host1 driver db active; stop-weaved host1; remove box1; start-weaved host1",
+    "start box1 host2 cni job active; start box2 host2 driver web active; set-service service1 box2; \
+     apply-policy host1 job egress web all-ports; lose-state host2",
 ];
 
 /// Seconds after which the search for a shorter list starts no further run

@@ -132,6 +132,7 @@ fn restored(lab: &mut Lab) -> Result<()> {
     host1.attach(&site1.container, &[&at(30)])?;
     host1.ctl(&["detach", &at(1), container])?;
     host1.ctl(&["hide"])?;
+    host1.ctl(&["expose", "--expose-to=192.0.2.0/24", &at(50)])?;
     host2.attach(&site2.container, &[&at(1), &at(2), &at(3)])?;
     host1.ctl(&["policy", "label", relabeled.namespace().name(), "app=db"])?;
     let apart = cut(host1, host2, Traffic::All)?;
@@ -154,10 +155,17 @@ fn restored(lab: &mut Lab) -> Result<()> {
     apart.heal()?;
     let got: Ipv4Addr = attach.wait(PATIENCE)?.ok()?.trim().parse()?;
     ensure!(got.octets()[3] > 3, "{got} belongs to a container of {host2}");
-    let free = [IpAddr::from([10, 40, 0, 20])];
-    wait_until("only the free address is exposed again", PATIENCE, || {
-        Ok(host1.exposed()? == free)
-    })?;
+    let exposed = [20, 50].map(|last| IpAddr::from([10, 40, 0, last]));
+    wait_until(
+        "only the free address is exposed again, beside the later one",
+        PATIENCE,
+        || Ok(host1.exposed()? == exposed),
+    )?;
+    let allowed = host1.sh("nft list set inet weave allowed4")?;
+    ensure!(
+        allowed.contains("192.0.2.0/24"),
+        "a later source is lost: {allowed}"
+    );
     ensure_only(&site1, &at(30))?;
     let listed = host1.ctl(&["ps", "-o", "wide"])?;
     ensure!(
