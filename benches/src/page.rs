@@ -116,11 +116,7 @@ fn page(runs: &[Report]) -> String {
         let before = page.len();
         for (number, run) in (1..).zip(runs) {
             let Some(text) = run.text(part) else { continue };
-            let backend = if run.has_open_vswitch {
-                "Open vSwitch"
-            } else {
-                "Bridge"
-            };
+            let backend = run.backend();
             let _infallible = write!(page, "\n{backend}, {}, run {number}", run.machine.place());
             if part == Part::Paths {
                 let _infallible = write!(page, ", rounds: {}", run.rounds);

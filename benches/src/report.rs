@@ -158,6 +158,15 @@ const TABLES: [(&str, &[Figure]); 4] = [
 ];
 
 impl Report {
+    /// Returns the name of the back end, for the start of a title
+    pub(crate) const fn backend(&self) -> &'static str {
+        if self.has_open_vswitch {
+            "Open vSwitch"
+        } else {
+            "Bridge"
+        }
+    }
+
     /// Creates a report of this machine without results
     pub fn here(rounds: u16) -> Self {
         Self {

@@ -97,11 +97,7 @@ fn cost_panel(run: &Report, load: Load, label: &str) -> Option<(String, Vec<Bar>
             text: format!("{ratio:.2}×"),
         })
     });
-    let backend = if run.has_open_vswitch {
-        "Open vSwitch"
-    } else {
-        "Bridge"
-    };
+    let backend = run.backend();
     let title = format!("{backend}, {label}: {}, lower is better", unit_of_cost(run));
     Some((title, bars.collect::<Option<_>>()?))
 }
