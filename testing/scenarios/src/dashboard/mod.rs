@@ -108,7 +108,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let witness = site2.witness(site3)?;
     // The third host relays.
     let fault = fault::cut(&site2.host, &site3.host, Traffic::All)?;
-    let agent = "text=host3: weave-docker: was launched but is not running";
+    let agent = "text=host3: weave-docker: has ended or hangs";
     browser.open(
         here,
         page,
@@ -130,7 +130,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     Ok(())
 }
 
-/// Makes a fault that only weavectl finds on its host; until then, the proxy also serves at Weave Net's socket
+/// Makes a fault that the gossip about paths does not show; until then, the proxy also serves at Weave Net's socket
 fn launch_and_end_agent(docker: &Docker) -> Result<()> {
     let host = docker.host();
     let log = host.log_file().display().to_string();

@@ -104,14 +104,16 @@ impl Place {
                 "{table} is not in {text}"
             );
         }
-        for part in [
+        // Open vSwitch checks the claims of addresses by flows.
+        let of_bridge = (!lab::backend::is_openvswitch()).then_some("given-targets");
+        let of_both = [
             "masquerade",
             "10.32.0.0/24",
             "192.0.2.8",
             "1024-65535",
             "fd00:77::a20:1",
-            "given-targets",
-        ] {
+        ];
+        for part in of_both.into_iter().chain(of_bridge) {
             ensure!(text.contains(part), "{part} is not in {text}");
         }
         let json = namespace.output(&[&nft, "--json", "list", "ruleset"])?;

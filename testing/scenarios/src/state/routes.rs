@@ -1,7 +1,5 @@
 //! Every change that the API acknowledges survives a kill of weaved.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Context as _, Result, ensure};
 use api::routes;
 use lab::site::{Site, on_one_network};
@@ -31,31 +29,6 @@ struct Stage {
     site: Site,
     peer: Site,
     guest: Container,
-}
-
-/// Routes with the method POST that leave nothing to compare
-fn without_rows() -> [&'static str; 13] {
-    [
-        routes::LOOKUP.path,
-        routes::TRACE.path,
-        routes::TEST_OFFLOADS.path,
-        routes::PERF.path,
-        routes::PREVIEW_POLICIES.path,
-        // The hold of an address does not outlast weaved, and the creation of the endpoint allocates it again.
-        routes::PREPARE_ENDPOINT.path,
-        // The routes return at the join, which `docker-layout` shows.
-        routes::MAKE_ROOM.path,
-        // The removal of the endpoint follows, and is stored.
-        routes::WITHDRAW_ENDPOINT.path,
-        // Counters start from zero in each run.
-        routes::DOCKER_CALLS.path,
-        // The scenario `docker-agent-health` shows what lasts of these.
-        routes::AGENT_HEALTH.path,
-        routes::DISMISS_AGENT.path,
-        // These end weaved: see the scenarios `state-of-releases` and `reset`.
-        routes::STOP.path,
-        routes::RESET.path,
-    ]
 }
 
 /// Returns the requests in order: each builds on those before it
@@ -108,7 +81,6 @@ fn rows() -> Vec<Row> {
 }
 
 fn act(lab: &mut Lab) -> Result<()> {
-    ensure_complete()?;
     let [site, peer] = on_one_network(lab, ["host1", "host2"], ETHERNET)?;
     let guest = lab.container("guest")?;
     let stage = Stage { site, peer, guest };
@@ -209,15 +181,50 @@ impl Stage {
     }
 }
 
-/// Fails for a route that may change something and has no row
-fn ensure_complete() -> Result<()> {
-    let listed = rows().into_iter().map(|row| row.path);
-    let listed: BTreeSet<&str> = listed.chain(without_rows()).collect();
-    let description = api::openapi();
-    for (path, methods) in description["paths"].as_object().context("no routes")? {
-        let mut methods = methods.as_object().context("no methods")?.keys();
-        let is_covered = listed.contains(path.as_str()) || methods.all(|method| method == "get");
-        ensure!(is_covered, "{path} has no row in {}", file!());
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// Routes with the method POST that leave nothing to compare
+    fn without_rows() -> [&'static str; 15] {
+        [
+            routes::LOOKUP.path,
+            routes::TRACE.path,
+            routes::PROBE_IPV6.path,
+            routes::TEST_OFFLOADS.path,
+            routes::PERF.path,
+            routes::PREVIEW_POLICIES.path,
+            // The scenario `ipv6-prefixes` shows that the prefix lasts.
+            routes::SETTLE_IPV6.path,
+            // The hold of an address does not outlast weaved, and the creation of the endpoint allocates it again.
+            routes::PREPARE_ENDPOINT.path,
+            // The routes return at the join, which `docker-layout` shows.
+            routes::MAKE_ROOM.path,
+            // The removal of the endpoint follows, and is stored.
+            routes::WITHDRAW_ENDPOINT.path,
+            // Counters start from zero in each run.
+            routes::DOCKER_CALLS.path,
+            // The scenario `docker-agent-health` shows what lasts of these.
+            routes::AGENT_HEALTH.path,
+            routes::DISMISS_AGENT.path,
+            // These end weaved: see the scenarios `state-of-releases` and `reset`.
+            routes::STOP.path,
+            routes::RESET.path,
+        ]
     }
-    Ok(())
+
+    #[test]
+    fn each_route_that_may_change_something_has_a_row() -> Result<()> {
+        let listed = rows().into_iter().map(|row| row.path);
+        let listed: BTreeSet<&str> = listed.chain(without_rows()).collect();
+        let description = api::openapi();
+        for (path, methods) in description["paths"].as_object().context("no routes")? {
+            let mut methods = methods.as_object().context("no methods")?.keys();
+            let is_covered = listed.contains(path.as_str()) || methods.all(|method| method == "get");
+            ensure!(is_covered, "{path} has no row in {}", file!());
+        }
+        Ok(())
+    }
 }
