@@ -73,6 +73,8 @@ pub(crate) enum Stage {
     Early,
     /// Scenarios that pass on a busy machine
     Together,
+    /// Scenarios with a cluster of Kubernetes, whose timers need a CPU of their own
+    Clusters,
     /// Scenarios that check promises about time; nothing else may run
     Alone,
 }
@@ -96,6 +98,7 @@ impl Selection<'_> {
             Timed::Always => Stage::Alone,
             Timed::InAll if self.all || !self.filters.is_empty() => Stage::Alone,
             Timed::InAll | Timed::Never if run.scenario.is_early && self.filters.is_empty() => Stage::Early,
+            Timed::InAll | Timed::Never if run.scenario.has_cluster() => Stage::Clusters,
             Timed::InAll | Timed::Never => Stage::Together,
         }
     }

@@ -66,6 +66,11 @@ impl Scenario {
         Self { timed, ..self }
     }
 
+    /// Returns true if it starts Kubernetes; xtask, too, goes by the name when it downloads that
+    pub(crate) fn has_cluster(&self) -> bool {
+        self.name.starts_with("kubernetes")
+    }
+
     /// Has it run before the others, for programs whose timers alone would use up a share of a CPU
     pub(crate) const fn early(self) -> Self {
         Self {

@@ -81,11 +81,21 @@ impl Runs {
 
     /// Runs the scenarios that pass on a busy machine, several at a time and with all back ends at once
     pub(crate) fn together(&self, selection: Selection<'_>) -> Result<()> {
+        self.at_once("together", selection, |backend| {
+            if backend.needs_guest() { IN_GUESTS } else { NATIVE }
+        })
+    }
+
+    /// Runs the scenarios with a cluster, one at a time for each back end
+    pub(crate) fn clusters(&self, selection: Selection<'_>) -> Result<()> {
+        self.at_once("clusters", selection, |_backend| 1)
+    }
+
+    fn at_once(&self, stage: &str, selection: Selection<'_>, count: fn(Backend) -> usize) -> Result<()> {
         let mut workers = Vec::new();
         for &backend in selection.backends {
-            let count = if backend.needs_guest() { IN_GUESTS } else { NATIVE };
             let queue = format!("--queue={}", self.reports.queue()?.display());
-            workers.extend(vec![(backend, queue); count]);
+            workers.extend(vec![(backend, queue); count(backend)]);
         }
         let results = threads::run(workers.len(), |number| {
             let (backend, queue) = &workers[number - 1];
@@ -94,7 +104,7 @@ impl Runs {
                 threads::pin(number)?;
             }
             let mut arguments = self.arguments(*backend, selection);
-            arguments.extend(["--stage=together".to_owned(), queue.clone()]);
+            arguments.extend([format!("--stage={stage}"), queue.clone()]);
             self.on_usual_kernel(*backend, &arguments, &format!("{number}| "))
         });
         results.into_iter().collect()

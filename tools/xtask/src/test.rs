@@ -136,6 +136,7 @@ fn scenarios(stages: &mut Stages, runs: &Runs, selection: Selection<'_>, linter:
         (_, None) => Ok(()),
     };
     stages.attempt("scenarios", || threads::run(2, part).into_iter().collect());
+    stages.attempt("scenarios with a cluster", || runs.clusters(selection));
     stages.attempt("scenarios with promises about time", || runs.alone(selection));
     if selection.all {
         let datapath = DATAPATH.map(str::to_owned);

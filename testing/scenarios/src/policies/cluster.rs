@@ -195,8 +195,9 @@ impl Pods<'_> {
         if !changed.is_empty() {
             let list = json!({"apiVersion": "v1", "kind": "List", "items": changed});
             std::fs::write(self.cluster.control.files().join("pods.json"), list.to_string())?;
+            // The validation would fetch and parse the whole schema of the API for each case.
             self.cluster
-                .sh("kubectl apply --server-side --filename pods.json")?;
+                .sh("kubectl apply --server-side --validate=false --filename pods.json")?;
         }
         self.applied = objects;
         for wanted in &step.pods {
