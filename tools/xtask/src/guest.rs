@@ -26,7 +26,7 @@ use nix::unistd::Pid;
 use tempfile::{Builder, TempDir};
 
 use self::release_kernel::ReleaseKernel;
-pub(crate) use self::release_kernel::{KernelOf, is_accelerated};
+pub(crate) use self::release_kernel::{ECONOMY, KernelOf, is_accelerated};
 pub(crate) use self::user_mode::UserMode;
 use crate::build::Workspace;
 use crate::command::{quoted, supervised};

@@ -32,7 +32,7 @@ const TOOLS: &str = "tools";
 const KERNEL_PARTS: [&str; 4] = ["linux-image-", "linux-binary-", "linux-modules-", "linux-base-"];
 
 /// Options of the kernel that save the emulator work; it translates a program again for each random address
-pub(super) const ECONOMY: &str = "mitigations=off norandmaps init_on_alloc=0 cryptomgr.notests";
+pub(crate) const ECONOMY: &str = "mitigations=off norandmaps init_on_alloc=0 cryptomgr.notests";
 const MEMORY: &str = "2G";
 
 /// Returns true if the processor runs virtual machines; /dev/kvm may exist without, and hangs

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result};
 
 use crate::command::{quoted, run};
-use crate::guest::is_accelerated;
+use crate::guest::{ECONOMY, is_accelerated};
 use crate::release::Release;
 
 /// Packages of the hosts: what Vagrant expects, and what `provision.sh` and the examples use, so that hosts need no
@@ -122,15 +122,21 @@ chown -R --reference=home/vagrant home/vagrant/.ssh";
 
 /// Settings of every host of the box: libvirt boots the kernel, so the disk needs no boot loader
 fn vagrantfile() -> String {
-    let driver = if is_accelerated() { "kvm" } else { "qemu" };
+    // By default libvirt asks for all features of the emulator, and the newer ones are slow.
+    let (driver, cpu_mode, economy) = match is_accelerated() {
+        true => ("kvm", "host-model", ""),
+        false => ("qemu", "custom", ECONOMY),
+    };
     format!(
         r#"Vagrant.configure("2") do |config|
   config.vm.boot_timeout = 1200
   config.vm.provider("libvirt") do |machine|
     machine.driver = "{driver}"
+    machine.cpu_mode = "{cpu_mode}"
+    machine.cpu_model = "Westmere" if machine.cpu_mode == "custom"
     machine.kernel = File.expand_path("vmlinuz", __dir__)
     machine.initrd = File.expand_path("initrd.img", __dir__)
-    machine.cmd_line = "root=/dev/vda rw console=ttyS0 net.ifnames=0 quiet"
+    machine.cmd_line = "root=/dev/vda rw console=ttyS0 net.ifnames=0 quiet {economy}"
   end
 end
 "#

@@ -4,33 +4,34 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use nix::sched::{CloneFlags, unshare};
 
 use crate::command::run_quietly;
 use crate::guest::is_accelerated;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// libvirt enables it for its networks
-const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
+/// libvirt looks for its devices in /sys, which shows those of the network namespace that mounted it
+const OWN_DEVICES: &str = "umount --lazy /sys; mount -t sysfs sysfs /sys";
 
 /// Daemons of libvirt; ended on drop if they were started here
 #[derive(Debug)]
 pub(crate) struct Libvirt {
     daemons: Vec<std::process::Child>,
-    /// Value of [`FORWARDING`] before
-    forwarding: String,
 }
 
 impl Libvirt {
     /// Uses the running libvirt, or starts one
+    ///
+    /// For a new one, this thread enters a network namespace, so that the bridges, firewall rules and settings of
+    /// libvirt end with the run.
     pub(crate) fn find_or_start() -> Result<Self> {
-        let mut libvirt = Self {
-            daemons: vec![],
-            forwarding: std::fs::read_to_string(FORWARDING).context("cannot read a setting")?,
-        };
+        let mut libvirt = Self { daemons: vec![] };
         if responds() {
             return Ok(libvirt);
         }
+        unshare(CloneFlags::CLONE_NEWNET).context("cannot create a network namespace for libvirt")?;
+        run_quietly(Command::new("ip").args(["link", "set", "lo", "up"]))?;
         for daemon in ["virtlogd", "libvirtd"] {
             // libvirt tests /dev/kvm, which may hang.
             let hide = if is_accelerated() {
@@ -40,7 +41,7 @@ impl Libvirt {
             };
             let child = Command::new("setpriv")
                 .args(["--pdeathsig", "TERM", "--", "unshare", "--mount", "sh", "-c"])
-                .arg(format!("{hide}exec {daemon}"))
+                .arg(format!("{OWN_DEVICES}; {hide}exec {daemon}"))
                 .stdin(Stdio::null())
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
@@ -60,20 +61,16 @@ impl Libvirt {
     }
 }
 
-fn responds() -> bool {
+pub(super) fn responds() -> bool {
     run_quietly(Command::new("virsh").args(["--connect", "qemu:///system", "list"])).is_ok()
 }
 
 impl Drop for Libvirt {
     fn drop(&mut self) {
-        if self.daemons.is_empty() {
-            return;
-        }
         for daemon in self.daemons.iter_mut().rev() {
             let pid = daemon.id().to_string();
             Command::new("kill").arg(pid).status().ok();
             daemon.wait().ok();
         }
-        std::fs::write(FORWARDING, &self.forwarding).ok();
     }
 }

@@ -40,6 +40,7 @@ const NEEDED: &[Needed] = &[
         "runs them, and connects their networks",
     ),
     ("virsh", "libvirt-clients", "asks libvirt"),
+    ("ip", "iproute2", "prepares its network namespace"),
     ("dnsmasq", "dnsmasq-base", "assigns their addresses"),
     ("qemu-system-x86_64", "qemu-system-x86", "emulates their hardware"),
     ("qemu-img", "qemu-utils", "creates their disks"),
@@ -55,6 +56,9 @@ pub(crate) struct Args {
     /// Number of hosts
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(2..))]
     hosts: u32,
+    /// Install this .deb, such as that of a release; default: build one
+    #[arg(long, value_name = "FILE", value_parser = |file: &str| std::fs::canonicalize(file))]
+    package: Option<PathBuf>,
     /// Keep the hosts, and print the environment variables for `vagrant`
     #[arg(long)]
     keep: bool,
@@ -68,11 +72,17 @@ pub(crate) fn vagrant(args: &Args) -> Result<()> {
         setup_only(NEEDED)?;
         setup_only(NEEDED_FOR_RELEASES)
     })?;
-    stages.run("package", || package::package(&[Format::Deb]))?;
+    ensure!(
+        !args.keep || libvirt::responds(),
+        "--keep needs a libvirt that outlasts this command; start libvirtd first"
+    );
+    if args.package.is_none() {
+        stages.run("package", || package::package(&[Format::Deb]))?;
+    }
     let files = workspace.directory("vagrant")?;
     let lab_box = stages.run("box", || LabBox::of(args.release, &files))?;
     let _libvirt = stages.run("libvirt", Libvirt::find_or_start)?;
-    let lab = Lab {
+    let mut lab = Lab {
         directory: workspace.root.join("vagrant"),
         variables: vec![
             ("HOSTS", args.hosts.to_string()),
@@ -83,6 +93,9 @@ pub(crate) fn vagrant(args: &Args) -> Result<()> {
         ],
         keep: args.keep,
     };
+    if let Some(package) = &args.package {
+        lab.variables.push(("PACKAGE", package.display().to_string()));
+    }
     let add = ["box", "add", "--force", "--name", &lab_box.name];
     run(lab.vagrant(&add).arg(&lab_box.file))?;
     // Left by a run that was killed
