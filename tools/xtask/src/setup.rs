@@ -157,7 +157,7 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
         setup_only(&[CHROMIUM])?;
         python::packages("playwright")?;
     }
-    if named.iter().any(|name| name.starts_with("docker-py")) {
+    if all || named.iter().any(|name| name.starts_with("docker-py")) {
         python::docker_py()?;
     }
     Ok(())

@@ -35,7 +35,7 @@ pub(crate) const ALL: Scenario =
         .on(Kernel::Plain)
         .within(HOURS);
 
-/// Directory of the tests, installed by `cargo xtask setup`, relative to the build directory
+/// Directory of the tests, installed by `cargo xtask test docker-py`, relative to the build directory
 const SUITE: &str = "docker-py/root";
 
 const PLUGIN: &str = include_str!("../../docker-py/plugin.py");
@@ -145,7 +145,7 @@ impl Suite {
         ensure!(
             directory.join("suite").is_dir(),
             Skip(format!(
-                "docker-py is not in {}; cargo xtask setup fetches it",
+                "docker-py is not in {}; cargo xtask test docker-py fetches it",
                 directory.display()
             ))
         );
