@@ -117,7 +117,15 @@ impl Model {
 
     /// Returns the promises about the names that a host with a running weaved resolves
     pub(crate) fn name_promises(&self, host: HostId) -> Vec<NamePromise> {
-        let is_certain = |other| matches!(self.link(host, other), Link::Up | Link::Down);
+        // The kernel of a stopped neighbor is a relay, and nobody can tell that it has lost the host behind it.
+        let has_stopped_neighbor = HOSTS
+            .into_iter()
+            .any(|other| self.link(host, other) == Link::Kept);
+        let is_certain = |other| match self.link(host, other) {
+            Link::Up => true,
+            Link::Down => !has_stopped_neighbor,
+            Link::Kept | Link::Unknown => false,
+        };
         let visible = || {
             let running = self.all_running();
             running.filter(|container| self.link(host, self.host_of(*container)) == Link::Up)

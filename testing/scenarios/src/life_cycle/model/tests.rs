@@ -147,6 +147,18 @@ fn names_of_unreachable_hosts_end_and_those_of_stopped_ones_may_stay() {
 }
 
 #[test]
+fn names_of_an_unreachable_host_may_stay_beside_a_stopped_one() {
+    let must_end = |steps: &str| {
+        let promises = after(&format!("{PAIR}; {steps}")).name_promises(HostId(1));
+        promises
+            .iter()
+            .any(|promise| promise.name == "box2" && promise.is_complete)
+    };
+    assert!(!must_end("stop-weaved host3; cut-off host2"));
+    assert!(must_end("stop-weaved host3; cut-off host2; start-weaved host3"));
+}
+
+#[test]
 fn container_of_docker_returns_once_its_host_is_complete() {
     let phase = |steps: &str| {
         let model = after(&format!("start box1 host1 driver web active; {steps}"));
