@@ -8,6 +8,7 @@
 //! datapath; others send and receive packets of the sleeve.
 
 mod address_pool;
+mod alias_text;
 mod attachments;
 mod big_tcp;
 mod client_disconnect;

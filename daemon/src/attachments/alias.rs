@@ -6,6 +6,7 @@ use model::ContainerId;
 use serde::{Deserialize, Serialize};
 
 use super::{InterfaceId, Record};
+use crate::alias_text;
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Alias {
@@ -43,9 +44,8 @@ fn digest(labels: &Labels) -> u32 {
 
 impl Alias {
     /// Returns the text, without as few parts as possible
-    fn text(mut self) -> Option<String> {
-        let cuts: [fn(&mut Self); 5] = [
-            |_whole| {},
+    fn text(self) -> Option<String> {
+        let cuts: [fn(&mut Self); 4] = [
             |it| it.network = None,
             |it| {
                 if !it.labels.is_empty() {
@@ -60,12 +60,7 @@ impl Alias {
                     .for_each(|pod| pod.truncate(pod.find('/').map_or(0, |at| at + 1)))
             },
         ];
-        cuts.into_iter().find_map(|cut| {
-            cut(&mut self);
-            serde_json::to_string(&self)
-                .ok()
-                .filter(|text| text.len() <= Links::MAX_ALIAS)
-        })
+        alias_text::fitting(self, &cuts)
     }
 }
 

@@ -10,6 +10,7 @@ use model::IfName;
 use serde::{Deserialize, Serialize};
 
 use super::Exposure;
+use crate::alias_text;
 
 /// What the addresses of the device do not tell
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -59,9 +60,8 @@ impl Alias {
     }
 
     /// Returns a text that fits; what it leaves out admits no further source to a container
-    fn text(mut self) -> Option<String> {
-        let cuts: [fn(&mut Self); 4] = [
-            |_whole| {},
+    fn text(self) -> Option<String> {
+        let cuts: [fn(&mut Self); 3] = [
             |alias| {
                 let scopes = alias.to.scopes().iter().copied();
                 alias.to = scopes
@@ -72,11 +72,7 @@ impl Alias {
             |alias| alias.unmasqueraded.clear(),
             |alias| alias.connected.iter_mut().for_each(Vec::clear),
         ];
-        cuts.into_iter().find_map(|cut| {
-            cut(&mut self);
-            let text = serde_json::to_string(&self).ok()?;
-            (text.len() <= Links::MAX_ALIAS).then_some(text)
-        })
+        alias_text::fitting(self, &cuts)
     }
 }
 
