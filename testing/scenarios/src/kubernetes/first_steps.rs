@@ -48,7 +48,7 @@ fn use_the_network(lab: &mut Lab) -> Result<(Cluster, [Pod; 2])> {
     page::copy_packaging(&cluster)?;
     // No Secret is created, so that the kernel forwards the traffic.
     print!("{install}");
-    cluster.sh(&install)?;
+    print!("{}", cluster.sh(&install)?);
     cluster.wait("kubectl wait nodes --all --for condition=NetworkUnavailable=False")?;
     let paths = Paths::create(&cluster, nodes)?;
     print!(

@@ -102,6 +102,7 @@ fn reports_a_winning_file(cluster: &Cluster, node: &Host) -> Result<()> {
         Cluster::pod_of(node)
     ))?;
     let printed = cluster.sh(&diagnose)?;
+    print!("{diagnose}{printed}");
     ensure!(
         printed.contains("10-flannel.conflist"),
         "the commands of the page print\n{printed}"
