@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::Exposure;
 use crate::alias_text;
 
-/// What the addresses of the device do not tell
+/// The options of all exposed addresses
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Alias {
     pub(crate) to: ExposeTo,
