@@ -50,8 +50,12 @@ pub(super) async fn adopt_exposures(
     is_restored: bool,
 ) -> anyhow::Result<()> {
     let device = &options.datapath;
+    let has_state = resources.standing.is_member();
+    if has_state && !is_restored {
+        return Ok(());
+    }
     let alias = Alias::read(&resources.links, device).await?;
-    if resources.standing.is_member() && !(is_restored && alias.complete) {
+    if has_state && !alias.complete {
         return Ok(());
     }
     let present = resources.links.link(device).await?.map(|device| device.addresses);
