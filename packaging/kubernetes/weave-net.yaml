@@ -106,7 +106,7 @@ spec:
                 - fargate
       containers:
         - name: weave
-          image: "weave-kube:0.4.0"
+          image: "weave-kube:0.5.0"
           imagePullPolicy: IfNotPresent
           env:
             - name: HOSTNAME
