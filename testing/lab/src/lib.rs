@@ -49,5 +49,6 @@ pub mod signals;
 pub mod site;
 pub mod terminal;
 pub mod topology;
+mod virtio;
 pub mod wait;
 pub mod weave;

@@ -16,6 +16,7 @@ use crate::command::Background;
 use crate::docker::Release;
 use crate::inside::Inside;
 use crate::namespace::{Namespace, Scope};
+use crate::virtio;
 
 /// MTU of Ethernet
 pub const ETHERNET: u16 = 1500;
@@ -123,6 +124,19 @@ impl Lab {
         )?;
         for (host, device) in &ends {
             host.join(device, segment, mtu)?;
+        }
+        Ok(())
+    }
+
+    /// Links two hosts with the guest's virtio-net cards, which serve one lab at a time
+    ///
+    /// Returns [`Skip`](crate::requirement::Skip) on a machine without them.
+    pub fn link_by_virtio(&mut self, host1: &Host, host2: &Host) -> Result<()> {
+        let segment = self.next_segment()?;
+        for (host, card) in [host1, host2].into_iter().zip(virtio::cards()?) {
+            let device = host.next_device();
+            virtio::take(&card, host.namespace(), &device)?;
+            host.join(&device, segment, ETHERNET)?;
         }
         Ok(())
     }

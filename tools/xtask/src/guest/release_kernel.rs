@@ -34,6 +34,8 @@ const KERNEL_PARTS: [&str; 4] = ["linux-image-", "linux-binary-", "linux-modules
 /// Options of the kernel that save the emulator work; it translates a program again for each random address
 pub(crate) const ECONOMY: &str = "mitigations=off norandmaps init_on_alloc=0 cryptomgr.notests";
 const MEMORY: &str = "2G";
+/// MAC addresses of the guest's virtio-net cards; a hub joins them with each other, and with nothing else
+const CARDS: [&str; 2] = ["52:54:00:00:00:01", "52:54:00:00:00:02"];
 
 /// Returns true if the processor runs virtual machines; /dev/kvm may exist without, and hangs
 pub(crate) fn is_accelerated() -> bool {
@@ -149,10 +151,14 @@ impl ReleaseKernel {
         self.directory.join("modules")
     }
 
-    /// Returns the commands that give the guest the nft and iptables of the release
+    /// Returns the commands that give the guest the nft and iptables of the release, and tell the lab of its cards
     pub(super) fn tools(&self) -> String {
         let tools = quoted(&self.directory.join(TOOLS).to_string_lossy());
-        format!("tools={tools}\n{}", include_str!("tools.sh"))
+        let cards = CARDS.join(",");
+        format!(
+            "export WEAVE_LAB_CARDS={cards}\ntools={tools}\n{}",
+            include_str!("tools.sh")
+        )
     }
 
     /// Returns the command that runs the guest, with its console on standard output
@@ -172,6 +178,11 @@ impl ReleaseKernel {
             "-virtfs",
             "local,path=/,mount_tag=root,security_model=passthrough,multidevs=remap",
         ]);
+        for (number, mac) in CARDS.iter().enumerate() {
+            let port = format!("hubport,id=port{number},hubid=0");
+            let card = format!("virtio-net-pci,netdev=port{number},mac={mac},romfile=");
+            command.args(["-netdev", &port, "-device", &card]);
+        }
         command.arg("-kernel").arg(self.directory.join("vmlinuz"));
         command.arg("-initrd").arg(self.directory.join("initramfs"));
         let init = files.init();
