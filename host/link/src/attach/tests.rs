@@ -46,6 +46,7 @@ fn configures_interface_and_sysctls() {
         }
         if has_ipv6() {
             assert_eq!(sysctl_in("c1", "ipv6/conf/ethwe/accept_ra"), "0");
+            assert_eq!(sysctl_in("c1", "ipv6/conf/ethwe/ndisc_notify"), "1");
             assert_eq!(
                 run("cat", &["/proc/sys/net/ipv6/conf/vethwepltest/accept_ra"]),
                 "0\n"

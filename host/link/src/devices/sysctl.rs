@@ -71,6 +71,12 @@ pub fn endpoint(device: &IfName) -> Vec<Sysctl> {
         enabled("promote_secondaries"),
         // The kernel announces a changed MAC address, so other hosts have its flows before its first packet.
         enabled("arp_notify"),
+        // The same for IPv6, whose neighbors would keep the old address for seconds.
+        Sysctl {
+            path: PathBuf::from(format!("{IPV6}/conf/{device}/ndisc_notify")),
+            value: "1",
+            ipv6: true,
+        },
         no_router_advertisements(device),
     ]
 }
