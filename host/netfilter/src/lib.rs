@@ -9,6 +9,7 @@
 //!
 //! The modules on the left decide what a table contains. Only [`tables::Tables`] writes, watches and repairs it.
 //! [`filter`] also has chains of `iptables`, for hosts without nftables and for policies that no table can override.
+//! [`shortcuts`] tells the accelerator which rules it may skip.
 
 mod compat;
 pub mod container_side;
@@ -19,5 +20,6 @@ pub mod network_policy;
 mod nft;
 pub mod redirect;
 mod rule_changes;
+pub mod shortcuts;
 pub mod subprocess;
 pub mod tables;

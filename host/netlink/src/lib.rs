@@ -11,7 +11,7 @@ mod requests;
 mod sockets;
 mod xfrm;
 
-pub use messages::{HEADER, Message, Messages, Truncated, attribute};
+pub use messages::{HEADER, Message, Messages, Truncated, attribute, each_attribute};
 pub use requests::{DATAGRAM, RequestError, Requests};
 pub use sockets::{TcpSocket, tcp_sockets};
 pub use xfrm::SourcePolicy;

@@ -45,11 +45,17 @@ impl<'a> Message<'a> {
 
 /// Returns the value of the attribute of this type
 pub fn attribute(attributes: &[u8], kind: u16) -> Option<&[u8]> {
-    let found = NlasIterator::new(attributes)
-        .map_while(Result::ok)
-        .find(|found| found.kind() == kind)?;
-    let length = usize::from(found.length());
-    found.into_inner().get(NLA_HEADER_SIZE..length)
+    each_attribute(attributes).find_map(|(found, value)| (found == kind).then_some(value))
+}
+
+/// Returns the type and the value of each attribute
+pub fn each_attribute(attributes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
+    NlasIterator::new(attributes).map_while(|found| {
+        let found = found.ok()?;
+        let kind = found.kind();
+        let length = usize::from(found.length());
+        Some((kind, found.into_inner().get(NLA_HEADER_SIZE..length)?))
+    })
 }
 
 impl<'a> Iterator for Messages<'a> {

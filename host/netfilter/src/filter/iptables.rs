@@ -24,16 +24,16 @@ const CHOICE_PAUSES: (Duration, Duration) = (Duration::from_secs(4), Duration::f
 
 /// A version of IP
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Family {
+pub(crate) enum Family {
     V4,
     V6,
 }
 
 impl Family {
-    pub(super) const ALL: [Self; 2] = [Self::V4, Self::V6];
+    pub(crate) const ALL: [Self; 2] = [Self::V4, Self::V6];
 
     /// Returns the programs for these rules: without nftables in the kernel, the first one may not work
-    pub(super) const fn programs(self) -> [&'static str; 2] {
+    pub(crate) const fn programs(self) -> [&'static str; 2] {
         match self {
             Self::V4 => ["iptables", "iptables-legacy"],
             Self::V6 => ["ip6tables", "ip6tables-legacy"],
@@ -63,7 +63,7 @@ impl Family {
     }
 
     /// Returns the names of the legacy tables in use, one on each line
-    pub(super) fn legacy_tables(self) -> String {
+    pub(crate) fn legacy_tables(self) -> String {
         let tables = match self {
             Self::V4 => "/proc/thread-self/net/ip_tables_names",
             Self::V6 => "/proc/thread-self/net/ip6_tables_names",

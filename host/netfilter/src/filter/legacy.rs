@@ -1,7 +1,8 @@
-//! Digests of the tables of `iptables-legacy`. The kernel does not report their changes, and reading them costs far
-//! less than starting a program that lists them.
+//! The tables of `iptables-legacy`, and their digests. The kernel does not report their changes, and reading them costs
+//! far less than starting a program that lists them.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::os::fd::OwnedFd;
 
 use libc::c_int;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
@@ -18,10 +19,16 @@ const INFO_BYTES: usize = 84;
 /// Size of `ipt_get_entries`, in which that size follows the name
 const ENTRIES_HEADER_BYTES: usize = 40;
 const COUNTERS_BYTES: usize = 16;
+const HOOKS: usize = 5;
+// Fields of `ipt_getinfo`, in words of 32 bits after the name
+const VALID_HOOKS_WORD: usize = 0;
+const HOOK_ENTRY_WORD: usize = 1;
+const NUM_ENTRIES_WORD: usize = 11;
+const SIZE_WORD: usize = 12;
 
 /// A number that changes with the rules of a table, and not with their counters
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Digest(u64);
+pub(crate) struct Digest(u64);
 
 /// Returns the digests of all tables in use; none if one cannot be read
 pub(super) fn all_digests() -> Option<Vec<Digest>> {
@@ -35,44 +42,85 @@ pub(super) fn all_digests() -> Option<Vec<Digest>> {
 }
 
 /// Returns the digest of a table; none if it does not exist, or changes meanwhile
-pub(super) fn digest(family: Family, table: &str) -> Option<Digest> {
+pub(crate) fn digest(family: Family, table: &str) -> Option<Digest> {
     // A request would create the table.
     family.legacy_tables().lines().find(|name| *name == table)?;
-    // Offsets of `next_offset` and `counters` in `ipt_entry` and `ip6t_entry`
-    let (length_at, counters_at) = match family {
-        Family::V4 => (90, 96),
-        Family::V6 => (142, 152),
+    let table = LegacyTable::open(family, table)?;
+    // Offset of `counters` in `ipt_entry` and `ip6t_entry`
+    let counters_at = match family {
+        Family::V4 => 96,
+        Family::V6 => 152,
     };
-    let reply = read(family, table)?;
-    let mut entries = &reply[ENTRIES_HEADER_BYTES..];
     let mut hasher = DefaultHasher::new();
-    while !entries.is_empty() {
-        let length = u16::from_ne_bytes(*entries.get(length_at..)?.first_chunk()?);
-        let entry = entries.split_off(..usize::from(length))?;
+    for entry in split_entries(family, &table.entries()?)? {
         entry.get(..counters_at)?.hash(&mut hasher);
         entry.get(counters_at + COUNTERS_BYTES..)?.hash(&mut hasher);
     }
     Some(Digest(hasher.finish()))
 }
 
-/// Returns `ipt_get_entries` with all entries of a table
-fn read(family: Family, table: &str) -> Option<Vec<u8>> {
-    let (domain, level) = match family {
-        Family::V4 => (AddressFamily::Inet, libc::SOL_IP),
-        Family::V6 => (AddressFamily::Inet6, libc::SOL_IPV6),
-    };
-    let socket = socket(domain, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None).ok()?;
-    let mut info = table.as_bytes().to_vec();
-    info.resize(INFO_BYTES, 0);
-    sys::query_option(&socket, level, SO_GET_INFO, &mut info).ok()?;
+/// A table of the kernel, with its `ipt_getinfo`
+pub(crate) struct LegacyTable {
+    socket: OwnedFd,
+    level: c_int,
+    info: Vec<u8>,
+}
 
-    let size: [u8; 4] = *info.last_chunk()?;
-    let mut entries = [&info[..NAME_BYTES], &size].concat();
-    entries.resize(
-        ENTRIES_HEADER_BYTES + usize::try_from(u32::from_ne_bytes(size)).ok()?,
-        0,
-    );
-    sys::query_option(&socket, level, SO_GET_ENTRIES, &mut entries).ok()?;
+impl LegacyTable {
+    /// Asks for the outline of a table, which creates one that is not in use
+    pub(crate) fn open(family: Family, name: &str) -> Option<Self> {
+        let (domain, level) = match family {
+            Family::V4 => (AddressFamily::Inet, libc::SOL_IP),
+            Family::V6 => (AddressFamily::Inet6, libc::SOL_IPV6),
+        };
+        let socket = socket(domain, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None).ok()?;
+        let mut info = name.as_bytes().to_vec();
+        info.resize(INFO_BYTES, 0);
+        sys::query_option(&socket, level, SO_GET_INFO, &mut info).ok()?;
+        Some(Self { socket, level, info })
+    }
+
+    /// Returns the number of each hook of the table, and the offset of its first entry
+    pub(crate) fn hooks(&self) -> impl Iterator<Item = (usize, usize)> {
+        let hooks = (0..HOOKS).filter(|hook| self.word(VALID_HOOKS_WORD) & (1 << hook) != 0);
+        hooks.map(|hook| (hook, self.word(HOOK_ENTRY_WORD + hook) as usize))
+    }
+
+    /// Returns true if there are more entries than a policy for each hook, and the end mark
+    pub(crate) fn has_rules(&self) -> bool {
+        self.word(NUM_ENTRIES_WORD) as usize > self.hooks().count() + 1
+    }
+
+    /// Returns the bytes of all entries; none if their size has changed
+    pub(crate) fn entries(&self) -> Option<Vec<u8>> {
+        let size = self.word(SIZE_WORD);
+        let mut reply = [&self.info[..NAME_BYTES], &size.to_ne_bytes()].concat();
+        reply.resize(ENTRIES_HEADER_BYTES + size as usize, 0);
+        sys::query_option(&self.socket, self.level, SO_GET_ENTRIES, &mut reply).ok()?;
+        reply.drain(..ENTRIES_HEADER_BYTES);
+        Some(reply)
+    }
+
+    fn word(&self, index: usize) -> u32 {
+        u32::from_ne_bytes(self.info[NAME_BYTES..].as_chunks().0[index])
+    }
+}
+
+/// Returns each `ipt_entry` or `ip6t_entry`, with its matches and its target
+pub(crate) fn split_entries(family: Family, mut bytes: &[u8]) -> Option<Vec<&[u8]>> {
+    let next_offset_at = match family {
+        Family::V4 => 90,
+        Family::V6 => 142,
+    };
+    let mut entries = Vec::new();
+    while !bytes.is_empty() {
+        let length = u16::from_ne_bytes(*bytes.get(next_offset_at..)?.first_chunk()?);
+        entries.push(
+            bytes
+                .split_off(..usize::from(length))
+                .filter(|entry| !entry.is_empty())?,
+        );
+    }
     Some(entries)
 }
 

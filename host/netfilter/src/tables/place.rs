@@ -55,6 +55,25 @@ impl Purpose {
         format!("{device}{suffix}")
     }
 
+    /// Returns the purpose of a table of the kernel, or of its copy; none for a table of others
+    pub(crate) fn of_table(device: &IfName, family: u8, name: &str) -> Option<Self> {
+        name.strip_prefix(device.as_str())?;
+        Self::ALL.into_iter().find(|purpose| {
+            let place = purpose.place(device);
+            place.family as u8 == family && (place.name == name || place.copy().name == name)
+        })
+    }
+
+    /// Returns true if the table has a say about packets after the first one of their connection
+    pub(crate) const fn affects_verdicts(self) -> bool {
+        match self {
+            Self::Policy | Self::Ipv6Policy | Self::Ports | Self::Filter | Self::NoTrack => true,
+            // These also keep networks apart.
+            Self::Masquerade | Self::Ipv6Masquerade => true,
+            Self::NoNat | Self::Ipv6 | Self::Trace => false,
+        }
+    }
+
     /// Returns the keys in a set of the kernel's table
     pub(crate) fn keys(self, device: &IfName, set: &str) -> io::Result<Vec<Vec<u8>>> {
         self.place(device).open()?.keys(set)

@@ -4,6 +4,7 @@ mod batch;
 mod compat;
 mod conntrack;
 mod packet_log;
+mod ruleset;
 mod socket;
 mod table;
 mod trace;
@@ -17,6 +18,7 @@ pub use conntrack::{
 };
 pub use netlink_packet_netfilter::nftables;
 pub use packet_log::{LoggedPacket, PacketLog};
+pub use ruleset::NftRuleset;
 pub use table::NftTable;
 pub use trace::{RuleTrace, TracedDrop};
 pub use watch::RulesetWatch;

@@ -1,0 +1,103 @@
+//! The reasons against a shortcut.
+
+use std::fmt;
+
+use model::IfName;
+
+/// A part of the packet filter that a shortcut skips
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Way {
+    /// The hooks of IPv4 for VXLAN packets; all connections to a neighbor share one verdict
+    Tunnel,
+    /// The hooks between two ports of a bridge
+    Switched,
+    /// The hooks for packets that the host routes from the switch back to it; it includes [`Way::Switched`]
+    Routed,
+    /// The hooks of one device
+    Device(IfName),
+}
+
+/// What an obstacle asks of the accelerator
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Demand {
+    /// The verdict can change without an event
+    ShortLeases,
+    /// The verdict about one packet says nothing about the next
+    EachPacket,
+}
+
+/// A part of the packet filter that restricts the shortcuts on a way; it is displayed as a clause
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Obstacle {
+    /// The way on which it lies
+    pub way: Way,
+    /// The restriction
+    pub demand: Demand,
+    pub(super) subject: String,
+    pub(super) cause: Cause,
+}
+
+/// The property that makes an obstacle; the greatest of a rule is reported, so those that demand each packet are last
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cause {
+    Unreadable,
+    Legacy,
+    Unknown(String),
+    ChangingSet,
+    Time,
+    Socket,
+    ConnectionData,
+    Content,
+    Length,
+    Chance,
+    Program,
+    Copy,
+    Queue,
+    Quota,
+    Limit,
+}
+
+impl Cause {
+    pub(super) const fn demand(&self) -> Demand {
+        match self {
+            Self::Unreadable
+            | Self::Legacy
+            | Self::Unknown(_)
+            | Self::ChangingSet
+            | Self::Time
+            | Self::Socket
+            | Self::ConnectionData => Demand::ShortLeases,
+            Self::Content
+            | Self::Length
+            | Self::Chance
+            | Self::Program
+            | Self::Copy
+            | Self::Queue
+            | Self::Quota
+            | Self::Limit => Demand::EachPacket,
+        }
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let predicate = match &self.cause {
+            Cause::Unreadable => "cannot be read",
+            Cause::Legacy => "has rules whose changes the kernel does not report",
+            Cause::Unknown(name) => &format!("uses {name:?}, which weaved does not know"),
+            Cause::ChangingSet => "uses a set whose changes the kernel does not report",
+            Cause::Time => "depends on the time",
+            Cause::Socket => "depends on sockets",
+            Cause::ConnectionData => "depends on the marks, labels or number of connections",
+            Cause::Content => "uses content that differs from packet to packet",
+            Cause::Length => "depends on the length of packets",
+            Cause::Chance => "selects packets at random or in turn",
+            Cause::Program => "runs a BPF program",
+            Cause::Copy => "copies or diverts packets",
+            Cause::Queue => "queues packets for a program",
+            Cause::Quota => "has a quota",
+            Cause::Limit => "has a limit",
+        };
+        write!(f, "{} {predicate}", self.subject)
+    }
+}

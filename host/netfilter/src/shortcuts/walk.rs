@@ -1,0 +1,153 @@
+//! Follows kinds of packets through the chains of a table.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::bits::Bits;
+use super::evaluate::{evaluate, may_act};
+use super::obstacle::{Cause, Obstacle, Way};
+use super::packet::Packet;
+use super::rule::{Set, Step, Verdict};
+
+/// nftables permits 16 nested chains, and iptables-legacy any number
+const MAX_DEPTH: usize = 64;
+
+/// The steps of each rule of a chain
+pub(super) type Rules = Arc<Vec<Vec<Step>>>;
+
+/// A table that is read as far as packets get; none stands for a failure
+pub(super) trait TableSource {
+    /// Returns the name for people, such as "table inet filter"
+    fn title(&self) -> String;
+
+    /// Returns the rules of a chain that a packet has reached
+    fn rules(&mut self, chain: &str, packet: &Packet) -> Option<Rules>;
+
+    /// Returns a set in which the beginning of `key` is looked up
+    fn set(&mut self, name: &str, key: &[Bits]) -> Option<Arc<Set>>;
+}
+
+/// The results for all tables
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    pub(super) obstacles: BTreeSet<Obstacle>,
+    pub(super) untracks_connections: bool,
+}
+
+impl Findings {
+    pub(super) fn add(&mut self, way: Way, subject: &str, cause: &Cause) {
+        if way == Way::Switched {
+            self.add(Way::Routed, subject, cause);
+        }
+        self.obstacles.insert(Obstacle {
+            way,
+            demand: cause.demand(),
+            subject: subject.to_owned(),
+            cause: cause.clone(),
+        });
+    }
+}
+
+/// Adds the obstacles that packets can reach from a base chain
+pub(super) fn walk(table: &mut dyn TableSource, chain: &str, packets: &[Packet], findings: &mut Findings) {
+    for packet in packets {
+        let mut walk = Walk {
+            table,
+            packet,
+            findings,
+            visited: BTreeMap::new(),
+        };
+        walk.visit(chain, 0);
+    }
+}
+
+/// What a chain or a verdict means for the rule that leads to it
+#[derive(Debug, Clone, Copy)]
+struct Passage {
+    /// It does more than count and log
+    acts: bool,
+    may_return: bool,
+}
+
+impl Passage {
+    const UNKNOWN: Self = Self {
+        acts: true,
+        may_return: true,
+    };
+}
+
+struct Walk<'a> {
+    table: &'a mut dyn TableSource,
+    packet: &'a Packet,
+    findings: &'a mut Findings,
+    visited: BTreeMap<String, Passage>,
+}
+
+impl Walk<'_> {
+    fn visit(&mut self, chain: &str, depth: usize) -> Passage {
+        if let Some(passage) = self.visited.get(chain) {
+            return *passage;
+        }
+        // Chains that change while they are read can form a loop.
+        self.visited.insert(chain.to_owned(), Passage::UNKNOWN);
+        let Some(rules) = self.table.rules(chain, self.packet).filter(|_| depth < MAX_DEPTH) else {
+            self.report(chain, Some(Cause::Unreadable));
+            return Passage::UNKNOWN;
+        };
+        let mut passage = Passage {
+            acts: false,
+            may_return: false,
+        };
+        let reaches_end = rules
+            .iter()
+            .all(|steps| self.pass_rule(chain, steps, depth, &mut passage));
+        passage.may_return |= reaches_end;
+        self.visited.insert(chain.to_owned(), passage);
+        passage
+    }
+
+    /// Adds a rule to the passage of its chain; returns true if a packet may get to the next rule
+    fn pass_rule(&mut self, chain: &str, steps: &[Step], depth: usize, passage: &mut Passage) -> bool {
+        // The sets of such a rule need not be read or watched.
+        if !may_act(steps, self.packet) {
+            return true;
+        }
+        let outcome = evaluate(steps, self.packet, &mut |name, key| self.table.set(name, key));
+        self.findings.untracks_connections |= outcome.untracks && !self.packet.is_vxlan();
+        self.report(chain, outcome.effect_cause);
+        passage.acts |= outcome.has_effect;
+
+        let mut goes_on = outcome.may_miss || outcome.verdicts.is_empty();
+        for verdict in &outcome.verdicts {
+            let target = match verdict {
+                Verdict::Continue | Verdict::Return => Passage {
+                    acts: false,
+                    may_return: true,
+                },
+                Verdict::Final => Passage {
+                    acts: true,
+                    may_return: false,
+                },
+                Verdict::Jump(target) | Verdict::Goto(target) => self.visit(target, depth + 1),
+            };
+            let leaves_chain = matches!(verdict, Verdict::Return | Verdict::Goto(_));
+            match leaves_chain {
+                true => passage.may_return |= target.may_return,
+                false => goes_on |= target.may_return,
+            }
+            passage.acts |= target.acts;
+            // A limit before a jump to a chain that only logs decides nothing.
+            if target.acts || leaves_chain {
+                self.report(chain, outcome.cause.clone());
+            }
+        }
+        goes_on
+    }
+
+    fn report(&mut self, chain: &str, cause: Option<Cause>) {
+        if let Some(cause) = cause {
+            let subject = format!("chain {} of {}", chain.escape_debug(), self.table.title());
+            self.findings.add(self.packet.way.clone(), &subject, &cause);
+        }
+    }
+}
