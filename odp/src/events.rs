@@ -1,4 +1,4 @@
-//! Notifications of the kernel about ports.
+//! Notifications of the kernel about ports and flows.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -26,17 +26,8 @@ pub struct VportEvents {
 impl VportEvents {
     /// Subscribes to the ports of all datapaths in the network namespace
     pub fn open() -> Result<Self, OpenError> {
-        let socket =
-            NlSocket::connect(NlFamily::Generic, None, Groups::empty()).map_err(OpenError::Socket)?;
-        raw::set_receive_buffer(raw::borrow(&socket), RECEIVE_BUFFER).map_err(OpenError::Socket)?;
-        let family = resolve(&socket, &mut vec![0; FAMILY_REPLY], OVS_VPORT_FAMILY).map_err(no_family)?;
-        let group = family.groups.iter().find(|(name, _id)| name == OVS_VPORT_MCGROUP);
-        let (_name, group) = group.ok_or(OpenError::NoOpenVSwitch)?;
-        socket
-            .add_mcast_membership(Groups::new_groups(&[*group]))
-            .map_err(OpenError::Socket)?;
         Ok(Self {
-            fd: raw::into_fd(socket),
+            fd: subscribe(OVS_VPORT_FAMILY, OVS_VPORT_MCGROUP)?,
             slots: Slots::new(NOTIFICATION),
         })
     }
@@ -53,6 +44,46 @@ impl VportEvents {
         let mut ports = self.slots.datagrams().map(existing_port);
         Ok(filled.overrun || !ports.all(|port| port.as_ref().is_some_and(&is_known)))
     }
+}
+
+/// Multicast socket that is readable after flows were added, removed or changed
+#[derive(Debug)]
+pub struct FlowEvents(OwnedFd);
+
+impl FlowEvents {
+    /// Subscribes to the flows of all datapaths in the network namespace
+    pub fn open() -> Result<Self, OpenError> {
+        // The group has the name of its family.
+        subscribe(OVS_FLOW_FAMILY, OVS_FLOW_FAMILY).map(Self)
+    }
+
+    /// Returns the index of the datapath in which a flow was changed or removed, from the start of a notification
+    ///
+    /// A new flow does not count: it takes only packets that had none.
+    pub fn changed_datapath(datagram: &[u8]) -> Option<u32> {
+        // The command begins the generic header, which follows that of netlink and precedes the index.
+        let (generic, rest) = datagram.get(16..)?.split_first_chunk::<4>()?;
+        let index = u32::from_ne_bytes(*rest.first_chunk()?);
+        (generic[0] != OVS_FLOW_CMD_NEW).then_some(index)
+    }
+}
+
+impl From<FlowEvents> for OwnedFd {
+    fn from(events: FlowEvents) -> Self {
+        events.0
+    }
+}
+
+fn subscribe(family: &'static str, group: &str) -> Result<OwnedFd, OpenError> {
+    let socket = NlSocket::connect(NlFamily::Generic, None, Groups::empty()).map_err(OpenError::Socket)?;
+    raw::set_receive_buffer(raw::borrow(&socket), RECEIVE_BUFFER).map_err(OpenError::Socket)?;
+    let family = resolve(&socket, &mut vec![0; FAMILY_REPLY], family).map_err(no_family)?;
+    let group = family.groups.iter().find(|(name, _id)| name == group);
+    let (_name, group) = group.ok_or(OpenError::NoOpenVSwitch)?;
+    socket
+        .add_mcast_membership(Groups::new_groups(&[*group]))
+        .map_err(OpenError::Socket)?;
+    Ok(raw::into_fd(socket))
 }
 
 /// Returns the port of a notification, unless it was removed

@@ -5,6 +5,7 @@
 //! | [`Odp`] | one per thread that changes the datapath | synchronous requests: ports, flows, packets |
 //! | [`UpcallSocket`] | one for tunnel ports, several for all others | packets without a flow |
 //! | [`VportEvents`] | one | notifications about changed ports |
+//! | [`FlowEvents`] | one | notifications about changed flows |
 //!
 //! The traits [`Dpif`], [`FlowTable`] and [`Upcalls`] are the parts that the switch thread uses, so that its tests need
 //! no kernel.
@@ -48,7 +49,7 @@ pub use dpif::{
     VportSpec,
 };
 pub use error::{DatapathError, DelVportError, ItemError, OpenError, RequestError, VportError};
-pub use events::VportEvents;
+pub use events::{FlowEvents, VportEvents};
 pub use kernel::Odp;
 pub use openvswitch_sys::{Datapath as DatapathState, Flow, FlowMatch, Upcall, Vport, VportKind};
 pub use raw::monotonic_ms;

@@ -5,12 +5,14 @@
 //!
 //! All requests block: the kernel handles each within the call that sends it, and may wait there for a lock.
 
+mod ipsec;
 mod messages;
 pub mod netfilter;
 mod requests;
 mod sockets;
 mod xfrm;
 
+pub use ipsec::IpsecPolicies;
 pub use messages::{HEADER, Message, Messages, Truncated, attribute, each_attribute};
 pub use requests::{DATAGRAM, RequestError, Requests};
 pub use sockets::{TcpSocket, tcp_sockets};

@@ -8,7 +8,9 @@ use std::io;
 use nix::errno::Errno;
 use nix::sys::socket::{setsockopt, sockopt};
 use nix::sys::time::TimeVal;
-use rtnetlink::packet_core::{NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NetlinkBuffer, NetlinkSerializable};
+use rtnetlink::packet_core::{
+    NLM_F_ECHO, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NetlinkBuffer, NetlinkSerializable,
+};
 use rtnetlink::sys::{Socket, SocketAddr};
 
 use crate::messages::{HEADER, Message, Messages, Truncated};
@@ -49,6 +51,8 @@ pub enum RequestError {
 enum Until {
     /// The acknowledgment, or the end of the dump
     End,
+    /// The same, after an echo; netfilter sends that as an event, without a sequence number
+    EndAfterEcho,
     /// The first datagram of a dump
     FirstDatagram,
     /// An empty socket: a batch gets no acknowledgment, only errors
@@ -88,7 +92,11 @@ impl Requests {
         each: impl FnMut(Message<'_>),
     ) -> Result<u16, RequestError> {
         self.send(request, flags)?;
-        self.receive(Until::End, each)
+        let until = match flags & NLM_F_ECHO {
+            0 => Until::End,
+            _ => Until::EndAfterEcho,
+        };
+        self.receive(until, each)
     }
 
     /// Starts a dump, and passes on only the replies of its first datagram
@@ -154,7 +162,8 @@ impl Requests {
             }
             for reply in Messages::of(&self.buffer) {
                 let reply = reply.map_err(|Truncated| RequestError::Unreadable)?;
-                if !is_batch && reply.sequence() != self.sequence {
+                let is_echo = until == Until::EndAfterEcho && reply.sequence() == 0;
+                if !is_batch && !is_echo && reply.sequence() != self.sequence {
                     continue;
                 }
                 flags |= reply.flags();

@@ -30,10 +30,7 @@ impl SourcePolicy {
     /// Returns the existing policies, without those of other programs
     pub fn list() -> io::Result<BTreeSet<Self>> {
         let mut found = BTreeSet::new();
-        let all = XfrmMessage::GetPolicy(DelGetMessage::default());
-        Requests::open(NETLINK_XFRM)?.run(&all, NLM_F_DUMP, |reply| {
-            found.extend(Self::decode(reply.payload()));
-        })?;
+        dump_policies(|policy| found.extend(Self::decode(policy)))?;
         Ok(found)
     }
 
@@ -84,7 +81,7 @@ impl SourcePolicy {
         selector
     }
 
-    fn decode(info: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(info: &[u8]) -> Option<Self> {
         let found = UserPolicyInfo::parse(info).ok()?.selector;
         let source = match i32::from(found.family) {
             libc::AF_INET => found.saddr.to_ipv4().into(),
@@ -93,6 +90,13 @@ impl SourcePolicy {
         let port = found.dport;
         Some(Self { port, source }).filter(|policy| policy.selector() == found)
     }
+}
+
+/// Passes on each policy of the calling thread's namespace, with its attributes
+pub(crate) fn dump_policies(mut each: impl FnMut(&[u8])) -> io::Result<()> {
+    let all = XfrmMessage::GetPolicy(DelGetMessage::default());
+    Requests::open(NETLINK_XFRM)?.run(&all, NLM_F_DUMP, |reply| each(reply.payload()))?;
+    Ok(())
 }
 
 /// Returns false after the error `unchanged`

@@ -1,5 +1,6 @@
 //! The connections that the host tracks.
 
+mod gaps;
 mod old;
 
 use std::collections::BTreeSet;
@@ -8,6 +9,7 @@ use std::{fs, io};
 
 use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_DUMP};
 
+pub use self::gaps::{Conntrack, Tracking};
 pub use self::old::OldConnections;
 use super::socket::{Nfnetlink, encode};
 use crate::messages::attribute;
@@ -30,87 +32,6 @@ pub struct Connection {
     pub source: SocketAddr,
     /// Receiver of the packets, with the same IP version
     pub destination: SocketAddr,
-}
-
-/// The table of the calling thread's network namespace, for a batch of requests; they block
-#[derive(Debug)]
-pub struct Conntrack {
-    /// For IPv4 and IPv6; none while nothing is tracked, because a request would load the kernel's modules
-    sockets: Option<[Nfnetlink; 2]>,
-}
-
-impl Conntrack {
-    /// Opens the table
-    pub fn open() -> io::Result<Self> {
-        let open = |family| Nfnetlink::open(family as u8);
-        let sockets = match tracked_connections() {
-            0 => None,
-            _ => Some([open(libc::NFPROTO_IPV4)?, open(libc::NFPROTO_IPV6)?]),
-        };
-        Ok(Self { sockets })
-    }
-
-    /// Prepares a bridged connection for packets that conntrack does not see; returns false if it has to see all
-    ///
-    /// Conntrack then does not check the TCP window of this connection, as for those of a flowtable. Repeat the call
-    /// after each gigabyte, and after the last such packet: it also discards what conntrack concluded from the gaps.
-    pub fn allow_gaps(&self, connection: &Connection) -> io::Result<bool> {
-        self.allow_gaps_between(connection, connection, true)
-    }
-
-    /// The same for packets that enter the host as `connection` and leave it as `translated`, by any switch
-    ///
-    /// Returns false unless the NAT of conntrack makes exactly this change.
-    pub fn allow_gaps_between(
-        &self,
-        connection: &Connection,
-        translated: &Connection,
-        is_bridged: bool,
-    ) -> io::Result<bool> {
-        let is_unchanged = connection == translated;
-        let Some(socket) = self.socket_for(connection) else {
-            return Ok(is_unchanged);
-        };
-        let tuple = encode(CTA_TUPLE_ORIG | NLA_F_NESTED, &connection.tuple());
-        let is_udp = connection.transport == Transport::Udp;
-        let Some(entry) = find(socket, &tuple)? else {
-            let program = if connection.source.is_ipv4() {
-                "iptables"
-            } else {
-                "ip6tables"
-            };
-            // A bridge that is tracked may have the entry in a zone of another program.
-            let is_tracked = is_bridged && setting(&format!("bridge/bridge-nf-call-{program}")) != 0;
-            return Ok(is_unchanged && (is_udp || !is_tracked));
-        };
-        if !is_plain(&entry) || translates(&entry, connection, translated) != Some(true) {
-            return Ok(false);
-        }
-        if !is_udp {
-            socket.ask(CT_NEW, NLM_F_ACK, &[tuple, without_window()].concat(), |_none| {})?;
-        }
-        Ok(true)
-    }
-
-    /// Removes the entry of an established TCP connection whose reset has passed after a gap
-    ///
-    /// Conntrack closes one only for a reset with the very sequence number that it expects. The entry would lead the
-    /// next connection from the same port to the old backend of a Service.
-    pub fn forget_after_reset(&self, connection: &Connection) -> io::Result<()> {
-        let Some(socket) = self.socket_for(connection) else {
-            return Ok(());
-        };
-        let tuple = encode(CTA_TUPLE_ORIG | NLA_F_NESTED, &connection.tuple());
-        if find(socket, &tuple)?.is_some_and(|entry| is_plain(&entry)) {
-            socket.ask(CT_DELETE, NLM_F_ACK, &tuple, |_none| {})?;
-        }
-        Ok(())
-    }
-
-    fn socket_for(&self, connection: &Connection) -> Option<&Nfnetlink> {
-        let [ipv4, ipv6] = self.sockets.as_ref()?;
-        Some(if connection.source.is_ipv4() { ipv4 } else { ipv6 })
-    }
 }
 
 fn find(socket: &Nfnetlink, tuple: &[u8]) -> io::Result<Option<Vec<u8>>> {
@@ -164,42 +85,6 @@ impl Connection {
         ]
         .concat()
     }
-}
-
-/// Returns true if the entry's NAT turns packets of one connection into those of the other, or keeps them equal
-///
-/// IPVS writes its translations into the tuples, but has no bit of NAT set for them.
-fn translates(entry: &[u8], from: &Connection, to: &Connection) -> Option<bool> {
-    let original = from.with_ends_of(attribute(entry, CTA_TUPLE_ORIG)?)?;
-    let reply = from.with_ends_of(attribute(entry, CTA_TUPLE_REPLY)?)?;
-    let status = status(entry)?;
-    let is_nat = (original.source == reply.destination || status & IPS_SRC_NAT != 0)
-        && (original.destination == reply.source || status & IPS_DST_NAT != 0);
-    let tuples = [*from, to.reversed()];
-    Some(is_nat && (tuples == [original, reply] || tuples == [reply, original]))
-}
-
-/// Returns true for an entry without a helper or shifted sequence numbers, which with TCP is established
-fn is_plain(entry: &[u8]) -> bool {
-    let tcp = attribute(entry, CTA_PROTOINFO).and_then(|info| attribute(info, CTA_PROTOINFO_TCP));
-    status(entry).is_some_and(|status| status & IPS_SEQ_ADJUST == 0)
-        && attribute(entry, CTA_HELP).is_none()
-        && tcp.is_none_or(|tcp| attribute(tcp, CTA_PROTOINFO_TCP_STATE) == Some(&[TCP_CONNTRACK_ESTABLISHED]))
-}
-
-/// Returns the attributes that turn off the checks of sequence numbers
-///
-/// With an outdated acknowledgment, a reset would be invalid 2 GiB later. Data whose acknowledgment was not seen would
-/// end the entry after five idle minutes.
-fn without_window() -> Vec<u8> {
-    let mask = IP_CT_TCP_FLAG_BE_LIBERAL | IP_CT_TCP_FLAG_DATA_UNACKNOWLEDGED | IP_CT_TCP_FLAG_MAXACK_SET;
-    let flags = CTA_PROTOINFO_TCP_FLAGS.map(|kind| encode(kind, &[IP_CT_TCP_FLAG_BE_LIBERAL, mask]));
-    let tcp = encode(CTA_PROTOINFO_TCP | NLA_F_NESTED, &flags.concat());
-    let mut attributes = encode(CTA_PROTOINFO | NLA_F_NESTED, &tcp);
-    if let seconds @ 1.. = setting("netfilter/nf_conntrack_tcp_timeout_established") {
-        attributes.extend(encode(CTA_TIMEOUT, &seconds.to_be_bytes()));
-    }
-    attributes
 }
 
 /// Returns a number under `/proc/sys/net`; 0 without its module

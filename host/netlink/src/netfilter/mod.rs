@@ -13,7 +13,7 @@ mod watch;
 pub use batch::{NftBatch, NftOwner};
 pub use compat::NftAttributes;
 pub use conntrack::{
-    Connection, Conntrack, Entries, FirstPacket, OldConnections, Transport, forget_datagrams,
+    Connection, Conntrack, Entries, FirstPacket, OldConnections, Tracking, Transport, forget_datagrams,
     forget_unanswered, tracked_connections,
 };
 pub use netlink_packet_netfilter::nftables;

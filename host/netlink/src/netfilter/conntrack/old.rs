@@ -6,10 +6,11 @@ use std::net::SocketAddr;
 use nix::errno::Errno;
 use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL};
 
+use super::gaps::{is_established, is_plain, without_window};
 use super::{
     CT_DELETE, CT_NEW, CTA_PROTOINFO, CTA_PROTOINFO_TCP, CTA_PROTOINFO_TCP_FLAGS, CTA_PROTOINFO_TCP_STATE,
     CTA_STATUS, CTA_TIMEOUT, CTA_TUPLE_ORIG, CTA_TUPLE_REPLY, Connection, IP_CT_TCP_FLAG_BE_LIBERAL,
-    IPS_SEEN_REPLY, TCP_CONNTRACK_ESTABLISHED, Transport, find, is_plain, setting, without_window,
+    IPS_SEEN_REPLY, TCP_CONNTRACK_ESTABLISHED, Transport, find, setting,
 };
 use crate::messages::attribute;
 use crate::netfilter::socket::{Nfnetlink, encode};
@@ -54,11 +55,15 @@ impl OldConnections {
                     .ask(CT_DELETE, NLM_F_ACK, &tuple, |_none| {})?;
                 return Ok(false);
             }
-            if is_plain(&entry) {
+            if is_plain(&entry) && is_established(&entry) {
                 self.socket_for(client).ask(
                     CT_NEW,
                     NLM_F_ACK,
-                    &[tuple, without_window()].concat(),
+                    &[
+                        tuple,
+                        without_window(setting("netfilter/nf_conntrack_tcp_timeout_established")),
+                    ]
+                    .concat(),
                     |_none| {},
                 )?;
             }

@@ -1,0 +1,198 @@
+//! Entries of connections whose packets conntrack sees only in part.
+
+use std::time::Duration;
+
+use rtnetlink::packet_core::NLM_F_ECHO;
+
+use super::*;
+
+/// The table of the calling thread's network namespace, for a batch of requests; they block
+#[derive(Debug)]
+pub struct Conntrack {
+    /// For IPv4 and IPv6; none while nothing is tracked, because a request would load the kernel's modules
+    sockets: Option<[Nfnetlink; 2]>,
+    /// The host's timeouts for TCP, in seconds
+    established_timeout: u32,
+    closed_timeout: u32,
+}
+
+/// The part that conntrack has in one direction of a connection
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tracking {
+    /// It has no entry, and needs none
+    Untracked,
+    /// Its entry is prepared for packets that it does not see
+    AllowsGaps {
+        /// True for the direction from the server to the client
+        is_reply: bool,
+        /// Time that the entry had left
+        timeout: Duration,
+        /// True if the kernel will report the removal of the entry
+        has_events: bool,
+    },
+    /// The connection is about to begin or to end
+    NotEstablished,
+    /// The entry has ended, or is in a zone, or something else translates the packets
+    Missing,
+    /// IPVS translates the packets, or a helper reads them
+    NeedsEachPacket,
+}
+
+impl Conntrack {
+    /// Opens the table
+    pub fn open() -> io::Result<Self> {
+        let open = |family| Nfnetlink::open(family as u8);
+        let sockets = match tracked_connections() {
+            0 => None,
+            _ => Some([open(libc::NFPROTO_IPV4)?, open(libc::NFPROTO_IPV6)?]),
+        };
+        Ok(Self {
+            sockets,
+            established_timeout: setting("netfilter/nf_conntrack_tcp_timeout_established"),
+            closed_timeout: setting("netfilter/nf_conntrack_tcp_timeout_close"),
+        })
+    }
+
+    /// Prepares a bridged connection for packets that conntrack does not see; returns false if it has to see all
+    ///
+    /// Conntrack then does not check the TCP window of this connection, as for those of a flowtable. Repeat the call
+    /// after each gigabyte, and after the last such packet: it also discards what conntrack concluded from the gaps.
+    pub fn allow_gaps(&self, connection: &Connection) -> io::Result<bool> {
+        self.allow_gaps_between(connection, connection, true)
+    }
+
+    /// The same for packets that enter the host as `connection` and leave it as `translated`, by any switch
+    ///
+    /// Returns false unless the NAT of conntrack makes exactly this change.
+    pub fn allow_gaps_between(
+        &self,
+        connection: &Connection,
+        translated: &Connection,
+        is_bridged: bool,
+    ) -> io::Result<bool> {
+        let tracking = self.prepare_gaps(connection, translated, is_bridged)?;
+        Ok(matches!(
+            tracking,
+            Tracking::Untracked | Tracking::AllowsGaps { .. }
+        ))
+    }
+
+    /// The same, with all that conntrack tells about the connection
+    pub fn prepare_gaps(
+        &self,
+        connection: &Connection,
+        translated: &Connection,
+        is_bridged: bool,
+    ) -> io::Result<Tracking> {
+        let without_entry = match connection == translated {
+            true => Tracking::Untracked,
+            false => Tracking::Missing,
+        };
+        let Some(socket) = self.socket_for(connection) else {
+            return Ok(without_entry);
+        };
+        let mut request = encode(CTA_TUPLE_ORIG | NLA_F_NESTED, &connection.tuple());
+        let is_tcp = connection.transport == Transport::Tcp;
+        let Some(entry) = find(socket, &request)? else {
+            // A bridge that is tracked may have the entry in a zone of another program.
+            let may_be_hidden = is_tcp && is_bridged && tracks_bridges(connection);
+            return Ok(if may_be_hidden {
+                Tracking::Missing
+            } else {
+                without_entry
+            });
+        };
+        let timeout = attribute(&entry, CTA_TIMEOUT).and_then(|seconds| seconds.try_into().ok());
+        let timeout = timeout.map_or(0, u32::from_be_bytes);
+        // After a doubtful reset, an entry stays established, but has the timeout of a closed one.
+        if !is_established(&entry) || (is_tcp && timeout <= self.closed_timeout) {
+            return Ok(Tracking::NotEstablished);
+        }
+        if !is_plain(&entry) || translates(&entry, connection, translated) != Some(true) {
+            return Ok(Tracking::NeedsEachPacket);
+        }
+        if is_tcp {
+            request.extend(without_window(self.established_timeout));
+        }
+        // Only an entry that was created with room for events echoes a change.
+        let mut has_events = false;
+        socket.ask(CT_NEW, NLM_F_ACK | NLM_F_ECHO, &request, |_echo| {
+            has_events = true
+        })?;
+        let original = attribute(&entry, CTA_TUPLE_ORIG).and_then(|tuple| connection.with_ends_of(tuple));
+        Ok(Tracking::AllowsGaps {
+            is_reply: original != Some(*connection),
+            timeout: Duration::from_secs(timeout.into()),
+            has_events,
+        })
+    }
+
+    /// Removes the entry of an established TCP connection whose reset has passed after a gap
+    ///
+    /// Conntrack closes one only for a reset with the very sequence number that it expects. The entry would lead the
+    /// next connection from the same port to the old backend of a Service.
+    pub fn forget_after_reset(&self, connection: &Connection) -> io::Result<()> {
+        let Some(socket) = self.socket_for(connection) else {
+            return Ok(());
+        };
+        let tuple = encode(CTA_TUPLE_ORIG | NLA_F_NESTED, &connection.tuple());
+        if find(socket, &tuple)?.is_some_and(|entry| is_plain(&entry) && is_established(&entry)) {
+            socket.ask(CT_DELETE, NLM_F_ACK, &tuple, |_none| {})?;
+        }
+        Ok(())
+    }
+
+    fn socket_for(&self, connection: &Connection) -> Option<&Nfnetlink> {
+        let [ipv4, ipv6] = self.sockets.as_ref()?;
+        Some(if connection.source.is_ipv4() { ipv4 } else { ipv6 })
+    }
+}
+
+/// Returns true if the entry's NAT turns packets of one connection into those of the other, or keeps them equal
+///
+/// IPVS writes its translations into the tuples, but has no bit of NAT set for them.
+fn translates(entry: &[u8], from: &Connection, to: &Connection) -> Option<bool> {
+    let original = from.with_ends_of(attribute(entry, CTA_TUPLE_ORIG)?)?;
+    let reply = from.with_ends_of(attribute(entry, CTA_TUPLE_REPLY)?)?;
+    let status = status(entry)?;
+    let is_nat = (original.source == reply.destination || status & IPS_SRC_NAT != 0)
+        && (original.destination == reply.source || status & IPS_DST_NAT != 0);
+    let tuples = [*from, to.reversed()];
+    Some(is_nat && (tuples == [original, reply] || tuples == [reply, original]))
+}
+
+/// Returns true for an entry without a helper or shifted sequence numbers
+pub(super) fn is_plain(entry: &[u8]) -> bool {
+    status(entry).is_some_and(|status| status & IPS_SEQ_ADJUST == 0) && attribute(entry, CTA_HELP).is_none()
+}
+
+/// Returns true for an entry of UDP, and for one of TCP in that state
+pub(super) fn is_established(entry: &[u8]) -> bool {
+    let tcp = attribute(entry, CTA_PROTOINFO).and_then(|info| attribute(info, CTA_PROTOINFO_TCP));
+    tcp.is_none_or(|tcp| attribute(tcp, CTA_PROTOINFO_TCP_STATE) == Some(&[TCP_CONNTRACK_ESTABLISHED]))
+}
+
+/// Returns true if br_netfilter shows bridged frames with this version of IP to conntrack
+fn tracks_bridges(connection: &Connection) -> bool {
+    let program = if connection.source.is_ipv4() {
+        "iptables"
+    } else {
+        "ip6tables"
+    };
+    setting(&format!("bridge/bridge-nf-call-{program}")) != 0
+}
+
+/// Returns the attributes that turn off the checks of sequence numbers
+///
+/// With an outdated acknowledgment, a reset would be invalid 2 GiB later. Data whose acknowledgment was not seen would
+/// end the entry after five idle minutes.
+pub(super) fn without_window(seconds: u32) -> Vec<u8> {
+    let mask = IP_CT_TCP_FLAG_BE_LIBERAL | IP_CT_TCP_FLAG_DATA_UNACKNOWLEDGED | IP_CT_TCP_FLAG_MAXACK_SET;
+    let flags = CTA_PROTOINFO_TCP_FLAGS.map(|kind| encode(kind, &[IP_CT_TCP_FLAG_BE_LIBERAL, mask]));
+    let tcp = encode(CTA_PROTOINFO_TCP | NLA_F_NESTED, &flags.concat());
+    let mut attributes = encode(CTA_PROTOINFO | NLA_F_NESTED, &tcp);
+    if seconds > 0 {
+        attributes.extend(encode(CTA_TIMEOUT, &seconds.to_be_bytes()));
+    }
+    attributes
+}
