@@ -65,5 +65,6 @@ pub use subnets::Subnets;
 pub use text::decode;
 pub use to_args::{PEERS, ToArgsError, Values, to_args, values};
 pub use weaved::{
-    DEFAULT_PORT, DnsOptions, Fastdp, IpallocOptions, Mesh, NetworkPolicy, OnOff, WeavedArgs, WeavedOptions,
+    DEFAULT_PORT, DnsOptions, Fastdp, IpallocOptions, Leases, Mesh, NetworkPolicy, OnOff, WeavedArgs,
+    WeavedOptions,
 };

@@ -140,9 +140,12 @@ pub struct WeavedOptions {
     /// UDP checksum of VXLAN packets over IPv4; packets over IPv6 always have one
     #[arg(long, value_name = "STATE", value_enum, default_value_t = OnOff::On)]
     pub vxlan_csum: OnOff,
-    /// BPF programs that let busy connections skip the switch, the packet filter and the kernel's VXLAN
+    /// BPF programs that let connections skip the switch, the packet filter and the kernel's VXLAN
     #[arg(long, value_name = "STATE", value_enum, default_value_t = OnOff::On)]
     pub accelerator: OnOff,
+    /// Time for which the accelerator repeats a verdict of the host
+    #[arg(long, value_name = "LENGTH", value_enum, default_value_t = Leases::Long)]
+    pub accelerator_leases: Leases,
     /// Number of sleeve send threads, and of receive threads, 1 to 64 [default: half the number of CPUs, 4 at most]
     #[arg(long, value_name = "COUNT", value_parser = from_to(1, 64))]
     pub sleeve_threads: Option<u16>,
@@ -283,6 +286,17 @@ pub enum NetworkPolicy {
     Audit,
     /// Ignore them
     Off,
+}
+
+/// Value of `--accelerator-leases`
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Leases {
+    /// Until something changes, for connections of any rate
+    Long,
+    /// 10 ms, and only for busy connections; the counters of rules see all packets of slow ones
+    Short,
 }
 
 /// Value of a switch with two positions

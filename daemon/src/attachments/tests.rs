@@ -421,6 +421,7 @@ impl Host {
             clear_neighbors: true,
             csum: true,
             accelerator: true,
+            short_leases: false,
             overlay_mtu: 1400,
             returns_replies: false,
             has_ipv6: false,

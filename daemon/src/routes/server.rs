@@ -249,12 +249,16 @@ fn add(
             read_body(body).await?
         };
         let latencies = app.latencies.clone();
+        let reporter = Arc::clone(&app.reporter);
         let work = start(app, &input)?;
         // A separate task completes each change, although this future is dropped when the client disconnects. The
         // handler detects that, and ends its waits.
         let (client, _on_drop) = Client::of_connection();
         let begun = Instant::now();
         let result = tokio::spawn(client.serve(work)).await;
+        if !only_reads {
+            reporter.datapath.end_outdated_leases().await;
+        }
         latencies.requests.observe(path, begun.elapsed());
         result.map_err(|error| ApiError::new(ErrorKind::Internal, error.to_string()))
     };

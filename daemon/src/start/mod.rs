@@ -29,7 +29,7 @@ use dataplane::{Datapath, DatapathConfig, Kernel, Sleeve, TrafficTimer};
 use diagnosis::{PerfGate, Tracer, kernel_drops};
 use netfilter::network_policy::PolicyTables;
 use netfilter::tables::Tables;
-use options::{Ipv6Choice, NetworkPolicy, OnOff, WeavedArgs, WeavedOptions};
+use options::{Ipv6Choice, Leases, NetworkPolicy, OnOff, WeavedArgs, WeavedOptions};
 use rand::SeedableRng as _;
 use rand::rngs::{StdRng, SysRng};
 use service::repairs::Repairs;
@@ -305,6 +305,7 @@ fn datapath_config(options: &WeavedOptions, resources: &Resources, config: &Cont
         clear_neighbors: !resources.has_password || !options.trusted_subnets.0.is_empty(),
         csum: options.vxlan_csum == OnOff::On,
         accelerator: options.accelerator == OnOff::On,
+        short_leases: options.accelerator_leases == Leases::Short,
         overlay_mtu: config.overlay_mtu,
         returns_replies: options.kubernetes,
         has_ipv6: options.ipv6_prefix != Ipv6Choice::Off,

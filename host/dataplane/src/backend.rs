@@ -66,9 +66,9 @@ pub struct Bypassed {
     pub remote: RemoteEnd,
     /// True if they came from there
     pub is_received: bool,
-    /// All of them, which the flows of the switch have missed
+    /// The frames that the flows of the switch have missed
     pub switch: Counter,
-    /// The part that the device of the tunnel has missed too
+    /// The frames that the device of the tunnel has missed
     pub tunnel: Counter,
 }
 

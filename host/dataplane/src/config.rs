@@ -32,8 +32,10 @@ pub struct DatapathConfig {
     pub clear_neighbors: bool,
     /// True for a checksum in outer UDP headers
     pub csum: bool,
-    /// Busy flows may skip the switch
+    /// Connections may skip the switch
     pub accelerator: bool,
+    /// Only busy ones may, and their leases last 10 ms
+    pub short_leases: bool,
     /// MTU of containers
     pub overlay_mtu: u16,
     /// The switch reverts the host's translations in replies; on a bridge, br_netfilter does it

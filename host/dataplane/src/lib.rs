@@ -9,7 +9,7 @@
 //! | `datapath/` | [`Kernel`] selects a back end; [`Datapath`] is its handle, and keeps the devices that all have |
 //! | `ovs/` | back end: a datapath of Open vSwitch, whose flows a thread installs on upcalls |
 //! | `bridge/` | back end: a Linux bridge, with a VXLAN device for each neighbor or without any |
-//! | `accelerator/` | BPF programs that let busy flows skip either back end |
+//! | `accelerator/` | BPF programs that let connections skip either back end |
 //! | `sleeve/` | [`Sleeve`] carries the frames that the kernel does not |
 //! | `backend.rs` | [`Backend`], which each back end implements; `contract.rs` tests it with all |
 //!

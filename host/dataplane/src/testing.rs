@@ -74,6 +74,7 @@ pub(crate) fn config() -> DatapathConfig {
         clear_neighbors: true,
         csum: true,
         accelerator: true,
+        short_leases: false,
         overlay_mtu: 1400,
         returns_replies: false,
         has_ipv6: false,

@@ -59,8 +59,7 @@ pub use attach::{
     UndoStep, Warning, are_pair,
 };
 pub use bpf::accelerator::{
-    AcceleratedPort, AcceleratedTunnels, Accelerator, BusyFlows, DeviceRole, FlowKey, FlowRoute, FlowState,
-    RemoteEnd,
+    self, AcceleratedPort, AcceleratedTunnels, FlowKey, FlowRoute, FlowState, RemoteEnd,
 };
 pub use bpf::kernel_drops::{KernelDrop, KernelDrops};
 pub use devices::features::{Feature, features};
@@ -90,6 +89,7 @@ pub use routing::routed::Routed;
 pub use rtnl::state::{LinkKind, LinkState, RouteState};
 
 // Released at these paths.
+pub use bpf::accelerator::compat::{Accelerator, BusyFlows, DeviceRole};
 pub use netlink::SourcePolicy;
 pub use netlink::netfilter::{
     Connection, Conntrack, FirstPacket, NftAttributes, NftBatch, NftOwner, NftTable, PacketLog, RuleTrace,

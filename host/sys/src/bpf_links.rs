@@ -67,10 +67,12 @@ impl BpfLink {
     }
 }
 
+/// Calls bpf(2)
+///
 /// # Safety
 ///
 /// `request` is the beginning of `bpf_attr` for the command, with all fields that the kernel writes, and valid pointers.
-unsafe fn bpf<T>(command: c_int, request: &mut T) -> Result<c_int, Errno> {
+pub unsafe fn bpf<T>(command: c_int, request: &mut T) -> Result<c_int, Errno> {
     // SAFETY: the caller vouches for the request.
     let result = unsafe {
         libc::syscall(

@@ -124,6 +124,7 @@ fn prints_every_option_as_an_argument() {
         "--log-level=debug",
         "--socket=/run/x.sock",
         "--accelerator=off",
+        "--accelerator-leases=short",
         "--conn-limit=3",
         "--datapath=weave2",
         "--dns-allow=192.0.2.0/24,fd00::/8",

@@ -1,119 +1,191 @@
-//! The devices that have the programs: the busiest ports and tunnels, and the cards that serve those tunnels.
+//! The devices that should have the programs: active ports and tunnels, and the cards that serve those tunnels.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
 use std::time::Instant;
 
-use link::{AcceleratedPort, DeviceRole, LinkKind, LinkState, Links, NetlinkError};
+use link::accelerator::{Programs, Role};
+use link::{AcceleratedPort, LinkKind, LinkState, Links, NetlinkError};
 use model::IfName;
+use tokio::task::spawn_blocking;
 
+use super::READ_INTERVAL;
 use super::activity::Activity;
-use super::limits::Limit;
 use crate::config::Context;
 use crate::kernel_traffic::DeviceCounters;
 
-/// Traffic of the devices, and their state by their indexes
-#[derive(Debug, Default)]
-pub(super) struct Devices {
+/// Chooses the devices by their traffic
+#[derive(Debug)]
+pub(super) struct Selection {
+    is_tunnel_shared: bool,
     activity: Activity,
-    /// Frames that have skipped each tunnel, whose own counters therefore say little
-    skipped: BTreeMap<String, u64>,
-    pub(super) attached: BTreeMap<u32, (Chosen, AcceleratedPort)>,
-    /// Busy devices with filters or queues of others, which the programs would bypass, or that refused them
-    pub(super) excluded: BTreeMap<u32, Limit>,
-    /// True if a tunnel is chosen, but no card can serve it
-    pub(super) lacks_card: bool,
+    next_reading: Instant,
 }
 
-/// A device that should have the programs
-#[derive(Debug, Clone)]
-pub(super) struct Chosen {
+/// A device that lies on a way which packets may skip, or at its end
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Device {
+    /// First, so that the devices which all flows need come before the ports
+    pub(super) role: Role,
+    pub(super) index: u32,
     pub(super) name: IfName,
-    pub(super) role: DeviceRole,
 }
 
-impl Devices {
-    /// Reads the counters; returns true if a device is or was busy
-    pub(super) fn read(&mut self) -> bool {
-        let counters = DeviceCounters::read();
-        let skipped = |name: &str| self.skipped.get(name).copied().unwrap_or_default();
-        let frames = counters
-            .frames()
-            .map(|(name, frames)| (name, frames.wrapping_add(skipped(name))));
-        self.activity.record(frames, Instant::now())
-    }
+/// The programs, and the links by which cards have them; all methods block
+///
+/// A card belongs to the host, so its programs end with weaved. Those of the network's own devices stay.
+#[derive(Debug)]
+pub(super) struct Installer {
+    pub(super) programs: Programs,
+    links: BTreeMap<u32, AcceleratedPort>,
+}
 
-    /// Counts frames that have skipped tunnels, by the indexes of these
-    pub(super) fn add_skipped(&mut self, frames: &BTreeMap<u32, u64>) {
-        for (index, frames) in frames {
-            if let Some((tunnel, _programs)) = self.attached.get(index) {
-                *self.skipped.entry(tunnel.name.to_string()).or_default() += frames;
-            }
+impl Selection {
+    /// Begins with the devices that have the programs of an earlier process
+    pub(super) async fn new(context: &Context, is_tunnel_shared: bool) -> Self {
+        let mut activity = Activity::default();
+        activity.record(DeviceCounters::read().frames(), Instant::now());
+        for device in leftovers(context).await {
+            activity.activate(device.name.as_str());
+        }
+        Self {
+            is_tunnel_shared,
+            activity,
+            next_reading: Instant::now(),
         }
     }
 
-    /// Returns the devices that should have the programs, by their indexes
-    pub(super) async fn choose(
-        &mut self,
-        context: &Context,
-        is_tunnel_shared: bool,
-    ) -> Result<BTreeMap<u32, Chosen>, NetlinkError> {
+    /// Returns the devices in their order; none without an active port
+    pub(super) async fn choose(&mut self, context: &Context) -> Result<Vec<Device>, NetlinkError> {
         let Context { config, links, .. } = context;
         let devices = links.devices().await?;
-        let exists = |index: &u32| devices.binary_search_by_key(index, |device| device.index).is_ok();
-        self.excluded.retain(|index, _limit| exists(index));
-        self.skipped
-            .retain(|name, _frames| devices.iter().any(|device| device.name.as_str() == name));
-
+        let Some(switch) = own_device(context, &devices) else {
+            return Ok(Vec::new());
+        };
         // The switch of a shared tunnel puts tags on the frames of the sleeve.
-        let has_tags = |device: &LinkState| is_tunnel_shared && device.name == config.tap;
+        let has_tags = |device: &LinkState| self.is_tunnel_shared && device.name == config.tap;
         let ports = devices
             .iter()
-            .filter(|device| device.master == Some(context.switch()) && !has_tags(device));
-        let mut chosen = self.busiest(ports, |port| match port.kind == LinkKind::Vxlan {
-            true => DeviceRole::Tunnel,
-            false => DeviceRole::Port,
-        });
-        let has = |role| chosen.values().any(|device| device.role == role);
-        self.lacks_card = false;
-        if !has(DeviceRole::Port) {
-            chosen.clear();
-        } else if has(DeviceRole::Tunnel) {
-            let mut cards = links.outward(&[config.name.clone(), config.tap.clone()]).await?;
-            cards.retain(|card| card.mac.is_some() && card.addresses.iter().any(|address| address.is_ipv4()));
-            self.lacks_card = cards.is_empty();
-            chosen.extend(self.busiest(cards.iter(), |_card| DeviceRole::Card));
+            .filter(|device| device.master == Some(switch.index) && !has_tags(device));
+        let now = Instant::now();
+        if now >= self.next_reading {
+            self.next_reading = now + READ_INTERVAL / 2;
+            self.activity.record(DeviceCounters::read().frames(), now);
         }
-        Ok(chosen)
-    }
-
-    fn busiest<'a>(
-        &self,
-        devices: impl Iterator<Item = &'a LinkState>,
-        role: impl Fn(&LinkState) -> DeviceRole,
-    ) -> BTreeMap<u32, Chosen> {
-        let eligible = devices
-            .filter(|device| !self.excluded.contains_key(&device.index))
-            .map(|device| {
-                (
-                    device,
-                    device.name.as_str(),
-                    self.attached.contains_key(&device.index),
-                )
-            });
-        let chosen = |device: &LinkState| Chosen {
-            name: device.name.clone(),
-            role: role(device),
+        let is_active = |device: &&LinkState| self.activity.is_active(device.name.as_str());
+        let as_port = |port: &LinkState| match port.kind == LinkKind::Vxlan {
+            true => Device::new(port, Role::Tunnel),
+            false => Device::new(port, Role::Port),
         };
-        let busiest = self.activity.choose(eligible).into_iter();
-        busiest.map(|device| (device.index, chosen(device))).collect()
+        let mut chosen: Vec<Device> = ports.filter(is_active).map(as_port).collect();
+        if !chosen.iter().any(|device| device.role == Role::Port) {
+            return Ok(Vec::new());
+        }
+        if chosen.iter().any(|device| device.role == Role::Tunnel) {
+            let mut cards = links.outward(&[config.name.clone(), config.tap.clone()]).await?;
+            // The packet filter would see the device of a VRF in place of its cards.
+            cards.retain(|card| card.master.is_none());
+            cards.retain(|card| card.mac.is_some() && card.addresses.iter().any(|address| address.is_ipv4()));
+            chosen.extend(
+                cards
+                    .iter()
+                    .filter(is_active)
+                    .map(|card| Device::new(card, Role::Card)),
+            );
+        }
+        chosen.push(Device::new(switch, Role::Switch));
+        chosen.sort();
+        Ok(chosen)
     }
 }
 
-impl Chosen {
-    /// Returns the reason why the programs would bypass the traffic control of the device with this index
-    pub(super) async fn obstacle(&self, links: &Links, index: u32) -> Result<Option<Limit>, NetlinkError> {
-        let is_bypassed = links.filters_received_ip(index).await?
-            || (self.role == DeviceRole::Tunnel && links.has_queue(index).await?);
-        Ok(is_bypassed.then(|| Limit::TrafficControl(self.name.clone())))
+impl Device {
+    fn new(state: &LinkState, role: Role) -> Self {
+        Self {
+            role,
+            index: state.index,
+            name: state.name.clone(),
+        }
     }
+
+    /// Returns true if packets skip all of it; of the others, they skip only what follows the programs on arrival
+    pub(super) const fn is_skipped(&self) -> bool {
+        matches!(self.role, Role::Tunnel | Role::Switch)
+    }
+
+    /// Returns true if packets would skip a filter or a queue of traffic control, or XDP
+    pub(super) async fn has_traffic_control(&self, links: &Links) -> Result<bool, NetlinkError> {
+        let index = self.index;
+        Ok(links.filters_received_ip(index).await?
+            || (self.is_skipped()
+                && (links.filters_sent_ip(index).await?
+                    || links.has_queue(index).await?
+                    || links.has_xdp(index).await?)))
+    }
+}
+
+impl Installer {
+    pub(super) const fn new(programs: Programs) -> Self {
+        Self {
+            programs,
+            links: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn add(&mut self, device: &Device) -> io::Result<()> {
+        if device.role != Role::Card {
+            return self.programs.install(&device.name, device.index, device.role);
+        }
+        let links = self.programs.link(&device.name, device.role)?;
+        self.links.insert(device.index, links);
+        Ok(())
+    }
+
+    pub(super) fn remove(&mut self, device: &Device) -> io::Result<()> {
+        if device.role == Role::Card {
+            self.links.remove(&device.index);
+            return Ok(());
+        }
+        // It may have another name by now, or be gone.
+        let name = nix::net::if_::if_indextoname(device.index).ok();
+        match name.and_then(|name| name.to_str().ok()?.parse::<IfName>().ok()) {
+            Some(name) => Programs::uninstall(&name, device.index),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Removes the programs of an earlier process
+pub(super) async fn remove_leftovers(context: Arc<Context>) {
+    for device in leftovers(&context).await {
+        let removed = spawn_blocking(move || Programs::uninstall(&device.name, device.index));
+        if let Ok(Err(error)) = removed.await {
+            log::debug!("cannot remove the accelerator's programs of an earlier run: {error}");
+        }
+    }
+}
+
+/// Returns the devices with such programs; these leave all packets alone, so a failure does no harm
+async fn leftovers(context: &Context) -> Vec<LinkState> {
+    let devices = context.links.devices().await.unwrap_or_default();
+    let Some(switch) = own_device(context, &devices).map(|switch| switch.index) else {
+        return Vec::new();
+    };
+    let found = spawn_blocking(move || {
+        let own = devices
+            .iter()
+            .filter(|device| device.index == switch || device.master == Some(switch));
+        let has_programs = |device: &&LinkState| Programs::are_installed(&device.name).unwrap_or(false);
+        own.filter(has_programs).cloned().collect()
+    });
+    found.await.unwrap_or_default()
+}
+
+/// Finds the switch by its name while its index is not known yet
+fn own_device<'a>(context: &Context, devices: &'a [LinkState]) -> Option<&'a LinkState> {
+    devices.iter().find(|device| match context.switch() {
+        0 => device.name == context.config.name,
+        index => device.index == index,
+    })
 }

@@ -1,172 +1,192 @@
-//! The admitted flows, their counters, and what conntrack has to know about them. All methods block.
+//! The admission of flows, and what conntrack has to know about them. All methods block.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::io;
+use std::time::Duration;
 
-use link::{Accelerator, Conntrack, Counter, FlowKey, FlowRoute, FlowState, RemoteEnd};
+use link::accelerator::{Flow, FlowTable, SHORT_LEASE, monotonic_now};
+use netlink::netfilter::{Conntrack, Tracking};
 
-use crate::backend::Bypassed;
+use super::limits::Limit;
 
-/// Bytes after which conntrack's sequence numbers of a connection are discarded: half of what makes them wrong
-const OUTDATED: u64 = 1 << 30;
+/// Longest lease of a flow
+pub(super) const LONG_LEASE: Duration = Duration::from_secs(20);
 
-/// The kernel's table, and its keys
+/// Only judged packets renew an entry of conntrack, so its timeout spans at least this many leases
+const LEASES_PER_TIMEOUT: u32 = 10;
+
+/// Nominations after which a missing entry no longer means that the connection has just ended
+const ATTEMPTS_WITHOUT_ENTRY: u32 = 3;
+
+/// The kernel's table
 #[derive(Debug)]
 pub(super) struct Flows {
-    pub(super) kernel: Accelerator,
+    table: FlowTable,
     /// True if the switch is a bridge, whose frames br_netfilter may track
     is_bridged: bool,
-    admitted: BTreeMap<FlowKey, Readings>,
-    growth: Growth,
+    /// True if weaved gets the events of conntrack
+    hears_conntrack: bool,
+    /// Number of admitted flows; it includes those that have ended since the table was last read
+    count: usize,
+    /// True if the table was empty at that reading, and has got nothing since
+    is_empty: bool,
 }
 
-/// Earlier values of the counters of a flow
-#[derive(Debug, Default)]
-struct Readings {
-    /// Bytes that had skipped the switch at the last sweep; none before the first
-    swept: Option<u64>,
-    by_tunnel: Counter,
-    direct: Counter,
-}
-
-/// Frames that have skipped the switch, and that nobody has been told of
-#[derive(Debug, Default)]
-pub(super) struct Growth {
-    /// By the other end of their tunnel, and by whether they were received
-    by_neighbor: BTreeMap<(RemoteEnd, bool), Bypassed>,
-    /// Numbers of those that have skipped a tunnel too, by its index
-    pub(super) by_tunnel: BTreeMap<u32, u64>,
+/// A reported flow
+#[derive(Debug)]
+pub(super) struct Nominee {
+    pub(super) flow: Flow,
+    pub(super) attempts: u32,
 }
 
 impl Flows {
-    pub(super) fn new(kernel: Accelerator, is_bridged: bool) -> Self {
+    pub(super) const fn new(table: FlowTable, is_bridged: bool, hears_conntrack: bool) -> Self {
         Self {
-            kernel,
+            table,
             is_bridged,
-            admitted: BTreeMap::new(),
-            growth: Growth::default(),
+            hears_conntrack,
+            count: 0,
+            is_empty: true,
         }
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.admitted.len()
+    pub(super) const fn count(&self) -> usize {
+        self.count
     }
 
-    pub(super) fn list(&self) -> impl Iterator<Item = (FlowKey, FlowState)> {
-        let keys = self.admitted.keys();
-        keys.filter_map(|key| Some((*key, self.kernel.flow(key)?)))
+    pub(super) fn admitted(&mut self) -> io::Result<Vec<Flow>> {
+        self.select(is_admitted)
     }
 
-    /// Admits flows, unless conntrack has to see all their packets; returns the routes of those that it refuses
-    pub(super) fn admit(&mut self, flows: &[(FlowKey, FlowRoute)]) -> io::Result<Vec<(FlowKey, FlowRoute)>> {
+    /// Admits flows, unless conntrack has to see all their packets; returns the limits that they have met
+    pub(super) fn admit(&mut self, nominees: &[Nominee]) -> io::Result<BTreeSet<Limit>> {
         let conntrack = Conntrack::open()?;
-        let mut refused = Vec::new();
-        for (key, route) in flows {
-            if self.len() >= Accelerator::FLOWS as usize && !self.admitted.contains_key(key) {
-                continue;
+        let mut limits = BTreeSet::new();
+        self.is_empty = false;
+        for nominee in nominees {
+            // The flow is in the table before conntrack is asked. If the next connection from its port begins in
+            // between, its SYN removes the flow, and so the admission cannot pass to another entry.
+            match self.table.reserve(&nominee.flow) {
+                Ok(true) => limits.extend(self.decide(nominee, &conntrack)?),
+                Ok(false) => {}
+                Err(error) if error.kind() == io::ErrorKind::ArgumentListTooLong => {
+                    limits.insert(Limit::TooManyFlows);
+                    break;
+                }
+                Err(error) => return Err(error),
             }
-            if !conntrack.allow_gaps_between(&key.connection, &route.connection, self.is_bridged)? {
-                refused.push((*key, *route));
-                continue;
-            }
-            let readings = self.admitted.entry(*key).or_default();
-            match self.kernel.flow(key) {
-                // Its frames so far belong to the neighbor of its old route.
-                Some(state) => self.growth.add(&state, readings),
-                None => *readings = Readings::default(),
-            }
-            readings.swept = None;
-            self.kernel.admit(key, route.port)?;
         }
-        Ok(refused)
+        Ok(limits)
     }
 
-    /// Removes the flows whose frames have all been judged since the last call; with `all`, the others too
-    pub(super) fn sweep(&mut self, all: bool) -> io::Result<()> {
+    /// A refused flow stays reserved until a sweep, so that it causes no further reports
+    fn decide(
+        &mut self,
+        Nominee { flow, attempts }: &Nominee,
+        conntrack: &Conntrack,
+    ) -> io::Result<Option<Limit>> {
+        if flow.is_relayed() {
+            return Ok(Some(Limit::Relay));
+        }
+        if flow.routers() > 1 {
+            return Ok(Some(Limit::Detour));
+        }
+        let mut limit = None;
+        let (life, is_reply) = match self.prepare_gaps(flow, conntrack)? {
+            Tracking::Untracked => {
+                // This only selects the flows that share a witness, so a wrong guess costs only speed.
+                let connection = flow.key().connection;
+                (
+                    scattered(LONG_LEASE, flow),
+                    connection.source.port() < connection.destination.port(),
+                )
+            }
+            Tracking::AllowsGaps {
+                is_reply,
+                timeout,
+                has_events,
+            } if has_events && self.hears_conntrack => (
+                scattered(LONG_LEASE.min(timeout / LEASES_PER_TIMEOUT), flow),
+                is_reply,
+            ),
+            Tracking::AllowsGaps { is_reply, .. } => {
+                limit = self.hears_conntrack.then_some(Limit::SilentEntry);
+                (SHORT_LEASE, is_reply)
+            }
+            Tracking::NeedsEachPacket => return Ok(Some(Limit::ForeignTranslation)),
+            Tracking::Missing if *attempts >= ATTEMPTS_WITHOUT_ENTRY => return Ok(Some(Limit::MissingEntry)),
+            Tracking::Missing | Tracking::NotEstablished => {
+                self.table.remove(flow);
+                return Ok(None);
+            }
+        };
+        self.count += usize::from(self.table.admit(flow, life, is_reply)?);
+        Ok(limit)
+    }
+
+    /// Gives the connections of the flows with these ids their long timeout back
+    pub(super) fn correct_timeouts(&self, ids: &[u64]) -> io::Result<()> {
+        self.correct(ids.iter().filter_map(|id| self.table.get(*id)))
+    }
+
+    /// Removes the flows that have had no judged packet for this time
+    pub(super) fn remove_idle(&mut self, idle_time: Duration) -> io::Result<()> {
+        let now = monotonic_now();
+        let idle = self.select(|flow| now.saturating_sub(flow.judged_at()) >= idle_time)?;
+        for flow in &idle {
+            self.table.remove(flow);
+            self.count -= usize::from(is_admitted(flow));
+        }
+        match idle.is_empty() {
+            true => Ok(()),
+            false => self.correct(idle.into_iter().filter(Flow::has_gaps)),
+        }
+    }
+
+    /// Tries all flows, and returns the first failure
+    fn correct(&self, flows: impl Iterator<Item = Flow>) -> io::Result<()> {
         let conntrack = Conntrack::open()?;
+        let mut connections = BTreeSet::new();
         let mut outcome = Ok(());
-        self.admitted.retain(|key, readings| {
-            let Some(state) = self.kernel.flow(key) else {
-                self.kernel.remove(key);
-                return false;
-            };
-            self.growth.add(&state, readings);
-            let bytes = state.by_tunnel.bytes + state.direct.bytes;
-            let before = readings.swept.replace(bytes);
-            let ends = all || before == Some(bytes);
-            if ends {
-                self.kernel.remove(key);
-            }
-            let told = if ends && state.is_reset {
-                conntrack.forget_after_reset(&key.connection)
-            } else if ends || before.unwrap_or_default() / OUTDATED != bytes / OUTDATED {
-                let translated = &state.route.connection;
-                let allowed = conntrack.allow_gaps_between(&key.connection, translated, self.is_bridged);
-                allowed.map(drop)
-            } else {
-                Ok(())
-            };
-            if let Err(error) = told {
-                outcome = Err(error);
-            }
-            !ends
-        });
+        for flow in flows.filter(|flow| connections.insert(flow.connection_id())) {
+            let corrected = self.prepare_gaps(&flow, &conntrack).map(drop);
+            outcome = outcome.and(corrected);
+        }
         outcome
     }
 
-    /// Reads the counters of all flows
-    pub(super) fn read_counters(&mut self) {
-        for (key, readings) in &mut self.admitted {
-            if let Some(state) = self.kernel.flow(key) {
-                self.growth.add(&state, readings);
+    fn prepare_gaps(&self, flow: &Flow, conntrack: &Conntrack) -> io::Result<Tracking> {
+        conntrack.prepare_gaps(&flow.key().connection, &flow.route().connection, self.is_bridged)
+    }
+
+    /// Reads the whole table
+    fn select(&mut self, is_chosen: impl Fn(&Flow) -> bool) -> io::Result<Vec<Flow>> {
+        let mut chosen = Vec::new();
+        // The kernel would visit all buckets even then.
+        if self.is_empty {
+            return Ok(chosen);
+        }
+        let mut count = 0;
+        let mut is_empty = true;
+        self.table.for_each(|flow| {
+            is_empty = false;
+            count += usize::from(is_admitted(&flow));
+            if is_chosen(&flow) {
+                chosen.push(flow);
             }
-        }
-    }
-
-    /// Returns the frames that the counters have shown since the last call
-    pub(super) fn take_growth(&mut self) -> Growth {
-        std::mem::take(&mut self.growth)
+        })?;
+        self.count = count;
+        self.is_empty = is_empty;
+        Ok(chosen)
     }
 }
 
-impl Growth {
-    pub(super) fn by_neighbor(&self) -> Vec<Bypassed> {
-        self.by_neighbor.values().copied().collect()
-    }
-
-    fn add(&mut self, state: &FlowState, readings: &mut Readings) {
-        let by_tunnel = advance(&mut readings.by_tunnel, state.by_tunnel);
-        let direct = advance(&mut readings.direct, state.direct);
-        if let Some(tunnel) = state.tunnel {
-            *self.by_tunnel.entry(tunnel).or_default() += direct.packets;
-        }
-        let Some(remote) = state.remote else {
-            return;
-        };
-        let is_received = state.route.is_from_card;
-        let sum = self
-            .by_neighbor
-            .entry((remote, is_received))
-            .or_insert_with(|| Bypassed {
-                remote,
-                is_received,
-                switch: Counter::default(),
-                tunnel: Counter::default(),
-            });
-        for (sum, more) in [(&mut sum.tunnel, direct), (&mut sum.switch, direct)] {
-            sum.packets += more.packets;
-            sum.bytes += more.bytes;
-        }
-        sum.switch.packets += by_tunnel.packets;
-        sum.switch.bytes += by_tunnel.bytes;
-    }
+const fn is_admitted(flow: &Flow) -> bool {
+    !flow.life().is_zero()
 }
 
-/// Replaces a reading, and returns the growth
-fn advance(reading: &mut Counter, now: Counter) -> Counter {
-    let before = std::mem::replace(reading, now);
-    Counter {
-        packets: now.packets.saturating_sub(before.packets),
-        bytes: now.bytes.saturating_sub(before.bytes),
-    }
+/// Returns between half and all of a time, so that leases which begin together end apart
+fn scattered(longest: Duration, flow: &Flow) -> Duration {
+    let reduction = longest / 512 * u32::from(flow.id() as u8);
+    longest.saturating_sub(reduction).max(SHORT_LEASE)
 }

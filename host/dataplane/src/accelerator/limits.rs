@@ -1,38 +1,71 @@
-//! The reasons why busy traffic of this host takes the usual way.
+//! The reasons why traffic of this host takes the usual way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use link::accelerator::FlowTable;
 use model::IfName;
+use netfilter::shortcuts::{Demand, Obstacle};
 
-/// Time for which a refused flow is mentioned
+/// Time for which a refusal is mentioned
 const REMEMBERED: Duration = Duration::from_secs(60);
 
-/// Something that the programs cannot repeat
+/// Maximum number of limits in a text; a plugin may shape each of hundreds of ports
+const MAX_NAMED: usize = 12;
+
+/// Something that the programs cannot repeat, or only for a short time
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Limit {
+    Unreadable(String),
     NoCard,
+    Ipsec,
+    TooManyFlows,
+    TooManyHops,
+    Relay,
+    Detour,
+    ForeignTranslation,
+    MissingEntry,
+    SilentEntry,
+    Rule(Obstacle),
+    ForeignProgram(IfName),
     TrafficControl(IfName),
     Refused(IfName),
-    Relay,
-    ForeignTranslation,
 }
 
-/// The limits that reported flows have met, with the last time
+/// All present limits
 #[derive(Debug, Default)]
-pub(super) struct RecentLimits(BTreeMap<Limit, Instant>);
+pub(super) struct Limits {
+    /// The findings of the last review
+    pub(super) lasting: BTreeSet<Limit>,
+    /// True if all cards have the programs
+    pub(super) are_cards_served: bool,
+    /// The limits that reports have met, with the last time
+    recent: BTreeMap<Limit, Instant>,
+}
 
-impl RecentLimits {
-    pub(super) fn note(&mut self, limit: Limit, now: Instant) {
-        self.0.insert(limit, now);
+impl Limits {
+    pub(super) fn note(&mut self, limits: impl IntoIterator<Item = Limit>, now: Instant) {
+        self.recent.extend(limits.into_iter().map(|limit| (limit, now)));
     }
 
-    /// Returns these and the lasting ones in words; none if there are none
-    pub(super) fn describe(&mut self, lasting: impl Iterator<Item = Limit>, now: Instant) -> Option<String> {
-        self.0.retain(|_limit, noted| now < *noted + REMEMBERED);
-        let limits: BTreeSet<Limit> = lasting.chain(self.0.keys().cloned()).collect();
-        let phrases: Vec<String> = limits.iter().map(Limit::to_string).collect();
+    /// A card without the programs explains a missing hop by itself
+    pub(super) fn note_missing_hop(&mut self, cause: Limit, now: Instant) {
+        self.note(self.are_cards_served.then_some(cause), now);
+    }
+
+    /// Returns the limits in words; none if there are none
+    pub(super) fn describe(&mut self, now: Instant) -> Option<String> {
+        self.recent.retain(|_limit, noted| now < *noted + REMEMBERED);
+        let limits: BTreeSet<&Limit> = self.lasting.iter().chain(self.recent.keys()).collect();
+        let mut phrases: Vec<String> = limits.into_iter().map(Limit::to_string).collect();
+        // One rule may lie on several ways.
+        let mut seen = BTreeSet::new();
+        phrases.retain(|phrase| seen.insert(phrase.clone()));
+        if phrases.len() > MAX_NAMED {
+            let others = phrases.drain(MAX_NAMED..).count();
+            phrases.push(format!("and {others} more"));
+        }
         (!phrases.is_empty()).then(|| phrases.join("; "))
     }
 }
@@ -40,11 +73,29 @@ impl RecentLimits {
 impl fmt::Display for Limit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Unreadable(error) => write!(f, "weaved cannot read what lies on their way ({error})"),
             Self::NoCard => write!(f, "the underlay is not IPv4 over Ethernet"),
-            Self::TrafficControl(device) => write!(f, "{device} has a filter or a queue of tc"),
-            Self::Refused(device) => write!(f, "{device} has refused the programs"),
+            Self::Ipsec => write!(f, "an IPsec policy covers the way to a neighbor"),
+            Self::TooManyFlows => write!(f, "the table is full with {} flows", FlowTable::CAPACITY),
+            Self::TooManyHops => write!(f, "the table of neighbors is full"),
             Self::Relay => write!(f, "this host relays frames of others"),
+            Self::Detour => write!(f, "a connection passes another router between two ports"),
             Self::ForeignTranslation => write!(f, "IPVS or a helper of conntrack translates a connection"),
+            Self::MissingEntry => write!(f, "a connection has no entry in the default zone of conntrack"),
+            Self::SilentEntry => write!(
+                f,
+                "conntrack has no events for a connection, so its leases last 10 ms \
+                 (with the sysctl net.netfilter.nf_conntrack_events=1, all later connections have them)"
+            ),
+            Self::Rule(rule) if rule.demand == Demand::ShortLeases => {
+                write!(f, "{rule}, so leases last 10 ms")
+            }
+            Self::Rule(rule) => write!(f, "{rule}"),
+            Self::ForeignProgram(device) => write!(f, "{device} has a BPF program of another tool"),
+            Self::TrafficControl(device) => {
+                write!(f, "{device} has a filter or a queue of tc, or a program of XDP")
+            }
+            Self::Refused(device) => write!(f, "{device} has refused the programs"),
         }
     }
 }

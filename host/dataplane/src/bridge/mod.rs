@@ -40,8 +40,8 @@ use tokio::task::AbortHandle;
 
 use self::faults::{FaultReporter, Faults};
 use self::heartbeats::HeartbeatSender;
-pub(crate) use self::neighbors::PREFIX;
 use self::neighbors::{Neighbors, OwnEnd, Wanted};
+pub(crate) use self::neighbors::{PREFIX, peer_of_device};
 use self::oversize::Fragments;
 use self::steering::{HOLD, Steering};
 use self::traffic::{OwnFrames, TunnelMeter};
@@ -221,7 +221,7 @@ impl Backend for Bridge {
     fn sent_frames(&self) -> control::KernelFrames {
         let mut frames = control::KernelFrames::default();
         if let Some(shared) = self.shared() {
-            frames.by_neighbor = DeviceCounters::read().sent_by_device(neighbors::peer_of_device);
+            frames.by_neighbor = DeviceCounters::read().sent_by_device(peer_of_device);
             shared.own_frames.subtract_echoes(&mut frames.by_neighbor);
         }
         frames

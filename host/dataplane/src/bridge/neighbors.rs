@@ -277,7 +277,7 @@ fn device_name(peer: PeerName) -> IfName {
 }
 
 /// Returns the neighbor that a device with this name leads to
-pub(super) fn peer_of_device(name: &str) -> Option<PeerName> {
+pub(crate) fn peer_of_device(name: &str) -> Option<PeerName> {
     let bits = u64::from_str_radix(name.strip_prefix(PREFIX)?, 16).ok()?;
     Some(model::Mac::from_bits(bits).into())
 }

@@ -35,6 +35,18 @@ impl Datapath {
         })
     }
 
+    /// Returns the number of frames that the kernel has sent to neighbors
+    pub fn sent_frames(&self) -> control::KernelFrames {
+        let mut frames = self.backend.sent_frames();
+        self.accelerator.add_sent(&mut frames);
+        frames
+    }
+
+    /// Returns once no lease is left that an earlier change of the kernel has outdated
+    pub async fn end_outdated_leases(&self) {
+        self.accelerator.end_outdated_leases().await;
+    }
+
     /// Stops all changes, and may wait for a thread; the kernel keeps forwarding
     pub fn stop(&self) {
         self.accelerator.stop();

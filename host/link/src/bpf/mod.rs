@@ -1,6 +1,6 @@
 //! Helpers for loading programs into the kernel with aya.
 
-pub(crate) mod accelerator;
+pub mod accelerator;
 pub(crate) mod kernel_drops;
 
 use std::error::Error;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::io;
 
 use rtnetlink::packet_route::RouteNetlinkMessage;
-use rtnetlink::packet_route::link::LinkAttribute;
+use rtnetlink::packet_route::link::{LinkAttribute, LinkXdp, XdpAttached};
 use rtnetlink::packet_route::tc::{TcHandle, TcMessage};
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
@@ -21,8 +21,29 @@ pub(crate) const PARENT: TcHandle = TcHandle {
 impl Links {
     /// Returns true if the device with this index has a filter that may act on IP packets
     pub async fn filters_received_ip(&self, index: u32) -> Result<bool, NetlinkError> {
+        self.filters_ip(index, PARENT).await
+    }
+
+    /// The same for the packets that it sends
+    pub async fn filters_sent_ip(&self, index: u32) -> Result<bool, NetlinkError> {
+        let parent = TcHandle {
+            minor: TcHandle::MIN_EGRESS,
+            ..PARENT
+        };
+        self.filters_ip(index, parent).await
+    }
+
+    /// Returns true if the device with this index has a program of XDP
+    pub async fn has_xdp(&self, index: u32) -> Result<bool, NetlinkError> {
+        let is_attached =
+            |part: &LinkXdp| matches!(part, LinkXdp::Attached(mode) if *mode != XdpAttached::None);
+        let is_program = |attribute: &LinkAttribute| matches!(attribute, LinkAttribute::Xdp(parts) if parts.iter().any(is_attached));
+        Ok(self.link_attributes(index).await?.iter().any(is_program))
+    }
+
+    async fn filters_ip(&self, index: u32, parent: TcHandle) -> Result<bool, NetlinkError> {
         let mut request = TcMessage::with_index(index.cast_signed());
-        request.header.parent = PARENT;
+        request.header.parent = parent;
         let filters = self.rtnl.dump(RouteNetlinkMessage::GetTrafficFilter(request));
         let types = [libc::ETH_P_ALL, libc::ETH_P_IP, libc::ETH_P_IPV6];
         Ok(filters.await?.iter().any(|reply| {

@@ -4,4 +4,5 @@ pub(crate) mod cache;
 pub(crate) mod changes;
 pub(crate) mod ingress_filters;
 pub(crate) mod namespaces;
+pub(crate) mod verdicts;
 pub(crate) mod watch;

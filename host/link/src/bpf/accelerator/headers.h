@@ -2,9 +2,10 @@
 //
 // No program writes to a packet directly: the kernel would copy the head of every TCP packet before it runs.
 
-enum { ETHERNET = 14, OUTER = 50, IPV4 = 0x0800, IPV6 = 0x86dd, TCP = 6, UDP = 17, VXLAN_FLAGS = 0x0800 };
+enum { ETHERNET = 14, OUTER = 50, IPV4 = 0x0800, IPV6 = 0x86dd, ICMP = 1, TCP = 6, UDP = 17, VXLAN_FLAGS = 0x0800 };
 enum { DONT_FRAGMENT = 0x4000, MORE_FRAGMENTS = 0x2000, FRAGMENT_OFFSET = 0x1fff };
-enum { FIN = 1, SYN = 2, RST = 4, ECN = 3, ECT_0 = 2, CONGESTION = 3 };
+enum { ICMP_REDIRECT = 5, ICMP_FRAGMENTATION_NEEDED = 0x0304 };
+enum { FIN = 1, SYN = 2, RST = 4, ACK = 16, ECN = 3, ECT_0 = 2, CONGESTION = 3 };
 
 struct ipv4 {
     u8 version_and_length, tos;
@@ -27,7 +28,8 @@ struct udp {
 union transport {
     struct udp udp;
     struct {
-        u16 ports[2], sequence_numbers[4];
+        u16 ports[2];
+        u32 sequence, acknowledgment;
         u8 length, flags;
     } tcp;
 };
@@ -56,7 +58,12 @@ union headers {
     u64 words[15];
 };
 
-enum { FIRST_OUTER_WORD = 3, FIRST_INNER_WORD = 6, FIRST_IP_WORD = 8, END_OF_IPV4_WORDS = 11, END_OF_IPV6_WORDS = 14 };
+enum { FIRST_INNER_WORD = 6, FIRST_IP_WORD = 8, END_OF_IPV4_WORDS = 11, END_OF_IPV6_WORDS = 14 };
+
+// The constant bits of a flow's headers, from FIRST_INNER_WORD on
+struct pattern {
+    u64 words[END_OF_IPV6_WORDS - FIRST_INNER_WORD];
+};
 
 INLINE int is_ipv4(const union headers *headers)
 {
@@ -65,17 +72,12 @@ INLINE int is_ipv4(const union headers *headers)
 
 // Returns the bits of a word that all packets of a flow share, in little-endian order
 //
-// These are addresses, ports and the VNI, and the fields that rules usually select or change: DSCP, DF and TTL.
-INLINE u64 constant_bits(int word, int has_ipv4, int has_outer)
+// These are addresses and ports, and the fields that rules usually select or change: DSCP, DF and TTL.
+INLINE u64 constant_bits(int word, int has_ipv4)
 {
     switch (word) {
-    case 3: // Outer checksum, then addresses
-    case 5: // Outer checksum of UDP, then VXLAN
-        return 0xffffffffffff0000;
-    case 4: // Address, source port, destination port, length
-        return 0x0000ffff0000ffff;
     case 6: // End of the VNI, then the destination's MAC address
-        return has_outer ? -1 : 0xffffffffffff0000;
+        return 0xffffffffffff0000;
     case 8:
         return has_ipv4 ? 0x004000000000fcff : 0xffff00000000c0ff;
     case 9: // IPv4 has its checksum here.
@@ -87,32 +89,74 @@ INLINE u64 constant_bits(int word, int has_ipv4, int has_outer)
     }
 }
 
-#define ADD_DIFFERENCES(first, end, has_ipv4) \
-    UNROLLED for (int word = (first); word < (end); word++) \
-        differences |= (one->words[word] ^ other->words[word]) & constant_bits(word, has_ipv4, has_outer)
+#define FOR_EACH_WORD(has_ipv4) \
+    UNROLLED for (int word = FIRST_INNER_WORD; word < ((has_ipv4) ? END_OF_IPV4_WORDS : END_OF_IPV6_WORDS); word++)
 
-INLINE int are_of_one_flow(const union headers *one, const union headers *other, int has_outer)
+INLINE u64 difference(const union headers *headers, const struct pattern *pattern, int word, int has_ipv4)
+{
+    return (headers->words[word] & constant_bits(word, has_ipv4)) ^ pattern->words[word - FIRST_INNER_WORD];
+}
+
+INLINE int matches(const union headers *headers, const struct pattern *pattern)
 {
     u64 differences = 0;
-    ADD_DIFFERENCES(has_outer ? FIRST_OUTER_WORD : FIRST_INNER_WORD, FIRST_IP_WORD, 0);
-    if (is_ipv4(one)) {
-        ADD_DIFFERENCES(FIRST_IP_WORD, END_OF_IPV4_WORDS, 1);
+    if (is_ipv4(headers)) {
+        FOR_EACH_WORD(1) differences |= difference(headers, pattern, word, 1);
     } else {
-        ADD_DIFFERENCES(FIRST_IP_WORD, END_OF_IPV6_WORDS, 0);
+        FOR_EACH_WORD(0) differences |= difference(headers, pattern, word, 0);
     }
     return !differences;
 }
 
-// Headers in a packet are read in units of 16 bits: they have no better alignment, and some verifiers insist on it.
-typedef const volatile u16 *in_packet;
-
-// Returns true for a whole VXLAN packet over IPv4, without options; any port if `port` is 0
-INLINE int is_vxlan(struct __sk_buff *skb, u16 port)
+INLINE void record_pattern(struct pattern *pattern, const union headers *headers)
 {
-    in_packet frame = (void *)(long)skb->data, end = (void *)(long)skb->data_end;
-    return frame + OUTER / 2 <= end && (!port || frame[18] == BIG_ENDIAN(port)) && frame[11] >> 8 == UDP &&
-           frame[6] == BIG_ENDIAN(IPV4) && (u8)frame[7] == 0x45 &&
-           !(frame[10] & BIG_ENDIAN(MORE_FRAGMENTS | FRAGMENT_OFFSET)) && frame[21] == BIG_ENDIAN(VXLAN_FLAGS);
+    if (is_ipv4(headers)) {
+        FOR_EACH_WORD(1) pattern->words[word - FIRST_INNER_WORD] = headers->words[word] & constant_bits(word, 1);
+    } else {
+        FOR_EACH_WORD(0) pattern->words[word - FIRST_INNER_WORD] = headers->words[word] & constant_bits(word, 0);
+    }
+}
+
+// Returns false for a packet that is surely neither ICMP nor UDP to this port; it spares others the copy of headers
+INLINE int may_concern_tunnel(struct __sk_buff *skb, u16 port)
+{
+    // Headers in a packet have only the alignment of 16 bits, and some verifiers insist on it.
+    const volatile u16 *frame = (void *)(long)skb->data;
+    if (GET(skb, protocol) != BIG_ENDIAN(IPV4))
+        return 0;
+    // A driver may leave all but the Ethernet header outside the linear data.
+    if (frame + 19 > (const u16 *)(long)skb->data_end)
+        return 1;
+    u32 protocol = frame[11] >> 8;
+    return protocol == ICMP || (protocol == UDP && frame[18] == BIG_ENDIAN(port));
+}
+
+// Returns true for VXLAN over IPv4 without options, or for its first fragment
+INLINE int is_vxlan(const union headers *headers)
+{
+    return headers->outer_type == BIG_ENDIAN(IPV4) && headers->outer_ip.version_and_length == 0x45 &&
+           headers->outer_ip.protocol == UDP && !(headers->outer_ip.fragment & BIG_ENDIAN(FRAGMENT_OFFSET)) &&
+           headers->vxlan_flags[0] == BIG_ENDIAN(VXLAN_FLAGS) && !headers->vxlan_flags[1];
+}
+
+// Returns true for an ICMP error by which the kernel changes a route
+INLINE int changes_route(const union headers *headers)
+{
+    u16 type_and_code = BIG_ENDIAN(headers->outer_udp.ports[0]);
+    return headers->outer_ip.protocol == ICMP &&
+           (type_and_code == ICMP_FRAGMENTATION_NEEDED || type_and_code >> 8 == ICMP_REDIRECT);
+}
+
+// Returns true for unicast TCP or UDP without options. Of fragments, only the first has ports.
+INLINE int is_of_flow(const union headers *headers)
+{
+    u32 protocol = 0;
+    if (headers->type == BIG_ENDIAN(IPV6))
+        protocol = headers->ipv6.protocol;
+    else if (is_ipv4(headers) && headers->ipv4.version_and_length == 0x45 &&
+             !(headers->ipv4.fragment & BIG_ENDIAN(FRAGMENT_OFFSET)))
+        protocol = headers->ipv4.protocol;
+    return (protocol == TCP || protocol == UDP) && !(headers->macs[0] & 1);
 }
 
 INLINE u64 mix(u64 hash, u64 value)
@@ -121,55 +165,33 @@ INLINE u64 mix(u64 hash, u64 value)
     return hash ^ hash >> 32;
 }
 
-INLINE u64 word_at(in_packet at)
+// Returns a hash of the two IP addresses, or that of a reply
+INLINE u64 hash_addresses(const union headers *headers, u64 hash, int of_reply)
 {
-    return at[0] | (u64)at[1] << 16 | (u64)at[2] << 32 | (u64)at[3] << 48;
+    if (is_ipv4(headers))
+        return mix(hash, headers->quads[19 + of_reply] | (u64)headers->quads[20 - of_reply] << 32);
+    UNROLLED for (int word = 0; word < 4; word++)
+        hash = mix(hash, headers->words[9 + (word + 2 * of_reply) % 4]);
+    return hash;
 }
 
-// Returns a hash of the device, protocol, addresses and ports of the frame at this offset
-//
-// It is 0 unless the frame is unicast TCP or UDP without tags or options. Of fragments, only the first has ports.
-INLINE u64 flow_id(struct __sk_buff *skb, int offset, u64 seed)
-{
-    in_packet frame = (void *)(long)skb->data + offset, end = (void *)(long)skb->data_end, ports;
-    if (frame + 21 > end || frame[0] & 1 || skb->vlan_present)
-        return 0;
-    u64 hash = seed, protocol;
-    u16 type = frame[6];
-    if (type == BIG_ENDIAN(IPV4) && (u8)frame[7] == 0x45 && !(frame[10] & BIG_ENDIAN(FRAGMENT_OFFSET))) {
-        protocol = frame[11] >> 8;
-        hash = mix(hash, word_at(frame + 13));
-        ports = frame + 17;
-    } else if (type == BIG_ENDIAN(IPV6) && frame + 31 <= end) {
-        protocol = (u8)frame[10];
-        UNROLLED for (int at = 11; at < 27; at += 4)
-            hash = mix(hash, word_at(frame + at));
-        ports = frame + 27;
-    } else {
-        return 0;
-    }
-    if (protocol != TCP && protocol != UDP)
-        return 0;
-    return mix(hash, ports[0] | (u64)ports[1] << 16 | protocol << 32 | (u64)skb->ifindex << 40);
-}
-
-// Copies the headers of a packet that has a flow id; returns true on success
+// Copies the headers of a packet without a VLAN tag, wherever the driver has put them; returns true on success
 INLINE int read_headers(struct __sk_buff *skb, union headers *headers, int has_outer)
 {
-    u64 start = has_outer ? 0 : OUTER, length = skb->len;
+    u64 start = has_outer ? 0 : OUTER, length = GET(skb, len);
     *headers = (union headers){};
     if (length > sizeof(*headers) - start)
         length = sizeof(*headers) - start;
     // The verifier has to see the comparison on the very register that the helper gets.
     asm volatile("" : "+r"(length));
-    return length && !skb_load_bytes(skb, 0, (u8 *)headers + start, length);
+    return length && !GET(skb, vlan_present) && !skb_load_bytes(skb, 0, (u8 *)headers + start, length);
 }
 
-// The fields of the inner packet that differ within a flow, and its protocol
+// The fields of the inner packet that the programs read, whatever its version of IP
 struct packet {
-    u32 protocol, flags, ecn, is_fragment;
-    // Length of the frame, and of the longest frame after segmentation
-    u32 length, size;
+    u32 protocol, ports, flags, ecn, is_fragment;
+    // Length of the frame, of the longest frame after segmentation, and of the payload
+    u32 length, size, payload;
     // True if the headers give the right lengths, and if the transport protocol has a checksum
     u32 is_exact, has_checksum;
 };
@@ -186,25 +208,39 @@ INLINE void describe_transport(struct packet *packet, const union transport *tra
         packet->is_exact &= offset + BIG_ENDIAN(transport->udp.length) == packet->length;
     }
     packet->size = segment ? offset + header + segment : packet->length;
+    packet->payload = packet->length - offset - header;
 }
 
 INLINE struct packet describe(struct __sk_buff *skb, const union headers *headers, int has_outer)
 {
-    struct packet packet = { .length = skb->len - (has_outer ? OUTER : 0) };
+    struct packet packet = { .length = GET(skb, len) - (has_outer ? OUTER : 0) };
     if (is_ipv4(headers)) {
         packet.protocol = headers->ipv4.protocol;
+        packet.ports = headers->quads[21];
         packet.ecn = headers->ipv4.tos & ECN;
         packet.is_fragment = headers->ipv4.fragment & BIG_ENDIAN(MORE_FRAGMENTS);
         packet.is_exact = ETHERNET + BIG_ENDIAN(headers->ipv4.length) == packet.length;
-        describe_transport(&packet, &headers->after_ipv4, ETHERNET + sizeof(struct ipv4), skb->gso_size);
+        describe_transport(&packet, &headers->after_ipv4, ETHERNET + sizeof(struct ipv4), GET(skb, gso_size));
     } else {
         u32 offset = ETHERNET + sizeof(struct ipv6);
         packet.protocol = headers->ipv6.protocol;
+        packet.ports = headers->quads[26];
         packet.ecn = headers->ipv6.class_and_label >> 4 & ECN;
         packet.is_exact = offset + BIG_ENDIAN(headers->ipv6.payload_length) == packet.length;
-        describe_transport(&packet, &headers->after_ipv6, offset, skb->gso_size);
+        describe_transport(&packet, &headers->after_ipv6, offset, GET(skb, gso_size));
     }
     return packet;
+}
+
+INLINE const union transport *transport_of(const union headers *headers)
+{
+    return is_ipv4(headers) ? &headers->after_ipv4 : &headers->after_ipv6;
+}
+
+// Returns true for a segment that begins or ends a connection
+INLINE int is_edge(const struct packet *packet)
+{
+    return packet->flags & (SYN | FIN | RST);
 }
 
 // Returns the sum in ones' complement, from a plain sum of units of 16 or 32 bits
@@ -246,12 +282,9 @@ INLINE u16 outer_udp_sum(const union headers *headers, const struct packet *pack
     return fold(sum + (u16)~BIG_ENDIAN(payload) + (u16)~BIG_ENDIAN(packet->protocol));
 }
 
-// Puts the outer headers of an earlier packet before these, with their own lengths, ECN and checksums
-INLINE void wrap(union headers *headers, const struct packet *packet, const union headers *earlier)
+// Gives the outer headers of an earlier packet the lengths, ECN and checksums for this one
+INLINE void complete_outer(union headers *headers, const struct packet *packet)
 {
-    UNROLLED for (int word = 0; word < FIRST_INNER_WORD; word++)
-        headers->words[word] = earlier->words[word];
-    headers->vni[1] = earlier->vni[1];
     // RFC 6040, as Linux follows it
     headers->outer_ip.tos = (headers->outer_ip.tos & ~ECN) | (packet->ecn == CONGESTION ? ECT_0 : packet->ecn);
     headers->outer_ip.length = BIG_ENDIAN(packet->length + OUTER - ETHERNET);
@@ -270,30 +303,11 @@ INLINE void wrap(union headers *headers, const struct packet *packet, const unio
 INLINE int can_unwrap(const union headers *headers, const struct packet *packet)
 {
     u32 ip_length = packet->length + OUTER - ETHERNET, outer_ecn = headers->outer_ip.tos & ECN;
-    return packet->is_exact && BIG_ENDIAN(headers->outer_ip.length) == ip_length &&
+    return packet->is_exact && !packet->is_fragment && !(headers->outer_ip.fragment & BIG_ENDIAN(MORE_FRAGMENTS)) &&
+           BIG_ENDIAN(headers->outer_ip.length) == ip_length &&
            BIG_ENDIAN(headers->outer_udp.length) == ip_length - sizeof(struct ipv4) &&
            (!outer_ecn || outer_ecn == packet->ecn) && outer_ip_sum(headers) == 0xffff &&
            (!headers->outer_udp.checksum || (packet->has_checksum && outer_udp_sum(headers, packet) == 0xffff));
-}
-
-// The amounts by which a translation changes the checksum of TCP or UDP
-struct correction {
-    u16 addresses, ports;
-};
-
-// Gives the inner headers of an IPv4 packet the constant fields of another one
-INLINE struct correction translate(union headers *headers, const union headers *model)
-{
-    u16 addresses = ~fold(sum_of_quads(headers, 19, 21)), ports = ~fold(headers->quads[21]);
-    u16 ip_header = ~fold(sum_of_quads(headers, 16, 21));
-    UNROLLED for (int word = FIRST_INNER_WORD; word < END_OF_IPV4_WORDS; word++)
-        headers->words[word] ^= (headers->words[word] ^ model->words[word]) & constant_bits(word, 1, 0);
-    // By the difference, as in RFC 1624, so that a damaged header stays invalid
-    headers->ipv4.checksum = ~fold((u16)~headers->ipv4.checksum + ip_header + sum_of_quads(headers, 16, 21));
-    return (struct correction){
-        .addresses = fold(addresses + sum_of_quads(headers, 19, 21)),
-        .ports = fold((u64)ports + headers->quads[21]),
-    };
 }
 
 // Writes the Ethernet header, after the outer headers if there are any; returns true on success
@@ -303,13 +317,34 @@ INLINE int write_ethernet(struct __sk_buff *skb, const union headers *headers, i
     return !skb_store_bytes(skb, 0, (u8 *)headers + OUTER - offset, offset + ETHERNET, 0);
 }
 
-// Writes all headers up to the ports, and corrects the checksum after them; returns true on success
-INLINE int write_translated(struct __sk_buff *skb, const union headers *headers, int has_outer, struct correction by)
+INLINE int translate_version(struct __sk_buff *skb, union headers *headers, const struct pattern *after, int has_ipv4)
 {
-    u32 offset = has_outer ? OUTER : 0, ports = offset + ETHERNET + sizeof(struct ipv4);
-    int is_tcp = headers->ipv4.protocol == TCP;
-    u32 checksum = ports + (is_tcp ? 16 : 6), flags = is_tcp ? 0 : BPF_F_MARK_MANGLED_0;
-    return !skb_store_bytes(skb, 0, (u8 *)headers + OUTER - offset, ports + 4, 0) &&
-           !l4_csum_replace(skb, checksum, 0, by.addresses, flags | BPF_F_PSEUDO_HDR) &&
-           !l4_csum_replace(skb, checksum, 0, by.ports, flags);
+    int first_address = has_ipv4 ? 19 : 18;
+    int ports = has_ipv4 ? 21 : 26;
+    u16 old_addresses = ~fold(sum_of_quads(headers, first_address, ports));
+    u32 old_ports = headers->quads[ports];
+    u16 old_ipv4 = ~fold(sum_of_quads(headers, 16, 21));
+    FOR_EACH_WORD(has_ipv4) headers->words[word] ^= difference(headers, after, word, has_ipv4);
+    if (has_ipv4) {
+        // By the difference, as in RFC 1624, so that a damaged header stays invalid
+        headers->ipv4.checksum = ~fold((u16)~headers->ipv4.checksum + old_ipv4 + sum_of_quads(headers, 16, 21));
+    } else if (skb_store_bytes(skb, ETHERNET, &headers->ipv6, sizeof(struct ipv6), BPF_F_RECOMPUTE_CSUM)) {
+        // IPv6 has no checksum that makes up for the change, so the sum that a card has computed must follow it.
+        return 0;
+    }
+    int is_tcp = (has_ipv4 ? headers->ipv4.protocol : headers->ipv6.protocol) == TCP;
+    u32 transport = 4 * ports - OUTER;
+    u32 checksum = transport + (is_tcp ? 16 : 6);
+    u32 flags = is_tcp ? 0 : BPF_F_MARK_MANGLED_0;
+    u16 by_addresses = fold(old_addresses + sum_of_quads(headers, first_address, ports));
+    u32 new_ports = headers->quads[ports];
+    return !skb_store_bytes(skb, 0, headers->macs, transport + sizeof(new_ports), 0) &&
+           !l4_csum_replace(skb, checksum, 0, by_addresses, flags | BPF_F_PSEUDO_HDR) &&
+           (new_ports == old_ports || !l4_csum_replace(skb, checksum, old_ports, new_ports, flags | sizeof(new_ports)));
+}
+
+// Gives a frame without outer headers the fields of a pattern, and corrects its checksums; returns true on success
+INLINE int translate(struct __sk_buff *skb, union headers *headers, const struct pattern *after)
+{
+    return is_ipv4(headers) ? translate_version(skb, headers, after, 1) : translate_version(skb, headers, after, 0);
 }

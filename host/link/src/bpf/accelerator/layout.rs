@@ -1,152 +1,144 @@
-//! The structs of `forward.bpf.c` as bytes.
+//! The structs of `tables.h`, which explains their fields. aya compares their sizes with those of the maps.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::ops::Range;
-use std::time::Duration;
+use aya::Pod;
 
-use model::{Mac, Vni};
-use netlink::netfilter::{Connection, Transport};
-
-use super::{FlowKey, FlowRoute, FlowState, RemoteEnd};
 use crate::devices::tunnels::Counter;
 
-/// Size of `union headers`
-const HEADERS: usize = 120;
+#[repr(C)]
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct RawTerms {
+    pub(super) deadline: u64,
+    pub(super) hop_life: u64,
+    pub(super) switched_life: u64,
+    pub(super) routed_life: u64,
+    pub(super) hop_epoch: u32,
+    pub(super) flow_epoch: u32,
+    pub(super) switch_device: u32,
+    pub(super) first_port: u32,
+    pub(super) ports: u32,
+    pub(super) serves_only_busy: u16,
+    pub(super) coarsens_hashes: u16,
+}
 
-// Offsets in `union headers`
-const OUTER_TYPE: usize = 12;
-const OUTER_SOURCE: usize = 26;
-const OUTER_DESTINATION: usize = 30;
-const VNI: usize = 46;
-const DESTINATION_MAC: usize = 50;
-const SOURCE_MAC: usize = 56;
-const IP: usize = 64;
+#[repr(C)]
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct RawLease {
+    pub(super) asked: u64,
+    epoch: u32,
+    size: u32,
+}
 
-// Offsets in `struct route`
-const ENTRY: usize = 8;
-const EXIT: usize = 12;
-const IS_FROM_CARD: usize = 16;
-const IS_TO_TUNNEL: usize = 17;
-const BEFORE: usize = 24;
-const AFTER: usize = BEFORE + HEADERS;
-const ROUTE: usize = AFTER + HEADERS;
+#[repr(C)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct RawEnds {
+    pub(super) vni: [u8; 4],
+    pub(super) source: [u8; 4],
+    pub(super) destination: [u8; 4],
+}
 
-// Offsets in `struct flow`
-const COUNTS: Range<usize> = ROUTE..ROUTE + 3 * 16;
-const ASKED: usize = COUNTS.end;
-const TUNNEL: usize = ASKED + 8;
-const SENT: usize = TUNNEL + 8;
-const AWAITED: usize = SENT + HEADERS + 4;
-const PASSED: usize = AWAITED + 2;
-const IS_RESET: usize = PASSED + 8;
-const FLOW: usize = IS_RESET + 26;
+#[repr(C)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct RawHopKey {
+    pub(super) device: u32,
+    ends: RawEnds,
+    marks: [u32; 2],
+}
 
-/// `struct flow`; the loader compares its size with that of the object
-pub(super) type RawFlow = [u8; FLOW];
+#[repr(C)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct RawHopRoute {
+    pub(super) key: RawHopKey,
+    pub(super) ends: RawEnds,
+    pub(super) port: u16,
+    pub(super) is_received: u16,
+}
 
-/// `struct route`
-#[derive(Debug, Clone, Copy)]
-pub(super) struct RawRoute([u8; ROUTE]);
+#[repr(C)]
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct RawHop {
+    pub(super) route: RawHopRoute,
+    pub(super) is_admitted: u32,
+    pub(super) exit: u32,
+    pub(super) at_exit: [u32; 2],
+    pub(super) lease: RawLease,
+    pub(super) outer: [u64; 6],
+}
 
-impl RawRoute {
-    /// Reads a report, or the start of a flow
-    pub(super) fn new(bytes: &[u8]) -> Option<Self> {
-        field(bytes, 0).map(Self)
-    }
+/// `struct pattern`: headers from two bytes before the destination's MAC address on
+#[repr(C)]
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct RawPattern {
+    end_of_vni: [u8; 2],
+    pub(super) destination: [u8; 6],
+    pub(super) source: [u8; 6],
+    ethertype: [u8; 2],
+    /// The IP header and the ports, in the rows of the RFCs' diagrams
+    pub(super) rows: [[u8; 4]; 12],
+}
 
-    /// Returns the key of the flow in the kernel's table
-    pub(super) fn id(&self) -> u64 {
-        field(&self.0, 0).map_or(0, u64::from_ne_bytes)
-    }
+#[repr(C)]
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct RawRoute {
+    pub(super) id: u64,
+    pub(super) twin: u64,
+    pub(super) entry: u32,
+    pub(super) exit: u32,
+    pub(super) card: u32,
+    pub(super) is_from_tunnel: u8,
+    pub(super) is_to_tunnel: u8,
+    is_translated: u8,
+    is_routed: u8,
+    pub(super) before: RawPattern,
+    pub(super) after: RawPattern,
+}
 
-    pub(super) fn key(&self) -> Option<FlowKey> {
-        Some(FlowKey {
-            port: u32::from_ne_bytes(field(&self.0, ENTRY)?),
-            source: Mac::new(field(&self.0, BEFORE + SOURCE_MAC)?),
-            destination: Mac::new(field(&self.0, BEFORE + DESTINATION_MAC)?),
-            connection: connection(self.0.get(BEFORE + IP..)?)?,
-        })
-    }
+#[repr(C)]
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct RawCount {
+    packets: u64,
+    bytes: u64,
+}
 
-    pub(super) fn decode(&self) -> Option<FlowRoute> {
-        Some(FlowRoute {
-            port: u32::from_ne_bytes(field(&self.0, EXIT)?),
-            source: Mac::new(field(&self.0, AFTER + SOURCE_MAC)?),
-            destination: Mac::new(field(&self.0, AFTER + DESTINATION_MAC)?),
-            connection: connection(self.0.get(AFTER + IP..)?)?,
-            is_from_card: field(&self.0, IS_FROM_CARD)? != [0],
-            is_to_tunnel: field(&self.0, IS_TO_TUNNEL)? != [0],
-        })
-    }
+#[repr(C)]
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct RawFlow {
+    pub(super) route: RawRoute,
+    pub(super) life: u64,
+    pub(super) class: u64,
+    pub(super) lease: RawLease,
+    pub(super) tickets: [u16; 2],
+    pub(super) hop: u32,
+    pub(super) at_exit: [u32; 2],
+    pub(super) gaps: [u32; 4],
+    pub(super) counts: [RawCount; 3],
+}
 
-    /// Returns a flow on this route that has no verdict, with the counters of an earlier one
-    pub(super) fn flow(&self, earlier: Option<RawFlow>) -> RawFlow {
-        let counts = earlier.iter().flat_map(|earlier| earlier.get(COUNTS)).flatten();
-        let mut flow = [0; FLOW];
-        for (byte, value) in flow.iter_mut().zip(self.0.iter().chain(counts)) {
-            *byte = *value;
-        }
-        flow
+impl From<RawCount> for Counter {
+    fn from(RawCount { packets, bytes }: RawCount) -> Self {
+        Self { packets, bytes }
     }
 }
 
-pub(super) fn state(flow: &RawFlow) -> Option<FlowState> {
-    let number = |at: usize| field(flow, at).map(u64::from_ne_bytes);
-    let counter = |way: usize| {
-        Some(Counter {
-            packets: number(COUNTS.start + 16 * way)?,
-            bytes: number(COUNTS.start + 16 * way + 8)?,
-        })
-    };
-    let [judged, by_tunnel, direct] = [counter(0)?, counter(1)?, counter(2)?];
-    let route = RawRoute::new(flow)?.decode()?;
-    let asked = number(ASKED)?;
-    let tunnel = match route.is_to_tunnel {
-        true => route.port,
-        false => u32::from_ne_bytes(field(flow, TUNNEL)?),
-    };
-    Some(FlowState {
-        port: route.port,
-        judged: (asked > 0).then(|| Duration::from_nanos(asked)),
-        packets: judged.packets + by_tunnel.packets + direct.packets,
-        bytes: judged.bytes + by_tunnel.bytes + direct.bytes,
-        route,
-        tunnel: (tunnel > 0).then_some(tunnel),
-        remote: match route.is_from_card {
-            true => remote_end(flow.get(BEFORE..)?, OUTER_SOURCE),
-            false => remote_end(flow.get(SENT..)?, OUTER_DESTINATION),
-        },
-        by_tunnel,
-        direct,
-        is_reset: field(flow, IS_RESET)? != [0, 0] && field::<2>(flow, AWAITED)? == field(flow, PASSED)?,
-    })
+macro_rules! plain_data {
+    ($($name:ty),*) => {$(
+        // SAFETY: the struct has the layout of C and no padding, and consists of integers, for which all bytes are valid.
+        unsafe impl Pod for $name {}
+    )*};
 }
 
-/// Returns none without outer headers
-fn remote_end(headers: &[u8], address: usize) -> Option<RemoteEnd> {
-    let end = RemoteEnd {
-        address: Ipv4Addr::from(field::<4>(headers, address)?),
-        vni: Vni::truncated(u32::from_be_bytes(field(headers, VNI)?) >> 8),
-    };
-    (field(headers, OUTER_TYPE)? != [0, 0]).then_some(end)
-}
+plain_data!(
+    RawTerms,
+    RawHopKey,
+    RawHopRoute,
+    RawHop,
+    RawRoute,
+    RawCount,
+    RawFlow
+);
 
-fn connection(ip: &[u8]) -> Option<Connection> {
-    let ipv4 = |at| field::<4>(ip, at).map(IpAddr::from);
-    let ipv6 = |at| field::<16>(ip, at).map(IpAddr::from);
-    let (protocol, source, destination, ports) = match ip.first()? >> 4 {
-        4 => (ip.get(9)?, ipv4(12)?, ipv4(16)?, 20),
-        _ => (ip.get(6)?, ipv6(8)?, ipv6(24)?, 40),
-    };
-    let port = |at| field(ip, at).map(u16::from_be_bytes);
-    let mut transports = [Transport::Tcp, Transport::Udp].into_iter();
-    Some(Connection {
-        transport: transports.find(|transport| *transport as u8 == *protocol)?,
-        source: SocketAddr::new(source, port(ports)?),
-        destination: SocketAddr::new(destination, port(ports + 2)?),
-    })
-}
-
-fn field<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
-    bytes.get(at..)?.first_chunk().copied()
+/// Reads a struct from the start of these bytes
+pub(super) fn read<T: Pod>(bytes: &[u8]) -> Option<T> {
+    let bytes = bytes.get(..size_of::<T>())?;
+    // SAFETY: the slice has the size of `T`, and all bytes are valid for a `Pod`.
+    Some(unsafe { bytes.as_ptr().cast::<T>().read_unaligned() })
 }

@@ -1,0 +1,96 @@
+//! Answers the reports of the programs, and removes what is idle.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use link::accelerator::{Hop, Report, Reports};
+
+use super::flows::Nominee;
+use super::limits::Limit;
+use super::{Running, every, lock};
+use crate::bridge::peer_of_device;
+
+/// Shortest and longest pause after a batch of reports
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+const MAX_PAUSE: Duration = Duration::from_millis(100);
+
+/// Time without a judged packet after which a flow or a hop is removed; longer than any lease
+const IDLE_TIME: Duration = Duration::from_secs(25);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(super) async fn run(running: &Arc<Running>, mut reports: Reports) -> anyhow::Result<Infallible> {
+    let mut sweeps = every(SWEEP_INTERVAL);
+    loop {
+        let done = tokio::select! {
+            batch = reports.next() => {
+                let begun = Instant::now();
+                let done = answer(running, batch.context("cannot read its reports")?).await;
+                // Many connections that end soon after their admission must not keep weaved busy.
+                tokio::time::sleep((4 * begun.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE)).await;
+                done
+            }
+            _now = sweeps.tick() => sweep(running).await,
+        };
+        if let Err(error) = done {
+            log::debug!("accelerator: {error:#}");
+        }
+    }
+}
+
+async fn answer(running: &Arc<Running>, reports: Vec<Report>) -> anyhow::Result<()> {
+    let mut nominees = Vec::new();
+    let mut gaps = Vec::new();
+    let mut hops = Vec::new();
+    for report in reports {
+        match report {
+            Report::Flow { flow, attempts } => nominees.push(Nominee {
+                flow: *flow,
+                attempts,
+            }),
+            Report::Gap(id) => gaps.push(id),
+            Report::Hop(hop) => hops.push(hop),
+            Report::NoHop => {
+                let cause = lock(&running.hops).cause_of_missing_hop();
+                lock(&running.limits).note_missing_hop(cause, Instant::now());
+            }
+        }
+    }
+    // These come first, since the programs repeat only the other reports.
+    if !gaps.is_empty() {
+        running
+            .with_flows(move |flows| flows.correct_timeouts(&gaps))
+            .await?;
+    }
+    for hop in hops {
+        let limit = admit_hop(running, &hop).await?;
+        lock(&running.limits).note(limit, Instant::now());
+    }
+    if !nominees.is_empty() {
+        // The switch floods the frames to an unknown station, and one port would get them all.
+        let station = |nominee: &Nominee| nominee.flow.route().destination;
+        let known = running
+            .backend
+            .known_stations(nominees.iter().map(station).collect())
+            .await?;
+        nominees.retain(|nominee| nominee.flow.is_relayed() || known.contains(&station(nominee)));
+        let limits = running.with_flows(move |flows| flows.admit(&nominees)).await?;
+        lock(&running.limits).note(limits, Instant::now());
+    }
+    Ok(())
+}
+
+async fn admit_hop(running: &Running, hop: &Hop) -> anyhow::Result<Option<Limit>> {
+    let devices = running.context.links.devices().await?;
+    let device = devices.iter().find(|device| device.index == hop.device());
+    let neighbor = device.and_then(|device| peer_of_device(device.name.as_str()));
+    Ok(lock(&running.hops).admit(hop, neighbor)?)
+}
+
+async fn sweep(running: &Arc<Running>) -> anyhow::Result<()> {
+    running.with_flows(|flows| flows.remove_idle(IDLE_TIME)).await?;
+    let devices = running.context.links.devices().await?;
+    lock(&running.hops).remove_idle(IDLE_TIME, &devices)?;
+    running.count().await
+}

@@ -1,0 +1,311 @@
+//! Finds what others have put on the ways that packets would skip, and has the programs only where a way is free.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::io;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use link::accelerator::{Changes, Company, Conditions, Programs, Role, SHORT_LEASE, WatchedDevices};
+use netfilter::shortcuts::{Demand, Layout, Obstacle, RuleSurvey, Way};
+use netlink::IpsecPolicies;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::devices::{Device, Installer, Selection};
+use super::flows::LONG_LEASE;
+use super::limits::Limit;
+use super::{READ_INTERVAL, Running, every, lock};
+
+/// Longest lease of a hop, and so the delay of a change without an event; `flows.h` has the same for its witnesses
+const HOP_LEASE: Duration = Duration::from_secs(1);
+
+/// Time for which one round adds programs; the leases of a host with new events wait for the next round
+const INSTALL_TIME: Duration = Duration::from_millis(200);
+
+/// Time in which frames leave the kernel's queues; those that wait for a tunnel need its programs
+const QUEUE_TIME: Duration = Duration::from_millis(20);
+
+/// The last reading of all that lies on the skipped ways
+pub(super) struct Review<'a> {
+    running: &'a Running,
+    selection: Selection,
+    installer: Arc<Mutex<Installer>>,
+    devices: BTreeMap<Device, Findings>,
+    rules: Option<(Layout, Arc<RuleSurvey>)>,
+    /// Events that no complete round has handled
+    changes: Changes,
+}
+
+#[derive(Debug, Default)]
+struct Findings {
+    /// None until it is read
+    has_traffic_control: Option<bool>,
+    company: Company,
+    has_refused: bool,
+    is_installed: bool,
+    limit: Option<Limit>,
+}
+
+impl<'a> Review<'a> {
+    pub(super) fn new(running: &'a Running, selection: Selection, programs: Programs) -> Self {
+        let mut changes = Changes::default();
+        changes.ipsec = true;
+        Self {
+            running,
+            selection,
+            installer: Arc::new(Mutex::new(Installer::new(programs))),
+            devices: BTreeMap::new(),
+            rules: None,
+            changes,
+        }
+    }
+
+    /// Repeats the review after each event that calls for it, and each second for what has no events
+    pub(super) async fn run(mut self) -> Infallible {
+        let mut readings = every(READ_INTERVAL);
+        loop {
+            let begun = Instant::now();
+            let reviewed = self.review().await;
+            let spent = begun.elapsed();
+            let has_installed = match reviewed {
+                Ok(()) => self.install().await,
+                Err(error) => {
+                    log::debug!("accelerator: {error:#}");
+                    self.running.revoker.suspend();
+                    lock(&self.running.limits).lasting = [Limit::Unreadable(format!("{error:#}"))].into();
+                    false
+                }
+            };
+            // A program that keeps changing the host must not keep weaved busy.
+            sleep((4 * spent).min(READ_INTERVAL / 4)).await;
+            if !has_installed {
+                tokio::select! {
+                    _now = readings.tick() => {}
+                    () = self.running.revoker.needs_review() => {}
+                }
+            }
+        }
+    }
+
+    async fn review(&mut self) -> anyhow::Result<()> {
+        let chosen = self.selection.choose(&self.running.context).await?;
+        let surplus = self
+            .devices
+            .keys()
+            .filter(|device| chosen.binary_search(device).is_err());
+        for device in surplus.cloned().collect::<Vec<_>>() {
+            self.uninstall(&device).await?;
+            self.devices.remove(&device);
+        }
+        for device in chosen {
+            self.devices.entry(device).or_default();
+        }
+
+        // Events are watched before anything is read, so that none falls between the two.
+        let mut watched = WatchedDevices::default();
+        watched.switch = self.running.context.switch();
+        watched.others = self.devices.keys().map(|device| device.index).collect();
+        let revoker = Arc::clone(&self.running.revoker);
+        self.changes
+            .merge(&spawn_blocking(move || revoker.begin_review(watched)).await??);
+        let survey = self.read_rules().await?;
+        if self.changes.ipsec {
+            let policies = spawn_blocking(IpsecPolicies::read).await??;
+            lock(&self.running.hops).set_ipsec(policies)?;
+        }
+        self.read_devices(survey.obstacles()).await?;
+
+        // A program of others that came later is no obstacle on a port or a card: ours move behind it.
+        let misplaced = self.devices.iter().filter(|(device, found)| {
+            found.is_installed && !(found.company.is_in_place && self.needs_programs(device, found))
+        });
+        for device in misplaced
+            .map(|(device, _found)| device.clone())
+            .collect::<Vec<_>>()
+        {
+            self.uninstall(&device).await?;
+        }
+        self.changes = Changes::default();
+        self.publish(survey.obstacles());
+        self.running
+            .revoker
+            .end_review(self.conditions(survey.obstacles()), survey);
+        Ok(())
+    }
+
+    async fn read_rules(&mut self) -> anyhow::Result<Arc<RuleSurvey>> {
+        let config = &self.running.context.config;
+        let names = |role| {
+            let devices = self.devices.keys().filter(move |device| device.role == role);
+            devices.map(|device| device.name.clone()).collect()
+        };
+        let layout = Layout {
+            vxlan_port: config.vxlan_port,
+            switch: config.name.clone(),
+            is_bridge: !self.running.backend.shares_tunnel(),
+            ports: names(Role::Port),
+            tunnels: names(Role::Tunnel),
+            cards: names(Role::Card),
+        };
+        let known = self
+            .rules
+            .take()
+            .filter(|(before, _survey)| *before == layout && !self.changes.rules);
+        let revoker = Arc::clone(&self.running.revoker);
+        let read = spawn_blocking(move || {
+            known
+                .filter(|(_layout, survey)| !survey.is_outdated())
+                .unwrap_or_else(|| {
+                    revoker.forget_rules();
+                    let survey = Arc::new(RuleSurvey::read(&layout));
+                    (layout, survey)
+                })
+        });
+        let (_layout, survey) = self.rules.insert(read.await?);
+        Ok(Arc::clone(survey))
+    }
+
+    async fn read_devices(&mut self, rules: &[Obstacle]) -> anyhow::Result<()> {
+        let devices: Vec<Device> = self.devices.keys().cloned().collect();
+        let companies = self.with_installer(move |installer| {
+            let read = |device: &Device| {
+                installer
+                    .programs
+                    .company(&device.name, device.index, device.role)
+            };
+            Ok(devices.iter().map(read).collect::<Vec<_>>())
+        });
+        let companies = companies.await?;
+        for ((device, found), company) in self.devices.iter_mut().zip(companies) {
+            if found.has_traffic_control.is_none() || self.changes.devices.contains(&device.index) {
+                found.has_refused = false;
+                found.has_traffic_control =
+                    device.has_traffic_control(&self.running.context.links).await.ok();
+            }
+            // Mostly, such a device has just been deleted.
+            let is_unreadable = company.is_err() || found.has_traffic_control.is_none();
+            found.company = company.unwrap_or_default();
+            let needs_each_packet = |rule: &&Obstacle| {
+                rule.demand == Demand::EachPacket
+                    && matches!(&rule.way, Way::Device(name) if *name == device.name)
+            };
+            found.limit = if is_unreadable || found.has_refused {
+                Some(Limit::Refused(device.name.clone()))
+            } else if found.has_traffic_control == Some(true) {
+                Some(Limit::TrafficControl(device.name.clone()))
+            } else if found.company.has_foreign && device.is_skipped() {
+                Some(Limit::ForeignProgram(device.name.clone()))
+            } else {
+                rules.iter().find(needs_each_packet).cloned().map(Limit::Rule)
+            };
+        }
+        Ok(())
+    }
+
+    /// The programs of the switch's own device only restore hashes, which a bridge does not change
+    fn needs_programs(&self, device: &Device, found: &Findings) -> bool {
+        found.limit.is_none() && (device.role != Role::Switch || self.running.backend.shares_tunnel())
+    }
+
+    fn conditions(&self, rules: &[Obstacle]) -> Conditions {
+        let is_short = self.running.context.config.short_leases;
+        let life = |way: Way, longest: Duration| {
+            let allowed = rules.iter().filter_map(|rule| match rule.demand {
+                // A device with such a rule has no programs.
+                Demand::EachPacket => (rule.way == way).then_some(Duration::ZERO),
+                Demand::ShortLeases => {
+                    (rule.way == way || matches!(rule.way, Way::Device(_))).then_some(SHORT_LEASE)
+                }
+            });
+            allowed.fold(if is_short { SHORT_LEASE } else { longest }, Duration::min)
+        };
+        let any = |role, test: fn(&Findings) -> bool| {
+            self.devices
+                .iter()
+                .any(|(device, found)| device.role == role && test(found))
+        };
+        let mut conditions = Conditions::lasting(Duration::ZERO);
+        conditions.hop_life = life(Way::Tunnel, HOP_LEASE);
+        conditions.switched_life = life(Way::Switched, LONG_LEASE);
+        if any(Role::Switch, |found| found.limit.is_none()) {
+            conditions.routed_life = life(Way::Routed, LONG_LEASE);
+        }
+        conditions.switch_device = self.running.context.switch();
+        conditions.serves_only_busy = is_short;
+        conditions.coarsens_hashes = [Role::Switch, Role::Tunnel]
+            .into_iter()
+            .all(|exit| any(exit, |found| found.is_installed));
+        conditions
+    }
+
+    fn publish(&self, rules: &[Obstacle]) {
+        let mut limits: BTreeSet<Limit> = rules.iter().cloned().map(Limit::Rule).collect();
+        limits.extend(self.devices.values().filter_map(|found| found.limit.clone()));
+        let has = |role| self.devices.keys().any(|device| device.role == role);
+        if has(Role::Tunnel) && !has(Role::Card) {
+            limits.insert(Limit::NoCard);
+        }
+        let mut cards = self
+            .devices
+            .iter()
+            .filter(|(device, _found)| device.role == Role::Card);
+        let mut published = lock(&self.running.limits);
+        published.lasting = limits;
+        published.are_cards_served = has(Role::Card) && cards.all(|(_card, found)| found.is_installed);
+        let installed = self
+            .devices
+            .iter()
+            .filter(|(device, found)| found.is_installed && device.role != Role::Switch);
+        self.running
+            .device_count
+            .store(installed.count(), Ordering::Relaxed);
+    }
+
+    /// Adds the programs to some devices that lack them; returns false if there is none
+    async fn install(&mut self) -> bool {
+        let lacking = self
+            .devices
+            .iter()
+            .filter(|(device, found)| !found.is_installed && self.needs_programs(device, found));
+        let lacking: Vec<Device> = lacking.map(|(device, _found)| device.clone()).collect();
+        let end = Instant::now() + INSTALL_TIME;
+        for device in lacking.iter().take_while(|_device| Instant::now() < end) {
+            let target = device.clone();
+            let added = self.with_installer(move |installer| installer.add(&target)).await;
+            let found = self.devices.entry(device.clone()).or_default();
+            // After a failure, it may have one of the two, which the next round removes.
+            found.is_installed = true;
+            if let Err(error) = added {
+                log::debug!("{} stays without the accelerator: {error:#}", device.name);
+                found.has_refused = true;
+            }
+        }
+        !lacking.is_empty()
+    }
+
+    async fn uninstall(&mut self, device: &Device) -> anyhow::Result<()> {
+        if !self.devices.get(device).is_some_and(|found| found.is_installed) {
+            return Ok(());
+        }
+        // Leases on other devices lead past this one.
+        self.running.revoker.suspend();
+        if device.role == Role::Tunnel {
+            sleep(QUEUE_TIME).await;
+        }
+        let target = device.clone();
+        self.with_installer(move |installer| installer.remove(&target))
+            .await?;
+        self.devices.entry(device.clone()).or_default().is_installed = false;
+        Ok(())
+    }
+
+    async fn with_installer<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&mut Installer) -> io::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
+        let installer = Arc::clone(&self.installer);
+        Ok(spawn_blocking(move || job(&mut lock(&installer))).await??)
+    }
+}
