@@ -111,6 +111,15 @@ impl RuleSurvey {
             .map_or(Concern::Survey, |survey| survey.concern(datagram))
     }
 
+    /// Returns true if a survey for this layout would be the same, as for other ports and tunnels on most hosts
+    ///
+    /// That spares a reading, which has to list the names of all chains, also those of each Service.
+    pub fn holds_for(&self, layout: &Layout) -> bool {
+        self.nftables
+            .as_ref()
+            .is_some_and(|survey| survey.holds_for(layout))
+    }
+
     /// Returns true after a change that the kernel does not report, or if the reading has failed
     pub fn is_outdated(&self) -> bool {
         self.nftables.is_none() || self.legacy.is_outdated() || self.programs.is_outdated()

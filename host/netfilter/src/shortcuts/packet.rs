@@ -36,6 +36,16 @@ pub(super) struct Hook {
     pub(super) devices: Vec<Vec<u8>>,
 }
 
+impl Hook {
+    /// Returns true if its packets depend on the ports and tunnels of a layout
+    pub(super) const fn is_below_ip(&self) -> bool {
+        matches!(
+            (self.family, self.number),
+            (NFPROTO_NETDEV | NFPROTO_BRIDGE, _) | (NFPROTO_INET, NF_INET_INGRESS)
+        )
+    }
+}
+
 /// All that the accelerator carries on a host
 #[derive(Debug, Clone)]
 pub(super) struct Traffic {

@@ -224,6 +224,24 @@ fn restoring_the_same_rules_is_of_no_concern() {
 
 #[test]
 #[cfg_attr(not(has_root), ignore = "needs root")]
+fn holds_for_other_ports_until_a_device_has_a_chain() {
+    isolated(|| async {
+        let mut grown = layout(true);
+        grown.ports.insert("lo".parse().unwrap());
+        let survey = RuleSurvey::read(&layout(true));
+        assert!(survey.holds_for(&grown));
+        assert!(!survey.holds_for(&layout(false)));
+
+        let chain = "table netdev other { chain base { type filter hook ingress device lo priority 0; }; }";
+        assert_eq!(survey.concern(&events_of(|| nft(chain))), Concern::Survey);
+        let survey = RuleSurvey::read(&layout(true));
+        assert!(survey.holds_for(&layout(true)));
+        assert!(!survey.holds_for(&grown));
+    });
+}
+
+#[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn reads_on_behind_a_large_set() {
     isolated(|| async {
         let ports = Vec::from_iter((1..9000).map(|port: u16| port.to_string())).join(",");

@@ -100,6 +100,8 @@ impl NftSurvey {
         // Only the handle identifies a chain that was renamed.
         match chains.find(|chain| chain.header.handle == header.handle) {
             Some(known) => known.header != *header,
+            // The survey may be in use for other ports than it was made for.
+            None if header.is_below_ip() && !self.has_chains_below_ip => true,
             None => !self.entering(table, header).is_empty(),
         }
     }

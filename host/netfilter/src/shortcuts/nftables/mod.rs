@@ -12,6 +12,7 @@ use std::sync::Arc;
 use netlink::netfilter::NftRuleset;
 
 use self::objects::{Attributes, ChainHeader, SetHeader, TableName};
+use super::Layout;
 use super::bits::Bits;
 use super::evaluate::may_act;
 use super::obstacle::{Cause, Way};
@@ -28,6 +29,8 @@ pub(super) struct NftSurvey {
     traffic: Traffic,
     dormant: BTreeSet<TableName>,
     reached: BTreeMap<TableName, ReachedTable>,
+    /// Others have a chain on a device or for bridges, reached or not
+    has_chains_below_ip: bool,
 }
 
 #[derive(Debug, Default)]
@@ -77,11 +80,21 @@ impl NftSurvey {
         None
     }
 
+    pub(super) fn holds_for(&self, layout: &Layout) -> bool {
+        let mut surveyed = self.traffic.layout.clone();
+        if !self.has_chains_below_ip {
+            surveyed.ports.clone_from(&layout.ports);
+            surveyed.tunnels.clone_from(&layout.tunnels);
+        }
+        surveyed == *layout
+    }
+
     fn try_read(traffic: &Traffic, findings: &mut Findings) -> io::Result<Self> {
         let mut survey = Self {
             traffic: traffic.clone(),
             dormant: BTreeSet::new(),
             reached: BTreeMap::new(),
+            has_chains_below_ip: false,
         };
         let Some(mut kernel) = NftRuleset::open()? else {
             return Ok(survey);
@@ -93,6 +106,7 @@ impl NftSurvey {
             }
         })?;
         for (name, chain) in base_chains(&mut kernel)? {
+            survey.has_chains_below_ip |= chain.is_below_ip() && survey.purpose(&name).is_none();
             let packets = survey.entering(&name, &chain);
             if packets.is_empty() {
                 continue;

@@ -116,6 +116,10 @@ pub(super) struct ChainHeader {
 }
 
 impl ChainHeader {
+    pub(super) fn is_below_ip(&self) -> bool {
+        self.hook.as_ref().is_some_and(Hook::is_below_ip)
+    }
+
     pub(super) fn parse(family: u8, chain: Attributes<'_>) -> Option<Self> {
         let is_nat = chain.text(NFTA_CHAIN_TYPE).as_deref() == Some("nat");
         Some(Self {
