@@ -92,18 +92,38 @@ INLINE int repeat(struct __sk_buff *skb, union headers *headers, const struct pa
     return send_to_exit(skb, flow);
 }
 
+// Returns the lease that a flow gets if this packet passes
+//
+// A short packet must not take away the size of an earlier one: judged data calls for a judged acknowledgment, after
+// which the next data would be too long again.
+INLINE struct lease next_lease(const struct flow *flow, const struct packet *packet, u64 now)
+{
+    u64 life = life_of(flow);
+    struct lease next = lease_for(packet, terms.flow_epoch, life, now);
+    const struct lease *last = &flow->lease;
+    if (flow->passed == flow->awaited && last->epoch == next.epoch && last->size > next.size &&
+        now - last->asked < life) {
+        next.size = last->size;
+        // Without events, only time ends what the longer packet has shown.
+        if (life <= SHORT_LEASE)
+            next.asked = last->asked;
+    }
+    // The other fragments have no ports, so the next packet has to follow them.
+    if (packet->is_fragment)
+        next.size = 0;
+    return next;
+}
+
 // Ends the last verdict, and lets this packet get the next one
 INLINE struct passage *ask(struct __sk_buff *skb, struct flow *flow, const struct packet *packet, u64 now)
 {
     count(flow, JUDGED, packet->length);
+    struct lease next = next_lease(flow, packet, now);
     struct passage *passage = issue_ticket(skb, ASKS_FLOW, now);
     // Without a ticket, it awaits a number that no packet has.
     flow->awaited = passage ? passage->ticket : 1;
     flow->passed = 0;
-    flow->lease = lease_for(packet, terms.flow_epoch, life_of(flow), now);
-    // The other fragments have no ports, so the next packet has to follow them.
-    if (packet->is_fragment)
-        flow->lease.size = 0;
+    flow->lease = next;
     if (passage)
         passage->report.route.id = flow->route.id;
     return passage;
