@@ -12,7 +12,7 @@ use std::time::Duration;
 use rand::RngExt as _;
 use sim::for_each_seed;
 
-use self::network::{LEASE, Network, PRESENT};
+use self::network::{LEASE, Network, PRESENT, V0_3_0};
 
 const SEEDS: u64 = 200;
 /// Time in which connected hosts agree on the owner of each address
@@ -85,7 +85,7 @@ fn split_by_rmpeer_ends_with_a_slow_upgrade() {
     for_each_seed(SEEDS, &[], |seed| {
         let mut network = Network::new(seed);
         let site = network.len() - 1;
-        (0..=site).for_each(|host| network.restart(host, PRESENT - 1));
+        (0..=site).for_each(|host| network.restart(host, V0_3_0));
         (0..=site).for_each(|host| network.allocate(host));
         network.advance(ONE_VIEW);
         network.cut_off(site);

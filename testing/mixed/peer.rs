@@ -264,6 +264,10 @@ macro_rules! release {
 
 release!(v0_2_0, ipam_0_2_0, replica_0_2_0, model_0_2_0, |_ipam| false);
 release!(v0_3_0, ipam_0_3_0, replica_0_3_0, model_0_3_0, |_ipam| false);
+release!(v0_4_0, ipam_0_4_0, replica_0_4_0, model_0_4_0, |ipam| ipam
+    .disagreements()
+    .next()
+    .is_some());
 release!(present, ipam, replica, model, |ipam| ipam
     .disagreements()
     .next()

@@ -25,6 +25,9 @@ mod moved;
 #[cfg(clippy)]
 #[rustfmt::skip]
 mod v0_3_0;
+#[cfg(clippy)]
+#[rustfmt::skip]
+mod v0_4_0;
 
 /// Stands for a value of any type
 fn any<T>() -> T {

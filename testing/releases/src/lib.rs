@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 
 /// All releases, beginning with the oldest
-pub const ALL: &[Release] = &[FIRST, V0_2_0, V0_3_0];
+pub const ALL: &[Release] = &[FIRST, V0_2_0, V0_3_0, V0_4_0];
 
 /// The oldest release
 pub const FIRST: Release = Release {
@@ -37,6 +37,12 @@ pub const V0_2_0: Release = Release {
 pub const V0_3_0: Release = Release {
     version: "0.3.0",
     commit: "afae12b33581faf1aa331b89c494ad428caa1d99",
+};
+
+/// The first release with IPv6 for containers, and with stages of flows in Open vSwitch
+pub const V0_4_0: Release = Release {
+    version: "0.4.0",
+    commit: "d2c8c9a18958638aec889215f5437b73712029a2",
 };
 
 /// Releases whose hosts form a network with this version, and whose clients read its responses

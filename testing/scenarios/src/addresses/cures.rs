@@ -175,7 +175,7 @@ fn of_states(lab: &mut Lab) -> Result<()> {
 }
 
 fn of_a_split(lab: &mut Lab) -> Result<()> {
-    let earlier = Launch::plain().version(Version::Previous);
+    let earlier = Launch::plain().version(Version::Released(releases::V0_3_0));
     let [host1, host2, host3] = network(lab, ["host1", "host2", "host3"], &earlier)?;
     let cuts = cut_off(&host3, &[&host1, &host2])?;
     remove(&host3, &[&host1, &host2])?;

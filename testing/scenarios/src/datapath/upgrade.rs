@@ -1,4 +1,4 @@
-//! The flows of the last release and the stages replace one another under traffic, with a policy.
+//! The flows of a release and those of this version replace one another under traffic, with a policy.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Duration;
@@ -30,8 +30,19 @@ const OF_STAGES: &str = "recirc(0x1000000)";
 /// Part of the flows by which release 0.3.0 checks a connection
 const OF_PAIRS: &str = "recirc(0x10001)";
 
+/// The release with policies and without stages
+const WITH_PAIRS: Version = Version::Released(releases::V0_3_0);
+
 fn act(lab: &mut Lab) -> Result<()> {
-    let nodes = Nodes::start(lab, Launch::plain().version(Version::Previous))?;
+    for released in [Version::Previous, WITH_PAIRS] {
+        *lab = Lab::new()?;
+        there_and_back(lab, released).with_context(|| format!("with release {released}"))?;
+    }
+    Ok(())
+}
+
+fn there_and_back(lab: &mut Lab, released: Version) -> Result<()> {
+    let nodes = Nodes::start(lab, Launch::plain().version(released))?;
     let [host1, host2] = &nodes.hosts;
     apply(host2, &[only("client", "far")])?;
     let listener = nodes
@@ -47,7 +58,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let is_denied = || Ok(host2.status()?.policy.is_some_and(|policy| policy.denied > 10));
     wait_until("the forbidden datagrams are dropped", PATIENCE, is_denied)?;
 
-    for version in [Version::This, Version::Previous] {
+    for version in [Version::This, released] {
         let mut pings = Vec::new();
         for address in [nodes.far.address, nodes.far.service, nodes.near.address] {
             let ping = Ping::to(address)
@@ -80,7 +91,7 @@ fn act(lab: &mut Lab) -> Result<()> {
 fn replace_weaved(host: &Host, neighbor: &Host, version: Version) -> Result<()> {
     host.restart_as(version)?;
     host.wait_path(neighbor, PathKind::Fastdp, PATIENCE)?;
-    let (new, old) = match version == Version::This {
+    let (new, old) = match version != WITH_PAIRS {
         true => (OF_STAGES, OF_PAIRS),
         false => (OF_PAIRS, OF_STAGES),
     };

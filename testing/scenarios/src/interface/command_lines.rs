@@ -81,6 +81,17 @@ const VALUES: &[(&[&str], &[&str])] = &[
     (&["--label"], &["app=web", "app="]),
     (&["--default"], &["all", "peers", "mtu"]),
     (&["--add-host"], &["db:10.32.0.7", "db=10.32.0.7"]),
+    (
+        &["--ipv6-prefix"],
+        &["fd00:77::/96", "fd00:77::/64", "auto", "none"],
+    ),
+    (
+        &["--masquerade-from"],
+        &["10.244.0.0/16", "10.244.0.0/16,10.245.0.0/16", "none"],
+    ),
+    (&["--policy-exempt"], &["router", "router,shop/gateway"]),
+    (&["--conf-file"], &["10-weave.conflist"]),
+    (&["--set"], &["hairpinMode=false"]),
 ];
 
 /// Values for all other flags; the first that is accepted counts

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -73,15 +74,27 @@ const RELEASES: [Release; releases::ALL.len()] = [
         copy: None,
         is_open: true,
         reserved: 1,
-        connections: &[
-            ("web", "db", 5432, true),
-            ("web", "db", 80, false),
-            ("cni1", "db", 5432, false),
-            ("web", "pod1", 80, true),
-            ("web", "pod1", 81, false),
-            ("web", "cni1", 81, true),
-        ],
+        connections: UNDER_POLICIES,
     },
+    Release {
+        version: "0.4.0",
+        archive: include_bytes!("fixtures/0.4.0.tar.gz"),
+        underlay: "192.168.9",
+        path: PathKind::Sleeve,
+        copy: None,
+        is_open: true,
+        reserved: 1,
+        connections: UNDER_POLICIES,
+    },
+];
+
+const UNDER_POLICIES: &[Connection] = &[
+    ("web", "db", 5432, true),
+    ("web", "db", 80, false),
+    ("cni1", "db", 5432, false),
+    ("web", "pod1", 80, true),
+    ("web", "pod1", 81, false),
+    ("web", "cni1", 81, true),
 ];
 
 /// Address of the first host's container
@@ -141,7 +154,11 @@ fn upgrade(lab: &mut Lab, release: &Release) -> Result<()> {
     }
 
     host2.wait_path(host1, release.path, PATIENCE)?;
-    let (client, _address) = restored[1].containers.values().next().context("no container")?;
+    // Containers of named networks do not reach it.
+    let mut clients = restored[1].containers.values();
+    let (client, _address) = clients
+        .find(|(_container, address)| address.octets()[..2] == C1.octets()[..2])
+        .context("no container")?;
     Ping::to(C1).run(client.namespace())?.all_answered()?;
     let from_outside = Ping::to(C1).count(1).run(host2.namespace())?;
     ensure!(
@@ -193,10 +210,12 @@ impl Restored {
         attachments.retain(|attachment| !attachment.is_called(api::HOST_CONTAINER));
         let mut containers = BTreeMap::new();
         for attachment in attachments {
-            let container = lab.container(attachment.container.as_str())?;
+            let id = attachment.container.to_string();
+            let path = attachment.netns.as_deref().map(Path::new);
+            let name = path.and_then(|path| path.file_name()?.to_str());
+            let container = lab.container(name.unwrap_or(&id))?;
             connect(host, &container, &attachment)?;
             let address = attachment.addresses.first().context("no address")?.ip();
-            let id = attachment.container.to_string();
             containers.insert(id, (container, address.to_string().parse()?));
         }
         let interfaces: Option<Vec<Interface>> = serde_json::from_value(report["interfaces"].clone())?;
@@ -222,10 +241,11 @@ impl Restored {
     /// Launches weaved without a range or peers, on the machine of the fixture
     fn launch(&self) -> Result<()> {
         let mut mounts = "mount -t tmpfs tmpfs /run/netns".to_owned();
-        for (id, (container, _address)) in &self.containers {
+        for (container, _address) in self.containers.values() {
+            let name = container.name();
             let pid = container.pid();
             mounts.push_str(&format!(
-                "; touch /run/netns/{id}; mount --bind /proc/{pid}/ns/net /run/netns/{id}"
+                "; touch /run/netns/{name}; mount --bind /proc/{pid}/ns/net /run/netns/{name}"
             ));
         }
         let machine_id = fs::read_to_string(self.host.files().join("machine-id"))?;

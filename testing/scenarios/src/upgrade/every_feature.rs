@@ -11,7 +11,7 @@ use lab::topology::{Host, Lab};
 use lab::wait::PATIENCE;
 use lab::weave::Version;
 use model::PathKind;
-use releases::{LATEST, ROLLING, Release, V0_2_0};
+use releases::{ROLLING, Release, V0_2_0, V0_3_0, V0_4_0};
 
 use super::features::{Features, POD, cni_fields};
 use crate::cni::{Runtime, address_of};
@@ -19,7 +19,7 @@ use crate::scenario::{LIMIT, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "upgrade-every-feature",
-    "released clients read a host with every feature in use, and it goes back to the last release and to 0.2.0",
+    "released clients read a host with every feature in use, and it goes back to each release since 0.2.0",
     act,
 )
 .on(Kernel::Any)
@@ -78,9 +78,11 @@ fn act(lab: &mut Lab) -> Result<()> {
     features.work()?;
     clients_read(host, &[&of_flows[..], &[PUBLISHED]].concat())?;
 
-    back_to_latest(lab, &features).with_context(|| format!("back to {}", LATEST.version))?;
-    host.restart_as(Version::This)?;
-    features.work().context("upgraded again")?;
+    for &release in ROLLING.iter().rev().filter(|release| release.is_since(V0_3_0)) {
+        back_to(lab, &features, release).with_context(|| format!("back to {}", release.version))?;
+        host.restart_as(Version::This)?;
+        features.work().context("upgraded again")?;
+    }
 
     needs_the_step_of_hide(&features)?;
     follow(host, "weavectl hide")?;
@@ -117,17 +119,20 @@ fn clients_read(host: &Host, exceptions: &[Exception]) -> Result<()> {
     Ok(())
 }
 
-fn back_to_latest(lab: &mut Lab, features: &Features) -> Result<()> {
+fn back_to(lab: &mut Lab, features: &Features, release: Release) -> Result<()> {
     let host = &features.near.host;
-    host.restart_with(&["--default", "ipv6-prefix"])?;
-    host.restart_as(Version::Previous)?;
+    let version = Version::Released(release);
+    if !release.is_since(V0_4_0) {
+        host.restart_with(&["--default", "ipv6-prefix"])?;
+    }
+    host.restart_as(version)?;
     features.work()?;
-    Runtime::of(host, Version::Previous, POD)?.ok("CHECK", (&features.pod, "eth0"), &cni_fields())?;
-    let new = lab.container("new")?;
-    let result = Runtime::of(host, Version::Previous, "")?.ok("ADD", (&new, "eth0"), &cni_fields())?;
+    Runtime::of(host, version, POD)?.ok("CHECK", (&features.pod, "eth0"), &cni_fields())?;
+    let new = lab.container(&format!("new-{}", release.version.replace('.', "-")))?;
+    let result = Runtime::of(host, version, "")?.ok("ADD", (&new, "eth0"), &cni_fields())?;
     let ping = Ping::to(address_of(&result)?.parse::<Ipv4Addr>()?);
     ping.run(features.far.container.namespace())?.all_answered()?;
-    Runtime::of(host, Version::Previous, "")?.ok("DEL", (&new, "eth0"), &cni_fields())?;
+    Runtime::of(host, version, "")?.ok("DEL", (&new, "eth0"), &cni_fields())?;
     Ok(())
 }
 

@@ -70,11 +70,8 @@ impl Features {
     pub(super) fn start(lab: &mut Lab, version: Version) -> Result<Self> {
         let sites = direct::start(lab, |number| {
             let common = Launch::plain().version(version).password(PASSWORD).flag(SUBNET);
-            let unreleased = (version == Version::This).then_some(PREFIX_FLAG);
-            let launch = LATER_FLAGS
-                .into_iter()
-                .chain(unreleased)
-                .fold(common, Launch::flag);
+            let prefix = (version != Version::Released(releases::V0_3_0)).then_some(PREFIX_FLAG);
+            let launch = LATER_FLAGS.into_iter().chain(prefix).fold(common, Launch::flag);
             // The paths to the first host are encrypted.
             if number == 0 { launch } else { launch.flag(TRUSTED) }
         })?;

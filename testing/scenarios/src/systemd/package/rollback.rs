@@ -77,8 +77,6 @@ fn act(lab: &mut Lab) -> Result<()> {
         reach_each_other(&computers)?;
     }
 
-    // The package of 0.3.0 leaves this to the operator, as docs/upgrading.md says.
-    returning.run(&["weavectl", "cni", "uninstall"])?;
     for (computer, before) in computers.iter().zip(&before) {
         computer.run(&["docker", "rm", "--force", &computer.container()])?;
         computer.purge(before)?;
