@@ -64,7 +64,7 @@ pub enum Measure {
     Containers,
     /// A weaved beside many routes or containers
     Growth,
-    /// CNI calls and the agent for Kubernetes; with Open vSwitch, a Service
+    /// CNI calls and the agent for Kubernetes, on the machine's own kernel
     Pods,
     /// Network policies in a cluster of many pods; with Open vSwitch, between two containers
     Policies,

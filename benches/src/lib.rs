@@ -9,6 +9,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`plan`], [`run`] | selection of measurements, and their rounds |
+//! | [`traffic`] | pools, new connections and real applications, beside flannel's layout |
 //! | [`path`] | paths between hosts |
 //! | [`measure`], [`figure`] | measurements of each path |
 //! | [`load`] | generated traffic, both ends |
@@ -56,3 +57,4 @@ pub mod series;
 mod summary;
 pub mod table;
 pub mod target;
+pub mod traffic;

@@ -15,7 +15,8 @@ use benches::figure::Measure;
 use benches::path::Way;
 use benches::plan::Plan;
 use benches::report::Report;
-use benches::{page, plot, pods, run, scale, target};
+use benches::{page, plot, run, scale, target, traffic};
+use clap::builder::PossibleValuesParser;
 use clap::{Parser, Subcommand};
 use lab::topology::Lab;
 
@@ -69,16 +70,14 @@ enum Command {
         #[arg(long, value_name = "FILE")]
         svg: Option<PathBuf>,
     },
-    /// Count the instructions of a round trip; only in the guest of `cargo xtask bench --instructions`
-    Instructions {
-        /// Write the results to this file
-        #[arg(long, value_name = "FILE")]
-        json: Option<PathBuf>,
-    },
-    /// Measure the costs of busy, slow and new flows, with and without the accelerator
-    Accelerator {
-        /// Number of turns of each measurement
-        #[arg(long, default_value_t = 41)]
+    /// Measure pools, new connections and real applications: on a bridge, and in a guest with Open vSwitch
+    #[command(aliases = ["accelerator", "instructions"])]
+    Traffic {
+        /// Measure only this shape; can be repeated
+        #[arg(long, value_name = "SHAPE", value_delimiter = ',', value_parser = PossibleValuesParser::new(traffic::shape_names()))]
+        shape: Vec<String>,
+        /// Number of samples of each shape, of one second each
+        #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=100))]
         rounds: u16,
         /// Write the results to this file
         #[arg(long, value_name = "FILE")]
@@ -116,6 +115,7 @@ Examples:
   weave-bench --measure setups
   weave-bench --measure names --quick
   weave-bench --json native.json
+  weave-bench traffic --shape pool-policies,dns
   weave-bench scale --hosts 100
   weave-bench report native.json guest.json --svg throughput.svg
   cargo xtask guest \"$PWD/target/debug/weave-bench\"    on a kernel with Open vSwitch
@@ -146,8 +146,7 @@ fn run(args: &Args) -> Result<()> {
             let setup = scale::Setup::new(*ring, *mixed);
             scale(hosts, &setup, *with_previous, json.as_deref(), svg.as_deref())
         }
-        Some(Command::Instructions { json }) => count_instructions(json.as_deref()),
-        Some(Command::Accelerator { rounds, json }) => measure_accelerator(*rounds, json.as_deref()),
+        Some(Command::Traffic { shape, rounds, json }) => measure_traffic(shape, *rounds, json.as_deref()),
         Some(Command::Report { runs, json, svg }) => show(&read(runs)?, json.as_deref(), svg.as_deref()),
         Some(Command::Publish { docs, runs, command }) => {
             page::publish(docs, read(runs)?, command.as_deref().unwrap_or_default())
@@ -168,20 +167,11 @@ fn measure(args: &Args) -> Result<()> {
     show(&[report], None, None)
 }
 
-fn count_instructions(json: Option<&Path>) -> Result<()> {
+fn measure_traffic(shapes: &[String], rounds: u16, json: Option<&Path>) -> Result<()> {
     prepare_lab()?;
-    let mut report = Report::here(1);
-    report.instructions = pods::instructions::measure(|line| eprintln!("{line}"))?;
-    println!("{report}");
-    write(json, serde_json::to_string_pretty(&report)?)
-}
-
-fn measure_accelerator(rounds: u16, json: Option<&Path>) -> Result<()> {
-    prepare_lab()?;
-    let mut report = Report::here(rounds);
-    report.accelerator = pods::accelerator::measure(rounds)?;
-    println!("{report}");
-    write(json, serde_json::to_string_pretty(&report)?)
+    let report = traffic::measure(shapes, rounds, |line| eprintln!("{line}"))?;
+    write(json, serde_json::to_string_pretty(&report)?)?;
+    show(&[report], None, None)
 }
 
 fn scale(

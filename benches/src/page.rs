@@ -23,24 +23,30 @@ const LEGEND: &str = "\
 The hosts are network namespaces on one machine, so the figures show the cost of software, without a network card or a
 wire. In the comparisons above, all hosts track connections, as they do with Docker or Kubernetes. *Flannel's layout*,
 in tables *routed VXLAN*, has the devices and routes that flannel creates. *Plain routing* has no tunnel, so it needs an
-underlay that routes the addresses of containers. Slow and new connections do not gain from
-[the accelerator](#the-accelerator). [Measuring](measuring.md) has the method and the limits of each measurement.
+underlay that routes the addresses of containers. The rivals have no policies. [Measuring](measuring.md) has the method
+and the limits of each measurement.
 
-A cell shows the median, the lowest and the highest sample, and in bold the median ratio to the kernel's own VXLAN
-device on a bridge. A question mark replaces a ratio whose [control](measuring.md#controls) was off by more than 5 %.
+In the first section, the cost of weaved includes its *daemons*. *Past the switch* and *past VXLAN* are the shares of
+packets that [the accelerator](paths.md#the-accelerator) has led around these. Elsewhere, a cell shows the median, the
+lowest and the highest sample, and in bold the median ratio to the kernel's own VXLAN device on a bridge.
+A question mark replaces a ratio whose [control](measuring.md#controls) was off by more than 5 %.
 *Native* is the machine's own kernel. A *guest* has one CPU and slow system calls: compare its figures with each other,
 not with native ones. A guest with User Mode Linux (UML) also interprets BPF, so the accelerator saves nothing there.
 ";
 
 /// Adds runs of a command to those in the directory `docs`, and rewrites the page and its chart
 ///
-/// Each part of a new run replaces the same part of earlier runs on that kind of kernel. Runs of another commit
-/// are dropped.
+/// Each part of a new run replaces the same part of earlier runs on that kind of kernel. The other parts stay, and
+/// the page names the version that each describes.
 pub fn publish(docs: &Path, new: Vec<Report>, command: &str) -> Result<()> {
     let path = docs.join(RUNS);
     let mut runs = if path.exists() { read(&path)? } else { Vec::new() };
     for mut run in new {
         command.clone_into(&mut run.command);
+        if run.machine.is_guest {
+            // In User Mode Linux, the controls of most of these times are off.
+            run.remove(Part::Paths);
+        }
         for row in &mut run.ways {
             // The reason has output of programs, with paths of the machine.
             row.missing = row.missing.take().map(|_why| "samples are missing".to_owned());
@@ -62,7 +68,6 @@ fn read(path: &Path) -> Result<Vec<Report>> {
 }
 
 fn add(runs: &mut Vec<Report>, new: Report) {
-    runs.retain(|run| run.machine.weaved() == new.machine.weaved());
     for run in runs
         .iter_mut()
         .filter(|run| run.machine.is_guest == new.machine.is_guest)
@@ -105,10 +110,9 @@ fn files(runs: &[Report]) -> [(&'static str, String); 2] {
 
 fn page(runs: &[Report]) -> String {
     let sentences = summary::sentences(runs).join("\n");
-    let weaved = runs.first().map_or("weaved", |run| run.machine.weaved());
     let mut page = format!(
         "# Benchmarks\n\n{sentences}\n\n![weaved beside flannel, plain routing and wireguard-go]({CHART})\n\n\
-         All figures describe {weaved}.\nThis page is generated from [the samples]({RUNS}) of [its runs](#runs).\n\n\
+         Each section names the version that its figures describe.\nThis page is generated from [the samples]({RUNS}) of [its runs](#runs).\n\n\
          {LEGEND}"
     );
     for (part, heading) in PARTS {
@@ -117,7 +121,12 @@ fn page(runs: &[Report]) -> String {
         for (number, run) in (1..).zip(runs) {
             let Some(text) = run.text(part) else { continue };
             let backend = run.backend();
-            let _infallible = write!(page, "\n{backend}, {}, run {number}", run.machine.place());
+            let weaved = run.machine.weaved();
+            let _infallible = write!(
+                page,
+                "\n{backend}, {}, {weaved}, run {number}",
+                run.machine.place()
+            );
             if part == Part::Paths {
                 let _infallible = write!(page, ", rounds: {}", run.rounds);
             }
@@ -213,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn run_of_another_commit_replaces_all() {
+    fn sections_of_an_earlier_version_stay_under_its_name() {
         let mut later = report(&[]);
         later.names = vec![sample(0.1, 1000)];
         later
@@ -222,15 +231,25 @@ mod tests {
             .insert("weaved".to_owned(), "weaved 9.0.0 (0123456789ab)".to_owned());
 
         let mut runs = vec![report(&[(Way::KernelVxlan, [4.0; 3])])];
-        add(&mut runs, later.clone());
-        assert_eq!(runs, [later]);
+        runs[0]
+            .machine
+            .versions
+            .insert("weaved".to_owned(), "weaved 8.0.0".to_owned());
+        add(&mut runs, later);
+        let page = page(&runs);
+        assert!(
+            page.contains("## Paths\n\nBridge, native, weaved 8.0.0,"),
+            "{page}"
+        );
+        assert!(page.contains("## DNS\n\nBridge, native, weaved 9.0.0 "), "{page}");
     }
 
     #[test]
-    fn page_describes_one_commit_whole() {
+    fn page_has_all_sections_and_shapes() {
         let runs = read(&docs().join(RUNS)).unwrap();
-        let commits: BTreeSet<_> = runs.iter().map(|run| run.machine.weaved()).collect();
-        assert_eq!(commits.len(), 1, "{commits:?}");
+        for shape in crate::traffic::shape_names() {
+            assert!(runs.iter().any(|run| run.shape(shape).is_some()), "{shape}");
+        }
         assert_eq!(summary::sentences(&runs).len(), 5);
         let page = page(&runs);
         for unwanted in ["Not measured", "≤", "≥", "release before"] {

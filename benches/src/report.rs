@@ -17,12 +17,11 @@ use crate::load::setups::{self, Setups};
 use crate::machine::Machine;
 use crate::names::{self, Names};
 use crate::path::{Conditions, Way};
-use crate::pods::accelerator::{self, AcceleratorCosts};
-use crate::pods::instructions::{self, Instructions};
 use crate::pods::{Pods, Policies, PolicyCosts, ipv6};
 use crate::scale::{self, Scale};
 use crate::series::Series;
 use crate::table::Table;
+use crate::traffic::{self, ShapeCosts};
 
 /// All results of one run
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -32,18 +31,15 @@ pub struct Report {
     pub command: String,
     /// The machine
     pub machine: Machine,
-    /// The kernel has Open vSwitch
+    /// The hosts use Open vSwitch
     pub has_open_vswitch: bool,
     /// Number of rounds
     pub rounds: u16,
     /// One row for each path
     pub ways: Vec<Row>,
-    /// Instructions of each layout on a stock kernel, if counted
+    /// Costs of each shape of traffic, if measured
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub instructions: Vec<Instructions>,
-    /// Costs of each layout with and without the accelerator, if measured
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub accelerator: Vec<AcceleratorCosts>,
+    pub traffic: Vec<ShapeCosts>,
     /// First pings of newly attached containers, in ms, if measured
     pub newcomers: Series,
     /// A stream during floods, one sample per round, if measured
@@ -87,9 +83,8 @@ pub struct Report {
 /// Results that are shown and replaced together
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Part {
+    Traffic,
     Paths,
-    Accelerator,
-    Instructions,
     Newcomers,
     Flood,
     Setups,
@@ -104,10 +99,9 @@ pub(crate) enum Part {
 }
 
 /// All parts with their headings, in the order of the text
-pub(crate) const PARTS: [(Part, &str); 14] = [
+pub(crate) const PARTS: [(Part, &str); 13] = [
+    (Part::Traffic, "Traffic of applications"),
     (Part::Paths, "Paths"),
-    (Part::Accelerator, "The accelerator"),
-    (Part::Instructions, "Instructions with Open vSwitch"),
     (Part::Newcomers, "New containers"),
     (Part::Flood, "Floods"),
     (Part::Setups, "Flow setups"),
@@ -177,6 +171,11 @@ impl Report {
         }
     }
 
+    /// Returns the costs of the shape with this name
+    pub(crate) fn shape(&self, name: &str) -> Option<&ShapeCosts> {
+        self.traffic.iter().find(|costs| costs.shape == name)
+    }
+
     /// Returns the samples of a path
     pub fn series(&self, way: Way, figure: Figure) -> Option<&Series> {
         let row = self.ways.iter().find(|row| row.way == way)?;
@@ -217,8 +216,7 @@ impl Report {
                 let tables = TABLES.map(|(name, figures)| self.paths(name, figures));
                 tables.into_iter().chain([self.conditions()]).collect()
             }
-            Part::Accelerator => accelerator::tables(&self.accelerator),
-            Part::Instructions => vec![instructions::table(&self.instructions)],
+            Part::Traffic => vec![traffic::table(&self.traffic, self.machine.is_guest)],
             Part::Newcomers => vec![self.newcomers()],
             Part::Flood => vec![flood::table(&self.floods)],
             Part::Setups => vec![setups::table(&self.setups)],
@@ -246,6 +244,8 @@ impl Report {
         if part == Part::Paths {
             let missing = |row: &Row| Some(format!("{}: {}\n", row.way.label(), row.missing.as_ref()?));
             blocks.extend(self.ways.iter().filter_map(missing));
+        } else if part == Part::Traffic {
+            blocks.extend(traffic::skipped_rival(&self.traffic));
         }
         (!blocks.is_empty()).then(|| blocks.join("\n"))
     }
@@ -254,8 +254,7 @@ impl Report {
     pub(crate) fn remove(&mut self, part: Part) {
         match part {
             Part::Paths => self.ways.clear(),
-            Part::Accelerator => self.accelerator.clear(),
-            Part::Instructions => self.instructions.clear(),
+            Part::Traffic => self.traffic.clear(),
             Part::Newcomers => self.newcomers = Series::default(),
             Part::Flood => self.floods.clear(),
             Part::Setups => self.setups.clear(),

@@ -81,9 +81,9 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
             Err(error) => log(&format!("  failed: {error:#}")),
         }
     }
-    if plan.wants(Measure::Pods) {
+    if plan.wants(Measure::Pods) && !report.machine.is_guest {
         log(Measure::Pods.label());
-        match pods::measure(plan.rounds, report.has_open_vswitch, &mut log) {
+        match pods::measure(plan.rounds, &mut log) {
             Ok(pods) => report.pods = Some(pods),
             Err(error) => log(&format!("  failed: {error:#}")),
         }

@@ -27,6 +27,11 @@ impl Series {
         Some(f64::midpoint(*sorted.get(lower)?, *sorted.get(upper)?))
     }
 
+    /// Returns the mean
+    pub(crate) fn mean(&self) -> Option<f64> {
+        (!self.0.is_empty()).then(|| self.0.iter().sum::<f64>() / self.0.len() as f64)
+    }
+
     /// Returns the minimum
     pub fn low(&self) -> Option<f64> {
         self.sorted().first().copied()

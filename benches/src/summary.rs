@@ -3,21 +3,27 @@
 use crate::figure::Figure;
 use crate::path::Way;
 use crate::plot::{self, Bar};
-use crate::pods::accelerator::{self, Layout, Load};
 use crate::report::Report;
+use crate::traffic::Layout;
+
+/// Shapes of the comparisons
+const POOL: &str = "pool-policies";
+const NEW_CONNECTIONS: &str = "new-policies";
+const POOL_WITHOUT_ACCELERATOR: &str = "off-pool-policies";
 
 /// Returns five sentences, without those whose figures are missing or withheld
 pub(crate) fn sentences(runs: &[Report]) -> Vec<String> {
-    let [open_vswitch, bridge] = busy_flows(runs);
-    let with_open_vswitch = |load| open_vswitch.and_then(|run| comparison(run, load));
+    let sentence = |opening: &str, shape| Some(format!("{opening}\n{}.", comparison(runs, shape)?));
     let sentences = [
-        with_open_vswitch(Load::Trip).map(|cost| {
-            format!("With Open vSwitch, a short request and its reply on a busy connection take\n{cost}.")
-        }),
-        with_open_vswitch(Load::Stream).map(|cost| format!("There, 60 kB in each direction take\n{cost}.")),
-        bridge
-            .and_then(|run| comparison(run, Load::Trip))
-            .map(|cost| format!("With a bridge, the short request takes\n{cost}.")),
+        sentence(
+            "Through a Service and under policies, a request on a pool of slow connections takes",
+            POOL,
+        ),
+        sentence("On a new connection, it takes", NEW_CONNECTIONS),
+        sentence(
+            "Without the accelerator, as before Linux 6.6, the pool takes",
+            POOL_WITHOUT_ACCELERATOR,
+        ),
         runs.iter().find_map(encryption),
         memory(runs),
     ];
@@ -26,21 +32,21 @@ pub(crate) fn sentences(runs: &[Report]) -> Vec<String> {
 
 /// Returns an SVG image of the same comparisons
 pub(crate) fn chart(runs: &[Report]) -> String {
-    let loads = [(Load::Trip, "64 B and back"), (Load::Stream, "60 kB and back")];
-    let kernel_paths = busy_flows(runs).into_iter().flatten();
-    let costs = kernel_paths.flat_map(|run| loads.map(|(load, label)| cost_panel(run, load, label)));
+    let shapes = [(POOL, "a pool"), (NEW_CONNECTIONS, "new connections")];
+    let kernel_paths = traffic_runs(runs).into_iter().flatten();
+    let costs = kernel_paths.flat_map(|run| shapes.map(|(shape, label)| cost_panel(run, shape, label)));
     plot::image(costs.chain([runs.iter().find_map(encryption_panel)]).flatten())
 }
 
-/// Returns the runs that have measured busy flows: with Open vSwitch, and with a bridge
-fn busy_flows(runs: &[Report]) -> [Option<&Report>; 2] {
+/// Returns the runs that have measured the shapes of traffic: with Open vSwitch, and with a bridge
+fn traffic_runs(runs: &[Report]) -> [Option<&Report>; 2] {
     [true, false].map(|has_open_vswitch| {
         runs.iter()
-            .find(|run| run.has_open_vswitch == has_open_vswitch && !run.accelerator.is_empty())
+            .find(|run| run.has_open_vswitch == has_open_vswitch && !run.traffic.is_empty())
     })
 }
 
-/// The clock of the guest for busy flows counts instructions
+/// The clock of the guest for these shapes counts instructions
 const fn unit_of_cost(run: &Report) -> &'static str {
     if run.machine.is_guest {
         "instructions"
@@ -49,13 +55,12 @@ const fn unit_of_cost(run: &Report) -> &'static str {
     }
 }
 
-fn comparison(run: &Report, load: Load) -> Option<String> {
-    let unit = unit_of_cost(run);
-    let relative_to = |rival| accelerator::ratio(&run.accelerator, Layout::On, rival, load);
+fn comparison(runs: &[Report], shape: &str) -> Option<String> {
+    let [open_vswitch, bridge] =
+        traffic_runs(runs).map(|run| run?.shape(shape)?.steady_ratio(Layout::Weaved));
     Some(format!(
-        "{:.2}× the {unit} of flannel's layout, and {:.2}× the {unit} of plain routing",
-        relative_to(Layout::Flannel)?,
-        relative_to(Layout::Routed)?
+        "{:.2}× the instructions of flannel's layout with Open vSwitch, and {:.2}× its CPU time with a bridge",
+        open_vswitch?, bridge?
     ))
 }
 
@@ -82,24 +87,29 @@ fn memory(runs: &[Report]) -> Option<String> {
     ))
 }
 
-fn cost_panel(run: &Report, load: Load, label: &str) -> Option<(String, Vec<Bar>)> {
+fn cost_panel(run: &Report, shape: &str, label: &str) -> Option<(String, Vec<Bar>)> {
     let layouts = [
-        (Layout::On, "weaved"),
+        (Layout::Weaved, "weaved, with policies"),
         (Layout::Routed, "plain routing"),
+        (Layout::Flowtable, "flannel's layout, flowtable"),
         (Layout::Flannel, "flannel's layout"),
     ];
-    let bars = layouts.into_iter().map(|(layout, name)| {
-        let ratio = accelerator::ratio(&run.accelerator, layout, Layout::Flannel, load)?;
+    let costs = run.shape(shape)?;
+    let bars = layouts.into_iter().filter_map(|(layout, name)| {
+        let ratio = costs.steady_ratio(layout)?;
         Some(Bar {
             label: name.to_owned(),
             range: [ratio; 3],
-            is_weaved: layout == Layout::On,
+            is_weaved: layout == Layout::Weaved,
             text: format!("{ratio:.2}×"),
         })
     });
     let backend = run.backend();
-    let title = format!("{backend}, {label}: {}, lower is better", unit_of_cost(run));
-    Some((title, bars.collect::<Option<_>>()?))
+    let title = format!(
+        "{backend}, {label} to a Service: {}, lower is better",
+        unit_of_cost(run)
+    );
+    Some((title, bars.collect()))
 }
 
 fn encryption_panel(run: &Report) -> Option<(String, Vec<Bar>)> {

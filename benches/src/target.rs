@@ -8,12 +8,15 @@ use crate::path::Way;
 use crate::report::Report;
 use crate::series::Series;
 use crate::table::Table;
+use crate::traffic::{Layout, ShapeCosts};
 
 /// Kernel of a target
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Place {
     /// With Open vSwitch
     OpenVswitch,
+    /// With a bridge
+    Bridge,
     /// The machine's own kernel
     Native,
     /// Every measured kernel; the worst result counts
@@ -31,6 +34,8 @@ enum Bound {
 enum Source {
     /// The first path relative to the second
     Ratio(Way, Way, Figure),
+    /// The cost of the shape with this name, relative to flannel's layout
+    Shape(&'static str),
     Other(fn(&Report) -> Option<Series>),
 }
 
@@ -42,14 +47,17 @@ impl Source {
                     .series(*way, *figure)?
                     .ratios_to(report.series(*to, *figure)?),
             ),
+            Self::Shape(name) => Some(Series::from_iter(report.shape(name)?.ratio(Layout::Weaved))),
             Self::Other(values) => values(report),
         }
     }
 
-    /// Returns false if other load of the machine changed the control by more than [`TOLERANCE`]
+    /// Returns false if other load of the machine changed the control too much
     fn is_judged(&self, report: &Report) -> bool {
-        let Self::Ratio(_, _, figure) = self else {
-            return true;
+        let figure = match self {
+            Self::Ratio(_, _, figure) => figure,
+            Self::Shape(name) => return report.shape(name).is_some_and(ShapeCosts::is_steady),
+            Self::Other(_) => return true,
         };
         let control = report.control(*figure).and_then(|ratios| ratios.middle_half());
         control.is_none_or(|(low, high)| low >= 1.0 - TOLERANCE && high <= 1.0 + TOLERANCE)
@@ -144,6 +152,7 @@ impl Target {
     fn is_about(&self, report: &Report) -> bool {
         match self.place {
             Place::OpenVswitch => report.has_open_vswitch,
+            Place::Bridge => !report.has_open_vswitch,
             Place::Native => !report.machine.is_guest,
             Place::Everywhere => true,
         }
@@ -151,7 +160,7 @@ impl Target {
 
     fn verdict(&self, measured: &Measured) -> String {
         if !measured.is_judged {
-            return "not judged: the control varied by more than 10 %".to_owned();
+            return "not judged: the control varied too much".to_owned();
         }
         let (low, high) = measured.middle_half;
         let (bound, holds, worse) = match self.bound {

@@ -57,21 +57,26 @@ pub(crate) fn bridge_with_vxlan(
 /// Connects two containers, each in a network of its own, with routes through the kernel's VXLAN device
 pub(super) fn routed(lab: &mut Lab, tag: &str, hosts: &[Host; 2]) -> Result<Path> {
     let pods = <[Container; 2]>::from(containers(lab, tag)?);
-    route_as_flannel(hosts, &pods)?;
+    join_as_flannel(hosts)?;
     for (number, (host, pod)) in (1..).zip(hosts.iter().zip(&pods)) {
         host.namespace().sysctl("ipv4/ip_forward", "1")?;
-        pod.namespace()
-            .ip(&words(&format!("route add default via 10.32.{number}.1")))?;
+        let inside = pod.namespace();
+        let peer = format!("name eth0 mtu 1450 netns {}", inside.name());
+        host.sh(&format!(
+            "ip link add pod up mtu 1450 master pods type veth peer {peer}"
+        ))?;
+        inside.ip(&words(&format!("address add 10.32.{number}.2/24 dev eth0")))?;
+        inside.ip(&words("link set eth0 up"))?;
+        inside.ip(&words(&format!("route add default via 10.32.{number}.1")))?;
     }
     let path = between(pods[0].namespace(), pods[1].namespace(), "eth0");
     Ok(path.routed(hosts.each_ref(), Ipv4Addr::new(10, 32, 2, 2)))
 }
 
-/// Gives pod number N the address 10.32.N.2, behind a bridge with the address 10.32.N.1
-pub(crate) fn route_as_flannel(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
+/// Gives node number N the bridge `pods` with the address 10.32.N.1, and a route to the other one through `tunnel`
+pub(crate) fn join_as_flannel(nodes: &[Host; 2]) -> Result<()> {
     for (own, other) in [(1, 2), (2, 1)] {
         let (local, remote) = (nodes[own - 1].address()?, nodes[other - 1].address()?);
-        let pod = pods[own - 1].namespace().name();
         nodes[own - 1].sh(&format!(
             "set -e
             ip link add tunnel up mtu 1450 address 02:00:00:00:00:0{own} type vxlan id 1 dstport 8472 local {local} nolearning
@@ -80,33 +85,8 @@ pub(crate) fn route_as_flannel(nodes: &[Host; 2], pods: &[Container; 2]) -> Resu
             bridge fdb add 02:00:00:00:00:0{other} dev tunnel dst {remote}
             ip link add pods up mtu 1450 type bridge
             [ ! -e /proc/sys/net/bridge ] || echo 1 >/proc/sys/net/bridge/bridge-nf-call-iptables
-            ip address add 10.32.{own}.1/24 dev pods
-            ip link add pod up mtu 1450 master pods type veth peer name eth0 mtu 1450 netns {pod}"
+            ip address add 10.32.{own}.1/24 dev pods"
         ))?;
-    }
-    address_pods(pods)
-}
-
-/// Gives pod number N the address 10.32.N.2 and the gateway 10.32.N.1, with routes alone: no bridge and no tunnel
-pub(crate) fn route_plainly(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
-    for (own, other) in [(1, 2), (2, 1)] {
-        let remote = nodes[other - 1].address()?;
-        let pod = pods[own - 1].namespace().name();
-        nodes[own - 1].sh(&format!(
-            "set -e
-            ip route add 10.32.{other}.0/24 via {remote}
-            ip link add pod up type veth peer name eth0 netns {pod}
-            ip address add 10.32.{own}.1/24 dev pod"
-        ))?;
-    }
-    address_pods(pods)
-}
-
-fn address_pods(pods: &[Container; 2]) -> Result<()> {
-    for (number, pod) in (1..).zip(pods) {
-        let address = format!("10.32.{number}.2/24");
-        pod.namespace().ip(&["address", "add", &address, "dev", "eth0"])?;
-        pod.namespace().ip(&["link", "set", "eth0", "up"])?;
     }
     Ok(())
 }

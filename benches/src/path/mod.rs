@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::conditions::Conditions;
 pub(crate) use self::conditions::Tally;
-pub(crate) use self::kernel::{bridge_with_vxlan, route_as_flannel, route_plainly};
+pub(crate) use self::kernel::{bridge_with_vxlan, join_as_flannel};
 pub(crate) use self::tunnels::rival;
 
 /// Device between the switch of weaved and its sleeve

@@ -15,7 +15,7 @@ use crate::series::Series;
 use crate::table::Table;
 
 /// Number of the policies that select both real pods; each other one selects ten pods on paper
-const SELECTING: usize = 10;
+pub(crate) const SELECTING: usize = 10;
 pub(super) const POLICIES: usize = 1000;
 /// Number of pairs of networks; equal ones differ by some percent for as long as they exist
 const PAIRS: usize = 7;
@@ -34,7 +34,7 @@ pub struct PolicyCosts {
 pub(super) type Path<'a> = (&'a Namespace, &'a Namespace, IpAddr);
 
 /// Returns a policy; the last one for the real pods allows their traffic, by a selector with half of all pods
-pub(super) fn policy(n: usize) -> Value {
+pub(crate) fn policy(n: usize) -> Value {
     let label = |key: &str, value: &str| json!({"matchLabels": {key: value}});
     let app = |n: usize| label("app", &format!("a{n}"));
     let (own, peer, ports) = match n + 1 {
@@ -69,8 +69,8 @@ pub(crate) fn measure(log: &mut impl FnMut(&str)) -> Result<PolicyCosts> {
 
 /// Compares two networks, of which one has the policies; other pods would add no flow and no rule
 fn measure_pair(lab: &mut Lab) -> Result<PolicyCosts> {
-    let (nodes, with) = services::network(lab, "p", services::weave)?;
-    let (_nodes, without) = services::network(lab, "n", services::weave)?;
+    let (nodes, with) = services::network(lab, "p")?;
+    let (_nodes, without) = services::network(lab, "n")?;
     isolate(&nodes, &with)?;
     apply(&nodes[0], (SELECTING..POLICIES).map(policy))?;
     compare(
@@ -80,7 +80,7 @@ fn measure_pair(lab: &mut Lab) -> Result<PolicyCosts> {
 }
 
 /// Applies the policies that select both pods
-pub(super) fn isolate(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
+fn isolate(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
     for (node, pod) in nodes.iter().zip(pods) {
         node.ctl(&[
             "policy",
@@ -93,7 +93,7 @@ pub(super) fn isolate(nodes: &[Host; 2], pods: &[Container; 2]) -> Result<()> {
     apply(&nodes[0], (0..SELECTING).map(policy))
 }
 
-pub(super) fn apply(host: &Host, policies: impl Iterator<Item = Value>) -> Result<()> {
+pub(crate) fn apply(host: &Host, policies: impl Iterator<Item = Value>) -> Result<()> {
     let file = host.files().join("policies.yaml");
     std::fs::write(
         &file,

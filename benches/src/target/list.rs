@@ -3,7 +3,7 @@
 use lab::docker::Release;
 
 use super::Bound::{AtLeast, AtMost};
-use super::Place::{Everywhere, Native, OpenVswitch};
+use super::Place::{Bridge, Everywhere, Native, OpenVswitch};
 use super::{Bound, Place, Source, Target};
 use crate::containers::Starts;
 use crate::figure::Figure::{
@@ -19,9 +19,30 @@ use crate::path::Way::{
 };
 use crate::report::Report;
 use crate::series::Series;
+use crate::traffic::shapes;
 
 pub(super) fn targets() -> impl Iterator<Item = Target> {
-    ratios().chain(others()).chain(policies())
+    traffic().chain(ratios()).chain(others()).chain(policies())
+}
+
+/// Returns the bounds of the shapes; the aim beyond them is that none costs more than flannel's layout
+fn traffic() -> impl Iterator<Item = Target> {
+    shapes().into_iter().flat_map(|shape| {
+        let bounds = [
+            (OpenVswitch, shape.open_vswitch_bound),
+            (Bridge, shape.bridge_bound),
+        ];
+        bounds.into_iter().filter_map(move |(place, bound)| {
+            Some(Target {
+                what: format!("{}, relative to flannel's layout", shape.label()),
+                place,
+                measured: Source::Shape(shape.name),
+                bound: AtMost(bound?),
+                aim: (bound? > 1.0).then_some(1.0),
+                unit: "×",
+            })
+        })
+    })
 }
 
 /// Returns the targets that compare a path with another one
@@ -221,16 +242,6 @@ fn others() -> impl Iterator<Item = Target> {
             "100 CNI ADDs at once, relative to bridge and host-local",
             (Native, AtMost(1.0), "×"),
             |report| Some(by_round(&report.pods.as_ref()?.adds, |it| it.together)),
-        ),
-        target(
-            "pod to Service, cost of 64 B and back, relative to routed VXLAN",
-            (OpenVswitch, AtMost(1.1), "×"),
-            |report| Some(by_round(&report.pods.as_ref()?.services, |it| it.exchange)),
-        ),
-        target(
-            "pod to Service, cost of 60 kB and back, relative to routed VXLAN",
-            (OpenVswitch, AtMost(1.1), "×"),
-            |report| Some(by_round(&report.pods.as_ref()?.services, |it| it.stream)),
         ),
         target(
             "weave-kube with 1,000 Nodes, peak resident memory",

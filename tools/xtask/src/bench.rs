@@ -50,13 +50,24 @@ pub(crate) struct Args {
     #[arg(long, value_name = "COUNT,...", num_args = 0..=1, require_equals = true, default_missing_value = "25,40,100,200",
         conflicts_with_all = ["quick", "rounds", "kernel", "only", "measure", "with_boringtun"])]
     scale: Option<String>,
-    /// Count the instructions of a round trip instead, with Open vSwitch on the stock kernel of Debian 13
-    #[arg(long, conflicts_with_all = ["quick", "rounds", "kernel", "only", "measure", "with_boringtun", "scale", "svg"])]
+    /// Measure pools, new connections and real applications instead: a bridge by CPU time on this machine's kernel,
+    /// and Open vSwitch by instructions on the stock kernel of Debian 13
+    #[arg(long, visible_alias = "accelerator", group = "shapes",
+        conflicts_with_all = ["quick", "only", "measure", "with_boringtun", "scale", "svg", "json"])]
+    traffic: bool,
+    /// The same as --traffic --kernel guest
+    #[arg(long, group = "shapes", conflicts_with_all = ["quick", "kernel", "only", "measure", "with_boringtun", "scale", "svg"])]
     instructions: bool,
-    /// Measure the accelerator instead: time on this machine's kernel, and instructions as with --instructions
-    #[arg(long, conflicts_with_all = ["quick", "rounds", "only", "measure", "with_boringtun", "scale", "svg", "json", "instructions"])]
-    accelerator: bool,
-    /// Put the results into docs/benchmarks.json and docs/benchmarks.md; other sections of the same commit stay
+    /// Measure only this shape of --traffic, such as pool; docs/benchmarks.md lists all; can be repeated
+    #[arg(
+        long,
+        value_name = "SHAPE",
+        value_delimiter = ',',
+        requires = "shapes",
+        conflicts_with = "publish"
+    )]
+    shape: Vec<String>,
+    /// Put the results into docs/benchmarks.json and docs/benchmarks.md; other sections stay
     #[arg(long)]
     publish: bool,
     /// Only generate docs/benchmarks.md from docs/benchmarks.json
@@ -78,8 +89,8 @@ Examples:
   cargo xtask bench --measure idle --kernel native memory and CPU time of an idle weaved
   cargo xtask bench --programs ../old/target/release --json old.json
   cargo xtask bench --pieces                       components only, no network
-  cargo xtask bench --instructions                 the cost of Open vSwitch, on a stock kernel
-  cargo xtask bench --accelerator                  busy, slow and new flows on both back ends
+  cargo xtask bench --traffic                      pools, new connections, nginx and redis
+  cargo xtask bench --instructions --shape dns     one of these, with Open vSwitch on a stock kernel
   cargo xtask bench --scale                        networks of 25, 40, 100 and 200 hosts
   cargo xtask bench --scale=100 --publish";
 
@@ -135,12 +146,23 @@ const QUICK_IN_GUEST: [&str; 3] = ["kernel-vxlan", "fastdp", "fastdp-relay"];
 /// not depend on Open vSwitch, or take many minutes there
 const MEASURES_IN_GUEST: [&str; 2] = [
     "stream,packets,round-trips,one-thread,first,newcomers,flood,setups",
-    "paced-stream,streams,idle,pods,ipv6",
+    "paced-stream,streams,idle,ipv6",
 ];
 
 const BORINGTUN: &str = "boringtun";
 
 const PACKAGES: &[Needed] = &[("wg", "wireguard-tools", "configures WireGuard, for comparison")];
+
+const TRAFFIC_PACKAGES: &[Needed] = &[
+    (
+        "conntrack",
+        "conntrack",
+        "forgets the connections of earlier shapes",
+    ),
+    ("nginx", "nginx", "serves HTTP"),
+    ("wrk", "wrk", "calls it"),
+    ("redis-server", "redis-server", "is a second real application"),
+];
 
 const PIECES_PACKAGES: &[Needed] = &[("valgrind", "valgrind", "counts instructions")];
 
@@ -157,8 +179,10 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
     if args.render {
         return run(&mut publish);
     }
-    stages.run("setup", || setup_with(PACKAGES))?;
-    let is_special = args.instructions || args.accelerator || args.scale.is_some();
+    let is_traffic = args.traffic || args.instructions;
+    let packages = if is_traffic { TRAFFIC_PACKAGES } else { PACKAGES };
+    stages.run("setup", || setup_with(packages))?;
+    let is_special = is_traffic || args.scale.is_some();
     let is_whole = args.measure.is_empty() && !args.quick && !is_special;
     if is_whole || args.measure.iter().any(|measure| measure == "pods") {
         stages.run("Kubernetes", kubernetes::download)?;
@@ -168,7 +192,8 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
         None => stages.run("static programs", || package::static_programs(&workspace))?,
     };
     // The lab would take a missing program from the directory of weave-bench.
-    for program in ["weaved", "weavectl", "weave-docker"] {
+    let docker_agent = (!is_traffic).then_some("weave-docker");
+    for program in ["weaved", "weavectl"].into_iter().chain(docker_agent) {
         ensure!(
             programs.join(program).is_file(),
             "{} has no {program}",
@@ -178,7 +203,10 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
     let driver = Driver {
         bench,
         programs,
-        rivals: stages.run("the newest rivals", newest::rivals)?,
+        rivals: match is_traffic {
+            true => PathBuf::new(),
+            false => stages.run("the newest rivals", newest::rivals)?,
+        },
         files: workspace.directory("bench")?,
     };
     let runs = match &args.scale {
@@ -189,8 +217,7 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
             stages.run("1,000 simulated hosts", || test::thousand_hosts("many_partners"))?;
             vec![driver.scale(hosts, args, &mut stages)?]
         }
-        None if args.instructions => vec![stages.run("instructions", || driver.count_instructions(args))?],
-        None if args.accelerator => driver.accelerator(args, &mut stages)?,
+        None if is_traffic => driver.traffic(args, &mut stages)?,
         None => driver.paths(args, &mut stages)?,
     };
     if args.publish {
@@ -256,27 +283,17 @@ impl Driver {
         Ok(json)
     }
 
-    /// Counts instructions in a guest; returns the file with the results
-    fn count_instructions(&self, args: &Args) -> Result<PathBuf> {
-        let default = || self.files.join("instructions.json");
-        let json = std::path::absolute(args.json.clone().unwrap_or_else(default))?;
-        let words = ["instructions".to_owned(), format!("--json={}", json.display())];
-        self.run_in(&Guest::new(args.limit()).counting_on(KernelOf::Trixie), &words)?;
-        Ok(json)
-    }
-
-    /// Measures the accelerator on each kernel; returns the files with the results
-    fn accelerator(&self, args: &Args, stages: &mut Stages) -> Result<Vec<PathBuf>> {
+    /// Measures the shapes of traffic on each kernel; returns the files with the results
+    fn traffic(&self, args: &Args, stages: &mut Stages) -> Result<Vec<PathBuf>> {
         let mut runs = Vec::new();
         for kernel in args.kernels() {
-            let json = self.files.join(format!("accelerator-{}.json", kernel.name()));
-            let mut words = vec!["accelerator".to_owned(), format!("--json={}", json.display())];
+            let default = || self.files.join(format!("traffic-{}.json", kernel.name()));
+            let json = std::path::absolute(args.json.clone().unwrap_or_else(default))?;
+            let mut words = vec!["traffic".to_owned(), format!("--json={}", json.display())];
+            words.extend(args.shape.iter().map(|shape| format!("--shape={shape}")));
+            words.extend(args.rounds.map(|rounds| format!("--rounds={rounds}")));
             stages.run(kernel.headline(), || match kernel {
-                Kernel::Guest => {
-                    // Counts repeat, and take long.
-                    words.push("--rounds=5".to_owned());
-                    self.run_in(&Guest::new(args.limit()).counting_on(KernelOf::Trixie), &words)
-                }
+                Kernel::Guest => self.run_in(&Guest::new(args.limit()).counting_on(KernelOf::Trixie), &words),
                 Kernel::Native | Kernel::Both => self.run(kernel, &words, args),
             })?;
             runs.push(json);
@@ -357,7 +374,8 @@ impl Args {
         match self.kernel {
             Some(Kernel::Both) => vec![Kernel::Native, Kernel::Guest],
             Some(one) => vec![one],
-            None if has_open_vswitch() => vec![Kernel::Native],
+            None if self.instructions => vec![Kernel::Guest],
+            None if has_open_vswitch() && !self.traffic => vec![Kernel::Native],
             None => vec![Kernel::Native, Kernel::Guest],
         }
     }

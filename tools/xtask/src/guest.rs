@@ -25,7 +25,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::{Builder, TempDir};
 
-use self::release_kernel::ReleaseKernel;
+use self::release_kernel::{Clock, ReleaseKernel};
 pub(crate) use self::release_kernel::{ECONOMY, KernelOf, is_accelerated};
 pub(crate) use self::user_mode::UserMode;
 use crate::build::Workspace;
@@ -62,8 +62,8 @@ pub(crate) struct Guest {
     label: String,
     user_mode: UserMode,
     kernel_of: Option<KernelOf>,
-    /// The clock of a release's kernel counts instructions
-    is_counting: bool,
+    /// The clock of a release's kernel
+    clock: Clock,
 }
 
 impl Guest {
@@ -74,7 +74,7 @@ impl Guest {
             label: String::new(),
             user_mode: UserMode::Own,
             kernel_of: None,
-            is_counting: release_kernel::counts_instructions(),
+            clock: Clock::for_tests(),
         }
     }
 
@@ -98,7 +98,7 @@ impl Guest {
 
     /// Selects the kernel of this release, with a clock that counts instructions even where KVM would be faster
     pub(crate) fn counting_on(mut self, release: KernelOf) -> Self {
-        self.is_counting = true;
+        self.clock = Clock::Measuring;
         self.with_kernel_of(Some(release))
     }
 
@@ -108,7 +108,7 @@ impl Guest {
         fs::create_dir_all("/lib/modules").context("cannot create /lib/modules")?;
         let kernel = self.kernel_of.map(ReleaseKernel::of).transpose()?;
         let slowness = match &kernel {
-            Some(_) if self.is_counting || !is_accelerated() => EMULATED,
+            Some(_) if self.clock != Clock::Real || !is_accelerated() => EMULATED,
             Some(_) | None => 1,
         };
         let modules = match &kernel {
@@ -116,14 +116,14 @@ impl Guest {
             None => self.user_mode.modules()?,
         };
         let by_own_clock = match &kernel {
-            Some(_) if self.is_counting => COUNTED,
+            Some(_) if self.clock != Clock::Real => COUNTED,
             Some(_) | None => slowness,
         };
         let tools = kernel.as_ref().map(ReleaseKernel::tools).unwrap_or_default();
         let script = format!("export WEAVE_LAB_SLOWNESS={by_own_clock}\n{tools}{script}");
         let files = Files::create(&script, &modules)?;
         let command = match kernel {
-            Some(kernel) => kernel.command(&files, self.is_counting),
+            Some(kernel) => kernel.command(&files, self.clock),
             None => self.user_mode.command(&files)?,
         };
         let mut guest = Running::start(&command)?;

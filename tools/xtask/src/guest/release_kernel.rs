@@ -44,22 +44,33 @@ pub(crate) fn is_accelerated() -> bool {
     Path::new("/dev/kvm").exists() && (has("vmx") || has("svm"))
 }
 
-/// Returns true if the guest's clock counts instructions instead of real time, by default
-pub(super) fn counts_instructions() -> bool {
-    !is_accelerated() && std::env::var_os("WEAVE_GUEST_SMP").is_none()
+/// The clock of a guest
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Clock {
+    Real,
+    /// An instruction takes 2 ns, so the timers of weaved hold however busy this machine is
+    Counting,
+    /// An instruction takes 1 ns: times are numbers of instructions, and the CPU keeps up with the benchmark's load
+    Measuring,
 }
 
-/// Returns the options of QEMU for the guest's CPUs
-///
-/// The clock of an emulated guest counts instructions, so the timers of weaved hold however busy this machine is.
-/// That leaves no parallelism; `WEAVE_GUEST_SMP` selects two CPUs in real time instead.
-fn processors(is_counting: bool) -> &'static str {
-    if is_counting {
-        "-accel tcg -cpu Westmere -smp 1 -icount shift=1,sleep=on"
-    } else if is_accelerated() {
-        "-accel kvm -cpu max -smp 2"
-    } else {
-        "-accel tcg,thread=multi -cpu Westmere -smp 2"
+impl Clock {
+    /// Counting leaves no parallelism; `WEAVE_GUEST_SMP` selects two emulated CPUs in real time instead
+    pub(super) fn for_tests() -> Self {
+        match is_accelerated() || std::env::var_os("WEAVE_GUEST_SMP").is_some() {
+            true => Self::Real,
+            false => Self::Counting,
+        }
+    }
+
+    /// Returns the options of QEMU for the guest's CPUs
+    fn processors(self) -> &'static str {
+        match self {
+            Self::Counting => "-accel tcg -cpu Westmere -smp 1 -icount shift=1,sleep=on",
+            Self::Measuring => "-accel tcg -cpu Westmere -smp 1 -icount shift=0,sleep=on",
+            Self::Real if is_accelerated() => "-accel kvm -cpu max -smp 2",
+            Self::Real => "-accel tcg,thread=multi -cpu Westmere -smp 2",
+        }
     }
 }
 
@@ -162,10 +173,10 @@ impl ReleaseKernel {
     }
 
     /// Returns the command that runs the guest, with its console on standard output
-    pub(super) fn command(&self, files: &Files, is_counting: bool) -> Command {
+    pub(super) fn command(&self, files: &Files, clock: Clock) -> Command {
         let mut command = Command::new("qemu-system-x86_64");
         command.args(["-machine", "q35", "-m", MEMORY]);
-        command.args(processors(is_counting).split(' '));
+        command.args(clock.processors().split(' '));
         command.args([
             "-nodefaults",
             "-display",

@@ -1,0 +1,203 @@
+//! Requests and their replies in one thread, with only the system calls that both ends need.
+
+use std::collections::BTreeMap;
+use std::io::Read as _;
+use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
+use std::os::linux::net::TcpStreamExt as _;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use nix::sys::socket::{setsockopt, sockopt};
+use nix::sys::time::TimeVal;
+
+use super::clock;
+use super::network::{Network, PODS_PER_NODE, Pair};
+use super::sampling::{Load, Work};
+use super::shape::{Destination, Pattern, SHORT_MESSAGE, Shape};
+use crate::pods::services::trip;
+
+/// Requests in a tick; they cost about as much as those of a pool, so that an idle weaved weighs the same in each
+const BUSY_REQUESTS: usize = 500;
+const CONNECTIONS_OF_CLIENT: usize = 3;
+const QUERIES_OF_CLIENT: usize = 6;
+
+const QUERY_BYTES: usize = 40;
+const RESPONSE_BYTES: usize = 100;
+const TIMEOUT_SECONDS: u8 = 10;
+const TIMEOUT: Option<Duration> = Some(Duration::from_secs(TIMEOUT_SECONDS as u64));
+
+/// The sockets of a pattern in one network; it moves its thread from pod to pod
+pub(super) struct Generator<'a> {
+    network: &'a Network,
+    sockets: Sockets<'a>,
+    port: u16,
+    message: Vec<u8>,
+    has_interrupts: bool,
+    done: Work,
+}
+
+enum Sockets<'a> {
+    Pool(Vec<[TcpStream; 2]>),
+    Busy([TcpStream; 2]),
+    Listeners(Vec<(Pair<'a>, TcpListener)>),
+    Resolvers(Vec<(Pair<'a>, UdpSocket)>),
+}
+
+impl<'a> Generator<'a> {
+    pub(super) fn open(network: &'a Network, shape: &Shape, pattern: Pattern, port: u16) -> Result<Self> {
+        let destination = shape.traffic.destination;
+        let pool = |connections| open_pool(network, destination, connections, port);
+        let mut message = vec![0; SHORT_MESSAGE];
+        let sockets = match pattern {
+            Pattern::Pool { connections, bytes } => {
+                message.resize(bytes, 0);
+                Sockets::Pool(pool(connections)?)
+            }
+            Pattern::Burst { connections } => Sockets::Pool(pool(connections)?),
+            Pattern::Busy => Sockets::Busy(pool(1)?.remove(0)),
+            Pattern::NewConnections => Sockets::Listeners(in_servers(network, destination, || listen(port))?),
+            Pattern::Queries => Sockets::Resolvers(in_servers(network, destination, || bind(port))?),
+        };
+        Ok(Self {
+            network,
+            sockets,
+            port,
+            message,
+            has_interrupts: shape.hosts.has_virtio,
+            done: Work::default(),
+        })
+    }
+
+    /// Makes the requests of a tick, and returns their number
+    fn request(&mut self) -> Result<usize> {
+        match &self.sockets {
+            Sockets::Pool(connections) => {
+                for ends in connections {
+                    trip(ends, &mut self.message)?;
+                    // A timer would send this acknowledgment after 40 ms, at another thread's expense.
+                    ends[0].set_quickack(true)?;
+                }
+                Ok(connections.len())
+            }
+            Sockets::Busy(ends) => {
+                (0..BUSY_REQUESTS).try_for_each(|_request| trip(ends, &mut self.message))?;
+                Ok(BUSY_REQUESTS)
+            }
+            Sockets::Listeners(servers) => {
+                for (pair, listener) in servers {
+                    pair.client.move_in()?;
+                    for _connection in 0..CONNECTIONS_OF_CLIENT {
+                        let ends = connect(pair.target, self.port, listener)?;
+                        trip(&ends, &mut self.message)?;
+                        close(ends)?;
+                    }
+                }
+                Ok(servers.len() * CONNECTIONS_OF_CLIENT)
+            }
+            Sockets::Resolvers(servers) => {
+                for (pair, resolver) in servers {
+                    pair.client.move_in()?;
+                    (0..QUERIES_OF_CLIENT).try_for_each(|_query| query(pair.target, self.port, resolver))?;
+                }
+                Ok(servers.len() * QUERIES_OF_CLIENT)
+            }
+        }
+    }
+
+    fn clock(&self) -> Result<f64> {
+        match self.has_interrupts {
+            // A card receives while this thread sleeps.
+            true => Ok(clock::of_this_machine()? - clock::of_processes(&self.network.daemons)?),
+            false => clock::of_this_thread(),
+        }
+    }
+}
+
+impl Load for Generator<'_> {
+    fn tick(&mut self) -> Result<()> {
+        let before = self.clock()?;
+        self.done.requests += self.request()? as f64;
+        self.done.nanoseconds += self.clock()? - before;
+        Ok(())
+    }
+
+    fn work(&mut self) -> Result<Work> {
+        Ok(self.done)
+    }
+}
+
+/// Opens a socket in each server
+fn in_servers<Socket>(
+    network: &Network,
+    destination: Destination,
+    open: impl Fn() -> Result<Socket>,
+) -> Result<Vec<(Pair<'_>, Socket)>> {
+    let in_server = |number| {
+        let pair = network.pair(destination, number);
+        pair.server.move_in()?;
+        Ok((pair, open()?))
+    };
+    (0..usize::from(PODS_PER_NODE)).map(in_server).collect()
+}
+
+fn open_pool(
+    network: &Network,
+    destination: Destination,
+    connections: usize,
+    port: u16,
+) -> Result<Vec<[TcpStream; 2]>> {
+    let servers = in_servers(network, destination, || listen(port))?;
+    let listeners = BTreeMap::from_iter(
+        servers
+            .into_iter()
+            .map(|(pair, listener)| (pair.target, listener)),
+    );
+    let open = |number| {
+        let pair = network.pair(destination, number);
+        pair.client.move_in()?;
+        let ends = connect(pair.target, port, &listeners[&pair.target])?;
+        ends.iter().try_for_each(|end| end.set_nodelay(true))?;
+        Ok(ends)
+    };
+    (0..connections).map(open).collect()
+}
+
+fn listen(port: u16) -> Result<TcpListener> {
+    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?;
+    // Its connections inherit it.
+    setsockopt(
+        &listener,
+        sockopt::ReceiveTimeout,
+        &TimeVal::new(TIMEOUT_SECONDS.into(), 0),
+    )?;
+    Ok(listener)
+}
+
+fn connect(target: Ipv4Addr, port: u16, listener: &TcpListener) -> Result<[TcpStream; 2]> {
+    let client = TcpStream::connect((target, port))?;
+    client.set_read_timeout(TIMEOUT)?;
+    Ok([client, listener.accept()?.0])
+}
+
+fn close([client, mut server]: [TcpStream; 2]) -> Result<()> {
+    drop(client);
+    ensure!(server.read(&mut [0])? == 0, "data after the end of a connection");
+    Ok(())
+}
+
+fn bind(port: u16) -> Result<UdpSocket> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))?;
+    socket.set_read_timeout(TIMEOUT)?;
+    Ok(socket)
+}
+
+fn query(target: Ipv4Addr, port: u16, resolver: &UdpSocket) -> Result<()> {
+    let mut datagram = [0; RESPONSE_BYTES];
+    let client = bind(0)?;
+    client.connect((target, port))?;
+    client.send(&datagram[..QUERY_BYTES])?;
+    let (_length, sender) = resolver.recv_from(&mut datagram)?;
+    resolver.send_to(&datagram, sender)?;
+    client.recv(&mut datagram)?;
+    Ok(())
+}
