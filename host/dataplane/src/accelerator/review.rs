@@ -33,7 +33,7 @@ pub(super) struct Review<'a> {
     selection: Selection,
     installer: Arc<Mutex<Installer>>,
     devices: BTreeMap<Device, Findings>,
-    rules: Option<(Layout, Arc<RuleSurvey>)>,
+    rules: Option<Arc<RuleSurvey>>,
     /// Events that no complete round has handled
     changes: Changes,
 }
@@ -152,19 +152,15 @@ impl<'a> Review<'a> {
         let known = self
             .rules
             .take()
-            .filter(|(before, _survey)| *before == layout && !self.changes.rules);
+            .filter(|survey| !self.changes.rules && survey.holds_for(&layout));
         let revoker = Arc::clone(&self.running.revoker);
         let read = spawn_blocking(move || {
-            known
-                .filter(|(_layout, survey)| !survey.is_outdated())
-                .unwrap_or_else(|| {
-                    revoker.forget_rules();
-                    let survey = Arc::new(RuleSurvey::read(&layout));
-                    (layout, survey)
-                })
+            known.filter(|survey| !survey.is_outdated()).unwrap_or_else(|| {
+                revoker.forget_rules();
+                Arc::new(RuleSurvey::read(&layout))
+            })
         });
-        let (_layout, survey) = self.rules.insert(read.await?);
-        Ok(Arc::clone(survey))
+        Ok(Arc::clone(self.rules.insert(read.await?)))
     }
 
     async fn read_devices(&mut self, rules: &[Obstacle]) -> anyhow::Result<()> {
