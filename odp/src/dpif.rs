@@ -5,8 +5,8 @@ use std::os::fd::AsFd;
 
 use model::IfName;
 use openvswitch_sys::{
-    Action, Datapath as DatapathState, Flow, FlowChange, FlowKey, PortNo, Ufid, Upcall, UserFeatures, Vport,
-    VportKind,
+    Action, Datapath as DatapathState, Flow, FlowChange, FlowKey, Pattern, PortNo, Ufid, Upcall,
+    UserFeatures, Vport, VportKind,
 };
 
 use crate::error::{DatapathError, DelVportError, ItemError, RequestError, VportError};
@@ -158,6 +158,15 @@ pub trait FlowTable {
 
     /// Passes one flow after another to `take`; while the table changes, the kernel may skip or repeat flows
     fn stream_flows(&mut self, dp: &Datapath, take: impl FnMut(Flow)) -> Result<(), RequestError>;
+
+    /// Keeps lookups cheap, and changes no flow: empties a clogged cache of masks, and keeps the masks of some
+    /// installed flows ahead of unused ones
+    ///
+    /// The kernel sorts the masks by their use in the last 4 s, which shuffles them after a quiet time: repeat the call
+    /// within that interval. The default suits a table without masks.
+    fn tend_masks(&mut self, _dp: &Datapath, _favored: &[Pattern]) -> Result<(), RequestError> {
+        Ok(())
+    }
 }
 
 /// Socket that receives upcalls; [`UpcallSocket`](crate::UpcallSocket) outside tests

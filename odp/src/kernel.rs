@@ -3,7 +3,10 @@
 mod datapath;
 mod flow;
 mod flow_table;
+mod masks;
 mod vport;
+
+use std::ops::Range;
 
 use model::IfName;
 use openvswitch_sys::uapi::*;
@@ -22,6 +25,8 @@ pub struct Odp {
     requests: Requests,
     families: Families,
     vxlan: VxlanDevices,
+    /// Values of the datapath's counter at which its cache of masks stays
+    tolerated_cache_misses: Range<u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +53,7 @@ impl Odp {
             requests,
             families,
             vxlan,
+            tolerated_cache_misses: 0..0,
         };
         // The kernel checks the permission before it looks for the datapath, and no datapath has index 0.
         match odp.requests.run(odp.datapath_call(OVS_DP_CMD_SET, 0), |_none| {}) {

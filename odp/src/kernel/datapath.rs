@@ -37,24 +37,25 @@ impl Odp {
         name: &IfName,
         upcalls: &[UpcallPid],
     ) -> Result<Datapath, DatapathError> {
-        let ifindex = match self.find_datapath(name)? {
-            Some(state) => state.ifindex,
+        let state = match self.find_datapath(name)? {
+            Some(state) => state,
             None => match self.create(name, upcalls) {
-                Ok(state) => state.ifindex,
+                Ok(state) => state,
                 // Created by another program meanwhile, or a device of another kind
                 Err(RequestError::Refused { errno: EEXIST }) => match self.find_datapath(name)? {
-                    Some(state) => state.ifindex,
+                    Some(state) => state,
                     None => return Err(DatapathError::NameTaken { name: name.clone() }),
                 },
                 Err(e) => return Err(e.into()),
             },
         };
         let dp = Datapath {
-            ifindex,
+            ifindex: state.ifindex,
             name: name.clone(),
             upcalls: upcalls.to_vec(),
         };
         self.vxlan.reconcile(name)?;
+        self.replace_masks_cache(&state)?;
         self.set_dispatch(&dp)?;
         Ok(dp)
     }
@@ -97,7 +98,7 @@ impl Odp {
     /// Directs upcalls to the socket of the CPU that handles the packet (Linux ≥ 5.15)
     fn set_per_cpu_dispatch(&mut self, dp: &Datapath, upcalls: &[UpcallPid]) -> Result<(), RequestError> {
         // The kernel logs a complaint for each upcall on a CPU beyond the list.
-        let cpus = possible_cpus().max(upcalls.len());
+        let cpus = cpus("possible").max(upcalls.len());
         let pids: Vec<u32> = upcalls.iter().map(|pid| pid.0).cycle().take(cpus).collect();
         let fill = |w: &mut AttrWriter<'_>| {
             w.put_u32(OVS_DP_ATTR_USER_FEATURES, UserFeatures::PER_CPU.0);
@@ -139,9 +140,9 @@ fn decode(generic: &Generic<'_>) -> Result<DatapathState, DecodeError> {
     DatapathState::decode(ifindex, attrs)
 }
 
-/// Returns one more than the highest CPU number that the machine may have
-fn possible_cpus() -> usize {
-    let listed = std::fs::read_to_string("/sys/devices/system/cpu/possible").unwrap_or_default();
+/// Returns one more than the highest CPU number in a list of the kernel: `possible` or `online`
+pub(super) fn cpus(list: &str) -> usize {
+    let listed = std::fs::read_to_string(format!("/sys/devices/system/cpu/{list}")).unwrap_or_default();
     let last = listed
         .trim()
         .rsplit(['-', ','])

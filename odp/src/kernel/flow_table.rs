@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use openvswitch_sys::uapi::*;
-use openvswitch_sys::{Flow, FlowChange, Ufid};
+use openvswitch_sys::{Flow, FlowChange, Pattern, Ufid};
 
 use super::Odp;
 use super::flow::Results;
@@ -69,6 +69,12 @@ impl FlowTable for Odp {
             Ok(())
         });
         taken.map(drop)
+    }
+
+    fn tend_masks(&mut self, dp: &Datapath, favored: &[Pattern]) -> Result<(), RequestError> {
+        let state = self.find_datapath(&dp.name)?.ok_or(RequestError::DatapathGone)?;
+        self.replace_clogged_cache(&state)?;
+        self.favor_masks(dp, favored)
     }
 }
 

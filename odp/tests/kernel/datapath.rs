@@ -1,7 +1,7 @@
 //! Creation, adoption and deletion of datapaths.
 
-use odp::{DatapathError, Dpif, ItemError, Odp, OpenError, RequestError, UpcallSocket, Upcalls};
-use openvswitch_sys::{Action, PortNo, Vlans};
+use odp::{DatapathError, Dpif, FlowTable, ItemError, Odp, OpenError, RequestError, UpcallSocket, Upcalls};
+use openvswitch_sys::{Action, Pattern, PortNo, Vlans};
 
 use crate::host::{Host, netdev, open_datapath, put_flows, vxlan};
 use crate::namespace::sh;
@@ -23,6 +23,30 @@ pub(crate) fn a_datapath_is_created_once_and_adopted_afterwards() {
     odp.delete_datapath(&name).unwrap();
     odp.delete_datapath(&name).unwrap();
     assert_eq!(sh("ovs-dpctl show"), "");
+}
+
+pub(crate) fn a_new_and_an_adopted_datapath_get_the_largest_cache_of_masks() {
+    for _created_then_adopted in 0..2 {
+        let (mut odp, _upcalls, dp) = open_datapath();
+        assert_eq!(odp.restore_dispatch(&dp).unwrap(), None);
+        let shown = sh("ovs-dpctl cache-get-size weave");
+        assert!(shown.contains("size:4096"), "{shown}");
+        sh("ovs-dpctl cache-set-size weave masks-cache 256");
+    }
+}
+
+pub(crate) fn tending_the_masks_neither_changes_nor_adds_a_flow() {
+    let mut host = Host::new();
+    let key = host.key(Vlans::None);
+    host.put(key, vec![Action::Output(PortNo::LOCAL)]);
+    let before = sh("ovs-dpctl dump-flows weave");
+    let missing = Pattern::after(7);
+
+    host.odp
+        .tend_masks(&host.dp, &[Pattern::from(&key), missing])
+        .unwrap();
+
+    assert_eq!(sh("ovs-dpctl dump-flows weave"), before);
 }
 
 pub(crate) fn ports_and_flows_survive_their_process_and_are_adopted() {

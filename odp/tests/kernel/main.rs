@@ -38,6 +38,8 @@ fn main() -> ExitCode {
     let ignored = missing.is_some() && !guest;
     let tests = trials! {
         datapath: a_datapath_is_created_once_and_adopted_afterwards,
+            a_new_and_an_adopted_datapath_get_the_largest_cache_of_masks,
+            tending_the_masks_neither_changes_nor_adds_a_flow,
             ports_and_flows_survive_their_process_and_are_adopted,
             a_device_of_another_type_keeps_its_name,
             requests_for_a_deleted_datapath_fail_with_datapath_gone,

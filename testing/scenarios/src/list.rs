@@ -91,6 +91,7 @@ const ALL: &[Scenario] = &[
     crate::cni::lost_state::SCENARIO,
     crate::cni::hidden_gateway::SCENARIO,
     crate::kubernetes::replies::SCENARIO,
+    crate::kubernetes::stray_segments::SCENARIO,
     crate::cni::containerd::SCENARIO,
     ports::SCENARIO,
     isolation::SCENARIO,

@@ -7,6 +7,7 @@
 //! ```
 //! The switch adopts what the flows know, not their form: stations, accepted ways, and paths. So the flows for pairs of
 //! stations that release 0.3.0 installs serve as well as stages do. They are deleted once the stages are in place.
+//! So are the stages that only release 0.4.0 has.
 
 use std::time::Instant;
 
@@ -37,7 +38,15 @@ impl Switch {
         for ufid in std::mem::take(&mut self.pair_flows).into_keys() {
             samples.extend(self.retire_pair_flow(ufid));
         }
+        let has_other_stages = self
+            .flows
+            .iter()
+            .any(|(_ufid, flow)| Stage::of(&flow.pattern).is_none());
         self.reconcile_all(now);
+        // The rules of another release end with this change, so their successors must be complete.
+        while has_other_stages && !self.missing_peers.is_empty() {
+            self.install_missing_peers(now);
+        }
         for sample in samples {
             if let Ok(planned) = self.state.plan(&sample)
                 && planned.life < Life::Short

@@ -160,6 +160,7 @@ impl Switch {
                 Some(
                     Stage::Destination(_)
                     | Stage::Sender
+                    | Stage::Opening(_)
                     | Stage::Rules(_)
                     | Stage::Peers(_)
                     | Stage::Refused

@@ -9,7 +9,7 @@ use openvswitch_sys::{Action, FlowKey, Masked, Pattern, PortNo, Tag, TunnelKey, 
 use path::vlan::PeerTags;
 
 use super::actions::PeerTag;
-use super::stages::{Lane, Life, Stage};
+use super::stages::{Exit, Lane, Life, Stage};
 use super::{Decision, Place, PortRole, Switch};
 use crate::{DropReason, Path};
 
@@ -95,10 +95,11 @@ impl Switch {
                 flows.push((planned.pattern.ufid(), planned.actions));
             }
             let Some(next) = next else { break };
-            // The rules need a connection, and lead on to the destination.
-            let is_of_rules = matches!(next, Stage::Sender | Stage::Rules(_));
-            let next = if is_of_rules {
-                Stage::Destination(Lane::Cleared)
+            // The rules need a connection, so the packet goes on from their end.
+            let next = if next == Stage::Sender {
+                Stage::Destination(Lane::Open)
+            } else if matches!(next, Stage::Rules(_)) {
+                Stage::Finish(Exit::Judged)
             } else {
                 next
             };

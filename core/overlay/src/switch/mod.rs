@@ -32,6 +32,7 @@ mod held;
 mod ingress;
 mod limit;
 mod macs;
+mod masks;
 mod miss;
 mod observe;
 mod oversize;
@@ -224,6 +225,7 @@ pub struct Switch {
     shared: Arc<MacTable>,
     start: Instant,
     flows: Flows,
+    common_masks: masks::CommonMasks,
     limits: Limits,
     /// The flows of the kernel are those of an earlier process, and stay as they are
     is_adopting: bool,
@@ -277,6 +279,7 @@ impl Switch {
             shared,
             start: now,
             flows: Flows::default(),
+            common_masks: masks::CommonMasks::default(),
             limits: Limits::new(
                 limit::rate(config.misses_per_second, config.miss_burst),
                 limit::rate(config.unknown_macs_per_second, config.unknown_mac_burst),

@@ -169,8 +169,9 @@ impl Switch {
         let affected = self.flows.select(|flow| {
             let is_replaced = Stage::of(&flow.pattern)
                 .is_some_and(|stage| versions().any(|(rules, before)| rules.is_replaced(before, stage)));
-            let is_from_port = flow.pattern.in_port.is_some_and(|port| ports.contains(&port));
-            is_replaced || is_from_port || is_flood(&flow.pattern) && arp_broadcaster(&flow.pattern).is_none()
+            let port = flow.pattern.in_port.or_else(|| Stage::of(&flow.pattern)?.port());
+            let is_of_port = port.is_some_and(|port| ports.contains(&port));
+            is_replaced || is_of_port || is_flood(&flow.pattern) && arp_broadcaster(&flow.pattern).is_none()
         });
         let services = versions()
             .flat_map(|(rules, before)| rules.new_service_samples(before))
@@ -194,6 +195,10 @@ impl Switch {
         self.want_all(services, now);
         self.install_missing_peers(now);
         for port in ports {
+            // Each new member of a selector changes the guards of many ports, but not which flows these have.
+            if before[Version::Ipv4 as usize].of_sender(*port).is_some() != self.state.is_isolated(*port) {
+                self.want_all(self.state.port_samples(*port), now);
+            }
             for mac in self.state.macs.at(Place::Port(*port)).collect::<Vec<_>>() {
                 self.refresh_station(mac, now);
             }

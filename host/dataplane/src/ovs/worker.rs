@@ -38,6 +38,8 @@ use crate::switch_drops::SwitchDrops;
 
 /// Interval of checks of the upcall dispatch, which `ovs-dpctl show` and other programs change
 const DISPATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Least time between calls of [`FlowTable::tend_masks`]; one of these checks wakes the thread before 4 s have passed
+const MASKS_INTERVAL: Duration = Duration::from_millis(2500);
 
 /// State of the switch thread
 pub(super) struct Worker<D, U> {
@@ -72,6 +74,7 @@ pub(super) struct Worker<D, U> {
     last_refusal: Option<(Instant, odp::ItemError)>,
     moderation: Moderation,
     next_dispatch_check: Instant,
+    masks_tended_at: Instant,
     dumps: dumps::Dumps<Self>,
     traffic: traffic::Totals,
     relayed_read_at: Instant,
@@ -126,6 +129,7 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
             next_dispatch_check: now + DISPATCH_INTERVAL,
             dumps: dumps::Dumps::new(now),
             traffic: traffic::Totals::default(),
+            masks_tended_at: now,
             relayed_read_at: now,
             enforcement: config.awaits_policies.then(Enforcement::default),
             mtu: config.overlay_mtu,
@@ -265,6 +269,9 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
                 }
                 Err(error) => log::error!("cannot set upcall dispatch: {error}"),
             }
+        }
+        if now >= self.masks_tended_at + MASKS_INTERVAL {
+            self.tend_masks(now);
         }
         if self.switch.take_suspected_loss() {
             self.dumps.hasten(now);

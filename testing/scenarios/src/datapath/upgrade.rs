@@ -25,10 +25,13 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 .on(Kernel::OpenVswitch);
 
 const INTERVAL: Duration = Duration::from_millis(10);
-/// Part of each flow that leads to the stage by destination
-const OF_STAGES: &str = "recirc(0x1000000)";
-/// Part of the flows by which release 0.3.0 checks a connection
-const OF_PAIRS: &str = "recirc(0x10001)";
+
+/// For each version, a part of the flows by which only it checks a connection
+const MARKS: [(Version, &str); 3] = [
+    (Version::This, "recirc_id(0x17000000)"),
+    (Version::Previous, "recirc_id(0xc000000)"),
+    (WITH_PAIRS, "recirc(0x10001)"),
+];
 
 /// The release with policies and without stages
 const WITH_PAIRS: Version = Version::Released(releases::V0_3_0);
@@ -74,8 +77,12 @@ fn there_and_back(lab: &mut Lab, released: Version) -> Result<()> {
             ping.wait_answers(20, PATIENCE)?;
             let result = ping.finish()?;
             println!("{version}: {} of {} pings are lost", result.lost(), result.sent);
+            if version != WITH_PAIRS {
+                result
+                    .all_answered()
+                    .with_context(|| format!("on the way to {version}"))?;
+            }
             if version == Version::This {
-                result.all_answered().context("during the upgrade")?;
                 nodes.hosts.iter().try_for_each(has_all_flows)?;
             }
         }
@@ -91,14 +98,12 @@ fn there_and_back(lab: &mut Lab, released: Version) -> Result<()> {
 fn replace_weaved(host: &Host, neighbor: &Host, version: Version) -> Result<()> {
     host.restart_as(version)?;
     host.wait_path(neighbor, PathKind::Fastdp, PATIENCE)?;
-    let (new, old) = match version != WITH_PAIRS {
-        true => (OF_STAGES, OF_PAIRS),
-        false => (OF_PAIRS, OF_STAGES),
-    };
     let is_replaced = || {
         let flows = ovs::flows(host.namespace())?;
         let has = |part| flows.iter().any(|flow| flow.line.contains(part));
-        Ok(has(new) && !has(old))
+        Ok(MARKS
+            .into_iter()
+            .all(|(owner, mark)| has(mark) == (owner == version)))
     };
     wait_until(
         &format!("{host} has the flows of {version}"),

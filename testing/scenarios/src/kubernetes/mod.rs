@@ -19,6 +19,7 @@ mod paths;
 pub(crate) mod profiles;
 pub(crate) mod replies;
 pub(crate) mod stock_kernel;
+pub(crate) mod stray_segments;
 pub(crate) mod upgrade;
 
 use std::net::Ipv4Addr;

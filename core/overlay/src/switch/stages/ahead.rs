@@ -5,10 +5,10 @@
 use std::net::Ipv4Addr;
 
 use model::{Mac, ShortId};
-use openvswitch_sys::uapi::{ETH_P_ARP, ETH_P_IP};
+use openvswitch_sys::uapi::{ETH_P_ARP, ETH_P_IP, OVS_CS_F_NEW};
 use openvswitch_sys::{Masked, Pattern, PortNo};
 
-use super::connections::finish_samples;
+use super::connections::{established_samples, finish_samples, state_sample};
 use super::{Audience, Exit, Lane, Stage};
 use crate::switch::decide::State;
 use crate::switch::ingress::Way;
@@ -50,6 +50,7 @@ impl State {
                     }));
                 }
                 samples.push(to(Lane::Tunnel).of_type(ETH_P_ARP));
+                samples.extend(established_samples(Stage::Finish(Exit::Judged)).map(|packet| packet.to(mac)));
             }
         }
         samples
@@ -80,12 +81,13 @@ impl State {
 
     /// Returns the samples of a port that do not depend on its stations
     pub(in crate::switch) fn port_samples(&self, port: PortNo) -> Vec<Pattern> {
-        let way = Way::of_port(port);
-        let mut samples = vec![way.narrow(Stage::Sender.pattern()).of_type(ETH_P_IP)];
-        if self.is_local(port) {
-            samples.push(broadcast(Lane::Cleared, way));
-            samples.extend(finish_samples(Exit::Port(port)));
+        if !self.is_local(port) {
+            return Vec::new();
         }
+        let way = Way::of_port(port);
+        let mut samples = finish_samples(Exit::Port(port));
+        samples.extend([0, OVS_CS_F_NEW].map(|state| way.narrow(state_sample(Stage::Sender, state))));
+        samples.push(broadcast(Lane::Cleared, way));
         samples
     }
 

@@ -9,13 +9,13 @@
 //! the packet still refers to it; an upcall loses that reference, and with it the translation.
 
 use openvswitch_sys::check::{DIRECT_MARK, SYN};
-use openvswitch_sys::uapi::{ETH_P_IP, OVS_CS_F_NEW, OVS_CS_F_REPLY_DIR, OVS_CS_F_SRC_NAT};
+use openvswitch_sys::uapi::{ETH_P_IP, OVS_CS_F_INVALID, OVS_CS_F_NEW, OVS_CS_F_REPLY_DIR, OVS_CS_F_SRC_NAT};
 use openvswitch_sys::{Action, Masked, Pattern, PortNo};
 
 use super::{Exit, Lane, Life, Planned, Stage, Version};
 use crate::DropReason;
-use crate::switch::PortRole;
 use crate::switch::decide::State;
+use crate::switch::{Place, PortRole};
 
 pub(super) const ICMP: u8 = 1;
 pub(super) const TCP: u8 = 6;
@@ -53,89 +53,161 @@ impl State {
         if !self.tracks() || exit == Exit::Judged && self.guards.is_none() {
             return Ok(Planned::in_passing(vec![onward]));
         }
-        let mut pattern = Stage::Finish(exit).pattern().of_type(ETH_P_IP);
-        let mut has = |flag: u32| {
-            pattern.ct_state = packet.ct_state.widened(pattern.ct_state.mask() | flag);
-            pattern.ct_state.value() & flag != 0
-        };
-        if has(OVS_CS_F_NEW) {
-            return Ok(self.new_connection_flow(pattern, exit, onward, packet));
-        }
-        if !self.returns_replies || !has(OVS_CS_F_REPLY_DIR) {
-            return Ok(Planned::new(pattern, vec![onward], Life::Ahead));
-        }
-        let is_direct = packet.ct_mark.value() & DIRECT_MARK != 0;
-        // The reply of a Service has got the address of the Service as its source.
-        let is_complete = is_direct || has(OVS_CS_F_SRC_NAT);
-        pattern.ct_mark = packet.ct_mark.widened(DIRECT_MARK);
-        Ok(match (is_complete, self.host_mac) {
-            (true, _) => Planned::new(pattern, vec![onward], Life::Ahead),
-            // IPVS keeps its translations to itself.
-            (false, Some(host)) => {
-                let to_host = vec![Action::SetDestination(host), Action::Output(PortNo::LOCAL)];
-                Planned::new(pattern, to_host, Life::Ahead)
-            }
-            (false, None) => return Err(DropReason::UnknownPort),
+        let planned = self.flow_by_state(exit, onward, packet)?;
+        Ok(match exit {
+            // No flow leads here while the container is isolated.
+            Exit::Port(port) if self.is_isolated(port) => planned.at_most(Life::Never),
+            Exit::Port(_) | Exit::Any | Exit::Judged => planned,
         })
     }
 
-    /// Only its first segment tells who the client of a connection is, so no later one enters it into conntrack
-    fn new_connection_flow(
-        &self,
-        mut pattern: Pattern,
-        exit: Exit,
-        onward: Action,
-        packet: &Pattern,
-    ) -> Planned {
-        let committing = vec![self.commit(), onward.clone()];
-        if let Exit::Port(_) = exit {
-            let actions = match self.returns_replies {
-                true => committing,
-                false => vec![Stage::Finish(Exit::Any).step()],
-            };
-            return Planned::new(pattern, actions, Life::Ahead);
+    /// Returns the pattern of a stage for the packets in the state of this one
+    ///
+    /// It has the same bits for all states: the kernel remembers one mask for a connection and a stage.
+    pub(super) fn by_state(&self, stage: Stage, packet: &Pattern) -> Pattern {
+        let mut pattern = stage.pattern().of_type(ETH_P_IP);
+        pattern.ct_state = packet.ct_state.widened(match self.returns_replies {
+            true => OVS_CS_F_NEW | OVS_CS_F_REPLY_DIR | OVS_CS_F_INVALID,
+            false => OVS_CS_F_NEW,
+        });
+        pattern
+    }
+
+    fn flow_by_state(&self, exit: Exit, onward: Action, packet: &Pattern) -> Result<Planned, DropReason> {
+        let mut pattern = self.by_state(Stage::Finish(exit), packet);
+        let state = pattern.ct_state.value();
+        if state & OVS_CS_F_INVALID != 0 {
+            return Ok(invalid_flow(pattern, exit, onward, packet));
         }
-        let protocol = packet.protocol.value();
-        pattern.protocol = Masked::exact(protocol);
-        if protocol == TCP {
-            pattern.tcp_flags = packet.tcp_flags.widened(SYN);
+        if state & OVS_CS_F_NEW != 0 {
+            let committing = vec![self.commit(), onward.clone()];
+            return Ok(match exit {
+                Exit::Port(_) if self.returns_replies => Planned::new(pattern, committing, Life::Ahead),
+                Exit::Port(_) => to_shared_flows(pattern),
+                Exit::Any => new_connection_flow(pattern, packet, committing, vec![onward]),
+                Exit::Judged => new_connection_flow(pattern, packet, committing, vec![Stage::Refused.step()]),
+            });
         }
-        let is_midstream = protocol == TCP && pattern.tcp_flags.value() == 0;
-        let actions = match (is_midstream, exit) {
-            (false, _) => committing,
-            (true, Exit::Judged) => vec![Stage::Refused.step()],
-            (true, Exit::Any | Exit::Port(_)) => vec![onward],
-        };
-        let is_usual = USUAL_PROTOCOLS.contains(&protocol) || protocol == Version::of(packet).icmp();
-        Planned::new(
-            pattern,
-            actions,
-            if is_usual { Life::Ahead } else { Life::Lasting },
-        )
+        if state & OVS_CS_F_REPLY_DIR != 0 && !is_complete_reply(&mut pattern, packet) {
+            // IPVS keeps its translations to itself.
+            let host = self.host_mac.ok_or(DropReason::UnknownPort)?;
+            let to_host = vec![Action::SetDestination(host), Action::Output(PortNo::LOCAL)];
+            return Ok(Planned::new(pattern, to_host, Life::Ahead));
+        }
+        Ok(match exit {
+            Exit::Judged => self.receiver_flow(pattern.to(packet.dst()), onward),
+            Exit::Port(_) | Exit::Any => Planned::new(pattern, vec![onward], Life::Ahead),
+        })
+    }
+
+    /// Returns the flow to a station of an isolated container; that for its own address spares the stage by destination
+    fn receiver_flow(&self, pattern: Pattern, onward: Action) -> Planned {
+        let station = pattern.dst();
+        match self.macs.place(station) {
+            Some(Place::Port(port)) if self.is_isolated(port) => {
+                let is_own = self.may_use(port, station) && !self.is_stranger(port, station);
+                let delivery = if is_own { Action::Output(port) } else { onward };
+                Planned::new(pattern, vec![delivery], Life::Ahead)
+            }
+            Some(_) | None => Planned::in_passing(vec![onward]),
+        }
     }
 }
 
-/// Returns a packet for each flow that a stage may have ahead
+/// Returns true if a reply needs nothing from the host, and adds the fields that tell so to a pattern
+fn is_complete_reply(pattern: &mut Pattern, packet: &Pattern) -> bool {
+    // The reply of a Service has got the address of the Service as its source.
+    pattern.ct_state = packet
+        .ct_state
+        .widened(pattern.ct_state.mask() | OVS_CS_F_SRC_NAT);
+    if pattern.ct_state.value() & OVS_CS_F_SRC_NAT != 0 {
+        return true;
+    }
+    // The mark is read last: it lies at the end of the kernel's key, and doubles the bytes that a lookup hashes.
+    pattern.ct_mark = packet.ct_mark.widened(DIRECT_MARK);
+    pattern.ct_mark.value() != 0
+}
+
+/// Drops the segments that conntrack assigns to no connection, as kube-proxy's rule does for those that pass the host
+///
+/// Such a segment is not translated, so its receiver would answer it with a reset that ends the connection. Other
+/// protocols have no resets, and Open vSwitch also calls neighbor discovery invalid.
+fn invalid_flow(pattern: Pattern, exit: Exit, onward: Action, packet: &Pattern) -> Planned {
+    match (exit, packet.protocol.value()) {
+        (Exit::Port(_), _) => to_shared_flows(pattern),
+        (Exit::Any | Exit::Judged, TCP | SCTP) => protocol_flow(pattern, packet, Vec::new()),
+        (Exit::Any | Exit::Judged, _) => protocol_flow(pattern, packet, vec![onward]),
+    }
+}
+
+/// Spares each port its own flows for all protocols
+fn to_shared_flows(pattern: Pattern) -> Planned {
+    Planned::new(pattern, vec![Stage::Finish(Exit::Any).step()], Life::Ahead)
+}
+
+/// Only its first segment tells who the client of a connection is, so no later one may enter it into conntrack
+pub(super) fn new_connection_flow(
+    mut pattern: Pattern,
+    packet: &Pattern,
+    at_start: Vec<Action>,
+    midstream: Vec<Action>,
+) -> Planned {
+    let is_tcp = packet.protocol.value() == TCP;
+    if is_tcp {
+        pattern.tcp_flags = packet.tcp_flags.widened(SYN);
+    }
+    let is_midstream = is_tcp && pattern.tcp_flags.value() == 0;
+    protocol_flow(pattern, packet, if is_midstream { midstream } else { at_start })
+}
+
+/// Returns the flow for the protocol of a packet
+fn protocol_flow(mut pattern: Pattern, packet: &Pattern, actions: Vec<Action>) -> Planned {
+    let protocol = packet.protocol.value();
+    pattern.protocol = Masked::exact(protocol);
+    let is_usual = USUAL_PROTOCOLS.contains(&protocol) || protocol == Version::of(packet).icmp();
+    Planned::new(
+        pattern,
+        actions,
+        if is_usual { Life::Ahead } else { Life::Lasting },
+    )
+}
+
+/// Returns a packet for each flow that a stage may have ahead for all stations
 pub(super) fn finish_samples(exit: Exit) -> Vec<Pattern> {
-    let sample = |state, mark| {
-        let mut packet = Stage::Finish(exit).pattern().of_type(ETH_P_IP);
-        packet.ct_state = Masked::exact(state);
-        packet.ct_mark = Masked::exact(mark);
-        packet
-    };
-    let new = |protocol, flags| {
-        let mut packet = sample(OVS_CS_F_NEW, 0);
-        packet.protocol = Masked::exact(protocol);
-        packet.tcp_flags = Masked::exact(flags);
-        packet
-    };
-    let mut samples = vec![
-        sample(0, 0),
-        sample(OVS_CS_F_REPLY_DIR, DIRECT_MARK),
-        sample(OVS_CS_F_REPLY_DIR, 0),
-        sample(OVS_CS_F_REPLY_DIR | OVS_CS_F_SRC_NAT, 0),
-        new(TCP, SYN),
-    ];
-    samples.extend(USUAL_PROTOCOLS.map(|protocol| new(protocol, 0)));
+    let stage = Stage::Finish(exit);
+    let mut samples = vec![state_sample(stage, OVS_CS_F_REPLY_DIR)];
+    samples.extend(established_samples(stage));
+    samples.extend(new_connection_samples(stage));
+    samples.extend(protocol_samples(state_sample(stage, OVS_CS_F_INVALID)));
     samples
+}
+
+/// Returns a request, a direct reply, and the reply of a Service
+pub(super) fn established_samples(stage: Stage) -> [Pattern; 3] {
+    let mut direct_reply = state_sample(stage, OVS_CS_F_REPLY_DIR);
+    direct_reply.ct_mark = Masked::exact(DIRECT_MARK);
+    let translated_reply = state_sample(stage, OVS_CS_F_REPLY_DIR | OVS_CS_F_SRC_NAT);
+    [state_sample(stage, 0), direct_reply, translated_reply]
+}
+
+/// Returns a packet for each [`new_connection_flow`] that exists ahead
+pub(super) fn new_connection_samples(stage: Stage) -> impl Iterator<Item = Pattern> {
+    let new = state_sample(stage, OVS_CS_F_NEW);
+    let mut first_segment = new;
+    first_segment.protocol = Masked::exact(TCP);
+    first_segment.tcp_flags = Masked::exact(SYN);
+    protocol_samples(new).into_iter().chain([first_segment])
+}
+
+pub(super) fn state_sample(stage: Stage, state: u32) -> Pattern {
+    let mut packet = stage.pattern().of_type(ETH_P_IP);
+    packet.ct_state = Masked::exact(state);
+    packet
+}
+
+fn protocol_samples(mut packet: Pattern) -> [Pattern; 4] {
+    USUAL_PROTOCOLS.map(|protocol| {
+        packet.protocol = Masked::exact(protocol);
+        packet
+    })
 }

@@ -75,7 +75,12 @@ impl State {
         }
         let output = vec![Action::Output(port)];
         let planned = match packet.ethertype {
-            Some(ETH_P_IP) => self.tracked_flow(pattern, port, packet, self.finish(Exit::Port(port), true)),
+            Some(ETH_P_IP) => self.tracked_flow(
+                pattern,
+                port,
+                packet,
+                self.judge_receiver(port, Exit::Port(port), packet),
+            ),
             Some(ETH_P_ARP) => Planned::new(pattern, output, Life::Ahead),
             Some(_) | None => self.unless_isolated(Planned::new(pattern, output, Life::Lasting), port),
         };
@@ -98,7 +103,7 @@ impl State {
             Lane::Isolated if !self.is_host(port) => self.tracked_flow(pattern, port, packet, judge_sender()),
             Lane::Open if !self.is_host(port) => {
                 let exit = if is_stranger { Exit::Any } else { Exit::Port(port) };
-                self.tracked_flow(pattern, port, packet, self.finish(exit, true))
+                self.tracked_flow(pattern, port, packet, self.judge_receiver(port, exit, packet))
             }
             Lane::Cleared | Lane::Open | Lane::Isolated | Lane::Tunnel | Lane::Sleeve(_) => {
                 Planned::new(pattern, vec![delivery], Life::Ahead)
@@ -107,13 +112,21 @@ impl State {
         self.only_to_own_address(planned, port)
     }
 
-    /// Returns the flow of IPv4 to a container; `unless_isolated` are its actions if that has no rules
+    /// Returns the actions that lead to the rules of the container at a port, or to this exit if it has none
+    fn judge_receiver(&self, port: PortNo, exit: Exit, packet: &Pattern) -> Vec<Action> {
+        match self.rules_for(packet).of_receiver(port) {
+            Some(rules) => vec![Action::Conntrack, Stage::Rules(rules).step()],
+            None => self.finish(exit, true),
+        }
+    }
+
+    /// Returns the flow of IPv4 to a container, with these actions if the packet has one of its addresses
     fn tracked_flow(
         &self,
         mut pattern: Pattern,
         port: PortNo,
         packet: &Pattern,
-        unless_isolated: Vec<Action>,
+        actions: Vec<Action>,
     ) -> Planned {
         pattern.ethertype = Some(ETH_P_IP);
         let mut life = Life::Ahead;
@@ -128,10 +141,6 @@ impl State {
                 life = Life::WhileUsed;
             }
         }
-        let actions = match self.rules_for(packet).of_receiver(port) {
-            Some(rules) => vec![Action::Conntrack, Stage::Rules(rules).step()],
-            None => unless_isolated,
-        };
         let passing = Planned::new(pattern, actions, life);
         match self.accepts(port, addresses(packet)) {
             true => passing,

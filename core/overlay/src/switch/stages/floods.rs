@@ -38,6 +38,7 @@ pub(in crate::switch) fn is_flood(pattern: &Pattern) -> bool {
         Some(Stage::Ports(..)) => true,
         Some(
             Stage::Sender
+            | Stage::Opening(_)
             | Stage::Rules(_)
             | Stage::Peers(_)
             | Stage::Refused

@@ -145,13 +145,14 @@ impl State {
 
     fn plan_in_stage(&self, packet: &Pattern) -> Result<Planned, DropReason> {
         let Some(stage) = Stage::of(packet) else {
-            // A flow of release 0.3.0 has recirculated the packet without changing it.
+            // A flow of another release has recirculated the packet, which now passes all checks anew.
             return Ok(self.source_flow(packet)?.at_most(Life::Never));
         };
         match stage {
             Stage::Source => self.source_flow(packet),
             Stage::Destination(lane) => self.destination_flow(lane, packet),
             Stage::Sender => self.sender_flow(packet),
+            Stage::Opening(id) => Ok(self.opening_flow(id, packet)),
             Stage::Rules(id) => Ok(self.rules_flow(id, packet)),
             Stage::Peers(id) => Ok(self.peers_flow(id, packet)),
             Stage::Refused => Ok(self.refused_flow(packet)),

@@ -8,7 +8,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use openvswitch_sys::{Masked, Pattern, PortNo};
 use policy::{FrameFault, Given, Guard};
 
-use super::rules::prefixes::{Span, prefix_around};
+use super::rules::prefixes::{Span, Stride};
 use super::{Life, Planned};
 use crate::switch::decide::State;
 
@@ -52,6 +52,9 @@ pub(super) fn narrow_to_alike(pattern: &mut Pattern, packet: &Pattern, guard: &G
             first: below.map_or(0, |below| below.to_bits().saturating_add(1)),
             last: above.map_or(u32::MAX, |above| above.to_bits().saturating_sub(1)),
         };
-        Masked::new(address.to_bits(), prefix_around(address.to_bits(), gap))
+        Masked::new(
+            address.to_bits(),
+            Stride::Bit.prefix_around(address.to_bits(), gap),
+        )
     });
 }

@@ -13,9 +13,14 @@ use std::sync::Arc;
 use openvswitch_sys::{Masked, PortNo};
 use policy::{Allow, Guard, Peers, merge_ranges};
 
-use self::prefixes::{Span, prefix_around, prefixes};
+use self::prefixes::{Span, Stride};
 use super::{RuleId, Stage, Version};
 use crate::switch::Guards;
+
+/// Limits on [`Stride::Nibble`], so that it takes a small part of the budget: the flows of one table or list, and the
+/// stages by service, of which a guard has two
+const MAX_NIBBLE_FLOWS: usize = 256;
+const MAX_NIBBLE_STAGES: usize = 64;
 
 /// The stages of rules that the guards of a datapath need
 #[derive(Debug, Default)]
@@ -64,6 +69,7 @@ pub(super) struct ServiceTable {
     /// For each protocol that a rule names, the spans of its ports; they cover all ports
     named: BTreeMap<u8, Vec<(Span, Allowed)>>,
     others: Allowed,
+    stride: Stride,
 }
 
 /// The peers that may use a service
@@ -89,6 +95,7 @@ struct PeerKey {
     sets: Vec<String>,
     /// Ascending and apart
     ranges: Vec<Span>,
+    stride: Stride,
 }
 
 impl Rules {
@@ -106,7 +113,9 @@ impl Rules {
             let mut candidates = before.ports.get(port).into_iter().chain(&fresh);
             let known = candidates.find(|compiled| compiled.has_rules_of(guard)).cloned();
             let compiled = known.unwrap_or_else(|| {
-                let compiled = Arc::new(Compiler::new([before, &rules]).compile(guard));
+                let has_room = rules.services.len() < MAX_NIBBLE_STAGES;
+                let stride = if has_room { Stride::Nibble } else { Stride::Bit };
+                let compiled = Arc::new(Compiler::new([before, &rules], stride).compile(guard));
                 fresh.push(Arc::clone(&compiled));
                 compiled
             });
@@ -120,7 +129,7 @@ impl Rules {
         rules.within(budget)
     }
 
-    pub(super) fn of_sender(&self, port: PortNo) -> Option<RuleId> {
+    pub(in crate::switch) fn of_sender(&self, port: PortNo) -> Option<RuleId> {
         self.ports.get(&port).map(|compiled| compiled.sender)
     }
 
@@ -138,7 +147,13 @@ impl Rules {
 
     /// Returns true if this is a stage of rules or peers that exists
     pub(super) fn has(&self, stage: Stage) -> bool {
-        matches!(stage, Stage::Rules(id) if self.services.contains_key(&id))
+        let is_of_sender = |id| {
+            self.services
+                .get(&id)
+                .is_some_and(|services| services.end == End::Sender)
+        };
+        matches!(stage, Stage::Opening(id) if is_of_sender(id))
+            || matches!(stage, Stage::Rules(id) if self.services.contains_key(&id))
             || matches!(stage, Stage::Peers(id) if self.peers.contains_key(&id))
     }
 
@@ -190,13 +205,28 @@ impl ServiceTable {
                 first: below.map_or(0, |(named, _)| u32::from(*named).saturating_add(1)),
                 last: above.map_or(u8::MAX, |(named, _)| named.saturating_sub(1)).into(),
             };
-            let protocols = Masked::new(protocol, prefix_around(protocol.into(), gap) as u8);
+            let protocols = Masked::new(
+                protocol,
+                self.stride_for(self.others).prefix_around(protocol.into(), gap) as u8,
+            );
             return (protocols, Masked::default(), self.others);
         };
         let at = spans.partition_point(|(span, _allowed)| span.last < port.into());
         let (span, allowed) = spans[at];
-        let ports = Masked::new(port, prefix_around(port.into(), span) as u16);
+        let ports = Masked::new(
+            port,
+            self.stride_for(allowed).prefix_around(port.into(), span) as u16,
+        );
         (Masked::exact(protocol), ports, allowed)
+    }
+
+    /// The flows of forbidden services come on demand, and a scan must take few of them
+    fn stride_for(&self, allowed: Allowed) -> Stride {
+        if allowed == Allowed::Nobody {
+            Stride::Bit
+        } else {
+            self.stride
+        }
     }
 
     /// Returns a protocol and a port for each flow that allows something
@@ -212,7 +242,7 @@ impl ServiceTable {
             let allowing = spans
                 .iter()
                 .filter(|(_span, allowed)| *allowed != Allowed::Nobody);
-            let ports = allowing.flat_map(|(span, _allowed)| prefixes(*span));
+            let ports = allowing.flat_map(|(span, _allowed)| self.stride.prefixes(*span));
             samples.extend(ports.map(|port| (*protocol, port as u16)));
         }
         samples
@@ -229,7 +259,10 @@ impl PeerList {
         let ranges = &self.key.ranges;
         let next = ranges.get(ranges.partition_point(|range| range.last < address));
         if let Some(range) = next.filter(|range| range.first <= address) {
-            return (Masked::new(address, prefix_around(address, *range)), true);
+            return (
+                Masked::new(address, self.key.stride.prefix_around(address, *range)),
+                true,
+            );
         }
         // Members are not joined to prefixes, so that a new one changes no other flow.
         let is_member = |set: &Arc<BTreeSet<Ipv4Addr>>| set.contains(&Ipv4Addr::from_bits(address));
@@ -239,7 +272,9 @@ impl PeerList {
     /// Returns an address for each flow
     pub(super) fn samples(&self) -> impl Iterator<Item = u32> {
         let members = self.members.iter().flat_map(|set| set.iter());
-        self.range_samples().chain(members.map(|member| member.to_bits()))
+        self.key
+            .range_samples()
+            .chain(members.map(|member| member.to_bits()))
     }
 
     /// Returns the addresses that have joined or left since an earlier state of this list
@@ -250,14 +285,16 @@ impl PeerList {
         addresses.map(|address| address.to_bits())
     }
 
-    fn range_samples(&self) -> impl Iterator<Item = u32> {
-        self.key.ranges.iter().flat_map(|range| prefixes(*range))
-    }
-
     /// Returns at least the number of its flows
     fn size(&self) -> usize {
         let members: usize = self.members.iter().map(|set| set.len()).sum();
-        members.saturating_add(self.range_samples().count())
+        members.saturating_add(self.key.range_samples().count())
+    }
+}
+
+impl PeerKey {
+    fn range_samples(&self) -> impl Iterator<Item = u32> {
+        self.ranges.iter().flat_map(|range| self.stride.prefixes(*range))
     }
 }
 
@@ -268,14 +305,17 @@ type Borders = BTreeMap<u16, Vec<(usize, isize)>>;
 struct Compiler<'a> {
     /// Rules whose ids must keep their contents
     others: [&'a Rules; 2],
+    /// For small tables and lists
+    stride: Stride,
     services: Vec<(RuleId, Arc<Services>)>,
     peers: BTreeMap<RuleId, Arc<PeerList>>,
 }
 
 impl<'a> Compiler<'a> {
-    const fn new(others: [&'a Rules; 2]) -> Self {
+    const fn new(others: [&'a Rules; 2], stride: Stride) -> Self {
         Self {
             others,
+            stride,
             services: Vec::new(),
             peers: BTreeMap::new(),
         }
@@ -323,6 +363,7 @@ impl<'a> Compiler<'a> {
             return ServiceTable {
                 named: BTreeMap::new(),
                 others: Allowed::All,
+                stride: self.stride,
             };
         };
         let mut borders = BTreeMap::<u8, Borders>::new();
@@ -340,10 +381,15 @@ impl<'a> Compiler<'a> {
             .map(|(protocol, borders)| (protocol, self.spans(allows, borders, end)))
             .collect();
         let for_all_protocols = allows.iter().filter(|allow| allow.ports.is_none());
-        ServiceTable {
+        let mut table = ServiceTable {
             named,
             others: self.allowed(for_all_protocols, end),
+            stride: self.stride,
+        };
+        if table.samples().len() > MAX_NIBBLE_FLOWS {
+            table.stride = Stride::Bit;
         }
+        table
     }
 
     /// Divides the ports of a protocol at those where a rule begins or ends, if the peers change there
@@ -405,11 +451,15 @@ impl<'a> Compiler<'a> {
             first: first as u32,
             last: after.saturating_sub(1) as u32,
         };
-        let key = PeerKey {
+        let mut key = PeerKey {
             end,
             sets: sets.keys().map(|name| (*name).clone()).collect(),
             ranges: ranges.into_iter().map(span).collect(),
+            stride: self.stride,
         };
+        if key.range_samples().nth(MAX_NIBBLE_FLOWS).is_some() {
+            key.stride = Stride::Bit;
+        }
         let id = id_of(&key, |id| {
             let lists = self.others.iter().map(|rules| &rules.peers).chain([&self.peers]);
             lists

@@ -2,13 +2,14 @@
 //!
 //! ```text
 //!  port, tunnel ─► SOURCE ─► DESTINATION ─┬─► a port or a tunnel
-//!                                         ├─► flood: PORTS, TREE
-//!                                         └─ ct ─┬──────────────────────────────────────┐
-//!                                                └─► RULES ─► PEERS ─► SENDER ─► RULES ─► PEERS
-//!                                                    of the receiver             of the sender
-//!                                                       └── forbidden ─► REFUSED ◄──┘   │
-//!            a port, the host, or DESTINATION again ◄── FINISH ◄────────────────────────┘
+//!                                 ▲       ├─► flood: PORTS, TREE
+//!                                 │       ├─ ct ─────────────────────────────┬─► FINISH ─► a port, the host,
+//!                                 │       ├─ ct ─► RULES ─► PEERS (receiver) ┘             or DESTINATION again
+//!                                 │       └─ ct ─► SENDER ─► [OPENING] ─► RULES ─► PEERS (sender) ┐
+//!                                 └───────────── like a packet of an open container ──────────────┘
 //! ```
+//! A packet that no installed rule allows goes to REFUSED, and on to FINISH if it may pass.
+//!
 //! Only IP between containers takes the way through conntrack, and only with policies or `--kubernetes`. IPv6 needs
 //! `--ipv6-prefix` for that, and [follows the plans for IPv4](super::ipv6).
 //!
@@ -48,6 +49,8 @@ pub enum Stage {
     Demand(ShortId),
     /// Gets copies of the frames of containers while somebody watches the traffic of pairs
     Pairs,
+    /// By protocol, before these rules of a sender: refuses a new connection that does not begin with its first segment
+    Opening(RuleId),
 }
 
 /// Kind of a frame, as the stage by source has found it
@@ -55,7 +58,7 @@ pub enum Stage {
 pub enum Lane {
     /// A frame of this host that needs no check, or has passed all checks
     Cleared,
-    /// IPv4 from a container that no policy isolates
+    /// IPv4 from a container that no policy isolates, or whose rules have allowed the packet
     Open,
     /// IPv4 from an isolated container
     Isolated,
@@ -74,7 +77,7 @@ pub enum Exit {
     Port(PortNo),
     /// To the stage by destination
     Any,
-    /// The same, after rules that took the packet's sender for the client if the connection is new
+    /// To the port of an isolated receiver, whose rules took the packet's sender for the client if the connection is new
     Judged,
 }
 
@@ -119,31 +122,34 @@ impl Stage {
             4 => Self::Destination(Lane::Unjudged),
             5 if detail == 0 => Self::Destination(Lane::Tunnel),
             5 => Self::Destination(Lane::Sleeve(peer)),
-            6 => Self::Sender,
-            7 => Self::Rules(RuleId(detail)),
-            8 => Self::Peers(RuleId(detail)),
             9 => Self::Refused,
-            10 => Self::Finish(Exit::Port(port)),
-            11 => Self::Finish(Exit::Any),
-            12 => Self::Finish(Exit::Judged),
             13 => Self::Deliver(port),
             14 => Self::Ports(*Audience::ALL.get((detail >> 16) as usize)?, detail as u16),
             15 => Self::Tree,
             16 => Self::Demand(peer),
             17 => Self::Pairs,
+            18 => Self::Sender,
+            19 => Self::Rules(RuleId(detail)),
+            20 => Self::Peers(RuleId(detail)),
+            21 => Self::Finish(Exit::Port(port)),
+            22 => Self::Finish(Exit::Any),
+            23 => Self::Finish(Exit::Judged),
+            24 => Self::Opening(RuleId(detail)),
             _ => return None,
         };
         (stage.id() == id).then_some(stage)
     }
 
-    /// Returns the stage of a flow or a packet; none for the later lookups of release 0.3.0
+    /// Returns the stage of a flow or a packet; none for the lookups that only other releases have
     pub fn of(pattern: &Pattern) -> Option<Self> {
         Self::from_id(pattern.recirc_id.value())
     }
 
     /// Returns its recirculation id
     ///
-    /// A weaved adopts the flows of the one before it, so a number must keep its meaning.
+    /// A weaved adopts the flows of the one before it, so a number must keep its meaning. The kinds 6 to 8 and
+    /// 10 to 12 belong to release 0.4.0, which judges the receiver first: a packet that passed some of those stages and
+    /// some of these could skip the rules of one end.
     pub fn id(self) -> u32 {
         let (kind, detail): (u32, u32) = match self {
             Self::Source => (0, 0),
@@ -153,18 +159,19 @@ impl Stage {
             Self::Destination(Lane::Unjudged) => (4, 0),
             Self::Destination(Lane::Tunnel) => (5, 0),
             Self::Destination(Lane::Sleeve(peer)) => (5, 1 << 16 | u32::from(peer.value())),
-            Self::Sender => (6, 0),
-            Self::Rules(RuleId(id)) => (7, id),
-            Self::Peers(RuleId(id)) => (8, id),
+            Self::Sender => (18, 0),
+            Self::Rules(RuleId(id)) => (19, id),
+            Self::Peers(RuleId(id)) => (20, id),
             Self::Refused => (9, 0),
-            Self::Finish(Exit::Port(port)) => (10, port.0),
-            Self::Finish(Exit::Any) => (11, 0),
-            Self::Finish(Exit::Judged) => (12, 0),
+            Self::Finish(Exit::Port(port)) => (21, port.0),
+            Self::Finish(Exit::Any) => (22, 0),
+            Self::Finish(Exit::Judged) => (23, 0),
             Self::Deliver(port) => (13, port.0),
             Self::Ports(audience, group) => (14, (audience as u32) << 16 | u32::from(group)),
             Self::Tree => (15, 0),
             Self::Demand(peer) => (16, peer.value().into()),
             Self::Pairs => (17, 0),
+            Self::Opening(RuleId(id)) => (24, id),
         };
         kind << KIND_SHIFT | detail & DETAIL
     }
@@ -186,12 +193,13 @@ impl Stage {
                 Lane::Open | Lane::Isolated | Lane::Unjudged | Lane::Tunnel | Lane::Sleeve(_),
             ) => 1,
             Self::Sender => 2,
-            Self::Rules(_) => 3,
-            Self::Peers(_) => 4,
-            Self::Refused => 5,
-            Self::Finish(_) => 6,
-            Self::Destination(Lane::Cleared) => 7,
-            Self::Deliver(_) | Self::Ports(..) | Self::Tree | Self::Demand(_) | Self::Pairs => 8,
+            Self::Opening(_) => 3,
+            Self::Rules(_) => 4,
+            Self::Peers(_) => 5,
+            Self::Refused => 6,
+            Self::Finish(_) => 7,
+            Self::Destination(Lane::Cleared) => 8,
+            Self::Deliver(_) | Self::Ports(..) | Self::Tree | Self::Demand(_) | Self::Pairs => 9,
         }
     }
 
@@ -234,6 +242,7 @@ impl fmt::Display for Stage {
             Self::Destination(Lane::Tunnel) => f.write_str("destination:from-peer"),
             Self::Destination(Lane::Sleeve(peer)) => write!(f, "destination:from-peer-{peer}"),
             Self::Sender => f.write_str("sender"),
+            Self::Opening(RuleId(id)) => write!(f, "opening:{id:06x}"),
             Self::Rules(RuleId(id)) => write!(f, "rules:{id:06x}"),
             Self::Peers(RuleId(id)) => write!(f, "peers:{id:06x}"),
             Self::Refused => f.write_str("refused"),

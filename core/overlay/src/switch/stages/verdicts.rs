@@ -1,7 +1,7 @@
 //! The stages of network policies: flows for what the rules allow, and the verdict on all other packets.
 //!
 //! Each packet is judged as a part of its connection, before any NAT: a reply then names the real server. No flow
-//! that is installed ahead drops anything. A forbidden packet finds no flow, so it is reported while weaved runs, and
+//! of rules that exists ahead drops anything. A forbidden packet finds no flow, so it is reported while weaved runs, and
 //! lost while weaved is away.
 
 use std::net::SocketAddr;
@@ -10,10 +10,10 @@ use openvswitch_sys::check::SYN;
 use openvswitch_sys::uapi::{ETH_P_IP, OVS_CS_F_INVALID, OVS_CS_F_NEW, OVS_CS_F_RELATED, OVS_CS_F_REPLY_DIR};
 use openvswitch_sys::{Action, Masked, Pattern, PortPrefix, Tracked};
 
-use super::connections::{ICMP, TCP};
+use super::connections::{ICMP, TCP, new_connection_flow, new_connection_samples};
 use super::refusals::addresses;
 use super::rules::{Allowed, End, Rules};
-use super::{Exit, Finding, Life, Planned, RuleId, Stage, Version, pair_key};
+use super::{Exit, Finding, Lane, Life, Planned, RuleId, Stage, Version, pair_key};
 use crate::DropReason;
 use crate::switch::decide::State;
 
@@ -24,16 +24,27 @@ impl State {
     pub(super) fn sender_flow(&self, packet: &Pattern) -> Result<Planned, DropReason> {
         let port = packet.in_port.filter(|port| self.ports.contains_key(port));
         let port = port.ok_or(DropReason::UnknownPort)?;
-        if self.guards.is_none() {
-            return Ok(Planned::in_passing(self.finish(Exit::Any, false)));
-        }
+        let Some(rules) = self.rules_for(packet).of_sender(port) else {
+            return Ok(Planned::in_passing(self.accept(End::Sender)));
+        };
         let mut pattern = Stage::Sender.pattern().of_type(ETH_P_IP);
         pattern.in_port = Some(port);
-        let actions = match self.rules_for(packet).of_sender(port) {
-            Some(rules) => vec![Stage::Rules(rules).step()],
-            None => self.accept(End::Sender),
+        pattern.ct_state = packet.ct_state.widened(OVS_CS_F_NEW);
+        let next = match pattern.ct_state.value() != 0 {
+            true => Stage::Opening(rules),
+            false => Stage::Rules(rules),
         };
-        Ok(Planned::new(pattern, actions, Life::Ahead))
+        Ok(Planned::new(pattern, vec![next.step()], Life::Ahead))
+    }
+
+    pub(super) fn opening_flow(&self, id: RuleId, packet: &Pattern) -> Planned {
+        let refusing = vec![Stage::Refused.step()];
+        if !self.rules_for(packet).has(Stage::Opening(id)) {
+            return Planned::in_passing(refusing);
+        }
+        // The state is known, but with it these flows share their masks with those of the last stage.
+        let pattern = self.by_state(Stage::Opening(id), packet);
+        new_connection_flow(pattern, packet, vec![Stage::Rules(id).step()], refusing)
     }
 
     pub(super) fn rules_flow(&self, id: RuleId, packet: &Pattern) -> Planned {
@@ -107,7 +118,15 @@ impl State {
         if connection.protocol == TCP && connection.is(OVS_CS_F_NEW) {
             pattern.tcp_flags = packet.tcp_flags.widened(SYN);
         }
-        let actions = if judged.passes { passing } else { Vec::new() };
+        let is_leaving = self.receiving_port(&pair_key(packet)).is_none();
+        let actions = match judged.passes {
+            // Only the receiver's host drops an invalid segment, and an audit must not change that.
+            true if is_leaving && connection.is(OVS_CS_F_INVALID) => {
+                vec![Stage::Destination(Lane::Cleared).step()]
+            }
+            true => passing,
+            false => Vec::new(),
+        };
         if judged.is_unseen {
             let [from, to] = connection.addresses;
             let source = SocketAddr::new(from.into(), packet.src_port.value());
@@ -123,8 +142,8 @@ impl State {
     /// Returns the actions for a packet that the rules of one end allow
     fn accept(&self, end: End) -> Vec<Action> {
         match end {
-            End::Receiver => vec![Stage::Sender.step()],
-            End::Sender => self.finish(Exit::Judged, false),
+            End::Sender => vec![Stage::Destination(Lane::Open).step()],
+            End::Receiver => self.finish(Exit::Judged, false),
         }
     }
 
@@ -154,6 +173,9 @@ impl Rules {
     pub(in crate::switch) fn new_service_samples(&self, before: &Self) -> Vec<Pattern> {
         let mut samples = Vec::new();
         for (id, services) in self.services() {
+            if self.is_newly_ahead(before, Stage::Opening(*id)) {
+                samples.extend(new_connection_samples(Stage::Opening(*id)));
+            }
             if !self.is_newly_ahead(before, Stage::Rules(*id)) {
                 continue;
             }

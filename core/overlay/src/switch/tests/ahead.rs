@@ -1,7 +1,7 @@
 //! Flows that exist before their first packet, so that known stations need no running weaved.
 
 use openvswitch_sys::check::DIRECT_MARK;
-use openvswitch_sys::uapi::{OVS_CS_F_NEW, OVS_CS_F_REPLY_DIR, OVS_CS_F_SRC_NAT};
+use openvswitch_sys::uapi::{OVS_CS_F_INVALID, OVS_CS_F_NEW, OVS_CS_F_REPLY_DIR, OVS_CS_F_SRC_NAT};
 
 use super::*;
 
@@ -166,6 +166,59 @@ fn only_replies_that_the_datapath_cannot_translate_return_through_the_host() {
             }
         }
     }
+}
+
+#[test]
+fn invalid_segments_reach_no_container_where_replies_are_translated() {
+    for (mut bench, receivers) in [
+        (Bench::settled(kubernetes()), vec![]),
+        (with_policy(kubernetes()), vec![]),
+        (with_policy(config()), vec![C2]),
+    ] {
+        for sender in [1, 11] {
+            let mut frame = request(sender, 2, 80);
+            frame.payload.ct_state = OVS_CS_F_INVALID;
+            let run = bench.send(sender, &frame);
+            assert_eq!((&run.ports(), run.misses), (&receivers, 0));
+        }
+    }
+}
+
+#[test]
+fn a_packet_of_an_isolated_pod_takes_five_lookups_to_arrive_and_six_to_leave() {
+    let mut bench = with_policy(kubernetes());
+    let mut established = request(11, 2, 80);
+    established.payload.ct_state = 0;
+    assert_eq!(bench.send(11, &established).lookups, 5);
+    assert_eq!(bench.send(2, &reply(2, 11, 80)).lookups, 6);
+}
+
+#[test]
+fn the_common_masks_are_few_and_follow_the_installed_flows() {
+    assert_eq!(Bench::new().ovs.switch.common_masks(), []);
+    let mut bench = with_policy(kubernetes());
+    for port in [C1, C2] {
+        let common = bench.ovs.switch.common_masks();
+        let installed = bench.ovs.kernel.table();
+        assert!((10..20).contains(&common.len()), "{common:?}");
+        assert!(common.iter().all(|flow| installed.contains_key(flow)));
+        bench.ovs.switch.port_removed(port, bench.now);
+        bench.ovs.drain();
+    }
+}
+
+#[test]
+fn a_rule_for_all_ports_beside_one_for_a_port_needs_few_masks() {
+    let mut bench = Bench::new();
+    let for_all_ports = Allow {
+        peers: Some(vec![Peers::Ranges(vec![(ip(13), ip(13))])]),
+        ports: None,
+    };
+    bench.set_guards([(C2, guard(2, Some(vec![allow(80, [ip(11)]), for_all_ports]), None))]);
+    let patterns = bench.ovs.kernel.table().into_keys();
+    let masks = patterns.map(|flow| (flow.protocol.mask(), flow.src_port.mask(), flow.dst_port.mask()));
+    // Three lengths of the protocol, and four of each port
+    assert_eq!(BTreeSet::from_iter(masks).len(), 11);
 }
 
 #[test]

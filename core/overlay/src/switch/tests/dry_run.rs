@@ -89,5 +89,11 @@ fn names_the_flows_of_each_stage_outside_of_the_rules() {
         assert_eq!(flow.actions, actions);
         Stage::of(&flow.pattern).unwrap().to_string()
     });
-    assert!(stages.eq(["source", "destination:from-isolated", "destination"]));
+    assert!(stages.eq([
+        "source",
+        "destination:from-isolated",
+        "destination:from-open",
+        "finish",
+        "destination"
+    ]));
 }

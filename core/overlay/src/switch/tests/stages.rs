@@ -289,12 +289,29 @@ impl Bench {
         }
     }
 
+    /// Returns true for what kube-proxy's rule would drop on its way to a container; the plain decision has no Services
+    fn is_stray_segment(&self, key: &FlowKey) -> bool {
+        let state = &self.ovs.switch.state;
+        let KeyStage::Checked(Check::Connection(packet)) = key.stage else {
+            return false;
+        };
+        let bypasses_host = key.in_port != HOST && state.receiving_port(key).is_some_and(|port| port != HOST);
+        state.returns_replies
+            && bypasses_host
+            && packet.is(OVS_CS_F_INVALID)
+            && [6, 132].contains(&packet.protocol)
+    }
+
     /// Sends a frame twice, so that both the misses and the flows that they install are compared
     fn compare(&mut self, input: usize, mut frame: Frame) {
         let (port, tunnel) = arrival(input, &mut frame);
         for _round in 0..2 {
             let mut run = self.ovs.receive(port, tunnel, &frame, self.now);
-            let decision = self.ovs.switch.decide(&checked_key(port, tunnel, &frame));
+            let key = checked_key(port, tunnel, &frame);
+            let mut decision = self.ovs.switch.decide(&key);
+            if self.is_stray_segment(&key) {
+                decision.actions.clear();
+            }
             let mut expected = self.ovs.execute(&decision.actions, &frame, self.now);
             expected.sort();
             run.out.sort();

@@ -57,6 +57,15 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
         self.batch.packets.clear();
     }
 
+    pub(super) fn tend_masks(&mut self, now: Instant) {
+        self.masks_tended_at = now;
+        // The kernel must have the flows that the switch names.
+        self.flush(now);
+        if let Err(error) = self.dpif.tend_masks(&self.datapath, self.switch.common_masks()) {
+            log::debug!("cannot tend the datapath's masks: {error}");
+        }
+    }
+
     /// Returns those of these flows that the kernel has
     pub(super) fn read_flows(&mut self, flows: &[Ufid]) -> Vec<openvswitch_sys::Flow> {
         self.dpif
