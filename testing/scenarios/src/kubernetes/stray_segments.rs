@@ -58,8 +58,8 @@ fn act(lab: &mut Lab) -> Result<()> {
         host.attach(&server, &[&format!("10.2.0.{}/24", SERVER + number)])?;
         servers.push(server);
     }
-    let all_survive = || {
-        for (translator, number) in WAYS {
+    let all_survive = |ways: &[(u8, u8)]| {
+        for &(translator, number) in ways {
             for (gateway, address) in addresses(GATEWAY + translator)
                 .into_iter()
                 .zip(addresses(SERVER + number))
@@ -72,15 +72,17 @@ fn act(lab: &mut Lab) -> Result<()> {
         }
         anyhow::Ok(())
     };
-    all_survive()?;
+    all_survive(&WAYS)?;
 
-    let everything = json!({"podSelector": {}, "ingress": [{}], "egress": [{}]});
-    apply(&hosts[0], &[policy("everything", everything)])?;
+    let all = json!([{"podSelector": {}}]);
+    let among_pods = json!({"podSelector": {}, "ingress": [{"from": all}], "egress": [{"to": all}]});
+    apply(&hosts[0], &[policy("among-pods", among_pods)])?;
     for host in &hosts {
         let has_rules = || Ok(host.ctl(&["flows", "dump"])?.contains("stage=rules"));
         wait_until("the containers are isolated", PATIENCE, has_rules)?;
     }
-    all_survive().context("under a policy")
+    // The last way leads to the address of a host, which the client's rules forbid.
+    all_survive(&WAYS[..2]).context("under a policy")
 }
 
 fn addresses(last_byte: u8) -> [IpAddr; 2] {
