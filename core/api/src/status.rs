@@ -82,15 +82,15 @@ pub struct StatusReport {
     pub policy: Option<crate::PolicyStatus>,
 }
 
-/// The BPF programs that let busy flows skip the switch and the kernel's VXLAN
+/// The BPF programs that let packets skip the switch and the kernel's VXLAN
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AcceleratorStatus {
     /// Its state
     pub state: AcceleratorState,
-    /// Reason why it is not available, or why some busy flows take the usual way; for people
+    /// Reason why it is not available, or why some flows take the usual way; for people
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// Number of ports and cards that are busy enough to have the programs
+    /// Number of ports and cards that have the programs
     pub ports: usize,
     /// Number of flows; a connection has one for each direction
     pub flows: usize,
@@ -100,7 +100,7 @@ pub struct AcceleratorStatus {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AcceleratorState {
-    /// Busy ports get the programs
+    /// Ports with traffic get the programs
     On,
     /// Turned off by `--accelerator=off`
     #[default]

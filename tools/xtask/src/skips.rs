@@ -11,6 +11,8 @@ use crate::command::{cargo, output};
 const EXPECTED: &[&str] = &[
     // Not every kernel describes its types for BPF.
     "kernel_drops::tests::counts_packets_to_a_closed_port",
+    // The accelerator needs Linux 6.6.
+    "bpf::accelerator::compat::tests::admitted_flow_skips_a_bridge_without_a_watcher_of_events",
     // VXLAN takes its packets since Linux 7.3.
     "big-tcp (openvswitch)",
     // Since Linux 7.3, release 0.2.0 has no fastdp with Open vSwitch.

@@ -162,3 +162,53 @@ impl BusyFlows {
 fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::UdpSocket;
+    use std::time::Instant;
+
+    use super::*;
+    use crate::testing::{name, run, sh, with_test_host};
+
+    #[test]
+    #[cfg_attr(not(all(has_root, has_tcx)), ignore = "needs root and Linux 6.6")]
+    fn admitted_flow_skips_a_bridge_without_a_watcher_of_events() {
+        with_test_host(|_links| async {
+            sh("ip link add switch up type bridge
+                for end in 1 2; do
+                    ip link add port$end up master switch type veth peer name end$end; ip link set end$end up
+                done
+                ip address add 10.0.0.1/24 dev end1; ip neighbor add 10.0.0.2 lladdr 02:00:00:00:00:02 dev end1
+                bridge fdb add 02:00:00:00:00:02 dev port2 master static
+                nft 'table bridge judge { chain c { type filter hook forward priority 0; udp dport 9 counter; }; }'");
+            let (mut accelerator, mut busy) = Accelerator::load().unwrap();
+            let _ports = ["port1", "port2"].map(|port| accelerator.attach(&name(port)).unwrap());
+            let socket = UdpSocket::bind("10.0.0.1:0").unwrap();
+            let send =
+                |count| (0..count).for_each(|_| assert_eq!(socket.send_to(b"x", "10.0.0.2:9").unwrap(), 1));
+            let deadline = Instant::now() + Duration::from_secs(60);
+            let key = loop {
+                assert!(Instant::now() < deadline, "no report");
+                send(200);
+                if let Ok(keys) = tokio::time::timeout(Duration::from_millis(50), busy.next()).await {
+                    break keys.unwrap()[0];
+                }
+            };
+            assert_eq!(key.connection.source, socket.local_addr().unwrap());
+            accelerator.admit(&key, busy.route(&key).unwrap().port).unwrap();
+
+            let judged = || {
+                let rules = run("nft", &["list", "table", "bridge", "judge"]);
+                let mut words = rules.split(' ').skip_while(|word| *word != "packets");
+                words.nth(1).unwrap().parse::<u64>().unwrap()
+            };
+            let before = judged();
+            send(500);
+            assert!(judged() - before < 250);
+            assert_eq!(accelerator.flow(&key).unwrap().packets, 500);
+            accelerator.remove(&key);
+            assert_eq!(accelerator.flow(&key), None);
+        });
+    }
+}
