@@ -258,7 +258,7 @@ fn accelerator(facts: &Facts, status: &AcceleratorStatus) -> Check {
             let limits = limits.unwrap_or_default();
             Check::ok(
                 id,
-                format!("flows skip the switch: {flows} now, on {ports} devices{limits}"),
+                format!("flows may skip the switch: {flows} now, on {ports} devices{limits}"),
             )
         }
         AcceleratorState::Off => Check::skipped(id, "turned off by --accelerator=off"),

@@ -101,10 +101,14 @@ impl Flows {
                     connection.source.port() < connection.destination.port(),
                 )
             }
+            Tracking::AllowsGaps { is_young: true, .. } if self.hears_conntrack => {
+                return Ok(self.postpone(flow));
+            }
             Tracking::AllowsGaps {
                 is_reply,
                 timeout,
                 has_events,
+                ..
             } if has_events && self.hears_conntrack => (
                 scattered(LONG_LEASE.min(timeout / LEASES_PER_TIMEOUT), flow),
                 is_reply,
@@ -115,13 +119,16 @@ impl Flows {
             }
             Tracking::NeedsEachPacket => return Ok(Some(Limit::ForeignTranslation)),
             Tracking::Missing if *attempts >= ATTEMPTS_WITHOUT_ENTRY => return Ok(Some(Limit::MissingEntry)),
-            Tracking::Missing | Tracking::NotEstablished => {
-                self.table.remove(flow);
-                return Ok(None);
-            }
+            Tracking::Missing | Tracking::NotEstablished => return Ok(self.postpone(flow)),
         };
         self.count += usize::from(self.table.admit(flow, life, is_reply)?);
         Ok(limit)
+    }
+
+    /// Lets the programs report a flow again, which is no limit
+    fn postpone(&mut self, flow: &Flow) -> Option<Limit> {
+        self.table.remove(flow);
+        None
     }
 
     /// Gives the connections of the flows with these ids their long timeout back

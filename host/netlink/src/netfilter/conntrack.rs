@@ -240,6 +240,7 @@ const CTA_PROTOINFO_TCP_FLAGS: [u16; 2] = [4, 5];
 
 // linux/netfilter/nf_conntrack_common.h and nf_conntrack_tcp.h
 const IPS_SEEN_REPLY: u32 = 0x02;
+const IPS_ASSURED: u32 = 0x04;
 const IPS_SRC_NAT: u32 = 0x10;
 const IPS_DST_NAT: u32 = 0x20;
 const IPS_SEQ_ADJUST: u32 = 0x40;

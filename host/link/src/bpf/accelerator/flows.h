@@ -250,9 +250,10 @@ INLINE void leave(struct __sk_buff *skb, const union headers *headers, const str
         struct flow *twin = map_lookup_elem(&flows, &flow->route.twin);
         if (!twin)
             return;
-        note_judged(flow, twin, headers, packet);
-        if (!life_of(twin))
+        if (!note_judged(flow, twin, headers, packet) || !life_of(twin)) {
+            twin->passed = 0;
             return;
+        }
     }
     if (flow->awaited != passage->ticket)
         return;

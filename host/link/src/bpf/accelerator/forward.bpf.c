@@ -24,8 +24,6 @@
 #include "flows.h"
 #include "lanes.h"
 
-// hooks.rs knows the programs by the start of their names.
-
 PROGRAM int weaved_from_port(struct __sk_buff *skb)
 {
     SET(skb, tc_index, 0);
@@ -209,13 +207,9 @@ PROGRAM int weaved_from_card(struct __sk_buff *skb)
 
 PROGRAM int weaved_from_tunnel(struct __sk_buff *skb)
 {
-    u32 slot = 0;
+    u32 slot = dequeue(skb);
     struct passage *passage = passage_of(skb);
-    if ((GET(skb, tc_index) & KIND) == UNWRAPPED) {
-        slot = dequeue(skb);
-        if (!slot)
-            return TCX_DROP;
-    } else if (passage && passage->purpose >= NOMINATES_HOP && passage->report.hop.is_received) {
+    if (passage && passage->purpose >= NOMINATES_HOP && passage->report.hop.is_received) {
         u32 index = passage->lane;
         struct lane *lane = element(&lanes, index);
         if (lane && lane->in_kernel == GET(skb, tc_index))

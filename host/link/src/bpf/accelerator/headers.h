@@ -31,6 +31,7 @@ union transport {
         u16 ports[2];
         u32 sequence, acknowledgment;
         u8 length, flags;
+        u16 window;
     } tcp;
 };
 

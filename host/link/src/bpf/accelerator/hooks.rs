@@ -9,6 +9,7 @@ use std::os::fd::AsFd as _;
 use std::{fmt, io};
 
 use aya::Ebpf;
+use aya::maps::MapInfo;
 use aya::programs::tc::{SchedClassifierLink, TcAttachOptions};
 use aya::programs::{LinkOrder, ProgramFd, ProgramInfo, SchedClassifier, TcAttachType};
 use model::IfName;
@@ -16,8 +17,8 @@ use model::IfName;
 use super::syscall::{self, Hook, Position};
 use crate::bpf::to_io_error;
 
-/// Start of the names of all programs, by which a later process knows them
-const PREFIX: &str = "weaved_";
+/// Name of a map that all programs use; they have no names of their own on a kernel without tracing
+const COMMON_MAP: &[u8] = b"weaved_passages";
 
 /// Index of the device `lo`
 const LOOPBACK: u32 = 1;
@@ -172,7 +173,7 @@ fn program(object: &mut Ebpf, role: Role, hook: Hook) -> Result<&mut SchedClassi
         Role::Card => "card",
         Role::Port => "port",
     };
-    let program = object.program_mut(&format!("{PREFIX}{direction}_{device}"));
+    let program = object.program_mut(&format!("weaved_{direction}_{device}"));
     Ok(program.ok_or("the object lacks a program")?.try_into()?)
 }
 
@@ -190,7 +191,9 @@ fn of_weaved(device: &IfName, hook: Hook) -> io::Result<Vec<ProgramFd>> {
 }
 
 fn is_of_weaved(program: &ProgramInfo) -> bool {
-    program.name().starts_with(PREFIX.as_bytes())
+    let maps = program.map_ids().ok().flatten().unwrap_or_default();
+    maps.into_iter()
+        .any(|id| MapInfo::from_id(id).is_ok_and(|map| map.name() == COMMON_MAP))
 }
 
 impl From<Hook> for TcAttachType {

@@ -34,20 +34,25 @@ INLINE int enqueue(struct __sk_buff *skb, struct lane *lane, u32 index, u32 slot
 {
     lane->queued = (lane->queued + 1) & SERIAL;
     SET(skb, tc_index, UNWRAPPED | lane->queued);
-    SET(skb, mark, index << HOP_BITS | slot);
+    SET(skb, mark, (index << HOP_BITS | slot) ^ (u32)(seed >> 32));
     return redirect(tunnel, BPF_F_INGRESS);
 }
 
-// Makes such a frame look as if the kernel had received it; returns the slot of its hop, or 0 after a failure
+// Makes such a frame look as if the kernel had received it; returns the slot of its hop, or 0 for any other frame
 INLINE u32 dequeue(struct __sk_buff *skb)
 {
-    u32 slot = GET(skb, mark) % HOPS;
-    struct lane *lane = element(&lanes, GET(skb, mark) >> HOP_BITS);
+    // A class of traffic control can have the same number. With the seed, a mark of others hardly names a lane.
+    if ((GET(skb, tc_index) & KIND) != UNWRAPPED)
+        return 0;
+    u32 mark = GET(skb, mark) ^ (u32)(seed >> 32);
+    u32 slot = mark % HOPS;
+    struct lane *lane = element(&lanes, mark >> HOP_BITS);
     struct hop *hop = element(&hops, slot);
-    if (!lane || !hop)
+    if (!lane || !hop || !hop->route.is_received)
         return 0;
     lane->dequeued = GET(skb, tc_index) & SERIAL;
     SET(skb, tc_index, 0);
     set_marks(skb, &hop->at_exit);
+    // Without a key, the switch drops the frame.
     return !is_tunnel_shared || write_tunnel_key(skb, hop) ? slot : 0;
 }

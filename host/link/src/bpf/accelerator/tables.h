@@ -113,7 +113,8 @@ struct gaps {
     u32 acknowledged;
     // The end of the twin's judged data
     u32 owed;
-    u16 has_gap, is_owing, is_owed, is_settled;
+    u16 has_gap, is_owing;
+    u32 is_settled;
 };
 
 struct flow {

@@ -88,6 +88,9 @@ impl Terms {
         self.next.switched_life = 0;
         self.next.routed_life = 0;
         self.next.coarsens_hashes = 0;
+        // The kernel copies the next grant without a lock, so its lives may arrive before its epochs.
+        self.end_hops();
+        self.end_flows();
     }
 
     /// Ends the present leases of all hops

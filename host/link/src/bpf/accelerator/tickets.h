@@ -30,7 +30,8 @@ struct passage {
     struct report report;
 };
 
-TABLE(passages, ARRAY, 0, PASSAGES, u32, struct passage);
+// All programs use this map, and a later weaved knows them by its name.
+TABLE(weaved_passages, ARRAY, 0, PASSAGES, u32, struct passage);
 
 u64 issued_tickets;
 
@@ -39,7 +40,7 @@ INLINE struct passage *issue_ticket(struct __sk_buff *skb, enum purpose purpose,
     if (now > terms.deadline)
         return 0;
     u16 ticket = (__sync_fetch_and_add(&issued_tickets, 1) & SERIAL) | TICKET;
-    struct passage *passage = element(&passages, ticket % PASSAGES);
+    struct passage *passage = element(&weaved_passages, ticket % PASSAGES);
     if (!passage)
         return 0;
     passage->ticket = ticket;
@@ -55,7 +56,7 @@ INLINE struct passage *passage_of(struct __sk_buff *skb)
     u32 ticket = GET(skb, tc_index);
     if ((ticket & KIND) != TICKET)
         return 0;
-    struct passage *passage = element(&passages, ticket % PASSAGES);
+    struct passage *passage = element(&weaved_passages, ticket % PASSAGES);
     return passage && passage->ticket == ticket ? passage : 0;
 }
 

@@ -29,6 +29,8 @@ pub enum Tracking {
         timeout: Duration,
         /// True if the kernel will report the removal of the entry
         has_events: bool,
+        /// True for UDP with replies in its first two seconds; only a later packet gives it the timeout of a stream
+        is_young: bool,
     },
     /// The connection is about to begin or to end
     NotEstablished,
@@ -124,6 +126,8 @@ impl Conntrack {
             is_reply: original != Some(*connection),
             timeout: Duration::from_secs(timeout.into()),
             has_events,
+            is_young: !is_tcp
+                && status(&entry).is_some_and(|bits| bits & (IPS_SEEN_REPLY | IPS_ASSURED) == IPS_SEEN_REPLY),
         })
     }
 
