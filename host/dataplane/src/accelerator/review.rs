@@ -175,7 +175,12 @@ impl<'a> Review<'a> {
         });
         let companies = companies.await?;
         for ((device, found), company) in self.devices.iter_mut().zip(companies) {
-            if found.has_traffic_control.is_none() || self.changes.devices.contains(&device.index) {
+            // The removal of a program of XDP calls for no review.
+            let may_be_free = found.has_traffic_control == Some(true) && device.is_skipped();
+            if found.has_traffic_control.is_none()
+                || may_be_free
+                || self.changes.devices.contains(&device.index)
+            {
                 found.has_refused = false;
                 found.has_traffic_control =
                     device.has_traffic_control(&self.running.context.links).await.ok();

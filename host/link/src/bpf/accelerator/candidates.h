@@ -8,7 +8,8 @@
 
 // Times here are in ticks of about 17 ms.
 #define TICK_BITS 24
-enum { MINIMUM_AGE = 2, FIRST_PAUSE = 8, ONE_SECOND = 60, TURN = 4 * ONE_SECOND, MAX_ATTEMPTS = 4 };
+enum { MINIMUM_AGE = 2, FIRST_PAUSE = 8, ONE_SECOND = 60, TURN = 4 * ONE_SECOND, FORGOTTEN = 30 * ONE_SECOND };
+#define MAX_ATTEMPTS 4
 
 struct candidate {
     u16 tag;
@@ -19,6 +20,20 @@ struct candidate {
 
 TABLE(candidates, ARRAY, 0, CANDIDATES, u32, struct candidate);
 
+// Returns true if a candidate holds against the packet of a rival with this tag
+INLINE int keeps_place(const struct candidate *candidate, u16 tag, u64 now)
+{
+    u16 tick = now >> TICK_BITS;
+    u16 silence = tick - candidate->seen;
+    if (!candidate->packets || (terms.serves_only_busy && (u16)(tick - candidate->since) > ONE_SECOND))
+        return 0;
+    // An active one stays until its nomination, so that equals take turns. Of two newcomers, one has to win.
+    if (silence < TURN)
+        return candidate->packets > 1 || candidate->tag < tag;
+    // A silent one has ended, or is very slow. It yields to one packet in four, which gives both a chance.
+    return silence < FORGOTTEN && mix(seed, now) % 4;
+}
+
 // Counts a packet; returns the number of this attempt if it should be nominated, or else 0
 INLINE u32 count_candidate(u64 id, u64 now)
 {
@@ -27,19 +42,15 @@ INLINE u32 count_candidate(u64 id, u64 now)
         return 0;
     u16 tick = now >> TICK_BITS;
     u16 tag = id >> 48;
-    int is_recent = (u16)(tick - candidate->seen) < TURN;
     if (candidate->tag != tag) {
-        // A flow keeps its place until its nomination, so equally active ones take turns. Of two newcomers that
-        // alternate, one has to win.
-        if (is_recent && (candidate->packets > 1 || (candidate->packets && candidate->tag < tag)) &&
-            !(terms.serves_only_busy && (u16)(tick - candidate->since) > ONE_SECOND))
+        if (keeps_place(candidate, tag, now))
             return 0;
         *candidate = (struct candidate){ .tag = tag, .since = tick, .seen = tick, .packets = 1 };
         return 0;
     }
-    candidate->seen = tick;
-    if (!is_recent)
+    if ((u16)(tick - candidate->seen) >= TURN)
         candidate->attempts = 0;
+    candidate->seen = tick;
     u16 age = tick - candidate->since;
     u32 due = terms.serves_only_busy ? BUSY : DUE;
     if (candidate->packets < due - 1) {

@@ -132,6 +132,15 @@ pub(super) fn note_devices(
                     changes.end_all();
                 }
             }
+            // A bridge reports itself for each new port, so only XDP is worth the pause of a review.
+            libc::RTM_NEWLINK | libc::RTM_DELLINK => {
+                changes.end_all();
+                let xdp =
+                    attribute(IFINFOMSG, IFLA_XDP).and_then(|xdp| netlink::attribute(xdp, IFLA_XDP_ATTACHED));
+                changes
+                    .devices
+                    .extend(xdp.is_some_and(|mode| mode != [0]).then_some(device));
+            }
             // A filter in a shared block names no device.
             _ if device == ALL_DEVICES => changes
                 .devices
@@ -168,6 +177,8 @@ const RTMSG: usize = 12;
 const DEVICE_OFFSET: usize = 4;
 /// `NETCONFA_IFINDEX_ALL`, and `TCM_IFINDEX_MAGIC_BLOCK`
 const ALL_DEVICES: u32 = u32::MAX;
+const IFLA_XDP: u16 = 43;
+const IFLA_XDP_ATTACHED: u16 = 2;
 const NDA_MASTER: u16 = 9;
 const NETCONFA_IFINDEX: u16 = 1;
 const RTM_DELNETCONF: u16 = 81;

@@ -62,6 +62,7 @@ fn tells_changes_from_events_that_change_nothing() {
             ("bridge fdb delete 02:00:00:00:00:02 dev veth1 master", true),
             ("ip route add blackhole fe80::1", false),
             ("ip route add blackhole 10.0.0.1 table 7", true),
+            ("ip link set veth1 mtu 1400", true),
             ("ip rule add lookup 7", true),
             ("nft add table ip filter", true),
         ] {
