@@ -17,6 +17,9 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// Number of additional entries that are worth a pass over the table; with many entries, an eighth of them
 const GROWTH: u32 = 500;
 
+/// After a pass that has found nothing, the table may double, by at most this number: the growth is allowed traffic
+const ALLOWED_GROWTH: u32 = 8000;
+
 /// Pause after a pass that has removed little, as a multiple of its duration
 const REST: u32 = 20;
 
@@ -24,13 +27,19 @@ impl Policies {
     /// Follows the size of the table while policies are enforced; never returns
     pub(super) async fn remove_leftovers(&self) {
         let mut lowest = u32::MAX;
+        let mut has_found_nothing = false;
         loop {
             tokio::time::sleep(INTERVAL).await;
             let is_enforced = |it: &InForce| it.plan.as_ref().is_some_and(|plan| !plan.audits);
             let in_force = self.wait(is_enforced).await;
             let count = tracked_connections();
             lowest = lowest.min(count);
-            if count - lowest < GROWTH.max(lowest / 8) {
+            let allowed = if has_found_nothing {
+                lowest.min(ALLOWED_GROWTH)
+            } else {
+                0
+            };
+            if count - lowest < GROWTH.max(lowest / 8).max(allowed) {
                 continue;
             }
             let begun = Instant::now();
@@ -41,6 +50,7 @@ impl Policies {
             });
             // Those that have come during the pass count as growth.
             lowest = count.saturating_sub(removed);
+            has_found_nothing = removed == 0;
             if removed < GROWTH / 2 {
                 tokio::time::sleep(begun.elapsed() * REST).await;
             }
