@@ -88,6 +88,16 @@ impl Switch {
         }
     }
 
+    /// Sets whether conntrack accepts segments beyond the window; like kube-proxy, the switch then passes invalid ones
+    pub fn set_liberal_conntrack(&mut self, is_liberal: bool, now: Instant) {
+        if std::mem::replace(&mut self.state.has_liberal_conntrack, is_liberal) != is_liberal {
+            self.revalidate_where(
+                |flow| matches!(Stage::of(&flow.pattern), Some(Stage::Finish(_))),
+                now,
+            );
+        }
+    }
+
     /// Adds a port, which may exist already
     pub fn port_added(&mut self, port: PortNo, role: PortRole, now: Instant) {
         match self.state.ports.get(&port) {

@@ -96,6 +96,8 @@ pub(super) struct State {
     pub(super) rules: [Rules; 2],
     /// See [`Switch::count_pairs`](super::Switch::count_pairs)
     pub(super) counts_pairs: bool,
+    /// conntrack does not check the window of TCP
+    pub(super) has_liberal_conntrack: bool,
 }
 
 /// Destinations of the frames of a key, before the policies

@@ -275,6 +275,7 @@ impl Switch {
                 guards: None,
                 rules: <[Rules; 2]>::default(),
                 counts_pairs: false,
+                has_liberal_conntrack: false,
             },
             shared,
             start: now,

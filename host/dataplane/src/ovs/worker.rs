@@ -135,6 +135,7 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
             mtu: config.overlay_mtu,
         };
         worker.switch.begin_adoption();
+        worker.follow_conntrack(now);
         worker
             .read_ports(now)
             .context("cannot read the datapath's ports")?;
@@ -271,6 +272,7 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
             }
         }
         if now >= self.masks_tended_at + MASKS_INTERVAL {
+            self.follow_conntrack(now);
             self.tend_masks(now);
         }
         if self.switch.take_suspected_loss() {

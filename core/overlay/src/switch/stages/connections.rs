@@ -77,7 +77,7 @@ impl State {
         let mut pattern = self.by_state(Stage::Finish(exit), packet);
         let state = pattern.ct_state.value();
         if state & OVS_CS_F_INVALID != 0 {
-            return Ok(invalid_flow(pattern, exit, onward, packet));
+            return Ok(self.invalid_flow(pattern, exit, onward, packet));
         }
         if state & OVS_CS_F_NEW != 0 {
             let committing = vec![self.commit(), onward.clone()];
@@ -98,6 +98,20 @@ impl State {
             Exit::Judged => self.receiver_flow(pattern.to(packet.dst()), onward),
             Exit::Port(_) | Exit::Any => Planned::new(pattern, vec![onward], Life::Ahead),
         })
+    }
+
+    /// Drops the segments that conntrack assigns to no connection, as kube-proxy's rule does on the host
+    ///
+    /// Such a segment is not translated, so its receiver would answer it with a reset that ends the connection. Other
+    /// protocols have no resets, and Open vSwitch also calls neighbor discovery invalid.
+    fn invalid_flow(&self, pattern: Pattern, exit: Exit, onward: Action, packet: &Pattern) -> Planned {
+        match (exit, packet.protocol.value()) {
+            (Exit::Port(_), _) => to_shared_flows(pattern),
+            (Exit::Any | Exit::Judged, TCP | SCTP) if !self.has_liberal_conntrack => {
+                protocol_flow(pattern, packet, Vec::new())
+            }
+            (Exit::Any | Exit::Judged, _) => protocol_flow(pattern, packet, vec![onward]),
+        }
     }
 
     /// Returns the flow to a station of an isolated container; that for its own address spares the stage by destination
@@ -126,18 +140,6 @@ fn is_complete_reply(pattern: &mut Pattern, packet: &Pattern) -> bool {
     // The mark is read last: it lies at the end of the kernel's key, and doubles the bytes that a lookup hashes.
     pattern.ct_mark = packet.ct_mark.widened(DIRECT_MARK);
     pattern.ct_mark.value() != 0
-}
-
-/// Drops the segments that conntrack assigns to no connection, as kube-proxy's rule does for those that pass the host
-///
-/// Such a segment is not translated, so its receiver would answer it with a reset that ends the connection. Other
-/// protocols have no resets, and Open vSwitch also calls neighbor discovery invalid.
-fn invalid_flow(pattern: Pattern, exit: Exit, onward: Action, packet: &Pattern) -> Planned {
-    match (exit, packet.protocol.value()) {
-        (Exit::Port(_), _) => to_shared_flows(pattern),
-        (Exit::Any | Exit::Judged, TCP | SCTP) => protocol_flow(pattern, packet, Vec::new()),
-        (Exit::Any | Exit::Judged, _) => protocol_flow(pattern, packet, vec![onward]),
-    }
 }
 
 /// Spares each port its own flows for all protocols

@@ -178,8 +178,12 @@ fn invalid_segments_reach_no_container_where_replies_are_translated() {
         for sender in [1, 11] {
             let mut frame = request(sender, 2, 80);
             frame.payload.ct_state = OVS_CS_F_INVALID;
-            let run = bench.send(sender, &frame);
-            assert_eq!((&run.ports(), run.misses), (&receivers, 0));
+            for (is_liberal, expected) in [(false, &receivers), (true, &vec![C2])] {
+                bench.ovs.switch.set_liberal_conntrack(is_liberal, bench.now);
+                bench.ovs.drain();
+                let run = bench.send(sender, &frame);
+                assert_eq!((&run.ports(), run.misses), (expected, 0));
+            }
         }
     }
 }

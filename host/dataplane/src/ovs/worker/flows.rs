@@ -12,6 +12,8 @@ use crate::ovs::reader::CountedFlow;
 /// Maximum number of flows whose counters a change waits for; each takes some microseconds
 const QUICK_READ: usize = 4096;
 
+const TCP_BE_LIBERAL: &str = "/proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal";
+
 impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
     /// Passes the flows of an earlier process to the switch
     pub(super) fn adopt_flows(&mut self, now: Instant) -> anyhow::Result<()> {
@@ -55,6 +57,12 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
             Err(error) => log::error!("cannot change flows: {:#}", anyhow::Error::from(error)),
         }
         self.batch.packets.clear();
+    }
+
+    /// Tells the switch whether conntrack checks the window of TCP; a change of that setting has no event
+    pub(super) fn follow_conntrack(&mut self, now: Instant) {
+        let is_liberal = std::fs::read_to_string(TCP_BE_LIBERAL).is_ok_and(|value| value.trim() != "0");
+        self.switch.set_liberal_conntrack(is_liberal, now);
     }
 
     pub(super) fn tend_masks(&mut self, now: Instant) {
