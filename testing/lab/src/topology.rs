@@ -167,6 +167,23 @@ impl Lab {
         Ok(())
     }
 
+    /// Replaces the veth pair between a host and the last bridge by the virtio-net cards; skips where they are missing
+    pub fn rewire_by_virtio(&self, host: &Host) -> Result<()> {
+        let cards = virtio::cards()?;
+        let switch = self.last_switch().context("no bridge")?;
+        let Leg { device, address, .. } = host.legs().pop().context("no link")?;
+        switch.ip(&["link", "delete", host.name()])?;
+        let ends = [(host.namespace(), device.as_str()), (switch, host.name())];
+        for (card, (namespace, name)) in cards.iter().zip(ends) {
+            virtio::take(card, namespace, name)?;
+        }
+        switch.ip(&["link", "set", "dev", host.name(), "master", "bridge", "up"])?;
+        let namespace = host.namespace();
+        namespace
+            .ip(&["address", "add", &format!("{address}/24"), "dev", &device])
+            .map(drop)
+    }
+
     /// Returns the namespace of the bridge that [`Self::segment`] has made last
     pub fn last_switch(&self) -> Option<&Namespace> {
         self.last_switch.as_ref()

@@ -42,6 +42,8 @@ const NEEDED: &[Needed] = &[
 /// Requirements of all commands but the demo
 const NEEDED_FOR_TESTS: &[Needed] = &[
     ("iptables-legacy", "iptables", "blocks traffic between hosts"),
+    ("conntrack", "conntrack", "lists and deletes tracked connections"),
+    ("ipset", "ipset", "changes a firewall without an event"),
     ("dig", "bind9-dnsutils", "sends DNS queries"),
     ("dnsmasq", "dnsmasq-base", "serves external names"),
     ("tcpdump", "tcpdump", "captures packets"),

@@ -18,6 +18,9 @@ const EXPECTED: &[&str] = &[
     // Since Linux 7.3, release 0.2.0 has no fastdp with Open vSwitch.
     "upgrade (openvswitch)",
     "upgrade-every-feature (openvswitch)",
+    // Only the guests of `--kernel-of` have the cards, and only those since Linux 6.6 an accelerator.
+    "bpf-on-virtio (openvswitch)",
+    "bpf-on-virtio (bridge)",
     // These change the whole kernel, which they do only in a guest.
     "clock-jump (openvswitch)",
     "limit-neighbors (openvswitch)",

@@ -91,7 +91,7 @@ fn documentation_tests() -> Result<()> {
 }
 
 /// Scenarios that depend most on the kernel's datapath, for the kernels of releases
-const DATAPATH: [&str; 17] = [
+const DATAPATH: [&str; 18] = [
     "kernel-path",
     "three-hosts",
     "bridge-with-datapaths",
@@ -109,6 +109,7 @@ const DATAPATH: [&str; 17] = [
     "first-packets-without-weaved",
     "services-and-direct",
     "slow-path",
+    "bpf-on-virtio",
 ];
 
 /// Runs the scenarios with these names, by default those about the datapath, on the kernel of a release

@@ -78,6 +78,8 @@ pub(crate) struct Habit {
     pub(crate) is_busy: bool,
     /// The server sends first, and the client answers
     pub(crate) is_fed_by_server: bool,
+    /// Its position among the connections of its route; each has to work by itself
+    pub(crate) place_in_pool: u8,
 }
 
 impl Symptom {
@@ -158,6 +160,9 @@ impl fmt::Display for Connection {
                     "client"
                 };
                 write!(f, "old, {pace}, fed by the {feeder}")?;
+                if habit.place_in_pool > 0 {
+                    write!(f, ", pooled")?;
+                }
             }
         }
         if self.lacks_neighbor {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use api::DropReason;
 use lab::backend;
 use lab::fault::{self, Traffic};
@@ -20,7 +20,7 @@ use crate::faults::reports::sh;
 use crate::policies::{apply, policy};
 
 impl Stage {
-    /// Drops the flows in the tunnel, by their inner port, so that heartbeats go on
+    /// Drops the flows in the tunnel, by their inner port, so that heartbeats go on; such a rule is an obstacle, too
     pub(super) fn deny_rule(&self, flows: &Flows) -> Result<()> {
         let host = self.sites[1].host.namespace();
         let rules = format!(
@@ -73,15 +73,10 @@ impl Stage {
         nft::apply(near.host.namespace(), "flush chain inet judge step")
     }
 
-    /// Both directions as the CNI plugin `bandwidth` shapes them, with no rate at all; then a queue on the tunnel
+    /// Both directions as the CNI plugin `bandwidth` shapes them, with no rate at all
     pub(super) fn shaping(&self, flows: &Flows) -> Result<()> {
         let host = &self.sites[0].host;
-        let port = host
-            .attachments()?
-            .into_iter()
-            .rev()
-            .find_map(|it| it.host_interface);
-        let port = port.context("no port")?;
+        let port = self.near_port()?;
         host.sh(&format!(
             "tc qdisc add dev {port} root tbf rate 8bit burst 1 limit 1"
         ))?;
@@ -96,21 +91,7 @@ impl Stage {
             .clients
             .iter()
             .try_for_each(|client| client.ceases().map(drop))?;
-        host.sh(&format!("tc qdisc delete dev {port} ingress"))?;
-
-        let tunnels = host.namespace().ip_json(&["link", "show", "type", "vxlan"])?;
-        let mut tunnels = tunnels.as_array().into_iter().flatten();
-        let tunnel = tunnels
-            .find_map(|it| it["ifname"].as_str())
-            .context("no tunnel")?;
-        host.sh(&format!(
-            "tc qdisc add dev {tunnel} root tbf rate 1gbit burst 1m limit 1m"
-        ))?;
-        wait_until("check names the queue", MEETING, || {
-            let checks = host.weavectl(&["check"])?.stdout;
-            Ok(checks.contains(&format!("{tunnel} has a filter or a queue")) == self.is_on)
-        })?;
-        host.sh(&format!("tc qdisc delete dev {tunnel} root")).map(drop)
+        host.sh(&format!("tc qdisc delete dev {port} ingress")).map(drop)
     }
 
     /// Its frames are exactly those of a running flow
@@ -151,7 +132,7 @@ impl Stage {
         witness.follows(&far.host, Sleeve)?;
         flows.pass()?;
         if !backend::is_openvswitch() {
-            self.wait_way(&flows.clients, Part::Bridge, self.is_on)?;
+            self.wait_way(&flows.clients, Part::Switch, self.is_on)?;
         }
         cut.heal()?;
         witness.follows(&far.host, Fastdp)

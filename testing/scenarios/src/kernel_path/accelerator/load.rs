@@ -26,6 +26,10 @@ const SEGMENT: usize = 1000;
 /// Number of messages with the shortest length between two rounds of [`LENGTHS`]
 const SHORT_ONES: usize = 200;
 
+/// Lengths of the datagrams of a burst, and the number of bursts
+const BURST: [usize; 6] = [1200, 8, 600, 9, 200, 10];
+const BURSTS: u64 = 600;
+
 /// Bytes of one stream
 const STREAM: u64 = 32 << 20;
 
@@ -54,6 +58,41 @@ pub(super) fn act(lab: &mut Lab) -> Result<()> {
         };
         at_once(&[0, 1, 2], load)?;
     }
+    Ok(())
+}
+
+/// Sends bursts of short and long datagrams over an idle link; all have to arrive in order, and most without the tunnel
+pub(super) fn bursts_keep_order(stage: &Stage) -> Result<()> {
+    let [near, far, _] = &stage.sites;
+    stage.wait_skipped(&stage.service_pools()?)?;
+    let sender = near
+        .container
+        .namespace()
+        .enter(|| Ok(UdpSocket::bind((near.address, 0))?))?;
+    let receiver = far
+        .container
+        .namespace()
+        .enter(|| Ok(UdpSocket::bind((far.address, 0))?))?;
+    receiver.set_read_timeout(Some(MEETING))?;
+    let before = Part::Tunnel.packets(&far.host)?;
+    for _burst in 0..BURSTS {
+        for length in BURST {
+            sender.send_to(&vec![0; length], receiver.local_addr()?)?;
+        }
+        for expected in BURST {
+            let length = receiver.recv(&mut [0; 1500])?;
+            ensure!(
+                length == expected,
+                "a datagram of {length} bytes has overtaken one of {expected}"
+            );
+        }
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    let seen = Part::Tunnel.packets(&far.host)? - before;
+    ensure!(
+        seen < BURSTS,
+        "the far tunnel saw {seen} datagrams of {BURSTS} bursts"
+    );
     Ok(())
 }
 

@@ -1,8 +1,16 @@
-//! The same steps with and without the accelerator, under busy flows.
+//! The accelerator, judged by packets and by counters of the kernel: what it skips, and that nothing else changes.
 
+mod capacity;
 mod changes;
+mod endings;
+mod hashes;
+mod ipsec;
 mod load;
+mod obstacles;
+mod others;
+mod pools;
 mod stage;
+mod ways;
 mod wire;
 
 use std::io::{ErrorKind, Read as _, Write as _};
@@ -21,7 +29,7 @@ use lab::wait::wait_until;
 use lab::weave::{Launch, MEETING};
 use socket2::{Domain, Socket, Type};
 
-use self::stage::{Flows, PORT, SERVICES, Stage};
+use self::stage::{Card, Flows, PORT, SERVICES, Stage};
 use crate::scenario::{Scenario, Timed, is_guest};
 
 pub(crate) const VERDICTS: Scenario = Scenario::new(
@@ -54,6 +62,73 @@ pub(crate) const LOAD: Scenario = Scenario::new(
 )
 .on(Kernel::Any);
 
+pub(crate) const POOLS: Scenario = Scenario::new(
+    "bpf-pools",
+    "slow connections skip switch and tunnel, and first packets the tunnel, until a command or a rule ends them",
+    pools::act,
+)
+.on(Kernel::Any)
+.timed(Timed::InAll);
+
+pub(crate) const CHANGES_OF_OTHERS: Scenario = Scenario::new(
+    "bpf-changes-of-others",
+    "rules, sets, routes, deleted entries and flows end leases within 10 ms, and within 250 ms if weaved is frozen",
+    others::act,
+)
+.on(Kernel::Any)
+.timed(Timed::InAll);
+
+pub(crate) const OBSTACLES: Scenario = Scenario::new(
+    "bpf-obstacles",
+    "limits, quotas, queues, filters and tcx programs see each packet, whichever came first, and check names them",
+    obstacles::act,
+)
+.on(Kernel::Any)
+.timed(Timed::InAll);
+
+pub(crate) const SHORT_LEASES: Scenario = Scenario::new(
+    "bpf-short-leases",
+    "with --accelerator-leases=short, counters see each packet of slow connections, and busy ones still gain",
+    pools::short_leases,
+)
+.on(Kernel::Any);
+
+pub(crate) const ENDINGS: Scenario = Scenario::new(
+    "bpf-endings",
+    "a lease ends with its connection; after a stop or kill -9, idle connections have the long timeout of conntrack",
+    endings::act,
+)
+.on(Kernel::Any);
+
+pub(crate) const HASHES: Scenario = Scenario::new(
+    "bpf-hashes",
+    "a flow of sendto has one outer source port on all ways, and keeps its order on a card with several queues",
+    hashes::act,
+)
+.on(Kernel::Any);
+
+pub(crate) const IPSEC: Scenario = Scenario::new(
+    "bpf-and-ipsec",
+    "traffic under an IPsec policy never goes straight to the card, and check gives the reason",
+    ipsec::act,
+)
+.on(Kernel::Any)
+.timed(Timed::InAll);
+
+pub(crate) const CAPACITY: Scenario = Scenario::new(
+    "bpf-capacity",
+    "100,000 connections of 250 containers skip the switch, and more than the limit lose no packet",
+    capacity::act,
+)
+.timed(Timed::Always);
+
+pub(crate) const VIRTIO: Scenario = Scenario::new(
+    "bpf-on-virtio",
+    "on virtio-net, datagrams of all sizes keep their order, and all is the same with and without the accelerator",
+    on_virtio,
+)
+.on(Kernel::Any);
+
 type Step = (&'static str, fn(&Stage, &Flows) -> Result<()>);
 
 const CHANGES_OF_VERDICTS: [Step; 4] = [
@@ -71,6 +146,14 @@ const SLOW_STEPS: [Step; 6] = [
     ("change of path", Stage::change_of_path),
     ("checksums", Stage::checksums_and_kill),
 ];
+
+/// Fails with the errors of all these independent steps
+fn all_hold(results: impl IntoIterator<Item = Result<()>>) -> Result<()> {
+    let errors = results.into_iter().filter_map(Result::err);
+    let errors: Vec<String> = errors.map(|error| format!("{error:#}")).collect();
+    ensure!(errors.is_empty(), "{}", errors.join("\n"));
+    Ok(())
+}
 
 fn verdicts(lab: &mut Lab) -> Result<()> {
     let stage = Stage::create(lab, true)?;
@@ -94,6 +177,19 @@ fn differences(lab: &mut Lab) -> Result<()> {
         true => stages.iter().try_for_each(run),
         false => at_once(&stages, run).map(drop),
     }
+}
+
+fn on_virtio(lab: &mut Lab) -> Result<()> {
+    // A guest has the cards for one stage at a time.
+    for is_on in [true, false] {
+        *lab = Lab::new()?;
+        let stage = Stage::with_card(lab, is_on, Card::Virtio)?;
+        if is_on {
+            load::bursts_keep_order(&stage)?;
+        }
+        stage.run().with_context(|| format!("accelerator on: {is_on}"))?;
+    }
+    Ok(())
 }
 
 /// Starts traffic between two containers of a host without peers, whose weaved has nothing else to do
@@ -184,12 +280,8 @@ fn conntrack(lab: &mut Lab) -> Result<()> {
     (0..3 << 15).try_for_each(|_time| exchange(1 << 15))?;
     for site in [near, far] {
         wait_until("the idle flow is removed", 2 * MEETING, || Ok(!has_flow(site)?))?;
-        // The kernels of guests lack this file.
-        if is_guest() {
-            continue;
-        }
-        let entry = site.host.sh("grep 'tcp .* dport=80 ' /proc/net/nf_conntrack")?;
-        let timeout = entry.split_whitespace().nth(4).context("no timeout")?;
+        let entry = site.host.sh("conntrack -L -p tcp --dport 80")?;
+        let timeout = entry.split_whitespace().nth(2).context("no timeout")?;
         ensure!(timeout.parse::<u32>()? > 300, "the entry ends soon: {entry}");
     }
     // With unread data, the end of a socket is a reset.

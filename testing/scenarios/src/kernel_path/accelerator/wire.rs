@@ -116,7 +116,7 @@ impl Stage {
     }
 
     /// Replaces the rule of the wire for VXLAN packets
-    fn on_the_wire(&self, rule: &str) -> Result<()> {
+    pub(super) fn on_the_wire(&self, rule: &str) -> Result<()> {
         let table = format!(
             "add table bridge wire; delete table bridge wire; table bridge wire {{ counter counted {{}}; \
              chain forward {{ type filter hook forward priority 0; udp dport {VXLAN_PORT} {rule}; }}; }}"

@@ -80,10 +80,8 @@ impl Traffic {
         let mut streams = self.streams.lock();
         // After a time without answers, TCP would wait long before it tries again.
         streams.retain(|stream| answered.contains(&(stream.route, Kind::Old(stream.habit))));
-        for (route, stream) in std::mem::take(&mut self.fresh_streams) {
-            if streams.iter().all(|old| old.route != route) {
-                streams.push(stream);
-            }
+        for stream in std::mem::take(&mut self.fresh_streams).into_values() {
+            stream.join(&mut streams);
         }
         let outlasts = |route: &Route| {
             let ends = [route.client, route.server];

@@ -11,8 +11,14 @@ use crate::life_cycle::symptom::Habit;
 /// Pause between the bytes of a busy stream
 const PACE: Duration = Duration::from_millis(300);
 
-/// Bytes of the oldest busy stream in that time: enough for the accelerator, which therefore meets each step
+/// Bytes of the oldest busy stream in that time: enough for the accelerator's short leases, too
 const FAST_BYTES: u32 = 75;
+
+/// Busy streams of one route: most packets of such a pool pass by leases that are older than the step
+const POOL_SIZE: u8 = 4;
+
+/// Streams of all pools beyond the first of each
+const MAX_POOLED: usize = 24;
 
 /// An established connection with both of its ends
 #[derive(Debug)]
@@ -37,6 +43,7 @@ impl Stream {
         let habit = Habit {
             is_busy: route.client.0 % 2 == 1,
             is_fed_by_server: route.server.0 % 2 == 1,
+            place_in_pool: 0,
         };
         let (feeder, echo) = match habit.is_fed_by_server {
             true => (server, client),
@@ -50,6 +57,25 @@ impl Stream {
             sent: 0,
             arrived: 0,
             returned: 0,
+        }
+    }
+
+    /// Joins the old streams, if it is the first of its route or a pool has room for it
+    pub(super) fn join(mut self, streams: &mut Vec<Self>) {
+        let pooled = streams.iter().filter(|old| old.habit.place_in_pool > 0).count();
+        let places = if self.habit.is_busy && pooled < MAX_POOLED {
+            POOL_SIZE
+        } else {
+            1
+        };
+        let is_taken = |place| {
+            streams
+                .iter()
+                .any(|old| old.route == self.route && old.habit.place_in_pool == place)
+        };
+        if let Some(place) = (0..places).find(|place| !is_taken(*place)) {
+            self.habit.place_in_pool = place;
+            streams.push(self);
         }
     }
 
