@@ -104,8 +104,9 @@ PROGRAM int weaved_to_card(struct __sk_buff *skb)
 INLINE struct hop_key key_of_arrival(struct __sk_buff *skb, const union headers *headers)
 {
     const struct ipv4 *outer = &headers->outer_ip;
-    // A received packet has no priority; its place takes the other fields that rules may select.
+    // A received packet has no priority; its place takes the other fields that rules may select, and the last router.
     u32 fields = (outer->tos & ~ECN) << 24 | outer->ttl << 16 | (outer->fragment & BIG_ENDIAN(DONT_FRAGMENT));
+    fields ^= mix(seed, headers->outer_macs[3] | (u64)headers->quads[2] << 16);
     return (struct hop_key){ GET(skb, ifindex), ends_on_wire(headers), { GET(skb, mark), fields } };
 }
 

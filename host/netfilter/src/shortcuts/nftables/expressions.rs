@@ -328,7 +328,8 @@ fn set_update(data: Attributes<'_>) -> Option<Vec<Step>> {
 fn object(data: Attributes<'_>) -> Option<Vec<Step>> {
     Some(match data.number(NFTA_OBJREF_IMM_TYPE) {
         Some(NFT_OBJECT_COUNTER) => Vec::new(),
-        Some(kind) => vec![object_cause(kind).map_or(Step::Effect, |cause| Step::Condition(Some(cause)))],
+        // Other rules may decide by what this one adds to a named object, even if it has no verdict itself.
+        Some(kind) => object_cause(kind).map_or_else(|| vec![Step::Effect], Step::obstacle),
         None => vec![Step::Lookup {
             from: register(data, NFTA_OBJREF_SET_SREG)?,
             set: data.text(NFTA_OBJREF_SET_NAME)?.into_owned(),
