@@ -173,6 +173,7 @@ const SLOW: &[Scenario] = &[
     crate::kubernetes::dual_stack::PATHS,
     crate::kubernetes::dual_stack::ON_REQUEST,
     crate::kubernetes::networks::SCENARIO,
+    crate::kubernetes::pools::SCENARIO,
     crate::kubernetes::passwords::SCENARIO,
     crate::kubernetes::neighbors::SCENARIO,
     crate::kubernetes::changing_nodes::SCENARIO,

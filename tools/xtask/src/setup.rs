@@ -88,6 +88,9 @@ const NEEDED_FOR_TESTS: &[Needed] = &[
 /// Requirement of the dashboard's tests
 const CHROMIUM: Needed = ("chromium", "chromium", "opens the dashboard");
 
+/// A real web server and its load
+const NEEDED_FOR_HTTP: &[Needed] = &[("nginx", "nginx", "serves HTTP"), ("wrk", "wrk", "calls it")];
+
 /// Requirements for installing a release into a directory
 pub(crate) const NEEDED_FOR_RELEASES: &[Needed] = &[(
     "mmdebstrap",
@@ -145,6 +148,9 @@ pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
     }
     if includes("package-rollback") {
         previous::debian_package()?;
+    }
+    if includes("kubernetes-pools") {
+        setup_only(NEEDED_FOR_HTTP)?;
     }
     if includes("nft-versions") {
         nft_versions::download()?;

@@ -12,6 +12,7 @@ use lab::wait::wait_until;
 use lab::weave::Launch;
 
 use super::{PATIENCE, iptables, two_hosts};
+use crate::kernel_path::accelerator::share::accelerates_slow_pool;
 use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
@@ -58,6 +59,10 @@ fn act(lab: &mut Lab) -> Result<()> {
         forward(docker1.host())?.contains(OUT),
         "an exposed host has no rule: {OUT}"
     );
+    let client = lab.container("client")?;
+    docker1.host().attach_any(&client, &[])?;
+    accelerates_slow_pool(docker1.host(), client.namespace(), container.namespace(), *own)?;
+
     iptables(
         docker1.host(),
         &["-I", "DOCKER-USER", "-o", "weave", "-j", "DROP"],

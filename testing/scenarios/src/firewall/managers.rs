@@ -11,6 +11,7 @@ use lab::weave::{Launch, program, usual_path};
 
 use super::traffic::{add_ipv6, connects, cut, healthy, with_br_netfilter};
 use crate::faults::reports::sh;
+use crate::kernel_path::accelerator::share::accelerates_slow_pool;
 use crate::systemd::machine::Machine;
 use crate::systemd::package::installed;
 
@@ -86,6 +87,17 @@ impl Place {
         connects(self.outside.namespace(), far.container.namespace(), far.address)
     }
 
+    /// Expects that the firewall's rules are no obstacle to the accelerator
+    fn accelerates(&self) -> Result<()> {
+        let [near, far] = &self.sites;
+        accelerates_slow_pool(
+            &near.host,
+            near.container.namespace(),
+            far.container.namespace(),
+            far.address,
+        )
+    }
+
     /// Expects that `--expose-to` decides about the machine outside
     fn follows_exposure(&self) -> Result<()> {
         self.expose("host")?;
@@ -108,6 +120,7 @@ pub(super) fn firewalld(lab: &mut Lab) -> Result<()> {
     let own_zone = cut(sites, ipv4, "inet firewalld", status)?;
     place.sh(&own_zone)?;
     healthy(sites, ipv4, status)?;
+    place.accelerates()?;
 
     let ipv6 = add_ipv6(sites)?;
     let reload = cut(sites, ipv6, "IPv6_rpfilter=no", status)?;
@@ -135,7 +148,8 @@ pub(super) fn ufw(lab: &mut Lab) -> Result<()> {
     let ipv4 = sites[1].address.into();
     healthy(sites, ipv4, status)?;
     healthy(sites, add_ipv6(sites)?, status)?;
-    place.sh("ufw reload")?;
+    place.sh("ufw limit 22/tcp; ufw reload")?;
+    place.accelerates()?;
     place.follows_exposure()?;
     place.sh(&format!("ufw route deny from {}", place.outside.address()?))?;
     ensure!(!place.is_open()?, "weaved overrides a rule of ufw");

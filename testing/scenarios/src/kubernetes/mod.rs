@@ -16,6 +16,7 @@ pub(crate) mod nodes;
 mod page;
 pub(crate) mod passwords;
 mod paths;
+pub(crate) mod pools;
 pub(crate) mod profiles;
 pub(crate) mod replies;
 pub(crate) mod stock_kernel;

@@ -9,6 +9,7 @@ mod load;
 mod obstacles;
 mod others;
 mod pools;
+pub(crate) mod share;
 mod stage;
 mod ways;
 mod wire;

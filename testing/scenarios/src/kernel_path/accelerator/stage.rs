@@ -315,15 +315,20 @@ impl Stage {
 
 /// Skips the scenario on a kernel that is too old, and shields the host's leases from other scenarios
 pub(super) fn needs_accelerator(host: &Host) -> Result<()> {
-    // By default, the end of any weaved on this kernel leaves new connections without events for a moment.
-    if !is_guest() {
-        host.namespace().sysctl("netfilter/nf_conntrack_events", "1")?;
-    }
+    shield_leases(host)?;
     let status = host.status()?.accelerator.context("no accelerator")?;
     ensure!(
         status.state != AcceleratorState::Unavailable || !is_kernel_before([6, 6]),
         Skip("the accelerator needs Linux 6.6".to_owned())
     );
+    Ok(())
+}
+
+pub(super) fn shield_leases(host: &Host) -> Result<()> {
+    // By default, the end of any weaved on this kernel leaves new connections without events for a moment.
+    if !is_guest() {
+        host.namespace().sysctl("netfilter/nf_conntrack_events", "1")?;
+    }
     Ok(())
 }
 
