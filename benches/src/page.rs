@@ -26,9 +26,10 @@ in tables *routed VXLAN*, has the devices and routes that flannel creates. *Plai
 underlay that routes the addresses of containers. The rivals have no policies. [Measuring](measuring.md) has the method
 and the limits of each measurement.
 
-In the first section, the cost of weaved includes its *daemons*. *Past the switch* and *past VXLAN* are the shares of
-packets that [the accelerator](paths.md#the-accelerator) has led around these. Elsewhere, a cell shows the median, the
-lowest and the highest sample, and in bold the median ratio to the kernel's own VXLAN device on a bridge.
+In the first section, the cost of weaved includes what the traffic adds to the CPU time of its two *daemons*. What they
+take *at rest* has a column of its own, and *with that* is the total. *Past the switch* and *past VXLAN* are the shares
+of packets that [the accelerator](paths.md#the-accelerator) has led around these. Elsewhere, a cell shows the median,
+the lowest and the highest sample, and in bold the median ratio to the kernel's own VXLAN device on a bridge.
 A question mark replaces a ratio whose [control](measuring.md#controls) was off by more than 5 %.
 *Native* is the machine's own kernel. A *guest* has one CPU and slow system calls: compare its figures with each other,
 not with native ones. A guest with User Mode Linux (UML) also interprets BPF, so the accelerator saves nothing there.

@@ -19,12 +19,14 @@ pub struct ShapeCosts {
     pub(super) ends: BTreeMap<Layout, Series>,
     /// Both weaveds, with all that they do meanwhile
     pub(super) daemons: Series,
+    /// Share of a core that they take without the traffic
+    pub(super) resting_rate: f64,
     pub(super) requests_per_second: Series,
     pub(super) shares: Shares,
 }
 
 impl ShapeCosts {
-    /// Returns the whole cost of a layout relative to flannel's; none if the control is off
+    /// Returns the cost of a layout relative to flannel's; none if the control is off
     pub(crate) fn steady_ratio(&self, layout: Layout) -> Option<f64> {
         self.ratio(layout).filter(|_ratio| self.is_steady())
     }
@@ -33,7 +35,7 @@ impl ShapeCosts {
     pub(crate) fn ratio(&self, layout: Layout) -> Option<f64> {
         let mut cost = self.ends.get(&layout)?.mean()?;
         if layout == Layout::Weaved {
-            cost += self.daemons.mean()?;
+            cost += self.added_by_daemons()?;
         }
         Some(cost / self.reference()?)
     }
@@ -66,7 +68,18 @@ impl ShapeCosts {
     }
 
     fn ratio_of_daemons(&self) -> Option<f64> {
-        Some(self.daemons.mean()? / self.reference()?)
+        Some(self.added_by_daemons()? / self.reference()?)
+    }
+
+    /// Returns the cost of the daemons above their resting rate
+    fn added_by_daemons(&self) -> Option<f64> {
+        let resting = self.resting_rate * 1e9 / self.requests_per_second.mean()?;
+        Some((self.daemons.mean()? - resting).max(0.0))
+    }
+
+    /// Returns the ratio of weaved with all CPU time of the daemons
+    fn gross_ratio(&self) -> Option<f64> {
+        Some((self.ends.get(&Layout::Weaved)?.mean()? + self.daemons.mean()?) / self.reference()?)
     }
 
     fn cell(&self, layout: Layout) -> Option<String> {
@@ -93,6 +106,12 @@ pub(crate) fn table(rows: &[ShapeCosts], counts_instructions: bool) -> Option<Ta
         ("weaved", |row| Some(format!("**{}**", row.cell(Layout::Weaved)?))),
         ("of that, daemons", |row| {
             Some(format!("{:.2}", row.ratio_of_daemons()?))
+        }),
+        ("at rest, % of a core", |row| {
+            Some(format!("{:.1}", row.resting_rate * 100.0))
+        }),
+        ("with that", |row| {
+            Some(control::shown(row.gross_ratio().filter(|_ratio| row.is_steady())))
         }),
         ("past the switch", |row| Some(percent(row.shares.past_switch))),
         ("past VXLAN", |row| row.shares.past_vxlan.map(percent)),
@@ -149,13 +168,16 @@ mod tests {
             ends: costs
                 .map(|(layout, cost)| (layout, Series::from_iter([cost; 3])))
                 .into(),
-            daemons: Series::from_iter([0.0, 30.0, 0.0]),
+            daemons: Series::from_iter([5.0, 35.0, 5.0]),
+            resting_rate: 0.5,
+            requests_per_second: Series::from_iter([1e8; 3]),
             ..ShapeCosts::default()
         }
     }
 
     #[test]
-    fn rare_work_of_the_daemons_counts_for_weaved_alone() {
+    fn rare_work_of_the_daemons_counts_above_their_resting_rate() {
+        assert_eq!(pool(100.0).gross_ratio(), Some(0.62));
         assert_eq!(pool(100.0).steady_ratio(Layout::Weaved), Some(0.57));
         assert_eq!(pool(100.0).steady_ratio(Layout::Control), Some(1.0));
     }

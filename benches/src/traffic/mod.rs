@@ -27,7 +27,7 @@ pub use self::costs::ShapeCosts;
 pub(crate) use self::costs::{skipped_rival, table};
 pub(crate) use self::network::Layout;
 use self::network::Network;
-use self::sampling::{Schedule, sample};
+use self::sampling::{Schedule, resting_rate, sample};
 pub(crate) use self::shape::shapes;
 use self::shape::{Hosts, Shape};
 use crate::report::Report;
@@ -61,10 +61,15 @@ pub fn measure(names: &[String], seconds: u16, mut log: impl FnMut(&str)) -> Res
     for group in rows.chunk_by_mut(|one, other| one.shape.hosts == other.shape.hosts) {
         log("Weaved: setting up");
         let mut weaved = Network::create(Layout::Weaved, group[0].shape.hosts)?;
+        let mut resting_rates = BTreeMap::new();
         for Row { shape, costs } in group {
             if shape.has_policies {
                 weaved.isolate()?;
             }
+            costs.resting_rate = match resting_rates.entry((shape.has_policies, shape.has_churn)) {
+                Entry::Occupied(known) => *known.get(),
+                Entry::Vacant(unknown) => *unknown.insert(resting_rate(shape, &weaved)?),
+            };
             log(&format!("{}: {}", shape.name, shape.label()));
             let networks = Vec::from_iter(rivals.iter().chain([&weaved]));
             // A failure here must not discard the other results.

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context as _, Result};
 use api::routes;
@@ -51,6 +52,8 @@ pub(super) struct Network {
     pub(super) nodes: [Host; 2],
     pub(super) daemons: Vec<i32>,
     pods: [Vec<Pod>; 2],
+    /// Pods of churn
+    started_pods: Mutex<Vec<Pod>>,
     has_policies: bool,
     _lab: Lab,
 }
@@ -82,6 +85,7 @@ impl Network {
             nodes,
             daemons: Vec::new(),
             pods: [pods_of(0)?, pods_of(1)?],
+            started_pods: Mutex::default(),
             has_policies: false,
             _lab: lab,
         };
@@ -140,7 +144,9 @@ impl Network {
     }
 
     /// Attaches a further pod, on the nodes in turn, and makes it the backend of a Service on both
-    pub(super) fn start_pod(&self, number: u8) -> Result<Pod> {
+    pub(super) fn start_pod(&self) -> Result<()> {
+        let mut started_pods = self.started_pods.lock().unwrap_or_else(PoisonError::into_inner);
+        let number = u8::try_from(started_pods.len()).context("too many pods")?;
         let node = &self.nodes[usize::from(number % 2)];
         let pod = Pod::create(number % 2, PODS_PER_NODE + 1 + number / 2)?;
         attach(node, &pod)?;
@@ -151,7 +157,8 @@ impl Network {
             pod.address
         );
         self.nodes.iter().try_for_each(|node| nft(node, &change))?;
-        Ok(pod)
+        started_pods.push(pod);
+        Ok(())
     }
 
     /// Empties conntrack, which would keep the connections of earlier shapes for minutes

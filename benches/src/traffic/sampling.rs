@@ -1,7 +1,6 @@
 //! One shape in several networks, which take turns in each tick, so that other load hits them alike.
 
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -16,9 +15,13 @@ use super::counters::Counters;
 use super::generator::Generator;
 use super::network::{Layout, Network};
 use super::shape::{Pattern, Shape, Source};
+use crate::series::Series;
 
 const TICK: Duration = Duration::from_millis(100);
+const SECOND: Duration = Duration::from_secs(1);
 const TICKS_PER_SECOND: usize = 10;
+/// Samples of a weaved without traffic
+const RESTING_SECONDS: usize = 7;
 /// Silence before a burst: Open vSwitch has sorted its masks twice by then
 const PAUSE: Duration = Duration::from_secs(9);
 
@@ -97,15 +100,12 @@ pub(super) fn sample(
         .iter()
         .copied()
         .find(|network| network.layout == Layout::Weaved);
-    let (second_begins, seconds) = channel();
     thread::scope(|scope| {
         // The load has a thread of its own, because it changes the namespace and the core of that.
-        let load =
-            scope.spawn(|| Turns::open(shape, networks, second_begins)?.sample(schedule, weaved, costs));
-        let mut started_pods = Vec::new();
+        let load = scope.spawn(|| Turns::open(shape, networks)?.sample(schedule, weaved, costs));
         if let Some(network) = weaved.filter(|_network| shape.has_churn) {
-            for (number, ()) in (0..=u8::MAX).zip(&seconds) {
-                started_pods.push(network.start_pod(number)?);
+            while !load.is_finished() {
+                pass_second(shape, network)?;
             }
         }
         load.join()
@@ -113,14 +113,37 @@ pub(super) fn sample(
     })
 }
 
+/// Returns the share of a core that the daemons take without the traffic of a shape, but with its churn
+pub(super) fn resting_rate(shape: &Shape, weaved: &Network) -> Result<f64> {
+    weaved.forget_connections()?;
+    let mut rates = Series::default();
+    for _second in 0..RESTING_SECONDS {
+        let begun = Instant::now();
+        let before = clock::of_processes(&weaved.daemons)?;
+        pass_second(shape, weaved)?;
+        rates.push((clock::of_processes(&weaved.daemons)? - before) / begun.elapsed().as_nanos() as f64);
+    }
+    // A mean would include what is left to do after the setup, and so make the traffic look cheaper.
+    rates.median().context("no samples")
+}
+
+/// Takes a second, with the churn of a shape
+fn pass_second(shape: &Shape, weaved: &Network) -> Result<()> {
+    let begun = Instant::now();
+    if shape.has_churn {
+        weaved.start_pod()?;
+    }
+    thread::sleep(SECOND.saturating_sub(begun.elapsed()));
+    Ok(())
+}
+
 struct Turns<'a> {
     loads: Vec<(Layout, Box<dyn Load + 'a>)>,
     ticks: usize,
-    second_begins: Sender<()>,
 }
 
 impl<'a> Turns<'a> {
-    fn open(shape: &Shape, networks: &[&'a Network], second_begins: Sender<()>) -> Result<Self> {
+    fn open(shape: &Shape, networks: &[&'a Network]) -> Result<Self> {
         // Cores differ in their speed from moment to moment. The applications inherit this one.
         let mut core = CpuSet::new();
         core.set(sched_getcpu()?)?;
@@ -139,11 +162,7 @@ impl<'a> Turns<'a> {
             };
             loads.push((network.layout, load));
         }
-        Ok(Self {
-            loads,
-            ticks: 0,
-            second_begins,
-        })
+        Ok(Self { loads, ticks: 0 })
     }
 
     fn sample(mut self, schedule: Schedule, weaved: Option<&Network>, costs: &mut ShapeCosts) -> Result<()> {
@@ -188,9 +207,6 @@ impl<'a> Turns<'a> {
     fn run(&mut self, ticks: usize) -> Result<()> {
         let mut due = Instant::now();
         for _tick in 0..ticks {
-            if self.ticks.is_multiple_of(TICKS_PER_SECOND) {
-                self.second_begins.send(())?;
-            }
             // The first turn after the sleep finds cold caches, so each network has it as often.
             let count = self.loads.len();
             for turn in 0..count {
