@@ -70,6 +70,17 @@ INLINE u32 count_candidate(u64 id, u64 now)
     return candidate->attempts = attempts < MAX_ATTEMPTS ? attempts + 1 : attempts;
 }
 
+// Lets the next packet repeat a nomination for whose report there was no room. The connections of a large pool are due
+// together, and would be so again after the next count.
+INLINE void repeat_nomination(u64 id)
+{
+    struct candidate *candidate = element(&candidates, id % CANDIDATES);
+    if (candidate && candidate->tag == (u16)(id >> 48)) {
+        candidate->packets = DUE - 1;
+        candidate->attempts = 0;
+    }
+}
+
 // Frees the place of a connection that begins or ends
 INLINE void forget_candidate(u64 id)
 {

@@ -220,7 +220,8 @@ INLINE void report_flow(struct __sk_buff *skb, const union headers *headers, con
     // The first word has the destination's MAC address.
     route->is_routed = route->before.words[0] != route->after.words[0];
     passage->report.subject = NEW_FLOW;
-    ringbuf_output(&reports, &passage->report, sizeof(passage->report), 0);
+    if (ringbuf_output(&reports, &passage->report, sizeof(passage->report), 0))
+        repeat_nomination(route->id);
 }
 
 // Records how a frame with a ticket leaves the switch; `slot` is the hop by which it goes on, or 0

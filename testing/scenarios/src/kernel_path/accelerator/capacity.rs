@@ -8,7 +8,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use lab::ordinary;
 use lab::topology::{Host, Lab};
-use lab::wait::PATIENCE;
+use lab::wait::{PATIENCE, wait_until};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::stage::{Part, needs_accelerator};
@@ -30,6 +30,9 @@ const MAX_ADMISSION_ROUNDS: usize = 24;
 const ADMITTED_PERCENT: u64 = 85;
 const SKIPPED_PERCENT: u64 = 75;
 
+/// The share with the programs on all ports, less the witnesses and the renewals
+const ALL_PORTS_PERCENT: u64 = 90;
+
 pub(super) fn act(lab: &mut Lab) -> Result<()> {
     let (_soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     let files = hard.max((CONTAINERS * SOCKETS + 2000) as u64);
@@ -48,6 +51,11 @@ pub(super) fn act(lab: &mut Lab) -> Result<()> {
         .container
         .namespace()
         .enter(|| sockets(&far.address.to_string(), TOO_MANY_PORTS))?;
+
+    // Each port takes two grace periods of RCU to get the programs.
+    wait_until("all ports skip the switch", 5 * PATIENCE, || {
+        Ok(round(&near.host, &clients, &servers[..1])? >= ALL_PORTS_PERCENT)
+    })?;
 
     let mut turn = 0;
     // The connections come into use port by port, and the earlier ones take turns so that none becomes idle.
