@@ -1,6 +1,7 @@
 //! The judge of the main job: iperf3 between containers of two hosts is forwarded by the kernel.
 
-use std::net::Ipv4Addr;
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -34,7 +35,7 @@ pub(crate) struct End<'a> {
 }
 
 /// Bytes that a host has carried so far
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct Counters {
     /// Through the TAP device of the sleeve
     sleeve: u64,
@@ -42,6 +43,8 @@ struct Counters {
     dumped: u64,
     /// The same by `ovs-dpctl`; none on a bridge
     datapath: Option<u64>,
+    /// By each flow of the accelerator, which takes them past those of the switch
+    accelerated: BTreeMap<[SocketAddr; 2], u64>,
 }
 
 /// Runs iperf3 to an address of the second end, and fails unless the kernels of both hosts forward it
@@ -81,18 +84,23 @@ pub(crate) fn is_in_kernel(ends: &[End<'_>; 2], what: &str) -> Result<()> {
     let enough = arrived()? + SAMPLE;
     wait_until("the stream goes on", 2 * MEETING, || Ok(arrived()? >= enough))?;
     for (end, before) in ends.iter().zip(before) {
-        let grown = end.counters()?.since(before);
+        let grown = end.counters()?.since(&before);
+        let accelerated: u64 = grown.accelerated.values().sum();
         let by_kernel = grown.datapath.map(|bytes| format!("ovs-dpctl counts {bytes}, "));
         let finding = format!(
-            "{what}: of at least {SAMPLE} bytes on {}, {}flows dump shows {}, and the sleeve carried {}",
+            "{what}: of at least {SAMPLE} bytes on {}, {}flows dump shows {} and {accelerated} accelerated, \
+             and the sleeve carried {}",
             end.host,
             by_kernel.unwrap_or_default(),
             grown.dumped,
             grown.sleeve
         );
         ensure!(grown.sleeve < SAMPLE / 100, finding);
-        ensure!(grown.dumped > COUNTED, finding);
-        ensure!(grown.datapath.is_none_or(|bytes| bytes > COUNTED), finding);
+        ensure!(grown.dumped + accelerated > COUNTED, finding);
+        ensure!(
+            grown.datapath.is_none_or(|bytes| bytes + accelerated > COUNTED),
+            finding
+        );
         println!("{finding}");
     }
     Ok(())
@@ -101,28 +109,33 @@ pub(crate) fn is_in_kernel(ends: &[End<'_>; 2], what: &str) -> Result<()> {
 impl End<'_> {
     fn counters(&self) -> Result<Counters> {
         let host = self.host.namespace();
+        let json = (self.ctl)("flows dump --format json")?;
+        let flows: Vec<Flow> = serde_json::from_str(&json).context("flows dump is not JSON")?;
+        let has_tunnel = |flow: &&Flow| flow.tunnel.is_some() || flow.actions.iter().any(sets_tunnel);
+        let by_connection = |flow: &Flow| {
+            let connection = flow.connection?;
+            Some(([connection.source, connection.destination], flow.bytes))
+        };
         Ok(Counters {
             sleeve: carried(host, "weave-sleeve", "bytes")?,
-            dumped: self.dumped()?,
+            dumped: flows.iter().filter(has_tunnel).map(|flow| flow.bytes).sum(),
             datapath: backend::is_openvswitch().then(|| tunneled(host)).transpose()?,
+            accelerated: flows.iter().filter_map(by_connection).collect(),
         })
-    }
-
-    fn dumped(&self) -> Result<u64> {
-        let json = (self.ctl)("flows dump --format json")?;
-        let mut flows: Vec<Flow> = serde_json::from_str(&json).context("flows dump is not JSON")?;
-        flows.retain(|flow| flow.tunnel.is_some() || flow.actions.iter().any(sets_tunnel));
-        Ok(flows.iter().map(|flow| flow.bytes).sum())
     }
 }
 
 impl Counters {
-    fn since(self, before: Self) -> Self {
+    fn since(mut self, before: &Self) -> Self {
+        for (connection, bytes) in &mut self.accelerated {
+            *bytes = bytes.saturating_sub(before.accelerated.get(connection).copied().unwrap_or_default());
+        }
         let datapath = self.datapath.zip(before.datapath);
         Self {
             sleeve: self.sleeve - before.sleeve,
             dumped: self.dumped.saturating_sub(before.dumped),
             datapath: datapath.map(|(now, before)| now.saturating_sub(before)),
+            accelerated: self.accelerated,
         }
     }
 }
