@@ -168,13 +168,15 @@ fn sets_hairpin_mode_of_bridge_port() {
 fn announces_every_new_address() {
     with_test_host(|links| async move {
         let bridge = links.ensure_bridge(&name("weave"), 1400, None).await.unwrap();
-        let capture = Capture::start("weave", "arp or (icmp6 and icmp6[0] == 136)", 2);
+        // The kernel also advertises the link-local address.
+        let captures = ["arp", "icmp6 and icmp6[0] == 136 and icmp6[8] == 0xfd"]
+            .map(|filter| Capture::start("weave", filter, 1));
         let mut requested = attach(named_container("c1"), &["10.32.0.5/12", "fd00::5/64"]);
         requested.mac = Some("7a:c0:00:12:34:56".parse().unwrap());
         requested.master = Some(bridge.index);
         let attached = apply_attach(&links, requested).await;
         assert!(attached.warnings.is_empty(), "{:?}", attached.warnings);
-        let captured = capture.text();
+        let captured = captures.map(Capture::text).concat();
         for part in [
             "7a:c0:00:12:34:56 > ff:ff:ff:ff:ff:ff",
             "7a:c0:00:12:34:56 > 33:33:00:00:00:01",
