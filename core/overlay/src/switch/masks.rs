@@ -9,6 +9,12 @@ use policy::ICMPV6;
 use super::Switch;
 use super::stages::{Exit, Life, Stage, is_flood};
 
+/// Mask of the largest part into which a range of ports is cut
+const WIDEST_PORT_BLOCK: u16 = 0xf000;
+
+/// Open bits in the smallest part of a range of addresses
+const PEER_BLOCK_BITS: u32 = 4;
+
 /// The last result of [`Switch::common_masks`]
 #[derive(Debug, Default)]
 pub(super) struct CommonMasks {
@@ -45,11 +51,14 @@ fn is_common(pattern: &Pattern) -> bool {
             Some(Stage::Source | Stage::Destination(_)) => !is_flood(pattern),
             Some(Stage::Sender | Stage::Finish(Exit::Port(_))) => true,
             Some(Stage::Finish(Exit::Judged)) => pattern.exact_dst().is_some(),
-            // Ranges have many masks, and nothing tells which of them are in use.
-            Some(Stage::Rules(_)) => pattern.src_port.mask() | pattern.dst_port.mask() == u16::MAX,
+            // Ranges have many masks, and nothing tells which of them are in use. But most ports of a rule for all
+            // ports lie in its widest blocks, and the peers on one host have consecutive addresses.
+            Some(Stage::Rules(_)) => {
+                [u16::MAX, WIDEST_PORT_BLOCK].contains(&(pattern.src_port.mask() | pattern.dst_port.mask()))
+            }
             Some(Stage::Peers(_)) => {
-                pattern.ip_src.mask() | pattern.ip_dst.mask() == u32::MAX
-                    || pattern.ipv6_src.mask() | pattern.ipv6_dst.mask() == u128::MAX
+                (pattern.ip_src.mask() | pattern.ip_dst.mask()).count_zeros() <= PEER_BLOCK_BITS
+                    || (pattern.ipv6_src.mask() | pattern.ipv6_dst.mask()).count_zeros() <= PEER_BLOCK_BITS
             }
             Some(_) | None => false,
         }
