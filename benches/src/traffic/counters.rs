@@ -17,7 +17,7 @@ const CARD: &str = "eth0";
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Counters {
     from_pods: f64,
-    /// Those of them that have reached the switch
+    /// The part of them that has reached the switch
     switched: f64,
     on_cards: f64,
     on_tunnels: f64,

@@ -65,7 +65,7 @@ pub(super) enum Destination {
     SameHost,
 }
 
-/// What is fixed at the launch of weaved; shapes that agree in it share their hosts
+/// The settings at the launch of weaved; shapes that agree in them share their hosts
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Hosts {
     pub(super) has_virtio: bool,

@@ -71,7 +71,7 @@ impl BpfLink {
 ///
 /// # Safety
 ///
-/// `request` is the beginning of `bpf_attr` for the command, with all fields that the kernel writes, and valid pointers.
+/// `request` is the start of `bpf_attr` for the command, with all fields that the kernel writes, and valid pointers.
 pub unsafe fn bpf<T>(command: c_int, request: &mut T) -> Result<c_int, Errno> {
     // SAFETY: the caller vouches for the request.
     let result = unsafe {

@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-/// Whether the packets of a kind meet a condition; the maximum of two is their disjunction
+/// The result of a condition for a kind of packets; the maximum of two is their disjunction
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Truth {
     Never,

@@ -1,4 +1,4 @@
-//! What one rule may do to a kind of packets.
+//! The possible effects of one rule on a kind of packets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Which ways through the host's packet filter the accelerator may skip.
+//! The ways through the host's packet filter that the accelerator may skip.
 //!
 //! The accelerator repeats the verdict about one packet for those that follow. That is right only if the rules on the
 //! way treat these packets alike, and change only with an event.
@@ -51,7 +51,7 @@ pub struct Layout {
     pub cards: BTreeSet<IfName>,
 }
 
-/// What a change of the rules makes obsolete
+/// The knowledge that a change of the rules makes obsolete
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Concern {
     /// Nothing

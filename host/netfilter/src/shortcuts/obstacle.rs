@@ -17,7 +17,7 @@ pub enum Way {
     Device(IfName),
 }
 
-/// What an obstacle asks of the accelerator
+/// The demand of an obstacle on the accelerator
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Demand {
     /// The verdict can change without an event

@@ -100,7 +100,7 @@ pub(super) enum Layer {
     Link,
     Network,
     Transport,
-    /// What follows the header of TCP or UDP
+    /// The bytes after the header of TCP or UDP
     Data,
 }
 

@@ -61,7 +61,7 @@ pub(super) fn walk(table: &mut dyn TableSource, chain: &str, packets: &[Packet],
     }
 }
 
-/// What a chain or a verdict means for the rule that leads to it
+/// The meaning of a chain or a verdict for the rule that leads to it
 #[derive(Debug, Clone, Copy)]
 struct Passage {
     /// It does more than count and log

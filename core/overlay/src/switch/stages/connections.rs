@@ -102,7 +102,7 @@ impl State {
 
     /// Drops the segments that conntrack assigns to no connection, as kube-proxy's rule does on the host
     ///
-    /// Such a segment is not translated, so its receiver would answer it with a reset that ends the connection. Other
+    /// These are not translated, so the receiver would answer one with a reset that ends the connection. Other
     /// protocols have no resets, and Open vSwitch also calls neighbor discovery invalid.
     fn invalid_flow(&self, pattern: Pattern, exit: Exit, onward: Action, packet: &Pattern) -> Planned {
         match (exit, packet.protocol.value()) {

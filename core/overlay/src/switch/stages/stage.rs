@@ -77,7 +77,7 @@ pub enum Exit {
     Port(PortNo),
     /// To the stage by destination
     Any,
-    /// To the port of an isolated receiver, whose rules took the packet's sender for the client if the connection is new
+    /// To the port of an isolated receiver, whose rules took the sender for the client if the connection is new
     Judged,
 }
 

@@ -1,8 +1,8 @@
 //! The stages of network policies: flows for what the rules allow, and the verdict on all other packets.
 //!
 //! Each packet is judged as a part of its connection, before any NAT: a reply then names the real server. No flow
-//! of rules that exists ahead drops anything. A forbidden packet finds no flow, so it is reported while weaved runs, and
-//! lost while weaved is away.
+//! of rules that exists ahead drops anything. A forbidden packet finds no flow, so it is reported while weaved runs,
+//! and lost while weaved is away.
 
 use std::net::SocketAddr;
 

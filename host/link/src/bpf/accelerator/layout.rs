@@ -121,7 +121,7 @@ impl From<RawCount> for Counter {
 
 macro_rules! plain_data {
     ($($name:ty),*) => {$(
-        // SAFETY: the struct has the layout of C and no padding, and consists of integers, for which all bytes are valid.
+        // SAFETY: the struct has the layout of C and no padding, and only integers, for which all bytes are valid.
         unsafe impl Pod for $name {}
     )*};
 }

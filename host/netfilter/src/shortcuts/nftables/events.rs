@@ -1,4 +1,4 @@
-//! What the kernel's reports of changes mean for a survey.
+//! The meaning of the kernel's reports of changes for a survey.
 
 use std::collections::BTreeMap;
 

@@ -92,9 +92,8 @@ pub(super) fn act(lab: &mut Lab) -> Result<()> {
     let to_service = [stage.pool(SERVICES[1].into(), Shape::slow(Udp))?];
     let meet = |(obstacle, name): (Obstacle<'_>, Option<&str>)| {
         let result = stage.meet(obstacle, name, &to_service);
-        result
-            .and(obstacle.remove(host))
-            .with_context(|| format!("{obstacle:?}"))
+        let removed = obstacle.remove(host);
+        result.and(removed).with_context(|| format!("{obstacle:?}"))
     };
     all_hold(obstacles.into_iter().map(meet))?;
     stage.wait_skipped(&to_service)
