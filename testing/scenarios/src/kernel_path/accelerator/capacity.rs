@@ -63,6 +63,8 @@ pub(super) fn act(lab: &mut Lab) -> Result<()> {
         for _round in 0..MAX_ADMISSION_ROUNDS {
             turn = (turn + 1) % port.max(1);
             round(&near.host, &clients, &servers[turn..=turn])?;
+            // The leases that have run out meanwhile are renewed first.
+            round(&near.host, &clients, &servers[port..=port])?;
             if round(&near.host, &clients, &servers[port..=port])? >= ADMITTED_PERCENT {
                 return Ok(true);
             }
@@ -85,8 +87,10 @@ pub(super) fn act(lab: &mut Lab) -> Result<()> {
         );
     }
     all_skip()?;
-    let admitted: Result<Vec<bool>> = (SERVER_PORTS..TOO_MANY_PORTS).map(bring_into_use).collect();
-    ensure!(admitted?.contains(&false), "the limit is not reached");
+    println!("{} connections skip the switch", clients.len() * SERVER_PORTS);
+    let mut further = (SERVER_PORTS..TOO_MANY_PORTS).map(bring_into_use);
+    let refused = further.find(|is_admitted| !matches!(is_admitted, Ok(true)));
+    refused.context("the limit is not reached")??;
     all_skip().context("beyond the limit")?;
     near.host.stop()?;
     round(&near.host, &clients, &servers)
