@@ -315,3 +315,23 @@ impl Policies {
         written.into_iter().for_each(Written::later);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn keeps_the_stored_form_of_release_0_4_0() {
+        let host = "02:00:00:00:00:01";
+        let policy = json!({"namespace": "default", "name": "db"});
+        let stored = json!({
+            "addresses": [[host, "10.32.0.1"]],
+            "changes": [{"policy": policy, "version": 2, "base": 1, "hosts": [host]}],
+            "overruled": [{"policy": policy, "version": 3, "author": "host2"}],
+        });
+        let state: Unconfirmed = serde_json::from_value(stored.clone()).unwrap();
+        assert_eq!(serde_json::to_value(state).unwrap(), stored);
+    }
+}

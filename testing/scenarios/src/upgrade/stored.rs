@@ -22,6 +22,9 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 /// Values whose facts depend on the machine: on its file system, and on whether it has an id
 const OF_THE_MACHINE: [&str; 2] = ["origin", "machine"];
 
+/// A value that exists only while another host lags behind; a unit test of the daemon has its form
+const TRANSIENT: &str = "unconfirmed";
+
 /// Returns the facts about the state that a version stores
 pub(crate) fn facts(lab: &mut Lab, version: Version) -> Result<Facts> {
     let features = Features::start(lab, version)?;
@@ -49,7 +52,7 @@ fn read(file: &Path) -> Result<Facts> {
             let key = key.value();
             let value = value.value();
             facts.append(&mut match (table, key.split_once('/')) {
-                ("values", None) if OF_THE_MACHINE.contains(&key) => continue,
+                ("values", None) if OF_THE_MACHINE.contains(&key) || key == TRANSIENT => continue,
                 ("values", None) => stored::facts(key, value),
                 // The element of a set is the end of its key.
                 ("values", Some((set, element))) if value.is_empty() => {
