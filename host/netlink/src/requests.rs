@@ -18,6 +18,9 @@ use crate::messages::{HEADER, Message, Messages, Truncated};
 /// Maximum length of a datagram: dumps have 32 KiB, and the alternative names of one device up to 64 KiB
 pub const DATAGRAM: usize = 96 << 10;
 
+/// Upper bound of `NLMSG_GOODSIZE`, to which the kernel may fill a datagram whatever the size of the buffer
+const SHORT_DATAGRAM: usize = 8 << 10;
+
 /// Only a lost reply takes any time: the others are in the socket when the request's system call returns
 const REPLY_TIMEOUT: TimeVal = TimeVal::new(5, 0);
 
@@ -53,8 +56,8 @@ enum Until {
     End,
     /// The same, after an echo; netfilter sends that as an event, without a sequence number
     EndAfterEcho,
-    /// The first datagram of a dump
-    FirstDatagram,
+    /// The first datagram of a dump with which there are at least so many
+    Replies(usize),
     /// An empty socket: a batch gets no acknowledgment, only errors
     Empty,
 }
@@ -106,7 +109,20 @@ impl Requests {
         each: impl FnMut(Message<'_>),
     ) -> Result<(), RequestError> {
         self.send(request, rtnetlink::packet_core::NLM_F_DUMP)?;
-        self.receive(Until::FirstDatagram, each).map(drop)
+        self.receive(Until::Replies(0), each).map(drop)
+    }
+
+    /// Passes on at least this number of the first replies of a dump, if it has so many; they must be short
+    pub(crate) fn sample(
+        mut self,
+        request: &impl NetlinkSerializable,
+        count: usize,
+        each: impl FnMut(Message<'_>),
+    ) -> Result<(), RequestError> {
+        // The kernel fills datagrams to the size of the buffer, and prepares one more than is read.
+        self.buffer = Vec::with_capacity(SHORT_DATAGRAM);
+        self.send(request, rtnetlink::packet_core::NLM_F_DUMP)?;
+        self.receive(Until::Replies(count), each).map(drop)
     }
 
     /// Sends messages of [`encode`] in one datagram; returns the first error that the kernel reports
@@ -141,6 +157,7 @@ impl Requests {
         let is_batch = until == Until::Empty;
         let wait = if is_batch { libc::MSG_DONTWAIT } else { 0 };
         let mut flags = 0;
+        let mut count = 0;
         loop {
             self.buffer.clear();
             match self.socket.recv(&mut self.buffer, wait) {
@@ -169,6 +186,7 @@ impl Requests {
                 flags |= reply.flags();
                 if !matches!(reply.kind, NLMSG_ERROR | NLMSG_DONE) {
                     each(reply);
+                    count += 1;
                     continue;
                 }
                 self.is_unfinished = is_batch;
@@ -178,7 +196,7 @@ impl Requests {
                     code => Err(RequestError::Kernel(Errno::from_raw(code.saturating_neg()))),
                 };
             }
-            if until == Until::FirstDatagram {
+            if matches!(until, Until::Replies(least) if count >= least) {
                 return Ok(flags);
             }
         }

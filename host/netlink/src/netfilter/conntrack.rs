@@ -2,6 +2,7 @@
 
 mod gaps;
 mod old;
+mod sample;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -11,6 +12,7 @@ use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_DUMP};
 
 pub use self::gaps::{Conntrack, Tracking};
 pub use self::old::OldConnections;
+pub use self::sample::ConntrackSample;
 use super::socket::{Nfnetlink, encode};
 use crate::messages::attribute;
 
@@ -150,8 +152,13 @@ impl Entries {
         let filter = [(CTA_STATUS, 0), (CTA_STATUS_MASK, IPS_SEEN_REPLY)];
         let filter = filter.map(|(kind, bits)| encode(kind, &bits.to_be_bytes()));
         self.forget(&filter.concat(), |entry| {
-            Some(status(entry)? & IPS_SEEN_REPLY == 0 && is_chosen(self.first_packet(entry)?))
+            self.unanswered(entry).map(&mut is_chosen)
         })
+    }
+
+    fn unanswered(self, entry: &[u8]) -> Option<FirstPacket> {
+        let is_answered = status(entry)? & IPS_SEEN_REPLY != 0;
+        self.first_packet(entry).filter(|_packet| !is_answered)
     }
 
     fn forget(self, filter: &[u8], mut is_chosen: impl FnMut(&[u8]) -> Option<bool>) -> io::Result<u32> {

@@ -13,8 +13,8 @@ mod watch;
 pub use batch::{NftBatch, NftOwner};
 pub use compat::NftAttributes;
 pub use conntrack::{
-    Connection, Conntrack, Entries, FirstPacket, OldConnections, Tracking, Transport, forget_datagrams,
-    forget_unanswered, tracked_connections,
+    Connection, Conntrack, ConntrackSample, Entries, FirstPacket, OldConnections, Tracking, Transport,
+    forget_datagrams, forget_unanswered, tracked_connections,
 };
 pub use netlink_packet_netfilter::nftables;
 pub use packet_log::{LoggedPacket, PacketLog};
