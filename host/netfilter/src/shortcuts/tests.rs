@@ -96,6 +96,20 @@ fn finds_obstacles_that_packets_reach_in_nftables() {
 
 #[test]
 #[cfg_attr(not(has_root), ignore = "needs root")]
+fn plain_set_changes_without_events_once_any_rule_writes_to_it() {
+    isolated(|| async {
+        nft("table ip other { set banned { type ipv4_addr; }; \
+             chain forward { type filter hook forward priority 0; ip saddr @banned drop; }; \
+             chain arriving { type nat hook prerouting priority 0; }; }");
+        assert_eq!(summary(false), "");
+        // In the transaction that creates the set, nft would add the flag `dynamic`.
+        nft("add rule ip other arriving tcp dport 23 add @banned { ip saddr }");
+        assert_eq!(summary(false), "routed?");
+    });
+}
+
+#[test]
+#[cfg_attr(not(has_root), ignore = "needs root")]
 fn finds_the_same_obstacles_with_each_variant_of_iptables() {
     isolated(|| async {
         for program in ["iptables-nft", "iptables-legacy", "ip6tables-legacy"] {

@@ -68,6 +68,16 @@ impl NftRuleset {
         )
     }
 
+    /// Passes on the rules of all chains of a table
+    pub fn all_rules(&mut self, family: u8, table: &str, mut each: impl FnMut(&[u8])) -> io::Result<()> {
+        let name = text(NFTA_TABLE, table);
+        self.run(
+            &request(NFT_MSG_GETRULE, family, &name),
+            NLM_F_DUMP,
+            |_family, rule| each(rule),
+        )
+    }
+
     /// Returns a set without its elements
     pub fn set(&mut self, family: u8, table: &str, set: &str) -> io::Result<Vec<u8>> {
         self.get(&request(

@@ -71,7 +71,7 @@ impl NftSurvey {
                         _ => edit.remove(attributes)?,
                     }
                 }
-                Concern::None
+                survey_if(expressions::written_sets(attributes).any(|name| set(&name).is_some()))
             }
             NFT_MSG_DELSET | NFT_MSG_DESTROYSET => survey_if(set(&attributes.text(NFTA_SET_NAME)?).is_some()),
             NFT_MSG_NEWSETELEM | NFT_MSG_DELSETELEM | NFT_MSG_DESTROYSETELEM => {

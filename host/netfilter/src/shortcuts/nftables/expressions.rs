@@ -1,5 +1,6 @@
 //! Translates the expressions of nftables into steps.
 
+use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::ops::Bound;
 
@@ -25,6 +26,13 @@ pub(super) fn steps(rule: Attributes<'_>) -> Vec<Step> {
         })
     });
     steps.collect()
+}
+
+/// Returns the names of the sets whose elements a rule adds or removes
+pub(super) fn written_sets(rule: Attributes<'_>) -> impl Iterator<Item = Cow<'_, str>> {
+    rule.list(NFTA_RULE_EXPRESSIONS)
+        .filter(|expression| expression.text(NFTA_EXPR_NAME).as_deref() == Some("dynset"))
+        .filter_map(|update| update.nested(NFTA_EXPR_DATA).text(NFTA_DYNSET_SET_NAME))
 }
 
 /// Returns a number that is the same for equal rules, whatever they have counted
@@ -330,11 +338,14 @@ fn object(data: Attributes<'_>) -> Option<Vec<Step>> {
         Some(NFT_OBJECT_COUNTER) => Vec::new(),
         // Other rules may decide by what this one adds to a named object, even if it has no verdict itself.
         Some(kind) => object_cause(kind).map_or_else(|| vec![Step::Effect], Step::obstacle),
-        None => vec![Step::Lookup {
-            from: register(data, NFTA_OBJREF_SET_SREG)?,
-            set: data.text(NFTA_OBJREF_SET_NAME)?.into_owned(),
-            is_inverted: false,
-        }],
+        None => vec![
+            Step::Lookup {
+                from: register(data, NFTA_OBJREF_SET_SREG)?,
+                set: data.text(NFTA_OBJREF_SET_NAME)?.into_owned(),
+                is_inverted: false,
+            },
+            Step::Effect,
+        ],
     })
 }
 

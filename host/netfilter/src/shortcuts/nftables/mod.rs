@@ -24,6 +24,9 @@ use crate::tables::Purpose;
 /// Number of readings, if a transaction interrupts each
 const ATTEMPTS: usize = 5;
 
+/// This table has rules for each Service, which take long to read. They write only to sets with the flag `dynamic`
+const KUBE_PROXY: &str = "kube-proxy";
+
 #[derive(Debug)]
 pub(super) struct NftSurvey {
     traffic: Traffic,
@@ -37,6 +40,8 @@ pub(super) struct NftSurvey {
 struct ReachedTable {
     chains: BTreeMap<String, ReachedChain>,
     sets: BTreeMap<String, ReachedSet>,
+    /// The sets to which any rule of the table writes, reached or not; none until that matters
+    written_sets: Option<BTreeSet<String>>,
 }
 
 #[derive(Debug)]
@@ -191,15 +196,35 @@ impl TableReader<'_> {
             false if header.is_dynamic() => self.kernel.first_elements(table.family, &table.name, name)?,
             false => Vec::new(),
         };
-        let set = Arc::new(header.with_elements(&lists).ok_or(io::ErrorKind::InvalidData)?);
+        let mut set = header.with_elements(&lists).ok_or(io::ErrorKind::InvalidData)?;
+        // The kernel lets rules write to a plain set too, but not to ranges, verdicts or constants.
+        if set.cause.is_none() && !set.has_ranges && !header.needs_elements() && self.is_written(name)? {
+            set.cause = Some(Cause::ChangingSet);
+        }
         self.reached.sets.insert(
             name.to_owned(),
             ReachedSet {
-                set,
+                set: Arc::new(set),
                 keys: BTreeSet::new(),
             },
         );
         Ok(())
+    }
+
+    fn is_written(&mut self, set: &str) -> io::Result<bool> {
+        let table = &self.name;
+        if self.reached.written_sets.is_none() && table.name != KUBE_PROXY {
+            let mut written = BTreeSet::new();
+            self.kernel.all_rules(table.family, &table.name, |rule| {
+                written.extend(expressions::written_sets(Attributes(rule)).map(String::from));
+            })?;
+            self.reached.written_sets = Some(written);
+        }
+        Ok(self
+            .reached
+            .written_sets
+            .as_ref()
+            .is_some_and(|written| written.contains(set)))
     }
 }
 

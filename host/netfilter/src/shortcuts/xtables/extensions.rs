@@ -64,10 +64,12 @@ impl Extension<'_> {
                 &[self.word(0)? as u8],
                 self.word(4)? != 0,
             )),
-            "limit" | "hashlimit" | "rateest" => open(Some(Cause::Limit)),
+            "limit" | "rateest" => open(Some(Cause::Limit)),
+            // Rules with the same name share what they count, so one without a verdict also matters.
+            "hashlimit" => Some(Step::obstacle(Cause::Limit)),
+            "nfacct" => Some(Step::obstacle(Cause::Quota)),
             "recent" => self.recent(),
-            // An object of nfacct can have a quota.
-            "quota" | "connbytes" | "nfacct" => open(Some(Cause::Quota)),
+            "quota" | "connbytes" => open(Some(Cause::Quota)),
             "statistic" | "cpu" => open(Some(Cause::Chance)),
             "length" => open(Some(Cause::Length)),
             "string" | "u32" | "ecn" => open(Some(Cause::Content)),
