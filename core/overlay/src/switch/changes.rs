@@ -98,6 +98,16 @@ impl Switch {
         }
     }
 
+    /// Sets whether IPVS may translate connections; the switch then looks for its replies also among packets to peers
+    pub fn set_ipvs(&mut self, has_ipvs: bool, now: Instant) {
+        if std::mem::replace(&mut self.state.has_ipvs, has_ipvs) != has_ipvs {
+            self.revalidate_where(
+                |flow| Stage::of(&flow.pattern) == Some(Stage::Destination(Lane::Open)),
+                now,
+            );
+        }
+    }
+
     /// Adds a port, which may exist already
     pub fn port_added(&mut self, port: PortNo, role: PortRole, now: Instant) {
         match self.state.ports.get(&port) {

@@ -98,6 +98,8 @@ pub(super) struct State {
     pub(super) counts_pairs: bool,
     /// conntrack does not check the window of TCP
     pub(super) has_liberal_conntrack: bool,
+    /// See [`Switch::set_ipvs`](super::Switch::set_ipvs)
+    pub(super) has_ipvs: bool,
 }
 
 /// Destinations of the frames of a key, before the policies

@@ -276,6 +276,7 @@ impl Switch {
                 rules: <[Rules; 2]>::default(),
                 counts_pairs: false,
                 has_liberal_conntrack: false,
+                has_ipvs: false,
             },
             shared,
             start: now,

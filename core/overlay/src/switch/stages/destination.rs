@@ -173,7 +173,9 @@ impl State {
         let tracked = |actions| Planned::new(pattern.of_type(ETH_P_IP), actions, Life::Ahead);
         match (lane, self.departure(peer)) {
             (Lane::Isolated, _) => tracked(judge_sender()),
-            (Lane::Open, _) if !self.returns_replies => tracked(self.finish(Exit::Any, true)),
+            (Lane::Open, _) if !self.returns_replies || self.has_ipvs => {
+                tracked(self.finish(Exit::Any, true))
+            }
             // With `--kubernetes`, conntrack has seen the start of each connection: that spares two lookups.
             (Lane::Open, Ok(actions)) => tracked([vec![self.commit()], actions].concat()),
             (Lane::Open, Err(reason)) => tracked(Vec::new()).dropping(Some(reason)),

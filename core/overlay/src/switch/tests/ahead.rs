@@ -169,6 +169,20 @@ fn only_replies_that_the_datapath_cannot_translate_return_through_the_host() {
 }
 
 #[test]
+fn replies_of_ipvs_to_a_client_of_another_host_pass_the_host() {
+    for mut bench in [Bench::settled(kubernetes()), with_policy(kubernetes())] {
+        bench.ovs.switch.set_ipvs(true, bench.now);
+        bench.ovs.drain();
+        bench.ovs.is_stopped = true;
+        for (ct_mark, port) in [(DIRECT_MARK, VXLAN), (0, HOST)] {
+            let mut frame = reply(2, 11, 80);
+            frame.payload.ct_mark = ct_mark;
+            assert_eq!(bench.send(2, &frame).ports(), [port]);
+        }
+    }
+}
+
+#[test]
 fn invalid_segments_reach_no_container_where_replies_are_translated() {
     for (mut bench, receivers) in [
         (Bench::settled(kubernetes()), vec![]),

@@ -13,6 +13,8 @@ use crate::ovs::reader::CountedFlow;
 const QUICK_READ: usize = 4096;
 
 const TCP_BE_LIBERAL: &str = "/proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal";
+/// kube-proxy sets it in its mode IPVS
+const IPVS_USES_CONNTRACK: &str = "/proc/sys/net/ipv4/vs/conntrack";
 
 impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
     /// Passes the flows of an earlier process to the switch
@@ -59,10 +61,11 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
         self.batch.packets.clear();
     }
 
-    /// Tells the switch whether conntrack checks the window of TCP; a change of that setting has no event
+    /// Tells the switch the settings of conntrack, whose changes have no events
     pub(super) fn follow_conntrack(&mut self, now: Instant) {
-        let is_liberal = std::fs::read_to_string(TCP_BE_LIBERAL).is_ok_and(|value| value.trim() != "0");
-        self.switch.set_liberal_conntrack(is_liberal, now);
+        let is_set = |path| std::fs::read_to_string(path).is_ok_and(|value| value.trim() != "0");
+        self.switch.set_liberal_conntrack(is_set(TCP_BE_LIBERAL), now);
+        self.switch.set_ipvs(is_set(IPVS_USES_CONNTRACK), now);
     }
 
     pub(super) fn tend_masks(&mut self, now: Instant) {
