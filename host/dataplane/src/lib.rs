@@ -25,6 +25,7 @@ mod contract;
 mod datapath;
 mod dry_run;
 mod event;
+mod heartbeat_ports;
 mod kernel_traffic;
 mod ovs;
 mod sleeve;

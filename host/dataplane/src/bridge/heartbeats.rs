@@ -21,8 +21,8 @@ use tokio::task::AbortHandle;
 
 use super::traffic::OwnFrames;
 use super::vxlan;
-use crate::Event;
 use crate::sleeve::UdpSocket;
+use crate::{Event, heartbeat_ports};
 
 /// Length of a heartbeat frame that is not padded to the path MTU
 const MIN_FRAME: usize = 60;
@@ -31,14 +31,19 @@ const MAX_FRAME: usize = 1 << 16;
 
 /// Sockets for heartbeats, by their local address
 #[derive(Debug, Default)]
-pub(super) struct HeartbeatSender(Mutex<BTreeMap<IpAddr, UdpSocket>>);
+pub(super) struct HeartbeatSender(Mutex<BTreeMap<IpAddr, Vec<UdpSocket>>>);
 
 impl HeartbeatSender {
     /// Sends a heartbeat; a loss is detected as that of any other heartbeat
     pub(super) fn send(&self, heartbeat: &OutgoingHeartbeat) {
         let packet = [&vxlan::header(heartbeat.vni), heartbeat.frame.as_slice()].concat();
         let remote = SocketAddr::new(heartbeat.remote, heartbeat.udp_port);
-        if let Err(error) = self.try_send(heartbeat.local, remote, &packet) {
+        if let Err(error) = self.try_send(
+            heartbeat.local,
+            heartbeat_ports::select(heartbeat),
+            remote,
+            &packet,
+        ) {
             log::debug!("heartbeat to {} not sent: {error}", heartbeat.peer);
         }
     }
@@ -52,15 +57,21 @@ impl HeartbeatSender {
             .flatten()
     }
 
-    fn try_send(&self, local: IpAddr, remote: SocketAddr, packet: &[u8]) -> io::Result<()> {
+    fn try_send(&self, local: IpAddr, number: u8, remote: SocketAddr, packet: &[u8]) -> io::Result<()> {
         let mut sockets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let socket = match sockets.entry(local) {
-            Entry::Occupied(socket) => socket.into_mut(),
+        let of_address = match sockets.entry(local) {
+            Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(place) => {
-                let bound = UdpSocket::bind(SocketAddr::new(local, 0), 1)?;
-                place.insert(bound.into_iter().next().ok_or(io::ErrorKind::NotFound)?)
+                let mut bound = Vec::new();
+                for _port in 0..heartbeat_ports::COUNT {
+                    bound.extend(UdpSocket::bind(SocketAddr::new(local, 0), 1)?);
+                }
+                place.insert(bound)
             }
         };
+        let socket = of_address
+            .get(usize::from(number))
+            .ok_or(io::ErrorKind::NotFound)?;
         let sent = socket.send(Ends { local: None, remote }, packet, packet.len());
         if sent
             .as_ref()

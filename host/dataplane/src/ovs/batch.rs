@@ -61,6 +61,11 @@ impl Packets {
         self.push_with(bytes, Key::InPort(in_port), actions, None);
     }
 
+    /// Appends a packet of the host's own port, with the hash that selects its outer source port
+    pub(super) fn push_hashed(&mut self, bytes: &[u8], hash: u64, actions: &[Action]) {
+        self.push_with(bytes, Key::InPort(PortNo::LOCAL), actions, Some(hash));
+    }
+
     /// Appends the packet of an upcall
     pub(super) fn push_upcall(&mut self, upcall: &Upcall<'_>, actions: &[Action]) {
         let key = Key::Raw(append(&mut self.bytes, upcall.raw_key));

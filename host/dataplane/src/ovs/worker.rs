@@ -220,6 +220,7 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
     }
 
     fn send_heartbeat(&mut self, heartbeat: OutgoingHeartbeat) {
+        let hash = crate::heartbeat_ports::hash(&heartbeat);
         let OutgoingHeartbeat {
             peer,
             vni,
@@ -233,7 +234,7 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
         };
         let tunnel = SetTunnel::unfragmented(u32::from(vni).into(), local, remote, self.csum);
         let actions = [Action::SetTunnel(tunnel), Action::Output(port)];
-        self.batch.packets.push(&frame, PortNo::LOCAL, &actions);
+        self.batch.packets.push_hashed(&frame, hash, &actions);
     }
 
     pub(super) fn set_host_mac(&mut self, mac: Mac, now: Instant) {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::{SocketAddr, UdpSocket};
 
 use anyhow::{Context as _, Result, ensure};
-use lab::judge::capture;
+use lab::judge::{capture, nft};
 use lab::topology::Lab;
 use lab::wait::{PATIENCE, wait_until};
 use lab::weave::VXLAN_PORT;
@@ -58,6 +58,7 @@ pub(super) fn act(lab: &mut Lab) -> Result<()> {
         flows.iter_mut().try_for_each(|flow| flow.burst(2))?;
         stage.end_leases()?;
     }
+    stage.heartbeats_take_several_queues()?;
     near.host.stop()?;
     flows.iter_mut().try_for_each(|flow| flow.burst(1))?;
     let frames = capturing.stop()?.frames()?;
@@ -74,6 +75,23 @@ pub(super) fn act(lab: &mut Lab) -> Result<()> {
 }
 
 impl Stage {
+    /// Otherwise a flow that fills their queue would move all flows to the sleeve, where datagrams overtake it
+    fn heartbeats_take_several_queues(&self) -> Result<()> {
+        let [near, _far] = self.members();
+        // The inner Ethernet type follows 28 bytes of UDP, VXLAN and addresses.
+        let rules = format!(
+            "add set inet judge ports {{ type inet_service; flags dynamic; }}; \
+             add rule inet judge output udp dport {VXLAN_PORT} @th,224,16 0x88b5 add @ports {{ udp sport }}"
+        );
+        nft::apply(near.namespace(), &rules)?;
+        wait_until("heartbeats have had four source ports", PATIENCE, || {
+            let listed = near.sh("nft list set inet judge ports")?;
+            let ports = listed.split_once("elements").map(|(_header, ports)| ports);
+            Ok(ports.is_some_and(|ports| ports.split(',').count() >= 4))
+        })
+        .map(drop)
+    }
+
     fn use_card_with_queues(&self) -> Result<()> {
         let [near, far] = self.members();
         let queues = format!("numtxqueues {QUEUES} numrxqueues {QUEUES}");
