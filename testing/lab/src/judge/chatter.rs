@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use crate::namespace::Namespace;
-use crate::wait::wait_until;
+use crate::wait::{is_emulated, wait_until};
 use crate::weave::MEETING;
 
 /// Number of messages in a row, and the pause after them
@@ -143,7 +143,8 @@ impl Chatter {
                     heard.latest = Some(begun + sent);
                 }
             }
-            thread::sleep(PAUSE);
+            // A few such clients would leave an emulated CPU no time for the commands of the scenario.
+            thread::sleep(if is_emulated() { 10 * PAUSE } else { PAUSE });
             Ok(())
         });
         Ok(Self { local, heard })

@@ -218,6 +218,7 @@ impl Stage {
             self.wait_usual(flows)
                 .with_context(|| format!("before: {name}"))?;
             step(self, flows).context(*name)?;
+            println!("{name}: ok");
         }
         Ok(())
     }
