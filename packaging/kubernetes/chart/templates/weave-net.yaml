@@ -5,7 +5,7 @@
 {{- $variables := dict "IPALLOC_RANGE" .Values.range "MOVE_FROM" (.Values.move).from -}}
 {{- with .Values.ipv6Prefix }}{{ $_ := set $variables "WEAVE_IPV6_PREFIX" . }}{{ end -}}
 {{- if eq (toString .Values.cni.writeConfig) "false" }}{{ $_ := set $variables "WRITE_CNI_CONFIG" "false" }}{{ end -}}
-{{- if .Values.uninstall }}{{ $_ := set $variables "UNINSTALL" "true" }}{{ end -}}
+{{- if include "weave-net.isOn" .Values.uninstall }}{{ $_ := set $variables "UNINSTALL" "true" }}{{ end -}}
 {{- /* An empty variable counts as absent, so it cancels neither the range nor the password. */ -}}
 {{- range $name, $value := .Values.env -}}
 {{- if not (or (kindIs "invalid" $value) (eq (toString $value) "")) }}{{ $_ := set $variables $name $value }}{{ end -}}
@@ -96,7 +96,7 @@ spec:
       serviceAccountName: weave-net
       priorityClassName: {{ .Values.priorityClassName | default "system-node-critical" | quote }}
       hostNetwork: true
-      hostPID: {{ .Values.hostPID }}
+      hostPID: {{ include "weave-net.isOn" .Values.hostPID | default "false" }}
       # A Service named weave would set WEAVE_PORT.
       enableServiceLinks: false
       nodeSelector: {{ toJson .Values.nodeSelector }}
@@ -141,17 +141,17 @@ spec:
             initialDelaySeconds: 30
             periodSeconds: 20
             timeoutSeconds: 10
-          resources: {{ toJson .Values.resources }}
+          resources: {{ include "weave-net.resources" . }}
           securityContext:
             readOnlyRootFilesystem: true
-            {{- if .Values.privileged }}
+            {{- if include "weave-net.isOn" .Values.privileged }}
             privileged: true
             {{- else }}
             capabilities:
               drop: [ALL]
               # SYS_ADMIN enters the namespaces of pods, NET_BROADCAST sees changes there, and DAC_OVERRIDE writes to
               # directories of plugins that another user owns.
-              add: [NET_ADMIN, NET_RAW, NET_BROADCAST, SYS_ADMIN, DAC_OVERRIDE{{ if .Values.hostPID }}, SYS_PTRACE{{ end }}]
+              add: [NET_ADMIN, NET_RAW, NET_BROADCAST, SYS_ADMIN, DAC_OVERRIDE{{ if include "weave-net.isOn" .Values.hostPID }}, SYS_PTRACE{{ end }}]
             # The usual profiles forbid changes of sysctls and of the node's files.
             appArmorProfile: {type: Unconfined}
             seLinuxOptions: {type: spc_t}

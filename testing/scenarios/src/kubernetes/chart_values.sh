@@ -2,8 +2,7 @@
 render() { helm template weave-net chart --namespace kube-system "$@"; }
 refuses() { if render --set "$1" >/dev/null 2>&1; then echo "the chart takes $1" && false; fi; }
 
-for wrong in range=10.32.0.0 move.form=10.244.0.0/16 cni.binDir=bin password.needed=true required=true \
-    updateStrategy.type=Fast; do
+for wrong in range=10.32.0.0 move.form=10.244.0.0/16 cni.binDir=bin hostPID=maybe updateStrategy.type=Fast; do
     refuses "$wrong"
 done
 
