@@ -35,7 +35,7 @@ pub(crate) fn run(command: &str, arguments: &[&str]) -> Reply {
         return Ok(None);
     }
     weaved.wait_until_ready(patience());
-    // weaved has not seen the creation of a network of an earlier release, and may have lost its state.
+    // weaved may have missed the creation of the network.
     let report = NetworksReport::one(Runtime::Podman, call.network().spec()?);
     let _fails_again_below = weaved.call(&routes::REPORT_NETWORKS, &report);
     let request = call.request(netns, weaved.default_subnet(call.needs_default_subnet())?)?;
@@ -57,23 +57,29 @@ fn create(input: &[u8]) -> Result<Value, Failure> {
     let mut created = netavark::create(input)?;
     let network = netavark::Network::parse(input)?;
     let spec = network.spec()?;
+    network.warnings().iter().for_each(warn);
     // `weavectl cni install` creates this one, also while weaved is stopped.
     if spec.name == DEFAULT_NETWORK && spec.subnets.is_empty() && !network.needs_ipv6() {
         return Ok(created);
     }
     let weaved = Weaved::new(network.socket().map(Path::new))?;
     weaved.wait_until_ready(patience());
-    if network.needs_ipv6() && !weaved.get(&routes::IPV6)?.enabled {
-        let text = "weaved has no IPv6 addresses to give; launch it with --ipv6-prefix, or create the network \
-                    without --ipv6";
-        return Err(Code::Configuration.because(text.to_owned()));
+    if network.needs_ipv6() && weaved.get(&routes::IPV6).is_ok_and(|ipv6| !ipv6.enabled) {
+        warn(&"--ipv6 has no effect until weaved is launched with --ipv6-prefix");
     }
     let request = CreateNetworkRequest::new(Runtime::Podman, spec);
     let granted = match weaved.call(&routes::CREATE_NETWORK, &request) {
-        // Its first container reports it, and the status then shows a conflict.
-        Err(failure) if failure.code == Code::TryAgain as u32 && !request.network.subnets.is_empty() => {
+        // The next start of weaved or of a container reports it, and the status then shows a conflict.
+        Err(failure) if failure.code == Code::TryAgain as u32 => {
             let mut network = request.network;
-            network.closed = true;
+            network.closed = !network.subnets.is_empty();
+            if !network.closed {
+                warn(&format_args!(
+                    "the network {} shares the default subnet, so containers of other networks reach its own; to keep \
+                     them apart, create it again with --subnet, or once weaved can choose one: {failure}",
+                    network.name
+                ));
+            }
             network
         }
         granted => granted?,

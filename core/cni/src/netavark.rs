@@ -17,6 +17,7 @@ use crate::{Code, Failure, decode, or_empty};
 #[derive(Debug, Clone, Deserialize)]
 pub struct Network {
     name: ContainerId,
+    driver: Option<String>,
     #[serde(default, deserialize_with = "or_empty")]
     subnets: Vec<Subnet>,
     #[serde(default, deserialize_with = "or_empty")]
@@ -62,6 +63,8 @@ pub fn create(bytes: &[u8]) -> Result<Value, Failure> {
     // Otherwise podman allocates addresses itself, and the same ones on each host.
     fields.insert("ipam_options".to_owned(), json!({"driver": "weave"}));
     fields.insert("dns_enabled".to_owned(), json!(false));
+    // podman refuses these without a name server of its own.
+    fields.remove("network_dns_servers");
     Ok(fields.into())
 }
 
@@ -108,7 +111,30 @@ impl Network {
         Ok(spec)
     }
 
-    /// Refuses the options that would have no effect
+    /// Returns a warning for each option of a new network that has no effect
+    pub fn warnings(&self) -> Vec<&'static str> {
+        let mut warnings = Vec::new();
+        if self.subnets.iter().any(|subnet| subnet.gateway.is_some()) {
+            warnings.push(
+                "--gateway is ignored, because each host is the gateway of its containers; leave it out",
+            );
+        }
+        if self.subnets.iter().any(|subnet| subnet.lease_range.is_some()) {
+            warnings
+                .push("--ip-range is ignored, because weaved divides the subnet; give a smaller --subnet");
+        }
+        if !self.network_dns_servers.is_empty() {
+            warnings.push("--dns is ignored, because weaved is the name server; use --dns of podman run");
+        }
+        warnings
+    }
+
+    /// Returns true if podman calls this plugin for it
+    pub fn has_our_driver(&self) -> bool {
+        self.driver.as_deref() == Some("weave")
+    }
+
+    /// Refuses the options that no release has accepted
     fn check(&self) -> Result<(), Failure> {
         self.subnet()?;
         let is_special = |route: &Route| {
@@ -119,12 +145,6 @@ impl Network {
         };
         let fault = if let Some(option) = self.options.keys().find(|option| *option != SOCKET) {
             &format!("the driver has no option {option:?}, only {SOCKET:?}")
-        } else if self.subnets.iter().any(|subnet| subnet.gateway.is_some()) {
-            "the driver has no --gateway, because each host is the gateway of its containers, with an address of its own"
-        } else if self.subnets.iter().any(|subnet| subnet.lease_range.is_some()) {
-            "the driver has no --ip-range, because weaved divides the subnet among the hosts; give a smaller --subnet"
-        } else if !self.network_dns_servers.is_empty() {
-            "the driver has no --dns, because weaved is the name server; use --dns of podman run"
         } else if self.routes.iter().any(is_special) {
             "the driver has only routes that deliver packets; leave out those of another type"
         } else {
@@ -343,14 +363,6 @@ mod tests {
                 "one IPv4 subnet",
             ),
             (
-                r#"{"name": "n", "subnets": [{"subnet": "10.40.0.0/24", "gateway": "10.40.0.1"}]}"#,
-                "no --gateway",
-            ),
-            (
-                r#"{"name": "n", "subnets": [{"subnet": "10.40.0.0/24", "lease_range": {}}]}"#,
-                "no --ip-range",
-            ),
-            (
                 r#"{"name": "n", "routes": [{"destination": "10.9.0.0/24", "route_type": "blackhole"}]}"#,
                 "another type",
             ),
@@ -360,6 +372,16 @@ mod tests {
                 "{network}"
             );
         }
+    }
+
+    #[test]
+    fn options_without_an_effect_are_accepted_with_a_warning() {
+        let network = br#"{"name": "n", "network_dns_servers": ["192.0.2.1"],
+            "subnets": [{"subnet": "10.40.0.0/24", "gateway": "10.40.0.1", "lease_range": {}}]}"#;
+        assert_eq!(create(network).unwrap().get("network_dns_servers"), None);
+        let warnings = Network::parse(network).unwrap().warnings();
+        let options = warnings.iter().filter_map(|warning| warning.split(' ').next());
+        assert_eq!(Vec::from_iter(options), ["--gateway", "--ip-range", "--dns"]);
     }
 
     #[test]

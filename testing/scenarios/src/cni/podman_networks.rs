@@ -54,19 +54,16 @@ fn act(lab: &mut Lab) -> Result<()> {
     are_apart(&host)?;
     names_follow_renames(&host)?;
 
-    for (line, cause) in [
-        ("--subnet 10.40.0.0/24 --gateway 10.40.0.1", "no --gateway"),
-        ("--subnet 10.40.0.0/24 --ip-range 10.40.0.0/25", "no --ip-range"),
-        (
-            "--subnet $(podman network inspect -f '{{(index .Subnets 0).Subnet}}' prod)",
-            "of the network prod",
-        ),
-    ] {
-        let refused = host
-            .shell(&format!("podman network create -d weave {line} other"))?
-            .refused()?;
-        ensure!(refused.contains(cause), "{line}: {refused}");
-    }
+    let create = |options: &str| host.shell(&format!("podman network create -d weave {options} other"));
+    let refused =
+        create("--subnet $(podman network inspect -f '{{(index .Subnets 0).Subnet}}' prod)")?.refused()?;
+    ensure!(refused.contains("of the network prod"), "{refused}");
+    let created =
+        create("--subnet 10.99.0.0/24 --gateway 10.99.0.1 --ip-range 10.99.0.0/25 --dns 192.0.2.1")?;
+    ensure!(
+        created.status.success() && created.stderr.matches(" is ignored").count() == 3,
+        "{created}"
+    );
 
     let addresses = || anyhow::Ok(host.sh("ip -o -4 address show dev weave")?.lines().count());
     ensure!(addresses()? == 3, "the host is not the gateway of three networks");
