@@ -35,9 +35,9 @@ const NO_PATH: &str = "unknown";
 /// The form of `weave_connections`
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Dialect {
-    /// Each series exists from the start
+    /// Its first label is the state
     Own,
-    /// Scripts for Weave Net search the text: its labels are sorted, and it has no series with the value zero
+    /// Scripts for Weave Net search the text, so its labels are sorted
     WeaveNet,
 }
 
@@ -155,7 +155,7 @@ fn mesh(families: &mut Families, status: &StatusReport, connections: &[Connectio
         router.peers.total as f64,
     );
     let mut counts = BTreeMap::new();
-    for state in ConnectionState::ALL.iter().filter(|_| dialect == Dialect::Own) {
+    for state in ConnectionState::ALL {
         for path in PATHS {
             counts.extend(["", "yes"].map(|encryption| ([state.id(), path, encryption], 0_u32)));
         }

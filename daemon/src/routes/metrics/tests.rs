@@ -223,13 +223,13 @@ fn connections_have_the_form_of_weave_net_on_its_port() {
         .lines()
         .filter(|line| line.starts_with("weave_connections{"))
         .collect();
-    assert!(!series.is_empty());
+    assert_eq!(series.len(), 36);
+    assert!(series.contains(&r#"weave_connections{encryption="",state="failed",type="unknown"} 0"#));
     for line in series {
         assert!(
             line.starts_with("weave_connections{encryption=") && line.contains("\",state=\""),
             "{line}"
         );
-        assert!(line.ends_with("} 1") || line.ends_with("} 2"), "{line}");
     }
 }
 
