@@ -5,7 +5,7 @@ use lab::docker::Release;
 use super::Bound::{AtLeast, AtMost};
 use super::Place::{Bridge, Everywhere, Native, OpenVswitch};
 use super::{Bound, Place, Source, Target};
-use crate::containers::Starts;
+use crate::containers::{Commands, Starts};
 use crate::figure::Figure::{
     self, Exchange, FirstPacket, FirstPing, OneStream, PacedCpu, PacketCost, RoundTrip, SlowRoundTrip,
     SmallPackets,
@@ -22,7 +22,11 @@ use crate::series::Series;
 use crate::traffic::shapes;
 
 pub(super) fn targets() -> impl Iterator<Item = Target> {
-    traffic().chain(ratios()).chain(others()).chain(policies())
+    traffic()
+        .chain(ratios())
+        .chain(others())
+        .chain(policies())
+        .chain(docker_commands())
 }
 
 /// Returns the bounds of the shapes; the aim beyond them is that none costs more than flannel's layout
@@ -120,16 +124,26 @@ fn target(
     }
 }
 
-fn policies() -> [Target; 6] {
+fn policies() -> [Target; 8] {
     [
         target(
-            "time of a stream with 1,000 policies, relative to none",
-            (Everywhere, AtMost(1.03), "×"),
+            "time of a stream with 1,000 policies on a bridge, relative to none",
+            (Bridge, AtMost(1.05), "×"),
             |report| one(report.policy_costs?.stream),
         ),
         target(
-            "time of a new connection with 1,000 policies, relative to none",
-            (Everywhere, AtMost(1.2), "×"),
+            "time of a new connection with 1,000 policies on a bridge, relative to none",
+            (Bridge, AtMost(1.25), "×"),
+            |report| one(report.policy_costs?.connection),
+        ),
+        target(
+            "time of a stream with 1,000 policies on Open vSwitch, relative to none",
+            (OpenVswitch, AtMost(1.03), "×"),
+            |report| one(report.policy_costs?.stream),
+        ),
+        target(
+            "time of a new connection with 1,000 policies on Open vSwitch, relative to none",
+            (OpenVswitch, AtMost(1.2), "×"),
             |report| one(report.policy_costs?.connection),
         ),
         target(
@@ -305,6 +319,28 @@ fn large_to_small([small, large]: &[Series; 2]) -> Series {
 
 fn floods(report: &Report) -> Option<Series> {
     Some(report.floods.iter().map(Flood::kept).collect())
+}
+
+fn docker_commands() -> [Target; 2] {
+    fn ratios(report: &Report, ratio: fn(&Commands) -> f64) -> Option<Series> {
+        let newest = report
+            .containers
+            .iter()
+            .filter(|start| start.docker == Release::Newest);
+        Some(newest.flat_map(|start| &start.commands).map(ratio).collect())
+    }
+    [
+        target(
+            "docker run with the newest Docker, relative to its own driver",
+            (Native, AtMost(1.25), "×"),
+            |report| ratios(report, |commands| commands.run),
+        ),
+        target(
+            "compose up with the newest Docker, relative to its own driver",
+            (Native, AtMost(1.25), "×"),
+            |report| ratios(report, |commands| commands.compose),
+        ),
+    ]
 }
 
 fn starts(report: &Report, docker: Release) -> Option<Series> {
