@@ -17,6 +17,10 @@ use crate::{Agent, secret};
 /// Time for which a node that has run before waits for the API server
 const API_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// That time while an older pod serves the node. A weaved that starts without the address of its Node has to start
+/// again, which would double the pause of an update
+const API_TIMEOUT_IN_UPDATE: Duration = Duration::from_secs(60);
+
 /// Intervals of the attempts while the API server has not answered, and after a refusal
 const SOON: Duration = Duration::from_millis(50);
 const LATER: Duration = Duration::from_secs(2);
@@ -38,7 +42,7 @@ pub(crate) struct Admission {
 pub(crate) async fn wait(agent: &Agent, api: &kube::Client) -> Admission {
     let begun = Instant::now();
     loop {
-        let pause = match attempt(agent, api, begun.elapsed() > API_TIMEOUT).await {
+        let pause = match attempt(agent, api, begun.elapsed()).await {
             Ok(Some(admission)) => {
                 agent.notices.set(Reason::NotStarted, None);
                 return admission;
@@ -54,7 +58,7 @@ pub(crate) async fn wait(agent: &Agent, api: &kube::Client) -> Admission {
 }
 
 /// Returns none while the API server has to answer
-async fn attempt(agent: &Agent, api: &kube::Client, may_resume: bool) -> Result<Option<Admission>> {
+async fn attempt(agent: &Agent, api: &kube::Client, waited: Duration) -> Result<Option<Admission>> {
     let settings = &agent.settings;
     let password = match settings.password {
         Password::Unknown => secret::password(Path::new(secret::DIRECTORY))?,
@@ -76,7 +80,7 @@ async fn attempt(agent: &Agent, api: &kube::Client, may_resume: bool) -> Result<
             Some(Plan::decide(settings, &state, (survey, nodes), &surroundings)?)
         }
         // A new node would take the whole range for itself.
-        None => Plan::resume(settings, &state).filter(|_plan| may_resume),
+        None => Plan::resume(settings, &state).filter(|_plan| waited > API_TIMEOUT),
     };
     let Some(plan) = plan else {
         return Ok(None);
@@ -85,6 +89,9 @@ async fn attempt(agent: &Agent, api: &kube::Client, may_resume: bool) -> Result<
         .await
         .filter(|_older| !plan.sets_state_aside);
     if let Some(predecessor) = &predecessor {
+        if known.is_none() && waited < API_TIMEOUT_IN_UPDATE {
+            return Ok(None);
+        }
         predecessor.admits(&plan, has_password)?;
     }
     if let Some((survey, _nodes)) = &known {
