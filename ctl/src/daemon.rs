@@ -96,6 +96,15 @@ impl Daemon {
         }
     }
 
+    /// Returns the flows of the datapath, and changes none
+    pub(crate) fn flows(&self) -> Result<Vec<api::StagedFlow>, ClientError> {
+        match self.call(&routes::FLOW_TABLE) {
+            // Up to release 0.4.0, that route counts no pairs.
+            Err(error) if error.is_not_found() => self.call(&routes::STAGED_FLOWS),
+            flows => flows,
+        }
+    }
+
     /// Returns the state of IPv6, if containers get it
     pub(crate) fn ipv6(&self) -> Option<api::Ipv6Status> {
         self.call(&routes::IPV6).ok().filter(|status| status.enabled)

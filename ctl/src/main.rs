@@ -183,7 +183,7 @@ fn check_machine(command: &Command) -> Result<()> {
 }
 
 fn dump_flows(daemon: &Daemon, format: print::Format) -> Result<()> {
-    let flows = daemon.call(&routes::STAGED_FLOWS)?;
+    let flows = daemon.flows()?;
     // Only their names
     let containers = daemon.call(&routes::CONTAINERS).unwrap_or_default();
     print::answer(&flows, format, |flows| text::Flows(flows, &containers))

@@ -23,7 +23,7 @@ pub struct Report {
     pub targets: Vec<Target>,
     /// See [`routes::CONTAINERS`](crate::routes::CONTAINERS)
     pub containers: Vec<Attachment>,
-    /// See [`routes::FLOWS`](crate::routes::FLOWS)
+    /// See [`routes::FLOW_TABLE`](crate::routes::FLOW_TABLE)
     pub flows: Vec<Flow>,
     /// Next hop to each peer
     #[serde(default)]

@@ -118,6 +118,8 @@ routes! {
     /// Removes targets, known or not; returns all targets
     FORGET: POST "/v1/forget", ForgetRequest => Vec<Target>;
     /// Flows of the kernel's datapath; empty on a host without one
+    FLOW_TABLE: GET "/v1/flows/table", () => Vec<StagedFlow>;
+    /// The same; Open vSwitch also gets flows that count pairs, until a minute after the last request
     FLOWS: GET "/v1/flows", () => Vec<Flow> as Vec<StagedFlow>;
     /// Flows that count the packets between two MAC addresses; Open vSwitch has them from the first request on
     PAIR_FLOWS: GET "/v1/flows/pairs", PairsRequest => Vec<Flow>;

@@ -371,7 +371,7 @@ pub(super) fn missed_in_vain(status: &StatusReport) -> Option<u64> {
 /// Measures the broadcast frames per second with the counters of the kernel's flows
 fn broadcast_rate(daemon: &Daemon) -> Option<u64> {
     let counters = || -> BTreeMap<String, u64> {
-        let flows = daemon.call(&routes::STAGED_FLOWS).unwrap_or_default().into_iter();
+        let flows = daemon.flows().unwrap_or_default().into_iter();
         flows
             // These count the same frames again.
             .filter(|staged| staged.stage.as_deref() != Some(api::StagedFlow::PAIRS))

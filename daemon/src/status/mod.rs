@@ -154,6 +154,12 @@ impl Reporter {
             .await
     }
 
+    /// Clients up to release 0.3.0, such as its `top`, expect the traffic of pairs among all flows
+    pub(crate) async fn flows_with_pairs(&self) -> Result<Vec<StagedFlow>, ApiError> {
+        self.datapath.pair_flows(Duration::from_secs(60)).await?;
+        self.staged_flows().await
+    }
+
     pub(crate) async fn pair_flows(&self, request: PairsRequest) -> Result<Vec<Flow>, ApiError> {
         let keep = Duration::from_secs(request.keep_s.min(PairsRequest::MAX_KEEP_S).into());
         let dump = self.datapath.pair_flows(keep).await?;
