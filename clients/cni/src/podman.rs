@@ -75,8 +75,8 @@ fn create(input: &[u8]) -> Result<Value, Failure> {
             network.closed = !network.subnets.is_empty();
             if !network.closed {
                 warn(&format_args!(
-                    "the network {} shares the default subnet, so containers of other networks reach its own; to keep \
-                     them apart, create it again with --subnet, or once weaved can choose one: {failure}",
+                    "the network {} shares the default subnet, so it is not kept apart, and conflicts with a subnet \
+                     that its name has on another host; create it again with --subnet, or once weaved runs: {failure}",
                     network.name
                 ));
             }

@@ -7,7 +7,7 @@
 {{- if eq (toString .Values.cni.writeConfig) "false" }}{{ $_ := set $variables "WRITE_CNI_CONFIG" "false" }}{{ end -}}
 {{- if include "weave-net.isOn" .Values.uninstall }}{{ $_ := set $variables "UNINSTALL" "true" }}{{ end -}}
 {{- /* An empty variable counts as absent, so it cancels neither the range nor the password. */ -}}
-{{- range $name, $value := .Values.env -}}
+{{- range $name, $value := .Values.env | default dict -}}
 {{- if not (or (kindIs "invalid" $value) (eq (toString $value) "")) }}{{ $_ := set $variables $name $value }}{{ end -}}
 {{- end -}}
 # The pod network, which also enforces NetworkPolicy.
@@ -120,8 +120,8 @@ spec:
             {{- if not (hasKey $variables "WEAVE_PASSWORD") }}
             - name: WEAVE_PASSWORD
               valueFrom:
-                {{- $secret := .Values.password.secret }}
-                {{- $key := .Values.password.key }}
+                {{- $secret := toString .Values.password.secret }}
+                {{- $key := toString .Values.password.key }}
                 {{- /* A typing error in a name must not start an unencrypted cluster. */}}
                 {{- $required := or .Values.password.required (ne $secret "weave-passwd") (ne $key "weave-passwd") }}
                 secretKeyRef: {name: {{ quote $secret }}, key: {{ quote $key }}, optional: {{ not $required }}}
