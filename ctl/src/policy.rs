@@ -64,7 +64,7 @@ pub(crate) struct ApplyArgs {
     /// Also cover the other interfaces of the containers, such as those on Docker's bridges
     #[arg(long)]
     whole_container: bool,
-    /// Accept keys and values of labels that Docker allows and Kubernetes refuses
+    /// Do not warn of keys and values of labels that Docker allows and Kubernetes refuses
     #[arg(long)]
     any_labels: bool,
     /// Change nothing; print the containers that would be isolated, and the TCP connections that would end

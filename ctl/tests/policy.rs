@@ -94,16 +94,21 @@ fn fault_in_any_file_changes_nothing() {
 }
 
 #[test]
-fn labels_that_kubernetes_refuses_need_the_option_only_to_be_applied() {
+fn labels_that_kubernetes_refuses_are_applied_with_a_warning() {
     let dir = directory(&[(
         "db.yaml",
         &format!("{HEAD}  podSelector: {{matchLabels: {{role: db server}}}}"),
     )]);
-    let code = |line| run(&weaved(&json!([])), dir.path(), line).0;
+    for (line, warns) in [
+        ("apply -f db.yaml", true),
+        ("apply --any-labels -f db.yaml", false),
+        ("delete -f db.yaml", false),
+    ] {
+        let (code, _, errors) = run(&weaved(&json!([])), dir.path(), line);
 
-    assert_eq!(code("apply -f db.yaml"), Some(1));
-    assert_eq!(code("apply --any-labels -f db.yaml"), Some(0));
-    assert_eq!(code("delete -f db.yaml"), Some(0));
+        assert_eq!(code, Some(0), "{errors}");
+        assert_eq!(errors.contains("warning: db.yaml: line 5"), warns, "{errors}");
+    }
 }
 
 #[test]

@@ -9,6 +9,7 @@
 
 mod documents;
 mod labels;
+mod lenient;
 mod node;
 #[cfg(test)]
 mod tests;
@@ -31,7 +32,7 @@ pub const LIMIT: usize = 32 << 20;
 pub struct Options {
     /// Namespace of the policies that name none; a policy that names another one is refused
     pub namespace: Option<String>,
-    /// Selectors may have keys and values that Kubernetes refuses
+    /// Keys and values of selectors that Kubernetes refuses cause no warning
     pub any_labels: bool,
 }
 
@@ -45,6 +46,8 @@ pub struct Contents {
     pub other_kinds: BTreeMap<String, usize>,
     /// Number of policies in the output of `weavectl policy list` that belong to the API server
     pub of_kubernetes: usize,
+    /// Likely mistakes that do not keep the policies from being read, each with its line
+    pub warnings: Vec<String>,
 }
 
 /// A policy in a file
@@ -73,12 +76,26 @@ pub fn parse(text: &str) -> Result<Vec<(PolicyName, Spec)>, String> {
 
 /// Returns the contents of a text in YAML or JSON; an error has the line of the fault
 pub fn read(text: &str, options: &Options) -> Result<Contents, String> {
+    read_strictly(text, options)
+        .or_else(|fault| read_despite(&fault, text, options).ok_or_else(|| fault.to_string()))
+}
+
+/// Returns the contents of a faulty text that release 0.3.0 has accepted
+fn read_despite(fault: &Fault, text: &str, options: &Options) -> Option<Contents> {
+    let json = fault.is_tolerable().then(|| lenient::to_json(text))??;
+    let mut contents = read_strictly(&json, options).ok()?;
+    // The other warnings have the line of the JSON. They appear once this fault is corrected.
+    contents.warnings = vec![format!("{fault}; the file is read anyway, but correct it")];
+    Some(contents)
+}
+
+fn read_strictly(text: &str, options: &Options) -> Result<Contents, Fault> {
     let mut reader = Reader {
         options,
         contents: Contents::default(),
         lines: BTreeMap::new(),
     };
-    documents::each(text, |document| reader.document(document)).map_err(|fault| fault.to_string())?;
+    documents::each(text, |document| reader.document(document))?;
     Ok(reader.contents)
 }
 
@@ -162,7 +179,8 @@ impl Reader<'_> {
         let (name, line) = self.name(metadata)?;
         let spec = fields.get("spec").map(spec).transpose()?.unwrap_or_default();
         if !self.options.any_labels {
-            fields.get("spec").map_or(Ok(()), labels::check)?;
+            let faults = fields.get("spec").map(labels::faults).unwrap_or_default();
+            self.contents.warnings.extend(faults.iter().map(Fault::to_string));
         }
         self.add(Entry { name, spec, line })
     }

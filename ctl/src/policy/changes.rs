@@ -38,7 +38,7 @@ pub(super) fn to_delete(args: &DeleteArgs) -> Result<PoliciesRequest> {
     } else {
         let mut options = Options::default();
         options.namespace.clone_from(&args.namespace);
-        // A policy with a mistaken label may be in force, and its file has to be able to delete it.
+        // Only the names matter.
         options.any_labels = true;
         let entries = files::read(&args.files, args.recursive, &options)?;
         entries.into_iter().map(|entry| entry.name).collect()

@@ -28,6 +28,9 @@ pub(super) fn read(paths: &[PathBuf], recursive: bool, options: &Options) -> Res
     let mut places: BTreeMap<PolicyName, (&Path, usize)> = BTreeMap::new();
     for path in &files {
         let contents = read_file(path, options)?;
+        for warning in &contents.warnings {
+            print::warning(&format!("{}: {warning}", path.display()));
+        }
         all.of_kubernetes += contents.of_kubernetes;
         for (kind, count) in contents.other_kinds {
             *all.other_kinds.entry(kind).or_default() += count;

@@ -101,7 +101,7 @@ impl<'text> Builder<'text> {
                 let line = self.lines_before + error.marker().line();
                 match matches!(error.kind(), ErrorKind::RecursionLimitExceeded) {
                     true => too_deep(line),
-                    false => Fault::new(error.info(), line),
+                    false => Fault::new(error.info(), line).tolerable(),
                 }
             })?;
             let Some(mut node) = self.complete(event, self.lines_before + span.start.line())? else {

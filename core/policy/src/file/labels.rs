@@ -1,7 +1,7 @@
 //! The syntax of labels in Kubernetes.
 //!
-//! Only files are held to it: there, `${APP}` or `*` is a mistake that would select nothing. Docker's labels are
-//! free, so stored policies and those of the API can have any.
+//! In a file, `${APP}` or `*` is likely a mistake that selects nothing. Docker's labels are free, though, so another
+//! syntax causes only a warning.
 
 use super::node::{Content, Fault, Field, Node, shortened};
 use crate::spec::is_name;
@@ -9,27 +9,32 @@ use crate::spec::is_name;
 /// Maximum length of a value, and of a key without its prefix
 const NAME_LIMIT: usize = 63;
 const SYNTAX: &str = "up to 63 letters and digits of ASCII, with - _ or . between them";
+const IF_MEANT: &str = "; if it is right, --any-labels hides this warning";
 
-/// Checks all selectors in a part of a valid `spec`
-pub(super) fn check(node: &Node<'_>) -> Result<(), Fault> {
+/// Returns the faults of all selectors in a part of a valid `spec`
+pub(super) fn faults(node: &Node<'_>) -> Vec<Fault> {
     match &node.content {
-        Content::List(items) => items.iter().try_for_each(check),
-        Content::Map(_) => node.fields()?.0.into_iter().try_for_each(check_field),
-        Content::Plain(_) | Content::Quoted(_) | Content::Tagged => Ok(()),
+        Content::List(items) => items.iter().flat_map(faults).collect(),
+        Content::Map(_) => fields(node).flat_map(faults_of_field).collect(),
+        Content::Plain(_) | Content::Quoted(_) | Content::Tagged => Vec::new(),
     }
 }
 
-fn check_field(Field { key, value, .. }: Field<'_>) -> Result<(), Fault> {
-    match key {
-        "matchLabels" => value.fields()?.0.iter().try_for_each(|label| {
-            check_key(label.key, label.line)?;
-            check_value(label.value)
-        }),
+fn faults_of_field(Field { key, value, .. }: Field<'_>) -> Vec<Fault> {
+    let checks: Vec<_> = match key {
+        "matchLabels" => fields(value)
+            .flat_map(|label| [check_key(label.key, label.line), check_value(label.value)])
+            .collect(),
         // Only the items of matchExpressions have these two.
-        "key" => check_key(value.text()?, value.line),
-        "values" => value.items()?.iter().try_for_each(check_value),
-        _ => check(value),
-    }
+        "key" => vec![value.text().and_then(|key| check_key(key, value.line))],
+        "values" => value.items().into_iter().flatten().map(check_value).collect(),
+        _ => return faults(value),
+    };
+    checks.into_iter().filter_map(Result::err).collect()
+}
+
+fn fields<'a>(map: &'a Node<'a>) -> impl Iterator<Item = Field<'a>> {
+    map.fields().into_iter().flat_map(|fields| fields.0)
 }
 
 fn check_key(key: &str, line: usize) -> Result<(), Fault> {
@@ -43,7 +48,10 @@ fn check_key(key: &str, line: usize) -> Result<(), Fault> {
         return Ok(());
     }
     let key = spelled(key);
-    let message = format!("{key} is no key of a label: that has {SYNTAX}, after an optional domain and /");
+    let message = format!(
+        "the key {key} matches only as it is written; those of Kubernetes have {SYNTAX}, \
+         after an optional domain and /{IF_MEANT}"
+    );
     Err(Fault::new(message, line))
 }
 
@@ -56,10 +64,10 @@ fn check_value(node: &Node<'_>) -> Result<(), Fault> {
         _ if value.contains(['$', '{']) => "; fill in the variable first",
         _ if value.contains('*') => "; for any value, use matchExpressions with Exists",
         _ if value.contains([',', '|']) => "; for several values, use matchExpressions with In",
-        _ => "",
+        _ => IF_MEANT,
     };
     Err(node.fault(format!(
-        "{} is no value of a label: that has {SYNTAX}{advice}",
+        "the value {} matches only as it is written; those of Kubernetes have {SYNTAX}{advice}",
         spelled(value)
     )))
 }

@@ -146,7 +146,7 @@ fn reads_the_listing_with_any_labels_and_its_scope() {
 }
 
 #[test]
-fn refuses_labels_that_kubernetes_refuses() {
+fn warns_of_labels_that_kubernetes_refuses() {
     let labeled = |label: &str| {
         format!("{HEAD}  podSelector:\n    matchLabels:\n      a: b\n      {label}\n\n  egress:")
     };
@@ -161,22 +161,40 @@ fn refuses_labels_that_kubernetes_refuses() {
         ("app: \u{201c}db\u{201d}", "\\u{201c}db\\u{201d}"),
         ("app: db\u{a0}", "db\\u{a0}"),
         (&format!("app: {}", "a".repeat(64)), "up to 63"),
-        ("my app: db", "no key"),
-        ("Example.com/app: db", "no key"),
-        ("a/b/c: db", "no key"),
+        ("my app: db", "the key"),
+        ("Example.com/app: db", "the key"),
+        ("a/b/c: db", "the key"),
     ] {
-        assert_refused(&labeled(label), fault, 8);
-        assert!(read(&labeled(label), &any).is_ok(), "{label}");
+        assert_warned(&labeled(label), fault, 8);
+        assert_eq!(read(&labeled(label), &any).unwrap().warnings, [""; 0]);
     }
-    for (label, fault) in [
-        ("app: null", "null"),
-        ("app: ~", "null"),
-        ("app:", "null"),
-        ("app: !db", "a tag"),
-        ("a: c", "twice"),
+    for (label, fault, labels) in [
+        ("app: null", "null", json!({"a": "b", "app": "null"})),
+        ("app:", "null", json!({"a": "b", "app": ""})),
+        ("a: c", "twice", json!({"a": "c"})),
+        (
+            "app: \"db\"# the database",
+            "comment",
+            json!({"a": "b", "app": "db"}),
+        ),
     ] {
-        assert_refused(&labeled(label), fault, 8);
+        assert_warned(&labeled(label), fault, 8);
+        let (_name, spec) = &parse(&labeled(label)).unwrap()[0];
+        assert_eq!(spec.to_json()["podSelector"]["matchLabels"], labels);
     }
+    assert_refused(&labeled("app: !db"), "a tag", 8);
+    // A tolerated fault hides no other one, and changes no name.
+    assert_refused(&labeled("a: c\n      app: !db"), "twice", 8);
+    assert_refused(&labeled("c: d").replace("db}", "db, name: web}"), "twice", 3);
+    assert_refused(
+        &labeled("a: c").replace("db}", "db, name_space: shop}"),
+        "unknown field",
+        3,
+    );
+    assert_eq!(
+        names(&labeled("a: c").replace("db}", "1.10}"), &Options::default()),
+        ["default/1.10"]
+    );
     for label in [
         "app: ''",
         "app: 'null'",
@@ -184,14 +202,17 @@ fn refuses_labels_that_kubernetes_refuses() {
         "key: a",
         "values: a",
     ] {
-        assert!(parse(&labeled(label)).is_ok(), "{label}");
+        assert_eq!(
+            read(&labeled(label), &Options::default()).unwrap().warnings,
+            [""; 0]
+        );
     }
     let required = "  egress:\n  - to:\n    - namespaceSelector:\n        matchExpressions:\n        \
                     - key: a\n          operator: In\n          values:\n          - b\n";
-    assert_refused(&format!("{HEAD}{required}          - c d\n"), "no value", 13);
-    assert_refused(
+    assert_warned(&format!("{HEAD}{required}          - c d\n"), "the value", 13);
+    assert_warned(
         &(HEAD.to_owned() + &required.replace("key: a", "key: a=b")),
-        "no key",
+        "the key",
         9,
     );
 }
@@ -330,6 +351,18 @@ fn object(name: &str, spec: &Value) -> Value {
 fn names(text: &str, options: &Options) -> Vec<String> {
     let policies = read(text, options).unwrap().policies;
     policies.iter().map(|entry| entry.name.to_string()).collect()
+}
+
+#[track_caller]
+fn assert_warned(text: &str, fault: &str, line: usize) {
+    let warnings = read(text, &Options::default()).unwrap().warnings;
+    let [warning] = &warnings[..] else {
+        panic!("{fault}: {warnings:?}")
+    };
+    assert!(
+        warning.starts_with(&format!("line {line}: ")) && warning.contains(fault),
+        "{fault} at {line}: {warning}"
+    );
 }
 
 #[track_caller]
