@@ -23,12 +23,21 @@ pub(super) struct KeptLabels(Mutex<BTreeMap<String, Kept>>);
 struct Kept {
     labels: Labels,
     unix_ms: u64,
+    /// They may still turn out to be the runtime's; see [`super::inherited_labels`]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_inherited: bool,
 }
 
 impl KeptLabels {
     pub(super) fn read(store: &Store) -> Result<Self, StoreError> {
         let kept = store.map_entries(Slot::LABELS).collect::<Result<_, _>>()?;
         Ok(Self(Mutex::new(kept)))
+    }
+
+    pub(super) fn has(&self, record: &Record) -> bool {
+        record
+            .owner()
+            .is_some_and(|owner| self.all().contains_key(&owner.to_string()))
     }
 
     /// Gives a record the labels of its container's last run
@@ -61,10 +70,30 @@ impl KeptLabels {
             changes.push((oldest, None));
         }
         let unix_ms = unix_ms();
-        let kept = Kept { labels, unix_ms };
+        let kept = Kept {
+            labels,
+            unix_ms,
+            is_inherited: false,
+        };
         all.insert(key.clone(), kept.clone());
         changes.push((key, Some(kept)));
         store.put_entries(Slot::LABELS, &changes).later();
+    }
+
+    /// Sets whether the writer of a container's kept labels is in doubt; returns true if that is a change
+    pub(super) fn set_inherited(&self, record: &Record, is_inherited: bool, store: &Store) -> bool {
+        let Some(key) = record.owner().map(|owner| owner.to_string()) else {
+            return false;
+        };
+        let mut all = self.all();
+        let Some(kept) = all.get_mut(&key).filter(|kept| kept.is_inherited != is_inherited) else {
+            return false;
+        };
+        kept.is_inherited = is_inherited;
+        store
+            .put_entries(Slot::LABELS, &[(key, Some(kept.clone()))])
+            .later();
+        true
     }
 
     pub(super) fn forget(&self, owner: &endpoints::Owner, store: &Store) {

@@ -11,7 +11,7 @@ use model::ContainerId;
 
 use super::container::container;
 use super::error::store_error;
-use super::{Attachments, InterfaceId, Record, alias, not_attached};
+use super::{Attachments, InterfaceId, Record, alias, inherited_labels, not_attached};
 
 /// Time for which labels wait for the interface of their container
 const AHEAD: Duration = Duration::from_secs(120);
@@ -121,11 +121,20 @@ impl Attachments {
 
     /// Changes the labels in a record, which first gets those that are kept for its container
     pub(super) fn relabel(&self, record: &mut Record, relabeling: &Relabeling) {
+        let is_new_to_docker = record.docker_id.is_none() && relabeling.docker_id.is_some();
         if let Some(docker_id) = &relabeling.docker_id {
             record.docker_id = Some(docker_id.clone());
         }
-        self.0.kept_labels.restore(record);
+        let kept_labels = &self.0.kept_labels;
+        kept_labels.restore(record);
+        let has_writer = relabeling.runtime.is_some() || relabeling.administrator.is_some();
+        let was_inherited = has_writer && kept_labels.set_inherited(record, false, &self.0.store);
         if let Some(labels) = &relabeling.runtime {
+            if was_inherited {
+                inherited_labels::settle_for_plugin(record, labels);
+            } else if is_new_to_docker {
+                inherited_labels::settle_for_docker(record, labels);
+            }
             record.labels.runtime = Some(labels.clone());
         }
         if let Some(labels) = &relabeling.administrator {

@@ -80,7 +80,7 @@ impl Attachments {
     }
 }
 
-fn is_of_podman(record: &Record) -> bool {
+pub(super) fn is_of_podman(record: &Record) -> bool {
     let network = record.network.as_ref();
     network.is_some_and(|network| network.as_str().starts_with(PODMAN_PREFIX))
 }

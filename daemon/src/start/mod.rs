@@ -61,6 +61,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let mut resources = Resources::open(args).await?;
     let is_restored = restored::correct(&resources, &options.datapath).await?;
     restored::adopt_exposures(&resources, options, is_restored).await?;
+    crate::attachments::inherit_labels(&resources.store)?;
     let kernel = Kernel::select(options.fastdp(), &options.datapath, &resources.links).await;
     let prepared = PreparedPlane::read(options, &resources, kernel.fastdp(), &mut rng).await?;
 

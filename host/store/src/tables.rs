@@ -92,6 +92,8 @@ impl Slot {
     pub const UNCONFIRMED: Self = Self("unconfirmed");
     /// Map: the labels that administrators have given to containers, by the runtime and id of each
     pub const LABELS: Self = Self("labels");
+    /// `bool`: the labels of release 0.3.0 are migrated
+    pub const KNOWS_LABEL_WRITERS: Self = Self("knows-label-writers");
     /// `bool`: weave-docker has reported its health, and is expected to do so again
     pub const DOCKER_AGENT: Self = Self("docker-agent");
     /// `Restored`: the file is a restored backup, and no other host has been met since

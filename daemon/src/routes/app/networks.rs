@@ -1,11 +1,13 @@
 //! Networks of Docker and podman, as far as they involve more than the control task.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
 use api::{AddressSpec, ApiError, ErrorKind, HideRequest, NetworkSpec, NetworksReport, Runtime};
-use ipnetwork::IpNetwork;
+use cni::netavark;
+use ipnetwork::{IpNetwork, Ipv4Network};
 use model::ContainerId;
 
 use super::App;
@@ -65,6 +67,9 @@ impl App {
 
     /// Notices the networks that podman removes, which it does not tell its plugins
     pub(crate) async fn follow_podman(self) {
+        if let Err(error) = self.adopt_podman_networks().await {
+            log::warn!("cannot adopt the networks of podman: {}", error.message);
+        }
         let mut missed_before = BTreeSet::new();
         let mut interval = tokio::time::interval(INTERVAL);
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -79,6 +84,26 @@ impl App {
                 Err(error) => log::debug!("cannot follow the networks of podman: {}", error.message),
             }
         }
+    }
+
+    /// Reports the networks that podman has created under release 0.3.0, or while weaved was stopped
+    async fn adopt_podman_networks(&self) -> Result<(), ApiError> {
+        let known = self.podman_networks().await?;
+        let mut known: BTreeSet<String> = known.into_iter().map(|network| network.name).collect();
+        let of_files = tokio::task::spawn_blocking(networks_in_files)
+            .await
+            .unwrap_or_default();
+        // The files come first, since they also have the options. podman may keep them in another directory.
+        let of_interfaces = Vec::from_iter(self.attachments.interfaces().iter().filter_map(network_of));
+        for network in of_files.into_iter().chain(of_interfaces) {
+            if known.insert(network.name.clone()) {
+                log::info!("adopting the network {} of podman", network.name);
+                self.control
+                    .report_networks(NetworksReport::one(Runtime::Podman, network))
+                    .await?;
+            }
+        }
+        Ok(())
     }
 
     /// Removes the networks that are missing for the second time, since podman writes the file after the plugin's call;
@@ -146,4 +171,29 @@ impl App {
         }
         Ok(())
     }
+}
+
+fn networks_in_files() -> Vec<NetworkSpec> {
+    let files = fs::read_dir(PODMAN_NETWORKS).into_iter().flatten().flatten();
+    let paths = files
+        .map(|file| file.path())
+        .filter(|path| path.extension() == Some("json".as_ref()));
+    let networks = paths.filter_map(|path| netavark::Network::parse(&fs::read(path).ok()?).ok());
+    // A network that names a socket may belong to another weaved.
+    let own = networks.filter(|network| network.has_our_driver() && network.socket().is_none());
+    own.filter_map(|network| network.spec().ok()).collect()
+}
+
+/// Returns the network of an interface of podman, with the subnet of its address
+fn network_of(interface: &api::Interface) -> Option<NetworkSpec> {
+    let mut network = NetworkSpec::new(interface.network.as_str().strip_prefix(PODMAN_PREFIX)?);
+    let subnet = interface.addresses.iter().find_map(|address| match address {
+        IpNetwork::V4(address) => Ipv4Network::new(address.network(), address.prefix()).ok(),
+        IpNetwork::V6(_) => None,
+    });
+    // The default subnet may have been another one when the container started.
+    if network.name != api::DEFAULT_NETWORK {
+        network.subnets.extend(subnet);
+    }
+    Some(network)
 }
