@@ -14,35 +14,34 @@ permissions:
 jobs:
   test:
     name: Lint and test
-    runs-on: ubuntu-24.04
-    env:
-      # Runs on the schedule and by hand include the slow tests.
-      ALL: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--all' || '' }}
-      WEAVE_LAB_CACHE: /var/cache/weave-lab
-    timeout-minutes: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 360 || 90 }}
-    container:
-      image: rust:1-bookworm
-      options: --privileged
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          # The slow tests build the earlier releases from their commits.
-          fetch-depth: 0
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - id: cache
-        uses: actions/cache/restore@v4
-        with:
-          path: ${{ env.WEAVE_LAB_CACHE }}
-          key: lab${{ env.ALL }}-${{ hashFiles('tools/xtask/src/guest/lab_kernel/*', 'testing/releases/src/lib.rs') }}
-          restore-keys: lab
-      - run: rustup component add clippy rustfmt
-      - run: .ci/run ${ALL:+"$ALL"}
-      # Also after a failed test, which would otherwise cost the next run the same builds
-      - if: ${{ !cancelled() && steps.cache.outputs.cache-hit != 'true' }}
-        uses: actions/cache/save@v4
-        with:
-          path: ${{ env.WEAVE_LAB_CACHE }}
-          key: ${{ steps.cache.outputs.cache-primary-key }}
+    uses: ./.github/workflows/lab.yml
+
+  slow:
+    name: Part
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    strategy:
+      fail-fast: false
+      matrix:
+        part:
+          - upgrades
+          - clusters
+          - manifests
+          - docker
+          - datapath
+          - hosts
+          - timed
+          - life-cycle
+          - oldest-kernel
+          - stock-kernels
+          - unstable
+          - simulations
+          - fuzzing
+          - packages
+          - sources
+          - release
+    uses: ./.github/workflows/lab.yml
+    with:
+      part: ${{ matrix.part }}
 
   msrv:
     name: Minimum supported Rust version

@@ -9,6 +9,7 @@ permissions:
 
 env:
   REGISTRY: ${{ vars.REGISTRY }}
+  WEAVE_MAINTAINER: ${{ vars.MAINTAINER }}
 
 jobs:
   build:

@@ -14,16 +14,16 @@ pub enum Kernel {
     Plain,
     /// Either; the scenario is useful on both
     Any,
-    /// Open vSwitch, which users get; a run of all scenarios also has it on a bridge
+    /// Open vSwitch, which users get; the slow tests also have it on a bridge
     AnyInAll,
-    /// Like [`Self::Own`], as the back end makes little difference; a run of all scenarios has both
+    /// Like [`Self::Own`], as the back end makes little difference; the slow tests have both
     OwnFirst,
     /// Either; the back end makes no difference, so it runs once, with the default of this machine's own kernel
     Own,
 }
 
 impl Kernel {
-    /// Returns true if the scenario is part of a run for this back end, which may be a run of all scenarios
+    /// Returns true if the scenario is part of a run for this back end, which may be one of the slow tests
     ///
     /// `native` is the default back end of the machine's own kernel.
     pub fn suits(self, run: Backend, native: Backend, all: bool) -> bool {

@@ -178,6 +178,8 @@ impl Lab {
             virtio::take(card, namespace, name)?;
         }
         switch.ip(&["link", "set", "dev", host.name(), "master", "bridge", "up"])?;
+        // GRO would verify checksums, and its verdict would reach the hosts on veth pairs with the packet.
+        switch.output(&["ethtool", "--features", host.name(), "gro", "off"])?;
         let namespace = host.namespace();
         namespace
             .ip(&["address", "add", &format!("{address}/24"), "dev", &device])

@@ -33,7 +33,7 @@ pub const V0_2_0: Release = Release {
     commit: "49a954c299f8be669b0f2cc7ecbbb8db343d2ed5",
 };
 
-/// The first release with CNI and policies, and whose libraries are frozen
+/// The first release with CNI and policies, and whose public items stay
 pub const V0_3_0: Release = Release {
     version: "0.3.0",
     commit: "afae12b33581faf1aa331b89c494ad428caa1d99",
@@ -245,11 +245,9 @@ mod tests {
     }
 
     #[test]
-    fn libraries_of_each_release_are_frozen() {
-        let modules = include_str!("../../frozen/src/lib.rs");
-        for release in ALL.iter().filter(|release| release.is_since(V0_3_0)) {
-            let module = format!("mod v{};", release.version.replace('.', "_"));
-            assert!(modules.contains(&module), "testing/frozen lacks {module}");
+    fn each_release_has_inputs() {
+        for release in ALL {
+            assert!(release.directory().join("inputs").is_dir(), "{}", release.version);
         }
     }
 

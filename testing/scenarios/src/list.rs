@@ -1,8 +1,9 @@
-//! List of all scenarios.
+//! List of all scenarios, by the run that has them. One that is in no list is dead code, which the lint refuses.
 
-use lab::docker::Release;
+use lab::docker::Release::{self, Installed, Newest};
+use parts::Part;
 
-use crate::scenario::{Run, Scenario, When};
+use crate::scenario::{Gate, Run, Scenario};
 use crate::{
     addresses, api_description, bad_input, bridge, broadcast, clock_jump, completion, cut, dashboard, direct,
     disk, docker, expose, faults, hostile, interface, isolation, kernel_path, lab_itself, lossy_wire,
@@ -11,8 +12,8 @@ use crate::{
     trust, underlay, upcalls, upgrade, waits, why,
 };
 
-/// Scenarios of a normal run, in the order of execution
-const ALL: &[Scenario] = &[
+/// Scenarios of the default run, in the order of execution
+const DEFAULT: &[Scenario] = &[
     crate::life_cycle::SCENARIO,
     lab_itself::SCENARIO,
     stays_in_kernel::SCENARIO,
@@ -25,6 +26,8 @@ const ALL: &[Scenario] = &[
     cut::LARGE_PACKETS,
     api_description::SCENARIO,
     interface::SCENARIO,
+    interface::inputs::SCENARIO,
+    crate::datapath::upgrade::SCENARIO,
     metrics::SCENARIO,
     prometheus::SCENARIO,
     traffic::SCENARIO,
@@ -44,7 +47,6 @@ const ALL: &[Scenario] = &[
     kernel_path::accelerator::VERDICTS,
     kernel_path::accelerator::POOLS,
     bridge::ALL_HOSTS,
-    bridge::ONE_HOST,
     bridge::MIXED,
     bridge::PORT_IN_USE,
     bridge::RULES_REFUSED,
@@ -123,115 +125,9 @@ const ALL: &[Scenario] = &[
     bad_input::by_tcp::SCENARIO,
 ];
 
-/// Scenarios that take minutes; `cargo xtask test --all` includes them
-const SLOW: &[Scenario] = &[
-    dashboard::SCENARIO,
-    hostile::claims::SCENARIO,
-    hostile::segments::SCENARIO,
-    stranger::CLEAR,
-    crate::life_cycle::LONG,
-    kernel_path::accelerator::CONNTRACK,
-    kernel_path::accelerator::LOAD,
-    kernel_path::accelerator::DIFFERENCES,
-    kernel_path::accelerator::CHANGES_OF_OTHERS,
-    kernel_path::accelerator::OBSTACLES,
-    kernel_path::accelerator::SHORT_LEASES,
-    kernel_path::accelerator::ENDINGS,
-    kernel_path::accelerator::HASHES,
-    kernel_path::accelerator::IPSEC,
-    kernel_path::accelerator::CAPACITY,
-    kernel_path::accelerator::VIRTIO,
-    upgrade::ENCRYPTED,
-    perf::SCENARIO,
-    crate::policies::cluster::CASES,
-    crate::policies::cluster::IN_TIME,
-    crate::policies::agreement::SAMPLE,
-    crate::policies::hosts::SCENARIO,
-    crate::policies::lapses::SCENARIO,
-    crate::policies::earlier_release::SCENARIO,
-    crate::ipv6::changes::PREFIXES,
-    crate::ipv6::changes::EARLIER_RELEASE,
-    crate::ipv6::gateway::SCENARIO,
-    crate::ipv6::paths::SCENARIO,
-    crate::policies::cluster::IPV6_CASES,
-    crate::kubernetes::first_steps::SCENARIO,
-    crate::kubernetes::stock_kernel::SCENARIO,
-    crate::datapath::stopped::AFTER_A_PAUSE,
-    crate::cni::callers::SCENARIO,
-    crate::cni::podman_networks::SCENARIO,
-    crate::cni::podman_networks::IPV6,
-    crate::kubernetes::helm::SCENARIO,
-    crate::kubernetes::collection::SCENARIO,
-    crate::kubernetes::nodes::REPLACED,
-    crate::kubernetes::nodes::WITHOUT_API,
-    crate::kubernetes::kills::SCENARIO,
-    crate::kubernetes::moved::SCENARIO,
-    crate::kubernetes::from_flannel::SCENARIO,
-    crate::kubernetes::from_flannel::AND_BACK,
-    crate::kubernetes::profiles::POD_RANGE,
-    crate::kubernetes::profiles::K3S,
-    crate::kubernetes::dual_stack::PATHS,
-    crate::kubernetes::dual_stack::ON_REQUEST,
-    crate::kubernetes::networks::SCENARIO,
-    crate::kubernetes::pools::SCENARIO,
-    crate::kubernetes::passwords::SCENARIO,
-    crate::kubernetes::neighbors::SCENARIO,
-    crate::kubernetes::changing_nodes::SCENARIO,
-    crate::kubernetes::upgrade::SCENARIO,
-    crate::state::routes::SCENARIO,
-    crate::cni::many::SCENARIO,
-    lossy_wire::SEALED,
-    addresses::replaced::SCENARIO,
-    lossy_wire::BY_THE_SLEEVE,
-    lossy_wire::SEALED_GIGABYTE,
-    broadcast::IN_THE_LINE,
-    broadcast::BY_THE_SLEEVE,
-    lossy_wire::BY_FASTDP,
-    disk::kills::SCENARIO,
-    disk::slow::SCENARIO,
-    disk::full::SCENARIO,
-    crate::state::member::SCENARIO,
-    crate::state::copies::CLONED,
-    crate::state::copies::RESTORED,
-    docker::adopted::SCENARIO,
-    stranger::PASSWORD,
-    stranger::TRUSTED,
-    stranger::MIXED,
-    stranger::FLOOD,
-    stranger::MOVED,
-    direct::ENCRYPTED,
-    direct::MIXED,
-    direct::OLD_HOST,
-    upgrade::SCENARIO,
-    upgrade::every_feature::SCENARIO,
-    crate::datapath::upgrade::SCENARIO,
-    crate::datapath::many::SCENARIO,
-    docker::joint_upgrade::SCENARIO,
-    restart::FOR_LONG,
-    restart::FOR_LONG_ON_A_BRIDGE,
-    faults::LOOP,
-    clock_jump::SCENARIO,
-    addresses::shrinking::SCENARIO,
-    addresses::alone::BEYOND_THE_LEASE,
-    addresses::alone::STRICT,
-    addresses::cures::OF_SETTINGS,
-    addresses::cures::OF_REMOVALS,
-    addresses::cures::OF_STATES,
-    addresses::cures::OF_A_SPLIT,
-    addresses::parting::SCENARIO,
-    docker::power_cut::SCENARIO,
-    systemd::package::SCENARIO,
-    systemd::package_formats::SCENARIO,
-    systemd::package::rollback::SCENARIO,
-    crate::firewall::idle::SCENARIO,
-    docker::image::SCENARIO,
-];
-
-/// Scenarios that depend on the version of Docker: every run has them with both
-const DOCKER_BY_BOTH: &[Scenario] = &[docker::first_steps::SCENARIO];
-
-/// Scenarios that run with the newest Docker; with both if selected by name, or with `--all`
-const DOCKER_BY_ONE: &[Scenario] = &[
+/// Scenarios of the default run with the newest Docker
+const WITH_DOCKER: &[Scenario] = &[
+    docker::first_steps::SCENARIO,
     docker::quick_start::SCENARIO,
     docker::projects::SCENARIO,
     docker::attach_by_pid::SCENARIO,
@@ -251,8 +147,50 @@ const DOCKER_BY_ONE: &[Scenario] = &[
     docker::documentation::SCENARIO,
 ];
 
-/// Scenarios that run only if selected by name, or with `--all`
-const DOCKER_NAMED: &[Scenario] = &[
+const UPGRADES: &[Scenario] = &[
+    upgrade::ENCRYPTED,
+    crate::policies::earlier_release::SCENARIO,
+    crate::ipv6::changes::EARLIER_RELEASE,
+    crate::kubernetes::upgrade::SCENARIO,
+    direct::OLD_HOST,
+    upgrade::SCENARIO,
+    upgrade::every_feature::SCENARIO,
+    docker::joint_upgrade::SCENARIO,
+    addresses::cures::OF_A_SPLIT,
+    crate::datapath::upgrade::FROM_0_3_0,
+    upgrade::migration::SCENARIO,
+    interface::inputs::OF_RELEASES,
+];
+
+const CLUSTERS: &[Scenario] = &[
+    crate::policies::cluster::CASES,
+    crate::policies::cluster::IN_TIME,
+    crate::policies::cluster::IPV6_CASES,
+    crate::kubernetes::first_steps::SCENARIO,
+    crate::kubernetes::dual_stack::PATHS,
+    crate::kubernetes::pools::SCENARIO,
+    crate::kubernetes::kills::SCENARIO,
+];
+
+const MANIFESTS: &[Scenario] = &[
+    crate::kubernetes::helm::SCENARIO,
+    crate::kubernetes::nodes::REPLACED,
+    crate::kubernetes::nodes::WITHOUT_API,
+    crate::kubernetes::moved::SCENARIO,
+    crate::kubernetes::from_flannel::SCENARIO,
+    crate::kubernetes::from_flannel::AND_BACK,
+    crate::kubernetes::profiles::POD_RANGE,
+    crate::kubernetes::profiles::K3S,
+    crate::kubernetes::dual_stack::ON_REQUEST,
+    crate::kubernetes::networks::SCENARIO,
+    crate::kubernetes::passwords::SCENARIO,
+    crate::kubernetes::neighbors::SCENARIO,
+    crate::kubernetes::changing_nodes::SCENARIO,
+];
+
+const NEWEST_DOCKER: &[Scenario] = &[
+    docker::soak::SCENARIO,
+    docker::docker_py::ALL,
     docker::agent_health::FROZEN,
     docker::flags::SCENARIO,
     docker::aliases::SCENARIO,
@@ -276,47 +214,156 @@ const DOCKER_NAMED: &[Scenario] = &[
     docker::network_rules::SCENARIO,
     docker::router::SCENARIO,
     docker::recovery::SCENARIO,
-    docker::ways::SCENARIO,
     docker::renamed::SCENARIO,
-    docker::docker_py::STREAMS,
-    docker::soak::SCENARIO,
 ];
 
-/// Scenarios that run only if selected by their complete names
-const DOCKER_NAMED_WHOLE: &[Scenario] = &[docker::docker_py::ALL];
+/// Scenarios with the installed Docker; all but the first two run with the newest one too
+const INSTALLED_DOCKER: &[Scenario] = &[
+    docker::adopted::SCENARIO,
+    docker::power_cut::SCENARIO,
+    docker::run::SCENARIO,
+    docker::starts::SCENARIO,
+    docker::restarts::SCENARIO,
+    docker::networks::SCENARIO,
+    docker::streams::SCENARIO,
+    docker::dns::DOCKER_DNS,
+];
+
+const DATAPATH: &[Scenario] = &[
+    kernel_path::accelerator::OBSTACLES,
+    crate::datapath::stopped::AFTER_A_PAUSE,
+    stranger::CLEAR,
+    kernel_path::accelerator::CONNTRACK,
+    kernel_path::accelerator::LOAD,
+    kernel_path::accelerator::SHORT_LEASES,
+    kernel_path::accelerator::ENDINGS,
+    kernel_path::accelerator::HASHES,
+    kernel_path::accelerator::IPSEC,
+    crate::policies::agreement::SAMPLE,
+    crate::policies::hosts::SCENARIO,
+    crate::policies::lapses::SCENARIO,
+    crate::ipv6::changes::PREFIXES,
+    crate::ipv6::gateway::SCENARIO,
+    crate::ipv6::paths::SCENARIO,
+    lossy_wire::SEALED,
+    lossy_wire::BY_THE_SLEEVE,
+    broadcast::IN_THE_LINE,
+    broadcast::BY_THE_SLEEVE,
+    lossy_wire::BY_FASTDP,
+    stranger::PASSWORD,
+    stranger::TRUSTED,
+    stranger::MIXED,
+    stranger::FLOOD,
+    stranger::MOVED,
+    direct::ENCRYPTED,
+    crate::datapath::many::SCENARIO,
+    bridge::ONE_HOST,
+];
+
+const HOSTS: &[Scenario] = &[
+    dashboard::SCENARIO,
+    perf::SCENARIO,
+    crate::state::routes::SCENARIO,
+    crate::cni::many::SCENARIO,
+    addresses::replaced::SCENARIO,
+    disk::kills::SCENARIO,
+    crate::state::member::SCENARIO,
+    crate::state::copies::CLONED,
+    crate::state::copies::RESTORED,
+    faults::LOOP,
+    clock_jump::SCENARIO,
+    addresses::shrinking::SCENARIO,
+    addresses::alone::STRICT,
+    addresses::cures::OF_SETTINGS,
+    addresses::cures::OF_REMOVALS,
+    addresses::cures::OF_STATES,
+    addresses::parting::SCENARIO,
+    crate::firewall::idle::SCENARIO,
+];
+
+/// Scenarios that run only alone; the part also repeats all others that check a promised time
+const TIMED: &[Scenario] = &[
+    hostile::claims::SCENARIO,
+    hostile::segments::SCENARIO,
+    kernel_path::accelerator::DIFFERENCES,
+    kernel_path::accelerator::CHANGES_OF_OTHERS,
+    kernel_path::accelerator::CAPACITY,
+    disk::slow::SCENARIO,
+    disk::full::SCENARIO,
+    direct::MIXED,
+    restart::FOR_LONG,
+    restart::FOR_LONG_ON_A_BRIDGE,
+    addresses::alone::BEYOND_THE_LEASE,
+];
+
+const STOCK_KERNELS: &[Scenario] = &[
+    kernel_path::accelerator::VIRTIO,
+    crate::kubernetes::stock_kernel::SCENARIO,
+];
+
+const UNSTABLE: &[Scenario] = &[
+    crate::cni::callers::SCENARIO,
+    crate::cni::podman_networks::SCENARIO,
+    crate::cni::podman_networks::IPV6,
+    crate::kubernetes::collection::SCENARIO,
+    crate::firewall::NFT_VERSIONS,
+];
+
+const PACKAGES: &[Scenario] = &[
+    systemd::package::SCENARIO,
+    systemd::package_formats::SCENARIO,
+    systemd::package::rollback::SCENARIO,
+    docker::image::SCENARIO,
+];
+
+/// All lists with their gates; the longest scenarios come first, so that parallel runs end together
+const LISTS: &[(Gate, Release, &[Scenario])] = &[
+    (
+        Gate::Default,
+        Installed,
+        &[
+            crate::kubernetes::first_steps::MAIN_JOB,
+            docker::first_steps::SCENARIO,
+        ],
+    ),
+    (Gate::Default, Newest, WITH_DOCKER),
+    (Gate::Default, Installed, crate::firewall::SCENARIOS),
+    (Gate::Default, Installed, DEFAULT),
+    (Gate::Default, Installed, faults::SCENARIOS),
+    (Gate::Part(Part::Upgrades), Installed, UPGRADES),
+    (Gate::Part(Part::Clusters), Installed, CLUSTERS),
+    (Gate::Part(Part::Manifests), Installed, MANIFESTS),
+    (Gate::Part(Part::Docker), Newest, NEWEST_DOCKER),
+    (Gate::Part(Part::Docker), Installed, INSTALLED_DOCKER),
+    (Gate::Part(Part::Datapath), Installed, DATAPATH),
+    (Gate::Part(Part::Hosts), Installed, HOSTS),
+    (Gate::Part(Part::Hosts), Installed, faults::SLOW),
+    (Gate::Part(Part::Hosts), Installed, crate::firewall::SLOW),
+    (Gate::Part(Part::Hosts), Installed, crate::limits::SCENARIOS),
+    (Gate::Part(Part::Timed), Installed, TIMED),
+    (Gate::Part(Part::LifeCycle), Installed, &[crate::life_cycle::LONG]),
+    (Gate::Part(Part::StockKernels), Installed, STOCK_KERNELS),
+    (Gate::Part(Part::Unstable), Installed, UNSTABLE),
+    (Gate::Part(Part::Unstable), Newest, &[docker::ways::SCENARIO]),
+    (Gate::Part(Part::Packages), Installed, PACKAGES),
+    (Gate::Tool, Installed, &[interface::SNAPSHOT]),
+];
+
+/// Scenarios of the default run that are repeated with the Docker and the containerd of Debian unstable
+pub(crate) const AGAIN_WITH_UNSTABLE: [&str; 4] = [
+    crate::kubernetes::first_steps::MAIN_JOB.name,
+    docker::quick_start::SCENARIO.name,
+    docker::projects::SCENARIO.name,
+    docker::restarts::SCENARIO.name,
+];
 
 /// Returns all scenarios in the order of execution
 pub(crate) fn runs() -> impl Iterator<Item = Run> {
-    let plain = |scenarios: &'static [Scenario], when: When| {
+    LISTS.iter().flat_map(|&(gate, docker, scenarios)| {
         scenarios.iter().map(move |scenario| Run {
             scenario,
-            docker: Release::Installed,
-            when,
+            docker,
+            gate,
         })
-    };
-    let usual = Release::newest_here();
-    let with_docker = |scenarios: &'static [Scenario], when: fn(bool) -> When| {
-        scenarios.iter().flat_map(move |scenario| {
-            Release::ALL.map(|docker| Run {
-                scenario,
-                docker,
-                when: when(docker == usual),
-            })
-        })
-    };
-    let by_one = |is_usual| if is_usual { When::Always } else { When::Named };
-    // The longest first: parallel runs then end together.
-    plain(&[crate::kubernetes::first_steps::MAIN_JOB], When::Always)
-        .chain(with_docker(DOCKER_BY_BOTH, |_is_usual| When::Always))
-        .chain(with_docker(DOCKER_BY_ONE, by_one))
-        .chain(with_docker(DOCKER_NAMED, |_is_usual| When::Named))
-        .chain(with_docker(DOCKER_NAMED_WHOLE, |_is_usual| When::NamedWhole))
-        .chain(plain(&[interface::SNAPSHOT], When::NamedWhole))
-        .chain(plain(SLOW, When::Named))
-        .chain(plain(faults::SLOW, When::Named))
-        .chain(plain(crate::firewall::SLOW, When::Named))
-        .chain(plain(crate::limits::SCENARIOS, When::Named))
-        .chain(plain(crate::firewall::SCENARIOS, When::Always))
-        .chain(plain(ALL, When::Always))
-        .chain(plain(faults::SCENARIOS, When::Always))
+    })
 }

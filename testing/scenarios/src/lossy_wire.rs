@@ -23,16 +23,10 @@ const GIGABYTE: Duration = Duration::from_secs(900);
 
 pub(crate) const SEALED: Scenario = Scenario::new(
     "rough-sleeve-sealed",
-    "250 MB and 10,000 datagrams over the encrypted sleeve on a lossy wire: intact, once",
-    |lab| sealed(lab, MUCH / 4),
+    "1 GB and 10,000 datagrams over the encrypted sleeve on a lossy wire: intact, once",
+    |lab| sealed(lab, MUCH),
 )
 .within(GIGABYTE);
-
-pub(crate) const SEALED_GIGABYTE: Scenario =
-    Scenario::new("rough-sleeve-gigabyte", "the same with 1 GB", |lab| {
-        sealed(lab, MUCH)
-    })
-    .within(GIGABYTE);
 
 pub(crate) const BY_THE_SLEEVE: Scenario = Scenario::new(
     "rough-sleeve",

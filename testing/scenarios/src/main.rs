@@ -69,6 +69,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use lab::backend::Backend;
+use parts::Part;
 
 use crate::run::{Selection, Stage};
 
@@ -92,9 +93,12 @@ enum Command {
         /// Run only scenarios whose name contains this text; can be repeated
         #[arg(long, value_name = "TEXT")]
         filter: Vec<String>,
-        /// Include slow scenarios
+        /// Run a part of the slow tests
         #[arg(long, conflicts_with = "filter")]
-        all: bool,
+        part: Option<Part>,
+        /// Only print the names of the scenarios
+        #[arg(long)]
+        dry_run: bool,
         /// Run only scenarios for this kernel
         #[arg(long, value_enum, default_value_t = Choice::Here)]
         kernel: Choice,
@@ -159,15 +163,16 @@ fn main() -> ExitCode {
         }
         Command::Run {
             filter,
-            all,
+            part,
+            dry_run,
             kernel,
             stage,
             queue,
             report,
-        } => run::run_all(
-            Selection {
+        } => {
+            let selection = Selection {
                 filters: &filter,
-                all,
+                part,
                 share_of: match kernel {
                     Choice::Here => None,
                     Choice::Openvswitch => Some(Backend::OpenVswitch),
@@ -176,9 +181,13 @@ fn main() -> ExitCode {
                 stage,
                 backend,
                 queue: queue.as_deref(),
-            },
-            report.as_deref(),
-        ),
+            };
+            if dry_run {
+                run::print_names(selection);
+                return ExitCode::SUCCESS;
+            }
+            run::run_all(selection, report.as_deref())
+        }
         Command::Demo => lab::demo::run(),
         Command::Hold { name } => run::act(&name, backend, true),
         Command::Act { name } => run::act(&name, backend, false),

@@ -12,6 +12,7 @@ use anyhow::{Context as _, Result};
 use clap::ValueEnum;
 use lab::backend::{self, Backend};
 use lab::diagnose::diagnosis;
+use lab::docker::Release;
 use lab::judge::ovs;
 use lab::namespace::{sweep_dead, sweep_process};
 use lab::requirement::{Kernel, Skip};
@@ -21,10 +22,11 @@ use lab::wait::ALONE;
 use lab::weave::NO_CONF;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use parts::Part;
 use serde::Serialize;
 
 use crate::list::runs;
-use crate::scenario::{Run, Timed};
+use crate::scenario::{Gate, Run, Timed};
 
 /// Exit code of a scenario that cannot run here
 const SKIPPED: u8 = 77;
@@ -54,8 +56,8 @@ struct Report {
 pub(crate) struct Selection<'a> {
     /// Parts of names; empty for all
     pub(crate) filters: &'a [String],
-    /// Include slow scenarios
-    pub(crate) all: bool,
+    /// A part of the slow tests, in place of the default run
+    pub(crate) part: Option<Part>,
     /// Back end whose share of a whole run is selected
     pub(crate) share_of: Option<Backend>,
     /// Stage of a whole run; none for the scenarios of all, with generous limits
@@ -81,10 +83,14 @@ pub(crate) enum Stage {
 
 impl Selection<'_> {
     fn contains(&self, run: &Run) -> bool {
-        run.when.is_met(&run.to_string(), self.filters, self.all)
-            && self
-                .share_of
-                .is_none_or(|backend| run.kernel().suits(backend, Backend::of_this_machine(), self.all))
+        let mut shares = [Backend::OpenVswitch, Backend::Bridge]
+            .into_iter()
+            .filter(|backend| self.share_of.is_none_or(|share| share == *backend));
+        let is_selected = match self.filters {
+            [] => shares.any(|backend| run.is_in(self.part, backend)),
+            filters => run.is_named(filters) && shares.any(|backend| run.backend(Some(backend)) == backend),
+        };
+        is_selected
             && self.stage.is_none_or(|stage| stage == self.stage_of(run))
             && self.backend.is_none_or(|backend| backend == self.backend_of(run))
     }
@@ -96,8 +102,12 @@ impl Selection<'_> {
     fn stage_of(&self, run: &Run) -> Stage {
         match run.scenario.timed {
             Timed::Always => Stage::Alone,
-            Timed::InAll if self.all || !self.filters.is_empty() => Stage::Alone,
-            Timed::InAll | Timed::Never if run.scenario.is_early && self.filters.is_empty() => Stage::Early,
+            Timed::InAll if self.part == Some(Part::Timed) || !self.filters.is_empty() => Stage::Alone,
+            Timed::InAll | Timed::Never
+                if run.scenario.is_early && self.filters.is_empty() && self.part.is_none() =>
+            {
+                Stage::Early
+            }
             Timed::InAll | Timed::Never if run.scenario.has_cluster() => Stage::Clusters,
             Timed::InAll | Timed::Never => Stage::Together,
         }
@@ -112,6 +122,13 @@ fn claim(queue: &Path, run: &str) -> Result<bool> {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
         Err(error) => Err(error).with_context(|| format!("cannot write to {}", queue.display())),
+    }
+}
+
+/// Prints the names of the selected scenarios
+pub(crate) fn print_names(selection: Selection<'_>) {
+    for run in runs().filter(|run| selection.contains(run)) {
+        println!("{run}");
     }
 }
 
@@ -140,13 +157,6 @@ pub(crate) fn run_all(selection: Selection<'_>, report: Option<&Path>) -> Result
             let line = serde_json::to_string(&report)?;
             writeln!(reports, "{line}").context("cannot write the report")?;
         }
-    }
-    if selection.filters.is_empty() {
-        let named = runs().filter(|run| !run.when.is_met("", &[], selection.all));
-        println!(
-            "{} more run only if selected by name: weave-lab list",
-            named.count()
-        );
     }
     println!("{passed} passed, {failed} failed, {skipped} skipped");
     Ok(ExitCode::from(u8::from(failed > 0)))
@@ -239,7 +249,7 @@ pub(crate) fn act(name: &str, backend: Option<Backend>, hold: bool) -> Result<Ex
         eprintln!("{why}");
         return Ok(ExitCode::from(SKIPPED));
     }
-    select(backend)?;
+    select(backend, run.docker)?;
     clean_up_on_signals()?;
     let mut lab = Lab::with_docker(run.docker)?;
     let Err(error) = (run.scenario.act)(&mut lab) else {
@@ -270,9 +280,9 @@ pub(crate) fn act(name: &str, backend: Option<Backend>, hold: bool) -> Result<Ex
     Ok(ExitCode::FAILURE)
 }
 
-/// Starts this program again with the environment for a back end and without this machine's weave.conf, unless it has
-/// it; changing it in place is unsafe
-fn select(backend: Backend) -> Result<()> {
+/// Starts this program again with the environment for a back end and a Docker, and without this machine's weave.conf,
+/// unless it has it; changing it in place is unsafe
+fn select(backend: Backend, docker: Release) -> Result<()> {
     let setting = backend.setting();
     if std::env::var(backend::VARIABLE).ok().as_deref() == setting
         && std::env::var(NO_CONF.0).is_ok_and(|path| path == NO_CONF.1)
@@ -283,6 +293,8 @@ fn select(backend: Backend) -> Result<()> {
     again
         .args(std::env::args_os().skip(1))
         .env(NO_CONF.0, NO_CONF.1)
+        // Docker 29 refuses the client of Debian 12.
+        .env("PATH", docker.path_of_clients())
         .env_remove(backend::VARIABLE);
     again.envs(setting.map(|value| (backend::VARIABLE, value)));
     Err(again.exec()).context("cannot start the scenario's process")
@@ -293,8 +305,18 @@ pub(crate) fn list() {
     let has = if ovs::is_here() { "has" } else { "has no" };
     println!("this kernel {has} Open vSwitch");
     for run in runs() {
+        let gate = match run.gate {
+            Gate::Default => "default",
+            Gate::Part(part) => &part.to_string(),
+            Gate::Tool => "-",
+        };
+        let timed = if run.scenario.timed == Timed::Never {
+            "-"
+        } else {
+            "timed"
+        };
         println!(
-            "{run:<28} {:<12} {}",
+            "{run:<34} {gate:<13} {timed:<5} {:<12} {}",
             run.kernel().to_string(),
             run.scenario.about
         );

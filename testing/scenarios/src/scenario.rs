@@ -10,6 +10,9 @@ use lab::requirement::Kernel;
 pub(crate) use lab::requirement::is_guest;
 use lab::topology::Lab;
 use lab::wait::scaled;
+use parts::Part;
+
+use crate::list::AGAIN_WITH_UNSTABLE;
 
 /// Time after which a scenario counts as hung; beside other scenarios on two slow CPUs, the longest take a third of it
 pub(crate) const LIMIT: Duration = Duration::from_secs(900);
@@ -85,7 +88,7 @@ impl Scenario {
 pub(crate) enum Timed {
     /// None: it checks no promise about time
     Never,
-    /// A run of all scenarios, and one that names it; in other runs it has generous limits
+    /// The part `timed`, and a run that names it; in other runs it has generous limits
     InAll,
     /// Every run that has it
     Always,
@@ -98,34 +101,56 @@ pub(crate) struct Run {
     pub(crate) scenario: &'static Scenario,
     /// Version of Docker on the hosts, if they have any
     pub(crate) docker: Release,
-    /// Condition for its execution
-    pub(crate) when: When,
+    /// The run that it belongs to
+    pub(crate) gate: Gate,
 }
 
-/// Condition for the execution of a scenario
+/// The run that a scenario belongs to
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum When {
-    /// None: part of every run
-    Always,
-    /// A part of its name, or a run of all scenarios: it is too slow for every run
-    Named,
-    /// Its complete name: it takes long
-    NamedWhole,
-}
-
-impl When {
-    /// Returns true if these filters, or a run of all scenarios, select this name
-    pub(crate) fn is_met(self, name: &str, filters: &[String], all: bool) -> bool {
-        let is_named = filters.iter().any(|filter| name.contains(filter.as_str()));
-        match self {
-            Self::Always => filters.is_empty() || is_named,
-            Self::Named => is_named || (all && filters.is_empty()),
-            Self::NamedWhole => filters.iter().any(|filter| filter == name),
-        }
-    }
+pub(crate) enum Gate {
+    /// `cargo xtask test`
+    Default,
+    Part(Part),
+    /// None: it is no test
+    Tool,
 }
 
 impl Run {
+    /// Returns true if a part, or else the default run, has it with this back end
+    pub(crate) fn is_in(&self, part: Option<Part>, backend: Backend) -> bool {
+        let native = Backend::of_this_machine();
+        let is_first_choice = self.kernel().suits(backend, native, false);
+        let is_useful = self.kernel().suits(backend, native, true);
+        match (part, self.gate) {
+            (None, Gate::Default) => is_first_choice,
+            (Some(part), Gate::Part(own)) if part == own => is_useful,
+            (Some(Part::Hosts), Gate::Default) => is_useful && !is_first_choice,
+            (Some(Part::Unstable), Gate::Default) => {
+                is_first_choice && AGAIN_WITH_UNSTABLE.contains(&self.scenario.name)
+            }
+            (Some(Part::Timed), gate) => {
+                // One after the other, the slow scenarios have no time for a guest that they can do without.
+                let has_backend = match gate {
+                    Gate::Default => is_first_choice,
+                    Gate::Part(_) | Gate::Tool => backend == self.backend(Some(native)),
+                };
+                let repeats_newest_docker =
+                    gate == Gate::Part(Part::Docker) && self.docker == Release::Installed;
+                self.scenario.timed != Timed::Never && has_backend && !repeats_newest_docker
+            }
+            (_, _) => false,
+        }
+    }
+
+    /// Returns true if one of these texts is a part of its name or, after `=`, all of it
+    pub(crate) fn is_named(&self, filters: &[String]) -> bool {
+        let name = self.to_string();
+        self.gate != Gate::Tool
+            && filters.iter().any(|filter| {
+                name.contains(filter.as_str()) || filter.strip_prefix('=') == Some(self.scenario.name)
+            })
+    }
+
     /// Returns the required kernel
     pub(crate) const fn kernel(&self) -> Kernel {
         self.scenario.kernel

@@ -2,6 +2,7 @@
 
 pub(crate) mod every_feature;
 mod features;
+pub(crate) mod migration;
 pub(crate) mod stored;
 
 use std::time::Duration;

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 
 use crate::build::Workspace;
 use crate::command::{cargo, run};
-use crate::{cache, previous};
+use crate::previous;
 
 /// The histories of each simulation, unless `WEAVE_SEED` selects others
 const SEEDS: &str = "0-9999";
@@ -66,8 +66,7 @@ fn manifest_text(root: &Path) -> Result<String> {
     }
     for &release in releases::ROLLING {
         // Outside this workspace, whose version cargo would otherwise give to their crates
-        let unpack = |directory: &Path| previous::sources(release, directory).map(drop);
-        let unpacked = cache::entry(&format!("sources-{}", release.commit), unpack)?.join(release.version);
+        let unpacked = previous::cached_sources(release)?;
         // Release 0.2.0 has its crates at the top.
         let crates = Some(unpacked.join("core")).filter(|core| core.is_dir());
         let crates = crates.unwrap_or(unpacked);

@@ -50,9 +50,13 @@ impl Apt {
         suites: &[&str],
         architecture: Option<Architecture>,
     ) -> Result<Self> {
-        let (url, keys) = match archive {
-            Archive::Debian => ("http://deb.debian.org/debian", DEBIAN_KEYS.into()),
-            Archive::Ubuntu => ("http://archive.ubuntu.com/ubuntu", ubuntu_keys()?),
+        let (url, components, keys) = match archive {
+            Archive::Debian => ("http://deb.debian.org/debian", "main", DEBIAN_KEYS.into()),
+            Archive::Ubuntu => (
+                "http://archive.ubuntu.com/ubuntu",
+                "main universe",
+                ubuntu_keys()?,
+            ),
         };
         ensure!(
             keys.exists(),
@@ -67,7 +71,7 @@ impl Apt {
         for name in ["lists/partial", "cache/archives/partial"] {
             fs::create_dir_all(apt.path(name)).context("cannot create directories for apt")?;
         }
-        let source = |suite| format!("deb [signed-by={}] {url} {suite} main\n", keys.display());
+        let source = |suite| format!("deb [signed-by={}] {url} {suite} {components}\n", keys.display());
         let sources: String = suites.iter().map(source).collect();
         for (name, text) in [
             ("sources.list", &*sources),

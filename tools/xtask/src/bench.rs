@@ -14,7 +14,7 @@ use crate::guest::{Guest, KernelOf};
 use crate::runs::has_open_vswitch;
 use crate::setup::{Needed, setup_with};
 use crate::stage::Stages;
-use crate::test;
+use crate::unit_tests;
 use crate::{kubernetes, newest, package, previous};
 
 /// Selection and thoroughness of the measurements
@@ -185,7 +185,7 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
     let is_special = is_traffic || args.scale.is_some();
     let is_whole = args.measure.is_empty() && !args.quick && !is_special;
     if is_whole || args.measure.iter().any(|measure| measure == "pods") {
-        stages.run("Kubernetes", kubernetes::download)?;
+        stages.run("Kubernetes", || kubernetes::download(crate::suite::Suite::Frozen))?;
     }
     let programs = match &args.programs {
         Some(directory) => std::path::absolute(directory)?,
@@ -214,7 +214,9 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
         Some(hosts) => {
             let build = || previous::optimized(&driver.releases(), args.programs.is_none());
             stages.run("the release before", build)?;
-            stages.run("1,000 simulated hosts", || test::thousand_hosts("many_partners"))?;
+            stages.run("1,000 simulated hosts", || {
+                unit_tests::thousand_hosts("many_partners")
+            })?;
             vec![driver.scale(hosts, args, &mut stages)?]
         }
         None if is_traffic => driver.traffic(args, &mut stages)?,

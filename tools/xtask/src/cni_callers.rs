@@ -19,13 +19,16 @@ GO111MODULE=off CGO_ENABLED=0 \"$GOROOT/bin/go\" build -o \"$2\" \"$1\"";
 /// Downloads and unpacks them, unless they exist
 pub(crate) fn download() -> Result<()> {
     let directory = Workspace::find()?.directory(DIRECTORY)?;
-    if directory.join("root").exists() {
+    if directory.join("root/usr/lib/cni").exists() {
         return Ok(());
     }
     println!("downloading podman and libcni to {}", directory.display());
     let apt = Apt::open(&directory, Archive::Debian, &["sid"])?;
     let [root, go, source] = ["root", "go", "cni_caller.go"].map(|name| apt.path(name));
-    apt.unpack(&apt.with_dependencies(&["podman", "netavark", "crun"])?, &root)?;
+    apt.unpack(
+        &apt.with_dependencies(&["podman", "netavark", "crun", "containernetworking-plugins"])?,
+        &root,
+    )?;
     let mut packages = apt.with_dependencies(&["golang-go", "golang-github-appc-cni-dev"])?;
     packages.retain(|name| name.starts_with("golang-"));
     apt.unpack(&packages, &go)?;
@@ -36,6 +39,7 @@ pub(crate) fn download() -> Result<()> {
             .args(["-e", "-c", COMPILE])
             .args([go, source, program]),
     )?;
+    let _absent = fs::remove_dir_all(directory.join("root"));
     // This name exists only after a complete download.
     fs::rename(root, directory.join("root")).context("cannot rename the unpacked packages")
 }

@@ -1,13 +1,11 @@
-//! Kubernetes for the lab: pinned packages of conda-forge, and the newest containerd and CNI plugins of Debian.
+//! Kubernetes for the lab: pinned packages of conda-forge, and the containerd and the CNI plugins of a suite.
 
-use std::fs;
+use anyhow::Result;
 
-use anyhow::{Context as _, Result};
-
-use crate::apt::{Apt, Archive};
 use crate::build::Workspace;
 use crate::conda;
 use crate::setup::{Needed, setup_only};
+use crate::suite::Suite;
 
 /// Directory beside cargo's output, used by the lab
 const DIRECTORY: &str = "kubernetes";
@@ -46,30 +44,17 @@ const PACKAGES: [conda::Package; 6] = [
     ),
 ];
 
-/// Directories, and their packages of Debian. Runtimes call GC and STATUS only if all plugins are of 1.6 or later.
-const OF_DEBIAN: [(&str, &str); 2] = [
-    ("containerd", "containerd"),
-    ("plugins", "containernetworking-plugins"),
-];
-
 /// Downloads what is missing; scenarios with a cluster are skipped on other processors
-pub(crate) fn download() -> Result<()> {
+pub(crate) fn download(suite: Suite) -> Result<()> {
     if std::env::consts::ARCH != "x86_64" {
         return Ok(());
     }
     setup_only(NEEDED)?;
     let directory = Workspace::find()?.directory(DIRECTORY)?;
     conda::provide(&directory, &PACKAGES)?;
-    let mut missing = OF_DEBIAN.to_vec();
-    missing.retain(|(name, _package)| !directory.join(name).exists());
-    if missing.is_empty() {
-        return Ok(());
-    }
-    let apt = Apt::open(&directory, Archive::Debian, &["sid"])?;
-    for (name, package) in missing {
-        let unpacked = apt.path(name);
-        apt.unpack(&[package.to_owned()], &unpacked)?;
-        fs::rename(unpacked, directory.join(name)).context("cannot rename the unpacked package")?;
-    }
-    Ok(())
+    suite.provide(
+        &["containerd", "containernetworking-plugins"],
+        &directory,
+        &["containerd", "plugins"],
+    )
 }

@@ -7,7 +7,8 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use crate::build::Workspace;
-use crate::command::{output, pip, run};
+use crate::command::{output, run};
+use crate::python;
 
 /// Words that hide the subject of a sentence
 const HIDDEN_SUBJECTS: [&str; 10] = [
@@ -41,16 +42,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
 
 /// Checks the spelling with `typos`, which pip downloads at the first run
 pub(crate) fn spelling(workspace: &Workspace) -> Result<()> {
-    let directory = workspace.directory("typos")?;
-    let typos = directory.join("bin/typos");
-    if !typos.exists() {
-        run(pip("install")
-            .args(["--only-binary=:all:", "--upgrade", "--target"])
-            .arg(&directory)
-            .arg("--requirement")
-            .arg(workspace.root.join("tools/xtask/tools/requirements.txt")))?;
-    }
-    run(Command::new(typos)
+    run(Command::new(python::tool(workspace, "typos")?)
         .args(["--format", "brief"])
         .current_dir(&workspace.root))
 }

@@ -7,12 +7,12 @@ use anyhow::Result;
 use crate::build::Workspace;
 use crate::command::{cargo, run};
 use crate::stage::Stages;
-use crate::{bpf, cache, docs, language, purity};
+use crate::{bpf, cache, docs, language, public_items, purity, scripts};
 
 /// Later versions take longer to build, and need a newer Rust than this workspace
 const CARGO_SHEAR: &str = "cargo-shear@1.7.0";
 
-/// Runs all checks; `is_quick` leaves out the two that need builds of their own
+/// Runs all checks; `is_quick` leaves out those that need builds or downloads of their own
 pub(crate) fn lint(is_quick: bool) -> Result<()> {
     let workspace = Workspace::find()?;
     let mut stages = Stages::default();
@@ -25,6 +25,8 @@ pub(crate) fn lint(is_quick: bool) -> Result<()> {
     });
     stages.attempt("language", || language::check(&workspace));
     stages.attempt("spelling", || language::spelling(&workspace));
+    stages.attempt("scripts", || scripts::check(&workspace));
+    stages.attempt("public items", || public_items::check(&workspace));
     stages.attempt("pure crates", purity::check);
     stages.attempt("BPF objects", || bpf::check(&workspace));
     stages.attempt("clippy", || {
@@ -50,9 +52,10 @@ pub(crate) fn lint(is_quick: bool) -> Result<()> {
     });
     stages.attempt("documentation for users", || docs::check(&workspace));
     if is_quick {
-        println!("only without --quick: unused dependencies, fuzz targets");
+        println!("only without --quick: unused dependencies, fuzz targets, a test of the checks of scripts");
     } else {
         stages.attempt("unused dependencies", || unused_dependencies(&workspace));
+        stages.attempt("faulty scripts are refused", || scripts::test(&workspace));
         stages.attempt("fuzz targets", || fuzz_targets(&workspace));
     }
     stages.conclude()

@@ -3,6 +3,7 @@
 //! ```text
 //!  demo ───► setup ─► build ─► three hosts, shown
 //!  test ───► setup ─► rest of that build ─► unit tests ─► scenarios together ─► timed scenarios alone
+//!  test --part ─► the same build ─► one part of the slow tests
 //!  lint ───► static checks, which `test --lint` runs beside the scenarios
 //!  docs ───► weave-book ─► website in target/book
 //!  package ─► static programs ─► .deb, .rpm, tarball, container image
@@ -18,7 +19,8 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::{Parser, Subcommand};
+use clap::{Parser, Subcommand, ValueEnum as _};
+use parts::Part;
 
 mod addresses;
 mod apt;
@@ -32,7 +34,6 @@ mod command;
 mod conda;
 mod demo;
 mod docs;
-mod freeze;
 mod fuzz;
 mod guest;
 mod installed;
@@ -43,22 +44,28 @@ mod newest;
 mod nft_versions;
 mod package;
 mod previous;
+mod public_items;
 mod purity;
 mod python;
 mod release;
 mod report;
+mod requirements;
 mod runs;
+mod scripts;
 mod setup;
 mod skips;
+mod slow;
 mod snapshot;
 mod stage;
+mod suite;
 mod systems;
 mod test;
 mod threads;
+mod unit_tests;
 mod vagrant;
 
 use self::guest::{Guest, KernelOf, WHOLE_RUN};
-use self::runs::{Backend, Selection};
+use self::runs::Backend;
 
 /// Set up, test and demonstrate this project
 #[derive(Debug, Parser)]
@@ -78,11 +85,13 @@ enum Task {
     /// Run unit tests, then every scenario with real hosts
     #[command(after_help = TEST_EXAMPLES)]
     Test {
-        /// Run only scenarios whose names contain one of these, and no unit tests
+        /// Run only scenarios whose names contain one of these, and no unit tests; =NAME stands for a whole name
         #[arg(value_name = "SCENARIO")]
         scenarios: Vec<String>,
-        /// Include slow scenarios, those about the datapath on the kernels of releases, --installed, --addresses,
-        /// --release, and a minute of each fuzz target
+        /// Run only this part of the slow tests; can be repeated
+        #[arg(long, conflicts_with_all = ["scenarios", "all", "kernel_of", "lint"])]
+        part: Vec<Part>,
+        /// After the default run, run each part of the slow tests
         #[arg(long, conflicts_with = "scenarios")]
         all: bool,
         /// Run scenarios in a virtual machine with the kernel of this release, by default those about the datapath
@@ -91,7 +100,7 @@ enum Task {
         /// Run scenarios only with this back end; default: with both
         #[arg(long)]
         backend: Option<Backend>,
-        /// Also run `cargo xtask lint --quick` while scenarios wait; with --all, all of its checks
+        /// Also run `cargo xtask lint --quick` while scenarios wait
         #[arg(long, conflicts_with = "kernel_of")]
         lint: bool,
         /// Run the main job with the programs that `cargo install` makes of the last commit
@@ -119,12 +128,14 @@ enum Task {
     /// Install missing requirements of the demo and the tests
     Setup,
     /// Build packages for users in target/package: .deb, .rpm, tarball and container image
+    #[command(after_help = MAINTAINER)]
     Package {
         /// Only these formats
         #[arg(value_enum)]
         formats: Vec<package::Format>,
     },
     /// Build all files of a release in target/publish, for amd64 and arm64
+    #[command(after_help = MAINTAINER)]
     Release {
         /// Place of the images, as HOST/PATH; the chart and the manifest name it
         #[arg(long, value_parser = package::release::parse_registry)]
@@ -135,11 +146,8 @@ enum Task {
         /// Version of the release, as in testing/releases/src/lib.rs
         version: String,
     },
-    /// Write programs in testing/frozen that use all public items of the libraries of a release
-    Freeze {
-        /// Version of the release, as in testing/releases/src/lib.rs
-        version: String,
-    },
+    /// Print the public items of the product's crates, which later versions have to keep
+    PublicItems,
     /// Run the Vagrant lab: virtual machines of a Debian release with the package
     Vagrant(vagrant::Args),
     /// Run a command in a guest with an Open vSwitch kernel
@@ -153,10 +161,13 @@ enum Task {
     },
 }
 
+const MAINTAINER: &str = "The variable WEAVE_MAINTAINER sets the maintainer of the .deb, as NAME <ADDRESS>.";
+
 const TEST_EXAMPLES: &str = "\
 Examples:
   cargo xtask test                      all tests required for a change
-  cargo xtask test --all                also slow scenarios, and fuzzing
+  cargo xtask test --part upgrades      one part of the slow tests
+  cargo xtask test --all                the default run, and all parts in turn
   cargo xtask test mtu restart          scenarios with one of these texts in their names, on both back ends
   cargo xtask test --kernel-of=trixie   scenarios about the datapath, on the kernel of Debian 13";
 
@@ -169,6 +180,7 @@ fn main() -> ExitCode {
         Task::Test { installed: true, .. } => installed::test(),
         Task::Test { release: true, .. } => package::release::test(),
         Task::Test { addresses: true, .. } => addresses::simulate(),
+        Task::Test { part, backend, .. } if !part.is_empty() => slow::test(&part, Backend::selected(backend)),
         Task::Test {
             scenarios,
             all,
@@ -177,28 +189,30 @@ fn main() -> ExitCode {
             lint,
             ..
         } => {
-            let selection = Selection {
-                filters: &scenarios,
-                all,
-                backends: Backend::selected(backend),
-            };
-            test::test(selection, lint)
+            let backends = Backend::selected(backend);
+            let default_run = test::test(&scenarios, backends, lint);
+            match all {
+                true => slow::test(Part::value_variants(), backends).and(default_run),
+                false => default_run,
+            }
         }
         Task::Test {
             scenarios,
             kernel_of: Some(release),
             backend,
             ..
-        } => test::test_on(release, &scenarios, Backend::selected(backend)),
+        } => slow::test_on(release, &scenarios, Backend::selected(backend)),
         Task::Bench(args) => bench::bench(&args),
         Task::Fuzz(args) => fuzz::fuzz(&args),
         Task::Lint { quick } => lint::lint(quick),
         Task::Docs => docs::docs(),
-        Task::Setup => setup::setup_for_tests(&[], false),
+        Task::Setup => setup::setup()
+            .and_then(|()| requirements::download_usual())
+            .and_then(|()| requirements::provide_guest()),
         Task::Package { formats } => package::package(&formats),
         Task::Release { registry } => package::release::release(&registry),
         Task::Snapshot { version } => snapshot::snapshot(&version),
-        Task::Freeze { version } => freeze::freeze(&version),
+        Task::PublicItems => public_items::print(),
         Task::Vagrant(args) => vagrant::vagrant(&args),
         Task::Guest { kernel_of, command } => in_guest(kernel_of, &command),
     };

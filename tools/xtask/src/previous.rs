@@ -20,7 +20,7 @@ const UNITS: [&str; 2] = ["weaved.service", "weave-docker.service"];
 const MANIFEST: &str = "weave-net.yaml";
 
 /// Number of the set of files in an entry of the cache
-const CONTENT: u8 = 2;
+const CONTENT: u8 = 3;
 
 /// Replaces the profiles of each release, so that all share their dependencies; only cryptography needs its speed
 const DEBUG_PROFILE: &str = r#"
@@ -47,9 +47,11 @@ strip = true
 "#;
 
 /// Kind of build
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Profile {
     Debug,
+    /// Like [`Self::Debug`], but only weaved and weavectl
+    Daemon,
     Release,
     Static,
 }
@@ -60,6 +62,15 @@ pub(crate) fn programs(releases: &[Release]) -> Result<()> {
         releases,
         &Workspace::find()?.directory(DIRECTORY)?,
         Profile::Debug,
+    )
+}
+
+/// Like [`programs`], for weaved and weavectl of the latest release; the others would double the default run's wait
+pub(crate) fn latest_daemon() -> Result<()> {
+    provide(
+        &[releases::LATEST],
+        &Workspace::find()?.directory(DIRECTORY)?,
+        Profile::Daemon,
     )
 }
 
@@ -107,7 +118,7 @@ pub(crate) fn debian_package() -> Result<()> {
 }
 
 /// Unpacks the sources of a release below a directory; returns their own directory
-pub(crate) fn sources(Release { version, commit }: Release, parent: &Path) -> Result<PathBuf> {
+fn sources(Release { version, commit }: Release, parent: &Path) -> Result<PathBuf> {
     let source = parent.join(version);
     let archive = parent.join("source.tar");
     fs::create_dir_all(&source).context("cannot create the directory for the sources")?;
@@ -117,7 +128,11 @@ pub(crate) fn sources(Release { version, commit }: Release, parent: &Path) -> Re
         .args(["archive", "--output"])
         .arg(&archive)
         .arg(commit))
-    .with_context(|| format!("release {version} needs commit {commit} in git"))?;
+    .with_context(|| {
+        format!(
+            "release {version} needs commit {commit} in git; in a shallow clone, run git fetch --unshallow"
+        )
+    })?;
     // With the times of the commit, cargo could take the crates of another release for these.
     run(Command::new("tar")
         .args(["--extract", "--touch", "--file"])
@@ -125,6 +140,12 @@ pub(crate) fn sources(Release { version, commit }: Release, parent: &Path) -> Re
         .arg("-C")
         .arg(&source))?;
     Ok(source)
+}
+
+/// Returns the directory of the cache with the sources of a release
+pub(crate) fn cached_sources(release: Release) -> Result<PathBuf> {
+    let unpack = |directory: &Path| sources(release, directory).map(drop);
+    Ok(cache::entry(&format!("sources-{}", release.commit), unpack)?.join(release.version))
 }
 
 fn provide(releases: &[Release], links: &Path, profile: Profile) -> Result<()> {
@@ -149,9 +170,15 @@ fn build(release: Release, profile: Profile, scratch: &Path, directory: &Path) -
     let output = scratch.join("target");
     let mut programs = vec!["weaved", "weavectl", "weave-docker"];
     let mut manifests = Vec::new();
-    if release.is_since(releases::V0_3_0) {
+    if profile == Profile::Daemon {
+        programs.retain(|program| *program != "weave-docker");
+    } else if release.is_since(releases::V0_3_0) {
         programs.extend(["weave-cni", "weave-kube"]);
         manifests.push(MANIFEST);
+        run(Command::new("cp")
+            .arg("--recursive")
+            .arg(source.join("packaging/kubernetes/chart"))
+            .arg(directory))?;
     }
     let plain = |name: &str| {
         let mut command = cargo();
@@ -160,7 +187,7 @@ fn build(release: Release, profile: Profile, scratch: &Path, directory: &Path) -
         command
     };
     let (mut command, built) = match profile {
-        Profile::Debug => {
+        Profile::Debug | Profile::Daemon => {
             replace_profiles(&manifest)?;
             (plain("dev"), output.join("debug"))
         }

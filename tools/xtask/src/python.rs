@@ -3,13 +3,14 @@
 //! pip downloads each file with its hash into a separate directory.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
 
 use crate::build::Workspace;
-use crate::command::{pip, run};
+use crate::cache;
+use crate::command::{pip, run, sha256};
 
 /// Packages that scenarios run: schemathesis, which compares weaved with its own description of the API, or Playwright,
 /// which opens the dashboard in Chromium
@@ -17,6 +18,15 @@ pub(crate) fn packages(name: &str) -> Result<()> {
     provide(name, |lists, scratch| {
         install(&lists.join("requirements.txt"), &scratch.join("packages"))
     })
+}
+
+/// Returns the program of a checker in `tools/xtask/tools/requirements.txt`; downloads them at the first call
+pub(crate) fn tool(workspace: &Workspace, name: &str) -> Result<PathBuf> {
+    let list = workspace.root.join("tools/xtask/tools/requirements.txt");
+    let directory = cache::entry(&format!("pip-{:.12}", sha256(&list)?), |directory| {
+        install(&list, directory)
+    })?;
+    Ok(directory.join("bin").join(name))
 }
 
 /// docker-py's own tests: independent tests of a client of Docker's API

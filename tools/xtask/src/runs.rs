@@ -5,9 +5,10 @@ use std::process::Command;
 
 use anyhow::Result;
 use clap::ValueEnum;
+use parts::Part;
 
 use crate::build::Workspace;
-use crate::command::{quoted, run_labeled, run_quietly};
+use crate::command::{output, quoted, run_labeled, run_quietly};
 use crate::guest::{Guest, KernelOf, WHOLE_RUN};
 use crate::report::Reports;
 use crate::threads;
@@ -53,8 +54,8 @@ pub(crate) fn has_open_vswitch() -> bool {
 pub(crate) struct Selection<'a> {
     /// Parts of names; empty for a whole run
     pub(crate) filters: &'a [String],
-    /// Include slow scenarios
-    pub(crate) all: bool,
+    /// A part of the slow tests, in place of the default run
+    pub(crate) part: Option<Part>,
     /// Back ends of the hosts
     pub(crate) backends: &'a [Backend],
 }
@@ -72,6 +73,20 @@ impl Runs {
             lab: workspace.program("weave-lab"),
             reports: Reports::create(workspace)?,
         })
+    }
+
+    /// Returns the names of the selected scenarios, once for each back end
+    pub(crate) fn names(&self, selection: Selection<'_>) -> Result<Vec<String>> {
+        let mut names = Vec::new();
+        for &backend in selection.backends {
+            names.extend(self.names_for(&self.arguments(backend, selection))?);
+        }
+        Ok(names)
+    }
+
+    fn names_for(&self, arguments: &[String]) -> Result<Vec<String>> {
+        let lines = output(Command::new(&self.lab).args(arguments).arg("--dry-run"))?;
+        Ok(lines.lines().map(str::to_owned).collect())
     }
 
     /// Runs the scenarios that need most of a CPU, one after the other
@@ -146,12 +161,13 @@ impl Runs {
     /// Runs the lab on this machine's kernel or, if that lacks the back end, in User Mode Linux
     fn on_usual_kernel(&self, backend: Backend, arguments: &[String], label: &str) -> Result<()> {
         match backend.needs_guest() {
+            _ if self.names_for(arguments)?.is_empty() => Ok(()),
             true => Guest::new(WHOLE_RUN).labeled(label).run(&self.line(arguments)),
             false => run_labeled(Command::new(&self.lab).args(arguments), label),
         }
     }
 
-    fn arguments(&self, backend: Backend, Selection { filters, all, .. }: Selection<'_>) -> Vec<String> {
+    fn arguments(&self, backend: Backend, Selection { filters, part, .. }: Selection<'_>) -> Vec<String> {
         // Scenarios selected by name also run with a back end that makes no difference to them.
         let share = match (backend, filters) {
             (Backend::Openvswitch, []) => "--kernel=openvswitch",
@@ -162,7 +178,7 @@ impl Runs {
         let report = format!("--report={}", self.reports.file().display());
         let mut words = vec!["run".to_owned(), share.to_owned(), report];
         words.extend(filters.iter().map(|filter| format!("--filter={filter}")));
-        words.extend(all.then(|| "--all".to_owned()));
+        words.extend(part.map(|part| format!("--part={part}")));
         words
     }
 

@@ -9,9 +9,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::apt::DEBIAN_KEYS;
 use crate::command::{is_installed, run, run_quietly};
-use crate::guest::UserMode;
-use crate::runs::has_open_vswitch;
-use crate::{cni_callers, guest, kubernetes, newest, nft_versions, package, previous, python, systems};
 
 /// A requirement: the program or file that proves its presence, the package, and its purpose
 pub(crate) type Needed = (&'static str, &'static str, &'static str);
@@ -85,12 +82,6 @@ const NEEDED_FOR_TESTS: &[Needed] = &[
     ),
 ];
 
-/// Requirement of the dashboard's tests
-const CHROMIUM: Needed = ("chromium", "chromium", "opens the dashboard");
-
-/// A real web server and its load
-const NEEDED_FOR_HTTP: &[Needed] = &[("nginx", "nginx", "serves HTTP"), ("wrk", "wrk", "calls it")];
-
 /// Requirements for installing a release into a directory
 pub(crate) const NEEDED_FOR_RELEASES: &[Needed] = &[(
     "mmdebstrap",
@@ -107,68 +98,6 @@ pub(crate) fn setup() -> Result<()> {
 pub(crate) fn setup_for_demo() -> Result<()> {
     ensure_root_for_hosts()?;
     get(NEEDED.iter())
-}
-
-/// Also installs the requirements of these tests, if available; all tests by default
-pub(crate) fn setup_for_tests(named: &[String], all: bool) -> Result<()> {
-    setup()?;
-    if !has_open_vswitch() {
-        UserMode::Own.provide()?;
-    }
-    newest::docker()?;
-    if all || named.iter().any(|name| name.contains("upgrade")) {
-        previous::programs(releases::ALL)?;
-    }
-    if all
-        || named
-            .iter()
-            .any(|name| name.starts_with("package") || name == "docker-image")
-    {
-        package::package(&[])?;
-        systems::systems()?;
-    }
-    if all || named.iter().any(|name| name.starts_with("beside")) {
-        systems::managers()?;
-    }
-    if named.is_empty() || named.iter().any(|name| name.starts_with("kubernetes")) {
-        kubernetes::download()?;
-    }
-    let includes = |slow: &str| all || named.iter().any(|name| slow.contains(name.as_str()));
-    if [
-        "cni-callers",
-        "podman-networks",
-        "podman-ipv6",
-        "docker-ways",
-        "kubernetes-gc",
-    ]
-    .into_iter()
-    .any(includes)
-    {
-        cni_callers::download()?;
-    }
-    if includes("package-rollback") {
-        previous::debian_package()?;
-    }
-    if includes("kubernetes-pools") {
-        setup_only(NEEDED_FOR_HTTP)?;
-    }
-    if includes("nft-versions") {
-        nft_versions::download()?;
-    }
-    if includes("kubernetes-stock-kernel") {
-        guest::KernelOf::Bookworm.fetch()?;
-    }
-    if named.is_empty() || named.iter().any(|name| name.starts_with("api")) {
-        python::packages("schemathesis")?;
-    }
-    if all || named.iter().any(|name| name.starts_with("dashboard")) {
-        setup_only(&[CHROMIUM])?;
-        python::packages("playwright")?;
-    }
-    if all || named.iter().any(|name| name.starts_with("docker-py")) {
-        python::docker_py()?;
-    }
-    Ok(())
 }
 
 /// Also installs additional requirements

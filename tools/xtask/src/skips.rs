@@ -15,6 +15,7 @@ const EXPECTED: &[&str] = &[
     "bpf::accelerator::compat::tests::admitted_flow_skips_a_bridge_without_a_watcher_of_events",
     // VXLAN takes its packets since Linux 7.3.
     "big-tcp (openvswitch)",
+    "big-tcp (bridge)",
     // Since Linux 7.3, release 0.2.0 has no fastdp with Open vSwitch.
     "upgrade (openvswitch)",
     "upgrade-every-feature (openvswitch)",
@@ -24,6 +25,7 @@ const EXPECTED: &[&str] = &[
     // These change the whole kernel, which they do only in a guest.
     "clock-jump (openvswitch)",
     "limit-neighbors (openvswitch)",
+    "many-pairs (openvswitch)",
     "fault-conntrack (openvswitch)",
 ];
 

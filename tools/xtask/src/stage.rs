@@ -7,23 +7,23 @@ use anyhow::{Context as _, Result, ensure};
 /// The stages of a task, in the order of execution
 #[derive(Debug, Default)]
 pub(crate) struct Stages {
-    done: Vec<(&'static str, f32)>,
+    done: Vec<(String, f32)>,
     /// Errors of the stages that did not end the task
     failures: Vec<String>,
 }
 
 impl Stages {
     /// Runs a stage below its heading; adds the stage's name to an error
-    pub(crate) fn run<T>(&mut self, name: &'static str, act: impl FnOnce() -> Result<T>) -> Result<T> {
+    pub(crate) fn run<T>(&mut self, name: &str, act: impl FnOnce() -> Result<T>) -> Result<T> {
         println!("\n=== {name}");
         let begun = Instant::now();
         let result = act().with_context(|| format!("stage \"{name}\" failed"));
-        self.done.push((name, begun.elapsed().as_secs_f32()));
+        self.done.push((name.to_owned(), begun.elapsed().as_secs_f32()));
         result
     }
 
     /// Runs a stage that the later ones do not need; [`Self::conclude`] reports its failure
-    pub(crate) fn attempt(&mut self, name: &'static str, act: impl FnOnce() -> Result<()>) {
+    pub(crate) fn attempt(&mut self, name: &str, act: impl FnOnce() -> Result<()>) {
         if let Err(error) = self.run(name, act) {
             self.failures.push(format!("{error:#}"));
         }

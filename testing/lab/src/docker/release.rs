@@ -12,7 +12,7 @@ use crate::download::downloaded;
 use crate::requirement::Skip;
 
 /// Directory of the newest Docker, installed by `cargo xtask setup`, relative to the build directory
-const NEWEST: &str = "docker-newest/root/usr/sbin";
+const NEWEST: &str = "docker-newest/root/usr";
 
 /// A version of Docker
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -20,21 +20,13 @@ pub enum Release {
     /// The installed version
     #[default]
     Installed,
-    /// The newest version in Debian
+    /// The version of the newest frozen suite; in the part `unstable`, that of Debian unstable
     Newest,
 }
 
 impl Release {
     /// All versions
     pub const ALL: [Self; 2] = [Self::Installed, Self::Newest];
-
-    /// Returns the newest version on this machine
-    pub fn newest_here() -> Self {
-        match Self::Newest.expect() {
-            Ok(()) => Self::Newest,
-            Err(_missing) => Self::Installed,
-        }
-    }
 
     /// Returns the program of Docker Compose, which comes with the newest version; skips the scenario without it
     pub fn compose() -> Result<PathBuf> {
@@ -56,7 +48,12 @@ impl Release {
     fn directory(self) -> Option<PathBuf> {
         match self {
             Self::Installed => None,
-            Self::Newest => downloaded("WEAVE_NEWEST_DOCKER", NEWEST),
+            Self::Newest => {
+                // Debian has the daemon in the one, and Ubuntu in the other.
+                let [debian, ubuntu] = ["sbin", "bin"]
+                    .map(|name| downloaded("WEAVE_NEWEST_DOCKER", &format!("{NEWEST}/{name}")));
+                debian.filter(|directory| directory.is_dir()).or(ubuntu)
+            }
         }
     }
 
@@ -71,10 +68,15 @@ impl Release {
 
     /// Returns the PATH for hosts with this version
     pub fn path(self) -> OsString {
+        let mut path = OsString::from("/run/bin:");
+        path.push(self.path_of_clients());
+        path
+    }
+
+    /// Returns the PATH in which the programs of this version come first
+    pub fn path_of_clients(self) -> OsString {
         let usual = std::env::var_os("PATH").unwrap_or_default();
-        let mut all = vec![PathBuf::from("/run/bin")];
-        all.extend(self.directory());
-        all.extend(std::env::split_paths(&usual));
+        let all = self.directory().into_iter().chain(std::env::split_paths(&usual));
         std::env::join_paths(all).unwrap_or(usual)
     }
 

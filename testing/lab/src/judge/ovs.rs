@@ -1,6 +1,7 @@
 //! `ovs-dpctl`: datapaths, ports and flows of the kernel.
 
 use std::path::Path;
+use std::sync::Once;
 
 use anyhow::{Context as _, Result};
 
@@ -12,8 +13,10 @@ pub const DATAPATH: &str = "weave";
 
 /// Returns true if this kernel has Open vSwitch; loads the module if necessary
 pub fn is_here() -> bool {
+    // The selection of scenarios asks hundreds of times.
+    static LOADING: Once = Once::new();
     if !Path::new("/sys/module/openvswitch").exists() {
-        run_here(&["modprobe", "-q", "openvswitch"]).ok();
+        LOADING.call_once(|| drop(run_here(&["modprobe", "-q", "openvswitch"])));
     }
     Path::new("/sys/module/openvswitch").exists()
 }

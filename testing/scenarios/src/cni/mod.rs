@@ -6,6 +6,7 @@ pub(crate) mod hidden_gateway;
 pub(crate) mod interfaces;
 pub(crate) mod lost_state;
 pub(crate) mod many;
+pub(crate) mod netavark;
 pub(crate) mod podman_networks;
 pub(crate) mod published;
 

@@ -19,8 +19,15 @@ use crate::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "upgrade-of-flows",
-    "an upgrade under traffic with a policy loses no packet and opens nothing; the way back opens nothing either",
-    act,
+    "the upgrade from the last release and the way back, under traffic with a policy, lose no packet and open nothing",
+    |lab| there_and_back(lab, Version::Previous),
+)
+.on(Kernel::Any);
+
+pub(crate) const FROM_0_3_0: Scenario = Scenario::new(
+    "upgrade-of-pairs",
+    "the same from 0.3.0, which has a flow for each pair; only the way back may lose packets",
+    |lab| there_and_back(lab, WITH_PAIRS),
 )
 .on(Kernel::OpenVswitch);
 
@@ -35,14 +42,6 @@ const MARKS: [(Version, &str); 3] = [
 
 /// The release with policies and without stages
 const WITH_PAIRS: Version = Version::Released(releases::V0_3_0);
-
-fn act(lab: &mut Lab) -> Result<()> {
-    for released in [Version::Previous, WITH_PAIRS] {
-        *lab = Lab::new()?;
-        there_and_back(lab, released).with_context(|| format!("with release {released}"))?;
-    }
-    Ok(())
-}
 
 fn there_and_back(lab: &mut Lab, released: Version) -> Result<()> {
     let nodes = Nodes::start(lab, Launch::plain().version(released))?;
@@ -98,6 +97,9 @@ fn there_and_back(lab: &mut Lab, released: Version) -> Result<()> {
 fn replace_weaved(host: &Host, neighbor: &Host, version: Version) -> Result<()> {
     host.restart_as(version)?;
     host.wait_path(neighbor, PathKind::Fastdp, PATIENCE)?;
+    if !lab::backend::is_openvswitch() {
+        return Ok(());
+    }
     let is_replaced = || {
         let flows = ovs::flows(host.namespace())?;
         let has = |part| flows.iter().any(|flow| flow.line.contains(part));

@@ -22,18 +22,14 @@ use crate::scenario::Scenario;
 /// Time limit for hundreds of external tests, run twice
 const HOURS: Duration = Duration::from_secs(1800);
 
-pub(crate) const STREAMS: Scenario = Scenario::new(
-    "docker-py-streams",
-    "docker-py's own tests of exec and builds pass through weave-docker as with Docker itself",
-    streams,
+pub(crate) const ALL: Scenario = Scenario::new(
+    "docker-py",
+    "docker-py's own tests pass through weave-docker as with Docker itself",
+    |lab| compare(lab, &["."]),
 )
 // The kernel makes no difference, and a guest would take hours.
-.on(Kernel::Plain);
-
-pub(crate) const ALL: Scenario =
-    Scenario::new("docker-py", "all of docker-py's own tests; runs on request", all)
-        .on(Kernel::Plain)
-        .within(HOURS);
+.on(Kernel::Plain)
+.within(HOURS);
 
 /// Directory of the tests, installed by `cargo xtask test docker-py`, relative to the build directory
 const SUITE: &str = "docker-py/root";
@@ -52,21 +48,6 @@ const IMAGES: [(&str, &str); 4] = [
     ("busybox:latest", "CMD [\"sh\"]"),
     ("hello-world:latest", "CMD [\"true\"]"),
 ];
-
-/// Tests with streams
-const STREAM_TESTS: [&str; 3] = [
-    "api_exec_test.py",
-    "api_container_test.py::AttachContainerTest",
-    "api_build_test.py",
-];
-
-fn all(lab: &mut Lab) -> Result<()> {
-    compare(lab, &["."])
-}
-
-fn streams(lab: &mut Lab) -> Result<()> {
-    compare(lab, &STREAM_TESTS)
-}
 
 fn compare(lab: &mut Lab, tests: &[&str]) -> Result<()> {
     let suite = Suite::find()?;

@@ -19,7 +19,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "the labels of policy label outlast restarts of weaved, weave-docker and the container",
     act,
 )
-.on(Kernel::AnyInAll);
+.on(Kernel::OwnFirst);
 
 /// Containers with their options; Docker labels both as `app=cache`
 const SERVERS: [(&str, &[&str]); 2] = [("by-proxy", &[]), ("by-driver", &["--network=weave"])];

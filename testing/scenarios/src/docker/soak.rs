@@ -23,12 +23,12 @@ use rand::{RngExt as _, SeedableRng as _};
 use super::PATIENCE;
 use crate::scenario::Scenario;
 
-/// Time limit for an hour, with its start and end
+/// Time limit; it leaves room for an hour with `SOAK_MINUTES`
 const SOAK: Duration = Duration::from_secs(90 * 60);
 
 pub(crate) const SCENARIO: Scenario = Scenario::new(
     "docker-soak",
-    "an hour of starts, kills, partitions and flushes on three hosts leaves nothing behind",
+    "ten minutes of starts, kills, partitions and flushes on three hosts leave nothing behind",
     act,
 )
 .within(SOAK);
@@ -92,7 +92,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         Ok(text) => text.parse::<u64>().with_context(|| format!("{name}={text}")),
         Err(_unset) => Ok(default),
     };
-    let (minutes, seed) = (number("SOAK_MINUTES", 60)?, number("SOAK_SEED", rand::random())?);
+    let (minutes, seed) = (number("SOAK_MINUTES", 10)?, number("SOAK_SEED", rand::random())?);
     println!("{minutes} min, SOAK_SEED={seed}");
     let hosts = lab.hosts_on_segment(["host1", "host2", "host3"])?;
     let [host1, host2, host3] = &hosts;

@@ -57,7 +57,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     host.launch(&Launch::plain())?;
     docker.start_agent(&["-H", "/run/weave/docker.sock", "-H", "127.0.0.1:12375"])?;
     let client = docker.proxied();
-    for (version, body) in [("", ""), ("v1.41/", "null"), ("", "{}")] {
+    let current = client.output(&["version", "--format=v{{.Server.APIVersion}}/"])?;
+    for (version, body) in [("", ""), (current.trim(), "null"), ("", "{}")] {
         kept(&docker, version, body)?;
     }
     unversioned(&docker)?;

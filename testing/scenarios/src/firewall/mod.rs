@@ -56,12 +56,6 @@ pub(crate) const SLOW: &[Scenario] = &[
     )
     .timed(Timed::InAll),
     fault(
-        "nft-versions",
-        "the nft of each release of Debian lists weaved's tables, and weaved works with it beside a set of the newest",
-        Any,
-        nft_programs::versions,
-    ),
-    fault(
         "firewall-blocked",
         "a host is degraded while iptables refuses its chains, or waits for a lock",
         Own,
@@ -92,3 +86,10 @@ pub(crate) const SLOW: &[Scenario] = &[
         managers::unmanaged,
     ),
 ];
+
+pub(crate) const NFT_VERSIONS: Scenario = fault(
+    "nft-versions",
+    "the nft of each release of Debian lists weaved's tables, and weaved works with it beside a set of the newest",
+    Any,
+    nft_programs::versions,
+);

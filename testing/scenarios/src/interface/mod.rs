@@ -3,6 +3,7 @@
 //! Unit tests of `api` and `daemon` compare the routes and the metrics, which include those of both back ends there.
 
 mod command_lines;
+pub(crate) mod inputs;
 mod requests;
 mod results;
 

@@ -16,7 +16,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "the first allocation waits only for Nodes that get the pod and exist, and a node follows its new address",
     act,
 )
-.on(Kernel::Any)
+.on(Kernel::Own)
 .within(LIMIT);
 
 fn paper_node(name: &str, labels: &Value) -> Value {

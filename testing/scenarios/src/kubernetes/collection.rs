@@ -1,10 +1,11 @@
 //! Garbage collection on a node of a cluster. containerd does not call it, so libcni does, as in CRI-O.
 
 use anyhow::{Result, ensure};
-use lab::cluster::{Cluster, PluginCalls, Proxy, sleeper};
+use lab::cluster::{Cluster, PATIENCE, PluginCalls, Proxy, sleeper};
 use lab::judge::ping::Ping;
 use lab::requirement::Kernel;
-use lab::topology::Lab;
+use lab::topology::{Host, Lab};
+use lab::wait::wait_until;
 
 use super::{LIMIT, install};
 use crate::cni::{callers, host_ends};
@@ -25,9 +26,18 @@ const SANDBOXES: &str =
 fn act(lab: &mut Lab) -> Result<()> {
     let caller = callers::tree()?.join("usr/bin/cni-caller");
     let caller = caller.display();
-    let cluster = Cluster::start(lab, 1, 0, Proxy::Iptables)?;
+    let cluster = Cluster::start(lab, 2, 0, Proxy::Iptables)?;
     let node = &cluster.nodes[0];
+    // Runtimes call GC and STATUS only if all plugins are of 1.6 or later, which no frozen suite has.
+    let plugins = callers::tree()?.join("usr/lib/cni");
+    for node in &cluster.nodes {
+        node.sh(&format!(
+            "cd '{}'; cp portmap bandwidth /opt/cni/bin/",
+            plugins.display()
+        ))?;
+    }
     install(&cluster)?;
+    runtime_asks_for_status(&cluster.nodes[1])?;
     cluster.apply_all(&[sleeper("a", node), sleeper("b", node)])?;
     let client = cluster.pod("a")?;
     let server = cluster.pod("b")?;
@@ -50,4 +60,13 @@ fn act(lab: &mut Lab) -> Result<()> {
         .run(&client.namespace)?
         .all_answered()
         .map(drop)
+}
+
+/// containerd 2 reads the list of plugins in its newest version, which has STATUS
+fn runtime_asks_for_status(node: &Host) -> Result<()> {
+    let calls = PluginCalls::record(node)?;
+    wait_until("containerd's STATUS passes weave-cni", PATIENCE, || {
+        calls.include("STATUS")
+    })
+    .map(drop)
 }

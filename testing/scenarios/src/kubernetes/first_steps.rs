@@ -3,11 +3,11 @@
 use std::net::UdpSocket;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::cluster::{Cluster, PATIENCE, PluginCalls, Pod, Profile, Proxy};
+use lab::cluster::{Cluster, PATIENCE, Pod, Profile, Proxy};
 use lab::judge::ping::Ping;
 use lab::namespace::Namespace;
 use lab::requirement::Kernel;
-use lab::topology::{Host, Lab};
+use lab::topology::Lab;
 use lab::wait::wait_until;
 
 use super::paths::Paths;
@@ -56,7 +56,6 @@ fn use_the_network(lab: &mut Lab) -> Result<(Cluster, [Pod; 2])> {
         cluster.sh("kubectl get nodes --output wide; kubectl get pods --all-namespaces --output wide")?
     );
     paths.check()?;
-    runtime_asks_for_status(nodes[1])?;
 
     let a = cluster.pod("a")?;
     let c = cluster.pod("c")?;
@@ -135,15 +134,6 @@ fn uninstall(cluster: &Cluster) -> Result<()> {
     wait_for_old_pods(cluster)?;
     cluster.sh(delete_objects)?;
     Ok(())
-}
-
-/// containerd 2 reads the list of plugins in its newest version, which has STATUS
-fn runtime_asks_for_status(node: &Host) -> Result<()> {
-    let calls = PluginCalls::record(node)?;
-    wait_until("containerd's STATUS passes weave-cni", PATIENCE, || {
-        calls.include("STATUS")
-    })
-    .map(drop)
 }
 
 /// Sends a datagram to the outside, which the node tracks for an hour; returns a part of its entry

@@ -23,7 +23,8 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "three nodes move from flannel as the page says, and no call of a Service fails",
     |lab| act(lab, Reversals::None),
 )
-.on(Kernel::Any)
+// On a bridge, the next scenario has the same steps.
+.on(Kernel::OpenVswitch)
 .within(LIMIT.saturating_mul(2));
 
 pub(crate) const AND_BACK: Scenario = Scenario::new(

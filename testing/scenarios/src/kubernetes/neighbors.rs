@@ -19,7 +19,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "plugins of others and pods behind Multus stay; a winning file, stale policies and a broken plugin are reported",
     act,
 )
-.on(Kernel::Any)
+.on(Kernel::Own)
 .within(LIMIT.saturating_mul(2));
 
 const LIST: &str = "/etc/cni/net.d/10-weave.conflist";

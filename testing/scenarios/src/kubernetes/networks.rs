@@ -20,7 +20,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "only hosts with the cluster's name join; the range changes as the page says; a new cluster sets old state aside",
     act,
 )
-.on(Kernel::Any)
+.on(Kernel::Own)
 .within(LIMIT.saturating_mul(2));
 
 /// The range of the page's example

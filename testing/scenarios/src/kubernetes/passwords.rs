@@ -24,7 +24,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
     "a Secret without its key starts nothing; a password is added and rotated; a wrong one stops the update",
     act,
 )
-.on(Kernel::Any)
+.on(Kernel::Own)
 .within(LIMIT.saturating_mul(2));
 
 fn act(lab: &mut Lab) -> Result<()> {

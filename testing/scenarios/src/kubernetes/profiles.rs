@@ -15,7 +15,7 @@ pub(crate) const POD_RANGE: Scenario = Scenario::new(
     "with kubeadm's --pod-network-cidr, the manifest takes that range, and all paths and policies work",
     pod_range,
 )
-.on(Kernel::Any)
+.on(Kernel::Own)
 .within(LIMIT);
 
 pub(crate) const K3S: Scenario = Scenario::new(
@@ -23,7 +23,7 @@ pub(crate) const K3S: Scenario = Scenario::new(
     "with the ranges and plugins of k3s, a range that covers the Services is refused, and the manifest's own works",
     k3s,
 )
-.on(Kernel::Any)
+.on(Kernel::Own)
 .within(LIMIT);
 
 fn pod_range(lab: &mut Lab) -> Result<()> {

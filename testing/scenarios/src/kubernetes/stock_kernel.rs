@@ -32,7 +32,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     cluster.wait_for_network()?;
     let paths = Paths::create(&cluster, [&guest, &plain])?;
     let clashes = Clashes::create(&cluster, &paths)?;
-    for mode in [Proxy::Iptables, Proxy::Nftables, Proxy::Ipvs] {
+    // The mode nftables leaves the same entries in conntrack as iptables.
+    for mode in [Proxy::Iptables, Proxy::Ipvs] {
         println!("kube-proxy in the mode {mode:?}");
         cluster.change_proxy(&guest, mode)?;
         paths.check()?;

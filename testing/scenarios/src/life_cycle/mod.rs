@@ -18,7 +18,6 @@ mod traffic;
 mod walk;
 
 use std::mem::discriminant;
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow};
@@ -41,7 +40,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 
 pub(crate) const LONG: Scenario = Scenario::new(
     "long-life",
-    "the life-cycle test with more seeds, and with the steps of former failures",
+    "the life-cycle test with fresh seeds, and with the steps of former failures",
     act_long,
 )
 .on(Kernel::AnyInAll)
@@ -50,7 +49,8 @@ pub(crate) const LONG: Scenario = Scenario::new(
 const SEED: u64 = 1;
 const LENGTH: usize = 45;
 
-const LONG_SEEDS: Range<u64> = 1..11;
+/// Time after which no further seed is drawn
+const LONG_TIME: Duration = Duration::from_secs(12 * 60);
 const LONG_LENGTH: usize = 60;
 
 /// Lists of steps that have failed once
@@ -78,12 +78,17 @@ fn act(lab: &mut Lab) -> Result<()> {
 
 fn act_long(lab: &mut Lab) -> Result<()> {
     let rules = rules()?;
-    let selected = sim::selected_seeds();
-    for steps in REGRESSIONS.iter().filter(|_| selected.is_none()) {
+    if let Some(mut seeds) = sim::selected_seeds() {
+        return seeds.try_for_each(|seed| run_seed(lab, seed, LONG_LENGTH, rules));
+    }
+    for steps in REGRESSIONS {
         run(lab, "a former failure", &parse_list(steps)?, rules)?;
     }
-    let mut seeds = selected.unwrap_or(LONG_SEEDS);
-    seeds.try_for_each(|seed| run_seed(lab, seed, LONG_LENGTH, rules))
+    let begun = Instant::now();
+    while begun.elapsed() < LONG_TIME {
+        run_seed(lab, rand::random::<u32>().into(), LONG_LENGTH, rules)?;
+    }
+    Ok(())
 }
 
 fn run_seed(lab: &mut Lab, seed: u64, length: usize, rules: Rules) -> Result<()> {

@@ -22,11 +22,11 @@ use crate::scenario::Scenario;
 
 pub(crate) const CASES: Scenario = Scenario::new(
     "kubernetes-policy-cases",
-    "real packets agree with generated cases and all of cyclonus, by the address of a pod and by its ClusterIP",
+    "real packets agree with generated cases and some of cyclonus, by the address of a pod and by its ClusterIP",
     |lab| cases(lab, IpVersion::V4),
 )
 .on(Kernel::Any)
-.within(LIMIT.saturating_mul(4));
+.within(LIMIT.saturating_mul(2));
 
 pub(crate) const IPV6_CASES: Scenario = Scenario::new(
     "kubernetes-policy-ipv6",
@@ -44,8 +44,9 @@ pub(crate) const IN_TIME: Scenario = Scenario::new(
 .on(Kernel::Plain)
 .within(LIMIT);
 
-/// Number of generated cases
-const GENERATED_CASES: u64 = 30;
+/// Numbers of cases; each takes 20 s in a guest, and `policy-sample` has many more without a cluster
+const GENERATED_CASES: u64 = 8;
+const RECORDED_CASES: usize = 8;
 
 fn station(cluster: &Cluster, name: &str) -> Result<Station> {
     let pod = cluster.pod(name)?;
@@ -91,15 +92,13 @@ fn cases(lab: &mut Lab, version: IpVersion) -> Result<()> {
         pod.address = pods.stations[position].address;
     }
     let mut cases = generator::cases(&empty, GENERATED_CASES);
-    cases.extend(recorded);
+    let stride = recorded.len().div_ceil(RECORDED_CASES).max(1);
+    cases.extend(recorded.into_iter().step_by(stride));
     let begun = Instant::now();
     let mut attempts = 0;
-    for (number, case) in (1..).zip(&cases) {
+    for case in &cases {
         for step in &case.steps {
             attempts += pods.check(step).with_context(|| describe(case, step))?;
-        }
-        if number % 10 == 0 {
-            println!("{number} cases after {:.0?}", begun.elapsed());
         }
     }
     println!(

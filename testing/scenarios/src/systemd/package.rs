@@ -266,7 +266,7 @@ pub(crate) fn installed(release: &str) -> Result<PathBuf> {
         return Ok(system);
     }
     let missing = format!(
-        "{} is missing; cargo xtask test --all installs it",
+        "{} is missing; cargo xtask test package installs it",
         system.display()
     );
     Err(Skip(missing).into())

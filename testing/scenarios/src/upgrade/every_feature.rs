@@ -163,6 +163,12 @@ fn back_to_0_2_0(features: &Features) -> Result<()> {
     if let Some(reason) = super::lacks_fastdp(Version::Released(V0_2_0))? {
         return Err(Skip(format!("all but the last check of the path has passed; {reason}")).into());
     }
+    // On a bridge, 0.2.0 uses the sleeve to a neighbor for which it relays, and the random names choose the relays.
+    for address in &features.addresses {
+        if *address != far.host.address()? {
+            far.host.ctl(&["connect", &address.to_string()])?;
+        }
+    }
     far.host.wait_path(&near.host, PathKind::Fastdp, PATIENCE)?;
     Conversation::start(far, near)?
         .wait_way(Way::Kernel, PATIENCE)

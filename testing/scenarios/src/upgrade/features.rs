@@ -60,8 +60,8 @@ pub(super) struct Features {
     pub(super) far: Site,
     /// The container of CNI
     pub(super) pod: Container,
-    /// Address of the host that all others join
-    seed: Ipv4Addr,
+    /// Addresses of the hosts; all others have joined the first
+    pub(super) addresses: Vec<Ipv4Addr>,
     stations: Vec<Station>,
 }
 
@@ -119,14 +119,17 @@ impl Features {
             near: near.clone(),
             far: far.clone(),
             pod,
-            seed: seed.address()?,
+            addresses: sites
+                .iter()
+                .map(|site| site.host.address())
+                .collect::<Result<_>>()?,
             stations: stations.into_iter().collect::<Result<_>>()?,
         })
     }
 
     /// Returns the options of the host that every release since 0.2.0 has
     pub(super) fn oldest_options(&self) -> Launch {
-        let launch = Launch::plain().password(PASSWORD).peer(self.seed);
+        let launch = Launch::plain().password(PASSWORD).peer(self.addresses[0]);
         launch.flag(SUBNET).flag(TRUSTED)
     }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Result, ensure};
 
 use super::tree::Tree;
 use crate::architecture::Architecture;
@@ -28,22 +28,22 @@ pub(super) struct Origin {
     pub(super) version: String,
     /// Its time, in seconds of Unix time
     pub(super) epoch: String,
-    /// Name and email address of its committer
+    /// Name and email address of the one who builds them
     pub(super) maintainer: String,
 }
 
 impl Origin {
     pub(super) fn read(workspace: &Workspace) -> Result<Self> {
-        let line = output(Command::new("git").current_dir(&workspace.root).args([
-            "log",
-            "-1",
-            "--format=%ct %cn <%ce>",
-        ]))?;
-        let (epoch, maintainer) = line.trim().split_once(' ').context("git has printed no commit")?;
+        let epoch =
+            output(
+                Command::new("git")
+                    .current_dir(&workspace.root)
+                    .args(["log", "-1", "--format=%ct"]),
+            )?;
         Ok(Self {
             version: workspace.version()?.to_owned(),
-            epoch: epoch.to_owned(),
-            maintainer: maintainer.to_owned(),
+            epoch: epoch.trim().to_owned(),
+            maintainer: maintainer(&std::env::var("WEAVE_MAINTAINER").unwrap_or_default())?,
         })
     }
 
@@ -64,5 +64,42 @@ impl Origin {
         tar.args(["--owner=0", "--group=0", "--numeric-owner"]);
         tar.arg(format!("--mtime=@{}", self.epoch));
         tar
+    }
+}
+
+/// Checks the value of `WEAVE_MAINTAINER`; dpkg requires the field, so without one it names the local administrator
+fn maintainer(given: &str) -> Result<String> {
+    let given = given.trim();
+    if given.is_empty() {
+        return Ok("Local build <root@localhost>".to_owned());
+    }
+    let address = given
+        .split_once(" <")
+        .and_then(|(_name, rest)| rest.strip_suffix('>'));
+    ensure!(
+        address.is_some_and(|address| address.contains('@')) && !given.contains(char::is_control),
+        "WEAVE_MAINTAINER is {given:?}; write it as NAME <ADDRESS>, on one line"
+    );
+    Ok(given.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn maintainer_is_one_line_with_a_name_and_an_address() {
+        assert_eq!(maintainer("").unwrap(), "Local build <root@localhost>");
+        assert_eq!(
+            maintainer("Team <team@example.org>\n").unwrap(),
+            "Team <team@example.org>"
+        );
+        for wrong in [
+            "Team",
+            "team@example.org",
+            "Team\nEssential: yes <team@example.org>",
+        ] {
+            assert!(maintainer(wrong).is_err(), "{wrong}");
+        }
     }
 }

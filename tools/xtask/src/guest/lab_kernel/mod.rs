@@ -1,22 +1,21 @@
-//! The lab's own User Mode Linux, built once from Debian's sources and kept in the cache.
+//! The lab's own User Mode Linux, built once from the sources of the frozen suite and kept in the cache.
 //!
 //! Debian's build lacks most of nftables and the zones of conntrack, so it holds neither the tables of weaved nor
 //! those of Docker and kube-proxy.
 
-use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 
-use crate::apt::{Apt, Archive};
 use crate::cache;
-use crate::command::{run_quietly, sha256};
+use crate::command::{run_labeled, sha256, supervised};
 use crate::setup::{Needed, setup_only};
+use crate::suite::Suite;
 
-/// Release of the sources. Before Linux 6.16, a guest intercepts system calls only by ptrace, which is slower.
-const SUITE: &str = "sid";
+/// Package of the sources. Before Linux 6.16, a guest intercepts system calls only by ptrace, which is slower.
+const SOURCES: &str = "linux-source-7.0.0";
 
 const OPTIONS: &str = include_str!("options");
 const BUILD: &str = include_str!("build.sh");
@@ -26,7 +25,7 @@ const NEEDED: &[Needed] = &[
     ("flex", "flex", "builds the guest's kernel"),
     ("bison", "bison", "builds the guest's kernel"),
     ("bc", "bc", "builds the guest's kernel"),
-    ("xz", "xz-utils", "unpacks its sources"),
+    ("lbzip2", "lbzip2", "unpacks its sources"),
     ("depmod", "kmod", "lists the dependencies of its modules"),
 ];
 
@@ -38,7 +37,7 @@ pub(crate) fn provide() -> Result<PathBuf> {
 /// Returns a hash of all that this project puts into the build
 fn recipe_hash() -> Result<String> {
     let mut recipe = tempfile::NamedTempFile::new()?;
-    write!(recipe, "{SUITE}\n{OPTIONS}{BUILD}")?;
+    write!(recipe, "{SOURCES}\n{OPTIONS}{BUILD}")?;
     let sum = sha256(recipe.path())?;
     Ok(sum.chars().take(12).collect())
 }
@@ -49,16 +48,15 @@ fn build(result: &Path) -> Result<()> {
         "building the guest's kernel, once, in {}; this takes several minutes",
         result.display()
     );
-    let apt = Apt::open(result, Archive::Debian, &[SUITE])?;
-    let mut packages = apt.with_dependencies(&["linux-source"])?;
-    packages.retain(|name| name.starts_with("linux-source-"));
+    let apt = Suite::Frozen.open(result)?;
     let package = apt.path("package");
-    apt.unpack(&packages, &package)?;
-    let archive = fs::read_dir(package.join("usr/src"))?
-        .next()
-        .context("Debian's package of the kernel's sources has no archive")??;
-    let mut build = Command::new("sh");
+    apt.unpack(&[SOURCES.to_owned()], &package)?;
+    let mut build = Command::new("bash");
     build.args(["-e", "-c", BUILD, "build.sh"]);
-    build.arg(archive.path()).arg(OPTIONS);
-    run_quietly(build.arg(apt.path("linux")).arg(result))
+    build
+        .arg(package.join(format!("usr/src/{SOURCES}.tar.bz2")))
+        .arg(OPTIONS);
+    build.arg(apt.path("linux")).arg(result);
+    // The unit tests run beside it, and should end first.
+    run_labeled(&mut supervised(&build, 10), "kernel| ")
 }

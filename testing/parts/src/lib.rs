@@ -1,0 +1,64 @@
+//! The parts of the slow tests. The lab assigns each scenario to the default run or to a part, and xtask runs them.
+#![forbid(unsafe_code)]
+
+use std::fmt;
+
+use clap::ValueEnum;
+
+/// A part of the slow tests
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Part {
+    /// Upgrades from each release under traffic, and the ways back
+    Upgrades,
+    /// Paths and policies of Kubernetes, on both back ends
+    Clusters,
+    /// The manifest and the chart of Kubernetes, and changes of a cluster
+    Manifests,
+    /// Further features of Docker, Docker 20.10, and a soak
+    Docker,
+    /// The accelerator, policies, IPv6, and lossy or hostile underlays
+    Datapath,
+    /// Addresses, disks, firewalls, the dashboard, and the default run's scenarios on their other back end
+    Hosts,
+    /// All promised times; it needs an idle machine
+    Timed,
+    /// The life-cycle test with fresh seeds
+    LifeCycle,
+    /// Scenarios about the datapath on the oldest supported kernel
+    OldestKernel,
+    /// The main job, virtio-net and a cluster on the kernels of other releases
+    StockKernels,
+    /// Today's kernel, Docker, containerd, podman and nft of Debian unstable
+    Unstable,
+    /// Long simulations of the gossip and of the address allocation
+    Simulations,
+    /// A minute of each fuzz target
+    Fuzzing,
+    /// The packages on each supported system
+    Packages,
+    /// All static checks, the website, and the programs of `cargo install`
+    Sources,
+    /// The files of a release, on arm64 and in a registry
+    Release,
+}
+
+/// Prints the name on the command line
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hosted_workflow_runs_each_part() {
+        let workflow = include_str!("../../../.github/workflows/ci.yml");
+        let (_before, matrix) = workflow.split_once(" part:\n").unwrap();
+        let listed = matrix.lines().map_while(|line| line.trim().strip_prefix("- "));
+        let names = Part::value_variants().iter().map(Part::to_string);
+        assert_eq!(Vec::from_iter(listed), Vec::from_iter(names));
+    }
+}

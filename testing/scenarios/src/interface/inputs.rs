@@ -1,0 +1,205 @@
+//! The files and options that a release has accepted, in `testing/releases/VERSION/inputs`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use lab::cluster::PACKAGING;
+use lab::docker::Docker;
+use lab::download::downloaded;
+use lab::requirement::Skip;
+use lab::topology::{Container, Lab};
+use lab::wait::{PATIENCE, wait_until};
+use lab::weave::{Launch, Version};
+use releases::{Release, V0_3_0};
+use serde_json::Value;
+
+use crate::cni::Runtime;
+use crate::cni::netavark::Netavark;
+use crate::scenario::Scenario;
+
+pub(crate) const SCENARIO: Scenario = Scenario::new(
+    "inputs",
+    "policies, weave.conf, calls of CNI and netavark, options of networks and Helm values of each release are accepted",
+    |lab| accepts(lab, Version::This, releases::ALL),
+);
+
+pub(crate) const OF_RELEASES: Scenario = Scenario::new(
+    "upgrade-inputs",
+    "each release itself accepts the inputs in its folder",
+    |lab| {
+        releases::ALL.iter().try_for_each(|&release| {
+            *lab = Lab::new()?;
+            accepts(lab, Version::Released(release), &[release])
+        })
+    },
+);
+
+/// A host with the programs of a version
+struct Trial {
+    docker: Docker,
+    container: Container,
+    version: Version,
+}
+
+fn accepts(lab: &mut Lab, version: Version, releases: &[Release]) -> Result<()> {
+    let host = lab.host("host1")?;
+    let [mut docker] = Docker::boot([&host])?;
+    host.launch(&Launch::plain().version(version))?;
+    docker.start_agent_of(version, &[])?;
+    let trial = Trial {
+        docker,
+        container: lab.container("web")?,
+        version,
+    };
+    let mut refusals = Vec::new();
+    for release in releases {
+        for folder in entries(&release.directory().join("inputs"))? {
+            let kind = folder
+                .file_name()
+                .and_then(|name| name.to_str())
+                .unwrap_or_default();
+            let files = entries(&folder)?;
+            println!("{version}: {kind} of {}: {}", release.version, files.len());
+            for file in files {
+                match trial.give(lab, kind, &file) {
+                    Err(error) if !error.is::<Skip>() => {
+                        refusals.push(format!("{}: {error:#}", file.display()))
+                    }
+                    other => other?,
+                }
+            }
+        }
+    }
+    ensure!(
+        refusals.is_empty(),
+        "{version} refuses inputs of a release; warn instead:\n{}",
+        refusals.join("\n")
+    );
+    Ok(())
+}
+
+impl Trial {
+    fn give(&self, lab: &mut Lab, kind: &str, file: &Path) -> Result<()> {
+        let path = file.to_str().context("a path that is not UTF-8")?;
+        let json = || anyhow::Ok(serde_json::from_slice::<Value>(&fs::read(file)?)?);
+        match kind {
+            "policies" => self.apply_policy(path),
+            "weave.conf" => self.launch(lab, path),
+            "cni" => self.call_cni(&json()?),
+            "netavark" => self.call_netavark(&json()?),
+            "docker-networks" => fs::read_to_string(file)?
+                .lines()
+                .try_for_each(|line| self.create_network(line)),
+            "helm" => self.render_chart(path),
+            _ => bail!("no test reads the folder {kind}"),
+        }
+    }
+
+    fn apply_policy(&self, path: &str) -> Result<()> {
+        let weavectl = |words: &[&str]| self.docker.host().weavectl_of(self.version, words)?.ok();
+        let applied = weavectl(&["policy", "apply", "-f", path])?;
+        ensure!(applied.contains(" created"), "{applied}");
+        for name in applied.lines().filter_map(|line| line.split(' ').next()) {
+            weavectl(&["policy", "delete", name])?;
+        }
+        Ok(())
+    }
+
+    /// Each file sets this range, which shows that it was read
+    fn launch(&self, lab: &mut Lab, path: &str) -> Result<()> {
+        const RANGE: &str = "10.48.0.0/12";
+        let host = lab.host(&format!("host{}", lab.all_hosts().len() + 1))?;
+        let read = match self.version {
+            // These left the file to systemd, which reads it much as a shell does.
+            Version::Released(release) if !release.is_since(V0_3_0) => format!("set -a; . '{path}'"),
+            Version::Released(_) | Version::Previous | Version::This => {
+                format!("export WEAVE_CONFIG='{path}'")
+            }
+        };
+        let line = format!(
+            "{read}; exec '{}' --socket '{}' --state-dir '{}'",
+            self.version.program("weaved")?.display(),
+            host.socket().display(),
+            host.state_dir().display()
+        );
+        let mut weaved = host.namespace().start(&["sh", "-c", &line])?;
+        let has_range = || {
+            anyhow::Ok(
+                host.weavectl_of(self.version, &["status"])?
+                    .stdout
+                    .contains(RANGE),
+            )
+        };
+        wait_until("weaved has the range of the file", PATIENCE, || {
+            Ok(!weaved.is_running()? || has_range()?)
+        })?;
+        ensure!(has_range()?, "{}", weaved.complained());
+        Ok(())
+    }
+
+    fn call_cni(&self, fields: &Value) -> Result<()> {
+        let runtime = Runtime::of(self.docker.host(), self.version, "IgnoreUnknown=1;OTHER=a")?;
+        for command in ["ADD", "DEL"] {
+            runtime.ok(command, (&self.container, "eth0"), fields)?;
+        }
+        Ok(())
+    }
+
+    fn call_netavark(&self, network: &Value) -> Result<()> {
+        let netavark = Netavark {
+            host: self.docker.host(),
+            version: self.version,
+        };
+        let created = netavark.create(network)?;
+        // Its own socket stands for a weaved that is stopped.
+        if network["options"]["socket"].is_null() {
+            netavark.run("setup", &self.container, &created)?;
+            netavark.run("teardown", &self.container, &created)?;
+        }
+        Ok(())
+    }
+
+    /// The line has the options and the name
+    fn create_network(&self, line: &str) -> Result<()> {
+        let words = ["network", "create", "--driver=weave"]
+            .into_iter()
+            .chain(line.split(' '));
+        self.docker.proxied().output(&Vec::from_iter(words)).map(drop)
+    }
+
+    /// A comment `# wanted: TEXT` in the values names a part of the objects or the warnings of this version
+    fn render_chart(&self, path: &str) -> Result<()> {
+        let helm = downloaded("WEAVE_KUBERNETES", "kubernetes").map(|tools| tools.join("bin/helm"));
+        let helm = helm.filter(|helm| helm.exists());
+        let helm = helm.context(Skip("there is no helm; cargo xtask setup fetches it".to_owned()))?;
+        let chart = match self.version {
+            Version::This => Path::new(PACKAGING).join("chart"),
+            Version::Released(_) | Version::Previous => {
+                self.version.program("weaved")?.with_file_name("chart")
+            }
+        };
+        let rendered = self.docker.sh(&format!(
+            "'{}' install --dry-run=client weave-net '{}' --values '{path}'",
+            helm.display(),
+            chart.display()
+        ))?;
+        let values = fs::read_to_string(path)?;
+        for wanted in values.lines().filter_map(|line| line.strip_prefix("# wanted: ")) {
+            ensure!(
+                self.version != Version::This || rendered.contains(wanted),
+                "the result lacks {wanted}"
+            );
+        }
+        Ok(())
+    }
+}
+
+fn entries(directory: &Path) -> Result<Vec<PathBuf>> {
+    let listed = fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))?;
+    let mut paths = listed
+        .map(|entry| Ok(entry?.path()))
+        .collect::<Result<Vec<_>>>()?;
+    paths.sort();
+    Ok(paths)
+}

@@ -1,0 +1,90 @@
+//! The downloads and builds that scenarios need, by their names.
+//!
+//! A scenario that lacks one is skipped, which fails the run, so a name that is missing here cannot go unnoticed.
+
+use anyhow::Result;
+
+use crate::guest::{KernelOf, UserMode};
+use crate::runs::has_open_vswitch;
+use crate::setup::{Needed, setup_only};
+use crate::suite::Suite;
+use crate::{cni_callers, kubernetes, newest, nft_versions, package, previous, python, systems};
+
+const CHROMIUM: Needed = ("chromium", "chromium", "opens the dashboard");
+
+/// A real web server and its load
+const NEEDED_FOR_HTTP: &[Needed] = &[("nginx", "nginx", "serves HTTP"), ("wrk", "wrk", "calls it")];
+
+/// The only scenario about upgrades that needs no earlier release than the last one
+const UPGRADE_FROM_LATEST: &str = "upgrade-of-flows";
+
+/// Provides the downloads of the default run, which need no build of the lab to be known
+pub(crate) fn download_usual() -> Result<()> {
+    newest::docker(Suite::Frozen)?;
+    kubernetes::download(Suite::Frozen)?;
+    python::packages("schemathesis")
+}
+
+/// Builds the kernel of the guests, if this machine needs them
+pub(crate) fn provide_guest() -> Result<()> {
+    if has_open_vswitch() {
+        Ok(())
+    } else {
+        UserMode::Own.provide()
+    }
+}
+
+/// Provides what the scenarios with these whole names need, except for a guest
+pub(crate) fn provide(names: &[String], suite: Suite) -> Result<()> {
+    let has = |parts: &[&str]| {
+        names
+            .iter()
+            .any(|name| parts.iter().any(|part| name.contains(part)))
+    };
+    // Compose comes with it, and also serves the installed Docker.
+    newest::docker(suite)?;
+    let has_earlier_upgrade = names
+        .iter()
+        .any(|name| name.contains("upgrade") && name != UPGRADE_FROM_LATEST);
+    if has_earlier_upgrade || has(&["address-cures-of-a-split"]) {
+        previous::programs(releases::ALL)?;
+    } else if has(&[UPGRADE_FROM_LATEST]) {
+        previous::latest_daemon()?;
+    }
+    if has(&["package", "docker-image"]) {
+        package::package(&[])?;
+        systems::systems()?;
+    }
+    if has(&["package-rollback"]) {
+        previous::debian_package()?;
+    }
+    if has(&["beside-firewalld", "beside-ufw", "beside-managers"]) {
+        systems::managers()?;
+    }
+    if has(&["kubernetes", "inputs"]) {
+        kubernetes::download(suite)?;
+    }
+    if has(&["cni-callers", "podman", "docker-ways", "kubernetes-gc"]) {
+        cni_callers::download()?;
+    }
+    if has(&["kubernetes-pools"]) {
+        setup_only(NEEDED_FOR_HTTP)?;
+    }
+    if has(&["kubernetes-stock-kernel"]) {
+        KernelOf::Bookworm.fetch()?;
+    }
+    if has(&["nft-versions"]) {
+        nft_versions::download()?;
+    }
+    if has(&["api-description"]) {
+        python::packages("schemathesis")?;
+    }
+    if has(&["dashboard"]) {
+        setup_only(&[CHROMIUM])?;
+        python::packages("playwright")?;
+    }
+    if has(&["docker-py"]) {
+        python::docker_py()?;
+    }
+    Ok(())
+}

@@ -1,0 +1,225 @@
+//! Linters and type checkers for shell, Python and JavaScript. The files that release 0.4.0 has are exempt.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+
+use crate::build::Workspace;
+use crate::command::{output, run_quietly, sha256};
+use crate::setup::setup_only;
+use crate::{cache, python};
+
+/// Directory with the versions and the settings of the checkers
+const TOOLS: &str = "tools/xtask/tools";
+const ESLINT_CONFIG: &str = "eslint.config.mjs";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Language {
+    Shell,
+    Python,
+    JavaScript,
+}
+
+/// Checks all new scripts, also those that are not committed yet
+pub(crate) fn check(workspace: &Workspace) -> Result<()> {
+    let git = |arguments: &[&str]| output(Command::new("git").current_dir(&workspace.root).args(arguments));
+    let older = git(&["ls-tree", "-r", "-z", "--name-only", releases::V0_4_0.commit])?;
+    let older: BTreeSet<&str> = older.split('\0').collect();
+    let present = git(&["ls-files", "-z", "--cached", "--others", "--exclude-standard"])?;
+    let mut faults = Vec::new();
+    for path in present
+        .split_terminator('\0')
+        .filter(|path| !older.contains(path))
+    {
+        let checked = check_file(workspace, &workspace.root, Path::new(path));
+        faults.extend(checked.err().map(|error| format!("{error:#}")));
+    }
+    ensure!(faults.is_empty(), "{}", faults.join("\n"));
+    Ok(())
+}
+
+/// Fails unless each checker refuses a faulty script, and accepts a right one
+pub(crate) fn test(workspace: &Workspace) -> Result<()> {
+    let root = tempfile::tempdir()?;
+    fs::create_dir(root.path().join("tests"))?;
+    let untyped_python = "def twice(number):\n    return 2 * number\n";
+    let untyped_javascript = "export const twice = (number) => 2 * number;\n";
+    for (name, text, fault) in [
+        ("right.sh", "echo \"$1\"\n", None),
+        ("hook", "#!/bin/sh\necho $1\n", Some("SC2086")),
+        ("right.py", "COUNT: int = 1\n", None),
+        ("tests/untyped.py", untyped_python, None),
+        ("tests/unused.py", "import os\n", Some("F401")),
+        ("untyped.py", untyped_python, Some("ANN001")),
+        (
+            "mistyped.py",
+            "COUNT: int = 'one'\n",
+            Some("reportAssignmentType"),
+        ),
+        ("right.mjs", "document.title = 'weave';\n", None),
+        ("tests/untyped.mjs", untyped_javascript, None),
+        ("tests/unused.mjs", "const unused = 1;\n", Some("no-unused-vars")),
+        ("untyped.mjs", untyped_javascript, Some("TS7006")),
+    ] {
+        fs::write(root.path().join(name), text)?;
+        let checked = check_file(workspace, root.path(), Path::new(name));
+        match fault {
+            None => checked?,
+            Some(code) => {
+                let error = checked.err().with_context(|| format!("{name} has passed"))?;
+                ensure!(
+                    error.to_string().contains(code),
+                    "{name} should fail with {code}: {error:#}"
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks a file by its path below `root`, if it is a script; downloads only the checkers that it needs
+fn check_file(workspace: &Workspace, root: &Path, path: &Path) -> Result<()> {
+    // Other files are binary, or deleted.
+    let Ok(text) = fs::read_to_string(root.join(path)) else {
+        return Ok(());
+    };
+    let Some(language) = language(path, &text) else {
+        return Ok(());
+    };
+    println!("{}", path.display());
+    let needs_types = !path.iter().any(|folder| folder == "testing" || folder == "tests");
+    let check = |command: &mut Command| run_quietly(command.arg(Path::new(".").join(path)).current_dir(root));
+    let node_tool = |name: &str| {
+        anyhow::Ok(Command::new(
+            node_tools(workspace)?.join("node_modules/.bin").join(name),
+        ))
+    };
+    match language {
+        Language::Shell => {
+            setup_only(&[("shellcheck", "shellcheck", "checks shell scripts")])?;
+            // The programs that include a script pass it to sh.
+            check(Command::new("shellcheck").args((!text.starts_with("#!")).then_some("--shell=sh")))?;
+        }
+        Language::Python => {
+            let mut ruff = Command::new(python::tool(workspace, "ruff")?);
+            ruff.args([
+                "check",
+                "--isolated",
+                "--no-cache",
+                "--line-length=120",
+                "--select=E,F,W,B,I,UP",
+            ]);
+            check(ruff.args(needs_types.then_some("--extend-select=ANN")))?;
+            if needs_types {
+                check(&mut node_tool("pyright")?)?;
+            }
+        }
+        Language::JavaScript => {
+            let tools = node_tools(workspace)?;
+            check(
+                node_tool("eslint")?
+                    .arg("--max-warnings=0")
+                    .arg("--config")
+                    .arg(tools.join(ESLINT_CONFIG)),
+            )?;
+            if needs_types {
+                // The imports of eslint's settings exist only beside their copy.
+                let file = if path.ends_with(ESLINT_CONFIG) {
+                    tools.join(ESLINT_CONFIG)
+                } else {
+                    root.join(path)
+                };
+                check_types(&mut node_tool("tsc")?, &file)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks the types of JavaScript; faults of the files that it imports do not count, since those may be exempt
+fn check_types(tsc: &mut Command, file: &Path) -> Result<()> {
+    let (directory, name) = file
+        .parent()
+        .zip(file.file_name())
+        .context("a script has no name")?;
+    tsc.args([
+        "--noEmit",
+        "--allowJs",
+        "--checkJs",
+        "--strict",
+        "--skipLibCheck",
+        "--pretty",
+        "false",
+    ]);
+    tsc.args(["--target", "es2022", "--module", "preserve"]);
+    let finished = tsc
+        .arg(name)
+        .current_dir(directory)
+        .output()
+        .context("cannot run tsc")?;
+    let report = String::from_utf8_lossy(&finished.stdout);
+    let own = format!("{}(", name.display());
+    let places = Vec::from_iter(report.lines().filter(|line| line.contains("): error TS")));
+    let is_about_others = !places.is_empty() && !places.iter().any(|line| line.starts_with(&own));
+    ensure!(
+        finished.status.success() || is_about_others,
+        "tsc refuses {}:\n{report}{}",
+        file.display(),
+        String::from_utf8_lossy(&finished.stderr)
+    );
+    Ok(())
+}
+
+/// Returns the directory with the packages of npm; downloads them unless the cache has them
+fn node_tools(workspace: &Workspace) -> Result<PathBuf> {
+    setup_only(&[("npm", "npm", "installs eslint and the type checkers")])?;
+    let source = workspace.root.join(TOOLS);
+    let name = format!("npm-{:.12}", sha256(&source.join("package-lock.json"))?);
+    let directory = cache::entry(&name, |directory| {
+        for file in ["package.json", "package-lock.json"] {
+            fs::copy(source.join(file), directory.join(file))?;
+        }
+        run_quietly(
+            Command::new("npm")
+                .args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"])
+                .current_dir(directory),
+        )
+    })?;
+    fs::copy(source.join(ESLINT_CONFIG), directory.join(ESLINT_CONFIG))?;
+    Ok(directory)
+}
+
+fn language(path: &Path, text: &str) -> Option<Language> {
+    let extension = path.extension().and_then(|extension| extension.to_str());
+    let interpreter = text.lines().next().and_then(|line| line.strip_prefix("#!"));
+    let mut words = extension
+        .into_iter()
+        .chain(interpreter.unwrap_or_default().split(['/', ' ']));
+    words.find_map(|word| match word {
+        "sh" | "bash" | "dash" => Some(Language::Shell),
+        "py" | "python" | "python3" => Some(Language::Python),
+        "js" | "mjs" | "cjs" | "node" => Some(Language::JavaScript),
+        _ => None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn script_is_known_by_its_extension_or_its_interpreter() {
+        for (name, text, expected) in [
+            ("boot.sh", "", Some(Language::Shell)),
+            ("postinst", "#!/bin/sh -e\n", Some(Language::Shell)),
+            ("make", "#!/usr/bin/env python3\n", Some(Language::Python)),
+            ("page.mjs", "", Some(Language::JavaScript)),
+            ("main.rs", "#![forbid(unsafe_code)]\n", None),
+        ] {
+            assert_eq!(language(Path::new(name), text), expected, "{name}");
+        }
+    }
+}
