@@ -1,5 +1,6 @@
 //! TCP listener.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,6 +20,9 @@ const CLIENTS: usize = 256;
 
 /// Pause after a failed accept, mostly for lack of file descriptors
 const ACCEPT_PAUSE: Duration = Duration::from_millis(500);
+
+/// Number of ports that the kernel may propose for port 0
+const PORT_ATTEMPTS: usize = 32;
 
 /// A bound TCP port
 #[derive(Debug)]
@@ -115,22 +119,56 @@ impl Port {
 }
 
 /// Binds one port on all addresses that permit it, and returns its number; fails if none does
-async fn bind_all(addresses: &[SocketAddr], mut port: u16) -> io::Result<(Vec<TcpListener>, u16)> {
-    let (mut listeners, mut failure) = (Vec::new(), io::ErrorKind::AddrNotAvailable.into());
-    for mut address in addresses.iter().copied() {
-        address.set_port(port);
-        match TcpListener::bind(address).await {
-            Ok(listener) => {
-                port = listener.local_addr()?.port();
-                listeners.push(listener);
-            }
-            Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {}
-            Err(error) => failure = error,
+async fn bind_all(addresses: &[SocketAddr], port: u16) -> io::Result<(Vec<TcpListener>, u16)> {
+    let mut binding = Binding::attempt(addresses, port).await?;
+    // For port 0, the kernel chooses one that is free on the first address, but maybe not on the others.
+    for _attempt in 1..PORT_ATTEMPTS {
+        if port != 0 || binding.failures.is_empty() {
+            break;
         }
+        binding = Binding::attempt(addresses, port).await?;
     }
-    match listeners.is_empty() {
-        true => Err(failure),
-        false => Ok((listeners, port)),
+    if binding.listeners.is_empty() {
+        let last = binding.failures.pop().map(|(_address, error)| error);
+        return Err(last.unwrap_or_else(|| io::ErrorKind::AddrNotAvailable.into()));
+    }
+    for (address, error) in &binding.failures {
+        log::warn!(
+            "cannot listen on {address}, so its clients do not reach the proxy: {error}; give --docker-proxy another \
+             port, or one address"
+        );
+    }
+    Ok((binding.listeners, binding.port))
+}
+
+/// The result of binding one port on several addresses
+#[derive(Debug, Default)]
+struct Binding {
+    port: u16,
+    listeners: Vec<TcpListener>,
+    /// Without the addresses of other hosts
+    failures: Vec<(SocketAddr, io::Error)>,
+}
+
+impl Binding {
+    async fn attempt(addresses: &[SocketAddr], port: u16) -> io::Result<Self> {
+        let mut binding = Self {
+            port,
+            ..Self::default()
+        };
+        // A name that has several lines in /etc/hosts can resolve to the same address twice.
+        for mut address in BTreeSet::from_iter(addresses.iter().copied()) {
+            address.set_port(binding.port);
+            match TcpListener::bind(address).await {
+                Ok(listener) => {
+                    binding.port = listener.local_addr()?.port();
+                    binding.listeners.push(listener);
+                }
+                Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {}
+                Err(error) => binding.failures.push((address, error)),
+            }
+        }
+        Ok(binding)
     }
 }
 
@@ -237,6 +275,17 @@ mod tests {
         let (_listeners, port) = bind_all(&addresses, 0).await.unwrap();
         for address in addresses {
             TcpStream::connect((address.ip(), port)).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn chosen_port_is_free_on_every_address() {
+        let addresses = [3, 4, 3].map(|last| SocketAddr::from(([127, 0, 77, last], 0)));
+        // The kernel chooses among 7,000 ports, so about ten of the first choices meet one of these.
+        let _taken = [(); 200].map(|()| std::net::TcpListener::bind(addresses[1]).unwrap());
+        for _round in 0..350 {
+            let (listeners, _port) = bind_all(&addresses, 0).await.unwrap();
+            assert_eq!(listeners.len(), 2);
         }
     }
 }
