@@ -103,9 +103,10 @@ impl Stage {
     /// A filter writes its class into the field of a packet in which the programs keep their own notes
     pub(super) fn classes_lose_nothing(&self) -> Result<()> {
         let host = &self.sites[0].host;
+        // Before the traffic: while the kernel adds any queue to a device, it drops all that the device sends.
+        host.sh("tc qdisc replace dev eth0 clsact")?;
         let pools = self.service_pools()?;
         self.wait_skipped(&pools)?;
-        host.sh("tc qdisc replace dev eth0 clsact")?;
         for class in ["2000", "3fff", "4001", "8001", "ffff"] {
             host.sh(&format!(
                 "tc filter add dev eth0 ingress pref 77 u32 match u32 0 0 flowid 1:{class}"
