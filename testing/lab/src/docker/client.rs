@@ -14,19 +14,6 @@ use crate::topology::{Container, Host};
 /// Time limit; starting many containers is slow
 const DEADLINE: Duration = Duration::from_secs(180);
 
-/// The versions of `docker` for the daemon of this run; their protocols differ
-pub fn clients() -> Vec<PathBuf> {
-    // Docker 29 brings a client, and refuses that of Debian 12.
-    let own = super::Release::Newest.program("docker");
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    if own.exists() && std::env::split_paths(&path).any(|directory| directory.join("docker") == own) {
-        return vec![own];
-    }
-    let places = ["/usr/local/bin/docker", "/usr/bin/docker"];
-    let existing = places.iter().map(PathBuf::from).filter(|path| path.exists());
-    existing.collect()
-}
-
 /// `docker` on a host, with one of its sockets
 #[derive(Debug, Clone)]
 pub struct Client {
@@ -39,7 +26,7 @@ impl Client {
     pub(super) fn of(host: &Host, socket: &'static str) -> Self {
         Self {
             host: host.clone(),
-            program: PathBuf::from("docker"),
+            program: host.docker().own_client().unwrap_or_else(|| "docker".into()),
             socket,
         }
     }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::Signal;
 
-pub use self::client::{Client, clients};
+pub use self::client::Client;
 pub use self::release::Release;
 use crate::command::{Finished, run_here};
 use crate::inside;

@@ -66,6 +66,20 @@ impl Release {
         )
     }
 
+    /// Returns the versions of `docker` that this daemon accepts; their protocols differ
+    pub fn clients(self) -> Vec<PathBuf> {
+        if let Some(own) = self.own_client() {
+            return vec![own];
+        }
+        let installed = ["/usr/local/bin/docker", "/usr/bin/docker"].map(PathBuf::from);
+        installed.into_iter().filter(|path| path.exists()).collect()
+    }
+
+    /// Returns the client that came with a download; Docker 29 refuses the client of Debian 12
+    pub(super) fn own_client(self) -> Option<PathBuf> {
+        Some(self.directory()?.join("docker")).filter(|path| path.exists())
+    }
+
     /// Returns the PATH for hosts with this version
     pub fn path(self) -> OsString {
         let mut path = OsString::from("/run/bin:");

@@ -5,7 +5,7 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use lab::cgroup;
-use lab::docker::{Docker, clients};
+use lab::docker::Docker;
 use lab::topology::Lab;
 use lab::wait::{Look, PATIENCE, wait_for};
 use lab::weave::{Launch, launch_mesh, usual_path};
@@ -19,7 +19,11 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 );
 
 fn act(outer: &mut Lab) -> Result<()> {
-    println!("docker: {:?}, dockerd: {}", clients(), outer.docker());
+    println!(
+        "docker: {:?}, dockerd: {}",
+        outer.docker().clients(),
+        outer.docker()
+    );
     // A lab that ends in this block.
     let mut lab = Lab::with_docker(outer.docker())?;
     let dockers = in_a_lab(&mut lab)?;

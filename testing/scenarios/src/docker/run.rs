@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::docker::{Client, Docker, IMAGE, Release, clients};
+use lab::docker::{Client, Docker, IMAGE, Release};
 use lab::topology::{Container, Lab};
 use lab::wait::{promised, wait_until};
 use lab::weave::Launch;
@@ -20,7 +20,7 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [docker1, docker2] = two_hosts(lab, &Launch::plain())?;
-    for program in clients() {
+    for program in docker1.host().docker().clients() {
         let clients = [&docker1, &docker2].map(|docker| docker.proxied().version(&program));
         by_name(&docker1, &docker2, &clients).with_context(|| format!("with {}", program.display()))?;
     }

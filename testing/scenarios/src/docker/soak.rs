@@ -92,7 +92,8 @@ fn act(lab: &mut Lab) -> Result<()> {
         Ok(text) => text.parse::<u64>().with_context(|| format!("{name}={text}")),
         Err(_unset) => Ok(default),
     };
-    let (minutes, seed) = (number("SOAK_MINUTES", 10)?, number("SOAK_SEED", rand::random())?);
+    let minutes = number("SOAK_MINUTES", 10)?;
+    let seed = number("SOAK_SEED", rand::random())?;
     println!("{minutes} min, SOAK_SEED={seed}");
     let hosts = lab.hosts_on_segment(["host1", "host2", "host3"])?;
     let [host1, host2, host3] = &hosts;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::docker::{Client, IMAGE, clients};
+use lab::docker::{Client, IMAGE};
 use lab::topology::Lab;
 use lab::wait::{Look, wait_for};
 
@@ -94,7 +94,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         done.with_context(|| format!("{what}, at Docker itself"))?;
     }
     docker.direct().remove(&["s1"])?;
-    for program in clients() {
+    for program in docker.host().docker().clients() {
         let client = docker.proxied().version(&program);
         let direct = docker.direct().version(&program);
         all(&client, &direct).with_context(|| format!("with {}", program.display()))?;

@@ -6,7 +6,7 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use anyhow::{Context as _, Result, ensure};
-use lab::docker::{Docker, IMAGE, clients};
+use lab::docker::{Docker, IMAGE};
 use lab::topology::Lab;
 use lab::wait::{Look, wait_for, wait_until};
 use lab::weave::Launch;
@@ -154,7 +154,7 @@ fn known(docker: &Docker) -> Result<()> {
     );
     docker.sh(&run)?;
     docker.direct().address("s1")?;
-    for program in clients() {
+    for program in docker.host().docker().clients() {
         for port in ["localhost:12376", "[::1]:12377"] {
             let streams = format!(
                 "export DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH={FILES}/client DOCKER_HOST=tcp://{port}
