@@ -14,6 +14,9 @@ const BACKLOG: i32 = 64;
 /// Size of the receive buffer, for some thousand queries
 const RECEIVE_BUFFER: usize = 1 << 20;
 
+/// Number of ports that the kernel may propose for port 0
+const PORT_ATTEMPTS: usize = 32;
+
 /// Sockets by their requested address
 #[derive(Debug, Default)]
 pub(super) struct Listeners(BTreeMap<SocketAddr, Listener>);
@@ -108,7 +111,18 @@ impl BindError {
     }
 }
 
-fn sockets(address: SocketAddr) -> io::Result<(SocketAddr, UdpSocket, TcpListener)> {
+pub(super) fn sockets(address: SocketAddr) -> io::Result<(SocketAddr, UdpSocket, TcpListener)> {
+    for _attempt in 1..PORT_ATTEMPTS {
+        match bind_both(address) {
+            // The kernel has chosen a port that is free only for UDP.
+            Err(error) if address.port() == 0 && error.kind() == io::ErrorKind::AddrInUse => {}
+            result => return result,
+        }
+    }
+    bind_both(address)
+}
+
+fn bind_both(address: SocketAddr) -> io::Result<(SocketAddr, UdpSocket, TcpListener)> {
     let udp = socket(address, Type::DGRAM)?;
     let udp = UdpSocket::from_std(udp.into())?;
     // TCP uses the same port, even if the kernel selected it.

@@ -215,6 +215,17 @@ async fn ask_several_addresses() {
 }
 
 #[tokio::test]
+async fn chosen_port_is_free_for_both_protocols() {
+    let address = "127.0.77.5:0".parse().unwrap();
+    // The kernel chooses among 28,000 ports, so about ten of the first choices meet one of these.
+    let _taken = [(); 200].map(|()| std::net::TcpListener::bind(address).unwrap());
+    for _round in 0..1400 {
+        let (_bound, udp, tcp) = listeners::sockets(address).unwrap();
+        assert_eq!(udp.local_addr().unwrap(), tcp.local_addr().unwrap());
+    }
+}
+
+#[tokio::test]
 async fn reports_an_address_in_use_with_the_cure() {
     let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap();
@@ -392,7 +403,7 @@ fn connect(from: [u8; 4], to: SocketAddr) -> TcpStream {
 
 /// Returns an address without a listener
 fn unused() -> SocketAddr {
-    UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+    listeners::sockets("127.0.0.1:0".parse().unwrap()).unwrap().0
 }
 
 /// Returns a query for an address
