@@ -32,7 +32,7 @@ pub enum Part {
     Unstable,
     /// Long simulations of the gossip and of the address allocation
     Simulations,
-    /// A minute of each fuzz target
+    /// A short run of each fuzz target
     Fuzzing,
     /// The packages on each supported system
     Packages,

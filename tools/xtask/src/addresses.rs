@@ -10,14 +10,11 @@ use crate::build::Workspace;
 use crate::command::{cargo, run};
 use crate::previous;
 
-/// The histories of each simulation, unless `WEAVE_SEED` selects others
-const SEEDS: &str = "0-9999";
-
 /// The crates that the simulation needs of each release
 const CRATES: [&str; 3] = ["ipam", "model", "replica"];
 
-/// Runs the random histories of this version, and those of mixed releases
-pub(crate) fn simulate() -> Result<()> {
+/// Runs this number of random histories of each simulation, unless `WEAVE_SEED` selects others
+pub(crate) fn simulate(histories: u32) -> Result<()> {
     let mut alone = cargo();
     alone.args([
         "test",
@@ -27,11 +24,11 @@ pub(crate) fn simulate() -> Result<()> {
         "chaos::",
         "byzantine::",
     ]);
-    mixed()?;
-    run(with_seeds(&mut alone))
+    mixed(histories)?;
+    run(with_seeds(&mut alone, histories))
 }
 
-fn mixed() -> Result<()> {
+fn mixed(histories: u32) -> Result<()> {
     let workspace = Workspace::find()?;
     let directory = workspace.directory("mixed")?;
     let manifest = directory.join("Cargo.toml");
@@ -44,12 +41,15 @@ fn mixed() -> Result<()> {
     run(lint.args(["--", "--deny=warnings"]))?;
     let mut test = cargo();
     test.args(["test", "--manifest-path"]).arg(&manifest);
-    run(with_seeds(&mut test))
+    run(with_seeds(&mut test, histories))
 }
 
-fn with_seeds(command: &mut Command) -> &mut Command {
+fn with_seeds(command: &mut Command, histories: u32) -> &mut Command {
     let selected = std::env::var_os("WEAVE_SEED");
-    command.env("WEAVE_SEED", selected.unwrap_or_else(|| SEEDS.into()))
+    command.env(
+        "WEAVE_SEED",
+        selected.unwrap_or_else(|| format!("0-{}", histories - 1).into()),
+    )
 }
 
 /// Unpacks the releases, and returns the manifest of a package that depends on all of them

@@ -54,19 +54,19 @@ pub(crate) fn fuzz(args: &Args) -> Result<()> {
     let mut stages = Stages::default();
     stages.run("setup", setup)?;
     stages.run("build of the fuzz targets", || build(&workspace.root, &wanted))?;
-    stages.run("fuzzing", || each(&workspace, &wanted, args.minutes))?;
+    stages.run("fuzzing", || each(&workspace, &wanted, args.minutes * 60))?;
     stages.summary();
     Ok(())
 }
 
-/// Runs every target for a minute
-pub(crate) fn a_minute_of_each() -> Result<()> {
+/// Runs every target for this time
+pub(crate) fn all_for(time: Duration) -> Result<()> {
     let workspace = Workspace::find()?;
     let all = targets(&workspace.root)?;
     let names = chosen(&all, &[])?;
     setup()?;
     build(&workspace.root, &names)?;
-    each(&workspace, &names, 1)
+    each(&workspace, &names, time.as_secs())
 }
 
 /// A fuzz target: name of its file, and the first line in it
@@ -155,7 +155,7 @@ fn build(root: &Path, names: &[String]) -> Result<()> {
     run(cargo_fuzz(root, "build").args(names))
 }
 
-fn each(workspace: &Workspace, names: &[String], minutes: u64) -> Result<()> {
+fn each(workspace: &Workspace, names: &[String], seconds: u64) -> Result<()> {
     // A target has one thread.
     let parallel = std::thread::available_parallelism().map_or(1, NonZero::get);
     let queue = Mutex::new((1..).zip(names));
@@ -163,8 +163,8 @@ fn each(workspace: &Workspace, names: &[String], minutes: u64) -> Result<()> {
     let results = threads::run(parallel, |_number| {
         let mut done = Vec::new();
         while let Some((number, name)) = next() {
-            println!("{name} ({number} of {}), {minutes} min", names.len());
-            done.push((name.as_str(), one(workspace, name, minutes)?));
+            println!("{name} ({number} of {}), {seconds} s", names.len());
+            done.push((name.as_str(), one(workspace, name, seconds)?));
         }
         Ok(done)
     });
@@ -203,14 +203,13 @@ struct Failed {
     log: PathBuf,
 }
 
-fn one(workspace: &Workspace, name: &str, minutes: u64) -> Result<Outcome> {
+fn one(workspace: &Workspace, name: &str, seconds: u64) -> Result<Outcome> {
     let fuzz = workspace.root.join("testing/fuzz");
     let corpus = fuzz.join("corpus").join(name);
     std::fs::create_dir_all(&corpus).with_context(|| format!("cannot create {}", corpus.display()))?;
     let seeds = fuzz.join("seeds").join(name);
     let log = workspace.directory("fuzz")?.join(format!("{name}.log"));
     let mut file = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
-    let seconds = minutes.saturating_mul(60);
     let mut command = cargo_fuzz(&workspace.root, "run");
     command.arg(name).arg(&corpus);
     if seeds.is_dir() {

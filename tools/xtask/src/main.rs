@@ -179,7 +179,7 @@ fn main() -> ExitCode {
         } => demo::kubernetes(),
         Task::Test { installed: true, .. } => installed::test(),
         Task::Test { release: true, .. } => package::release::test(),
-        Task::Test { addresses: true, .. } => addresses::simulate(),
+        Task::Test { addresses: true, .. } => addresses::simulate(10_000),
         Task::Test { part, backend, .. } if !part.is_empty() => slow::test(&part, Backend::selected(backend)),
         Task::Test {
             scenarios,

@@ -19,6 +19,9 @@ const IN_GUESTS: usize = 2;
 /// Number of scenarios at a time on this machine's own kernel; they mostly wait
 const NATIVE: usize = 3;
 
+/// Number of scenarios with a cluster at a time; each needs a CPU
+const CLUSTERS: usize = 2;
+
 /// The kernel's switch on the hosts of scenarios
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Backend {
@@ -60,6 +63,16 @@ pub(crate) struct Selection<'a> {
     pub(crate) backends: &'a [Backend],
 }
 
+/// The scenarios of one stage and back end, which several workers share
+#[derive(Debug)]
+struct Queue<'a> {
+    stage: &'a str,
+    selection: Selection<'a>,
+    backend: Backend,
+    /// Directory in which a worker claims a scenario
+    claims: PathBuf,
+}
+
 /// Runs of the lab, with one report for all
 #[derive(Debug)]
 pub(crate) struct Runs {
@@ -96,33 +109,54 @@ impl Runs {
 
     /// Runs the scenarios that pass on a busy machine, several at a time and with all back ends at once
     pub(crate) fn together(&self, selection: Selection<'_>) -> Result<()> {
-        self.at_once("together", selection, |backend| {
-            if backend.needs_guest() { IN_GUESTS } else { NATIVE }
-        })
+        let queues = self.queues("together", selection)?;
+        let workers = Vec::from_iter(queues.iter().flat_map(|queue| {
+            let count = if queue.backend.needs_guest() {
+                IN_GUESTS
+            } else {
+                NATIVE
+            };
+            std::iter::repeat_n(queue, count)
+        }));
+        let results = threads::run(workers.len(), |number| self.work(number, workers[number - 1]));
+        results.into_iter().collect()
     }
 
-    /// Runs the scenarios with a cluster, one at a time for each back end
+    /// Runs the scenarios with a cluster; each worker begins with one back end, and then helps with the other
     pub(crate) fn clusters(&self, selection: Selection<'_>) -> Result<()> {
-        self.at_once("clusters", selection, |_backend| 1)
-    }
-
-    fn at_once(&self, stage: &str, selection: Selection<'_>, count: fn(Backend) -> usize) -> Result<()> {
-        let mut workers = Vec::new();
-        for &backend in selection.backends {
-            let queue = format!("--queue={}", self.reports.queue()?.display());
-            workers.extend(vec![(backend, queue); count(backend)]);
-        }
-        let results = threads::run(workers.len(), |number| {
-            let (backend, queue) = &workers[number - 1];
-            if backend.needs_guest() {
-                // A guest stays on the CPU that starts it, so each needs its own.
-                threads::pin(number)?;
-            }
-            let mut arguments = self.arguments(*backend, selection);
-            arguments.extend([format!("--stage={stage}"), queue.clone()]);
-            self.on_usual_kernel(*backend, &arguments, &format!("{number}| "))
+        let queues = self.queues("clusters", selection)?;
+        let results = threads::run(CLUSTERS, |number| {
+            let in_turn = queues.iter().cycle().skip(number - 1).take(queues.len());
+            // A thread for each queue, since a guest's stays on one CPU
+            let work = |queue| threads::run(1, |_only| self.work(number, queue));
+            let results: Vec<_> = in_turn.flat_map(work).collect();
+            results.into_iter().collect::<Result<()>>()
         });
         results.into_iter().collect()
+    }
+
+    fn queues<'a>(&self, stage: &'a str, selection: Selection<'a>) -> Result<Vec<Queue<'a>>> {
+        let create = |&backend: &Backend| {
+            Ok(Queue {
+                stage,
+                selection,
+                backend,
+                claims: self.reports.queue()?,
+            })
+        };
+        selection.backends.iter().map(create).collect()
+    }
+
+    /// Runs the scenarios of a queue that no other worker has claimed
+    fn work(&self, number: usize, queue: &Queue<'_>) -> Result<()> {
+        if queue.backend.needs_guest() {
+            // A guest stays on the CPU that starts it, so each needs its own.
+            threads::pin(number)?;
+        }
+        let mut arguments = self.arguments(queue.backend, queue.selection);
+        arguments.push(format!("--stage={}", queue.stage));
+        arguments.push(format!("--queue={}", queue.claims.display()));
+        self.on_usual_kernel(queue.backend, &arguments, &format!("{number}| "))
     }
 
     /// Runs the scenarios that check promises about time, one after the other

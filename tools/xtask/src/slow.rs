@@ -18,6 +18,14 @@ use crate::{addresses, docs, fuzz, installed, lint, package, requirements, unit_
 /// Time that a part may take on two cores of 2 GHz, after the builds that all parts share
 const BUDGET: Duration = Duration::from_secs(40 * 60);
 
+/// Time that all parts may take together
+const TOTAL_BUDGET: Duration = Duration::from_secs(5 * 60 * 60);
+
+/// Histories of each simulation of the address allocation; the 10,000 of `--addresses` would fill the part alone
+const HISTORIES: u32 = 1500;
+
+const TIME_PER_FUZZ_TARGET: Duration = Duration::from_secs(20);
+
 /// Scenarios that depend most on the kernel's datapath, for the kernels of releases
 const DATAPATH: [&str; 17] = [
     "kernel-path",
@@ -45,9 +53,11 @@ const OF_UNSTABLE: [&str; 3] = ["cni-callers", "kernels/newest", "nft-versions/s
 /// Runs these parts in turn, also after one has failed
 pub(crate) fn test(parts: &[Part], backends: &[Backend]) -> Result<()> {
     let mut stages = Stages::default();
+    let begun = Instant::now();
     for &part in parts {
         stages.attempt(&format!("part {part}"), || test_part(part, backends));
     }
+    warn_beyond(TOTAL_BUDGET, begun, "the parts");
     stages.conclude()
 }
 
@@ -103,14 +113,16 @@ fn test_part(part: Part, backends: &[Backend]) -> Result<()> {
     if !names.is_empty() || part == Part::OldestKernel {
         stages.attempt("results", || runs.conclude());
     }
-    // A busy machine is no fault of the product.
-    if begun.elapsed() > BUDGET {
-        println!(
-            "warning: the part {part} took more than {} minutes; merge or move some of its tests",
-            BUDGET.as_secs() / 60
-        );
-    }
+    warn_beyond(BUDGET, begun, &format!("the part {part}"));
     stages.conclude()
+}
+
+/// Only warns, since a busy machine is no fault of the product
+fn warn_beyond(budget: Duration, begun: Instant, subject: &str) {
+    if begun.elapsed() > budget {
+        let minutes = budget.as_secs() / 60;
+        println!("warning: {subject} took more than {minutes} minutes; merge or move some tests");
+    }
 }
 
 /// Runs what a part has beside its scenarios on the usual kernels
@@ -144,12 +156,14 @@ fn further_steps(part: Part, stages: &mut Stages, runs: &Runs, backends: &[Backe
         }
         Part::Simulations => {
             stages.attempt("long simulations", unit_tests::long_simulations);
-            stages.attempt("histories of the address allocation", addresses::simulate);
+            stages.attempt("histories of the address allocation", || {
+                addresses::simulate(HISTORIES)
+            });
             stages.attempt("a thousand simulated hosts", || {
                 unit_tests::thousand_hosts("many_hosts")
             });
         }
-        Part::Fuzzing => stages.attempt("a minute of each fuzz target", fuzz::a_minute_of_each),
+        Part::Fuzzing => stages.attempt("each fuzz target", || fuzz::all_for(TIME_PER_FUZZ_TARGET)),
         Part::Sources => {
             stages.attempt("all static checks", || lint::lint(false));
             stages.attempt("the documentation as a website", docs::docs);
