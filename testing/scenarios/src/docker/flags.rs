@@ -114,7 +114,10 @@ fn rewritten(docker: &Docker, client: &Client) -> Result<()> {
         settings["IPAddress"] == address.as_str() && settings["IPPrefixLen"] == 12,
         "d1 has {address}, and is said to have {settings}"
     );
-    let own = &docker.direct().inspect("d1")?["NetworkSettings"]["IPAddress"];
+    let unchanged = &docker.direct().inspect("d1")?["NetworkSettings"];
+    // Docker 29 has the address only among the networks.
+    let on_bridge = &unchanged["Networks"]["bridge"]["IPAddress"];
+    let own = unchanged.get("IPAddress").unwrap_or(on_bridge);
     ensure!(
         own.as_str().is_some_and(|own| own.starts_with("172.")),
         "Docker itself says {own}"
