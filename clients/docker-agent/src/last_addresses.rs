@@ -5,6 +5,7 @@
 //! and the container gets any other one after a refusal.
 
 mod file;
+mod renewal;
 mod starting;
 #[cfg(test)]
 mod tests;
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::{AddressSpec, AddressSpecs, ContainerRequest, EndpointRequest, routes};
 use api_client::{Client, ClientError};
@@ -49,6 +50,8 @@ pub(crate) struct LastAddresses {
     /// Notified when the file has to be written
     changed: Notify,
     turns: Turns,
+    /// Time at which weaved was last asked to hold all addresses for a Docker that starts
+    renewed: tokio::sync::Mutex<Option<Instant>>,
 }
 
 /// The last address of a container on a network

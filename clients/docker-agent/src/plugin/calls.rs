@@ -148,6 +148,12 @@ impl Driver {
     /// Returns the reply to a call
     pub(super) async fn answer(&self, call: Call, body: &[u8]) -> Response<Body> {
         log::debug!("{} {}", call.path(), String::from_utf8_lossy(body));
+        if matches!(call, Call::CreateEndpoint | Call::RequestAddress) {
+            self.cache
+                .last_addresses
+                .renew_while_docker_starts(&self.weaved)
+                .await;
+        }
         let result = match call {
             Call::Activate => Ok(reply(&Activated::NETWORK_AND_IPAM)),
             Call::GetCapabilities => Ok(reply(&Capabilities::default())),

@@ -1,6 +1,7 @@
 //! The example of the manual: two projects behind one reverse proxy, on two hosts.
 
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::docker::Docker;
@@ -27,6 +28,9 @@ pub(crate) const SCENARIO: Scenario = Scenario::new(
 const PAGE: &str = include_str!("../../../../docs/networks.md");
 /// The projects, each with the port of the proxy that leads to it
 const PROJECTS: [(&str, u16); 2] = [("shop", 8080), ("blog", 8081)];
+
+/// Longer than the default of `--ipalloc-hold`
+const BEYOND_THE_HOLD: Duration = Duration::from_secs(32);
 
 fn act(lab: &mut Lab) -> Result<()> {
     let [docker1, mut docker2] = two_hosts(lab, &Launch::plain())?;
@@ -68,6 +72,8 @@ fn act(lab: &mut Lab) -> Result<()> {
         "weaved has taken the end of a container for a fault: {checked}"
     );
     docker2.end_dockerd(Signal::SIGTERM)?;
+    // The proxy then takes any free address, before the web servers start.
+    std::thread::sleep(BEYOND_THE_HOLD);
     docker2.start_dockerd()?;
     have(&docker2, &before).context("after a restart of Docker")?;
     serves(&docker1, &docker2).context("after a restart of Docker")?;
