@@ -7,46 +7,29 @@
 //! Threads: the control task and the API run on the async runtime; one thread owns the switch and the kernel's
 //! datapath; others send and receive packets of the sleeve.
 
-mod address_pool;
-mod alias_text;
+mod addresses;
 mod attachments;
-mod big_tcp;
-mod client_disconnect;
-mod conntrack_table;
-mod container_side;
 mod credentials;
-mod dns_addresses;
 mod driver;
 mod dual_stack;
-mod fences;
 mod host_leg;
-mod host_routes;
-mod latency;
-mod namespace;
-mod neighbor_tables;
-mod own_addresses;
-mod peer_calls;
+mod namespaces;
 mod policies;
-mod port_guard;
-mod privileges;
+mod process;
 mod reconcile;
-mod reset;
 mod routes;
-mod shutdown;
 mod start;
 mod status;
-#[cfg(test)]
-mod testing;
-mod underlay_watch;
-mod way_back;
-mod widening;
+mod watchers;
 
 use std::process::ExitCode;
 
 use options::{OtherPasswords, PASSWORD, WeavedArgs};
 
 use crate::credentials::{password, password_variable};
-use crate::shutdown::{Ending, Shutdown};
+use crate::process::privileges;
+use crate::process::shutdown::{Ending, Shutdown};
+use crate::start::reset;
 
 fn main() -> ExitCode {
     service::answer_version(concat!("weaved ", env!("LONG_VERSION")));

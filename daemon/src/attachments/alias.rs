@@ -6,7 +6,7 @@ use model::ContainerId;
 use serde::{Deserialize, Serialize};
 
 use super::{InterfaceId, Record};
-use crate::alias_text;
+use crate::namespaces::alias_text;
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Alias {

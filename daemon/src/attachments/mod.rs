@@ -60,10 +60,10 @@ pub(crate) use self::repair::Scope;
 use self::stale_connections::StaleConnections;
 use self::transitions::not_attached;
 pub(crate) use self::unrecorded::{correct_records, is_assigned};
-use crate::address_pool::refuse_routed;
+use crate::addresses::address_pool::refuse_routed;
+use crate::addresses::widening::Widening;
 use crate::driver::control_client::ControlClient;
 use crate::dual_stack::DualStack;
-use crate::widening::Widening;
 
 /// Number of interfaces that are set up at once; each takes a thread and some descriptors
 const PARALLEL_SETUPS: usize = 16;

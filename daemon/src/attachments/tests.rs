@@ -17,7 +17,7 @@ use testkit::{on_a_host, sh};
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::testing::mesh;
+use crate::driver::testing::mesh;
 
 mod endpoint;
 mod limits;

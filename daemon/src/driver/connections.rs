@@ -297,7 +297,7 @@ async fn write(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::mesh;
+    use crate::driver::testing::mesh;
 
     async fn socket_pair() -> (TcpStream, TcpStream) {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -18,8 +18,8 @@ use ipnetwork::{IpNetwork, Ipv4Network};
 use model::{ContainerId, PeerName, Target};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::client_disconnect;
 use crate::credentials::network;
+use crate::driver::client_disconnect;
 use crate::driver::control_task::Input;
 
 /// Time limit for an address; the error has the cause of the wait

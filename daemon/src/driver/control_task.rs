@@ -29,8 +29,8 @@ pub(crate) use self::queues::Queues;
 use crate::credentials::network::{self, Keys};
 use crate::driver::connections::Connections;
 use crate::driver::dial;
-use crate::shutdown::{Ending, Shutdown};
-use crate::way_back;
+use crate::driver::way_back;
+use crate::process::shutdown::{Ending, Shutdown};
 
 /// Maximum length of the queues of inputs; TCP readers wait when theirs is full, packet threads count a drop
 pub(crate) const INPUT_QUEUE: usize = 1024;

@@ -10,7 +10,7 @@ use model::IfName;
 use serde::{Deserialize, Serialize};
 
 use super::Exposure;
-use crate::alias_text;
+use crate::namespaces::alias_text;
 
 /// The options of all exposed addresses
 #[derive(Debug, Default, Serialize, Deserialize)]

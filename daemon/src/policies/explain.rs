@@ -14,7 +14,7 @@ use policy::{Direction, FullReport, OpenWay, Opening};
 
 use super::{InForce, Policies};
 use crate::driver::control_task::unix_ms;
-use crate::peer_calls::Call;
+use crate::driver::peer_calls::Call;
 
 /// Age up to which a dropped frame explains something, in milliseconds
 const RECENT: u64 = 60_000;

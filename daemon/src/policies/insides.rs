@@ -14,7 +14,7 @@ use nix::net::if_::InterfaceFlags;
 use policy::{Direction, OpenWay, Opening, Outside, Rulebook};
 
 use super::interfaces::Interface;
-use crate::namespace::Namespace;
+use crate::namespaces::namespace::Namespace;
 
 /// Number of containers that one inspection visits; the next one goes on with the others
 const AT_ONCE: usize = 8;

@@ -5,7 +5,7 @@ use endpoints::Record;
 use model::{IfName, Mac};
 use policy::{Claim, Identity};
 
-use crate::namespace::Namespace;
+use crate::namespaces::namespace::Namespace;
 
 /// An interface of a container of this host
 #[derive(Debug, PartialEq, Eq)]

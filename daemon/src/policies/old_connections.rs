@@ -11,7 +11,7 @@ use netlink::netfilter::OldConnections;
 use policy::Opening;
 
 use super::{InForce, Policies};
-use crate::namespace::Namespace;
+use crate::namespaces::namespace::Namespace;
 
 /// Source and destination of a segment
 pub(super) type Segment = (SocketAddr, SocketAddr);

@@ -18,7 +18,7 @@ use super::interfaces::Interface;
 use super::old_connections::sockets;
 use super::requests::{AT_ONCE, CHANGE_TIMEOUT};
 use super::{InForce, Policies, lock};
-use crate::peer_calls::Call;
+use crate::driver::peer_calls::Call;
 
 /// Time in which a host reads the sockets of its containers
 const READING: Duration = Duration::from_secs(3);

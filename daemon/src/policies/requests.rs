@@ -14,7 +14,7 @@ use policy::{Direction, Opening, Record, Subject};
 
 use super::{InForce, Policies};
 use crate::driver::control_task::durable;
-use crate::peer_calls::{self, AwaitedRecord, Call};
+use crate::driver::peer_calls::{self, AwaitedRecord, Call};
 
 /// Time for which a change waits for the other hosts
 pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -16,7 +16,7 @@ use store::{Slot, Written};
 use super::events::author_of;
 use super::requests::Lapse;
 use super::{InForce, Policies, lock};
-use crate::peer_calls::Call;
+use crate::driver::peer_calls::Call;
 
 /// Interval at which the hosts are asked again, and the time for their answer
 const INTERVAL: Duration = Duration::from_secs(1);

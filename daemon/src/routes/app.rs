@@ -30,9 +30,9 @@ use crate::credentials::password::PasswordError;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::durable;
 use crate::host_leg::{HostLeg, host_container};
-use crate::latency::Latencies;
+use crate::process::shutdown::{Ending, Shutdown};
+use crate::routes::latency::Latencies;
 use crate::routes::metrics;
-use crate::shutdown::{Ending, Shutdown};
 use crate::status::Reporter;
 
 /// State of the API handlers

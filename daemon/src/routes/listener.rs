@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::port_guard::PortGuard;
+use crate::driver::port_guard::PortGuard;
 
 /// Maximum number of connections; further clients wait
 const CONNECTIONS: usize = 16;

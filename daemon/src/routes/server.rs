@@ -27,10 +27,10 @@ use serde::de::DeserializeOwned;
 use service::{BindError, Socket};
 use tokio_util::sync::CancellationToken;
 
-use crate::client_disconnect::{self, Client};
+use crate::driver::client_disconnect::{self, Client};
+use crate::process::shutdown::Ending;
 use crate::routes::app::App;
 use crate::routes::metrics;
-use crate::shutdown::Ending;
 
 /// Time limit for the header of a request, and for its body
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

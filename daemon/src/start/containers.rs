@@ -20,15 +20,15 @@ use tokio::sync::watch;
 
 use super::resources::Resources;
 use super::restore;
+use crate::addresses::dns_addresses::ListenAddresses;
+use crate::addresses::widening::Widening;
 use crate::attachments::{Admission, Attachments, Settings, Subscribers};
-use crate::container_side;
-use crate::dns_addresses::ListenAddresses;
 use crate::driver::control_client::ControlClient;
+use crate::driver::port_guard::PortGuard;
 use crate::dual_stack::DualStack;
 use crate::host_leg::HostLeg;
 use crate::policies::Policies;
-use crate::port_guard::PortGuard;
-use crate::widening::Widening;
+use crate::watchers::container_side;
 
 /// Time limit for the packet filter: a restart that takes seconds costs paths, and `iptables` takes some tens of
 /// milliseconds

@@ -14,8 +14,8 @@ use tokio_util::task::TaskTracker;
 
 use super::containers::{Containers, dns_addresses};
 use super::standing::Standing;
-use crate::address_pool::AddressPool;
-use crate::dns_addresses::ListenAddresses;
+use crate::addresses::address_pool::AddressPool;
+use crate::addresses::dns_addresses::ListenAddresses;
 
 /// The DNS server, ready to serve
 pub(super) struct Dns {

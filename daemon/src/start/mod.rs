@@ -9,6 +9,7 @@ mod dns;
 mod listeners;
 mod plane;
 mod previous_run;
+pub(crate) mod reset;
 mod resources;
 mod restore;
 mod restored;
@@ -43,15 +44,15 @@ use self::resources::Resources;
 pub(crate) use self::resources::TAP;
 pub(crate) use self::run::Daemon;
 use crate::attachments::Subscribers;
-use crate::big_tcp::PacketSizer;
 use crate::driver::connections::Connections;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::{Control, INPUT_QUEUE, Queues, REQUEST_QUEUE};
 use crate::dual_stack::{self, DualStack};
-use crate::latency::Latencies;
 use crate::policies::{self, Policies};
+use crate::process::shutdown::Shutdown;
+use crate::reconcile::big_tcp::PacketSizer;
 use crate::routes::app::App;
-use crate::shutdown::Shutdown;
+use crate::routes::latency::Latencies;
 use crate::status::{Agents, Reporter};
 
 /// Binds, opens and restores everything that weaved needs

@@ -17,7 +17,7 @@ use store::{Slot, Store};
 use super::listeners::Listeners;
 use super::restore::Host;
 use super::standing::Standing;
-use crate::address_pool::AddressPool;
+use crate::addresses::address_pool::AddressPool;
 use crate::credentials::identity::{self, Machine};
 use crate::credentials::network::Network;
 use crate::credentials::password::password;

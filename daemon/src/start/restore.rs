@@ -16,7 +16,7 @@ use replica::Identity;
 use store::{Mark, Slot, Store, StoreError};
 
 use super::previous_run::{Launch, PreviousRun};
-use crate::address_pool::AddressPool;
+use crate::addresses::address_pool::AddressPool;
 use crate::attachments::Attachments;
 use crate::host_leg::{HostLeg, host_container};
 

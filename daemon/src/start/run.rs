@@ -17,17 +17,17 @@ use super::containers::Containers;
 use super::dns::Dns;
 use super::listeners::Listeners;
 use super::restored;
-use crate::container_side;
 use crate::driver::control_task::{self, Control, Input, unix_ms};
-use crate::fences::Fencer;
-use crate::neighbor_tables;
+use crate::namespaces::fences::Fencer;
+use crate::process::shutdown::{Ending, Shutdown};
 use crate::reconcile::Reconciler;
 use crate::routes::app::App;
 use crate::routes::listener::{CHANGING, READING};
 use crate::routes::server::Server;
 use crate::routes::{metrics, peers, weave_net};
-use crate::shutdown::{Ending, Shutdown};
-use crate::underlay_watch;
+use crate::status::neighbor_tables;
+use crate::watchers::container_side;
+use crate::watchers::underlay_watch;
 
 /// Time limit for the last write, shorter than the time limit of a stop
 const LAST_WRITE: Duration = Duration::from_secs(3);
@@ -119,8 +119,11 @@ impl Daemon {
             stop.clone(),
         ));
         let endpoints = &self.app.reporter.endpoints;
-        let own_addresses =
-            crate::own_addresses::report(endpoints.clone(), host_leg.clone(), self.app.control.clone());
+        let own_addresses = crate::watchers::own_addresses::report(
+            endpoints.clone(),
+            host_leg.clone(),
+            self.app.control.clone(),
+        );
         tasks.spawn(stop.clone().run_until_cancelled_owned(own_addresses));
         let attached = endpoints.clone();
         let addresses = move || attached.borrow().addresses();
@@ -133,7 +136,7 @@ impl Daemon {
         let agents = self.app.reporter.agents.clone().run();
         tasks.spawn(stop.clone().run_until_cancelled_owned(agents));
         tasks.spawn(stop.clone().run_until_cancelled_owned(policies));
-        let full_table = crate::conntrack_table::watch(repairs.clone());
+        let full_table = crate::status::conntrack_table::watch(repairs.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(full_table));
         let overflows = neighbor_tables::watch(repairs.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(overflows));

@@ -7,7 +7,7 @@ use tempfile::tempdir;
 use testkit::on_a_host;
 
 use super::*;
-use crate::shutdown::Ending;
+use crate::process::shutdown::Ending;
 
 /// Starts and stops weaved on a host of its own; returns the error of the start
 fn run(state: &Path) -> Option<String> {

@@ -7,7 +7,7 @@ use model::{Ipv6Prefix, PeerName};
 use policy::Opening;
 
 use super::Reporter;
-use crate::client_disconnect;
+use crate::driver::client_disconnect;
 
 impl Host for Reporter {
     fn ask(&self, peer: PeerName, query: Vec<u8>) -> Reply<'_, Vec<u8>> {

@@ -1,7 +1,9 @@
 //! The state of this host, gathered from all parts of weaved, and the audits that find problems in it.
 
 mod agents;
+pub(crate) mod conntrack_table;
 mod for_diagnosis;
+pub(crate) mod neighbor_tables;
 mod path_audit;
 mod switch_audit;
 mod traffic;
@@ -30,14 +32,14 @@ use store::Store;
 use tokio::sync::watch;
 
 pub(crate) use self::agents::Agents;
-use crate::big_tcp::PacketSizer;
-use crate::dns_addresses::ListenAddresses;
+use crate::addresses::dns_addresses::ListenAddresses;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::unix_ms;
+use crate::driver::port_guard::PortGuard;
 use crate::dual_stack::DualStack;
 use crate::host_leg::{HostLeg, host_container};
 use crate::policies::Policies;
-use crate::port_guard::PortGuard;
+use crate::reconcile::big_tcp::PacketSizer;
 
 /// Maximum number of direct paths on demand, and of relayed peers, in the answer to another host, which has 63 KiB
 const MAX_REPORTED: usize = 64;

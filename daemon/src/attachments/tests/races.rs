@@ -4,7 +4,7 @@ use control::{IpamRequest, Request};
 use futures_util::future::join_all;
 
 use super::*;
-use crate::client_disconnect::Client;
+use crate::driver::client_disconnect::Client;
 use crate::driver::control_task::Input;
 
 const ONE: &[&str] = &["10.1.0.1/24"];

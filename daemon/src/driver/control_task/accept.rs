@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::Input;
-use crate::port_guard::PortGuard;
+use crate::driver::port_guard::PortGuard;
 
 /// Pause of the control port before it accepts again after the process ran out of descriptors
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);

@@ -12,7 +12,7 @@ use model::ContainerId;
 
 use super::App;
 use crate::attachments::PODMAN_PREFIX;
-use crate::peer_calls::Call;
+use crate::driver::peer_calls::Call;
 
 /// Directory with a file for each network of podman
 const PODMAN_NETWORKS: &str = "/etc/containers/networks";

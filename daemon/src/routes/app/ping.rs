@@ -6,7 +6,7 @@ use api::{ApiError, ErrorKind, PeerRef, Ping, PingRequest};
 use control::Directory;
 
 use super::App;
-use crate::client_disconnect;
+use crate::driver::client_disconnect;
 
 /// Time between two pings
 const INTERVAL: Duration = Duration::from_millis(100);

@@ -26,7 +26,7 @@ use self::families::Families;
 pub(crate) use self::handlers::{policy_routes, routes, routes_in};
 pub(crate) use self::ipv6::register_ipv6;
 pub(crate) use self::policies::register_blocked;
-use crate::latency::Latencies;
+use crate::routes::latency::Latencies;
 
 /// Values of path labels; the last one for connections without a path
 const PATHS: [&str; 3] = [PathKind::Fastdp.id(), PathKind::Sleeve.id(), NO_PATH];

@@ -1,4 +1,4 @@
-//! Answers to the [calls of other hosts](crate::peer_calls), and the routes of the API that make such calls.
+//! Answers to the [calls of other hosts](crate::driver::peer_calls), and the routes of the API that make such calls.
 
 mod container_pages;
 
@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::app::App;
 use crate::driver::control_task::Input;
-use crate::peer_calls::Call;
+use crate::driver::peer_calls::Call;
 
 /// Maximum number of calls of other hosts that are in progress
 const CALLS: usize = 16;

@@ -15,7 +15,7 @@ use model::{ContainerId, Target};
 
 use super::reading::{dns, ipam, owned, owned_in};
 use super::{Answer, Failure, HOLDER_PREFIX};
-use crate::client_disconnect::Client;
+use crate::driver::client_disconnect::Client;
 use crate::routes::app::App;
 
 pub(super) fn routes() -> Router<App> {

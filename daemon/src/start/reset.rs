@@ -9,9 +9,10 @@ use link::Links;
 use model::IfName;
 use store::{Directory, Store};
 
-use crate::namespace::Namespace;
+use crate::namespaces::fences;
+use crate::namespaces::namespace::Namespace;
+use crate::policies;
 use crate::start::TAP;
-use crate::{fences, policies};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -4,6 +4,9 @@
 //! complete check follows every 30 s. A check reads the state and changes only differences. One that fails for a
 //! transient reason changes no verdict, and is repeated.
 
+pub(crate) mod big_tcp;
+pub(crate) mod host_routes;
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -18,11 +21,11 @@ use service::repairs::Repairs;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::address_pool;
+use crate::addresses::address_pool;
 use crate::attachments::{Attachments, Scope};
-use crate::big_tcp::PacketSizer;
 use crate::host_leg::HostLeg;
-use crate::host_routes::HostRoutes;
+use crate::reconcile::big_tcp::PacketSizer;
+use crate::reconcile::host_routes::HostRoutes;
 
 /// Delay after a change, because changes come in bursts
 const BURST_DELAY: Duration = Duration::from_millis(50);

@@ -25,7 +25,7 @@ use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::alias::Alias;
-use crate::dns_addresses::ListenAddresses;
+use crate::addresses::dns_addresses::ListenAddresses;
 use crate::dual_stack::DualStack;
 
 /// Returns [`HOST_CONTAINER`] as an id

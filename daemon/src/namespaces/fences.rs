@@ -20,7 +20,7 @@ use service::repairs::Repairs;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::namespace::Namespace;
+use crate::namespaces::namespace::Namespace;
 
 /// Interval in which rules are verified, failed writes repeated, and the addresses of the host read again
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
