@@ -45,3 +45,12 @@ pub fn parse_limited<T: DeserializeOwned, const MAX_BYTES: usize>(bytes: &[u8]) 
     let (value, read) = bincode::serde::decode_from_slice(bytes, config).ok()?;
     (read == bytes.len()).then_some(value)
 }
+
+/// Returns the first eight bytes of a BLAKE3 hash
+pub(crate) fn short_hash(bytes: &[u8]) -> u64 {
+    blake3::hash(bytes)
+        .as_bytes()
+        .first_chunk()
+        .copied()
+        .map_or(0, u64::from_le_bytes)
+}

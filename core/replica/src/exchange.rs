@@ -12,6 +12,8 @@
 //!
 //! Messages are encoded as bincode of [`Message`]; see `docs/wire/gossip.md`.
 
+mod difference;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,6 +21,7 @@ use std::time::{Duration, Instant};
 use model::{PeerName, Rate, bump, later};
 use serde::{Deserialize, Serialize};
 
+use self::difference::Difference;
 use crate::identity::Keys;
 use crate::rate_limiter::{MAX_REPLY_DELAY, RateLimiter};
 use crate::{MAX_MESSAGE_BYTES, encoding};
@@ -142,6 +145,7 @@ pub struct Exchange {
     forwarded: RateLimiter<PeerName>,
     sends: VecDeque<(PeerName, Arc<Vec<u8>>)>,
     malformed: u64,
+    differences: BTreeMap<PeerName, Difference>,
 }
 
 impl Exchange {
@@ -159,6 +163,7 @@ impl Exchange {
             forwarded: RateLimiter::new(FORWARD_RATE, Duration::ZERO),
             sends: VecDeque::new(),
             malformed: 0,
+            differences: BTreeMap::new(),
         }
     }
 
@@ -191,6 +196,7 @@ impl Exchange {
     pub fn down(&mut self, neighbor: PeerName) {
         self.neighbors.remove(&neighbor);
         self.deferred.remove(&neighbor);
+        self.differences.remove(&neighbor);
         if self.neighbors.is_empty() {
             self.compare_at = None;
         }
@@ -253,9 +259,15 @@ impl Exchange {
             Message::Hash(_) if self.deferred.contains_key(&from) => {}
             Message::Hash(theirs) => {
                 let summary = state.summary();
-                let cost = if hash(&summary) == theirs {
+                let ours = hash(&summary);
+                let cost = if ours == theirs {
+                    self.differences.remove(&from);
                     EQUAL_HASH_COST
                 } else {
+                    self.differences
+                        .entry(from)
+                        .or_default()
+                        .note_hashes([ours, theirs], now);
                     let answer = true;
                     let sent = self.send(from, &Message::Summary { answer, summary });
                     sent.max(MIN_REPLY_COST)
@@ -264,6 +276,10 @@ impl Exchange {
             }
             Message::Summary { answer, summary } => {
                 let parts = state.missing(&summary)?;
+                self.differences
+                    .entry(from)
+                    .or_default()
+                    .note_missing(&parts, now);
                 let mut sent: usize = 0;
                 if answer {
                     let (answer, summary) = (false, state.summary());
@@ -365,6 +381,13 @@ impl Exchange {
     pub fn poll_send(&mut self) -> Option<(PeerName, Vec<u8>)> {
         let (neighbor, bytes) = self.sends.pop_front()?;
         Some((neighbor, Arc::unwrap_or_clone(bytes)))
+    }
+
+    /// Returns the neighbors whose copies have had the same difference from this one for about a minute
+    pub fn differing(&self) -> impl Iterator<Item = PeerName> {
+        self.differences
+            .iter()
+            .filter_map(|(neighbor, difference)| difference.is_lasting().then_some(*neighbor))
     }
 
     /// Returns the number of malformed messages received

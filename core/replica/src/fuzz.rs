@@ -6,7 +6,8 @@ use model::fuzz::Input;
 use model::{Mac, PeerName};
 
 use crate::exchange::greatest::Greatest;
-use crate::{DerivedKeys, Exchange};
+use crate::table::{Lifetime, Table, Topic};
+use crate::{DerivedKeys, Exchange, Identity, Replica as _};
 
 /// Runs a script on the exchange of a small replica; another exchange must accept its messages
 pub fn exchange(bytes: &[u8]) {
@@ -49,4 +50,55 @@ pub fn exchange(bytes: &[u8]) {
             while there.poll_send().is_some() {}
         }
     }
+}
+
+struct Bytes;
+
+impl Topic for Bytes {
+    const NAME: &'static str = "bytes";
+    const LIFETIME: Lifetime = Lifetime::UNTIL_REMOVED;
+    type Key = u8;
+    type Value = u8;
+}
+
+/// Gives a table any bytes, and an author's changes with losses and damage; it only ever has what the author had
+pub fn table(bytes: &[u8]) {
+    let now = Instant::now();
+    let identities = [1, 2].map(|seed| Identity::from_seed([seed; 32].into()));
+    let names = identities.each_ref().map(Identity::peer_name);
+    let [mut author, mut reader] = identities.map(|identity| Table::new(identity.peer_name(), identity, 1));
+    reader.set_reachable(&names.into(), now);
+    let content = |table: &Table| Vec::from_iter(table.entries::<Bytes>());
+    let mut history = vec![Vec::new()];
+    let mut input = Input::new(bytes);
+    while !input.is_empty() {
+        let op = input.byte();
+        let mut part = input.piece().to_vec();
+        let _may_be_malformed = reader.missing(&part);
+        if op & 1 != 0 {
+            let entries = part.iter().map(|byte| (byte >> 4, *byte));
+            author.publish::<Bytes>(entries).expect("16 entries fit");
+            history.push(content(&author));
+            part = author.take_changes().concat();
+        }
+        if op & 2 != 0
+            && let Some(byte) = part.get_mut(usize::from(input.byte()))
+        {
+            *byte = input.byte();
+        }
+        let _may_be_malformed = reader.merge(names[0], &part, &DerivedKeys, now);
+        assert!(
+            history.contains(&content(&reader)),
+            "entries that nobody has signed"
+        );
+    }
+    for part in author
+        .missing(&reader.summary())
+        .expect("a summary is well-formed")
+    {
+        reader
+            .merge(names[0], &part, &DerivedKeys, now)
+            .expect("a part is well-formed");
+    }
+    assert_eq!(content(&reader), content(&author));
 }

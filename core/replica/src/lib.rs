@@ -4,7 +4,9 @@
 //! copies of neighbors equal, and handles theirs; its user sends them over any reliable connection between
 //! neighbors. Each peer has an [`Identity`], which signs the peer's data; [`Keys`] has the key of each name.
 //!
-//! Not here: the states themselves, which are in `ipam` and `dns`, and connections, which are in `gossip`. The
+//! A new feature needs no state of its own: it is a topic of the [`table`].
+//!
+//! Not here: the other states, which are in `ipam`, `dns` and `policy`, and connections, which are in `gossip`. The
 //! crate has no I/O, no clock and no source of randomness.
 //!
 //! ```
@@ -28,6 +30,7 @@ mod identity;
 mod rate_limiter;
 #[cfg(feature = "simulation")]
 mod simulation;
+pub mod table;
 
 #[cfg(feature = "hostile")]
 pub use exchange::hostile;

@@ -1,0 +1,371 @@
+//! One replicated table for all features that share data between hosts.
+//!
+//! ```text
+//!  Table ── author ── topic ── Section: a signed head, and entries by their keys
+//! ```
+//! A feature is a [`Topic`]. A host stores and forwards the topics that it does not know like any other, within the
+//! budget of their author.
+
+mod merge;
+mod section;
+#[cfg(test)]
+mod tests;
+mod topic;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use model::{PeerName, later};
+
+pub use self::section::Section;
+use self::section::{Entries, Head};
+pub use self::topic::{Lifetime, Topic};
+use crate::Identity;
+
+/// Maximum bytes of one author; the change from one full section to another still fits into a message
+pub const AUTHOR_BYTES: usize = 384 << 10;
+
+/// Maximum number of topics of one author
+pub const AUTHOR_TOPICS: usize = 32;
+
+/// Maximum bytes of all authors
+pub const TOTAL_BYTES: usize = 64 << 20;
+
+/// Maximum number of sections, whose summary still fits into a message
+const TOTAL_SECTIONS: usize = 32_768;
+
+/// The number of versions that are left free between two epochs
+const VERSIONS_PER_EPOCH: u64 = 1024;
+
+/// Author and topic
+type SectionId = (PeerName, String);
+
+/// One host's copy of the table
+///
+/// After every call that takes `&mut self`, the driver calls the methods `take_…`, and `Exchange::flood`.
+#[derive(Debug)]
+pub struct Table {
+    name: PeerName,
+    identity: Identity,
+    epoch: u64,
+    /// The topics of this version
+    known: BTreeMap<&'static str, Lifetime>,
+    sections: BTreeMap<SectionId, Section>,
+    bytes: usize,
+    reachable: BTreeSet<PeerName>,
+    members: BTreeSet<PeerName>,
+    /// End of the grace of sections whose author is away
+    expiries: BTreeMap<SectionId, Instant>,
+    /// Changed topics of this host, each with the version that its neighbors have
+    unsent: BTreeMap<String, Option<Section>>,
+    unstored: BTreeSet<SectionId>,
+    /// Known topics with other entries than their readers have last seen
+    changed: BTreeSet<&'static str>,
+    /// Authors whose last section has found no room
+    crowded_out: BTreeSet<PeerName>,
+    outbids: usize,
+    /// A section has arrived before this host knew its author
+    was_early: bool,
+    needs_sync: bool,
+}
+
+/// A write that has changed nothing
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum WriteError {
+    /// Other hosts would refuse it
+    #[error("a host has at most {} KiB in {AUTHOR_TOPICS} topics of the replicated table", AUTHOR_BYTES >> 10)]
+    OverBudget,
+    /// The type of the topic has values that JSON cannot express
+    #[error("a value has no form in JSON: {0}")]
+    NoJson(String),
+}
+
+impl Table {
+    /// Creates an empty copy; `epoch` increases at each start of the host
+    pub const fn new(name: PeerName, identity: Identity, epoch: u64) -> Self {
+        Self {
+            name,
+            identity,
+            epoch,
+            known: BTreeMap::new(),
+            sections: BTreeMap::new(),
+            bytes: 0,
+            reachable: BTreeSet::new(),
+            members: BTreeSet::new(),
+            expiries: BTreeMap::new(),
+            unsent: BTreeMap::new(),
+            unstored: BTreeSet::new(),
+            changed: BTreeSet::new(),
+            crowded_out: BTreeSet::new(),
+            outbids: 0,
+            was_early: false,
+            needs_sync: false,
+        }
+    }
+
+    /// Declares that this host takes part in a topic
+    #[must_use]
+    pub fn with_topic<T: Topic>(mut self) -> Self {
+        self.known.insert(T::NAME, T::LIFETIME);
+        self
+    }
+
+    /// Adds the sections that an earlier run has stored
+    pub fn restore(&mut self, sections: Vec<Section>) {
+        for section in sections {
+            self.insert(section);
+        }
+        self.unstored.clear();
+        self.announce_all();
+    }
+
+    /// Returns true if no host has written anything
+    pub fn is_empty(&self) -> bool {
+        self.sections.is_empty()
+    }
+
+    /// Replaces the entries of this host in a topic; only the keys that differ travel
+    pub fn publish<T: Topic>(
+        &mut self,
+        entries: impl IntoIterator<Item = (T::Key, T::Value)>,
+    ) -> Result<(), WriteError> {
+        let encode = |(key, value): (T::Key, T::Value)| Ok((key.to_string(), serde_json::to_string(&value)?));
+        let entries: serde_json::Result<Entries> = entries.into_iter().map(encode).collect();
+        let entries = entries.map_err(|error| WriteError::NoJson(error.to_string()))?;
+        if self
+            .section(self.name, T::NAME)
+            .map_or_else(|| entries.is_empty(), |own| own.entries == entries)
+        {
+            return Ok(());
+        }
+        self.write(T::NAME, T::LIFETIME, entries, 0)
+    }
+
+    /// Returns the entries of all authors in a topic, except those that this version cannot read
+    pub fn entries<T: Topic>(&self) -> impl Iterator<Item = (PeerName, T::Key, T::Value)> {
+        self.of_topic(T::NAME).flat_map(|section| {
+            section.entries.iter().filter_map(|(key, value)| {
+                Some((
+                    section.head.author,
+                    key.parse().ok()?,
+                    serde_json::from_str(value).ok()?,
+                ))
+            })
+        })
+    }
+
+    /// Returns true, once, after the entries of a declared topic have changed
+    pub fn take_change<T: Topic>(&mut self) -> bool {
+        self.changed.remove(T::NAME)
+    }
+
+    /// Returns each declared topic with entries in which some hosts take no part, with these hosts
+    ///
+    /// `epochs` has the present runs of the hosts. An earlier run proves nothing, since a host may have been downgraded.
+    pub fn hosts_without_topics(
+        &self,
+        epochs: &BTreeMap<PeerName, u64>,
+    ) -> Vec<(&'static str, Vec<PeerName>)> {
+        let used = self
+            .known
+            .keys()
+            .filter(|topic| self.of_topic(topic).any(|section| !section.entries.is_empty()));
+        let with_hosts = used.map(|topic| {
+            let without = epochs
+                .iter()
+                .filter(|(host, epoch)| !self.has_written(**host, topic, **epoch));
+            (*topic, Vec::from_iter(without.map(|(host, _epoch)| *host)))
+        });
+        with_hosts.filter(|(_topic, hosts)| !hosts.is_empty()).collect()
+    }
+
+    /// Returns the authors whose latest entries exceed a budget, and so are missing here
+    pub const fn crowded_out(&self) -> &BTreeSet<PeerName> {
+        &self.crowded_out
+    }
+
+    /// Raises the epoch of this host, as the mesh does when other hosts know a later one
+    pub fn set_epoch(&mut self, epoch: u64) {
+        if epoch > self.epoch {
+            self.epoch = epoch;
+            self.announce_all();
+        }
+    }
+
+    /// Updates the peers that the mesh reaches
+    pub fn set_reachable(&mut self, peers: &BTreeSet<PeerName>, now: Instant) {
+        self.needs_sync |= !peers.is_subset(&self.reachable) && std::mem::take(&mut self.was_early);
+        self.reachable.clone_from(peers);
+        self.expiries
+            .retain(|(author, _topic), _end| !peers.contains(author));
+        for (id @ (author, _topic), section) in &self.sections {
+            if let Some(grace) = section.head.lifetime.grace()
+                && !self.reaches(*author)
+            {
+                self.expiries
+                    .entry(id.clone())
+                    .or_insert_with(|| later(now, grace));
+            }
+        }
+        self.handle_timeout(now);
+        self.forget_removed();
+    }
+
+    /// Updates the hosts that have not been removed from the network; call it before [`Self::set_reachable`]
+    pub fn set_members(&mut self, members: BTreeSet<PeerName>) {
+        if members != self.members {
+            self.needs_sync |= !members.is_subset(&self.members) && std::mem::take(&mut self.was_early);
+            self.members = members;
+            self.forget_removed();
+        }
+    }
+
+    /// Removes the sections whose grace is over
+    pub fn handle_timeout(&mut self, now: Instant) {
+        for (id, _end) in Vec::from_iter(self.expiries.extract_if(.., |_id, end| *end <= now)) {
+            self.replace(id, None);
+        }
+    }
+
+    /// Returns the time for [`Self::handle_timeout`]
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        self.expiries.values().min().copied()
+    }
+
+    /// Returns the sections to store or to erase since the last call, each under a name of its own
+    pub fn take_unstored(&mut self) -> Vec<(String, Option<Section>)> {
+        let ids = std::mem::take(&mut self.unstored).into_iter();
+        ids.map(|(author, topic)| (format!("{author}/{topic}"), self.section(author, &topic).cloned()))
+            .collect()
+    }
+
+    /// Returns true, once, if the table should soon be compared with all neighbors
+    pub const fn take_sync_request(&mut self) -> bool {
+        std::mem::replace(&mut self.needs_sync, false)
+    }
+
+    fn section(&self, author: PeerName, topic: &str) -> Option<&Section> {
+        self.sections.get(&(author, topic.to_owned()))
+    }
+
+    fn of_topic(&self, topic: &str) -> impl Iterator<Item = &Section> {
+        self.sections
+            .values()
+            .filter(move |section| section.head.topic == topic)
+    }
+
+    fn reaches(&self, host: PeerName) -> bool {
+        host == self.name || self.reachable.contains(&host)
+    }
+
+    /// Returns true if hosts exchange a section; one in its grace would go back and forth, since they count separately
+    fn is_replicated(&self, head: &Head) -> bool {
+        self.reaches(head.author)
+            || (head.lifetime == Lifetime::UNTIL_REMOVED && self.members.contains(&head.author))
+    }
+
+    fn has_written(&self, host: PeerName, topic: &str, epoch: u64) -> bool {
+        self.section(host, topic)
+            .is_some_and(|section| section.head.version >= first_version(epoch))
+    }
+
+    fn forget_removed(&mut self) {
+        let is_removed = |head: &Head| head.lifetime == Lifetime::UNTIL_REMOVED && !self.is_replicated(head);
+        let removed = self
+            .sections
+            .iter()
+            .filter(|(_id, section)| is_removed(&section.head));
+        for id in Vec::from_iter(removed.map(|(id, _section)| id.clone())) {
+            self.replace(id, None);
+        }
+        self.crowded_out
+            .retain(|author| self.reachable.contains(author) || self.members.contains(author));
+    }
+
+    fn announce_all(&mut self) {
+        for topic in Vec::from_iter(self.known.keys().copied()) {
+            if self.of_topic(topic).next().is_some() {
+                self.announce(topic);
+            }
+        }
+    }
+
+    /// Signs a section of a declared topic once in this run, even an empty one, which shows that this host takes part
+    fn announce(&mut self, topic: &str) {
+        if let Some(lifetime) = self.known.get(topic).copied()
+            && !self.has_written(self.name, topic, self.epoch)
+        {
+            self.sign_again(topic, lifetime, 0);
+        }
+    }
+
+    fn sign_again(&mut self, topic: &str, lifetime: Lifetime, above: u64) {
+        let entries = self.section(self.name, topic).map(|own| own.entries.clone());
+        // Only a further topic can exceed the budget, and other hosts would refuse that too.
+        let _has_no_room = self.write(topic, lifetime, entries.unwrap_or_default(), above);
+    }
+
+    fn write(
+        &mut self,
+        topic: &str,
+        lifetime: Lifetime,
+        entries: Entries,
+        above: u64,
+    ) -> Result<(), WriteError> {
+        let last = self.section(self.name, topic).map_or(0, |own| own.head.version);
+        let version = last.max(above).saturating_add(1).max(first_version(self.epoch));
+        let section = Section::sign((self.name, &self.identity), topic, lifetime, version, entries);
+        if !self.fits_its_author(&section) {
+            return Err(WriteError::OverBudget);
+        }
+        let earlier = self.insert(section);
+        self.unsent.entry(topic.to_owned()).or_insert(earlier);
+        Ok(())
+    }
+
+    fn fits_its_author(&self, section: &Section) -> bool {
+        let Head { author, topic, .. } = &section.head;
+        let from_author = self
+            .sections
+            .range((*author, String::new())..)
+            .map(|(_id, other)| other);
+        let others = from_author
+            .take_while(|other| other.head.author == *author)
+            .filter(|other| other.head.topic != *topic);
+        others.clone().count() < AUTHOR_TOPICS
+            && others.chain([section]).map(Section::weight).sum::<usize>() <= AUTHOR_BYTES
+    }
+
+    fn insert(&mut self, section: Section) -> Option<Section> {
+        self.replace((section.head.author, section.head.topic.clone()), Some(section))
+    }
+
+    /// Makes each change of the sections, and returns the earlier one
+    fn replace(&mut self, id: SectionId, section: Option<Section>) -> Option<Section> {
+        let earlier = self.sections.remove(&id);
+        let both = [earlier.as_ref(), section.as_ref()];
+        let [freed, taken] = both.map(|section| section.map_or(0, Section::weight));
+        self.bytes = self.bytes.saturating_sub(freed).saturating_add(taken);
+        let [before, after] = both.map(|section| section.into_iter().flat_map(|section| &section.entries));
+        if let Some((topic, _lifetime)) = self.known.get_key_value(id.1.as_str())
+            && !before.eq(after)
+        {
+            self.changed.insert(topic);
+        }
+        if both
+            .iter()
+            .flatten()
+            .any(|section| section.head.lifetime != Lifetime::REACHABLE)
+        {
+            self.unstored.insert(id.clone());
+        }
+        self.expiries.remove(&id);
+        self.sections.extend(section.map(|section| (id, section)));
+        earlier
+    }
+}
+
+const fn first_version(epoch: u64) -> u64 {
+    epoch.saturating_mul(VERSIONS_PER_EPOCH)
+}

@@ -1,0 +1,159 @@
+//! The entries of one author in one topic, and their changes on the wire; see docs/wire/table.md.
+//!
+//! The author signs a digest of all entries, and not each change. So any host can pass on the difference between two
+//! versions, a receiver notices a change that it has missed, and a deletion leaves nothing behind.
+
+use std::collections::BTreeMap;
+
+use model::PeerName;
+use serde::{Deserialize, Serialize};
+
+use super::Lifetime;
+use crate::encoding::{encode, parse};
+use crate::{Identity, IdentityKey, Malformed, Purpose, Signature};
+
+/// Values in JSON, by their keys
+pub(super) type Entries = BTreeMap<String, String>;
+
+/// Order of the versions of a section; the digest decides between two runs that have used the same number
+pub(super) type Rank = (u64, u32);
+
+const MAX_TOPIC_BYTES: usize = 64;
+
+/// Bytes that an entry and a section count beside their texts, for their memory
+const ENTRY_OVERHEAD: usize = 64;
+const SECTION_OVERHEAD: usize = 256;
+
+/// The entries of one author in one topic
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Section {
+    pub(super) head: Head,
+    pub(super) entries: Entries,
+}
+
+/// The signed part of a section
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Head {
+    pub(super) author: PeerName,
+    pub(super) topic: String,
+    pub(super) lifetime: Lifetime,
+    pub(super) version: u64,
+    digest: [u8; 32],
+    pub(super) key: IdentityKey,
+    signature: Signature,
+}
+
+/// A part of the table in a message
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Update {
+    pub(super) head: Head,
+    /// The changes are those from an empty section
+    is_whole: bool,
+    /// No value deletes its key
+    changes: Vec<(String, Option<String>)>,
+}
+
+impl Section {
+    pub(super) fn sign(
+        (author, identity): (PeerName, &Identity),
+        topic: &str,
+        lifetime: Lifetime,
+        version: u64,
+        entries: Entries,
+    ) -> Self {
+        let mut head = Head {
+            author,
+            topic: topic.to_owned(),
+            lifetime,
+            version,
+            digest: digest(&entries),
+            key: identity.key(),
+            signature: Signature::default(),
+        };
+        head.signature = identity.sign(Purpose::Addresses, &head.message());
+        Self { head, entries }
+    }
+
+    /// Returns the bytes that it counts in the budgets
+    pub(super) fn weight(&self) -> usize {
+        let sizes = self
+            .entries
+            .iter()
+            .flat_map(|(key, value)| [key.len(), value.len(), ENTRY_OVERHEAD]);
+        sizes.fold(SECTION_OVERHEAD, usize::saturating_add)
+    }
+
+    /// Returns the part that leads to this section from an earlier version, or from none
+    pub(super) fn update_from(&self, earlier: Option<&Self>) -> Vec<u8> {
+        let none = Entries::new();
+        let before = earlier.map_or(&none, |earlier| &earlier.entries);
+        let deleted = before.keys().filter(|key| !self.entries.contains_key(*key));
+        let mut changes = Vec::from_iter(deleted.map(|key| (key.clone(), None)));
+        let written = self
+            .entries
+            .iter()
+            .filter(|(key, value)| before.get(*key) != Some(value));
+        changes.extend(written.map(|(key, value)| (key.clone(), Some(value.clone()))));
+        encode(&Update {
+            head: self.head.clone(),
+            is_whole: earlier.is_none(),
+            changes,
+        })
+    }
+}
+
+impl Head {
+    pub(super) fn is_signed(&self) -> bool {
+        self.key
+            .verify(Purpose::Addresses, &self.message(), &self.signature)
+    }
+
+    pub(super) const fn rank(&self) -> Rank {
+        let [a, b, c, d, ..] = self.digest;
+        (self.version, u32::from_le_bytes([a, b, c, d]))
+    }
+
+    /// Returns the id in summaries; with the key in it, a section of an impostor does not hide the real one
+    pub(super) fn id(&self) -> u64 {
+        crate::encoding::short_hash(&encode(&(self.author, &self.topic, self.key)))
+    }
+
+    /// The label keeps it from passing for other data with the same purpose
+    fn message(&self) -> Vec<u8> {
+        encode(&(
+            "table",
+            self.author,
+            &self.topic,
+            self.lifetime,
+            self.version,
+            self.digest,
+        ))
+    }
+}
+
+impl Update {
+    pub(super) fn parse(part: &[u8]) -> Result<Self, Malformed> {
+        let update = parse(part).filter(|update: &Self| update.head.topic.len() <= MAX_TOPIC_BYTES);
+        update.ok_or(Malformed("no update of the table"))
+    }
+
+    /// Returns the section that the author has signed; none if the changes do not lead to it from the known one
+    pub(super) fn apply(self, known: Option<&Section>) -> Option<Section> {
+        let base = known.filter(|_known| !self.is_whole);
+        let mut entries = base.map(|known| known.entries.clone()).unwrap_or_default();
+        for (key, value) in self.changes {
+            match value {
+                Some(value) => entries.insert(key, value),
+                None => entries.remove(&key),
+            };
+        }
+        (digest(&entries) == self.head.digest).then_some(Section {
+            head: self.head,
+            entries,
+        })
+    }
+}
+
+fn digest(entries: &Entries) -> [u8; 32] {
+    *blake3::hash(&encode(entries)).as_bytes()
+}
