@@ -5,7 +5,8 @@ use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use api::{Problem, ProblemKind, Repair, RepairKind};
+use api::catalog::Code;
+use api::{CodedProblem, Problem, ProblemKind, Repair, RepairKind, Severity};
 
 /// Minimum interval between log lines about repairs of the same subject
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -19,7 +20,8 @@ struct State {
     counts: BTreeMap<RepairKind, u64>,
     latest: BTreeMap<RepairKind, (String, Instant)>,
     logged: BTreeMap<(RepairKind, String), Instant>,
-    problems: BTreeMap<(ProblemKind, String), String>,
+    /// The kind comes first, since its order puts causes before their effects
+    problems: BTreeMap<(ProblemKind, String, &'static Code), String>,
 }
 
 impl Repairs {
@@ -48,24 +50,57 @@ impl Repairs {
         repairs.collect()
     }
 
-    /// Sets or clears the problem of a subject
-    pub fn set_problem(&self, kind: ProblemKind, subject: impl Display, problem: Option<String>) {
-        let key = (kind, subject.to_string());
-        let mut state = self.lock();
+    /// Sets or clears a problem of a subject
+    pub fn report(&self, code: &'static Code, subject: impl Display, problem: Option<String>) {
+        let subject = subject.to_string();
+        let key = (code.kind, subject.clone(), code);
+        let problems = &mut self.lock().problems;
         match problem {
+            Some(message) if problems.get(&key) == Some(&message) => {}
             Some(message) => {
-                let is_new = state.problems.get(&key) != Some(&message);
-                if is_new {
-                    log::error!("{}: {message}", key.1);
-                    state.problems.insert(key, message);
-                }
+                let level = if code.severity == Severity::Warning {
+                    log::Level::Warn
+                } else {
+                    log::Level::Error
+                };
+                log::log!(level, "{subject}: {message}");
+                problems.insert(key, message);
             }
             None => {
-                if state.problems.remove(&key).is_some() {
-                    log::info!("{}: the problem is solved", key.1);
+                if problems.remove(&key).is_some() {
+                    log::info!("{subject}: the problem is solved");
                 }
             }
         }
+    }
+
+    /// Replaces all problems that have one of these codes
+    pub fn replace(&self, codes: &[&'static Code], found: &[CodedProblem]) {
+        for code in codes {
+            let found = found.iter().filter(|problem| problem.code == code.id);
+            let messages =
+                BTreeMap::from_iter(found.map(|problem| (problem.subject.as_str(), &problem.message)));
+            self.retain(code, |subject| messages.contains_key(subject));
+            for (subject, message) in messages {
+                self.report(code, subject, Some(message.clone()));
+            }
+        }
+    }
+
+    /// Clears the problems with this code whose subjects do not fulfill a condition
+    pub fn retain(&self, code: &Code, stays: impl Fn(&str) -> bool) {
+        let problems = &mut self.lock().problems;
+        let solved = problems.extract_if(.., |(_kind, subject, of), _message| {
+            of.id == code.id && !stays(subject)
+        });
+        for ((_kind, subject, _code), _message) in solved {
+            log::info!("{subject}: the problem is solved");
+        }
+    }
+
+    /// Like [`Self::report`], with the general code of a kind
+    pub fn set_problem(&self, kind: ProblemKind, subject: impl Display, problem: Option<String>) {
+        self.report(Code::of_kind(kind), subject, problem);
     }
 
     /// Removes problems of this kind whose subject does not exist any more
@@ -73,7 +108,7 @@ impl Repairs {
         let mut state = self.lock();
         state
             .problems
-            .retain(|(of, subject), _message| *of != kind || is_there(subject));
+            .retain(|(of, subject, _code), _message| *of != kind || is_there(subject));
     }
 
     /// Returns the number of repairs by kind
@@ -81,15 +116,18 @@ impl Repairs {
         self.lock().counts.clone()
     }
 
-    /// Returns the current problems
+    /// Returns the current errors and warnings
+    pub fn found(&self) -> Vec<CodedProblem> {
+        let problems = &self.lock().problems;
+        problems
+            .iter()
+            .map(|((_kind, subject, code), message)| code.problem(subject, message))
+            .collect()
+    }
+
+    /// Returns the current errors, without their codes
     pub fn problems(&self) -> Vec<Problem> {
-        let state = self.lock();
-        let problem = |((kind, subject), message): (&(ProblemKind, String), &String)| Problem {
-            kind: *kind,
-            subject: subject.clone(),
-            message: message.clone(),
-        };
-        state.problems.iter().map(problem).collect()
+        CodedProblem::plain_errors(&self.found())
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
