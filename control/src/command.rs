@@ -1,5 +1,6 @@
 //! Commands of the control plane.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use dns::Zone;
 use fallback_sleeve::Opener;
 use fallback_sleeve::datagram::SessionId;
 use gossip::{ConnId, DialId};
+use ipnetwork::Ipv4Network;
 use model::{PeerName, ShortId, Target, Vni};
 use overlay::Forwarding;
 use path::heartbeat::Heartbeat;
@@ -95,6 +97,8 @@ pub enum Command {
     PublishZone(Zone),
     /// Store the replicated policies, and put them into force
     PublishPolicies(policy::Snapshot),
+    /// Containers: replace the subnets of the networks that keep to themselves
+    PublishClosedSubnets(BTreeSet<Ipv4Network>),
 }
 
 /// A heartbeat to send through the kernel's datapath

@@ -1,6 +1,7 @@
 //! Containers that were attached before this run.
 
-use std::net::Ipv4Addr;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
 
 use ipam::Dormant;
@@ -50,6 +51,18 @@ impl ControlPlane {
             ipam.state.keep(&awaited.container, awaited.address, terms, now);
             self.unconfirmed.remove(&awaited.container);
         }
+    }
+
+    /// Returns the addresses to which this host has given names; none if names are disabled
+    pub fn named_addresses(&self) -> Option<BTreeSet<IpAddr>> {
+        let own = self
+            .names
+            .state
+            .entries()
+            .filter(|listed| listed.origin == self.config.name);
+        self.config
+            .has_names
+            .then(|| own.map(|listed| listed.entry.address.into()).collect())
     }
 
     /// Restores the addresses and names of attached containers, and releases those of containers that ended

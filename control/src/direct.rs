@@ -32,7 +32,7 @@ impl ControlPlane {
     /// Handles a connection that became one on demand, or a change of such a connection
     pub(crate) fn direct_path_changed(&mut self, peer: PeerName, now: Instant) {
         if self.mesh.is_on_demand(peer) {
-            self.stop_replication(peer);
+            self.stop_replication(peer, now);
         }
         self.publish_hops(now);
         self.persist_neighbors();

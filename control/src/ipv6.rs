@@ -161,7 +161,8 @@ impl ControlPlane {
         }
     }
 
-    pub(crate) fn ipv6_survey(&self) -> Ipv6Survey {
+    /// Returns the IPv6 prefixes of the other hosts
+    pub fn ipv6_survey(&self) -> Ipv6Survey {
         let directory = self.directory();
         let others = || directory.reachable().filter(|host| *host != self.config.name);
         // The allocation has drawn its lineage once, from the time and random bits. Names of peers are random too.

@@ -37,6 +37,7 @@ mod pending;
 mod persisted;
 mod plane;
 mod queries;
+mod reconnects;
 mod replicated;
 mod request;
 mod requests;
@@ -49,6 +50,7 @@ mod sim;
 mod status;
 #[cfg(test)]
 mod tests;
+mod topics;
 
 pub use command::{Command, IncomingHeartbeat, OutgoingHeartbeat, SleeveHeartbeat};
 pub use config::{ControlConfig, IpamConfig};

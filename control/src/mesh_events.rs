@@ -8,6 +8,7 @@ use api::PeerRef;
 use gossip::{Channel, Event, Topology};
 use model::PeerName;
 
+use crate::auxiliary::Input;
 use crate::command::Command;
 use crate::neighbors::{Absence, PathParams};
 use crate::offer;
@@ -15,7 +16,7 @@ use crate::outputs::SLEEVE_KEYS;
 use crate::persisted::Persist;
 use crate::plane::ControlPlane;
 use crate::queries::QUERIES;
-use crate::replicated::POLICIES;
+use crate::replicated::ADDRESSES;
 
 impl ControlPlane {
     pub(crate) fn handle_mesh_event(&mut self, event: Event, now: Instant) {
@@ -62,7 +63,10 @@ impl ControlPlane {
                     (false, false) => Absence::Closed,
                 };
                 self.neighbors.hold(peer, absence, now);
-                self.stop_replication(peer);
+                if !restarts {
+                    self.reconnects.lost(peer, now);
+                }
+                self.stop_replication(peer, now);
             }
             Event::NeighborDown { peer, reason } => {
                 let is_attempt = self.neighbors.is_on_demand(peer) && self.neighbors.path(peer).is_none();
@@ -72,8 +76,9 @@ impl ControlPlane {
                     self.describe(peer)
                 );
                 self.neighbors.down(peer);
+                self.reconnects.closed(peer, reason, now);
                 self.key_messages.retain(|(to, _bytes)| *to != peer);
-                self.stop_replication(peer);
+                self.stop_replication(peer, now);
                 self.path_changed(peer, now);
                 self.restart_timers.stop_awaiting(peer, now);
                 self.persist_neighbors();
@@ -108,16 +113,17 @@ impl ControlPlane {
             ipam.up(peer, now);
         }
         self.names.up(peer, now);
-        self.auxiliary.up(peer, now);
+        self.auxiliary.handle(Input::Up(peer), now);
+        self.reconnects.connected(peer, now);
         self.persist_neighbors();
     }
 
-    pub(crate) fn stop_replication(&mut self, peer: PeerName) {
+    pub(crate) fn stop_replication(&mut self, peer: PeerName, now: Instant) {
         if let Some(ipam) = &mut self.ipam {
             ipam.down(peer);
         }
         self.names.down(peer);
-        self.auxiliary.down(peer);
+        self.auxiliary.handle(Input::Down(peer), now);
     }
 
     fn handle_message(&mut self, peer: PeerName, channel: Channel, bytes: &[u8], now: Instant) {
@@ -134,22 +140,19 @@ impl ControlPlane {
                 .names
                 .handle_message(peer, bytes, &self.mesh.keys(), &self.topology, now);
             self.close_if_malformed(peer, "names", result, now);
-        } else if self.auxiliary.is_on(channel) {
-            let (from, topology) = ((peer, channel), &self.topology);
-            let result = self
-                .auxiliary
-                .handle_message(from, bytes, &self.mesh.keys(), topology, now);
-            let subject = if channel == POLICIES {
-                "policies"
-            } else {
-                "addresses"
-            };
+        } else if let Some(state) = self.auxiliary.on(channel) {
+            let result = state.receive(peer, bytes, &self.mesh.keys(), &self.topology, now);
+            let subject = state.subject();
             self.close_if_malformed(peer, subject, result, now);
         } else if channel == QUERIES {
             let result = self.handle_query_message(bytes, now);
             self.close_if_malformed(peer, "another host", result, now);
         } else {
             log::debug!("ignoring a message from {peer} on unknown {channel:?}");
+        }
+        // A host that only relays the allocation stores none, and so has no other sign of a change.
+        if channel == ADDRESSES && self.ipam.is_none() {
+            self.follow_members();
         }
     }
 
@@ -178,7 +181,7 @@ impl ControlPlane {
                 ipam.doubt(neighbor, now);
             }
             self.names.doubt(neighbor, now);
-            self.auxiliary.doubt(neighbor, now);
+            self.auxiliary.handle(Input::Doubt(neighbor), now);
         }
         self.topology = topology;
         self.direct_peers.topology_changed(&self.topology, now);

@@ -9,6 +9,7 @@ use ipam::Output as IpamOutput;
 use model::{PeerName, Vni};
 use overlay::Routes as _;
 
+use crate::auxiliary::Input;
 use crate::command::{Command, OutgoingHeartbeat};
 use crate::durability::{IpamReply, Message};
 use crate::neighbors::Output as NeighborOutput;
@@ -97,7 +98,7 @@ impl ControlPlane {
             self.commands.push_back(Command::PublishZone(zone));
             return true;
         }
-        if self.publish_policies() {
+        if self.publish_policies() || self.persist_table() {
             return true;
         }
         let addresses = self.durability.take_message();
@@ -118,6 +119,7 @@ impl ControlPlane {
                 let number = self.durability.next_change();
                 self.persist(Persist::Ipam(number, change));
                 // The change may be the removal of a host.
+                self.follow_members();
                 self.forget_networks_of_the_gone();
             }
             IpamOutput::Granted { ticket, address } => {
@@ -269,7 +271,10 @@ impl ControlPlane {
                 .reachable(if self.is_duplicate { &nobody } else { &peers }, now);
         }
         self.names.state.set_reachable(&peers, now);
-        self.auxiliary.reachable(&peers, now);
+        self.follow_members();
+        self.auxiliary.table.state.set_epoch(self.mesh.epoch());
+        self.auxiliary.handle(Input::Reachable(&peers), now);
+        self.absent_hosts.set_reachable(&peers);
         self.forget_networks_of_the_gone();
         let records = self.topology.peers.values();
         let changed = records.filter(|record| self.nicknames.get(&record.name) != Some(&record.nickname));

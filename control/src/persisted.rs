@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use gossip::{Ban, Pin};
 use model::{NickName, PeerName, ShortId, Target};
+use replica::table::Section;
 
 /// State of the previous run
 #[derive(Debug, Clone, Default)]
@@ -27,6 +28,8 @@ pub struct Persisted {
     pub networks: Vec<api::RuntimeNetwork>,
     /// Networks of all hosts; none in the state of release 0.3.0
     pub known_networks: Option<crate::KnownNetworks>,
+    /// The replicated table
+    pub table: Vec<Section>,
     /// State of the address allocation
     pub ipam: Option<ipam::State>,
     /// Time since the last change of that state; none after a reboot
@@ -56,6 +59,8 @@ pub enum Persist {
     Networks(Vec<api::RuntimeNetwork>),
     /// Networks of all hosts
     KnownNetworks(crate::KnownNetworks),
+    /// Sections of the replicated table by their names; none for one that has ended
+    Table(Vec<(String, Option<Section>)>),
     /// A change of the address allocation, with the number for [`ControlPlane::persisted`]
     ///
     /// [`ControlPlane::persisted`]: crate::ControlPlane::persisted

@@ -19,16 +19,18 @@ use rand::rngs::StdRng;
 use zeroize::Zeroizing;
 
 use crate::KernelFrames;
-use crate::auxiliary::Auxiliary;
+use crate::auxiliary::{Auxiliary, Input};
 use crate::command::{Command, IncomingHeartbeat, SleeveHeartbeat};
 use crate::config::ControlConfig;
 use crate::durability::DurabilityQueue;
 use crate::hops::Hops;
 use crate::neighbors::Neighbors;
+use crate::networks::AbsentHosts;
 use crate::offer;
 use crate::pending::{OwnershipHistory, PendingRequests};
 use crate::persisted::{Persist, Persisted};
 use crate::queries::Queries;
+use crate::reconnects::Reconnects;
 use crate::replicated::{ADDRESSES, NAMES, Replicated};
 use crate::restart::RestartTimers;
 use crate::routes::{DirectPeers, TopologyRoutes};
@@ -82,6 +84,8 @@ pub struct ControlPlane {
     pub(crate) restart_timers: RestartTimers,
     pub(crate) direct_peers: DirectPeers,
     pub(crate) hops: Hops,
+    pub(crate) reconnects: Reconnects,
+    pub(crate) absent_hosts: AbsentHosts,
     /// Next check for silent MAC addresses, if the sleeve keeps their table
     pub(crate) expire_at: Option<Instant>,
     pub(crate) commands: VecDeque<Command>,
@@ -190,6 +194,8 @@ impl ControlPlane {
             restart_timers: RestartTimers::new(neighbors.into_iter().collect(), config.restart_grace, now),
             direct_peers: DirectPeers::default(),
             hops: Hops::default(),
+            reconnects: Reconnects::default(),
+            absent_hosts: AbsentHosts::default(),
             expire_at: (!config.fastdp.capabilities().tags_sleeve).then(|| now + STATION_CHECK),
             commands: VecDeque::new(),
             persisted_neighbors: None,
@@ -206,6 +212,9 @@ impl ControlPlane {
             mesh,
             unix_ms,
         };
+        plane.auxiliary.table.state.restore(persisted.table);
+        // The allocator tells the present ones, unless it has none.
+        plane.set_own_subnets(BTreeSet::new());
         plane.restore_networks(persisted.known_networks, persisted.networks);
         plane.persist(Persist::ShortId(plane.mesh.short_id()));
         plane.publish();
@@ -375,7 +384,7 @@ impl ControlPlane {
         }
         self.names.state.handle_timeout(now);
         self.names.handle_timeout(now);
-        self.auxiliary.handle_timeout(now);
+        self.auxiliary.handle(Input::Timeout, now);
         self.expire_queries(now);
         if self.direct_peers.handle_timeout(now) {
             self.publish();

@@ -1,7 +1,8 @@
 //! State that all peers replicate, and its channel of the mesh.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use gossip::{Channel, Topology};
 use model::PeerName;
@@ -25,6 +26,12 @@ pub(crate) const NETWORKS: Channel = Channel(8);
 /// Gossip channel for the IPv6 prefixes of hosts, and the containers that have such an address
 pub(crate) const IPV6: Channel = Channel(9);
 
+/// Gossip channel for the table, whose topics serve all further features
+pub(crate) const TABLE: Channel = Channel(10);
+
+/// Time without changes after which the neighbors that a tree has left out get a hash
+const QUIET: Duration = Duration::from_secs(1);
+
 /// A replicated state with its exchange between neighbors
 #[derive(Debug)]
 pub(crate) struct Replicated<R> {
@@ -33,6 +40,11 @@ pub(crate) struct Replicated<R> {
     channel: Channel,
     /// The neighbors, while this peer only answers them
     unaddressed: Option<BTreeSet<PeerName>>,
+    /// Changes follow the broadcast tree of their origin, instead of going to all neighbors that it does not reach
+    follows_trees: bool,
+    /// The neighbors that these trees have left out, and the time for a comparison with them
+    left_out: BTreeSet<PeerName>,
+    left_out_due: Option<Instant>,
 }
 
 impl<R: Replica> Replicated<R> {
@@ -42,6 +54,9 @@ impl<R: Replica> Replicated<R> {
             exchange: Exchange::new(name),
             channel,
             unaddressed: None,
+            follows_trees: false,
+            left_out: BTreeSet::new(),
+            left_out_due: None,
         }
     }
 
@@ -51,6 +66,12 @@ impl<R: Replica> Replicated<R> {
             unaddressed: Some(BTreeSet::new()),
             ..Self::new(state, name, channel)
         }
+    }
+
+    /// Has each change reach each host about once
+    pub(crate) const fn along_trees(mut self) -> Self {
+        self.follows_trees = true;
+        self
     }
 
     /// Starts the exchange with all neighbors, if the state was silent
@@ -109,9 +130,24 @@ impl<R: Replica> Replicated<R> {
             let record = topology.peers.get(&one);
             record.is_some_and(|record| record.connections.contains(other))
         };
-        let reaches = |peer, neighbor| names(peer, neighbor) && names(neighbor, peer);
-        self.exchange
-            .handle_message(from, bytes, &mut self.state, keys, reaches, now)
+        let left_out = RefCell::new(Vec::new());
+        let is_served = |origin, neighbor| {
+            if names(origin, neighbor) && names(neighbor, origin) {
+                return true;
+            }
+            let has_other_parent = self.follows_trees && !topology.broadcast(origin).contains(&neighbor);
+            left_out.borrow_mut().extend(has_other_parent.then_some(neighbor));
+            has_other_parent
+        };
+        let handled = self
+            .exchange
+            .handle_message(from, bytes, &mut self.state, keys, is_served, now);
+        // That parent may be of a release without this channel, or know another topology.
+        for neighbor in left_out.take() {
+            self.left_out.insert(neighbor);
+            self.left_out_due = Some(now + QUIET);
+        }
+        handled
     }
 
     /// Sends local changes to all neighbors
@@ -121,18 +157,32 @@ impl<R: Replica> Replicated<R> {
 
     /// Handles expired timers of the exchange; the caller handles those of the state
     pub(crate) fn handle_timeout(&mut self, now: Instant) {
+        if self.left_out_due.take_if(|due| *due <= now).is_some() {
+            for neighbor in std::mem::take(&mut self.left_out) {
+                self.doubt(neighbor, now);
+            }
+        }
         self.exchange.handle_timeout(&self.state, now);
     }
 
     /// Returns the time for [`Replicated::handle_timeout`]
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.exchange.poll_timeout()
+        self.exchange
+            .poll_timeout()
+            .into_iter()
+            .chain(self.left_out_due)
+            .min()
     }
 
     /// Returns the next message and its neighbor
     pub(crate) fn poll_send(&mut self) -> Option<(PeerName, Channel, Vec<u8>)> {
         let (peer, bytes) = self.exchange.poll_send()?;
         Some((peer, self.channel, bytes))
+    }
+
+    /// Returns the neighbors whose copies stay different
+    pub(crate) fn differing(&self) -> Vec<PeerName> {
+        self.exchange.differing().collect()
     }
 
     /// Returns the number of malformed messages

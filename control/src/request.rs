@@ -286,4 +286,6 @@ pub struct ControlStatus {
     pub name_count: usize,
     /// Problems for an operator
     pub problems: Vec<Problem>,
+    /// The same with their codes, and the warnings
+    pub found: Vec<api::CodedProblem>,
 }

@@ -88,7 +88,7 @@ impl ControlPlane {
     }
 
     /// Returns the keys of peer names, beginning with that of this host
-    fn keys(&self) -> Vec<PeerKey> {
+    pub fn keys(&self) -> Vec<PeerKey> {
         let directory = self.directory();
         let own = (self.config.name, self.config.identity.key());
         let pins = self.mesh.pins().map(|pin| (pin.name, pin.key));

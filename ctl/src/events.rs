@@ -10,8 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 use api::{
-    Attachment, Connection, Denial, PathReason, PeerRef, PolicyEvent, PolicyVerdict, StatusReport,
-    UnicastRoute, routes,
+    Attachment, Connection, Denial, PathReason, PeerRef, PolicyEvent, PolicyVerdict, UnicastRoute, routes,
 };
 use clap::Args;
 use ipnetwork::IpNetwork;
@@ -73,6 +72,9 @@ struct State {
     /// Reason for which a frame has not passed the port of a container
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<String>,
+    /// Codes of all problems or warnings of the subject
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    codes: Vec<String>,
 }
 
 impl From<&'static str> for State {
@@ -93,6 +95,8 @@ impl fmt::Display for State {
         self.author
             .iter()
             .try_for_each(|author| write!(f, " on {}", author.nickname))?;
+        let mut more_exact = self.codes.iter().filter(|code| *code != self.state);
+        more_exact.try_for_each(|code| write!(f, ", {code}"))?;
         self.cause.iter().try_for_each(|cause| write!(f, "; {cause}"))?;
         self.path.iter().try_for_each(|path| write!(f, ", path {path}"))?;
         self.reason
@@ -152,7 +156,7 @@ fn snapshot(daemon: &Daemon) -> Result<Snapshot> {
     add_peers(&mut all, &daemon.call(&routes::ROUTES)?);
     add_connections(&mut all, &daemon.call(&routes::CONNECTIONS)?);
     add_containers(&mut all, &daemon.call(&routes::CONTAINERS)?);
-    add_problems(&mut all, &daemon.call(&routes::STATUS)?);
+    add_problems(&mut all, &daemon.call(&routes::FULL_STATUS)?);
     Ok(with_weaved(all, "running"))
 }
 
@@ -264,10 +268,15 @@ fn add_containers(all: &mut Snapshot, containers: &[Attachment]) {
     }));
 }
 
-fn add_problems(all: &mut Snapshot, status: &StatusReport) {
-    let problems = status.problems.iter();
-    all.extend(problems.map(|problem| (("problem", problem.subject.clone()), problem.kind.id().into())));
-    let conflicts = status.ipam.iter().flat_map(|ipam| &ipam.conflicts);
+fn add_problems(all: &mut Snapshot, status: &api::FullStatus) {
+    for (kind, problems) in [("problem", &status.problems), ("warning", &status.warnings)] {
+        for problem in problems {
+            let state = all.entry((kind, problem.subject.clone())).or_default();
+            state.state = problem.kind.id();
+            state.codes.push(problem.code.clone());
+        }
+    }
+    let conflicts = status.report.ipam.iter().flat_map(|ipam| &ipam.conflicts);
     all.extend(conflicts.map(|conflict| (("address_conflict", conflict.clone()), "duplicate".into())));
 }
 

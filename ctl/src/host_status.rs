@@ -1,6 +1,6 @@
 //! State of this host: the report of weaved, and weave-docker.
 
-use api::{PolicyGap, Problem, ProblemKind, StatusReport};
+use api::{FullStatus, PolicyGap, catalog};
 use serde::Serialize;
 
 use crate::socket_test::SocketTest;
@@ -57,7 +57,7 @@ pub(crate) enum AgentState {
 #[derive(Debug, Serialize)]
 pub(crate) struct HostStatus {
     #[serde(flatten)]
-    pub(crate) weaved: StatusReport,
+    pub(crate) weaved: FullStatus,
     #[serde(rename = "docker", skip_serializing_if = "Option::is_none")]
     pub(crate) agent: Option<Agent>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -84,26 +84,22 @@ impl HostStatus {
     ///
     /// weaved reports a silent weave-docker after 12 s, and cannot tell why it is silent. So a fault that this program
     /// has just seen takes the place of that report.
-    pub(crate) fn new(mut weaved: StatusReport, agent: Option<Agent>) -> Self {
+    pub(crate) fn new(weaved: FullStatus, agent: Option<Agent>) -> Self {
         let mut seen = Vec::new();
         if agent
             .as_ref()
             .is_some_and(|agent| agent.state == AgentState::NotRunning)
         {
-            seen.push(Problem {
-                kind: ProblemKind::WeaveDocker,
-                subject: "weave-docker".to_owned(),
-                message:
+            seen.push(catalog::WEAVE_DOCKER.problem("weave-docker",
                     "was launched but is not running, so Docker containers cannot join the network; start it with: \
-                          weavectl launch"
-                        .to_owned(),
-            });
+                          weavectl launch"));
         }
-        seen.extend(agent.as_ref().and_then(Agent::hang).map(|message| Problem {
-            kind: ProblemKind::WeaveDocker,
-            subject: "weave-docker".to_owned(),
-            message,
-        }));
+        seen.extend(
+            agent
+                .as_ref()
+                .and_then(Agent::hang)
+                .map(|message| catalog::WEAVE_DOCKER.problem("weave-docker", message)),
+        );
         if let Some(Agent {
             state: AgentState::Running,
             engine: Some(engine),
@@ -111,18 +107,14 @@ impl HostStatus {
         }) = &agent
             && engine.error.is_some()
         {
-            seen.push(Problem {
-                kind: ProblemKind::Docker,
-                subject: "Docker".to_owned(),
-                message: format!("{engine}; {}", docker_remedy(engine)),
-            });
+            seen.push(catalog::DOCKER.problem("Docker", format!("{engine}; {}", docker_remedy(engine))));
         }
-        weaved
-            .problems
-            .retain(|reported| seen.iter().all(|seen| seen.kind != reported.kind));
-        weaved.problems.extend(seen);
+        let reported = weaved
+            .found()
+            .filter(|reported| seen.iter().all(|seen| seen.code != reported.code));
+        let found = reported.chain(&seen).cloned().collect();
         Self {
-            weaved,
+            weaved: FullStatus::new(weaved.report, found),
             agent,
             process: None,
             policy_gaps: Vec::new(),

@@ -52,6 +52,7 @@ pub(crate) fn report(args: &ReportArgs, daemon: &Daemon) -> Result<()> {
         name: "weaved",
         text: error.to_string(),
     });
+    let problems = weaved.as_ref().ok().and_then(|_report| coded_problems(daemon));
     let report = HostReport {
         weaved: weaved.as_ref().ok(),
         former: weaved
@@ -59,7 +60,11 @@ pub(crate) fn report(args: &ReportArgs, daemon: &Daemon) -> Result<()> {
             .ok()
             .filter(|_| crate::weave::is_called())
             .map(of_weave_net),
-        host: failure.into_iter().chain(sections(daemon.socket())).collect(),
+        host: failure
+            .into_iter()
+            .chain(problems)
+            .chain(sections(daemon.socket()))
+            .collect(),
     };
     print::answer(&report, args.format, |report| {
         text::Report(report.weaved, &report.host)
@@ -70,6 +75,24 @@ pub(crate) fn report(args: &ReportArgs, daemon: &Daemon) -> Result<()> {
 /// Returns the report with the keys of Weave Net
 pub(crate) fn of_weave_net(report: &api::Report) -> serde_json::Value {
     weave_net::report(report, &crate::docker::proxy_addresses(), jiff::Timestamp::now())
+}
+
+/// Returns the errors and warnings with their codes, which the report of weaved lacks; none on a healthy host
+fn coded_problems(daemon: &Daemon) -> Option<Section> {
+    let status = daemon.call(&api::routes::FULL_STATUS).ok()?;
+    let lines = Vec::from_iter(status.found().map(|problem| {
+        format!(
+            "{} {}: {}: {}",
+            problem.severity.id(),
+            problem.code,
+            problem.subject,
+            problem.message
+        )
+    }));
+    (!lines.is_empty()).then(|| Section {
+        name: "problems",
+        text: lines.join("\n"),
+    })
 }
 
 fn sections(socket: &Path) -> Vec<Section> {

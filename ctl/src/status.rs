@@ -68,13 +68,13 @@ fn print_status(args: &StatusArgs, daemon: &Daemon) -> Result<()> {
     }
     match args.part {
         None => {
-            let mut status = HostStatus::new(daemon.call(&routes::STATUS)?, find_agent(daemon.socket()));
+            let mut status = HostStatus::new(daemon.call(&routes::FULL_STATUS)?, find_agent(daemon.socket()));
             status.process = report::weaved_process(daemon.socket());
             status.ipv6 = daemon.ipv6();
             status.policy_gaps = daemon.list_if_known(&routes::POLICY_GAPS)?;
             status
                 .policy_gaps
-                .retain(|gap| gap.host.name == status.weaved.router.name);
+                .retain(|gap| gap.host.name == status.weaved.report.router.name);
             print::answer(&status, format, text::HostPage)?;
             match args.check && !status.weaved.problems.is_empty() {
                 true => Err(Degraded("this host is degraded").into()),

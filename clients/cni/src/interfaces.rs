@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use api::{InterfaceRef, InterfaceRequest, routes};
-use cni::call::{Config, interface, is_pod};
+use cni::call::{Config, interface, is_pod, title};
 use cni::outcome::Outcome;
 use cni::{Code, Failure};
 use serde_json::{Value, json};
@@ -91,7 +91,13 @@ type Ipam<'a> = &'a dyn Fn(&str) -> Result<Option<Vec<u8>>, Failure>;
 fn add(config: &Config, weaved: &Weaved, ipam: Ipam<'_>) -> Result<Value, Failure> {
     // Bad input fails before anything is allocated.
     config.bare_request(&variable)?;
-    let Some(given) = ipam("ADD")? else {
+    let given = ipam("ADD").inspect_err(|failure| {
+        // The codes below this one are those of bad input.
+        if failure.code >= Code::TryAgain as u32 {
+            weaved.report_failed_start(title(&variable), failure);
+        }
+    });
+    let Some(given) = given? else {
         let subnet = weaved.default_subnet(config.needs_default_subnet(&variable))?;
         return connect(config, weaved, &config.request(&variable, subnet)?, None);
     };
@@ -125,7 +131,12 @@ fn connect(
     if is_pod {
         host::filter_bridges();
     }
-    let added = weaved.add(request)?;
+    let added = weaved.add(request).inspect_err(|failure| {
+        // To weaved it is a wrong path, but it only lacks that mount.
+        if failure.code == Code::UnknownContainer as u32 && Path::new(&request.netns).exists() {
+            weaved.report_failed_start(title(&variable), failure);
+        }
+    })?;
     if is_pod
         && added
             .interface

@@ -46,7 +46,14 @@ pub(crate) fn run(command: &str, arguments: &[&str]) -> Reply {
     result.add(&added, netns, &Outcome::default());
     if let Err(failure) = publish("ADD", &call, netns, Some(result.to_json(Version::CHECK))) {
         tear_down(&call, netns, &weaved);
-        return Err(Code::Other.because(format!("cannot publish ports: {failure}")));
+        let failure = Code::Other.because(format!("cannot publish ports: {failure}"));
+        let name = request
+            .names
+            .first()
+            .cloned()
+            .unwrap_or_else(|| request.container.to_string());
+        weaved.report_failed_start(name, &failure);
+        return Err(failure);
     }
     crate::labels::send_later(&request.container, &weaved);
     Ok(Some(netavark::status(&added)))

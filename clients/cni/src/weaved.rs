@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use api::{AddedInterface, InterfaceRef, InterfaceRequest, Route, routes};
+use api::{AddedInterface, FailedStart, InterfaceRef, InterfaceRequest, Route, routes};
 use api_client::{Client, ClientError};
 use cni::{Code, Failure};
 use ipnetwork::Ipv4Network;
@@ -18,6 +18,9 @@ const TIMEOUT: Duration = Duration::from_secs(75);
 
 /// Time after which a removal no longer waits for weaved
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Time for which an error waits for its report to weaved
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Interval of the requests to a weaved that does not run yet
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -109,6 +112,15 @@ impl Weaved {
         })?;
         added.warnings.iter().for_each(warn);
         Ok(added)
+    }
+
+    /// Has the status show a failed start that weaved cannot know of
+    pub(crate) fn report_failed_start(&self, container: String, failure: &Failure) {
+        let client = self.client.clone().with_timeout(REPORT_TIMEOUT);
+        let failed = FailedStart::new(container, failure.message.clone());
+        let _the_runtime_has_the_error = self
+            .runtime
+            .block_on(client.call_with(&routes::FAILED_START, &failed));
     }
 
     /// Removes an interface, also while weaved is away: its next start then releases the addresses

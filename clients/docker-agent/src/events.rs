@@ -4,6 +4,7 @@
 //! earlier inspection, and corrects them after its start, which is when Docker reports them.
 
 mod addresses;
+mod comparison;
 mod internal;
 mod names;
 mod orphans;
@@ -128,6 +129,7 @@ impl DockerWatcher {
             () = handle_events => Ok(()),
             ended = remove_orphans => ended,
             never = self.follow_restarts() => match never {},
+            never = self.compare_forever() => match never {},
         }
     }
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::routes;
+use api::{FailedStart, routes};
 use api_client::Client;
 use hyper::Method;
 use serde::Deserialize;
@@ -63,6 +63,16 @@ impl FailedStartRetrier {
         health.is_ok_and(|health| health.ready)
     }
 
+    /// Tells weaved whose start it has refused, since Docker names no container to its drivers
+    async fn name_in_status(&self, container: &Container) {
+        if container.state.error.contains(UNAVAILABLE) {
+            let name = container.name.trim_start_matches('/').to_owned();
+            let mut failed = FailedStart::new(name, container.state.error.clone());
+            failed.by_weaved = true;
+            let _may_be_an_earlier_release = self.weaved.call_with(&routes::FAILED_START, &failed).await;
+        }
+    }
+
     async fn start_all(&self) -> Result<(), DockerError> {
         let path = format!("/containers/json?all=1&filters={}", percent_encoded(STOPPED));
         let stopped: Vec<Listed> = self.docker.get(&path).await?;
@@ -74,6 +84,7 @@ impl FailedStartRetrier {
                 Err(error) if error.is_not_found() => continue,
                 Err(error) => return Err(error),
             };
+            self.name_in_status(&container).await;
             if container.should_retry() {
                 failed.push(id);
             } else if container.lacked_another() {
@@ -106,6 +117,8 @@ struct Listed {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Container {
+    #[serde(default)]
+    name: String,
     state: State,
     host_config: HostConfig,
 }

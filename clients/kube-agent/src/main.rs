@@ -20,6 +20,7 @@ mod local;
 mod nodes;
 mod notices;
 mod plan;
+mod pod_list;
 mod policies;
 mod probe;
 mod ranges;
@@ -155,6 +156,7 @@ async fn run() -> Result<()> {
         never = local::run(&agent) => match never {},
         never = advice::run(&agent) => match never {},
         never = policies::run(&agent, api.clone()) => match never {},
+        never = pod_list::run(&agent, api.clone()) => match never {},
         never = cluster::run(&agent, api) => match never {},
     }
 }

@@ -6,6 +6,7 @@
 //!                               └──► the lists of subnets, which earlier releases read too ──► the scope of names
 //! ```
 
+mod absent;
 mod registry;
 mod requests;
 mod rules;
@@ -13,17 +14,23 @@ mod rules;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use api::{NetworkSpec, Problem, ProblemKind, RuntimeNetwork};
-use ipam::Use;
+use api::{CodedProblem, NetworkSpec, RuntimeNetwork, catalog};
+use ipam::{Subnets, Use};
 use ipnetwork::Ipv4Network;
 use model::PeerName;
 
+pub(crate) use self::absent::AbsentHosts;
 use self::registry::Entry;
 pub use self::registry::KnownNetworks;
 pub(crate) use self::registry::Registry;
 use self::rules::Contradiction;
+use crate::command::Command;
 use crate::persisted::Persist;
 use crate::plane::ControlPlane;
+use crate::topics::{HostSubnets, InUse};
+
+/// Maximum number of subnets that a host announces, as in its list
+const MAX_OWN_SUBNETS: usize = 1024;
 
 /// Maximum number of problems about networks
 const MAX_PROBLEMS: usize = 5;
@@ -47,14 +54,15 @@ impl ControlPlane {
     /// Passes changes of subnets between the allocator, the other hosts, and DNS; returns true after one
     pub(crate) fn exchange_subnets(&mut self, now: Instant) -> bool {
         let have_networks_changed = self.follow_networks(now);
-        let holders = &mut self.auxiliary.holders.state;
         if let Some(own) = self.ipam.as_mut().and_then(|ipam| ipam.state.take_own_subnets()) {
-            holders.set_allocated(own);
+            self.set_own_subnets(own);
         }
-        let changed = holders.take_subnets();
-        let Some(all) = changed.or_else(|| have_networks_changed.then(|| holders.subnets())) else {
+        let have_lists_changed = self.auxiliary.holders.state.take_subnets().is_some();
+        let has_topic_changed = self.absent_hosts.update(&mut self.auxiliary.table.state, now);
+        if !(have_networks_changed || have_lists_changed || has_topic_changed) {
             return false;
-        };
+        }
+        let all = self.subnets_in_use();
         let mut avoided: BTreeSet<Ipv4Network> = all.iter().map(|(subnet, _)| *subnet).collect();
         for (_host, entry) in self.valid_entries() {
             avoided.extend(&entry.network.subnets);
@@ -67,7 +75,43 @@ impl ControlPlane {
         let networks = all.iter().filter(|(_, how)| *how != Use::Addresses);
         let networks = networks.map(|(subnet, how)| (*subnet, matches!(how, Use::Named(_))));
         self.names.state.set_networks(networks.collect());
+        self.commands
+            .push_back(Command::PublishClosedSubnets(self.closed_subnets()));
         true
+    }
+
+    /// Tells all hosts the subnets of this host's addresses; earlier releases read only the list
+    pub(crate) fn set_own_subnets(&mut self, subnets: BTreeSet<Ipv4Network>) {
+        let entries = subnets
+            .iter()
+            .take(MAX_OWN_SUBNETS)
+            .map(|subnet| (*subnet, InUse {}));
+        if let Err(error) = self.auxiliary.table.state.publish::<HostSubnets>(entries) {
+            log::error!("other hosts keep out of this host's subnets only while they reach it: {error}");
+        }
+        self.auxiliary.holders.state.set_allocated(subnets);
+    }
+
+    /// Returns the subnets that reachable hosts use, and those in which absent members have addresses
+    pub(crate) fn subnets_in_use(&self) -> Subnets {
+        let mut all = self.auxiliary.holders.state.subnets();
+        let listed = BTreeSet::from_iter(all.iter().map(|(subnet, _how)| *subnet));
+        let further = self.absent_hosts.subnets().difference(&listed).copied();
+        all.extend(further.map(|subnet| (subnet, Use::Addresses)));
+        all
+    }
+
+    /// Returns the subnets of the networks that keep to themselves, also those of hosts that are away
+    pub fn closed_subnets(&self) -> BTreeSet<Ipv4Network> {
+        // Hosts of release 0.3.0 have only these lists.
+        let listed = self.auxiliary.holders.state.subnets().into_iter();
+        let listed = listed.filter_map(|(subnet, how)| matches!(how, Use::Named(_)).then_some(subnet));
+        let entries = self.auxiliary.networks.state.all().map(|(_host, entry)| entry);
+        let closed = entries.filter(|entry| entry.network.closed && !entry.removed);
+        closed
+            .flat_map(|entry| entry.network.subnets.clone())
+            .chain(listed)
+            .collect()
     }
 
     /// Stores and applies a change of the registry; returns true after one
@@ -162,11 +206,9 @@ impl ControlPlane {
     }
 
     /// Returns the problems of networks on which hosts disagree
-    pub(crate) fn network_problems(&self) -> Vec<Problem> {
-        let problem = |(network, message): (&NetworkSpec, String)| Problem {
-            kind: ProblemKind::AddressConflict,
-            subject: network.name.clone(),
-            message,
+    pub(crate) fn network_problems(&self) -> Vec<CodedProblem> {
+        let problem = |(network, message): (&NetworkSpec, String)| {
+            catalog::NETWORK_CONFLICT.problem(network.name.clone(), message)
         };
         self.network_conflicts().take(MAX_PROBLEMS).map(problem).collect()
     }

@@ -102,7 +102,7 @@ impl ControlPlane {
     }
 
     /// Returns the networks of all hosts, in the order of their names
-    pub(crate) fn list_networks(&self) -> Vec<ListedNetwork> {
+    pub fn list_networks(&self) -> Vec<ListedNetwork> {
         let directory = self.directory();
         let registry = &self.auxiliary.networks.state;
         let mut by_name: BTreeMap<&str, ListedNetwork> = BTreeMap::new();
@@ -171,7 +171,7 @@ impl ControlPlane {
             let subnets = entries.iter().flat_map(|entry| &entry.network.subnets);
             subnets.map(|subnet| (*subnet, Use::Network)).collect()
         };
-        let mut in_use = &self.auxiliary.holders.state.subnets() | &uses(&present);
+        let mut in_use = &self.subnets_in_use() | &uses(&present);
         in_use.insert((config.default_subnet, Use::Addresses));
         let in_use_or_kept = &in_use | &uses(&kept);
         let named = self.names.state.entries().map(|listed| listed.entry.address);

@@ -19,6 +19,7 @@ impl World {
             }
             Command::Send { conn, bytes } => {
                 self.hosts[host].writes += 1;
+                self.hosts[host].written_bytes += bytes.len();
                 if let Some(stream) = self.streams.write(host, conn, &bytes) {
                     self.schedule_tcp(host, stream);
                 }
@@ -87,6 +88,7 @@ impl World {
             | Command::Reply(..)
             | Command::ReplyWhenPersisted(..)
             | Command::PublishPolicies(_)
+            | Command::PublishClosedSubnets(_)
             | Command::PublishZone(_) => self.hosts[host].execute(command, self.now - self.start),
         }
     }

@@ -94,6 +94,7 @@ pub(crate) struct Host {
     pub(super) heartbeats: u64,
     /// Number of writes to control connections
     pub(super) writes: u64,
+    pub(crate) written_bytes: usize,
     /// The kernel sends frames of containers all the time
     pub(crate) sends_frames: bool,
     kernel_frames: u64,
@@ -134,6 +135,7 @@ impl Host {
             expiries: 0,
             heartbeats: 0,
             writes: 0,
+            written_bytes: 0,
             sends_frames: true,
             kernel_frames: 0,
             persisted: Vec::new(),
@@ -288,6 +290,7 @@ impl Host {
     /// Returns the state that the previous run persisted
     fn persisted_state(&self) -> Persisted {
         let mut persisted = Persisted::default();
+        let mut table = BTreeMap::new();
         for change in &self.persisted {
             match change.clone() {
                 Persist::ShortId(short_id) => persisted.short_id = Some(short_id),
@@ -298,9 +301,11 @@ impl Host {
                 Persist::Bans(bans) => persisted.bans = bans,
                 Persist::Networks(networks) => persisted.networks = networks,
                 Persist::KnownNetworks(known) => persisted.known_networks = Some(known),
+                Persist::Table(sections) => table.extend(sections),
                 Persist::Nicknames(_) | Persist::Ipam(..) => {}
             }
         }
+        persisted.table = table.into_values().flatten().collect();
         persisted
     }
 
@@ -351,7 +356,7 @@ impl Host {
             Command::ForgetStations(peer) => self.forgotten.push(peer),
             Command::ExpireStations => self.expiries += 1,
             Command::Persist(change) => self.persisted.push(change),
-            Command::PublishPolicies(_snapshot) => {}
+            Command::PublishPolicies(_) | Command::PublishClosedSubnets(_) => {}
             Command::PublishZone(zone) => self.zone = Some(zone),
             Command::Reply(id, Ok(_response)) => self.completed.push(id),
             Command::Reply(_id, Err(error)) => self.refused.push(error.message),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use api::{Problem, ProblemKind};
+use api::{CodedProblem, catalog};
 use ipam::{Ipam, Phase, Status, Waits, Wanted};
 use ipnetwork::Ipv4Network;
 
@@ -16,7 +16,7 @@ use crate::plane::ControlPlane;
 /// Maximum number of problems of one sort
 const MAX_PROBLEMS: usize = 5;
 
-pub(super) fn problems(plane: &ControlPlane, now: Instant) -> Vec<Problem> {
+pub(super) fn problems(plane: &ControlPlane, now: Instant) -> Vec<CodedProblem> {
     let (Some(ipam), Some(config)) = (&plane.ipam, &plane.config.ipam) else {
         return Vec::new();
     };
@@ -38,7 +38,7 @@ pub(super) fn problems(plane: &ControlPlane, now: Instant) -> Vec<Problem> {
 }
 
 /// Returns a problem for each setting of a peer that has to be the same on all hosts
-fn other_settings(ipam: &Ipam, config: &IpamConfig, directory: &Directory) -> Vec<Problem> {
+fn other_settings(ipam: &Ipam, config: &IpamConfig, directory: &Directory) -> Vec<CodedProblem> {
     let ranges = ipam
         .other_ranges()
         .map(|(peer, range)| (peer, other_range(range, ipam.range())));
@@ -52,15 +52,11 @@ fn other_settings(ipam: &Ipam, config: &IpamConfig, directory: &Directory) -> Ve
         );
         (peer, message)
     });
-    let problem = |(peer, message)| Problem {
-        kind: ProblemKind::AddressRange,
-        subject: directory.peer(peer).to_string(),
-        message,
-    };
+    let problem = |(peer, message)| catalog::ADDRESS_RANGE.problem(directory.peer(peer).to_string(), message);
     ranges.chain(leases).map(problem).collect()
 }
 
-fn few_voters(plane: &ControlPlane, ipam: &Ipam, config: &IpamConfig, now: Instant) -> Option<Problem> {
+fn few_voters(plane: &ControlPlane, ipam: &Ipam, config: &IpamConfig, now: Instant) -> Option<CodedProblem> {
     let advice = "Connect them, or remove those that are gone for good with 'weavectl rmpeer'";
     let advice = plane.restart_timers.advice_or_wait(advice, now);
     let missing = ipam.missing_voters();
@@ -68,33 +64,32 @@ fn few_voters(plane: &ControlPlane, ipam: &Ipam, config: &IpamConfig, now: Insta
         true => "this host stops allocating addresses",
         false => "this host goes on with its own addresses, but stops granting fixed ones",
     };
-    (!missing.is_empty()).then(|| Problem {
-        kind: ProblemKind::AddressVoters,
-        subject: "addresses".to_owned(),
-        message: format!(
+    (!missing.is_empty()).then(|| {
+        catalog::ADDRESS_VOTERS.problem("addresses", format!(
             "too few of the hosts that vote on the removal of others are reachable; missing: {}. {advice}; \
              without them, {consequence} within the time of --ipalloc-lease",
             listed(&missing, &plane.directory())
-        ),
+        ))
     })
 }
 
 /// Returns the problem of a container that waits for the initial allocation
-fn few_founders(plane: &ControlPlane, status: &Status) -> Option<Problem> {
+fn few_founders(plane: &ControlPlane, status: &Status) -> Option<CodedProblem> {
     let has_container = status.pending.iter().any(|pending| pending.container.is_some());
     let is_waiting = matches!(status.phase, Phase::AwaitingConsensus { .. });
-    (has_container && is_waiting).then(|| Problem {
-        kind: ProblemKind::AddressVoters,
-        subject: "addresses".to_owned(),
-        message: format!(
-            "no container gets one: {}",
-            wait_reason(plane, &Waits::Consensus, status)
-        ),
+    (has_container && is_waiting).then(|| {
+        catalog::ADDRESS_VOTERS.problem(
+            "addresses",
+            format!(
+                "no container gets one: {}",
+                wait_reason(plane, &Waits::Consensus, status)
+            ),
+        )
     })
 }
 
 /// Returns a problem for the default subnet if it has no address for this host, and for others requested in vain
-fn shortages(plane: &ControlPlane, ipam: &Ipam, config: &IpamConfig, status: &Status) -> Vec<Problem> {
+fn shortages(plane: &ControlPlane, ipam: &Ipam, config: &IpamConfig, status: &Status) -> Vec<CodedProblem> {
     let mut short: BTreeMap<Ipv4Network, Waits> = BTreeMap::new();
     for pending in &status.pending {
         if let (Wanted::Subnet(subnet), Waits::Full | Waits::Unreachable(_)) =
@@ -115,25 +110,22 @@ fn shortages(plane: &ControlPlane, ipam: &Ipam, config: &IpamConfig, status: &St
             true => format!("all are in use; {WIDEN}"),
             false => wait_reason(plane, &waits, status),
         };
-        Problem {
-            kind: ProblemKind::AddressRange,
-            subject: subnet.to_string(),
-            message: format!("a new container of this host gets no address: {reason}"),
-        }
+        catalog::NO_FREE_ADDRESS.problem(
+            subnet.to_string(),
+            format!("a new container of this host gets no address: {reason}"),
+        )
     };
     short.into_iter().take(MAX_PROBLEMS).map(problem).collect()
 }
 
 /// Returns a problem for each neighbor whose statements are rejected for good
-fn disagreements(ipam: &Ipam, directory: &Directory) -> Vec<Problem> {
-    let problem = |(peer, why)| Problem {
-        kind: ProblemKind::AddressConflict,
-        subject: directory.peer(peer).to_string(),
-        message: format!(
+fn disagreements(ipam: &Ipam, directory: &Directory) -> Vec<CodedProblem> {
+    let problem = |(peer, why)| {
+        catalog::ADDRESS_OWNERS_DIFFER.problem(directory.peer(peer).to_string(), format!(
             "has another view of who owns the addresses ({}), so both hosts may give out the same ones; upgrade all \
              hosts, and if this stays, run 'weavectl reset' on the hosts of the smaller side, and launch them again",
             of_addresses(why).id()
-        ),
+        ))
     };
     ipam.disagreements().take(MAX_PROBLEMS).map(problem).collect()
 }

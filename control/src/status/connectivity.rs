@@ -2,19 +2,19 @@
 
 use std::time::Instant;
 
-use api::{Connection, ConnectionState, IpamStatus, PathReason, Problem, ProblemKind};
+use api::{CodedProblem, Connection, ConnectionState, IpamStatus, PathReason, catalog};
 
 use super::allocation::DUPLICATE;
 use crate::plane::ControlPlane;
 
 /// Returns a problem for each connected peer without a path or with a high loss, and one if no peer is connected at all
-pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Instant) -> Vec<Problem> {
+pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Instant) -> Vec<CodedProblem> {
     let mut connections = super::connections(plane, now);
     // A host that this one refused is neither a neighbor nor a target.
     connections.retain(|connection| {
         connection.state.is_neighbor() || (connection.outbound && !connection.is_to_itself())
     });
-    let mut problems: Vec<Problem> = connections
+    let mut problems: Vec<CodedProblem> = connections
         .iter()
         .filter_map(|connection| without_path(connection, plane))
         .collect();
@@ -23,11 +23,7 @@ pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Ins
     }
     problems.extend(connections.iter().filter_map(lossy));
     if plane.is_duplicate {
-        problems.push(Problem {
-            kind: ProblemKind::Peers,
-            subject: "duplicate peer name".to_owned(),
-            message: DUPLICATE.to_owned(),
-        });
+        problems.push(catalog::DUPLICATE_PEER_NAME.problem("duplicate peer name", DUPLICATE));
     } else {
         problems.extend(alone(&connections));
         let ipam = ipam.filter(|_| connections.is_empty());
@@ -36,33 +32,30 @@ pub(super) fn problems(plane: &ControlPlane, ipam: Option<&IpamStatus>, now: Ins
     problems
 }
 
-fn without_path(connection: &Connection, plane: &ControlPlane) -> Option<Problem> {
+fn without_path(connection: &Connection, plane: &ControlPlane) -> Option<CodedProblem> {
     let peer = connection.peer.as_ref()?;
     let view = plane.neighbors.view(peer.name)?;
     let is_cut_off = connection.state == ConnectionState::Pending && view.is_cut_off;
-    is_cut_off.then(|| Problem {
-        kind: ProblemKind::Path,
-        subject: peer.to_string(),
-        message: format!("no path to its containers: {}", view.reason.unwrap_or_default()),
+    is_cut_off.then(|| {
+        catalog::PATH.problem(
+            peer.to_string(),
+            format!("no path to its containers: {}", view.reason.unwrap_or_default()),
+        )
     })
 }
 
-fn lossy(connection: &Connection) -> Option<Problem> {
+fn lossy(connection: &Connection) -> Option<CodedProblem> {
     let (peer, path) = (connection.peer.as_ref()?, connection.path?);
     let loss = connection.loss_in_use().filter(|loss| loss.high)?;
-    (connection.state == ConnectionState::Established).then(|| Problem {
-        kind: ProblemKind::Loss,
-        subject: peer.to_string(),
-        message: format!(
+    (connection.state == ConnectionState::Established).then(|| catalog::LOSS.problem(peer.to_string(), format!(
             "the path ({path}) loses packets, {} of the latest {} heartbeats: look for an overloaded or faulty \
              link, or a limit on UDP, between both hosts; weavectl ping measures each path",
             loss.lost, loss.sent
-        ),
-    })
+        )))
 }
 
 /// Returns the problem if this host cannot make the tunnel of a connection
-fn without_tunnel(connection: &Connection) -> Option<Problem> {
+fn without_tunnel(connection: &Connection) -> Option<CodedProblem> {
     let remedies = [
         (
             PathReason::PortInUse,
@@ -73,33 +66,31 @@ fn without_tunnel(connection: &Connection) -> Option<Problem> {
     let (_id, remedy) = remedies
         .iter()
         .find(|(id, _)| connection.reason_id == Some(*id))?;
-    Some(Problem {
-        kind: ProblemKind::KernelPath,
-        subject: format!("no kernel path to {}", connection.peer.as_ref()?.nickname),
-        message: format!("{}; {remedy}", connection.reason.as_ref()?),
-    })
+    Some(catalog::KERNEL_PATH.problem(
+        format!("no kernel path to {}", connection.peer.as_ref()?.nickname),
+        format!("{}; {remedy}", connection.reason.as_ref()?),
+    ))
 }
 
-fn alone(connections: &[Connection]) -> Option<Problem> {
+fn alone(connections: &[Connection]) -> Option<CodedProblem> {
     let has_failed = |state| matches!(state, ConnectionState::Retrying | ConnectionState::Failed);
     let failed: Vec<&Connection> = connections
         .iter()
         .filter(|connection| has_failed(connection.state))
         .collect();
     let first = failed.first().filter(|_| failed.len() == connections.len())?;
-    Some(Problem {
-        kind: ProblemKind::Peers,
-        subject: format!("0 of {} peers connected", failed.len()),
-        message: format!(
+    Some(catalog::PEERS.problem(
+        format!("0 of {} peers connected", failed.len()),
+        format!(
             "{}: {}; 'weavectl forget' drops a target that is gone for good",
             first.address,
             first.error.clone().unwrap_or_default()
         ),
-    })
+    ))
 }
 
 /// Returns the problem of a host without targets, to which none of the other hosts connects
-fn deserted(plane: &ControlPlane, ipam: &IpamStatus, now: Instant) -> Option<Problem> {
+fn deserted(plane: &ControlPlane, ipam: &IpamStatus, now: Instant) -> Option<CodedProblem> {
     let advice = "run weavectl check there, or weavectl rmpeer for a host that is gone";
     let advice = plane.restart_timers.advice_or_wait(advice, now);
     let lost = ipam.unreachable().count();
@@ -108,10 +99,11 @@ fn deserted(plane: &ControlPlane, ipam: &IpamStatus, now: Instant) -> Option<Pro
         .take(NAMED)
         .map(|peer| peer.nickname.as_str())
         .collect();
-    (lost > 0).then(|| Problem {
-        kind: ProblemKind::Peers,
-        subject: format!("0 of {lost} peers connected"),
-        message: format!("no connection from {}: {advice}", names.join(", ")),
+    (lost > 0).then(|| {
+        catalog::PEERS.problem(
+            format!("0 of {lost} peers connected"),
+            format!("no connection from {}: {advice}", names.join(", ")),
+        )
     })
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use api::{Problem, ProblemKind};
+use api::{CodedProblem, catalog};
 use model::{ContainerId, PeerName};
 
 use crate::containers::OUTSIDE;
@@ -13,7 +13,7 @@ use crate::plane::ControlPlane;
 const MAX_PROBLEMS: usize = 5;
 
 /// Returns a problem for each address with a second holder
-pub(super) fn problems(plane: &ControlPlane) -> Vec<Problem> {
+pub(super) fn problems(plane: &ControlPlane) -> Vec<CodedProblem> {
     let duplicates = duplicates(plane);
     let directory = plane.directory();
     let problem = |((address, peer), container): (&(IpAddr, PeerName), &ContainerId)| {
@@ -22,16 +22,12 @@ pub(super) fn problems(plane: &ControlPlane) -> Vec<Problem> {
             true => "if that is this host before it lost its state, this ends within a minute; otherwise ",
             false => "",
         };
-        Problem {
-            kind: ProblemKind::AddressConflict,
-            subject: address.to_string(),
-            message: format!(
+        catalog::ADDRESS_CONFLICT.problem(address.to_string(), format!(
                 "in use by container {container} here and by a container on {peer}; {condition}stop the younger \
                  one, or give it another address"
-            ),
-        }
+            ))
     };
-    let mut problems: Vec<Problem> = duplicates.iter().take(MAX_PROBLEMS).map(problem).collect();
+    let mut problems: Vec<CodedProblem> = duplicates.iter().take(MAX_PROBLEMS).map(problem).collect();
     let more = duplicates.len() - problems.len();
     if let Some(last) = problems.last_mut().filter(|_| more > 0) {
         last.message += &format!(" (and {more} more conflicts)");

@@ -11,6 +11,7 @@ mod meter;
 mod names;
 mod path_audit;
 mod relays;
+mod replication;
 mod speed_limits;
 
 use std::ops::Bound;
@@ -18,8 +19,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::{
-    Banned, Connection, ConnectionCounts, ConnectionState, MeshKind, NameDispute, NamesFill, Peer,
-    PeerConnection, PeerCounts, PeerRef, PeersPage, Protocol, RelayCause, RouterStatus, Security,
+    Banned, CodedProblem, Connection, ConnectionCounts, ConnectionState, MeshKind, NameDispute, NamesFill,
+    Peer, PeerConnection, PeerCounts, PeerRef, PeersPage, Protocol, RelayCause, RouterStatus, Security,
 };
 use gossip::{ConnectionStatus, Topology, Versions};
 use model::PathKind;
@@ -43,24 +44,28 @@ impl ControlPlane {
         Directory::new(Arc::clone(&self.topology), Arc::clone(&self.nicknames)).with_hops(self.hops.table())
     }
 
-    pub(crate) fn status(&self, now: Instant) -> ControlStatus {
+    /// Returns the status
+    pub fn status(&self, now: Instant) -> ControlStatus {
         let ipam = ipam(self, now);
         let router = router(self, now);
+        let mut found = [
+            connectivity::problems(self, ipam.as_ref(), now),
+            address_problems::problems(self, now),
+            duplicates::problems(self),
+            self.network_problems(),
+            names::problems(self),
+            Vec::from_iter(relays::problem(self, &router.direct_paths)),
+        ]
+        .concat();
+        found.extend(replication::problems(self, &found, now));
         ControlStatus {
             security: security(self),
             overlay_mtu: self.config.overlay_mtu,
             drops: drops::drops(self),
             names: names_fill(self),
             name_count: self.names.state.count(),
-            problems: [
-                connectivity::problems(self, ipam.as_ref(), now),
-                address_problems::problems(self, now),
-                duplicates::problems(self),
-                self.network_problems(),
-                names::problems(self),
-                Vec::from_iter(relays::problem(self, &router.direct_paths)),
-            ]
-            .concat(),
+            problems: CodedProblem::plain_errors(&found),
+            found,
             router,
             ipam,
         }

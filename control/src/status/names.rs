@@ -1,13 +1,13 @@
 //! Problems with the names of containers.
 
-use api::{Problem, ProblemKind};
+use api::{CodedProblem, catalog};
 
 use crate::plane::ControlPlane;
 
 /// Share of the memory for copies, in percent, above which the names of one more host may not fit
 const NEARLY_FULL: usize = 90;
 
-pub(super) fn problems(plane: &ControlPlane) -> Vec<Problem> {
+pub(super) fn problems(plane: &ControlPlane) -> Vec<CodedProblem> {
     let problems = [
         own_full(plane),
         copies_full(&plane.names.state.fill()),
@@ -16,29 +16,26 @@ pub(super) fn problems(plane: &ControlPlane) -> Vec<Problem> {
     problems.into_iter().flatten().collect()
 }
 
-fn own_full(plane: &ControlPlane) -> Option<Problem> {
-    plane.names.state.is_full().then(|| Problem {
-        kind: ProblemKind::TableFull,
-        subject: "names".to_owned(),
-        message: format!("new containers get none, because {}", dns::AddError::Full),
+fn own_full(plane: &ControlPlane) -> Option<CodedProblem> {
+    plane.names.state.is_full().then(|| {
+        catalog::NAMES_FULL.problem(
+            "names",
+            format!("new containers get none, because {}", dns::AddError::Full),
+        )
     })
 }
 
-fn copies_full(fill: &dns::Fill) -> Option<Problem> {
+fn copies_full(fill: &dns::Fill) -> Option<CodedProblem> {
     let has_refused = fill.refused.contains_key(&dns::Refused::NoRoom);
-    (has_refused && fill.weight >= fill.max_weight / 100 * NEARLY_FULL).then(|| Problem {
-        kind: ProblemKind::TableFull,
-        subject: "names of other hosts".to_owned(),
-        message: format!(
+    (has_refused && fill.weight >= fill.max_weight / 100 * NEARLY_FULL).then(|| catalog::NAMES_FULL.problem("names of other hosts", format!(
             "some do not resolve, because they exceed {} MiB: remove names on the hosts with the most (weavectl status \
              dns)",
             fill.max_weight >> 20
-        ),
-    })
+        )))
 }
 
 /// Returns a problem if peers have names outside the domain, which no host with the same domain accepts
-fn other_domain(plane: &ControlPlane) -> Option<Problem> {
+fn other_domain(plane: &ControlPlane) -> Option<CodedProblem> {
     let mut outside = plane.names.state.outside_domain();
     let (peer, name) = outside.next()?;
     let others = match outside.count() {
@@ -46,15 +43,11 @@ fn other_domain(plane: &ControlPlane) -> Option<Problem> {
         1 => " (1 more host differs too)".to_owned(),
         count => format!(" ({count} more hosts differ too)"),
     };
-    Some(Problem {
-        kind: ProblemKind::DnsDomain,
-        subject: plane.directory().peer(peer).to_string(),
-        message: format!(
+    Some(catalog::DNS_DOMAIN.problem(plane.directory().peer(peer).to_string(), format!(
             "its names, such as {name}, are outside the domain {} of this host and do not resolve here{others}: launch \
              all hosts with the same --dns-domain",
             plane.config.dns_domain
-        ),
-    })
+        )))
 }
 
 #[cfg(test)]

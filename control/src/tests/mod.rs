@@ -10,6 +10,8 @@ mod paths;
 mod queries;
 mod restarts;
 mod returns;
+mod symptoms;
+mod table;
 
 use std::time::Duration;
 

@@ -12,7 +12,7 @@ use crate::sim::{Setup, Wire, World};
 const SOON: Duration = Duration::from_secs(20);
 const RANGE: &str = "10.32.0.0/16";
 
-fn three_hosts() -> World {
+pub(super) fn three_hosts() -> World {
     let mut world = World::new([Setup::USUAL; 3]);
     for host in 0..3 {
         restart(&mut world, host, Some(RANGE));

@@ -23,6 +23,7 @@ use crate::{
     ListedPolicy, PoliciesChanged, PoliciesRequest, PolicyVerdict, VerdictRequest,
 };
 use crate::{CreateNetworkRequest, ListedNetwork, MakeRoomRequest, NetworkRef, NetworkSpec, NetworksReport};
+use crate::{FailedStart, FullStatus, RuntimeList};
 use crate::{PairsRequest, PolicyEvent, PolicyExplanation, PolicyGap, PolicyPreview, StagedFlow};
 use model::Target;
 
@@ -79,6 +80,9 @@ macro_rules! schema {
     };
 }
 
+/// [`STATUS`] with the codes of problems, and with warnings
+pub static FULL_STATUS: Route<(), FullStatus> = Route::new(Method::GET, "/v1/status");
+
 /// [`FLOWS`] with the stage of each flow
 pub static STAGED_FLOWS: Route<(), Vec<StagedFlow>> = Route::new(Method::GET, "/v1/flows");
 
@@ -92,7 +96,7 @@ routes! {
     /// The HTTP status is 200 even while weaved is not ready: the response contains the state.
     HEALTH: GET "/v1/health", () => Health;
     /// Status of weaved and its parts
-    STATUS: GET "/v1/status", () => StatusReport;
+    STATUS: GET "/v1/status", () => StatusReport as FullStatus;
     /// Connections to neighbors, and attempted ones
     CONNECTIONS: GET "/v1/connections", () => Vec<Connection>;
     /// All peers and their connections, or a page of them
@@ -237,6 +241,10 @@ routes! {
     AGENT_HEALTH: POST "/v1/agents/health", AgentHealth => ();
     /// Expects no sign of life of an agent any more, until it sends one
     DISMISS_AGENT: POST "/v1/agents/dismiss", AgentRequest => ();
+    /// Compares the containers of a runtime with the endpoints; true if they agree. A lasting difference is a problem
+    COMPARE_CONTAINERS: POST "/v1/agents/containers", RuntimeList => bool;
+    /// Takes a start that has failed outside weaved; it is a problem until one succeeds, for at most five minutes
+    FAILED_START: POST "/v1/containers/failed-start", FailedStart => ();
     /// This description
     OPENAPI: GET "/v1/openapi.json", () => serde_json::Value;
     /// The complete state of weaved

@@ -113,6 +113,17 @@ pub fn is_pod(variables: Variables<'_>) -> bool {
     argument(variables, "K8S_POD_NAMESPACE").is_some() && argument(variables, "K8S_POD_UID").is_some()
 }
 
+/// Returns the namespace and name of the pod of a call, or else the short id of its container
+pub fn title(variables: Variables<'_>) -> String {
+    match (
+        argument(variables, "K8S_POD_NAMESPACE"),
+        argument(variables, "K8S_POD_NAME"),
+    ) {
+        (Some(namespace), Some(name)) => format!("{namespace}/{name}"),
+        (_, _) => api::short_id(&variables("CNI_CONTAINERID").unwrap_or_default()).to_owned(),
+    }
+}
+
 /// Returns the value of a variable that the command needs
 pub fn required<T: FromStr<Err: Display>>(variables: Variables<'_>, name: &str) -> Result<T, Failure> {
     let text = variables(name).filter(|text| !text.is_empty());

@@ -49,8 +49,17 @@ pub struct Record {
     pub container_if: IfName,
     /// MAC address of the end in the container
     pub mac: Mac,
+    /// The MAC address that weaved gave, if that end has got another one since; both are valid at its port
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub given_mac: Option<Mac>,
     /// Its addresses, of either IP version
     pub addresses: Vec<IpNetwork>,
+    /// The ones among them that the owner has taken off the interface, as for a virtual machine behind it
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub handed_over: Vec<IpNetwork>,
+    /// Devices of the container on top of the interface that lead to no other network, such as its bridge
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub upper_devices: Vec<IfName>,
     /// It has an address with this prefix for each IPv4 address, unless its container has turned IPv6 off
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6_prefix: Option<Ipv6Prefix>,
@@ -185,7 +194,10 @@ impl Record {
             host_if: id.host_end(),
             container_if: id.name.clone(),
             mac: Mac::default(),
+            given_mac: None,
             addresses: Vec::new(),
+            handed_over: Vec::new(),
+            upper_devices: Vec::new(),
             ipv6_prefix: None,
             chosen: Vec::new(),
             multicast_route: false,
@@ -216,6 +228,45 @@ impl Record {
         });
     }
 
+    /// Notes the MAC address that the owner of the container has set
+    pub fn follow_mac(&mut self, found: Mac) {
+        self.given_mac = Some(self.given_mac.unwrap_or(self.mac)).filter(|given| *given != found);
+        self.mac = found;
+    }
+
+    /// Returns the MAC address in the workload's frames: one behind the interface takes it along with the addresses
+    pub fn workload_mac(&self) -> Mac {
+        self.given_mac
+            .filter(|_given| !self.handed_over.is_empty())
+            .unwrap_or(self.mac)
+    }
+
+    /// Returns the other MAC address that is valid at its port, if there are two
+    pub fn second_mac(&self) -> Option<Mac> {
+        [self.mac, self.given_mac?]
+            .into_iter()
+            .find(|mac| *mac != self.workload_mac())
+    }
+
+    /// Returns the devices of the container by which it uses this endpoint
+    pub fn devices(&self) -> impl Iterator<Item = IfName> {
+        [&self.container_if]
+            .into_iter()
+            .chain(&self.upper_devices)
+            .cloned()
+    }
+
+    /// Returns the name by which people know the container or pod
+    pub fn title(&self) -> &str {
+        let first_added = || Some(&self.names.as_ref()?.first()?.0);
+        let name = self.name.as_ref().or_else(first_added);
+        let host = name.and_then(|name| name.split('.').next());
+        self.pod
+            .as_deref()
+            .or(host)
+            .unwrap_or_else(|| api::short_id(self.id.container.as_str()))
+    }
+
     /// Returns true if the interface was last seen in this namespace
     pub fn is_in(&self, netns: NetnsId) -> bool {
         self.location
@@ -240,7 +291,7 @@ impl Record {
             netns: self.netns.as_ref().map(|path| path.display().to_string()),
             interface: self.id.other_name().cloned(),
             host_interface: Some(self.host_if.clone()),
-            mac: self.mac,
+            mac: self.workload_mac(),
             addresses: self.addresses.clone(),
             names: Vec::new(),
             pod: self.pod.clone(),

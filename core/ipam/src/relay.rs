@@ -74,6 +74,11 @@ impl Relay {
         self.copy.as_ref().map(Ipam::range)
     }
 
+    /// Returns the state that passes
+    pub const fn copy(&self) -> Option<&Ipam> {
+        self.copy.as_ref()
+    }
+
     /// Names the neighbor whose message is handled next
     pub const fn listen_to(&mut self, neighbor: PeerName) {
         self.sender = Some(neighbor);

@@ -25,6 +25,8 @@ pub struct Rulebook {
     pub plan: Arc<Plan>,
     /// The containers that may use other sources than their own, by the name of their end on the host
     pub sources: BTreeMap<String, Sources>,
+    /// A further MAC address that counts as a container's own, by the name of its end on the host
+    pub second_macs: BTreeMap<String, model::Mac>,
     /// The addresses of the network; empty unless [`Self::needs_given`]
     pub given: Arc<Given>,
     /// Isolated containers receive all multicast

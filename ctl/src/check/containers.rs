@@ -7,7 +7,7 @@ use super::{Check, Facts};
 pub(super) fn checks(facts: &Facts) -> impl Iterator<Item = Check> {
     let running = facts.status.iter();
     running
-        .flat_map(|status| [duplicate_address(facts, status), duplicate_mac(facts, status)])
+        .flat_map(|status| [duplicate_address(facts), duplicate_mac(facts, status)])
         .chain(facts.ipv6.iter().map(ipv6))
 }
 
@@ -30,18 +30,12 @@ fn ipv6(status: &Ipv6Status) -> Check {
     }
 }
 
-fn duplicate_address(facts: &Facts, status: &StatusReport) -> Check {
+/// Compares the neighbors' own lists, which also have the addresses that hosts of release 0.2.0 do not announce
+fn duplicate_address(facts: &Facts) -> Check {
     let id = "duplicate_address";
-    let conflict = status
-        .ipam
-        .as_ref()
-        .and_then(|ipam| ipam.conflicts.first().cloned());
-    // The allocation does not know addresses outside its range.
-    let conflict = conflict.or_else(|| {
-        find_shared(facts, |one, other| {
-            let mut own = one.addresses.iter().map(|address| address.ip());
-            own.find(|own| other.addresses.iter().any(|address| address.ip() == *own))
-        })
+    let conflict = find_shared(facts, |one, other| {
+        let mut own = one.addresses.iter().map(|address| address.ip());
+        own.find(|own| other.addresses.iter().any(|address| address.ip() == *own))
     });
     match conflict {
         Some(conflict) => Check::failed(id, format!("{conflict}; stop the younger container")),

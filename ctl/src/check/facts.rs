@@ -8,8 +8,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use api::{
-    Attachment, Connection, ConnectionState, Datapath, MacEntry, OffloadTest, PeerRef, Problem, ProblemKind,
-    Route, StatusReport, routes,
+    Attachment, CodedProblem, Connection, ConnectionState, Datapath, MacEntry, OffloadTest, PeerRef, Route,
+    StatusReport, routes,
 };
 use api_client::ClientError;
 use ipnetwork::Ipv4Network;
@@ -49,6 +49,8 @@ pub(super) struct Neighbor {
 pub(super) struct Facts {
     /// None if weaved does not run
     pub(super) status: Option<StatusReport>,
+    /// The errors and warnings of the status
+    pub(super) problems: Vec<CodedProblem>,
     /// Reason for which there is no status
     pub(super) no_status: Option<String>,
     /// weaved runs, but does not respond
@@ -117,18 +119,13 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    /// Returns the problems of one kind that weaved reports
-    pub(super) fn problems(&self, kind: ProblemKind) -> impl Iterator<Item = &Problem> {
-        let all = self.status.iter().flat_map(|status| &status.problems);
-        all.filter(move |problem| problem.kind == kind)
-    }
-
     pub(super) fn read(daemon: &Daemon, peers: &[Target], port: Option<u16>) -> Self {
         let checksum_errors_before = checksum_errors();
-        let status = daemon.call(&routes::STATUS);
+        let status = daemon.call(&routes::FULL_STATUS);
+        let problems = status.iter().flat_map(api::FullStatus::found).cloned().collect();
         let is_hanging = matches!(status, Err(ClientError::Timeout { .. }));
         let (status, no_status) = match status {
-            Ok(status) => (Some(status), None),
+            Ok(status) => (Some(status.report), None),
             Err(error) => (None, Some(error.to_string())),
         };
         let missed_in_vain_before = status.as_ref().and_then(missed_in_vain);
@@ -146,6 +143,7 @@ impl Facts {
         let dns = status.as_ref().and_then(|status| status.dns.as_ref());
         let disk = file_system(state.as_deref().unwrap_or("/var/lib/weave"));
         Self {
+            problems,
             no_status,
             is_hanging,
             neighbors: neighbors(daemon, &connections),

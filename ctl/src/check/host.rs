@@ -1,6 +1,6 @@
 //! Checks of this host: its kernel, disk, clock, and programs.
 
-use api::{Datapath, ProblemKind, StoreState};
+use api::Datapath;
 
 use super::{Check, Facts};
 use crate::host_status::{Agent, AgentState, docker_remedy};
@@ -97,9 +97,6 @@ fn tun(facts: &Facts) -> Check {
 
 fn kernel_path(facts: &Facts) -> Check {
     let id = "kernel_path";
-    if let Some(problem) = facts.problems(ProblemKind::KernelPath).next() {
-        return Check::failed(id, format!("{}: {}", problem.subject, problem.message));
-    }
     match facts.status.as_ref().map(|status| &status.datapath) {
         Some(Datapath::Fastdp { .. }) => Check::ok(id, "the kernel forwards frames with Open vSwitch"),
         Some(Datapath::Bridge { fastdp: true, .. }) => Check::ok(
@@ -120,11 +117,6 @@ fn kernel_path(facts: &Facts) -> Check {
 
 fn disk(facts: &Facts) -> Check {
     let id = "disk";
-    let store = facts.status.as_ref().and_then(|status| status.store.as_ref());
-    if let Some(store) = store.filter(|store| store.state != StoreState::Ok) {
-        let message = store.message.clone().unwrap_or_else(|| "writes fail".to_owned());
-        return Check::failed(id, format!("{}: {message}", store.path));
-    }
     if facts.is_disk_read_only {
         return Check::failed(
             id,

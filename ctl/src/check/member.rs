@@ -1,6 +1,5 @@
 //! Findings that stop a first launch, and that may appear on a member at any time.
 
-use api::ProblemKind;
 use ipnetwork::Ipv4Network;
 
 use super::Check;
@@ -9,9 +8,7 @@ use super::facts::Facts;
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     let ipam = facts.status.as_ref().and_then(|status| status.ipam.as_ref());
     let routes = ipam.map(|ipam| routes_into(ipam.range, facts.overlapping_route.as_ref()));
-    let metrics = facts.problems(ProblemKind::Metrics);
-    let metrics = metrics.map(|problem| Check::failed("metrics", problem.message.clone()));
-    routes.into_iter().chain(metrics).collect()
+    Vec::from_iter(routes)
 }
 
 /// Judges the routes of this host into the range, as a VPN or DHCP may add them

@@ -1,7 +1,7 @@
 //! `check`: tests this host and its connections, before and after it joins a network.
 //!
 //! [`facts`] reads the state of the host, of weaved and of other hosts. `host`, `network`, `containers`, `peers` and
-//! `joining` judge it, and do no I/O.
+//! `joining` judge what weaved cannot see, and do no I/O. [`problems`] adds the verdicts of weaved.
 
 mod containers;
 mod facts;
@@ -12,6 +12,7 @@ mod member;
 mod network;
 mod peers;
 mod port_test;
+mod problems;
 mod remote;
 
 use anyhow::Result;
@@ -55,6 +56,9 @@ pub(crate) struct Check {
     pub(crate) outcome: Outcome,
     /// Finding, with the remedy unless all is well
     pub(crate) message: String,
+    /// Code of the problem, if weaved reports it
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) code: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -75,6 +79,7 @@ impl Check {
             subject: None,
             outcome,
             message: message.into(),
+            code: None,
         }
     }
 
@@ -129,6 +134,7 @@ fn all(facts: &Facts) -> Vec<Check> {
     }));
     checks.extend(peers::checks(facts));
     checks.extend(joining::checks(facts));
+    problems::merge(&mut checks, facts);
     checks
 }
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use api::{
     AcceleratorState, AcceleratorStatus, BigTcp, Datapath, DropReason, PacketFilter, PasswordState, PeerRef,
-    ProblemKind, StatusReport,
+    StatusReport,
 };
 use model::{PathKind, Target};
 use options::{DEFAULT_RANGE, LOCAL_DNS};
@@ -23,9 +23,6 @@ const STORM: u64 = 1000;
 
 /// Time for which a repair is reported, in seconds
 const RECENT: u64 = 600;
-
-/// Number of MAC addresses that the sleeve remembers
-const STATIONS: u64 = 16 << 10;
 
 /// Recommended size for BIG TCP, in bytes
 const BIG_PACKET: u32 = 3 << 16;
@@ -57,16 +54,6 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         checks.extend(leases(status));
         checks.extend(facts.resolvers.iter().map(resolver));
         checks.extend(repairs(status));
-        checks.extend(problems(status));
-        checks.extend(
-            [
-                ProblemKind::Firewall,
-                ProblemKind::TableFull,
-                ProblemKind::DnsDomain,
-            ]
-            .into_iter()
-            .filter_map(|kind| Some(Check::failed(kind.id(), problems_of(status, &[kind])?))),
-        );
     } else {
         checks.extend(before_launch(facts));
     }
@@ -104,10 +91,15 @@ fn conntrack(facts: &Facts) -> Check {
     let cure = "raise net.netfilter.nf_conntrack_max with sysctl";
     match facts.conntrack {
         None => Check::skipped(id, "connections are not tracked"),
-        Some((count, max)) if count.saturating_mul(100) >= max.saturating_mul(FULL) => Check::failed(
-            id,
-            format!("{count} of {max} tracked connections, so new ones are dropped: {cure}"),
-        ),
+        // A running weaved judges the table itself.
+        Some((count, max))
+            if facts.status.is_none() && count.saturating_mul(100) >= max.saturating_mul(FULL) =>
+        {
+            Check::failed(
+                id,
+                format!("{count} of {max} tracked connections, so new ones are dropped: {cure}"),
+            )
+        }
         Some((_, max)) if facts.conntrack_dropped > 0 => Check::warning(
             id,
             format!(
@@ -194,17 +186,11 @@ fn dropping_chain(facts: &Facts, chain: &DroppingChain) -> Check {
     Check::warning(id, warning)
 }
 
-/// Judges the table of MAC addresses, whose sets begin to overflow before all of it is in use
 fn stations(facts: &Facts) -> Check {
-    let (id, count) = ("stations", facts.macs.len() as u64);
-    if count * 100 < STATIONS * FULL {
-        return Check::ok(id, format!("{} known", counted(count, "MAC address")));
-    }
-    let text = format!(
-        "{count} MAC addresses are known, and the sleeve has room for {STATIONS}; it floods frames to the \
-         others: look for a container with very many in weavectl report"
-    );
-    Check::warning(id, text)
+    Check::ok(
+        "stations",
+        format!("{} known", counted(facts.macs.len(), "MAC address")),
+    )
 }
 
 fn packet_filter(status: &StatusReport) -> Check {
@@ -337,20 +323,13 @@ fn looped(facts: &Facts, status: &StatusReport) -> Check {
 
 fn range(status: &StatusReport) -> Check {
     let id = "address_range";
-    let kinds = [
-        ProblemKind::AddressRange,
-        ProblemKind::LocalNetwork,
-        ProblemKind::AddressVoters,
-    ];
-    let problem = problems_of(status, &kinds);
-    match (problem, &status.ipam) {
-        (Some(problem), _) => Check::failed(id, problem),
-        (None, Some(ipam)) => match &ipam.why {
+    match &status.ipam {
+        Some(ipam) => match &ipam.why {
             Some(reason) => Check::warning(id, format!("{}: {reason}", ipam.state)),
             None if !ipam.limits.is_empty() => Check::warning(id, ipam.limits.join("; ")),
             None => Check::ok(id, format!("addresses of {} are allocated", ipam.range)),
         },
-        (None, None) => Check::skipped(id, "address allocation is disabled"),
+        None => Check::skipped(id, "address allocation is disabled"),
     }
 }
 
@@ -383,17 +362,6 @@ fn leases(status: &StatusReport) -> Vec<Check> {
         true => vec![Check::ok(id, "all owners of addresses are reachable")],
         false => warnings,
     }
-}
-
-/// Returns all problems of these kinds in one text
-fn problems_of(status: &StatusReport, kinds: &[ProblemKind]) -> Option<String> {
-    let problems = status
-        .problems
-        .iter()
-        .filter(|problem| kinds.contains(&problem.kind));
-    problems
-        .map(|problem| format!("{}: {}", problem.subject, problem.message))
-        .reduce(|all, next| format!("{all}; {next}"))
 }
 
 /// Judges the default options of a launch
@@ -442,8 +410,7 @@ fn dns(facts: &Facts, status: &StatusReport) -> Check {
     let silent = silent.map(|(address, _)| {
         format!("the DNS server does not answer a query of this host at {address}: look for a packet filter or NAT rule")
     });
-    let problem = problems_of(status, &[ProblemKind::DnsAddress]).or(silent);
-    match (&status.dns, problem) {
+    match (&status.dns, silent) {
         (None, _) => Check::skipped(id, "the DNS server is disabled (--no-dns)"),
         (Some(_), Some(problem)) => Check::failed(id, problem),
         (Some(dns), None) if dns.listening.is_empty() => Check::failed(
@@ -489,23 +456,4 @@ fn repairs(status: &StatusReport) -> impl Iterator<Item = Check> {
             ),
         )
     })
-}
-
-/// Returns a failure for each problem that no other check covers
-fn problems(status: &StatusReport) -> impl Iterator<Item = Check> {
-    let is_uncovered = |kind| {
-        matches!(
-            kind,
-            ProblemKind::Switch
-                | ProblemKind::Tap
-                | ProblemKind::Container
-                | ProblemKind::Port
-                | ProblemKind::Unknown
-        )
-    };
-    let problems = status
-        .problems
-        .iter()
-        .filter(move |problem| is_uncovered(problem.kind));
-    problems.map(|problem| Check::failed("device", problem.message.clone()).of(problem.subject.clone()))
 }

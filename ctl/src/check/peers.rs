@@ -1,8 +1,6 @@
 //! Checks of the connections to other hosts.
 
-use api::{
-    Connection, ConnectionState, HandshakeFailure, Loss, OffloadTest, PathReason, Problem, ProblemKind,
-};
+use api::{Connection, ConnectionState, HandshakeFailure, Loss, OffloadTest, PathReason};
 use model::PathKind;
 
 use super::{Check, Facts};
@@ -59,7 +57,7 @@ fn connection(facts: &Facts, connection: &Connection) -> Vec<Check> {
                 tcp,
                 udp(facts, connection),
                 mtu(facts, connection),
-                loss(facts, connection),
+                loss(connection),
             ]
         }
     };
@@ -69,9 +67,6 @@ fn connection(facts: &Facts, connection: &Connection) -> Vec<Check> {
 /// Judges the path of frames; its heartbeats are answered only if both directions work
 fn udp(facts: &Facts, connection: &Connection) -> Check {
     let id = "path";
-    if let Some(problem) = problem_of(facts, connection, ProblemKind::WrongPath) {
-        return Check::failed(id, problem.message.clone());
-    }
     let reason = connection.reason.clone().unwrap_or_default();
     match connection.path {
         None if facts.has_vrf => {
@@ -89,23 +84,14 @@ fn udp(facts: &Facts, connection: &Connection) -> Check {
     }
 }
 
-fn loss(facts: &Facts, connection: &Connection) -> Check {
+fn loss(connection: &Connection) -> Check {
     let id = "loss";
-    match (
-        problem_of(facts, connection, ProblemKind::Loss),
-        connection.loss_in_use(),
-    ) {
-        (Some(problem), _) => Check::failed(id, problem.message.clone()),
-        (None, Some(Loss { sent, lost, .. })) => {
+    match connection.loss_in_use() {
+        Some(Loss { sent, lost, .. }) => {
             Check::ok(id, format!("{lost} of the latest {sent} heartbeats were lost"))
         }
-        (None, None) => Check::skipped(id, "not measured yet"),
+        None => Check::skipped(id, "not measured yet"),
     }
-}
-
-fn problem_of<'a>(facts: &'a Facts, connection: &Connection, kind: ProblemKind) -> Option<&'a Problem> {
-    let subject = connection.peer.as_ref()?.to_string();
-    facts.problems(kind).find(|problem| problem.subject == subject)
 }
 
 /// Judges packets that network cards segment, unlike heartbeats and pings

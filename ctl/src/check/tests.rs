@@ -24,8 +24,9 @@ fn agent(engine: Option<&str>, proxy: Option<&str>) -> Option<Agent> {
 
 fn add_problem(facts: &mut Facts, kind: &str) {
     let problem = json!({ "kind": kind, "subject": "7a:00:00:00:00:02(h2)", "message": "" });
-    let problems = &mut facts.status.as_mut().unwrap().problems;
-    problems.push(serde_json::from_value(problem).unwrap());
+    facts
+        .problems
+        .push(serde_json::from_value::<api::Problem>(problem).unwrap().into());
 }
 
 fn container(n: u8) -> api::Attachment {
@@ -155,9 +156,7 @@ fn each_fault_has_its_check() {
         ("ports", Outcome::Failed, |facts| {
             facts.taken_ports = vec!["TCP 6783".to_owned()]
         }),
-        ("conntrack", Outcome::Failed, |facts| {
-            facts.conntrack = Some((1000, 1000))
-        }),
+        ("policy", Outcome::Failed, |facts| add_problem(facts, "policy")),
         ("conntrack", Outcome::Warning, |facts| facts.conntrack_dropped = 3),
         ("rp_filter", Outcome::Warning, |facts| {
             facts.dropped_by_rp_filter = 9
@@ -185,8 +184,7 @@ fn each_fault_has_its_check() {
                 .insert(api::HandshakeFailure::WrongPassword, 1);
         }),
         ("duplicate_address", Outcome::Failed, |facts| {
-            let ipam = facts.status.as_mut().unwrap().ipam.as_mut().unwrap();
-            ipam.conflicts.push("10.32.0.1 is in use twice".to_owned());
+            add_problem(facts, "address_conflict");
         }),
         ("packet_filter", Outcome::Failed, |facts| {
             let host = facts.status.as_mut().unwrap().host.as_mut().unwrap();
@@ -240,7 +238,9 @@ fn names_every_element_of_a_list() {
     for name in ["first", "second"] {
         for kind in ["address_range", "dns_address", "table_full"] {
             let problem = json!({ "kind": kind, "subject": name, "message": "" });
-            status.problems.push(serde_json::from_value(problem).unwrap());
+            facts
+                .problems
+                .push(serde_json::from_value::<api::Problem>(problem).unwrap().into());
         }
         let peer = json!({ "name": "7a:00:00:00:00:09", "nickname": name });
         let owner = json!({ "peer": peer, "addresses": 8, "reachable": false, "own": false });
@@ -267,8 +267,9 @@ fn names_every_element_of_a_list() {
 #[test]
 fn names_full_table_of_stations_and_vrf() {
     let mut facts = healthy();
-    let station = json!({ "mac": "02:00:00:00:00:09", "peer": facts.neighbors[0].peer });
-    facts.macs = vec![serde_json::from_value(station).unwrap(); 16_000];
+    facts
+        .problems
+        .push(api::catalog::TABLE_FULL.problem("MAC addresses", "their table is full"));
     (facts.has_vrf, facts.connections[0].path) = (true, None);
     let checks = all(&facts);
     assert!(
@@ -277,4 +278,47 @@ fn names_full_table_of_stations_and_vrf() {
             .any(|check| check.id == "stations" && check.outcome == Outcome::Warning)
     );
     assert!(checks.iter().any(|check| check.message.contains("VRF")));
+}
+
+#[test]
+fn each_problem_of_the_status_has_its_severity_also_with_a_later_code() {
+    let mut later = api::catalog::POLICY.problem("it", "the cause");
+    later.code = "of_a_later_version".to_owned();
+    let known = api::catalog::ALL
+        .iter()
+        .map(|code| code.problem("it", "the cause"));
+    for problem in known.chain([later]) {
+        let mut facts = healthy();
+        facts.problems.push(problem.clone());
+        let checks = all(&facts);
+        let has_failed = checks.iter().any(|check| check.outcome == Outcome::Failed);
+        assert_eq!(
+            has_failed,
+            problem.severity == api::Severity::Error,
+            "{}",
+            problem.code
+        );
+        let check = checks
+            .iter()
+            .find(|check| check.code.as_ref() == Some(&problem.code))
+            .unwrap();
+        assert!(
+            check.outcome != Outcome::Ok && check.message.contains("the cause"),
+            "{check:?}"
+        );
+    }
+}
+
+#[test]
+fn conntrack_is_left_to_a_running_weaved() {
+    let mut facts = healthy();
+    facts.conntrack = Some((95, 100));
+    let fails = |facts: &Facts| {
+        all(facts)
+            .iter()
+            .any(|check| check.id == "conntrack" && check.outcome == Outcome::Failed)
+    };
+    assert!(!fails(&facts));
+    facts.status = None;
+    assert!(fails(&facts));
 }

@@ -183,6 +183,19 @@ mod tests {
 
     use super::*;
 
+    const PROBLEMS: &str = "\
+# Problems
+
+This page is generated from the catalog in weaved. Each problem in `weavectl status --format json` has one of these
+codes, and `weave_problems_by_code` counts them. Later versions add codes. Each code links to the page on its subject.
+
+An error makes the host *degraded* and fails `weavectl check`; a warning does neither. Some errors also fail the
+[probe](metrics.md). The kind is a coarser class, which `weave_problems` and the probe use.
+
+| code | severity | kind | meaning | remedy |
+|---|---|---|---|---|
+";
+
     const ROUTES: &str = "\
 # Routes
 
@@ -193,6 +206,29 @@ This page is generated from the OpenAPI document of the [control API](api.md), w
 ";
 
     /// Returns the page with a row for each route of the API
+    fn problems() -> String {
+        let mut text = PROBLEMS.to_owned();
+        for code in api::catalog::ALL {
+            let id = format!("[`{}`]({})", code.id, code.page);
+            let effect = if code.fails_probe {
+                "error, fails the probe"
+            } else {
+                code.severity.id()
+            };
+            row(
+                &mut text,
+                &[
+                    &id,
+                    effect,
+                    &format!("`{}`", code.kind.id()),
+                    code.meaning,
+                    code.remedy,
+                ],
+            );
+        }
+        text
+    }
+
     fn routes() -> String {
         let mut text = ROUTES.to_owned();
         for (path, methods) in api::openapi()["paths"].as_object().unwrap() {
@@ -228,6 +264,7 @@ This page is generated from the OpenAPI document of the [control API](api.md), w
             ("commands.md", commands()),
             ("options.md", options()),
             ("routes.md", routes()),
+            ("problems.md", problems()),
         ] {
             if std::env::var_os("REWRITE_PAGES").is_some() {
                 fs::write(docs.join(name), &text).unwrap();

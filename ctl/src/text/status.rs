@@ -19,7 +19,7 @@ pub(crate) struct HostPage<'a>(pub(crate) &'a HostStatus);
 impl Display for HostPage<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(status) = self;
-        write!(f, "{}", Status(&status.weaved, status.agent.as_ref()))?;
+        write!(f, "{}", Status(&status.weaved.report, status.agent.as_ref()))?;
         if let Some(ipv6) = &status.ipv6 {
             let prefix = ipv6.prefix.map(|prefix| prefix.to_string());
             field(
@@ -42,8 +42,16 @@ impl Display for HostPage<'_> {
                 field(f, "Command", clean(options))?;
             }
         }
-        if !status.policy_gaps.is_empty() {
+        if !status.policy_gaps.is_empty() || !status.weaved.warnings.is_empty() {
             writeln!(f)?;
+        }
+        for warning in &status.weaved.warnings {
+            writeln!(
+                f,
+                "warning: {}: {}",
+                clean(&warning.subject),
+                clean(&warning.message)
+            )?;
         }
         for gap in &status.policy_gaps {
             writeln!(f, "warning: {}: {}", clean(&gap.container), clean(&gap.message))?;

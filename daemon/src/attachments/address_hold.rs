@@ -120,7 +120,12 @@ impl Attachments {
             .record(interface)
             .map(|record| record.addresses)
             .unwrap_or_default();
-        let requested = &self.0.widening.for_interface(requested, &previous);
+        let requested = &self
+            .0
+            .namespaces
+            .sources()
+            .widening
+            .for_interface(requested, &previous);
         self.take_held(id, requested).await;
         // The container returned, so it owns the held addresses again.
         let was_held = self.0.held.lock().await.end(id);

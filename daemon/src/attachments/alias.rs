@@ -1,8 +1,9 @@
 //! The identity of a container in the alias of its host end, where it outlives a lost state.
 
 use api::Labels;
+use ipnetwork::IpNetwork;
 use link::Links;
-use model::ContainerId;
+use model::{ContainerId, Mac};
 use serde::{Deserialize, Serialize};
 
 use super::{InterfaceId, Record};
@@ -32,6 +33,11 @@ struct Alias {
     /// The runtime's name of the network, which CHECK and GC of CNI need
     #[serde(default, skip_serializing_if = "Option::is_none")]
     network: Option<ContainerId>,
+    /// The addresses and the MAC address that the interface in the container does not show
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    behind: Vec<IpNetwork>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    mac: Option<Mac>,
 }
 
 fn digest(labels: &Labels) -> u32 {
@@ -45,7 +51,7 @@ fn digest(labels: &Labels) -> u32 {
 impl Alias {
     /// Returns the text, without as few parts as possible
     fn text(self) -> Option<String> {
-        let cuts: [fn(&mut Self); 4] = [
+        let cuts: [fn(&mut Self); 5] = [
             |it| it.network = None,
             |it| {
                 if !it.labels.is_empty() {
@@ -59,6 +65,7 @@ impl Alias {
                     .iter_mut()
                     .for_each(|pod| pod.truncate(pod.find('/').map_or(0, |at| at + 1)))
             },
+            |alias| alias.behind.truncate(1),
         ];
         alias_text::fitting(self, &cuts)
     }
@@ -76,6 +83,8 @@ pub(super) async fn write(record: &Record, links: &Links) {
         overrides: record.labels.administrator.is_some(),
         digest: None,
         network: record.network.clone(),
+        behind: record.handed_over.clone(),
+        mac: record.given_mac,
     };
     let Some(text) = alias.text() else { return };
     if let Err(error) = links.set_alias(&record.host_if, text).await {
@@ -101,6 +110,10 @@ pub(super) async fn read(record: &mut Record, links: &Links) {
         record.name = alias.name;
         record.pod = alias.pod;
         record.network = alias.network;
+        record.given_mac = alias.mac.filter(|given| *given != record.mac);
+        record.addresses.retain(|address| !alias.behind.contains(address));
+        record.addresses.extend(&alias.behind);
+        record.handed_over = alias.behind;
     }
 }
 
@@ -151,6 +164,8 @@ mod tests {
                 overrides: false,
                 digest: None,
                 network: None,
+                behind: Vec::new(),
+                mac: None,
             };
             let label: Alias = serde_json::from_str(&label.text().unwrap()).unwrap();
             json!([label.pod, label.labels, label.unlabeled])

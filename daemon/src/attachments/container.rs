@@ -51,6 +51,11 @@ fn process_of(path: &Path) -> Option<String> {
         .then(|| pid.to_owned())
 }
 
+/// Returns the id of a container, if it has a valid one
+pub(crate) fn container_id(spec: &ContainerSpec) -> Option<ContainerId> {
+    container(spec).ok().map(|(_netns, id)| id)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -120,19 +120,14 @@ impl Attachments {
         let spec = InterfaceSpec::of(&record);
         let change = self.ensure(&mut record, spec, Purpose::Join).await?;
         let written = self.update(&record);
-        let published = self.records().version();
         drop(guard);
         let done = format!("container {id} has {} by {found}", text(&record.addresses));
         // After an error, the runtime removes the endpoint.
         let stored = written.wait().await;
         stored.map_err(|error| done_but(&done, "it counts as not started", error))?;
         // The MAC address may have changed, and only now can the other interfaces of the container get their rules.
-        inner.admission.admit(&record).await?;
+        self.put_into_force(&record).await?;
         change.announce(&record, &record.addresses).await;
-        if record.dns_server.is_some() {
-            let mut served = inner.served_by_dns.clone();
-            let _has_no_server = served.wait_for(|version| *version >= published).await.is_err();
-        }
         log::info!("{done}");
         Ok(Attached {
             warnings: Vec::new(),

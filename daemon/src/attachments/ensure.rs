@@ -2,13 +2,13 @@
 
 use api::{ApiError, RepairKind};
 use ipnetwork::IpNetwork;
-use link::sysctl::one_of_several;
-use link::{Attach, AttachError, NetnsRef, PendingPair, PendingPairError, Route, Step, Warning};
+use link::{Attach, AttachError, History, NetnsRef, PendingPair, PendingPairError, Route, Step, Warning};
 use model::Mac;
 use service::repairs::Repairs;
 
-use super::interface::{kernel_route, stored_route};
+use super::interface::stored_route;
 use super::{Attachments, Record};
+use crate::namespaces::kernel_route;
 
 /// Desired state of an interface; the names of its ends are in its record
 #[derive(Debug)]
@@ -33,8 +33,7 @@ pub(super) enum Purpose<'a> {
     Join,
     /// Settings of the container's owner stay, and each other difference is reported as a fault
     Repair {
-        /// The interface was down since the last check
-        was_down: bool,
+        history: History<'a>,
         repairs: &'a Repairs,
     },
 }
@@ -75,7 +74,10 @@ impl InterfaceSpec {
 
 /// Has the switch forward for an interface before its first frame; otherwise that frame does it
 pub(super) async fn set_endpoint(datapath: &dataplane::Datapath, record: &Record) {
-    if let Err(error) = datapath.set_endpoint(&record.host_if, record.mac).await {
+    if let Err(error) = datapath
+        .set_endpoint(&record.host_if, record.workload_mac())
+        .await
+    {
         log::warn!("container {} has no flows yet: {}", record.id, error.message);
     }
 }
@@ -90,42 +92,12 @@ impl Attachments {
         spec: InterfaceSpec,
         purpose: Purpose<'_>,
     ) -> Result<Change, EnsureError> {
+        let station = record.workload_mac();
         let change = self.ensure_devices(record, spec, purpose).await?;
-        if !matches!(change, Change::None) {
+        if !matches!(change, Change::None) || record.workload_mac() != station {
             set_endpoint(&self.0.datapath, record).await;
-            self.0.widening.connect_container(record).await;
-        }
-        // A runtime has configured an interface that joins, so nothing may be left to change.
-        if !matches!((&change, purpose), (Change::None, Purpose::Repair { .. })) {
-            self.separate_interfaces(record).await;
         }
         Ok(change)
-    }
-
-    /// Has each interface of a container with several answer ARP only for its own addresses
-    async fn separate_interfaces(&self, record: &Record) {
-        let (Some(location), Some(path)) = (&record.location, &record.netns) else {
-            return;
-        };
-        let records = self.records();
-        let others = records
-            .iter()
-            .filter(|other| other.id != record.id && other.is_in(location.netns));
-        let mut sysctls: Vec<_> = others
-            .flat_map(|other| one_of_several(&other.container_if))
-            .collect();
-        if !sysctls.is_empty()
-            && let Ok(netns) = NetnsRef::Path(path.clone()).open()
-            && let Ok(inside) = link::Links::open_in(&netns).await
-        {
-            sysctls.extend(one_of_several(&record.container_if));
-            if let Err(error) = inside.write_sysctls(sysctls).await {
-                log::warn!(
-                    "container {}: cannot set how its interfaces answer ARP: {error}",
-                    record.id
-                );
-            }
-        }
     }
 
     async fn ensure_devices(
@@ -157,8 +129,12 @@ impl Attachments {
         };
         let (plan, host) = match purpose {
             Purpose::Request | Purpose::Join => (attach.plan(links).await?, None),
-            Purpose::Repair { was_down, .. } => {
-                let plan = attach.plan_repair(links, was_down).await?;
+            Purpose::Repair { history, .. } => {
+                let found_mac = attach.mac;
+                let plan = attach.plan_repair_after(links, history).await?;
+                record.follow_mac(found_mac.unwrap_or(record.mac));
+                record.handed_over.clone_from(&plan.handover().addresses);
+                record.upper_devices.clone_from(&plan.handover().devices);
                 (
                     plan,
                     links.link(&record.host_if).await.map_err(AttachError::from)?,
@@ -182,7 +158,12 @@ impl Attachments {
         }
         let plan = plan.without_announcement();
         let attached = Box::new(plan.apply(links).await?);
-        (record.mac, record.container_if) = (attached.mac, attached.container_if.clone());
+        // A runtime may choose the MAC address until the interface has joined.
+        match attached.created || record.location.is_none() {
+            true => record.mac = attached.mac,
+            false => record.follow_mac(attached.mac),
+        }
+        record.container_if = attached.container_if.clone();
         record.locate(attached.netns(), attached.host_index);
         let is_missing = |route: Route| {
             attached

@@ -3,7 +3,7 @@
 use api::{ApiError, ErrorKind, Interface, InterfaceRef, InterfaceRequest, InterfaceRoute};
 use endpoints::LabelsByWriter;
 use endpoints::life_cycle::Event;
-use link::{NetnsRef, Route};
+use link::{History, NetnsRef, Route};
 
 use super::ensure::{EnsureError, InterfaceSpec};
 use super::error::netns_error;
@@ -112,7 +112,13 @@ impl Attachments {
         let mut spec = InterfaceSpec::of(&record);
         spec.mac = Some(record.mac);
         let attach = self.attach_of(&record, spec).ok_or_else(|| unknown(&id))?;
-        let plan = attach.plan_repair(&self.0.links, false).await;
+        let history = History {
+            was_down: false,
+            is_pod: record.pod.is_some(),
+            addresses: &record.addresses,
+            handed_over: &record.handed_over,
+        };
+        let plan = attach.plan_repair_after(&self.0.links, history).await;
         let plan = plan.map_err(EnsureError::from)?;
         if let Some(step) = plan.steps().first() {
             let text = format!(
@@ -121,12 +127,9 @@ impl Attachments {
             );
             return Err(ApiError::new(ErrorKind::Conflict, text));
         }
-        record.routes = plan
-            .kept_routes()
-            .into_iter()
-            .flatten()
-            .map(stored_route)
-            .collect();
+        if let Some(routes) = plan.kept_routes() {
+            record.routes = routes.iter().map(stored_route).collect();
+        }
         self.interface(&record).ok_or_else(|| unknown(&id))
     }
 
@@ -136,7 +139,7 @@ impl Attachments {
             container: record.id.container.clone(),
             interface: record.id.name.clone(),
             host_interface: record.host_if.clone(),
-            mac: record.mac,
+            mac: record.workload_mac(),
             mtu: self.0.mtu,
             addresses: record.addresses.clone(),
             routes: record.routes.clone(),
@@ -150,14 +153,6 @@ fn unknown(id: &InterfaceId) -> ApiError {
         id.name
     );
     ApiError::new(ErrorKind::NotFound, text)
-}
-
-pub(super) const fn kernel_route(route: &InterfaceRoute) -> Route {
-    Route {
-        destination: route.destination,
-        gateway: route.gateway,
-        metric: route.metric,
-    }
 }
 
 pub(super) const fn stored_route(route: &Route) -> InterfaceRoute {

@@ -114,7 +114,7 @@ impl Attachments {
         let written = self.update(&record);
         alias::write(&record, &self.0.links).await;
         drop(guard);
-        let (admitted, stored) = tokio::join!(self.0.admission.admit(&record), written.wait());
+        let (admitted, stored) = tokio::join!(self.put_into_force(&record), written.wait());
         admitted?;
         stored.map_err(store_error)
     }

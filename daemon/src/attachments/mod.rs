@@ -40,6 +40,7 @@ use api::{
 use control::{AwaitedAddress, RestoredContainer};
 use dataplane::Datapath;
 use endpoints::life_cycle::Event;
+use endpoints::wanted::Item;
 use endpoints::{InterfaceId, Record, Records};
 use futures_util::future::BoxFuture;
 use ipnetwork::IpNetwork;
@@ -49,6 +50,7 @@ use store::{Store, Written};
 use tokio::sync::{Semaphore, watch};
 
 use self::address_hold::HeldAddresses;
+pub(crate) use self::container::container_id;
 use self::container::{container, default_name};
 use self::ensure::{InterfaceSpec, Purpose};
 use self::error::{detach_error, done_but, netns_error, store_error};
@@ -61,9 +63,9 @@ use self::stale_connections::StaleConnections;
 use self::transitions::not_attached;
 pub(crate) use self::unrecorded::{correct_records, is_assigned};
 use crate::addresses::address_pool::refuse_routed;
-use crate::addresses::widening::Widening;
 use crate::driver::control_client::ControlClient;
 use crate::dual_stack::DualStack;
+use crate::namespaces::{Cause, Depth, Failure, Namespaces};
 
 /// Number of interfaces that are set up at once; each takes a thread and some descriptors
 const PARALLEL_SETUPS: usize = 16;
@@ -81,7 +83,7 @@ struct Inner {
     mtu: u16,
     /// Time for which addresses are held for a container that ended
     hold: Duration,
-    widening: Widening,
+    namespaces: Namespaces,
     dual_stack: DualStack,
     /// Only the task with the lock of an interface changes its record; readers take snapshots
     records: watch::Sender<Arc<Records>>,
@@ -91,7 +93,6 @@ struct Inner {
     /// Addresses of containers that had not returned from a reboot when this run began
     awaited: Vec<AwaitedAddress>,
     admission: Box<dyn Admission>,
-    served_by_dns: watch::Receiver<u64>,
     labels_ahead: Mutex<labels::Ahead>,
     kept_labels: KeptLabels,
     stale_connections: StaleConnections,
@@ -103,7 +104,7 @@ pub(crate) struct Settings {
     pub(crate) mtu: u16,
     /// Time for which addresses are held for a container that ended
     pub(crate) hold: Duration,
-    pub(crate) widening: Widening,
+    pub(crate) namespaces: Namespaces,
     pub(crate) dual_stack: DualStack,
 }
 
@@ -112,8 +113,6 @@ pub(crate) struct Settings {
 pub(crate) struct Subscribers {
     pub(crate) records: watch::Sender<Arc<Records>>,
     pub(crate) admission: Box<dyn Admission>,
-    /// Version of the records for which the DNS server has its sockets in containers; closed without that server
-    pub(crate) served_by_dns: watch::Receiver<u64>,
 }
 
 /// The rules that have to be in force before a container gets its interface
@@ -138,7 +137,7 @@ impl Attachments {
         let Settings {
             mtu,
             hold,
-            widening,
+            namespaces,
             dual_stack,
         } = settings;
         let kept_labels = KeptLabels::read(&store)?;
@@ -172,7 +171,6 @@ impl Attachments {
                 log::error!("container {} is cut off: {}", record.id, error.message);
             }
             ensure::set_endpoint(&datapath, record).await;
-            widening.connect_container(record).await;
         }
         let records = Records::from_iter(records);
         let awaited = awaited::update(&store, &records, &gone)?;
@@ -192,6 +190,7 @@ impl Attachments {
             })
             .collect();
         subscribers.records.send_replace(Arc::new(records));
+        namespaces.adopt_containers().await;
         let attachments = Self(Arc::new(Inner {
             links,
             datapath,
@@ -199,7 +198,7 @@ impl Attachments {
             network,
             mtu,
             hold,
-            widening,
+            namespaces,
             stale_connections: StaleConnections::start(dual_stack.subscribe()),
             dual_stack,
             records: subscribers.records,
@@ -208,7 +207,6 @@ impl Attachments {
             held: held.into(),
             awaited,
             admission: subscribers.admission,
-            served_by_dns: subscribers.served_by_dns,
             labels_ahead: Mutex::default(),
             kept_labels,
         }));
@@ -339,7 +337,7 @@ impl Attachments {
         }
         let before = self.record(&record.id);
         self.publish(record);
-        if let Err(error) = inner.admission.admit(record).await {
+        if let Err(error) = self.put_into_force(record).await {
             before
                 .map_or_else(|| self.remove(record), |before| self.update(&before))
                 .later();
@@ -351,6 +349,36 @@ impl Attachments {
         inner.dual_stack.publish().await;
         change.announce(record, change.added()).await;
         Ok(())
+    }
+
+    /// Returns once the policies and the wanted state of the container are in force for a published record
+    async fn put_into_force(&self, record: &Record) -> Result<(), ApiError> {
+        self.0.admission.admit(record).await?;
+        let failures = self.converge(record).await;
+        let leaves_open = |failure: &Failure| {
+            // A kernel without nftables runs containers beside networks all the same; the status reports it.
+            let lacks_fences = matches!(failure.item, Item::Fences(_)) && failure.cause != Cause::Unsupported;
+            lacks_fences || matches!(failure.item, Item::Policies(_))
+        };
+        let Some(failure) = failures.into_iter().find(leaves_open) else {
+            return Ok(());
+        };
+        let kind = if failure.cause == Cause::Gone {
+            ErrorKind::NotFound
+        } else {
+            ErrorKind::NotReady
+        };
+        Err(ApiError::new(
+            kind,
+            format!("the container would be unprotected: {}", failure.problem.message),
+        ))
+    }
+
+    async fn converge(&self, record: &Record) -> Vec<Failure> {
+        match &record.location {
+            Some(location) => self.0.namespaces.converge(location.netns, Depth::Verify).await,
+            None => Vec::new(),
+        }
     }
 
     /// Removes some or all addresses of a container; without addresses, it leaves the network
@@ -398,6 +426,7 @@ impl Attachments {
         let stays = |address: &IpNetwork| !detached.removed.contains(address);
         record.addresses.retain(stays);
         record.chosen.retain(stays);
+        record.handed_over.retain(stays);
         let gone = detached.interface_removed || record.addresses.is_empty();
         // The change is made in any case, and no other container gets the addresses before the disk has it.
         let (written, names_stored) = if gone {
@@ -412,6 +441,7 @@ impl Attachments {
                 .await;
             (written, self.store_names_of(&id, false, guard).await)
         };
+        self.converge(&record).await;
         log::info!("container {id} detached from {}", text(&detached.removed));
         written.wait().await.map_err(|error| {
             let done = format!("container {id} was detached from {}", text(&detached.removed));

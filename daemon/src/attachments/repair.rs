@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::{ProblemKind, RepairKind};
+use api::{RepairKind, catalog};
 use dataplane::Devices;
 use endpoints::life_cycle::{Event, Phase};
 use ipnetwork::IpNetwork;
 use link::transient::is_transient;
-use link::{AttachError, LinkKind, LinkState, Links, NamespaceChange, NetnsRef, Shaping};
+use link::{AttachError, History, LinkKind, LinkState, Links, NamespaceChange, NetnsRef, Shaping};
 use model::{IfName, Mac};
 use service::repairs::Repairs;
 
@@ -29,6 +29,8 @@ pub(crate) enum Scope {
 }
 
 impl Scope {
+    pub(crate) const NONE: Self = Self::In(BTreeSet::new());
+
     /// Returns true if the check includes the namespace with this id
     pub(crate) fn includes(&self, netns: Option<i32>) -> bool {
         match self {
@@ -80,7 +82,7 @@ impl Attachments {
             }
         }
         let records = self.records();
-        repairs.retain_problems(ProblemKind::Container, |key| {
+        repairs.retain(catalog::CONTAINER, |key| {
             records.iter().any(|known| known.id.key().as_str() == key)
         });
         is_complete
@@ -149,6 +151,9 @@ impl Attachments {
 
     /// Restores the interface of a container, and reports a failure as a problem; returns false after a transient error
     async fn repair(&self, record: &Record, repairs: &Repairs) -> bool {
+        let Some(record) = &self.follow_prefix(record).await else {
+            return false;
+        };
         let id = &record.id;
         let problem = match self.try_to_repair(record, repairs).await {
             Err(error) if is_transient(&error) => {
@@ -167,7 +172,7 @@ impl Attachments {
                 ))
             }
         };
-        repairs.set_problem(ProblemKind::Container, id.key(), problem);
+        repairs.report(catalog::CONTAINER, id.key(), problem);
         true
     }
 
@@ -186,7 +191,16 @@ impl Attachments {
             .await
             .map_err(AttachError::from)?;
         let was_down = earlier_losses.is_some() && earlier_losses != carrier_losses;
-        let purpose = Purpose::Repair { was_down, repairs };
+        // Before the first check of this run, the interface may have been down, which takes its IPv6 addresses.
+        let mut removable = before.addresses.clone();
+        removable.retain(|address| address.is_ipv4() || earlier_losses.is_some());
+        let history = History {
+            was_down,
+            is_pod: before.pod.is_some(),
+            addresses: &removable,
+            handed_over: &before.handed_over,
+        };
+        let purpose = Purpose::Repair { history, repairs };
         // The container may have turned IPv6 on again.
         let mut wanted = before.clone();
         wanted.derive_ipv6(before.ipv6_prefix);
@@ -206,8 +220,13 @@ impl Attachments {
         };
         self.keep_shaping(&mut record, &change).await;
         let added = change.added();
-        if !added.is_empty() {
+        if !added.is_empty()
+            || record.handed_over != before.handed_over
+            || record.given_mac != before.given_mac
+        {
             alias::write(&record, links).await;
+        }
+        if !added.is_empty() {
             log::info!("container {} has {} again", record.id, text(added));
             change.announce(&record, added).await;
         }

@@ -444,6 +444,16 @@ impl Host {
             network.clone(),
             records.subscribe(),
         );
+        let dual_stack = dual_stack.unwrap();
+        let repairs = Repairs::default();
+        let sources = crate::namespaces::Sources {
+            records: records.subscribe(),
+            prefix: dual_stack.subscribe(),
+            networks: watch::Sender::default().subscribe(),
+            widening: endpoints::Widening::default(),
+            device: "weave".parse().unwrap(),
+            mac: datapath.mac().await.unwrap(),
+        };
         let attachments = Attachments::open(
             links.clone(),
             datapath.clone(),
@@ -452,19 +462,18 @@ impl Host {
             Settings {
                 mtu: 1400,
                 hold: Duration::ZERO,
-                widening: Widening::default(),
-                dual_stack: dual_stack.unwrap(),
+                namespaces: Namespaces::new(sources, links.clone(), repairs.clone()),
+                dual_stack,
             },
             Subscribers {
                 records,
                 admission: Box::new(WithoutPolicies),
-                served_by_dns: watch::channel(0).1,
             },
         );
         Self {
             attachments: attachments.await.unwrap(),
             datapath,
-            repairs: Repairs::default(),
+            repairs,
             links,
             store,
             _inputs: inputs,

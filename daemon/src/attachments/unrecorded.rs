@@ -107,17 +107,25 @@ async fn find_by_id(links: &Links, ends: &mut BTreeSet<IfName>, spec: &Container
     let addresses: Vec<_> = device.addresses.iter().copied().filter(is_assigned).collect();
     // This host end has its container, even if that has no address.
     ends.remove(&host_if);
-    if addresses.is_empty() {
-        log::info!("container {id} has no address: weaved ended during an attach or detach");
-        return None;
-    }
-    Some(Record {
+    let mut record = Record {
         netns: Some(reference.path().ok()?),
         mac: device.mac?,
         addresses,
         name: default_name(spec),
         ..Record::new(id)
-    })
+    };
+    if record.addresses.is_empty() {
+        // A workload behind the interface may have them.
+        alias::read(&mut record, links).await;
+        if record.addresses.is_empty() {
+            log::info!(
+                "container {} has no address: weaved ended during an attach or detach",
+                record.id
+            );
+            return None;
+        }
+    }
+    Some(record)
 }
 
 /// Returns containers with the other ends, from the namespaces of all processes and those of `ip netns`

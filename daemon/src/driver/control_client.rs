@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::{
     AddressSpec, Addresses, ApiError, BanRequest, Banned, Connection, ErrorKind, IpamStatus, NameEntry,
-    OwnershipChange, PasswordChanged, Peer, PeerKey, PeersPage,
+    OwnershipChange, PasswordChanged, Peer, PeersPage,
 };
 use control::{
-    ControlStatus, Directory, IpamRequest, MeshRequest, NamesRequest, PolicyRequest, Request, RequestId,
+    ControlPlane, Directory, IpamRequest, MeshRequest, NamesRequest, PolicyRequest, Request, RequestId,
     Response,
 };
 use ipnetwork::{IpNetwork, Ipv4Network};
@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::credentials::network;
 use crate::driver::client_disconnect;
-use crate::driver::control_task::Input;
+use crate::driver::control_task::{Input, Read};
 
 /// Time limit for an address; the error has the cause of the wait
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -54,6 +54,23 @@ impl ControlClient {
             next_id: Arc::new(AtomicU64::new(1)),
             default_subnet,
         }
+    }
+
+    /// Runs a function on the control task; it has to be quick, since heartbeats wait meanwhile
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&ControlPlane, Instant) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let (reply, result) = oneshot::channel();
+        let answer = move |plane: &ControlPlane, now| {
+            let _client_gone = reply.send(read(plane, now));
+        };
+        self.send(Input::Read(Read(Box::new(answer)))).await?;
+        result.await.map_err(|_dropped| stopping())
+    }
+
+    pub(crate) const fn allocates(&self) -> bool {
+        self.default_subnet.is_some()
     }
 
     /// Allocates an address for a container that does not exist yet
@@ -197,7 +214,7 @@ impl ControlClient {
 
     /// Returns the networks of all hosts
     pub(crate) async fn networks(&self) -> Result<Vec<api::ListedNetwork>, ApiError> {
-        expect!(self.call(IpamRequest::Networks).await?, Response::Networks)
+        self.read(|plane, _now| plane.list_networks()).await
     }
 
     /// Returns the addresses in use with their holders; none without address allocation
@@ -408,11 +425,6 @@ impl ControlClient {
         }
     }
 
-    /// Returns the status of the control plane
-    pub(crate) async fn status(&self) -> Result<ControlStatus, ApiError> {
-        expect!(self.call(MeshRequest::Status).await?, Response::Status).map(|status| *status)
-    }
-
     /// Returns the connections to peers
     pub(crate) async fn connections(&self) -> Result<Vec<Connection>, ApiError> {
         expect!(self.call(MeshRequest::Connections).await?, Response::Connections)
@@ -429,11 +441,6 @@ impl ControlClient {
     /// Returns a page of all known peers
     pub(crate) async fn peers(&self, page: PeersPage) -> Result<Vec<Peer>, ApiError> {
         expect!(self.call(MeshRequest::Peers(page)).await?, Response::Peers)
-    }
-
-    /// Returns the keys of peer names
-    pub(crate) async fn keys(&self) -> Result<Vec<PeerKey>, ApiError> {
-        expect!(self.call(MeshRequest::Keys).await?, Response::Keys)
     }
 
     /// Sends a query to another host, and returns its answer
@@ -487,7 +494,7 @@ impl ControlClient {
 
     /// Returns the IPv6 prefixes of the other hosts
     pub(crate) async fn ipv6_survey(&self) -> Result<control::Ipv6Survey, ApiError> {
-        expect!(self.call(MeshRequest::Ipv6Survey).await?, Response::Ipv6)
+        self.read(|plane, _now| plane.ipv6_survey()).await
     }
 
     /// Sets the addresses of this host whose holders have the derived address too

@@ -17,6 +17,7 @@ use api::{ApiError, ErrorKind, PasswordChanged, StoreState};
 use control::{Command, ControlPlane, Persist, QueryId, RequestId, Response};
 use dataplane::{Change, Datapath, Event, Sleeve, TrafficTimer};
 use dns::Zone;
+use endpoints::ClosedNetworks;
 use gossip::{Departure, DialId, Disconnect};
 use path::mtu;
 use store::{Mark, Progress, Slot, Store, Written};
@@ -24,7 +25,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 
 pub(crate) use self::accept::accept;
-pub(crate) use self::input::{Input, Reply};
+pub(crate) use self::input::{Input, Read, Reply};
 pub(crate) use self::queues::Queues;
 use crate::credentials::network::{self, Keys};
 use crate::driver::connections::Connections;
@@ -68,6 +69,7 @@ pub(crate) struct Control {
     pub(crate) queries: mpsc::Sender<(QueryId, Vec<u8>)>,
     /// Zone of the DNS server
     pub(crate) zone: watch::Sender<Zone>,
+    pub(crate) networks: watch::Sender<ClosedNetworks>,
     /// Replicated policies
     pub(crate) policies: watch::Sender<policy::Snapshot>,
     pub(crate) queues: Queues<Input, Event>,
@@ -183,6 +185,7 @@ impl Control {
                 self.replies.insert(id, reply);
                 self.plane.handle_request(id, request, now);
             }
+            Input::Read(Read(read)) => read(&self.plane, now),
             Input::Answered(query, answer) => self.plane.answer(query, answer, now),
             // The request has spent its time waiting for other hosts, and has only just reached the disk.
             Input::DiskTimeout(_) if self.store.status().state == StoreState::Ok => {}
@@ -300,6 +303,14 @@ impl Control {
                 }
             }
             Command::PublishPolicies(snapshot) => drop(self.policies.send_replace(snapshot)),
+            Command::PublishClosedSubnets(subnets) => {
+                let range = self.plane.config().ipam.as_ref().map(|ipam| ipam.range);
+                let networks = ClosedNetworks::new(subnets, range);
+                // The same value stays, since rules that share its subnets compare without a look at them.
+                if *self.networks.borrow() != networks {
+                    self.networks.send_replace(networks);
+                }
+            }
             Command::PublishZone(zone) => drop(self.zone.send_replace(zone)),
         }
     }
@@ -325,6 +336,7 @@ impl Control {
                 self.store.put(Slot::NETWORKS, &networks)
             }
             Persist::KnownNetworks(known) => self.store.put(Slot::KNOWN_NETWORKS, &known),
+            Persist::Table(sections) => self.store.put_entries(Slot::TABLE, &sections),
             Persist::Ipam(number, change) => {
                 let written = self.store.put_addresses(change, &Mark::now());
                 if self.unwritten.len() >= MAX_UNWRITTEN {

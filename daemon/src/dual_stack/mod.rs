@@ -10,7 +10,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{AddressSpec, ApiError, ErrorKind, ProblemKind, ipv4_addresses};
+use api::{AddressSpec, ApiError, ErrorKind, catalog, ipv4_addresses};
 use endpoints::{Record, Records};
 use ipnetwork::IpNetwork;
 use model::Ipv6Prefix;
@@ -20,10 +20,8 @@ use store::{Slot, Store};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::attachments::Attachments;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::durable;
-use crate::host_leg::HostLeg;
 
 /// The smallest MTU with which the kernel gives a device IPv6
 const MIN_MTU: u16 = 1280;
@@ -85,7 +83,7 @@ pub(crate) fn possible_choice(
     } else {
         options.ipv6_prefix
     };
-    repairs.set_problem(ProblemKind::AddressRange, SUBJECT, obstacle);
+    repairs.report(catalog::IPV6_UNAVAILABLE, SUBJECT, obstacle);
     Ok(choice)
 }
 
@@ -218,8 +216,8 @@ impl DualStack {
         }
     }
 
-    /// Brings the interfaces of earlier runs to the prefix, and then publishes each change; runs until it is dropped
-    pub(crate) async fn run(self, attachments: Attachments, host_leg: HostLeg) {
+    /// Has `auto` choose once a prefix is needed or known, and then publishes each change; runs until it is dropped
+    pub(crate) async fn run(self) {
         let mut endpoints = self.0.endpoints.clone();
         let mut exposed = self.0.exposed.subscribe();
         let mut prefix = self.subscribe();
@@ -231,11 +229,6 @@ impl DualStack {
                 log::debug!("cannot choose an IPv6 prefix yet: {}", error.message);
             }
             let _is_still_open = tokio::time::timeout(LATER, prefix.changed()).await.is_err();
-        }
-        host_leg.follow_prefix().await;
-        while !attachments.follow_prefix().await {
-            self.publish().await;
-            sleep(LATER).await;
         }
         while self.is_enabled() {
             self.publish().await;

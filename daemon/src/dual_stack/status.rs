@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use api::{ApiError, Ipv6Status, Problem, ProblemKind};
+use api::{ApiError, CodedProblem, Ipv6Status, catalog};
 use endpoints::Record;
 use ipnetwork::IpNetwork;
 use link::{LinkKind, Links};
 use model::{IfName, Ipv6Prefix};
 
 use super::{DualStack, SUBJECT};
-use crate::policies::identity_of;
 
 /// Number of containers that a problem names
 const NAMED: usize = 5;
@@ -44,7 +43,11 @@ impl DualStack {
     }
 
     /// Returns the faults that the option has on this host; `device` is that of the network
-    pub(crate) async fn problems(&self, links: &Links, device: &IfName) -> Result<Vec<Problem>, ApiError> {
+    pub(crate) async fn problems(
+        &self,
+        links: &Links,
+        device: &IfName,
+    ) -> Result<Vec<CodedProblem>, ApiError> {
         let Some(prefix) = self.prefix() else {
             return Ok(Vec::new());
         };
@@ -63,21 +66,16 @@ impl DualStack {
                 .to_owned()
         });
         let faults = [
-            (ProblemKind::AddressRange, other_prefix),
-            (ProblemKind::AddressRange, self.older_pods(prefix)),
-            (ProblemKind::LocalNetwork, disabled),
+            (catalog::IPV6_PREFIX_DIFFERS, other_prefix),
+            (catalog::IPV6_OLDER_PODS, self.older_pods(prefix)),
+            (catalog::IPV6_NOT_ROUTED, disabled),
             (
-                ProblemKind::LocalNetwork,
+                catalog::IPV6_OVERLAP,
                 overlapping_route(prefix, links, device).await,
             ),
         ];
-        let problem = |(kind, message): (_, Option<String>)| {
-            Some(Problem {
-                kind,
-                subject: SUBJECT.to_owned(),
-                message: message?,
-            })
-        };
+        let problem =
+            |(code, message): (&catalog::Code, Option<String>)| Some(code.problem(SUBJECT, message?));
         Ok(faults.into_iter().filter_map(problem).collect())
     }
 
@@ -100,7 +98,7 @@ impl DualStack {
         let chosen = records
             .iter()
             .filter(|record| record.addresses.iter().any(IpNetwork::is_ipv4) && is_chosen(record));
-        BTreeSet::from_iter(chosen.map(|record| identity_of(record).name().to_owned()))
+        BTreeSet::from_iter(chosen.map(|record| record.title().to_owned()))
             .into_iter()
             .collect()
     }

@@ -1,6 +1,6 @@
 //! The IPv6 addresses that are derived from those of this host, and their forwarding.
 
-use api::ProblemKind;
+use api::catalog;
 use ipnetwork::IpNetwork;
 
 use super::HostLeg;
@@ -11,33 +11,20 @@ impl HostLeg {
         self.0.dual_stack.with_derived(&self.addresses())
     }
 
-    /// Gives an exposed host its addresses and rules for IPv6, once the prefix is known
+    /// Gives an exposed host its rules for IPv6, once the prefix is known
     pub(crate) async fn follow_prefix(&self) {
         if self.0.dual_stack.prefix().is_none() {
             return;
         }
-        self.restore().await;
         let state = self.0.state.lock().await;
         let _repeated = self.0.write_rules(&state.exposures, &state.to).await;
         self.0.publish(&state);
         self.forward_ipv6();
     }
 
-    pub(super) async fn remove_former_prefix(&self) {
-        let former = self.0.dual_stack.former_prefix();
-        for address in former
-            .map(|prefix| prefix.derive(&self.addresses()))
-            .unwrap_or_default()
-        {
-            if let Err(error) = self.0.links.remove_address(self.device(), address).await {
-                log::warn!("cannot remove {address} of an earlier --ipv6-prefix: {error}");
-            }
-        }
-    }
-
     /// Turns forwarding on if this host is a gateway: it masquerades its containers, or routes their IPv4
     pub(crate) fn forward_ipv6(&self) {
-        let exposures = self.0.published.load();
+        let exposures = self.0.published.borrow().clone();
         if self.0.dual_stack.prefix().is_none()
             || !exposures
                 .iter()
@@ -61,6 +48,6 @@ impl HostLeg {
         });
         self.0
             .repairs
-            .set_problem(ProblemKind::LocalNetwork, "IPv6 forwarding", problem);
+            .report(catalog::IPV6_NOT_ROUTED, "IPv6 forwarding", problem);
     }
 }

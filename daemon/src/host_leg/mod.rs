@@ -1,20 +1,19 @@
 //! Addresses of this host on the network, and the masquerading rules for them.
 //!
-//! The wanted state is on disk. Each start restores the addresses and rules. After a change by another program, this
-//! module restores the addresses, and [`Tables`] the rules.
+//! The wanted state is on disk. Each start restores the addresses and rules. After a change by another program,
+//! [`Namespaces`] restores the addresses, and [`Tables`] the rules.
 
 mod alias;
 mod ipv6;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context as _;
-use api::{ApiError, ErrorKind, ExposeScope, ExposeTo, HOST_CONTAINER, RepairKind};
-use arc_swap::ArcSwap;
+use api::{ApiError, ErrorKind, ExposeScope, ExposeTo, HOST_CONTAINER};
+use endpoints::wanted::Item;
 use ipnetwork::{IpNetwork, Ipv4Network};
-use link::{LinkEvent, Links, NetlinkError};
+use link::Links;
 use model::{IfName, Mac};
 use netfilter::masquerade::{Masquerade, ServiceClients, Translator};
 use netfilter::tables::Tables;
@@ -22,22 +21,17 @@ use serde::{Deserialize, Serialize};
 use service::repairs::Repairs;
 use store::{Slot, Store, Written};
 use tokio::sync::{Mutex, watch};
-use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::alias::Alias;
 use crate::addresses::dns_addresses::ListenAddresses;
 use crate::dual_stack::DualStack;
+use crate::namespaces::{Failure, Namespaces};
 
 /// Returns [`HOST_CONTAINER`] as an id
 pub(crate) fn host_container() -> Result<model::ContainerId, ApiError> {
     let internal = |error: model::ContainerIdError| ApiError::new(ErrorKind::Internal, error.to_string());
     HOST_CONTAINER.parse().map_err(internal)
 }
-
-/// Delay before a check: a program that flushes addresses often replaces them right after
-const QUIET: Duration = Duration::from_millis(100);
-/// Delay before another attempt after a failure
-const RETRY: Duration = Duration::from_secs(5);
 
 /// An address of this host
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,12 +60,13 @@ struct Inner {
     translator: Translator,
     service_clients: ServiceClients,
     dual_stack: DualStack,
+    namespaces: Namespaces,
     /// Locked while an address is found or made that serves as a gateway
     gateway: Mutex<()>,
     /// Locked during a change
     state: Mutex<State>,
     /// Addresses after the last change, for readers that must not wait
-    published: ArcSwap<Vec<Exposure>>,
+    published: watch::Sender<Vec<Exposure>>,
     /// Sources that reach containers through this host; none without addresses
     exposed: watch::Sender<Option<ExposeTo>>,
 }
@@ -90,7 +85,7 @@ impl HostLeg {
         links: Links,
         store: Arc<Store>,
         tables: Tables,
-        (range, dual_stack): (Option<Ipv4Network>, DualStack),
+        (range, dual_stack, namespaces): (Option<Ipv4Network>, DualStack, Namespaces),
         listen_addresses: ListenAddresses,
         repairs: Repairs,
         (translator, service_clients): (Translator, ServiceClients),
@@ -100,7 +95,7 @@ impl HostLeg {
 
         let to: ExposeTo = store.value(Slot::EXPOSED_TO)?.unwrap_or_default();
         let exposed = watch::Sender::new((!kept.is_empty()).then(|| to.clone()));
-        let published = ArcSwap::from_pointee(kept.clone());
+        let published = watch::Sender::new(kept.clone());
         let exposures = kept.into_iter().map(|exposure| (exposure.address, exposure));
         let leg = Self(Arc::new(Inner {
             links,
@@ -112,6 +107,7 @@ impl HostLeg {
             translator,
             service_clients,
             dual_stack,
+            namespaces,
             gateway: Mutex::default(),
             state: Mutex::new(State {
                 exposures: exposures.collect(),
@@ -121,8 +117,11 @@ impl HostLeg {
             published,
             exposed,
         }));
-        leg.remove_former_prefix().await;
-        leg.restore().await;
+        leg.0
+            .namespaces
+            .adopt_host(leg.addresses(), leg.0.dual_stack.former_prefix())
+            .await;
+        leg.0.namespaces.set_exposed(leg.addresses()).await;
         let state = leg.0.state.lock().await;
         leg.0.publish(&state);
         let _repeated = leg.0.write_rules(&state.exposures, &state.to).await;
@@ -158,15 +157,20 @@ impl HostLeg {
     pub(crate) fn addresses(&self) -> Vec<IpNetwork> {
         self.0
             .published
-            .load()
+            .borrow()
             .iter()
             .map(|exposure| exposure.address)
             .collect()
     }
 
+    /// Returns a receiver that is notified after each change of the addresses
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Vec<Exposure>> {
+        self.0.published.subscribe()
+    }
+
     /// Returns true if the subnet of one of the addresses is masqueraded
     pub(crate) fn masquerades(&self, address: IpNetwork) -> bool {
-        let all = self.0.published.load();
+        let all = self.0.published.borrow();
         all.iter()
             .any(|exposure| exposure.address == address && exposure.masquerade)
     }
@@ -214,16 +218,12 @@ impl HostLeg {
         let to = to.unwrap_or_else(|| state.to.clone());
         // The rules come first: without them, the host would send from addresses that nobody outside can reach.
         if let Err(error) = inner.write_rules(&wanted, &to).await {
-            inner.revert(&[], &state).await;
+            inner.revert(&state).await;
             return Err(error);
         }
-        for address in &inner.dual_stack.with_derived(addresses) {
-            let added = inner.links.add_address(inner.device(), *address).await;
-            if let Err(error) = added {
-                inner.revert(addresses, &state).await;
-                let error = anyhow::Error::from(error).context(format!("cannot add {address}"));
-                return Err(ApiError::new(ErrorKind::Internal, format!("{error:#}")));
-            }
+        if let Err(error) = inner.set_addresses(&wanted, addresses).await {
+            inner.revert(&state).await;
+            return Err(error);
         }
         let to_written = inner.store.put(Slot::EXPOSED_TO, &to);
         let written = inner.persist(&wanted).wait().await;
@@ -231,7 +231,7 @@ impl HostLeg {
             Ok(()) => to_written.wait().await,
             Err(error) => Err(error),
         } {
-            inner.revert(addresses, &state).await;
+            inner.revert(&state).await;
             inner.persist(&state.exposures).later();
             inner.store.put(Slot::EXPOSED_TO, &state.to).later();
             let why = store::line(error);
@@ -280,7 +280,7 @@ impl HostLeg {
 
     /// Returns the addresses of [`Self::keep_apart`]
     pub(crate) fn kept_apart(&self) -> Vec<IpNetwork> {
-        let all = self.0.published.load();
+        let all = self.0.published.borrow();
         let apart = all.iter().filter(|exposure| exposure.apart);
         apart.map(|exposure| exposure.address).collect()
     }
@@ -296,12 +296,9 @@ impl HostLeg {
         }
         let mut wanted = state.exposures.clone();
         wanted.retain(|address, _| !gone.contains(address));
-        for address in &inner.dual_stack.with_derived(&gone) {
-            let removed = inner.links.remove_address(inner.device(), *address).await;
-            removed.map_err(|error| {
-                let error = anyhow::Error::from(error).context(format!("cannot remove {address}"));
-                ApiError::new(ErrorKind::Internal, format!("{error:#}"))
-            })?;
+        if let Err(error) = inner.set_addresses(&wanted, &gone).await {
+            inner.revert(&state).await;
+            return Err(error);
         }
         if !inner
             .dual_stack
@@ -344,85 +341,10 @@ impl HostLeg {
         Ok(gone)
     }
 
-    /// Restores addresses that other programs removed; returns false if that failed
-    pub(crate) async fn repair(&self) -> bool {
-        let (complete, restored) = self.restore().await;
-        for address in restored {
-            let subject = format_args!("address {address} of this host");
-            self.0
-                .repairs
-                .done(RepairKind::HostAddress, subject, "was removed");
-        }
-        complete
-    }
-
-    /// Restores the addresses; returns false if that failed, and those that were missing
-    async fn restore(&self) -> (bool, Vec<IpNetwork>) {
-        let inner = &*self.0;
-        let state = inner.state.lock().await;
-        let (mut complete, mut restored) = (true, Vec::new());
-        for address in &inner.dual_stack.with_derived(state.exposures.keys()) {
-            match inner.links.add_address(inner.device(), *address).await {
-                Ok(false) => {}
-                Ok(true) => restored.push(*address),
-                // The device is restored first.
-                Err(NetlinkError::NoDevice(_)) => complete = false,
-                Err(error) => {
-                    log::error!(
-                        "cannot give {} the address {address}: {:#}",
-                        inner.device(),
-                        anyhow::Error::from(error)
-                    );
-                    complete = false;
-                }
-            }
-        }
-        if !restored.is_empty() {
-            // The device may be a new one.
-            alias::write(&inner.links, inner.device(), &state.exposures, &state.to).await;
-        }
-        (complete, restored)
-    }
-
-    /// Restores changes by other programs until `stop`
-    pub(crate) async fn watch(self, stop: CancellationToken) {
-        let forever = async {
-            loop {
-                match self.0.links.watch().await {
-                    Ok(links) => self.follow(links).await,
-                    Err(error) => log::warn!(
-                        "cannot watch the addresses of this host: {:#}",
-                        anyhow::Error::from(error)
-                    ),
-                }
-                tokio::time::sleep(RETRY).await;
-            }
-        };
-        stop.run_until_cancelled(forever).await;
-    }
-
-    /// Restores changes until the watch of addresses ends
-    async fn follow(&self, mut links: link::Watch) {
-        // Changes and failures may precede the watch.
-        let mut complete = self.repair().await;
-        let retry = tokio::time::sleep(RETRY);
-        tokio::pin!(retry);
-        loop {
-            tokio::select! {
-                () = &mut retry, if !complete => {}
-                event = links.next() => match event {
-                    Some(LinkEvent::AddressRemoved { .. } | LinkEvent::Overrun) => {}
-                    Some(_other) => continue,
-                    None => return,
-                },
-            }
-            if complete && self.0.state.lock().await.exposures.is_empty() {
-                continue;
-            }
-            tokio::time::sleep(QUIET).await;
-            complete = self.repair().await;
-            retry.as_mut().reset(tokio::time::Instant::now() + RETRY);
-        }
+    /// Describes the addresses on a device that has replaced the former one
+    pub(crate) async fn label_device(&self) {
+        let state = self.0.state.lock().await;
+        alias::write(&self.0.links, self.device(), &state.exposures, &state.to).await;
     }
 }
 
@@ -436,16 +358,29 @@ impl Inner {
         self.store.put(Slot::EXPOSURES, &all)
     }
 
+    /// Gives the device exactly these addresses; returns an error if that fails for one of `changed`
+    async fn set_addresses(
+        &self,
+        exposures: &BTreeMap<IpNetwork, Exposure>,
+        changed: &[IpNetwork],
+    ) -> Result<(), ApiError> {
+        let changed = self.dual_stack.with_derived(changed);
+        let failures = self
+            .namespaces
+            .set_exposed(exposures.keys().copied().collect())
+            .await;
+        let is_of_request = |failure: &Failure| matches!(failure.item, Item::Address(_, address) if changed.contains(&address));
+        let failure = failures.into_iter().find(is_of_request);
+        failure.map_or(Ok(()), |failure| {
+            Err(ApiError::new(ErrorKind::Internal, failure.problem.message))
+        })
+    }
+
     /// Reverts an incomplete change: only the addresses in `previous` stay
-    async fn revert(&self, addresses: &[IpNetwork], previous: &State) {
-        let added = addresses
-            .iter()
-            .filter(|address| !previous.exposures.contains_key(*address));
-        for address in &self.dual_stack.with_derived(added) {
-            if let Err(error) = self.links.remove_address(self.device(), *address).await {
-                log::error!("cannot remove {address} from {}: {error}", self.device());
-            }
-        }
+    async fn revert(&self, previous: &State) {
+        self.namespaces
+            .set_exposed(previous.exposures.keys().copied().collect())
+            .await;
         let _repeated = self.write_rules(&previous.exposures, &previous.to).await;
     }
 
@@ -455,7 +390,7 @@ impl Inner {
         self.listen_addresses.set_exposed(addresses.iter());
         self.dual_stack.set_exposed(&addresses);
         self.published
-            .store(Arc::new(state.exposures.values().copied().collect()));
+            .send_replace(state.exposures.values().copied().collect());
         let exposed = (!state.exposures.is_empty()).then(|| state.to.clone());
         self.exposed.send_if_modified(|was| {
             let differs = *was != exposed;

@@ -1,5 +1,356 @@
-//! Work inside the network namespaces of this host and its containers.
+//! Brings the network namespaces of this host and its containers to their [wanted state](endpoints::wanted).
+//!
+//! ```text
+//!  records, prefix, networks ──┐                          ┌─► writes and removes the difference
+//!  rulebook, exposed addresses ┴─► View ──► wanted items ─┼─► counts what it had to repair
+//!                                                         └─► reports what it cannot write
+//! ```
+//! The reconciler's task calls it for all namespaces. A request calls it for its own, so that starts do not queue
+//! behind each other or behind an audit. Each namespace has a lock, under which its wanted state is computed.
 
 pub(crate) mod alias_text;
-pub(crate) mod fences;
+mod applied;
+mod items;
 pub(crate) mod namespace;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use api::catalog::{self, Code};
+use dns_server::InsideServers;
+use endpoints::wanted::{Item, View};
+use endpoints::{ClosedNetworks, Record, Records, Widening};
+use futures_util::{StreamExt as _, stream};
+use ipnetwork::IpNetwork;
+use link::{Links, NetnsId};
+use model::{IfName, Ipv6Prefix, Mac};
+use policy::Rulebook;
+use service::repairs::Repairs;
+use tokio::sync::{Notify, watch};
+
+use self::applied::{Applied, Wanted};
+pub(crate) use self::applied::{Cause, Depth, Failure, RETRY};
+pub(crate) use self::items::{Site, kernel_route};
+use self::namespace::Namespace;
+
+/// Number of namespaces that are written at a time; each write mostly waits for the kernel
+const AT_ONCE: usize = 4;
+
+/// The codes of [`Item::problem`]
+const CODES: [&Code; 4] = [
+    catalog::INTERFACE_SETTING,
+    catalog::NETWORK_RULES,
+    catalog::POLICY_IN_CONTAINER,
+    catalog::DNS_IN_CONTAINER,
+];
+
+/// The namespaces, shared by all tasks
+#[derive(Debug, Clone)]
+pub(crate) struct Namespaces(Arc<Inner>);
+
+/// The parts of weaved from which the wanted state follows
+#[derive(Debug, Clone)]
+pub(crate) struct Sources {
+    pub(crate) records: watch::Receiver<Arc<Records>>,
+    pub(crate) prefix: watch::Receiver<Option<Ipv6Prefix>>,
+    pub(crate) networks: watch::Receiver<ClosedNetworks>,
+    pub(crate) widening: Widening,
+    /// The host's own device, and its MAC address
+    pub(crate) device: IfName,
+    pub(crate) mac: Mac,
+}
+
+#[derive(Debug)]
+struct Inner {
+    sources: Sources,
+    links: Links,
+    repairs: Repairs,
+    name_servers: OnceLock<InsideServers>,
+    state: Mutex<State>,
+    /// A request has left work for the reconciler's task
+    has_work: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    rulebook: Option<Arc<Rulebook>>,
+    knows_policies: bool,
+    exposed: Vec<IpNetwork>,
+    /// Only namespaces with items have an entry, so most containers cost nothing here
+    applied: BTreeMap<NetnsId, Arc<tokio::sync::Mutex<Applied>>>,
+    failures: BTreeMap<NetnsId, Vec<Failure>>,
+}
+
+impl Namespaces {
+    pub(crate) fn new(sources: Sources, links: Links, repairs: Repairs) -> Self {
+        Self(Arc::new(Inner {
+            sources,
+            links,
+            repairs,
+            name_servers: OnceLock::new(),
+            state: Mutex::default(),
+            has_work: Notify::new(),
+        }))
+    }
+
+    pub(crate) fn sources(&self) -> &Sources {
+        &self.0.sources
+    }
+
+    pub(crate) fn view(&self) -> View {
+        let sources = &self.0.sources;
+        let mut view = View::default();
+        view.prefix = *sources.prefix.borrow();
+        view.widening = sources.widening.clone();
+        view.networks = sources.networks.borrow().clone();
+        view.host_mac = Some(sources.mac);
+        view.serves_dns = self.0.name_servers.get().is_some();
+        let state = self.state();
+        view.rulebook.clone_from(&state.rulebook);
+        view.exposed.clone_from(&state.exposed);
+        view
+    }
+
+    /// Takes over what an earlier run has left in the containers of the published records
+    pub(crate) async fn adopt_containers(&self) {
+        let view = self.view();
+        let records = self.records();
+        for (id, interfaces) in by_namespace(&records) {
+            let mut items = view.container(&interfaces);
+            // A route may be new, since the default subnet changes only at a start.
+            items.retain(|item| matches!(item, Item::OwnArpOnly(_)));
+            if interfaces.iter().any(|record| record.pod.is_none()) {
+                items.extend(Item::tables());
+            }
+            if let Some(namespace) = Namespace::of(interfaces[0]).filter(|_namespace| !items.is_empty()) {
+                self.applied(id, Site::Container(namespace))
+                    .lock()
+                    .await
+                    .adopt(items);
+            }
+        }
+    }
+
+    /// Takes over the addresses that an earlier run with this prefix has given to the host
+    pub(crate) async fn adopt_host(&self, exposed: Vec<IpNetwork>, prefix: Option<Ipv6Prefix>) {
+        let mut earlier = View::default();
+        earlier.exposed = exposed;
+        earlier.prefix = prefix;
+        let applied = self.applied(self.host(), Site::Host(self.0.links.clone()));
+        applied.lock().await.adopt(earlier.host(&self.0.sources.device));
+    }
+
+    /// Enables [`Item::NameServers`]; call it before any task runs
+    pub(crate) fn set_name_servers(&self, servers: InsideServers) {
+        self.0.name_servers.get_or_init(|| servers);
+    }
+
+    /// Gives the host exactly these addresses, and the derived ones; returns what has failed
+    pub(crate) async fn set_exposed(&self, exposed: Vec<IpNetwork>) -> Vec<Failure> {
+        self.state().exposed = exposed;
+        // The fences of containers depend on them.
+        self.0.has_work.notify_one();
+        self.converge(self.host(), Depth::Verify).await
+    }
+
+    /// Puts the rules of policies into force in all containers
+    pub(crate) async fn set_rulebook(&self, rulebook: Option<Arc<Rulebook>>) {
+        let has_rules = |rulebook: &Option<Arc<Rulebook>>| {
+            rulebook
+                .as_ref()
+                .is_some_and(|rulebook| !rulebook.outside.is_empty())
+        };
+        let is_relevant = {
+            let mut state = self.state();
+            let before = std::mem::replace(&mut state.rulebook, rulebook);
+            if !std::mem::replace(&mut state.knows_policies, true) {
+                // No request has to wait for the removal of an earlier run's rules.
+                self.0.has_work.notify_one();
+            }
+            has_rules(&before) || has_rules(&state.rulebook)
+        };
+        if is_relevant {
+            self.converge_containers(&BTreeSet::new()).await;
+        }
+    }
+
+    /// Waits until a request has left work for [`Self::converge_containers`]; cancel-safe
+    pub(crate) async fn has_work(&self) {
+        self.0.has_work.notified().await;
+    }
+
+    pub(crate) fn has_failures(&self) -> bool {
+        !self.state().failures.is_empty()
+    }
+
+    pub(crate) fn host(&self) -> NetnsId {
+        self.0.links.netns().id()
+    }
+
+    /// Applies all changes of the wanted state of containers, and verifies some of them
+    pub(crate) async fn converge_containers(&self, verified: &BTreeSet<NetnsId>) {
+        let converge = |id| {
+            let depth = if verified.contains(&id) {
+                Depth::Verify
+            } else {
+                Depth::Changes
+            };
+            self.converge(id, depth)
+        };
+        stream::iter(self.due_containers(verified))
+            .map(converge)
+            .buffer_unordered(AT_ONCE)
+            .count()
+            .await;
+    }
+
+    /// Brings one namespace to its wanted state; returns what has failed
+    pub(crate) async fn converge(&self, id: NetnsId, depth: Depth) -> Vec<Failure> {
+        let known = self.state().applied.get(&id).cloned();
+        let Some(shared) = known.or_else(|| Some(self.applied(id, self.site_of(id)?))) else {
+            return Vec::new();
+        };
+        let mut applied = shared.lock().await;
+        let wanted = self.wanted_for(id, &mut applied);
+        applied
+            .converge(wanted, depth, self.0.name_servers.get(), &self.0.repairs)
+            .await;
+        let failures = applied.failures();
+        self.report(id, failures.clone());
+        let mut state = self.state();
+        // A further reference is that of a task that waits for the lock.
+        if applied.is_empty() && Arc::strong_count(&shared) == 2 {
+            state.applied.remove(&id);
+        }
+        failures
+    }
+
+    fn due_containers(&self, verified: &BTreeSet<NetnsId>) -> Vec<NetnsId> {
+        let keeps_policies = !self.state().knows_policies;
+        let view = self.view();
+        let records = self.records();
+        let mut known = self.state().applied.clone();
+        known.remove(&self.host());
+        let mut due = Vec::new();
+        for (id, interfaces) in by_namespace(&records) {
+            let wanted = Wanted {
+                items: view.container(&interfaces),
+                keeps_policies,
+            };
+            let is_due = match known.remove(&id) {
+                // The task that has the lock may be writing an earlier state.
+                Some(applied) => {
+                    verified.contains(&id)
+                        || !applied.try_lock().is_ok_and(|applied| applied.matches(&wanted))
+                }
+                None => !wanted.items.is_empty(),
+            };
+            due.extend(is_due.then_some(id));
+        }
+        due.extend(known.into_keys());
+        due
+    }
+
+    /// Returns the wanted state, and tells `applied` which container the namespace has now
+    fn wanted_for(&self, id: NetnsId, applied: &mut Applied) -> Wanted {
+        // Before the view: otherwise a view without the first rulebook could count as one without policies.
+        let keeps_policies = !self.state().knows_policies;
+        let view = self.view();
+        if id == self.host() {
+            "this host".clone_into(&mut applied.subject);
+            return Wanted {
+                items: view.host(&self.0.sources.device),
+                keeps_policies,
+            };
+        }
+        let records = self.records();
+        let interfaces = Vec::from_iter(records.iter().filter(|record| record.is_in(id)));
+        let Some(namespace) = interfaces.first().copied().and_then(Namespace::of) else {
+            return Wanted::default();
+        };
+        applied.site = Site::Container(namespace);
+        interfaces[0].title().clone_into(&mut applied.subject);
+        let locations = interfaces.iter().filter_map(|record| record.location.as_ref());
+        applied.set_ports(locations.map(|location| location.host_index).collect());
+        Wanted {
+            items: view.container(&interfaces),
+            keeps_policies,
+        }
+    }
+
+    fn report(&self, id: NetnsId, failures: Vec<Failure>) {
+        let mut state = self.state();
+        let had_failed = state.failures.remove(&id).is_some();
+        match (had_failed, failures.is_empty()) {
+            (false, true) => return,
+            // The reconciler's task schedules the next attempt.
+            (false, false) => self.0.has_work.notify_one(),
+            (true, _) => {}
+        }
+        if !failures.is_empty() {
+            state.failures.insert(id, failures);
+        }
+        let reported = state
+            .failures
+            .values()
+            .flatten()
+            .filter(|failure| failure.is_reported());
+        self.0.repairs.replace(
+            &CODES,
+            &Vec::from_iter(reported.map(|failure| failure.problem.clone())),
+        );
+    }
+
+    fn site_of(&self, id: NetnsId) -> Option<Site> {
+        if id == self.host() {
+            return Some(Site::Host(self.0.links.clone()));
+        }
+        self.records()
+            .iter()
+            .find(|record| record.is_in(id))
+            .and_then(Namespace::of)
+            .map(Site::Container)
+    }
+
+    fn applied(&self, id: NetnsId, site: Site) -> Arc<tokio::sync::Mutex<Applied>> {
+        Arc::clone(
+            self.state()
+                .applied
+                .entry(id)
+                .or_insert_with(|| Arc::new(Applied::new(site).into())),
+        )
+    }
+
+    fn records(&self) -> Arc<Records> {
+        Arc::clone(&self.0.sources.records.borrow())
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Removes all rules from the containers of a host that leaves the network
+pub(crate) async fn clear(records: Vec<Record>) {
+    let containers = records.into_iter().filter(|record| record.pod.is_none());
+    for site in containers
+        .filter_map(|record| Namespace::at(record.netns?))
+        .map(Site::Container)
+    {
+        for item in Item::tables() {
+            if let Err(error) = site.remove(&item).await {
+                log::debug!("cannot remove {item} from a container: {error:#}");
+            }
+        }
+    }
+}
+
+fn by_namespace(records: &Records) -> BTreeMap<NetnsId, Vec<&Record>> {
+    let mut namespaces: BTreeMap<NetnsId, Vec<&Record>> = BTreeMap::new();
+    for record in records.iter() {
+        if let Some(location) = &record.location {
+            namespaces.entry(location.netns).or_default().push(record);
+        }
+    }
+    namespaces
+}

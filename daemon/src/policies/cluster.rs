@@ -8,7 +8,7 @@ use policy::Cluster;
 use serde_json::value::{RawValue, to_raw_value};
 use store::{Slot, Store, StoreError, Written};
 
-use super::{Policies, lock};
+use super::{Policies, identity_of, lock};
 use crate::driver::control_task::{durable, unix_ms};
 
 /// Time without an update after which the objects count as outdated; weave-kube sends one every 5 s
@@ -124,6 +124,18 @@ impl ClusterState {
 }
 
 impl Policies {
+    /// Returns the labels that the cluster's policies see at an endpoint; none without such policies
+    pub(crate) fn labels_of_pod(&self, record: &endpoints::Record) -> Option<api::Labels> {
+        let objects = &lock(&self.0.cluster).objects;
+        objects.has_policies().then(|| {
+            objects
+                .workload(&identity_of(record))
+                .labels
+                .clone()
+                .unwrap_or_default()
+        })
+    }
+
     /// Takes changes of the cluster; returns when they are stored and in force
     pub(crate) async fn update_cluster(&self, update: ClusterUpdate) -> Result<(), ApiError> {
         let policies = self.clone();

@@ -77,10 +77,17 @@ impl Inputs {
         let ipv6 = self.host.ipv6_prefix.map(|prefix| for_ipv6.world(&world, prefix));
         if let Some(rulebook) = &mut rulebook {
             for_ipv6.add_to(rulebook, &endpoints, &circumstances);
+            let second_mac = |interface: &Interface| Some((interface.device.clone(), interface.second_mac?));
+            rulebook.second_macs = self.interfaces.iter().filter_map(second_mac).collect();
         }
 
         let mut details = self.host;
         details.macs.extend(self.interfaces.iter().map(|it| it.mac));
+        details.macs.extend(
+            self.interfaces
+                .iter()
+                .filter_map(|interface| interface.second_mac),
+        );
         let guards = rulebook.iter().flat_map(|rulebook| rulebook.plan.guards.values());
         let isolated = guards.filter(|guard| guard.is_isolated());
         details.isolated = isolated.flat_map(|guard| &guard.addresses).copied().collect();

@@ -223,7 +223,7 @@ impl Enforcer {
         }
         let has_policies = !self.records.policies.is_empty() || has_cluster_policies;
         let mut interfaces = Vec::new();
-        if has_policies || self.records.has_history() && self.insides.has_work() {
+        if has_policies {
             interfaces.extend(parts.endpoints.borrow().iter().map(Interface::of));
         }
         let interfaces = Arc::new(interfaces);
@@ -243,8 +243,8 @@ impl Enforcer {
             next.fault = self.apply(rulebook.as_ref()).await;
             self.applied = rulebook.clone().filter(|_rulebook| next.fault.is_none());
         }
+        parts.namespaces.set_rulebook(rulebook.clone()).await;
         self.insides.update(&interfaces, rulebook.as_deref()).await;
-        next.unprotected = self.insides.failures();
         next.aliases = self.insides.aliases();
         if let Some(report) = &mut report {
             report.details.get_or_insert_default().open_ways = self.insides.open_ways();

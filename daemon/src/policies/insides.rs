@@ -1,14 +1,12 @@
-//! The other interfaces of isolated containers: their rules, or the report that they have none.
+//! The other interfaces of isolated containers: the connections that their rules have forbidden, or the report
+//! that they have no rules. It only reads; [`crate::namespaces`] writes the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-
-use anyhow::Context as _;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use link::NetnsId;
 use model::{IfName, Ipv6Prefix};
 use netfilter::network_policy::outside;
-use netlink::netfilter::OldConnections;
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 use policy::{Direction, OpenWay, Opening, Outside, Rulebook};
@@ -26,35 +24,29 @@ const WAYS: usize = 2048;
 pub(super) struct Insides {
     containers: BTreeMap<NetnsId, Inside>,
     last_inspected: Option<NetnsId>,
-    /// Rules of an earlier run have been removed
-    is_started: bool,
 }
 
-/// The wanted state of a container
+/// The policies of a container
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Wanted {
+struct Isolation {
     namespace: Namespace,
     /// Its interfaces and addresses on this network
     own: Vec<IfName>,
     addresses: Vec<Ipv4Addr>,
     rules: Option<Outside>,
-    audits: bool,
     /// It is isolated for ingress and for egress, and the rules do not cover that
     uncovered: [bool; 2],
 }
 
 #[derive(Debug)]
 struct Inside {
-    wanted: Wanted,
+    isolation: Isolation,
     found: Found,
-    /// Cause for which its rules are not in force
-    failure: Option<String>,
 }
 
 /// Result of a visit
 #[derive(Debug, Default)]
 struct Found {
-    fingerprint: Option<u64>,
     /// Its other interfaces, each with an address
     interfaces: Vec<String>,
     /// Their IPv4 addresses
@@ -63,45 +55,36 @@ struct Found {
 }
 
 impl Insides {
-    /// Returns true if a container may have rules, of this run or of an earlier one
-    pub(super) fn has_work(&self) -> bool {
-        !self.is_started || !self.containers.is_empty()
-    }
-
-    /// Writes the rules that have changed
+    /// Looks at the containers whose policies have changed
     pub(super) async fn update(&mut self, interfaces: &[Interface], rulebook: Option<&Rulebook>) {
-        let is_first = !std::mem::replace(&mut self.is_started, true);
-        let mut wanted: BTreeMap<NetnsId, Wanted> = BTreeMap::new();
+        let mut isolation: BTreeMap<NetnsId, Isolation> = BTreeMap::new();
         for interface in interfaces.iter().filter(|it| !it.is_pod()) {
             let Some(namespace) = &interface.namespace else {
                 continue;
             };
-            let new = || Wanted::new(namespace, &interface.device, rulebook);
-            let container = wanted.entry(namespace.id).or_insert_with(new);
-            container.own.push(interface.inner.clone());
+            let new = || Isolation::new(namespace, &interface.device, rulebook);
+            let container = isolation.entry(namespace.id).or_insert_with(new);
+            container.own.extend_from_slice(&interface.inner);
             container.addresses.extend(&interface.claim.addresses);
         }
         let mut before = std::mem::take(&mut self.containers);
-        for (id, wanted) in wanted {
-            let is_concerned = wanted.rules.is_some() || wanted.uncovered.contains(&true);
+        for (id, isolation) in isolation {
+            let is_concerned = isolation.rules.is_some() || isolation.uncovered.contains(&true);
             if !is_concerned {
-                if is_first {
-                    remove_rules(&wanted.namespace).await;
-                }
                 continue;
             }
-            let inside = match before.remove(&id).filter(|known| known.wanted == wanted) {
+            let inside = match before.remove(&id).filter(|known| known.isolation == isolation) {
                 Some(known) => known,
-                None => Inside::write(wanted).await,
+                None => Inside {
+                    found: isolation.visit().await.unwrap_or_default(),
+                    isolation,
+                },
             };
             self.containers.insert(id, inside);
         }
-        for gone in before.values().filter(|gone| gone.wanted.rules.is_some()) {
-            remove_rules(&gone.wanted.namespace).await;
-        }
     }
 
-    /// Visits some containers, and repairs their rules; returns true if the report changes, and the new denials
+    /// Visits some containers; returns true if the report changes, and the new denials
     pub(super) async fn inspect(&mut self) -> (bool, Vec<Opening>) {
         let ids = self.containers.keys().copied();
         let (later, earlier): (Vec<_>, Vec<_>) = ids.partition(|id| Some(*id) > self.last_inspected);
@@ -111,21 +94,12 @@ impl Insides {
             let Some(inside) = self.containers.get_mut(&id) else {
                 continue;
             };
-            let wanted = inside.wanted.clone();
-            let found = inside.wanted.namespace.visit(move || wanted.look()).await;
-            let next = match found {
-                Ok(found) if inside.failure.is_none() && found.fingerprint == inside.found.fingerprint => {
-                    Inside {
-                        wanted: inside.wanted.clone(),
-                        found,
-                        failure: None,
-                    }
-                }
-                Ok(_) | Err(_) => Inside::write(inside.wanted.clone()).await,
+            let Ok(found) = inside.isolation.visit().await else {
+                continue;
             };
-            has_changed |= next.found.interfaces != inside.found.interfaces || next.failure != inside.failure;
-            denials.extend(next.found.denied.difference(&inside.found.denied));
-            *inside = next;
+            has_changed |= found.interfaces != inside.found.interfaces;
+            denials.extend(found.denied.difference(&inside.found.denied));
+            inside.found = found;
         }
         (has_changed, denials)
     }
@@ -135,53 +109,33 @@ impl Insides {
         let open = self
             .containers
             .values()
-            .filter(|it| it.wanted.uncovered.contains(&true));
-        let ways = open.flat_map(|Inside { wanted, found, .. }| {
-            let ends = wanted
+            .filter(|it| it.isolation.uncovered.contains(&true));
+        let ways = open.flat_map(|Inside { isolation, found }| {
+            let ends = isolation
                 .addresses
                 .first()
                 .into_iter()
                 .cycle()
                 .zip(&found.interfaces);
-            ends.map(|(address, interface)| OpenWay::new(*address, interface.clone(), wanted.uncovered))
+            ends.map(|(address, interface)| OpenWay::new(*address, interface.clone(), isolation.uncovered))
         });
         ways.take(WAYS).collect()
     }
 
     /// Returns the address on this network for each address that an isolated container has on another interface
     pub(super) fn aliases(&self) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
-        let pairs = self.containers.values().flat_map(|Inside { wanted, found, .. }| {
+        let pairs = self.containers.values().flat_map(|Inside { isolation, found }| {
             found
                 .addresses
                 .iter()
                 .copied()
-                .zip(wanted.addresses.first().copied().into_iter().cycle())
+                .zip(isolation.addresses.first().copied().into_iter().cycle())
         });
         pairs.collect()
     }
-
-    /// Returns the causes for which containers lack their rules, by their addresses
-    pub(super) fn failures(&self) -> BTreeMap<Ipv4Addr, String> {
-        let failed = self.containers.values().filter(|it| it.wanted.rules.is_some());
-        failed
-            .filter_map(|it| Some((*it.wanted.addresses.first()?, it.failure.clone()?)))
-            .collect()
-    }
 }
 
-impl Inside {
-    async fn write(wanted: Wanted) -> Self {
-        let inside = wanted.clone();
-        let written = wanted.namespace.visit(move || inside.write()).await;
-        Self {
-            wanted,
-            failure: written.as_ref().err().cloned(),
-            found: written.unwrap_or_default(),
-        }
-    }
-}
-
-impl Wanted {
+impl Isolation {
     fn new(namespace: &Namespace, device: &str, rulebook: Option<&Rulebook>) -> Self {
         let rules = rulebook.and_then(|rulebook| rulebook.outside.get(device));
         let is_uncovered = |direction| rulebook.is_some_and(|it| it.leaves_outside_open(device, direction));
@@ -190,29 +144,13 @@ impl Wanted {
             own: Vec::new(),
             addresses: Vec::new(),
             rules: rules.cloned(),
-            audits: rulebook.is_some_and(|rulebook| rulebook.plan.audits),
             uncovered: [Direction::Ingress, Direction::Egress].map(is_uncovered),
         }
     }
 
-    /// Writes the rules in the calling thread's namespace, and tells conntrack there who the servers are
-    fn write(&self) -> anyhow::Result<Found> {
-        let Some(rules) = &self.rules else {
-            outside::remove()?;
-            return self.look();
-        };
-        outside::set(rules, &self.own, self.audits)?;
-        let mut sockets = netlink::tcp_sockets().context("cannot list its sockets")?;
-        sockets.retain(|it| !it.local.ip().is_loopback() && self.is_outside(it.local.ip()));
-        if !sockets.is_empty() {
-            let table = OldConnections::open()?;
-            for (client, server) in sockets.iter().map(netlink::TcpSocket::ends) {
-                if !table.correct(client, server)? {
-                    table.add(client, server, 0)?;
-                }
-            }
-        }
-        self.look()
+    async fn visit(&self) -> Result<Found, String> {
+        let inside = self.clone();
+        self.namespace.visit(move || inside.look()).await
     }
 
     /// Reads the state in the calling thread's namespace
@@ -245,7 +183,6 @@ impl Wanted {
             ..Found::default()
         };
         if let Some(rules) = &self.rules {
-            found.fingerprint = outside::fingerprint()?;
             found.denied = outside::denials(rules)?
                 .into_iter()
                 .map(|it| self.on_network(it, &found.addresses, &local_ipv6))
@@ -276,20 +213,5 @@ impl Wanted {
     fn prefix(&self) -> Option<Ipv6Prefix> {
         let (twins, _rules) = self.rules.as_ref()?.ipv6.as_ref()?;
         Some(twins.prefix())
-    }
-
-    /// Returns true if the rules judge the connections of an address of the container
-    fn is_outside(&self, address: IpAddr) -> bool {
-        match address {
-            IpAddr::V4(address) => !self.addresses.contains(&address),
-            IpAddr::V6(address) => self.prefix().is_some_and(|prefix| !prefix.contains(address)),
-        }
-    }
-}
-
-/// Removes the rules of a container that may have ended
-pub(crate) async fn remove_rules(namespace: &Namespace) {
-    if let Err(cause) = namespace.visit(|| Ok(outside::remove()?)).await {
-        log::debug!("cannot remove the rules of policies from a container: {cause}");
     }
 }

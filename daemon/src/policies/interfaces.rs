@@ -12,10 +12,11 @@ use crate::namespaces::namespace::Namespace;
 pub(super) struct Interface {
     /// Its end on the host
     pub(super) device: String,
-    /// Its name in the container
-    pub(super) inner: IfName,
+    /// Its devices in the container
+    pub(super) inner: Vec<IfName>,
     pub(super) namespace: Option<Namespace>,
     pub(super) mac: Mac,
+    pub(super) second_mac: Option<Mac>,
     pub(super) claim: Claim,
 }
 
@@ -23,9 +24,10 @@ impl Interface {
     pub(super) fn of(record: &Record) -> Self {
         Self {
             device: record.host_if.to_string(),
-            inner: record.container_if.clone(),
+            inner: record.devices().collect(),
             namespace: Namespace::of(record),
-            mac: record.mac,
+            mac: record.workload_mac(),
+            second_mac: record.second_mac(),
             claim: Claim {
                 addresses: ipv4_addresses(&record.addresses),
                 identity: identity_of(record),
@@ -48,19 +50,15 @@ impl Interface {
     }
 }
 
-pub(crate) fn identity_of(record: &Record) -> Identity {
+pub(super) fn identity_of(record: &Record) -> Identity {
     if let Some(pod) = &record.pod {
         return Identity::Pod {
             pod: pod.clone(),
             uid: record.pod_uid.clone(),
         };
     }
-    let first_added = || Some(&record.names.as_ref()?.first()?.0);
-    let name = record.name.as_ref().or_else(first_added);
-    let host = name.and_then(|name| name.split('.').next());
-    let container = host.unwrap_or_else(|| api::short_id(record.id.container.as_str()));
     Identity::Container {
-        container: container.to_owned(),
+        container: record.title().to_owned(),
         labels: record.labels.effective().cloned(),
     }
 }

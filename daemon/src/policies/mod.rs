@@ -15,6 +15,7 @@ mod events;
 mod explain;
 mod failure;
 mod gaps;
+mod guests;
 mod host;
 mod insides;
 mod interfaces;
@@ -46,12 +47,12 @@ use self::denials::Denials;
 use self::events::Events;
 use self::failure::Fault;
 pub(crate) use self::host::HostParts;
-pub(crate) use self::insides::remove_rules;
-pub(crate) use self::interfaces::identity_of;
+use self::interfaces::identity_of;
 use self::requests::Lapse;
 use self::unconfirmed::Unconfirmed;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::durable;
+use crate::namespaces::Namespaces;
 
 /// Time for which a new pod waits for its labels, and a new container for lost policies
 const POD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -91,6 +92,7 @@ pub(crate) struct Parts {
     pub(crate) control: ControlClient,
     pub(crate) datapath: Datapath,
     pub(crate) tables: PolicyTables,
+    pub(crate) namespaces: Namespaces,
     pub(crate) repairs: Repairs,
     pub(crate) ipv6_prefix: watch::Receiver<Option<Ipv6Prefix>>,
     pub(crate) snapshots: watch::Receiver<Snapshot>,
@@ -116,8 +118,6 @@ struct InForce {
     is_lost: bool,
     /// Silent hosts have more isolated containers than this host can enforce the rules of
     lacks_stand_ins: bool,
-    /// Causes for which the other interfaces of containers lack their rules, by the address of the container
-    unprotected: BTreeMap<Ipv4Addr, String>,
     /// The address on this network for each address that an isolated container of this host has elsewhere
     aliases: BTreeMap<Ipv4Addr, Ipv4Addr>,
 }
@@ -257,16 +257,6 @@ impl Policies {
             return Err(ApiError::new(ErrorKind::NotReady, text));
         }
         let addresses = api::ipv4_addresses(&endpoint.addresses);
-        if let Some(cause) = addresses
-            .first()
-            .and_then(|first| in_force.unprotected.get(first))
-        {
-            let text = format!(
-                "policies isolate the container, but {}",
-                problems::unprotected(cause)
-            );
-            return Err(ApiError::new(ErrorKind::NotReady, text));
-        }
         self.introduce(
             &in_force,
             &addresses,

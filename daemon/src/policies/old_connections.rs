@@ -1,6 +1,6 @@
 //! TCP connections whose start conntrack has not seen: the sockets of the container tell who their server is.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use api::{PolicyMode, PortProtocol};
@@ -10,6 +10,7 @@ use netlink::TcpSocket;
 use netlink::netfilter::OldConnections;
 use policy::Opening;
 
+use super::guests::{self, Ends};
 use super::{InForce, Policies};
 use crate::namespaces::namespace::Namespace;
 
@@ -18,6 +19,9 @@ pub(super) type Segment = (SocketAddr, SocketAddr);
 
 /// Seconds for which an entry lasts that only lets a segment get its reset
 const FOR_RESET: u32 = 10;
+
+/// Seconds for which the entry for a guest waits for the next segment
+const FOR_GUEST: u32 = 150;
 
 /// A connection whose entry in conntrack has to be right
 struct Entry {
@@ -71,7 +75,11 @@ impl Policies {
 
     async fn orient(&self, in_force: &InForce, record: &Record, only: Option<&BTreeSet<Segment>>) {
         let written = async {
-            let entries = self.entries(in_force, record, &sockets(record).await?, only);
+            let sockets = sockets(record).await?;
+            let without_socket = without_socket(record, only, &sockets);
+            let of_guests = guests::possible_ends(record, &without_socket).await;
+            let of_guests = of_guests.map_err(|error| format!("{error:#}"))?;
+            let entries = self.entries(in_force, record, &sockets, only, &of_guests);
             if entries.is_empty() {
                 return Ok(());
             }
@@ -102,6 +110,7 @@ impl Policies {
         record: &Record,
         sockets: &[TcpSocket],
         only: Option<&BTreeSet<Segment>>,
+        of_guests: &BTreeMap<Segment, Vec<Ends>>,
     ) -> Vec<Entry> {
         let judged = record
             .addresses
@@ -151,6 +160,23 @@ impl Policies {
                 ..entry((client, server), socket.remote.ip())
             });
         }
+        for (segment @ (from, to), possible) in of_guests {
+            unanswered.remove(segment);
+            let peer = if own.contains(&to.ip()) { from } else { to };
+            let allowed = possible
+                .iter()
+                .find(|(client, server)| forbidden(*client, *server).is_none());
+            // As for a socket, a guest's connection to another network gets its entry from its own segment, with NAT.
+            if let Some(ends @ (client, _server)) = allowed
+                && (client != from || peer == from || is_on_link(peer.ip()))
+            {
+                // The next segment gives it the usual time. Retransmissions can be two minutes apart.
+                entries.push(Entry {
+                    seconds: Some(FOR_GUEST),
+                    ..entry(*ends, peer.ip())
+                });
+            }
+        }
         // The container has lost such a connection, and tells its peer so if that may reach it.
         for (from, to) in unanswered
             .into_iter()
@@ -165,6 +191,22 @@ impl Policies {
         }
         entries
     }
+}
+
+/// Returns the segments from or to a container that belong to none of its sockets
+fn without_socket(
+    record: &Record,
+    segments: Option<&BTreeSet<Segment>>,
+    sockets: &[TcpSocket],
+) -> BTreeSet<Segment> {
+    let is_own = |end: &SocketAddr| record.addresses.iter().any(|own| own.ip() == end.ip());
+    let mut segments = segments.cloned().unwrap_or_default();
+    segments.retain(|(from, to)| is_own(from) || is_own(to));
+    for socket in sockets {
+        segments.remove(&(socket.local, socket.remote));
+        segments.remove(&(socket.remote, socket.local));
+    }
+    segments
 }
 
 fn write(entries: &[Entry]) -> std::io::Result<()> {

@@ -53,6 +53,8 @@ impl Policies {
         let deadline = tokio::time::Instant::now() + READING;
         let mut connections = BTreeSet::new();
         for record in records.iter().filter(|record| record.pod.is_none()) {
+            // A workload behind the interface has its own sockets.
+            inventory.is_partial |= !record.handed_over.is_empty();
             let own = api::ipv4_addresses(&record.addresses);
             let (Some(first), Ok(Ok(sockets))) = (
                 own.first(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use api::{PolicyMode, ProblemKind};
+use api::{CodedProblem, PolicyMode, catalog};
 
 use super::unconfirmed::STAND_INS;
 use super::{Policies, lock};
@@ -14,17 +14,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Cause for a host without a report; peers keep a host for some minutes after its weaved has ended
 const NO_REPORT: &str = "its weaved is not running, or is too old; start or upgrade it";
 
-/// Time in which weaved notices that a container has ended
-const ENDING: Duration = Duration::from_secs(2);
-
 /// The problem of a host that has lost its policies with its state
 pub(super) const LOST: &str = "this host has lost them with its state, and keeps the rules that it has found until a \
     peer sends them; to go on without a peer, run weavectl policy apply, or launch once with --network-policy=off";
-
-/// Returns the problem of a container that lacks the rules for its other interfaces
-pub(super) fn unprotected(cause: &str) -> String {
-    format!("its other interfaces are open, because weaved cannot write their rules: {cause}")
-}
 
 #[derive(Debug, Default)]
 pub(super) struct Problems {
@@ -36,8 +28,10 @@ impl Problems {
     /// Replaces the problems; `unreported` is the reason for which other hosts lack the report of this one
     pub(super) async fn update(&mut self, policies: &Policies, unreported: Option<String>) {
         let (parts, in_force) = (&policies.0.parts, policies.in_force());
-        let mut found: Vec<(String, String, Duration)> = Vec::new();
-        let mut add = |subject: &str, message, patience| found.push((subject.to_owned(), message, patience));
+        let mut found: Vec<(CodedProblem, Duration)> = Vec::new();
+        let mut add = |subject: &str, message: String, patience| {
+            found.push((catalog::POLICY.problem(subject, message), patience))
+        };
         if let Some(message) = in_force
             .fault
             .as_ref()
@@ -51,11 +45,6 @@ impl Problems {
         }
         for (subject, message) in policies.0.unconfirmed.borrow().problems() {
             add(&subject, message, Duration::ZERO);
-        }
-        for (address, cause) in &in_force.unprotected {
-            if let Some(workload) = in_force.world.workloads.get(address) {
-                add(&workload.name, unprotected(cause), ENDING);
-            }
         }
         if in_force.lacks_stand_ins {
             let text = format!(
@@ -119,26 +108,23 @@ impl Problems {
             && let Ok(directory) = parts.control.directory().await
         {
             for (peer, cause, patience) in failing {
-                add(
-                    &directory.peer(peer).to_string(),
-                    format!("it does not enforce policies: {cause}"),
-                    patience,
-                );
+                let subject = directory.peer(peer).to_string();
+                let message = format!("it does not enforce policies: {cause}");
+                found.push((catalog::POLICY_ON_PEER.problem(subject, message), patience));
             }
         }
         let before = std::mem::take(&mut self.since);
-        for (subject, message, patience) in found {
-            let since = before.get(&subject).copied().unwrap_or_else(Instant::now);
+        let mut lasting = Vec::new();
+        for (problem, patience) in found {
+            let since = before.get(&problem.subject).copied().unwrap_or_else(Instant::now);
+            self.since.insert(problem.subject.clone(), since);
             if since.elapsed() >= patience {
-                parts
-                    .repairs
-                    .set_problem(ProblemKind::Policy, &subject, Some(message));
+                lasting.push(problem);
             }
-            self.since.insert(subject, since);
         }
-        for solved in before.keys().filter(|subject| !self.since.contains_key(*subject)) {
-            parts.repairs.set_problem(ProblemKind::Policy, solved, None);
-        }
+        parts
+            .repairs
+            .replace(&[catalog::POLICY, catalog::POLICY_ON_PEER], &lasting);
     }
 }
 

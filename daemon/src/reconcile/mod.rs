@@ -1,4 +1,4 @@
-//! Restores the devices of the network on this host after changes by other programs.
+//! The one task that keeps the switch, the host and its containers in their wanted state.
 //!
 //! Each event of the kernel, in the namespace of the host or of a container, starts a check of the affected devices; a
 //! complete check follows every 30 s. A check reads the state and changes only differences. One that fails for a
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use api::ProblemKind;
+use api::catalog;
 use dataplane::{Datapath, Devices, Sleeve};
 use ipnetwork::Ipv4Network;
 use link::transient::{RETRY, is_transient};
@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use crate::addresses::address_pool;
 use crate::attachments::{Attachments, Scope};
 use crate::host_leg::HostLeg;
+use crate::namespaces::{self, Depth, Namespaces};
 use crate::reconcile::big_tcp::PacketSizer;
 use crate::reconcile::host_routes::HostRoutes;
 
@@ -42,6 +43,7 @@ pub(crate) struct Reconciler {
     pub(crate) sleeve: Sleeve,
     pub(crate) attachments: Attachments,
     pub(crate) host_leg: HostLeg,
+    pub(crate) namespaces: Namespaces,
     pub(crate) packet_sizer: PacketSizer,
     pub(crate) tap: IfName,
     /// Range of the address allocation
@@ -49,6 +51,23 @@ pub(crate) struct Reconciler {
     /// Address of `--dns-listen-address`
     pub(crate) dns_address: Option<IpAddr>,
     pub(crate) repairs: Repairs,
+}
+
+/// The work that has come up since the last check
+#[derive(Debug)]
+struct Work {
+    /// The containers whose interfaces are checked; none if no device has changed, not even on the host
+    devices: Option<Scope>,
+    /// The containers whose rules are verified
+    rules: Scope,
+    is_complete: bool,
+    has_new_prefix: bool,
+}
+
+impl Work {
+    fn devices(&mut self) -> &mut Scope {
+        self.devices.get_or_insert(Scope::NONE)
+    }
 }
 
 impl Reconciler {
@@ -62,62 +81,106 @@ impl Reconciler {
                 return;
             }
         };
-        let mut containers = self.watch_containers(log::Level::Warn).await;
+        let mut interfaces = subscribed(self.links.watch_others().await, log::Level::Warn);
+        let mut rules = subscribed(self.links.watch_rules_of_others().await, log::Level::Debug);
+        let mut sources = self.namespaces.sources().clone();
         // The first check is complete, because containers may have changed while weaved was not running.
-        let (mut scope, mut is_complete) = (Scope::All, true);
+        let mut work = Work {
+            devices: Some(Scope::All),
+            rules: Scope::All,
+            is_complete: true,
+            has_new_prefix: true,
+        };
         let mut next_complete = Instant::now() + CHECK_INTERVAL;
         let mut last_audited = -1;
         let mut routes = HostRoutes::default();
         loop {
-            let is_done = self.check(&scope, is_complete, &mut routes).await;
-            self.packet_sizer.devices_checked();
+            let retry = self.work_off(&mut work, &mut routes).await;
             // Ends with the next complete check, or with the end of a burst of changes.
-            let mut deadline = next_complete;
-            if is_done {
-                (scope, is_complete) = (Scope::In(BTreeSet::new()), false);
-            } else {
-                deadline = Instant::now() + RETRY;
-            }
+            let mut deadline = retry.map_or(next_complete, |pause| Instant::now() + pause);
             loop {
+                let mut delay = BURST_DELAY;
                 tokio::select! {
                     () = stop.cancelled() => return,
                     () = tokio::time::sleep_until(deadline) => break,
-                    change = next_change(&mut host, &self.tap, &mut routes) => match change {
-                        Some(urgency) => deadline = deadline.min(Instant::now() + urgency),
-                        None => return,
-                    },
-                    change = changed(&mut containers) => {
-                        scope.add(change);
-                        deadline = deadline.min(Instant::now() + BURST_DELAY);
+                    change = next_change(&mut host, &self.tap, &mut routes) => {
+                        let Some(urgency) = change else { return };
+                        work.devices();
+                        delay = urgency;
                     }
+                    change = changed(&mut interfaces) => work.devices().add(change),
+                    change = changed(&mut rules) => work.rules.add(change),
+                    Ok(()) = sources.prefix.changed() => {
+                        work.has_new_prefix = true;
+                        work.devices = Some(Scope::All);
+                    }
+                    Ok(()) = sources.records.changed() => {}
+                    Ok(()) = sources.networks.changed() => delay = Duration::ZERO,
+                    () = self.namespaces.has_work() => {}
                 }
+                deadline = deadline.min(Instant::now() + delay);
             }
             if Instant::now() >= next_complete {
-                if containers.is_none() {
-                    containers = self.watch_containers(log::Level::Debug).await;
-                    scope = Scope::All;
+                if interfaces.is_none() {
+                    interfaces = subscribed(self.links.watch_others().await, log::Level::Debug);
+                    work.devices = Some(Scope::All);
                 }
-                self.audit(&mut scope, &mut last_audited).await;
-                is_complete = true;
+                if rules.is_none() {
+                    rules = subscribed(self.links.watch_rules_of_others().await, log::Level::Debug);
+                    work.rules = Scope::All;
+                }
+                self.audit(&mut work, &mut last_audited).await;
                 next_complete = Instant::now() + CHECK_INTERVAL;
             }
         }
     }
 
-    /// Subscribes to changes inside containers; logs a failure with this level
-    async fn watch_containers(&self, level: log::Level) -> Option<NamespacesWatch> {
-        let opened = self.links.watch_others().await.map_err(anyhow::Error::from);
-        if let Err(error) = &opened {
-            log::log!(
-                level,
-                "changes inside containers are repaired after up to {CHECK_INTERVAL:?}: {error:#}"
-            );
+    /// Does the work; returns the pause before the next attempt if something has failed
+    async fn work_off(&self, work: &mut Work, routes: &mut HostRoutes) -> Option<Duration> {
+        // Rules come first, since a container is open without them. A repaired interface changes its record, and so
+        // starts another round.
+        self.converge_containers(std::mem::replace(&mut work.rules, Scope::NONE))
+            .await;
+        if std::mem::take(&mut work.has_new_prefix) {
+            self.host_leg.follow_prefix().await;
         }
-        opened.ok()
+        if let Some(scope) = &work.devices {
+            let is_done = self.check(scope, work.is_complete, routes).await;
+            self.packet_sizer.devices_checked();
+            if !is_done {
+                return Some(RETRY);
+            }
+            work.devices = None;
+            work.is_complete = false;
+        } else {
+            self.namespaces
+                .converge(self.namespaces.host(), Depth::Changes)
+                .await;
+        }
+        self.namespaces.has_failures().then_some(namespaces::RETRY)
     }
 
-    /// Prepares a complete check: reads all devices, and adds the containers after the namespace `last` to the scope
-    async fn audit(&self, scope: &mut Scope, last: &mut i32) {
+    async fn converge_containers(&self, scope: Scope) {
+        let mut verified = BTreeSet::new();
+        if scope != Scope::NONE {
+            let devices = self.links.devices().await.unwrap_or_default();
+            let ports = devices.iter().filter(|device| scope.includes(device.peer_netns));
+            let ports = BTreeSet::from_iter(ports.map(|port| port.index));
+            let records = self.namespaces.sources().records.borrow();
+            let locations = records.iter().filter_map(|record| record.location.as_ref());
+            verified.extend(
+                locations
+                    .filter(|location| ports.contains(&location.host_index))
+                    .map(|location| location.netns),
+            );
+        }
+        self.namespaces.converge_containers(&verified).await;
+    }
+
+    /// Prepares a complete check: reads all devices, and adds the containers after the namespace `last` to the work
+    async fn audit(&self, work: &mut Work, last: &mut i32) {
+        work.is_complete = true;
+        work.devices();
         if let Err(error) = self.links.verify_cache().await {
             log::debug!("cannot read all devices: {error}");
         }
@@ -125,7 +188,8 @@ impl Reconciler {
         let ports = devices.iter().filter(|device| self.datapath.has_port(device));
         let all: BTreeSet<i32> = ports.filter_map(|port| port.peer_netns).collect();
         for netns in all.range(last.saturating_add(1)..).chain(&all).take(AUDITED) {
-            scope.add(NamespaceChange::In(*netns));
+            work.devices().add(NamespaceChange::In(*netns));
+            work.rules.add(NamespaceChange::In(*netns));
             *last = *netns;
         }
     }
@@ -135,7 +199,7 @@ impl Reconciler {
         let name = self.host_leg.device();
         match self.restore_switch(is_complete).await {
             Ok(devices) => {
-                self.repairs.set_problem(ProblemKind::Switch, name, None);
+                self.repairs.report(catalog::SWITCH, name, None);
                 let host = (devices.switch, self.host_leg.addresses());
                 if let Err(error) = routes.reconcile(&self.links, host, &self.repairs).await {
                     log::debug!("cannot read the routes through {name}: {error}");
@@ -149,7 +213,7 @@ impl Reconciler {
             }
             Err(error) => {
                 let problem = format!("cannot restore it, containers are cut off: {error:#}");
-                self.repairs.set_problem(ProblemKind::Switch, name, Some(problem));
+                self.repairs.report(catalog::SWITCH, name, Some(problem));
             }
         }
         false
@@ -163,8 +227,7 @@ impl Reconciler {
         let addresses =
             others.flat_map(|device| device.addresses.iter().map(|address| (&device.name, address)));
         let problem = address_pool::local_overlap(range, addresses);
-        self.repairs
-            .set_problem(ProblemKind::LocalNetwork, range, problem);
+        self.repairs.report(catalog::LOCAL_NETWORK, range, problem);
     }
 
     /// Reports a DNS listen address that this host does not have, because no client reaches the server there
@@ -176,8 +239,7 @@ impl Reconciler {
         let text =
             "this host has no such address, so clients get no reply until it has; see --dns-listen-address";
         let problem = (!is_here).then(|| text.to_owned());
-        self.repairs
-            .set_problem(ProblemKind::DnsAddress, address, problem);
+        self.repairs.report(catalog::DNS_ADDRESS, address, problem);
     }
 
     /// Restores the switch or bridge and the TAP
@@ -189,13 +251,31 @@ impl Reconciler {
         };
         let problem =
             tap.map(|error| format!("cannot restore it, no host is reachable by the sleeve: {error:#}"));
-        self.repairs.set_problem(ProblemKind::Tap, &self.tap, problem);
+        self.repairs.report(catalog::TAP, &self.tap, problem);
         let devices = self.datapath.set_up(complete, Some(&self.repairs)).await?;
         if is_new {
-            self.host_leg.repair().await;
+            self.host_leg.label_device().await;
         }
+        self.namespaces
+            .converge(self.namespaces.host(), Depth::Verify)
+            .await;
         Ok(devices)
     }
+}
+
+/// Returns a subscription to changes inside containers; logs a failure with this level
+fn subscribed(
+    opened: Result<NamespacesWatch, link::OpenError>,
+    level: log::Level,
+) -> Option<NamespacesWatch> {
+    let opened = opened.map_err(anyhow::Error::from);
+    if let Err(error) = &opened {
+        log::log!(
+            level,
+            "changes inside containers are repaired after up to {CHECK_INTERVAL:?}: {error:#}"
+        );
+    }
+    opened.ok()
 }
 
 /// Waits for a change of a device of the host; returns the delay for the rest of the burst, or none if the kernel
@@ -209,11 +289,9 @@ async fn next_change(watch: &mut Watch, tap: &IfName, routes: &mut HostRoutes) -
         match event {
             // In hairpin mode, broadcasts return to their source, and MAC addresses seem to move.
             LinkEvent::BridgePort { name } if name == *tap => return Some(Duration::ZERO),
-            LinkEvent::Address { .. }
-            | LinkEvent::AddressRemoved { .. }
-            | LinkEvent::Route(_)
-            | LinkEvent::RouteRemoved(_) => {}
+            LinkEvent::Address { .. } | LinkEvent::Route(_) | LinkEvent::RouteRemoved(_) => {}
             LinkEvent::Link(_)
+            | LinkEvent::AddressRemoved { .. }
             | LinkEvent::LinkRemoved { .. }
             | LinkEvent::BridgePort { .. }
             | LinkEvent::Overrun => return Some(BURST_DELAY),

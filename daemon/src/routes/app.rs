@@ -3,14 +3,16 @@
 mod interface;
 mod networks;
 mod ping;
+mod starts;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use api::{
-    AddressSpec, ApiError, ContainerRequest, DockerCalls, ErrorKind, ExposeRequest, Exposed, HOLDER_PREFIX,
-    Health, Hidden, HideRequest, IpamStatus, NameEntry, NameRequest, PasswordChanged, PasswordRequest,
-    PeersPage, RemovePeersRequest, RemovedPeer, Report, ReserveRequest, Stopping, ipv4_addresses,
+    AddressSpec, ApiError, ContainerRequest, DockerCalls, ErrorKind, ExposeRequest, Exposed, FullStatus,
+    HOLDER_PREFIX, Health, Hidden, HideRequest, IpamStatus, NameEntry, NameRequest, PasswordChanged,
+    PasswordRequest, PeersPage, RemovePeersRequest, RemovedPeer, Report, ReserveRequest, Stopping,
+    ipv4_addresses,
 };
 use control::MeshRequest;
 use diagnosis::Tracer;
@@ -72,17 +74,19 @@ impl App {
     }
 
     /// Returns the status for people, in which containers have their names
-    pub(crate) async fn status(&self) -> Result<api::StatusReport, ApiError> {
-        let mut status = self.reporter.status().await?;
+    pub(crate) async fn status(&self) -> Result<FullStatus, ApiError> {
+        let full = self.reporter.full_status().await?;
+        let mut found = Vec::from_iter(full.found().cloned());
+        let mut status = full.report;
         let records = self.reporter.endpoints.borrow().clone();
-        let problems = status.problems.iter_mut();
+        let problems = found.iter_mut();
         let of_problems = problems.flat_map(|problem| [&mut problem.subject, &mut problem.message]);
         let ipam = status.ipam.iter_mut();
         let of_addresses = ipam.flat_map(|ipam| ipam.conflicts.iter_mut().chain(&mut ipam.overlaps));
         for text in of_problems.chain(of_addresses) {
             *text = records.with_names(text);
         }
-        Ok(status)
+        Ok(FullStatus::new(status, found))
     }
 
     /// Releases everything that belongs to a removed container
@@ -321,7 +325,7 @@ impl App {
         let (unicast_routes, broadcast_routes) = directory.routes();
         Ok(Report {
             ready: self.health().ready,
-            status: self.status().await?,
+            status: self.status().await?.report,
             connections: self.reporter.connections().await?,
             peers: self.control.peers(page).await?,
             targets: self.control.targets(MeshRequest::Targets).await?,
@@ -354,7 +358,7 @@ impl App {
 
     /// Returns the metrics
     pub(crate) async fn metrics(&self, dialect: metrics::Dialect) -> anyhow::Result<Registry> {
-        let status = self.reporter.status().await?;
+        let status = self.reporter.full_status().await?;
         let (connections, kernel_share) = self.reporter.connections_and_share().await?;
         let dns = self.reporter.dns.as_ref().map(View::counters);
         let drops = self.kernel_drops.get().map(kernel_drops::read);
@@ -362,7 +366,7 @@ impl App {
             &status,
             (&connections, kernel_share),
             dns,
-            &drops.unwrap_or_default(),
+            (&drops.unwrap_or_default(), &self.reporter.queue_drops().await),
             &self.latencies,
             dialect,
         );

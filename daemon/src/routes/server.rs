@@ -93,7 +93,7 @@ fn router(app: App) -> Router {
         STOP => |app, ()| Ok(app.end(Ending::Stop)),
         RESET => |app, ()| Ok(app.end(Ending::Reset)),
 
-        STATUS => |app, ()| app.status().await,
+        FULL_STATUS => |app, ()| app.status().await,
         CONNECTIONS => |app, ()| app.reporter.connections().await,
         CONTAINERS => |app, ()| app.reporter.containers().await,
         FLOW_TABLE => |app, ()| app.reporter.staged_flows().await,
@@ -106,6 +106,11 @@ fn router(app: App) -> Router {
             Ok(())
         },
         DISMISS_AGENT => |app, request| app.reporter.agents.dismiss(request.agent).await,
+        COMPARE_CONTAINERS => |app, list| app.reporter.compare_containers(list).await,
+        FAILED_START => |app, failed| {
+            app.note_failed_start(failed);
+            Ok(())
+        },
         DOCKER_CALLS => |app, calls| {
             app.docker_called(&calls);
             Ok(())
@@ -123,7 +128,7 @@ fn router(app: App) -> Router {
 
         PEERS => |app, page| app.control.peers(page).await,
         ROUTES => |app, ()| Ok(app.control.directory().await?.routes().0),
-        KEYS => |app, ()| app.control.keys().await,
+        KEYS => |app, ()| app.control.read(|plane, _now| plane.keys()).await,
         TARGETS => |app, ()| app.control.targets(MeshRequest::Targets).await,
         CONNECT => |app, request| app.control.targets(MeshRequest::Connect(request)).await,
         FORGET => |app, request| app.control.targets(MeshRequest::ForgetTargets(request)).await,
@@ -131,18 +136,18 @@ fn router(app: App) -> Router {
         BAN => |app, request| app.control.ban(request).await,
         PASSWORD => |app, request| app.password(request).await,
 
-        ATTACH => |app, request| app.attachments.attach(request).await,
-        DETACH => |app, request| app.attachments.detach(request).await,
+        ATTACH => |app, request| app.attach(request).await,
+        DETACH => |app, request| app.detach(request).await,
         FORGET_CONTAINER => |app, request| app.forget_container(request).await,
         PREPARE_ENDPOINT => |app, request| app.attachments.prepare_endpoint(request).await,
-        CREATE_ENDPOINT => |app, request| app.attachments.create_endpoint(request).await,
+        CREATE_ENDPOINT => |app, request| app.create_endpoint(request).await,
         MAKE_ROOM => |app, request| app.attachments.make_room(request).await,
-        JOIN_ENDPOINT => |app, request| app.attachments.join_endpoint(request).await,
+        JOIN_ENDPOINT => |app, request| app.join_endpoint(request).await,
         ABANDON_ENDPOINT => |app, request| app.attachments.abandon(&request.container).await,
         WITHDRAW_ENDPOINT => |app, request| app.attachments.withdraw_endpoint(request.container).await,
         DELETE_ENDPOINT => |app, request| app.attachments.delete_endpoint(&request.container).await,
         INTERFACES => |app, ()| Ok(app.attachments.interfaces()),
-        ADD_INTERFACE => |app, request| app.add_interface(request).await,
+        ADD_INTERFACE => |app, request| app.start_interface(request).await,
         CHECK_INTERFACE => |app, request| app.attachments.check_interface(request).await,
         REMOVE_INTERFACE => |app, request| app.attachments.remove_interface(request).await,
         EXPOSE => |app, request| app.expose(request).await,
@@ -150,7 +155,7 @@ fn router(app: App) -> Router {
 
         IPAM => |app, ()| app.control.ipam_status().await,
         PRIME => |app, ()| app.prime().await,
-        RESERVE_ADDRESS => |app, request| app.reserve_address(request).await,
+        RESERVE_ADDRESS => |app, request| app.start_reservation(request).await,
         CLAIM_SUBNET => |app, request| app.control.claim_subnet(request.name).await,
         SET_NETWORKS => |app, request| app.control.set_networks(request.networks).await,
         NETWORKS => |app, ()| app.control.networks().await,

@@ -21,12 +21,12 @@ use tokio::sync::watch;
 use super::resources::Resources;
 use super::restore;
 use crate::addresses::dns_addresses::ListenAddresses;
-use crate::addresses::widening::Widening;
 use crate::attachments::{Admission, Attachments, Settings, Subscribers};
 use crate::driver::control_client::ControlClient;
 use crate::driver::port_guard::PortGuard;
 use crate::dual_stack::DualStack;
 use crate::host_leg::HostLeg;
+use crate::namespaces::Namespaces;
 use crate::policies::Policies;
 use crate::watchers::container_side;
 
@@ -40,6 +40,7 @@ pub(super) struct Containers {
     /// Holders of addresses that were allocated before their interface exists
     reserved: Vec<ContainerId>,
     pub(super) host_leg: HostLeg,
+    pub(super) namespaces: Namespaces,
     pub(super) tables: Tables,
     /// Devices and addresses of this host's containers
     pub(super) side: watch::Sender<Arc<ContainerSide>>,
@@ -61,7 +62,7 @@ impl Containers {
         datapath: &Datapath,
         client: &ControlClient,
         overlay_mtu: u16,
-        (tables, repairs, dual_stack): (Tables, Repairs, DualStack),
+        (tables, repairs, dual_stack, namespaces): (Tables, Repairs, DualStack, Namespaces),
         subscribers: Subscribers,
     ) -> anyhow::Result<Self> {
         let Resources {
@@ -73,7 +74,6 @@ impl Containers {
             !options.dns.no_dns && options.dns.dns_listen_address.is_none(),
         );
         let reserved = restore::reserved(store, range.is_some())?;
-        let widening = Widening::load(store, pool.map(|pool| pool.default_subnet))?;
         let attachments = Attachments::open(
             links.clone(),
             datapath.clone(),
@@ -82,7 +82,7 @@ impl Containers {
             Settings {
                 mtu: overlay_mtu,
                 hold: options.ipalloc.ipalloc_hold.get(),
-                widening: widening.clone(),
+                namespaces: namespaces.clone(),
                 dual_stack: dual_stack.clone(),
             },
             subscribers,
@@ -92,7 +92,7 @@ impl Containers {
             links.clone(),
             Arc::clone(store),
             tables.clone(),
-            (range, dual_stack.clone()),
+            (range, dual_stack, namespaces.clone()),
             listen_addresses.clone(),
             repairs.clone(),
             (
@@ -107,14 +107,6 @@ impl Containers {
             ),
         )
         .await?;
-        widening
-            .connect(
-                links,
-                host_leg.device(),
-                &host_leg.addresses(),
-                dual_stack.prefix(),
-            )
-            .await;
         let side = container_side::read(links, &options.datapath, range).await?;
         let metrics = resources.listeners.metrics.as_ref();
         let metrics_port = metrics.and_then(|listener| listener.closed_port(&side));
@@ -123,6 +115,7 @@ impl Containers {
             attachments,
             reserved,
             host_leg,
+            namespaces,
             tables,
             port_guard: PortGuard::new(side.subscribe()),
             side,

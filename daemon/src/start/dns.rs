@@ -19,7 +19,7 @@ use crate::addresses::dns_addresses::ListenAddresses;
 
 /// The DNS server, ready to serve
 pub(super) struct Dns {
-    server: Server,
+    pub(super) server: Server,
     clients: Clients,
     listen_addresses: ListenAddresses,
     /// Address given by the user

@@ -24,10 +24,11 @@ use std::time::Instant;
 
 use ::dns::Zone;
 use anyhow::Context as _;
-use api::{PolicyMode, ProblemKind};
+use api::{PolicyMode, catalog};
 use control::ControlConfig;
 use dataplane::{Datapath, DatapathConfig, Kernel, Sleeve, TrafficTimer};
 use diagnosis::{PerfGate, Tracer, kernel_drops};
+use endpoints::ClosedNetworks;
 use netfilter::network_policy::PolicyTables;
 use netfilter::tables::Tables;
 use options::{Ipv6Choice, Leases, NetworkPolicy, OnOff, WeavedArgs, WeavedOptions};
@@ -43,17 +44,19 @@ use self::plane::PreparedPlane;
 use self::resources::Resources;
 pub(crate) use self::resources::TAP;
 pub(crate) use self::run::Daemon;
+use crate::addresses::widening;
 use crate::attachments::Subscribers;
 use crate::driver::connections::Connections;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::{Control, INPUT_QUEUE, Queues, REQUEST_QUEUE};
 use crate::dual_stack::{self, DualStack};
+use crate::namespaces::{Namespaces, Sources};
 use crate::policies::{self, Policies};
 use crate::process::shutdown::Shutdown;
 use crate::reconcile::big_tcp::PacketSizer;
 use crate::routes::app::App;
 use crate::routes::latency::Latencies;
-use crate::status::{Agents, Reporter};
+use crate::status::{Agents, Reporter, RuntimeLists, Starts};
 
 /// Binds, opens and restores everything that weaved needs
 pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Result<Daemon> {
@@ -118,6 +121,16 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         client.clone(),
         endpoints.clone(),
     )?;
+    let networks = watch::Sender::default();
+    let sources = Sources {
+        records: endpoints.clone(),
+        prefix: dual_stack.subscribe(),
+        networks: networks.subscribe(),
+        widening: widening::load(&resources.store, pool.map(|pool| pool.default_subnet))?,
+        device: options.datapath.clone(),
+        mac: datapath.mac().await?,
+    };
+    let namespaces = Namespaces::new(sources, resources.links.clone(), repairs.clone());
     let (snapshot, snapshots) = watch::channel(policy::Snapshot::default());
     let parts = policies::Parts {
         mode: match options.network_policy {
@@ -133,17 +146,16 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         control: client.clone(),
         datapath: datapath.clone(),
         tables: policy_tables,
+        namespaces: namespaces.clone(),
         repairs: repairs.clone(),
         snapshots,
         endpoints: endpoints.clone(),
         ipv6_prefix: dual_stack.subscribe(),
     };
     let policies = Policies::new(parts, stored_policies);
-    let (served_by_dns, dns_follows) = watch::channel(0);
     let subscribers = Subscribers {
         records,
         admission: Box::new(policies.clone()),
-        served_by_dns: dns_follows,
     };
     let containers = Containers::open(
         options,
@@ -151,13 +163,13 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         &datapath,
         &client,
         overlay_mtu,
-        (tables, repairs, dual_stack.clone()),
+        (tables, repairs, dual_stack.clone(), namespaces),
         subscribers,
     )
     .await?;
     containers
         .repairs
-        .set_problem(ProblemKind::KernelPath, "no kernel path", no_kernel_path);
+        .report(catalog::KERNEL_PATH, "no kernel path", no_kernel_path);
     policies.set_host(policies::HostParts {
         device: containers.host_leg.device().clone(),
         dns_listeners: containers.dns_listeners.clone(),
@@ -166,10 +178,10 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let (zone, zones) = watch::channel(Zone::new(options.dns.dns_domain.clone()));
     let local = dns_server::LocalEndpoints {
         records: endpoints.clone(),
-        served: served_by_dns,
+        served: watch::Sender::default(),
         links: resources.links.clone(),
     };
-    let dns = Dns::bind(
+    let mut dns = Dns::bind(
         options,
         &resources.standing,
         pool,
@@ -178,10 +190,15 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         zones,
         &mut rng,
     )?;
+    if let Some(dns) = &mut dns {
+        containers
+            .namespaces
+            .set_name_servers(dns.server.take_inside_servers(shutdown.token()));
+    }
     let no_metrics = resources.listeners.no_metrics.take();
     containers
         .repairs
-        .set_problem(ProblemKind::Metrics, "no metrics", no_metrics);
+        .report(catalog::METRICS, "no metrics", no_metrics);
     let mut served = containers::dns_addresses(&options.dns);
     served.extend(
         [options.metrics_address, options.status_addr, options.http_addr]
@@ -201,6 +218,8 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         plane.set_ipv6(prefix, addresses);
     }
 
+    // Before the first task, which would take the rules of these networks for leftovers.
+    networks.send_replace(ClosedNetworks::new(plane.closed_subnets(), containers.range));
     let reporter = Arc::new(Reporter {
         policies,
         dual_stack,
@@ -218,7 +237,10 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         links: resources.links.clone(),
         repairs: containers.repairs.clone(),
         store: Arc::clone(&resources.store),
-        agents: Agents::open(Arc::clone(&resources.store))?,
+        agents: Agents::open(Arc::clone(&resources.store), containers.repairs.clone())?,
+        starts: Starts::default(),
+        runtime_lists: RuntimeLists::open(Arc::clone(&resources.store))?,
+        queue_drops: tokio::sync::Mutex::default(),
         kernel_share: std::sync::Mutex::default(),
         packet_sizer: PacketSizer::new(resources.has_password),
         started: now,
@@ -271,6 +293,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         keys: resources.network.keys,
         queries,
         zone,
+        networks,
         policies: snapshot,
         queues: Queues::new(request_queue, heartbeat_queue, input_queue),
         inputs_sender: inputs.clone(),

@@ -9,9 +9,7 @@ use link::Links;
 use model::IfName;
 use store::{Directory, Store};
 
-use crate::namespaces::fences;
-use crate::namespaces::namespace::Namespace;
-use crate::policies;
+use crate::namespaces;
 use crate::start::TAP;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,7 +23,7 @@ pub(crate) async fn reset(datapath: &IfName, state_dir: &Path, socket: &Path) ->
     if Directory::new(state_dir).files().iter().any(|file| file.exists())
         && let Ok(store) = Store::open(state_dir)
     {
-        remove_rules_from_containers(store.attachments().unwrap_or_default()).await;
+        namespaces::clear(store.attachments().unwrap_or_default()).await;
         store.close(CLOSE_TIMEOUT);
     }
     // Locked first, because a running daemon that uses this state must keep its devices.
@@ -57,12 +55,4 @@ pub(crate) async fn reset(datapath: &IfName, state_dir: &Path, socket: &Path) ->
         log::error!("{error:#}");
     }
     Err(first).context("reset is incomplete")
-}
-
-async fn remove_rules_from_containers(records: Vec<endpoints::Record>) {
-    let containers = records.into_iter().filter(|record| record.pod.is_none());
-    for namespace in containers.filter_map(|record| Namespace::at(record.netns?)) {
-        policies::remove_rules(&namespace).await;
-        fences::remove(&namespace).await;
-    }
 }

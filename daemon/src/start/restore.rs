@@ -153,6 +153,10 @@ pub(super) fn persisted(
         bans: store.value(Slot::BANS)?.unwrap_or_default(),
         networks: networks.collect(),
         known_networks: store.value(Slot::KNOWN_NETWORKS)?,
+        table: store
+            .map_entries(Slot::TABLE)
+            .map(|entry| entry.map(|(_name, section)| section))
+            .collect::<Result<_, _>>()?,
         ipam,
         ipam_age,
         ipam_unix_ms,

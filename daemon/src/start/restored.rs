@@ -90,7 +90,7 @@ pub(super) async fn complete(app: App) {
         let has_met = connections
             .iter()
             .any(|it| it.state == ConnectionState::Established);
-        let has_others = app.control.keys().await.is_ok_and(|keys| keys.len() > 1);
+        let has_others = app.control.read(|plane, _now| plane.keys().len() > 1).await == Ok(true);
         if has_met || !has_others {
             return app.store.remove(Slot::RESTORED).later();
         }

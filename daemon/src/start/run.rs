@@ -18,14 +18,14 @@ use super::dns::Dns;
 use super::listeners::Listeners;
 use super::restored;
 use crate::driver::control_task::{self, Control, Input, unix_ms};
-use crate::namespaces::fences::Fencer;
+
 use crate::process::shutdown::{Ending, Shutdown};
 use crate::reconcile::Reconciler;
 use crate::routes::app::App;
 use crate::routes::listener::{CHANGING, READING};
 use crate::routes::server::Server;
 use crate::routes::{metrics, peers, weave_net};
-use crate::status::neighbor_tables;
+
 use crate::watchers::container_side;
 use crate::watchers::underlay_watch;
 
@@ -77,7 +77,7 @@ impl Daemon {
             store: Arc::clone(&self.app.store),
         };
         let reconciler = self.reconciler();
-        tasks.spawn(stop.clone().run_until_cancelled_owned(self.fencer().run()));
+
         let Containers {
             attachments,
             host_leg,
@@ -94,7 +94,7 @@ impl Daemon {
         tasks.spawn(Arc::clone(&self.app.reporter).measure_direct_paths(stop.clone()));
         tasks.spawn(
             stop.clone()
-                .run_until_cancelled_owned(Arc::clone(&self.app.reporter).audit_switch()),
+                .run_until_cancelled_owned(Arc::clone(&self.app.reporter).audit_host()),
         );
         tasks.spawn(self.control.run(shutdown.clone()));
         tasks.spawn(control_task::accept(
@@ -136,10 +136,6 @@ impl Daemon {
         let agents = self.app.reporter.agents.clone().run();
         tasks.spawn(stop.clone().run_until_cancelled_owned(agents));
         tasks.spawn(stop.clone().run_until_cancelled_owned(policies));
-        let full_table = crate::status::conntrack_table::watch(repairs.clone());
-        tasks.spawn(stop.clone().run_until_cancelled_owned(full_table));
-        let overflows = neighbor_tables::watch(repairs.clone());
-        tasks.spawn(stop.clone().run_until_cancelled_owned(overflows));
         tasks.spawn(
             stop.clone()
                 .run_until_cancelled_owned(self.app.clone().follow_podman()),
@@ -171,14 +167,8 @@ impl Daemon {
                 stop.clone(),
             ));
         }
-        let dual_stack = self
-            .app
-            .reporter
-            .dual_stack
-            .clone()
-            .run(attachments.clone(), host_leg.clone());
+        let dual_stack = self.app.reporter.dual_stack.clone().run();
         tasks.spawn(stop.clone().run_until_cancelled_owned(dual_stack));
-        tasks.spawn(host_leg.watch(stop.clone()));
         let sizes = reconciler.packet_sizer.clone().run(
             self.links.clone(),
             reconciler.datapath.clone(),
@@ -208,22 +198,11 @@ impl Daemon {
             sleeve: self.control.sleeve.clone(),
             attachments: self.containers.attachments.clone(),
             host_leg: self.containers.host_leg.clone(),
+            namespaces: self.containers.namespaces.clone(),
             packet_sizer: self.app.reporter.packet_sizer.clone(),
             tap: self.tap.clone(),
             range: self.containers.range,
             dns_address: self.dns.as_ref().and_then(Dns::given_address),
-            repairs: self.containers.repairs.clone(),
-        }
-    }
-
-    fn fencer(&self) -> Fencer {
-        Fencer {
-            endpoints: self.app.reporter.endpoints.clone(),
-            zone: self.control.zone.subscribe(),
-            prefix: self.app.reporter.dual_stack.subscribe(),
-            range: self.containers.range,
-            links: self.links.clone(),
-            device: self.containers.host_leg.device().clone(),
             repairs: self.containers.repairs.clone(),
         }
     }

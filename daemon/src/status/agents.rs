@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::{Agent, AgentHealth, ApiError, Problem, ProblemKind};
+use api::{Agent, AgentHealth, ApiError, catalog};
 use service::repairs::Repairs;
 use store::{Slot, Store, StoreError};
 use tokio::sync::watch;
@@ -29,18 +29,14 @@ pub(crate) struct Agents {
 
 impl Agents {
     /// Returns those of the previous run; weave-kube is not among them, because it starts weaved itself
-    pub(crate) fn open(store: Arc<Store>) -> Result<Self, StoreError> {
+    pub(crate) fn open(store: Arc<Store>, problems: Repairs) -> Result<Self, StoreError> {
         let has_docker = store.value(Slot::DOCKER_AGENT)?.unwrap_or(false);
         let expected = has_docker.then_some((Agent::WeaveDocker, 0));
         Ok(Self {
             silences: watch::Sender::new(expected.into_iter().collect()),
-            problems: Repairs::default(),
+            problems,
             store,
         })
-    }
-
-    pub(crate) fn problems(&self) -> Vec<Problem> {
-        self.problems.problems()
     }
 
     /// Handles a sign of life
@@ -96,13 +92,12 @@ impl Agents {
         if agent == Agent::WeaveDocker {
             let silence = is_silent.then(|| SILENT_DOCKER.to_owned());
             self.problems
-                .set_problem(ProblemKind::WeaveDocker, "weave-docker", silence);
-            self.problems.set_problem(ProblemKind::Docker, "Docker", fault);
+                .report(catalog::WEAVE_DOCKER, "weave-docker", silence);
+            self.problems.report(catalog::DOCKER, "Docker", fault);
         } else {
-            // Released clients know no kind for this agent.
             let silence = is_silent.then(|| SILENT_KUBE.to_owned());
             self.problems
-                .set_problem(ProblemKind::Container, "weave-kube", silence.or(fault));
+                .report(catalog::WEAVE_KUBE, "weave-kube", silence.or(fault));
         }
     }
 }
@@ -123,6 +118,8 @@ const SILENT_KUBE: &str = "hangs, so this node does not follow the cluster; dele
 mod tests {
     use std::time::Duration;
 
+    use api::ProblemKind;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
@@ -130,13 +127,13 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(directory.path()).unwrap());
         let start = || {
-            let agents = Agents::open(Arc::clone(&store)).unwrap();
+            let agents = Agents::open(Arc::clone(&store), Repairs::default()).unwrap();
             tokio::spawn(agents.clone().run());
             agents
         };
         let kinds_after = async |agents: &Agents, seconds| {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
-            Vec::from_iter(agents.problems().iter().map(|problem| problem.kind))
+            Vec::from_iter(agents.problems.problems().iter().map(|problem| problem.kind))
         };
         let agents = start();
         assert_eq!(kinds_after(&agents, 60).await, []);

@@ -1,21 +1,13 @@
 //! Reports a full table of conntrack, which drops the first packet of each new connection, also of DNS and tunnels.
 
-use std::time::Duration;
-
-use api::ProblemKind;
+use api::catalog;
 use service::repairs::Repairs;
 
-const INTERVAL: Duration = Duration::from_secs(5);
-
-/// Reports a full table until the task is dropped
-pub(crate) async fn watch(repairs: Repairs) {
-    loop {
-        // Without the module, the files are missing.
-        let numbers = read("nf_conntrack_count").zip(read("nf_conntrack_max"));
-        let problem = numbers.and_then(|(count, limit)| problem(count, limit));
-        repairs.set_problem(ProblemKind::TableFull, "conntrack", problem);
-        tokio::time::sleep(INTERVAL).await;
-    }
+pub(super) fn report(repairs: &Repairs) {
+    // Without the module, the files are missing.
+    let numbers = read("nf_conntrack_count").zip(read("nf_conntrack_max"));
+    let problem = numbers.and_then(|(count, limit)| problem(count, limit));
+    repairs.report(catalog::CONNTRACK_FULL, "conntrack", problem);
 }
 
 fn read(setting: &str) -> Option<u64> {

@@ -1,12 +1,18 @@
 //! The state of this host, gathered from all parts of weaved, and the audits that find problems in it.
 
 mod agents;
-pub(crate) mod conntrack_table;
+mod audit;
+mod conntrack_table;
 mod for_diagnosis;
-pub(crate) mod neighbor_tables;
+mod neighbor_tables;
 mod path_audit;
+mod queue_drops;
+mod runtime_lists;
+mod starts;
 mod switch_audit;
+mod throttling;
 mod traffic;
+mod trend;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,10 +22,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use api::{
-    ApiError, Attachment, DnsStatus, DropReason, Flow, HostStatus, MacEntry, PairsRequest, PeerStatus,
-    Problem, ProblemKind, RelayCause, StagedFlow, StatusReport, StoreStatus,
+    ApiError, Attachment, DnsStatus, DropReason, Flow, FullStatus, HostStatus, MacEntry, PairsRequest,
+    PeerStatus, RelayCause, StagedFlow, StatusReport, catalog,
 };
-use control::KernelShare;
+use control::{ControlPlane, KernelShare};
 use control::{Directory, FlowDump};
 use dataplane::{Datapath, Sleeve};
 use dns_server::View;
@@ -32,6 +38,10 @@ use store::Store;
 use tokio::sync::watch;
 
 pub(crate) use self::agents::Agents;
+use self::queue_drops::QueueDrops;
+pub(crate) use self::queue_drops::Totals;
+pub(crate) use self::runtime_lists::RuntimeLists;
+pub(crate) use self::starts::{Start, Starts, Step};
 use crate::addresses::dns_addresses::ListenAddresses;
 use crate::driver::control_client::ControlClient;
 use crate::driver::control_task::unix_ms;
@@ -66,26 +76,48 @@ pub(crate) struct Reporter {
     pub(crate) repairs: Repairs,
     pub(crate) store: Arc<Store>,
     pub(crate) agents: Agents,
+    pub(crate) starts: Starts,
+    pub(crate) runtime_lists: RuntimeLists,
+    pub(crate) queue_drops: tokio::sync::Mutex<QueueDrops>,
     pub(crate) kernel_share: Mutex<KernelShare>,
     pub(crate) packet_sizer: PacketSizer,
     pub(crate) started: Instant,
 }
 
 impl Reporter {
-    /// Returns the status report
+    /// Returns the status report, without the codes of its problems
     pub(crate) async fn status(&self) -> Result<StatusReport, ApiError> {
-        let control = self.control.status().await?;
+        Ok(self.full_status().await?.report)
+    }
+
+    pub(crate) async fn full_status(&self) -> Result<FullStatus, ApiError> {
+        let control = self.control.read(ControlPlane::status).await?;
         let (datapath, switch_drops) = self.datapath.status().await?;
         let store = self.store.status();
         let mut drops = control.drops;
-        drops.extend(switch_drops);
-        drops.extend(self.sleeve.drops());
-        drops.insert(DropReason::RefusedFromContainers, self.port_guard.refused());
-        drops.extend(self.dns.iter().flat_map(dns_drops));
-        drops.insert(DropReason::NetlinkReceiveFull, self.links.dropped_events());
+        drops.extend(self.own_drops(switch_drops));
         drops.retain(|_, count| *count > 0);
         let containers = self.endpoints.borrow().container_count();
-        Ok(StatusReport {
+        // Problems of this host first: they may be the cause of those with peers.
+        let mut found = self.repairs.found();
+        found.extend(self.datapath.problems().await?.into_iter().map(Into::into));
+        found.extend(
+            store
+                .message
+                .iter()
+                .map(|message| catalog::STORE.problem(&store.path, message)),
+        );
+        found.extend(self.dns.iter().flat_map(View::problems).map(Into::into));
+        found.extend(
+            self.dual_stack
+                .problems(&self.links, self.host_leg.device())
+                .await?,
+        );
+        found.extend(control.found);
+        // Symptoms come after all causes.
+        found.extend(self.starts.problems(Instant::now()));
+        found.extend(self.runtime_lists.problems(Instant::now()));
+        let report = StatusReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             pid: Some(std::process::id()),
             uptime_s: Some(self.started.elapsed().as_secs()),
@@ -108,21 +140,19 @@ impl Reporter {
             host: Some(self.host_status()),
             repairs: self.repairs.counts(),
             latest_repairs: self.repairs.latest(),
-            // Problems of this host first: they may be the cause of those with peers.
-            problems: [
-                self.repairs.problems(),
-                self.datapath.problems().await?,
-                self.agents.problems(),
-                store_problems(&store),
-                self.dns.as_ref().map(View::problems).unwrap_or_default(),
-                self.dual_stack
-                    .problems(&self.links, self.host_leg.device())
-                    .await?,
-                control.problems,
-            ]
-            .concat(),
+            problems: Vec::new(),
             store: Some(store),
-        })
+        };
+        Ok(FullStatus::new(report, found))
+    }
+
+    /// Adds the drops of the other parts outside the control plane to those of the switch
+    fn own_drops(&self, mut drops: BTreeMap<DropReason, u64>) -> BTreeMap<DropReason, u64> {
+        drops.extend(self.sleeve.drops());
+        drops.insert(DropReason::RefusedFromContainers, self.port_guard.refused());
+        drops.extend(self.dns.iter().flat_map(dns_drops));
+        drops.insert(DropReason::NetlinkReceiveFull, self.links.dropped_events());
+        drops
     }
 
     /// Returns the status that other hosts ask for
@@ -266,13 +296,4 @@ fn dns_drops(dns: &View) -> BTreeMap<DropReason, u64> {
     ]
     .map(|(reason, counter)| (reason, counter.load(Ordering::Relaxed)))
     .into()
-}
-
-fn store_problems(store: &StoreStatus) -> Vec<Problem> {
-    let problem = |message: &String| Problem {
-        kind: ProblemKind::Store,
-        subject: store.path.clone(),
-        message: message.clone(),
-    };
-    store.message.iter().map(problem).collect()
 }

@@ -2,32 +2,34 @@
 
 use std::time::{Duration, Instant};
 
-use api::ProblemKind;
+use api::catalog;
 use link::NeighborTable;
 
 use service::repairs::Repairs;
 
-const INTERVAL: Duration = Duration::from_secs(5);
 /// Time for which an overflow is reported
 const RECENT: Duration = Duration::from_secs(60);
 /// Limit that the packages set
 const PACKAGED: u32 = 131_072;
 
-/// Reports overflows until the task is dropped
-pub(crate) async fn watch(repairs: Repairs) {
-    let mut histories = [
-        History::new("ARP table", "ipv4"),
-        History::new("IPv6 neighbor table", "ipv6"),
-    ];
-    loop {
-        let tables = tokio::task::spawn_blocking(|| [true, false].map(NeighborTable::read)).await;
-        for (history, table) in histories.iter_mut().zip(tables.into_iter().flatten()) {
+pub(super) struct NeighborTables([History; 2]);
+
+impl NeighborTables {
+    pub(super) const fn new() -> Self {
+        Self([
+            History::new("ARP table", "ipv4"),
+            History::new("IPv6 neighbor table", "ipv6"),
+        ])
+    }
+
+    /// Reads the tables; it blocks
+    pub(super) fn report(&mut self, repairs: &Repairs) {
+        for (history, table) in self.0.iter_mut().zip([true, false].map(NeighborTable::read)) {
             if let Ok(Some(table)) = table {
                 let problem = history.problem(table, Instant::now());
-                repairs.set_problem(ProblemKind::TableFull, history.subject, problem);
+                repairs.report(catalog::NEIGHBOR_TABLE_FULL, history.subject, problem);
             }
         }
-        tokio::time::sleep(INTERVAL).await;
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ApiError, Connection, PathReason, ProblemKind};
+use api::{ApiError, Connection, PathReason, catalog};
 use control::PathAudit;
 use tokio_util::sync::CancellationToken;
 
@@ -13,7 +13,7 @@ use super::Reporter;
 const INTERVAL: Duration = Duration::from_secs(2);
 
 impl Reporter {
-    /// Keeps the problems of the kind [`ProblemKind::WrongPath`] current until `stop`
+    /// Keeps the problems with the code `wrong_path` current until `stop`
     pub(crate) async fn audit_paths(self: Arc<Self>, overlay_mtu: u16, stop: CancellationToken) {
         let mut audit = PathAudit::default();
         let audits = async {
@@ -37,13 +37,8 @@ impl Reporter {
             false => BTreeMap::new(),
         };
         let problems = audit.record(&connections, &by_kernel, overlay_mtu);
-        self.repairs.retain_problems(ProblemKind::WrongPath, |subject| {
-            problems.iter().any(|problem| problem.subject == subject)
-        });
-        for problem in problems {
-            self.repairs
-                .set_problem(problem.kind, problem.subject, Some(problem.message));
-        }
+        let found = Vec::from_iter(problems.into_iter().map(Into::into));
+        self.repairs.replace(&[catalog::WRONG_PATH], &found);
         Ok(())
     }
 }

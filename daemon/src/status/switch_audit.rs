@@ -1,48 +1,16 @@
 //! Reports full tables of the bridge or datapath, and ports that another program has blocked.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use api::{Problem, ProblemKind};
+use api::{CodedProblem, catalog};
 use diagnosis::port_fault;
 use link::{LinkState, MAX_BRIDGE_PORTS, NetlinkError};
 
 use super::Reporter;
 
-const INTERVAL: Duration = Duration::from_secs(5);
-
 /// Share of a table of stations that counts as full, in percent: its sets overflow before all of it is in use
 const FULL: usize = 90;
 
 impl Reporter {
-    /// Keeps these problems current until the task is dropped
-    pub(crate) async fn audit_switch(self: Arc<Self>) {
-        let mut reported: Vec<Problem> = Vec::new();
-        loop {
-            tokio::time::sleep(INTERVAL).await;
-            let found = match self.switch_problems().await {
-                Ok(found) => found,
-                Err(error) => {
-                    log::debug!("cannot read the ports of the bridge: {error}");
-                    continue;
-                }
-            };
-            for solved in reported.iter().filter(|problem| !found.contains(problem)) {
-                self.repairs.set_problem(solved.kind, &solved.subject, None);
-            }
-            for Problem {
-                kind,
-                subject,
-                message,
-            } in found.clone()
-            {
-                self.repairs.set_problem(kind, subject, Some(message));
-            }
-            reported = found;
-        }
-    }
-
-    async fn switch_problems(&self) -> Result<Vec<Problem>, NetlinkError> {
+    pub(super) async fn switch_problems(&self) -> Result<Vec<CodedProblem>, NetlinkError> {
         let mut tables = vec![self.sleeve.stations()];
         let mut problems = Vec::new();
         if let Some(bridge) = self.datapath.master() {
@@ -58,34 +26,25 @@ impl Reporter {
     }
 }
 
-fn blocked_port(port: &LinkState) -> Option<Problem> {
-    Some(Problem {
-        kind: ProblemKind::Port,
-        message: port_fault(port)?.describe(port.name.as_str()),
-        subject: format!("port {}", port.name),
-    })
+fn blocked_port(port: &LinkState) -> Option<CodedProblem> {
+    Some(catalog::PORT.problem(
+        format!("port {}", port.name),
+        port_fault(port)?.describe(port.name.as_str()),
+    ))
 }
 
-fn full_bridge(ports: usize) -> Option<Problem> {
-    (ports >= MAX_BRIDGE_PORTS).then(|| Problem {
-        kind: ProblemKind::TableFull,
-        subject: "bridge".to_owned(),
-        message: format!(
+fn full_bridge(ports: usize) -> Option<CodedProblem> {
+    (ports >= MAX_BRIDGE_PORTS).then(|| catalog::TABLE_FULL.problem("bridge", format!(
             "has {MAX_BRIDGE_PORTS} ports, the limit of Linux, so no container can be attached, and new neighbors \
              get no kernel path: detach containers, or use Open vSwitch (--fastdp=datapath)"
-        ),
-    })
+        )))
 }
 
-fn full_of_stations((count, limit): (usize, usize)) -> Option<Problem> {
-    (count * 100 >= limit * FULL).then(|| Problem {
-        kind: ProblemKind::TableFull,
-        subject: "MAC addresses".to_owned(),
-        message: format!(
+fn full_of_stations((count, limit): (usize, usize)) -> Option<CodedProblem> {
+    (count * 100 >= limit * FULL).then(|| catalog::TABLE_FULL.problem("MAC addresses", format!(
             "their table of {limit} entries is full or nearly so, and frames to further ones are flooded to all hosts: \
              look for a container with very many in weavectl report"
-        ),
-    })
+        )))
 }
 
 #[cfg(test)]

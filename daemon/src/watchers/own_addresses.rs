@@ -12,19 +12,20 @@ use tokio::sync::watch;
 use crate::driver::control_client::ControlClient;
 use crate::host_leg::{HostLeg, host_container};
 
-/// Interval of the comparison, which also joins the changes of containers that start together into one message
+/// Pause after a report, which joins the changes of containers that start together into one message
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Reports each change, until the control task ends
 pub(crate) async fn report(
-    endpoints: watch::Receiver<Arc<Records>>,
+    mut endpoints: watch::Receiver<Arc<Records>>,
     host_leg: HostLeg,
     control: ControlClient,
 ) {
     let host = host_container().ok();
     let mut reported = (Vec::new(), Vec::new());
+    let mut exposures = host_leg.subscribe();
     loop {
-        let records = Arc::clone(&endpoints.borrow());
+        let records = Arc::clone(&endpoints.borrow_and_update());
         let present = (records.addresses(), host_leg.addresses());
         if present != reported {
             // A derived address is as unique as its IPv4 address.
@@ -46,5 +47,9 @@ pub(crate) async fn report(
         }
         drop(records);
         tokio::time::sleep(INTERVAL).await;
+        tokio::select! {
+            Ok(()) = endpoints.changed() => {}
+            _never_closed = exposures.changed() => {}
+        }
     }
 }

@@ -264,6 +264,13 @@ impl Tracer {
             .find(|it| it.container == *id)
     }
 
+    /// Returns true if a workload behind the namespace of its container has this address of this host
+    fn is_of_guest(&self, address: std::net::Ipv4Addr) -> bool {
+        let records = self.parts.endpoints.borrow();
+        let mut handed_over = records.iter().flat_map(|record| &record.handed_over);
+        handed_over.any(|own| own.ip() == address)
+    }
+
     /// Asks a host, which may be this one
     async fn ask<T: DeserializeOwned>(&self, peer: PeerName, query: &Query) -> Result<T, ApiError> {
         let query = serde_json::to_vec(query).map_err(|error| internal(&error))?;

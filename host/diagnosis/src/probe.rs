@@ -80,10 +80,19 @@ impl Tracer {
             mtu,
             sequence: 0,
         };
-        netns
+        let probe = netns
             .run(move || sender.run())
             .await
-            .map_err(|error| internal(&error))
+            .map_err(|error| internal(&error))?;
+        if matches!(probe.echo, Echo::NotSent { .. }) && self.is_of_guest(own.ip()) {
+            let text = format!(
+                "weaved cannot send a probe from {}, which a virtual machine or sandbox behind the container's \
+                 interface has taken; try the other direction",
+                own.ip()
+            );
+            return Err(ApiError::new(ErrorKind::Conflict, text));
+        }
+        Ok(probe)
     }
 }
 

@@ -41,6 +41,10 @@ impl Tracer {
         let Some(netns) = container.netns else {
             return Ok(settings);
         };
+        // The settings of the namespace mean nothing to a guest.
+        if self.is_of_guest(query.own) {
+            return Ok(settings);
+        }
         let netns = NetnsRef::Path(netns.into()).open()?;
         let ignores = netns.run(|| std::fs::read_to_string(IGNORE_ECHOES)).await?;
         settings.ignores_echoes = ignores.is_ok_and(|value| value.trim() != "0");

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod clients;
+mod compat;
 mod datagrams;
 mod docker_servers;
 mod forward;
@@ -28,12 +29,14 @@ use std::time::Duration;
 
 use api::{Problem, ProblemKind};
 use dns::Zone;
+use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use self::clients::Clients;
+pub use self::inside::{InsideServer, InsideServers};
 pub use self::listeners::BindError;
 use self::listeners::Listeners;
 pub use self::responder::{Counters, LATENCY_BOUNDS, Latency, LocalEndpoints, Settings, max_forwarded};
@@ -51,7 +54,6 @@ pub struct Server {
     listeners: Listeners,
     endpoints: Option<LocalEndpoints>,
     problems: watch::Sender<Vec<Problem>>,
-    inside_problems: watch::Sender<Vec<Problem>>,
     rng: StdRng,
 }
 
@@ -60,7 +62,6 @@ pub struct Server {
 pub struct View {
     responder: Arc<Responder>,
     problems: watch::Receiver<Vec<Problem>>,
-    inside_problems: watch::Receiver<Vec<Problem>>,
 }
 
 impl View {
@@ -71,7 +72,7 @@ impl View {
 
     /// Returns a problem for each address that the server cannot bind
     pub fn problems(&self) -> Vec<Problem> {
-        [&self.problems.borrow()[..], &self.inside_problems.borrow()].concat()
+        self.problems.borrow().clone()
     }
 
     /// Returns the servers for other names
@@ -116,7 +117,6 @@ impl Server {
             wanted,
             listeners,
             problems: watch::Sender::default(),
-            inside_problems: watch::Sender::default(),
             rng,
         })
     }
@@ -132,8 +132,20 @@ impl Server {
         View {
             responder: Arc::clone(&self.responder),
             problems: self.problems.subscribe(),
-            inside_problems: self.inside_problems.subscribe(),
         }
+    }
+
+    /// Leaves the servers inside containers to the caller; they end with `stop` at the latest
+    pub fn take_inside_servers(&mut self, stop: &CancellationToken) -> InsideServers {
+        self.endpoints = None;
+        let task = Task {
+            responder: Arc::clone(&self.responder),
+            tasks: TaskTracker::new(),
+            closed: stop.clone(),
+            rng: StdRng::from_rng(&mut self.rng),
+            inside: None,
+        };
+        InsideServers(task.into())
     }
 
     /// Serves the wanted addresses until `stop`
@@ -147,11 +159,11 @@ impl Server {
             inside: None,
         };
         if let Some(endpoints) = self.endpoints {
-            tasks.spawn(inside::serve(
-                main.child(&stop, None),
-                endpoints,
-                self.inside_problems,
-            ));
+            let servers = InsideServers(main.child(&stop, None).into());
+            tasks.spawn(
+                stop.clone()
+                    .run_until_cancelled_owned(compat::serve(servers, endpoints)),
+            );
         }
         let mut errors = Vec::new();
         loop {

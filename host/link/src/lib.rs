@@ -55,8 +55,8 @@ mod testing;
 pub use attach::shaping::Shaping;
 pub use attach::{
     AnnounceAttachedError, Attach, AttachError, AttachPlan, Attached, CreatedPair, Detach, DetachError,
-    DetachPlan, DetachStep, Detached, End, FailedUndo, PendingPair, PendingPairError, Route, Step, StepError,
-    UndoStep, Warning, are_pair,
+    DetachPlan, DetachStep, Detached, End, FailedUndo, Handover, History, PendingPair, PendingPairError,
+    Route, Step, StepError, UndoStep, Warning, are_pair,
 };
 pub use bpf::accelerator::{
     self, AcceleratedPort, AcceleratedTunnels, FlowKey, FlowRoute, FlowState, RemoteEnd,

@@ -1,4 +1,7 @@
 //! The table inside a container that drops the packets of other networks.
+//!
+//! The networks share one Ethernet, where multicast reaches every port. The rules are inside the containers, so they
+//! are the same with each back end, and stay while weaved is stopped.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -10,7 +13,7 @@ use model::{Ipv6Prefix, Mac};
 use crate::tables::rule::{
     DROP, INPUT_DEVICE, Ip, LINK_LOCAL, OUTPUT_DEVICE, Rule, SOURCE_MAC, accept_discovery, goto,
 };
-use crate::tables::{Chain, ChainKind, GuestTable, Hook, Set, Table, TableError};
+use crate::tables::{Chain, ChainKind, GuestTable, GuestTables, Hook, Set, Table, TableError};
 
 const NAME: &str = "weave-networks";
 
@@ -21,9 +24,19 @@ const RAW: i32 = -300;
 ///
 /// It blocks, and acts in the calling thread's network namespace.
 pub fn set(fences: &[Fence], host: Option<Mac>, prefix: Option<Ipv6Prefix>) -> Result<(), TableError> {
-    GuestTable::for_version(Ip::V4, NAME).set(Some(&table(fences, host, None)))?;
+    tables(fences, host, prefix).write()
+}
+
+/// Returns the tables that [`set`] writes
+pub fn tables(fences: &[Fence], host: Option<Mac>, prefix: Option<Ipv6Prefix>) -> GuestTables {
     let for_ipv6 = prefix.map(|prefix| table(fences, host, Some(prefix)));
-    GuestTable::for_version(Ip::V6, NAME).set(for_ipv6.as_ref())
+    GuestTables(vec![
+        (
+            GuestTable::for_version(Ip::V4, NAME),
+            Some(table(fences, host, None)),
+        ),
+        (GuestTable::for_version(Ip::V6, NAME), for_ipv6),
+    ])
 }
 
 /// Removes the rules from the calling thread's network namespace, if there are any

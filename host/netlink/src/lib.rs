@@ -5,6 +5,7 @@
 //!
 //! All requests block: the kernel handles each within the call that sends it, and may wait there for a lock.
 
+mod drops;
 mod ipsec;
 mod messages;
 pub mod netfilter;
@@ -12,6 +13,7 @@ mod requests;
 mod sockets;
 mod xfrm;
 
+pub use drops::{DeviceCounter, device_drops};
 pub use ipsec::IpsecPolicies;
 pub use messages::{HEADER, Message, Messages, Truncated, attribute, each_attribute};
 pub use requests::{DATAGRAM, RequestError, Requests};

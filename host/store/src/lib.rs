@@ -283,7 +283,13 @@ impl Store {
     /// Writes a value that no version can read, for tests; `name` is that of a slot or of a part of the allocation
     #[doc(hidden)]
     pub fn damage(&self, name: &str) {
-        let maps = [Slot::OUTSIDE_NAMES, Slot::POLICIES, Slot::CLUSTER, Slot::LABELS];
+        let maps = [
+            Slot::OUTSIDE_NAMES,
+            Slot::POLICIES,
+            Slot::CLUSTER,
+            Slot::LABELS,
+            Slot::TABLE,
+        ];
         let key = match name.strip_prefix("ipam ") {
             Some(part) => Key::Part(part.to_owned()),
             None if maps.iter().any(|slot| slot.name() == name) => Key::Value(format!("{name}/{{")),

@@ -80,6 +80,10 @@ impl Slot {
     pub const NETWORKS: Self = Self("networks");
     /// `KnownNetworks`: the networks of Docker and podman on all hosts, which take the place of [`Self::NETWORKS`]
     pub const KNOWN_NETWORKS: Self = Self("known-networks");
+    /// Map of `Section`: the replicated table, also the topics of later versions
+    pub const TABLE: Self = Self("table");
+    /// `Vec<(ContainerId, IpAddr)>`: addresses that `detach` has removed, and that Docker still lists
+    pub const DETACHED: Self = Self("detached");
     /// `Ipv6Prefix`: the last prefix of the containers' IPv6 addresses
     pub const IPV6_PREFIX: Self = Self("ipv6-prefix");
     /// Map of `policy::Record`: policies of the network, and the reports of hosts about their containers

@@ -83,7 +83,12 @@ impl DockerWatcher {
     }
 
     /// Returns the full name of a container on a network; none if it is invalid, or the client of the proxy chose one
-    fn own_name(&self, container: &Container, connected: &Connected, domain: &str) -> Option<String> {
+    pub(super) fn own_name(
+        &self,
+        container: &Container,
+        connected: &Connected,
+        domain: &str,
+    ) -> Option<String> {
         if connected.is_by_proxy() && connected.docker_name().is_none() {
             None
         } else if connected.is_by_proxy() || container.derived_hostname().is_some() {

@@ -226,6 +226,11 @@ impl Ipam {
         owners.any(|owner| owner.name == name)
     }
 
+    /// Returns the peers that take part in the allocation, and have not been removed
+    pub fn members(&self) -> impl Iterator<Item = PeerName> {
+        self.cluster.known().iter().map(|owner| owner.name)
+    }
+
     /// Returns true if the peer takes part in the allocation, and has not been removed
     pub fn has_member(&self, name: PeerName) -> bool {
         self.cluster.known().iter().any(|owner| owner.name == name)

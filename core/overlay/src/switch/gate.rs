@@ -30,6 +30,8 @@ pub struct Guards {
     pub closes_host: bool,
     /// Ports of containers that may use [foreign sources](policy::Sources::Foreign)
     pub foreign: BTreeSet<PortNo>,
+    /// See [`policy::Rulebook::second_macs`]
+    pub second_macs: BTreeMap<PortNo, Mac>,
     /// The addresses of the network, for these ports and for multicast
     pub given: Arc<Given>,
     /// Isolated containers receive all multicast
@@ -100,6 +102,10 @@ impl State {
     /// Returns true if the container at a port may use a MAC address
     pub(super) fn may_use(&self, port: PortNo, mac: Mac) -> bool {
         self.guard(port).is_none_or(|guard| guard.mac == mac)
+            || self
+                .guards
+                .as_ref()
+                .is_some_and(|guards| guards.second_macs.get(&port) == Some(&mac))
             || self.foreign(port).is_some_and(|given| given.spares_mac(mac))
     }
 

@@ -63,6 +63,7 @@ impl Switch {
                         .iter()
                         .any(|version| old.ports_for(*version).get(port) != new.ports_for(*version).get(port))
                         || old.foreign.contains(port) != new.foreign.contains(port)
+                        || old.second_macs.get(port) != new.second_macs.get(port)
                 });
                 let mut changed: BTreeSet<PortNo> = changed.collect();
                 let senders = old.checked_senders().zip(new.checked_senders());

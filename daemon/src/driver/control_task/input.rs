@@ -1,7 +1,10 @@
 //! Inputs of the control task.
 
+use std::fmt;
+use std::time::Instant;
+
 use api::{ApiError, PasswordChanged};
-use control::{QueryId, Request, RequestId, Response};
+use control::{ControlPlane, QueryId, Request, RequestId, Response};
 use dataplane::Event;
 use gossip::{ConnId, DialId, Disconnect};
 use ipnetwork::IpNetwork;
@@ -36,6 +39,8 @@ pub(crate) enum Input {
     InternalNetworks(Vec<IpNetwork>),
     /// A request to the control plane
     Request(RequestId, Request, Reply<Response>),
+    /// A look at the control plane
+    Read(Read),
     /// The answer to a query of another host
     Answered(QueryId, Vec<u8>),
     /// A request has waited long enough for the disk, if it waits for the disk
@@ -49,5 +54,16 @@ pub(crate) enum Input {
 impl From<Event> for Input {
     fn from(event: Event) -> Self {
         Self::Dataplane(event)
+    }
+}
+
+/// A function that reads the control plane, and sends its own reply
+pub(crate) struct Read(pub(crate) Box<Reader>);
+
+type Reader = dyn FnOnce(&ControlPlane, Instant) + Send;
+
+impl fmt::Debug for Read {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Read")
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use api::catalog::Code;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
@@ -88,10 +89,13 @@ fn prefers_open_metrics(accepted: &str) -> bool {
 
 /// Responds with the id of each problem of this host, one per line
 async fn health(State(app): State<App>) -> (StatusCode, String) {
-    let ids = match tokio::time::timeout(ANSWER, app.reporter.status()).await {
+    let ids = match tokio::time::timeout(ANSWER, app.reporter.full_status()).await {
         Ok(Ok(status)) => {
-            let kinds = status.problems.iter().map(|problem| problem.kind);
-            let mut kinds: Vec<_> = kinds.filter(|kind| kind.fails_probe()).collect();
+            let codes = status
+                .problems
+                .iter()
+                .filter_map(|problem| Code::find(&problem.code));
+            let mut kinds = Vec::from_iter(codes.filter(|code| code.fails_probe).map(|code| code.kind));
             kinds.sort_unstable();
             kinds.dedup();
             kinds.into_iter().map(api::ProblemKind::id).collect()

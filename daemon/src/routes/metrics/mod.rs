@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use api::{
-    AddressSpec, Connection, ConnectionState, DropReason, HandshakeFailure, IpamStatus, PeerRef, ProblemKind,
-    RepairKind, StatusReport, StoreState,
+    AddressSpec, Connection, ConnectionState, DropReason, FullStatus, HandshakeFailure, IpamStatus, PeerRef,
+    ProblemKind, RepairKind, StatusReport, StoreState, catalog,
 };
 use dataplane::VXLAN_PREFIXES;
 use diagnosis::kernel_drops::Place;
@@ -27,6 +27,7 @@ pub(crate) use self::handlers::{policy_routes, routes, routes_in};
 pub(crate) use self::ipv6::register_ipv6;
 pub(crate) use self::policies::register_blocked;
 use crate::routes::latency::Latencies;
+use crate::status::Totals;
 
 /// Values of path labels; the last one for connections without a path
 const PATHS: [&str; 3] = [PathKind::Fastdp.id(), PathKind::Sleeve.id(), NO_PATH];
@@ -43,21 +44,23 @@ pub(crate) enum Dialect {
 
 /// Returns all metrics; `dns` has the counters of the DNS server, if it is enabled
 pub(crate) fn registry(
-    status: &StatusReport,
+    full: &FullStatus,
     (connections, kernel_share): (&[Connection], Option<f64>),
     dns: Option<&Counters>,
-    kernel_drops: &BTreeMap<(Place, String), u64>,
+    (kernel_drops, queue_drops): (&BTreeMap<(Place, String), u64>, &Totals),
     latencies: &Latencies,
     dialect: Dialect,
 ) -> Registry {
+    let status = &full.report;
     let mut families = Families::default();
     process::add(&mut families);
     host(&mut families, status);
+    problem_codes(&mut families, full);
     mesh(&mut families, status, connections, dialect);
     relays::add(&mut families, status, kernel_share);
     peers(&mut families, connections);
     datapath(&mut families, status);
-    drops(&mut families, status, kernel_drops);
+    drops(&mut families, status, kernel_drops, queue_drops);
     if let Some(ipam) = &status.ipam {
         addresses(&mut families, ipam);
     }
@@ -77,7 +80,15 @@ pub(crate) fn registry(
     registry
 }
 
-fn drops(families: &mut Families, status: &StatusReport, by_kernel: &BTreeMap<(Place, String), u64>) {
+fn drops(
+    families: &mut Families,
+    status: &StatusReport,
+    by_kernel: &BTreeMap<(Place, String), u64>,
+    by_queues: &Totals,
+) {
+    let by_queues = by_queues
+        .iter()
+        .map(|((place, reason), packets)| (place.as_str(), *reason, *packets as f64));
     let by_weaved = DropReason::ALL
         .iter()
         .map(|reason| ("weaved", reason.id(), count_of(&status.drops, *reason)));
@@ -94,6 +105,7 @@ fn drops(families: &mut Families, status: &StatusReport, by_kernel: &BTreeMap<(P
         "Frames, messages and connections that weaved or the kernel dropped.",
         by_weaved
             .chain(by_kernel)
+            .chain(by_queues)
             .map(|(place, reason, count)| ([("where", place), ("reason", reason)], count)),
     );
 }
@@ -102,6 +114,21 @@ fn drops(families: &mut Families, status: &StatusReport, by_kernel: &BTreeMap<(P
 fn is_ours(device: &str) -> bool {
     let mut prefixes = VXLAN_PREFIXES.iter().copied().chain(["weave", HOST_END_PREFIX]);
     prefixes.any(|prefix| device.starts_with(prefix))
+}
+
+fn problem_codes(families: &mut Families, status: &FullStatus) {
+    let counts = catalog::ALL.iter().map(|code| {
+        let count = status.found().filter(|problem| problem.code == code.id).count();
+        (
+            [("code", code.id), ("severity", code.severity.id())],
+            count as f64,
+        )
+    });
+    families.gauges(
+        "weave_problems_by_code",
+        "Errors and warnings by their code in the catalog of problems.",
+        counts,
+    );
 }
 
 fn host(families: &mut Families, status: &StatusReport) {
@@ -117,8 +144,12 @@ fn host(families: &mut Families, status: &StatusReport) {
             uptime as f64,
         );
     }
-    let of_docker = [ProblemKind::WeaveDocker, ProblemKind::Docker];
-    let problems = ProblemKind::ALL.into_iter().chain(of_docker).map(|kind| {
+    let others = [
+        ProblemKind::WeaveDocker,
+        ProblemKind::Docker,
+        ProblemKind::Unknown,
+    ];
+    let problems = ProblemKind::ALL.into_iter().chain(others).map(|kind| {
         let count = status
             .problems
             .iter()

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::*;
 
 /// Returns a status with all optional parts, and two neighbors with the same nickname
-fn host() -> (StatusReport, Vec<Connection>) {
+fn host() -> (FullStatus, Vec<Connection>) {
     let status = json!({
         "version": "0.1.0",
         "uptime_s": 60,
@@ -104,7 +104,7 @@ fn in_dialect(dialect: Dialect) -> String {
         &status,
         (&connections, Some(0.75)),
         Some(&dns),
-        &BTreeMap::from(drops),
+        (&BTreeMap::from(drops), &Totals::new()),
         &latencies,
         dialect,
     );

@@ -8,7 +8,7 @@ use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use axum::{Json, Router};
-use control::MeshRequest;
+use control::{ControlPlane, MeshRequest};
 use ipnetwork::Ipv4Network;
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -43,7 +43,7 @@ async fn part(State(app): State<App>, Path(part): Path<String>) -> Answer<String
     Ok(match part.as_str() {
         "connections" => Connections {
             connections: &app.reporter.connections().await?,
-            port: app.control.status().await?.router.port,
+            port: app.control.read(ControlPlane::status).await?.router.port,
             now: Timestamp::now(),
         }
         .to_string(),
@@ -79,7 +79,7 @@ async fn report(State(app): State<App>, RawQuery(query): RawQuery) -> Answer<imp
 }
 
 pub(super) async fn ipam(app: &App) -> Answer<IpamStatus> {
-    let status = app.control.status().await?.ipam;
+    let status = app.control.read(ControlPlane::status).await?.ipam;
     status.ok_or_else(|| Failure::disabled("address allocation"))
 }
 

@@ -31,6 +31,7 @@ pub use self::apply::{AnnounceAttachedError, Attached};
 pub use self::detach::{Detach, DetachError, DetachPlan, DetachStep, Detached};
 pub use self::pending::{CreatedPair, PendingPair, PendingPairError};
 pub use self::plan::{AttachPlan, are_pair};
+pub use self::repair::{Handover, History};
 pub use self::routes::Route;
 use crate::devices::sysctl::SysctlWarning;
 use crate::error::{NetlinkError, OpenError};

@@ -4,7 +4,7 @@ use ipnetwork::IpNetwork;
 use model::IfName;
 
 use super::routes::in_order;
-use super::{Attach, AttachError, Route, Step};
+use super::{Attach, AttachError, Handover, Route, Step};
 use crate::devices::links::Links;
 use crate::error::NetlinkError;
 use crate::netns::{Netns, NetnsId};
@@ -18,6 +18,7 @@ pub struct AttachPlan {
     pub(super) steps: Vec<Step>,
     pub(super) kept_routes: Option<Vec<Route>>,
     pub(super) lacks_ipv6: bool,
+    pub(super) handover: Handover,
 }
 
 impl AttachPlan {
@@ -34,6 +35,11 @@ impl AttachPlan {
     /// Returns true if a repair leaves out IPv6 addresses, because the container has turned IPv6 off
     pub const fn lacks_ipv6(&self) -> bool {
         self.lacks_ipv6
+    }
+
+    /// Returns the addresses that a repair leaves to the owner of the container
+    pub const fn handover(&self) -> &Handover {
+        &self.handover
     }
 
     /// Leaves the announcement to the caller; each one is copied to all ports
@@ -69,6 +75,7 @@ impl Attach {
             steps,
             kept_routes: None,
             lacks_ipv6: false,
+            handover: Handover::default(),
         })
     }
 
@@ -80,8 +87,11 @@ impl Attach {
     ) -> Result<Option<(LinkState, LinkState)>, AttachError> {
         let host_end = links.bare_link(&self.host_if).await?;
         let mut container_end = inside.link(&self.container_if).await?;
-        if container_end.is_none()
-            && let Some(host) = &host_end
+        // KubeVirt renames the interface, and gives its name to a dummy device.
+        if let Some(host) = &host_end
+            && container_end
+                .as_ref()
+                .is_none_or(|named| Some(named.index) != host.peer)
             && let Some(renamed) = other_end(inside, host).await?
         {
             // Keep the new name, because renaming the interface would delete routes of the container.

@@ -8,7 +8,7 @@ use std::os::fd::{AsRawFd as _, RawFd};
 use nix::errno::Errno;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, NetlinkAddr, UnknownCmsg, recvmsg};
 use rtnetlink::MulticastGroup;
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
+use rtnetlink::sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE};
 use rtnetlink::sys::{Socket, SocketAddr};
 use sys::set_receive_buffer;
 use tokio::io::Interest;
@@ -36,14 +36,27 @@ pub enum NamespaceChange {
 impl NamespacesWatch {
     /// Opens a watch in the calling thread's namespace; needs the context of a Tokio runtime
     pub(crate) fn open() -> io::Result<Self> {
-        let mut socket = Socket::new(NETLINK_ROUTE)?;
-        socket.set_non_blocking(true)?;
-        set_receive_buffer(&socket, RECEIVE_BUFFER)?;
-        socket.set_listen_all_namespaces(true)?;
-        attach_filter(&socket, &WITHOUT_OTHER_ROUTES)?;
         let groups = GROUPS
             .iter()
             .fold(0, |mask, group| mask | 1 << (*group as u32 - 1));
+        Self::subscribe(NETLINK_ROUTE, groups, &WITHOUT_OTHER_ROUTES)
+    }
+
+    /// The same for the transactions of nftables
+    pub(crate) fn open_for_rules() -> io::Result<Self> {
+        Self::subscribe(
+            NETLINK_NETFILTER,
+            1 << (libc::NFNLGRP_NFTABLES - 1),
+            &ONLY_GENERATIONS,
+        )
+    }
+
+    fn subscribe(protocol: isize, groups: u32, filter: &[libc::sock_filter]) -> io::Result<Self> {
+        let mut socket = Socket::new(protocol)?;
+        socket.set_non_blocking(true)?;
+        set_receive_buffer(&socket, RECEIVE_BUFFER)?;
+        socket.set_listen_all_namespaces(true)?;
+        attach_filter(&socket, filter)?;
         socket.bind(&SocketAddr::new(0, groups))?;
         // SAFETY: the socket keeps the same open descriptor until it is dropped with the `AsyncFd`.
         let socket = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?;
@@ -116,6 +129,15 @@ const WITHOUT_OTHER_ROUTES: [libc::sock_filter; 10] = [
     step(RETURN, 0, 0, ACCEPT),
     step(RETURN, 0, 0, DROP),
 ];
+/// Filter program that keeps the message that ends a transaction, which the kernel sends in a datagram of its own
+const ONLY_GENERATIONS: [libc::sock_filter; 4] = [
+    step(LOAD_HALF, 0, 0, TYPE_OFFSET),
+    step(IF_EQUAL, 0, 1, NEW_GENERATION.to_be() as u32),
+    step(RETURN, 0, 0, ACCEPT),
+    step(RETURN, 0, 0, DROP),
+];
+const NEW_GENERATION: u16 = (libc::NFNL_SUBSYS_NFTABLES << 8 | libc::NFT_MSG_NEWGEN) as u16;
+
 /// Offsets of `rtm_dst_len` and `rtm_protocol`
 const PREFIX_OFFSET: u32 = 17;
 const PROTOCOL_OFFSET: u32 = 21;

@@ -19,7 +19,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ExposeTo, PacketFilter, ProblemKind, RepairKind};
+use api::{ExposeTo, PacketFilter, RepairKind, catalog};
 use link::RulesetWatch;
 use model::IfName;
 use service::repairs::Repairs;
@@ -313,7 +313,7 @@ impl FilterReconciler {
                 .err()
                 .map(|error| format!("nftables refuses the rules for VXLAN, so new tunnels wait: {error}"));
             self.repairs
-                .set_problem(ProblemKind::KernelPath, "no kernel path", problem);
+                .report(catalog::KERNEL_PATH, "no kernel path", problem);
         }
         outcome
     }
@@ -398,7 +398,7 @@ impl Chains {
         let (program, problem) = filter.problem();
         write
             .repairs
-            .set_problem(ProblemKind::Firewall, program, problem.or(obstacle));
+            .report(catalog::FIREWALL, program, problem.or(obstacle));
         match outcome {
             Ok(was_damaged) => {
                 if was_damaged {

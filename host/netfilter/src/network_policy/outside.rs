@@ -18,7 +18,7 @@ use crate::tables::rule::{
     ACCEPT, DROP, Field, HOP_LIMIT, ICMPV6_TYPE, INPUT_DEVICE, Ip, OUTPUT_DEVICE, Rule, State, Statement,
     accept_discovery, goto, has_state, is_ipv6, is_reply,
 };
-use crate::tables::{Chain, ChainKind, GuestTable, Hook, Set, Table, TableError};
+use crate::tables::{Chain, ChainKind, GuestTable, GuestTables, Hook, Set, Table, TableError};
 
 const NAME: &str = "weave-policy";
 
@@ -30,7 +30,12 @@ const DENIED_SECONDS: u32 = 30;
 
 /// Replaces the rules; `own` are the interfaces of this network, and an audit drops nothing
 pub fn set(rules: &Outside, own: &[IfName], audits: bool) -> Result<(), TableError> {
-    GuestTable::new(NAME).set(Some(&table(rules, own, audits)))
+    tables(rules, own, audits).write()
+}
+
+/// Returns the table that [`set`] writes
+pub fn tables(rules: &Outside, own: &[IfName], audits: bool) -> GuestTables {
+    GuestTables(vec![(GuestTable::new(NAME), Some(table(rules, own, audits)))])
 }
 
 /// Removes the rules, if there are any

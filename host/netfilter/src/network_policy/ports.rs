@@ -53,6 +53,7 @@ pub(super) struct PortInput {
     guard: Arc<Guard>,
     ipv6: Option<(Arc<Twins>, Arc<Guard>)>,
     sources: Sources,
+    second_mac: Option<Mac>,
     is_cut_off: bool,
     knows_macs: bool,
     passes_multicast: bool,
@@ -71,6 +72,7 @@ pub(super) fn table(rulebook: &Rulebook, closes: bool, forged: &Counter, parts: 
                 .as_ref()
                 .and_then(|ipv6| Some((Arc::clone(&ipv6.twins), Arc::clone(ipv6.plan.guards.get(device)?)))),
             sources: rulebook.sources_of(device),
+            second_mac: rulebook.second_macs.get(device).copied(),
             is_cut_off: closes && guard.is_isolated() && !plan.audits,
             knows_macs: rulebook.given.macs.is_some(),
             passes_multicast: rulebook.passes_multicast,
@@ -142,7 +144,7 @@ fn part(device: &str, input: &PortInput, parts: &mut SharedParts) -> Table {
     };
     let port = Port {
         device,
-        mac: guard.mac,
+        macs: [guard.mac].into_iter().chain(input.second_mac).collect(),
         addresses: &guard.addresses,
         is_isolated: guard.is_isolated(),
         is_foreign: input.sources == Sources::Foreign,
@@ -250,7 +252,7 @@ fn add_groups(
 #[derive(Hash)]
 struct Port<'a> {
     device: &'a str,
-    mac: Mac,
+    macs: Vec<Mac>,
     addresses: &'a [Ipv4Addr],
     is_isolated: bool,
     /// It may use foreign sources
@@ -277,7 +279,7 @@ impl Port<'_> {
 
     /// Returns a rule for the frames in which a field has a MAC address that the container must not use
     fn unless_its_mac(&self, field: Field<Mac>, then: Statement) -> Rule {
-        let mut rule = vec![field.is_not(&self.mac)];
+        let mut rule = Vec::from_iter(self.macs.iter().map(|mac| field.is_not(mac)));
         rule.extend((self.is_foreign && self.knows_macs).then(|| field.is_in(MACS)));
         rule.push(then);
         rule
@@ -311,11 +313,13 @@ impl Port<'_> {
         // Most frames end at the first rule.
         let is_its_own = |address: IpAddr| {
             let has_address = Ip::of(address).destination().is(&address);
-            vec![DESTINATION_MAC.is(&self.mac), has_address, ACCEPT]
+            self.macs
+                .iter()
+                .map(move |mac| vec![DESTINATION_MAC.is(mac), has_address.clone(), ACCEPT])
         };
         let derived = self.ipv6.iter().flat_map(|ipv6| ipv6.addresses(self));
         let addresses = Vec::from_iter(self.addresses.iter().copied().map(IpAddr::V4).chain(derived));
-        let mut rules = Vec::from_iter(addresses.iter().copied().map(is_its_own));
+        let mut rules = Vec::from_iter(addresses.iter().copied().flat_map(is_its_own));
         let is_flooded = self.unless_its_mac(DESTINATION_MAC, goto(FLOODED));
         rules.push([vec![is_unicast()], is_flooded].concat());
         for address in addresses.iter().filter(|_address| self.is_foreign) {

@@ -10,6 +10,7 @@ mod counter;
 mod difference;
 mod encode;
 mod error;
+mod guest;
 mod owner;
 mod place;
 pub(crate) mod rule;
@@ -24,7 +25,6 @@ use std::time::Duration;
 
 use api::RepairKind;
 use model::IfName;
-use netlink::netfilter::nftables::TableFlags;
 use netlink::netfilter::{NftOwner, RulesetWatch};
 use service::repairs::Repairs;
 use tokio::sync::{Mutex, watch};
@@ -33,10 +33,11 @@ use tokio::time::Instant;
 pub(crate) use self::content::{Chain, ChainKind, Hook, Set, Table};
 pub(crate) use self::counter::Counter;
 pub use self::error::TableError;
+pub(crate) use self::guest::GuestTable;
+pub use self::guest::GuestTables;
 use self::owner::Owner;
 pub(crate) use self::place::Purpose;
 use self::place::{Family, Place};
-use self::rule::Ip;
 use self::write::{Check, Written, write};
 pub use crate::compat::probe;
 use crate::rule_changes::RuleChanges;
@@ -266,45 +267,6 @@ pub(crate) fn set_chain_once(table: &str, name: &str, chain: &Chain) -> Result<(
     encoder.flush_chain(name);
     encoder.add_rules(name, chain)?;
     Ok(NftOwner::open()?.run(&batch)?)
-}
-
-/// A table in the calling thread's network namespace; its methods block
-#[derive(Debug)]
-pub(crate) struct GuestTable(Place);
-
-impl GuestTable {
-    /// Returns one for both versions of IP
-    pub(crate) fn new(name: &str) -> Self {
-        Self(Place::unlocked(Family::Inet, name))
-    }
-
-    pub(crate) fn for_version(ip: Ip, name: &str) -> Self {
-        Self(Place::unlocked(Family::of(ip), name))
-    }
-
-    /// Replaces or removes it in one transaction
-    pub(crate) fn set(&self, table: Option<&Table>) -> Result<(), TableError> {
-        let mut batch = self.0.batch();
-        let mut encoder = self.0.encoder(&mut batch);
-        match table {
-            Some(table) => {
-                encoder.renew_table(TableFlags::empty());
-                encoder.fill(table)?;
-            }
-            None if matches!(self.0.outline(None), Ok(Some(_))) => encoder.remove_table(),
-            None => return Ok(()),
-        }
-        Ok(NftOwner::open()?.run(&batch)?)
-    }
-
-    /// Returns a number that changes with its rules; none if it does not exist
-    pub(crate) fn fingerprint(&self) -> std::io::Result<Option<u64>> {
-        self.0.fingerprint(None)
-    }
-
-    pub(crate) fn keys(&self, set: &str) -> std::io::Result<Vec<Vec<u8>>> {
-        self.0.open()?.keys(set)
-    }
 }
 
 /// Removes all tables from a host that leaves the network; a failure does not stop the removal of the rest

@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     /// Routes with the method POST that leave nothing to compare
-    fn without_rows() -> [&'static str; 15] {
+    fn without_rows() -> [&'static str; 17] {
         [
             routes::LOOKUP.path,
             routes::TRACE.path,
@@ -206,6 +206,9 @@ mod tests {
             routes::WITHDRAW_ENDPOINT.path,
             // Counters start from zero in each run.
             routes::DOCKER_CALLS.path,
+            // Symptoms are observed anew in each run.
+            routes::COMPARE_CONTAINERS.path,
+            routes::FAILED_START.path,
             // The scenario `docker-agent-health` shows what lasts of these.
             routes::AGENT_HEALTH.path,
             routes::DISMISS_AGENT.path,

@@ -97,6 +97,12 @@ fn guards() -> impl Strategy<Value = Guards> {
         given.isolated = Arc::new(isolated);
         given.macs = knows_macs.then(|| holders.map(station).into());
         Guards {
+            // The first port may also use the address of a station that has no port of its own.
+            second_macs: ports
+                .keys()
+                .take(usize::from(passes_multicast))
+                .map(|port| (*port, station(5)))
+                .collect(),
             foreign: foreign.map(|((port, _guard), _is_foreign)| *port).collect(),
             ports,
             audits,

@@ -44,6 +44,9 @@ impl<D: Dpif + FlowTable, U: Upcalls> Worker<D, U> {
                 if *role != PortRole::Container || sources == Sources::Any {
                     continue;
                 }
+                guards
+                    .second_macs
+                    .extend(rulebook.second_macs.get(name.as_str()).map(|mac| (*port, *mac)));
                 let is_awaited = !plan.audits && name.starts_with(link::HOST_END_PREFIX);
                 let closed = || is_awaited.then(|| Arc::new(Guard::closed()));
                 let guard = plan.guards.get(name).cloned().or_else(closed);

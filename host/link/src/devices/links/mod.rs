@@ -335,6 +335,12 @@ impl Links {
         opened.map_err(OpenError::Socket)
     }
 
+    /// Like [`Self::watch_others`], for their nftables rules
+    pub async fn watch_rules_of_others(&self) -> Result<NamespacesWatch, OpenError> {
+        let opened = self.netns.run(NamespacesWatch::open_for_rules).await?;
+        opened.map_err(OpenError::Socket)
+    }
+
     pub(crate) async fn create(&self, message: LinkMessage) -> Result<(), NetlinkError> {
         let flags = NLM_F_CREATE | NLM_F_EXCL;
         self.rtnl

@@ -16,7 +16,7 @@ use std::io;
 use std::net::Ipv6Addr;
 use std::time::{Duration, Instant};
 
-use api::ProblemKind;
+use api::catalog;
 use ipnetwork::IpNetwork;
 use link::{Links, RulesetWatch};
 use service::repairs::Repairs;
@@ -305,8 +305,6 @@ impl ForeignRules {
             .as_ref()
             .map(|(subnet, _cause)| (*subnet, self.survey.version()));
         let problem = cut.map(|(subnet, cause)| format!("containers of {subnet} are cut off by {cause}"));
-        self.host
-            .repairs
-            .set_problem(ProblemKind::Firewall, "firewall", problem);
+        self.host.repairs.report(catalog::FIREWALL, "firewall", problem);
     }
 }

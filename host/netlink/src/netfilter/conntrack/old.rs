@@ -72,6 +72,16 @@ impl OldConnections {
         Ok(false)
     }
 
+    /// Returns the client of a connection whose segments arrive with these addresses, if there is an entry
+    ///
+    /// NAT in this namespace changes only the other tuple.
+    pub fn client_of(&self, remote: SocketAddr, local: SocketAddr) -> io::Result<Option<SocketAddr>> {
+        let arriving = tcp(remote, local);
+        let entry = find(self.socket_for(remote), &original(&arriving))?;
+        let first = entry.and_then(|entry| arriving.with_ends_of(attribute(&entry, CTA_TUPLE_ORIG)?));
+        Ok(first.map(|first| if first == arriving { remote } else { local }))
+    }
+
     /// Adds the entry of an established connection, unless there is one
     pub fn add(&self, client: SocketAddr, server: SocketAddr, mark: u32) -> io::Result<()> {
         let seconds = match setting("netfilter/nf_conntrack_tcp_timeout_established") {

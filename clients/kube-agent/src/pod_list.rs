@@ -1,0 +1,82 @@
+//! Has weaved compare the pods of this node with its endpoints.
+//!
+//! Each comparison lists them anew, so it also shows a watch that has stopped without an error.
+
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use api::{RuntimeContainer, RuntimeList, routes};
+use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
+use kube::api::{ApiResource, ListParams, Object};
+use serde::Deserialize;
+use tokio::time::{sleep, timeout};
+
+use crate::Agent;
+
+/// Shortest pause between two lists without a difference, and the time limit of one
+const INTERVAL: Duration = Duration::from_secs(30);
+
+/// The pause for each Node of a large cluster, whose API server so gets about three lists a second
+const INTERVAL_PER_NODE: Duration = Duration::from_millis(300);
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct PodSpec {
+    node_name: String,
+    host_network: bool,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+struct PodStatus {
+    phase: String,
+    #[serde(rename = "podIP")]
+    address: String,
+}
+
+type ListedPod = Object<PodSpec, PodStatus>;
+
+pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Infallible {
+    let pods = Api::<ListedPod>::all_with(api, &ApiResource::erase::<Pod>(&()));
+    let mut agree = true;
+    loop {
+        let nodes = agent.nodes.borrow().as_ref().map_or(0, |nodes| nodes.0.len());
+        let usual = INTERVAL.max(INTERVAL_PER_NODE.saturating_mul(nodes.try_into().unwrap_or(u32::MAX)));
+        sleep(if agree { usual } else { RuntimeList::RECHECK }).await;
+        agree = compare(agent, &pods).await.unwrap_or_else(|error| {
+            log::debug!("cannot compare the pods with the endpoints: {error:#}");
+            true
+        });
+    }
+}
+
+async fn compare(agent: &Agent, pods: &Api<ListedPod>) -> anyhow::Result<bool> {
+    let node = &agent.settings.node;
+    // The cache of the API server has an index for this field, and etcd has none.
+    let of_node = ListParams::default()
+        .fields(&format!("spec.nodeName={node}"))
+        .match_any();
+    let listed = timeout(INTERVAL, pods.list(&of_node)).await??.into_iter();
+    let listed = listed.filter(|pod| pod.spec.node_name == *node && !pod.spec.host_network);
+    let list = RuntimeList::new(api::Agent::WeaveKube, listed.map(describe).collect());
+    Ok(agent.weaved.call_with(&routes::COMPARE_CONTAINERS, &list).await?)
+}
+
+fn describe(pod: ListedPod) -> RuntimeContainer {
+    let meta = pod.metadata;
+    // A pod that ends keeps its address in the status.
+    let running = pod
+        .status
+        .filter(|status| status.phase == "Running" && meta.deletion_timestamp.is_none());
+    let mut container = RuntimeContainer::default();
+    container.name = format!(
+        "{}/{}",
+        meta.namespace.unwrap_or_default(),
+        meta.name.unwrap_or_default()
+    );
+    container.address = running.and_then(|status| status.address.parse::<IpAddr>().ok());
+    container.labels = Some(meta.labels.unwrap_or_default());
+    container
+}

@@ -1,0 +1,49 @@
+//! The topics of the replicated table that this version knows, and the table's ties to the rest of the control plane.
+
+use std::collections::BTreeSet;
+
+use ipnetwork::Ipv4Network;
+use replica::table::{Lifetime, Table, Topic};
+use serde::{Deserialize, Serialize};
+
+use crate::config::ControlConfig;
+use crate::persisted::Persist;
+use crate::plane::ControlPlane;
+
+/// The subnets in which a host has addresses; no other container may get one of them while that host is away
+pub(crate) struct HostSubnets;
+
+/// An object without fields, so that later versions can add some
+#[derive(Serialize, Deserialize)]
+pub(crate) struct InUse {}
+
+impl Topic for HostSubnets {
+    const NAME: &'static str = "subnets";
+    const LIFETIME: Lifetime = Lifetime::UNTIL_REMOVED;
+    type Key = Ipv4Network;
+    type Value = InUse;
+}
+
+pub(crate) fn table(config: &ControlConfig) -> Table {
+    Table::new(config.name, config.identity.clone(), config.epoch).with_topic::<HostSubnets>()
+}
+
+impl ControlPlane {
+    /// Tells the table which hosts have not been removed
+    pub(crate) fn follow_members(&mut self) {
+        let relayed = || self.auxiliary.relay.as_ref()?.state.copy();
+        let allocation = self.ipam.as_ref().map(|ipam| &ipam.state).or_else(relayed);
+        let members = BTreeSet::from_iter(allocation.into_iter().flat_map(ipam::Ipam::members));
+        self.auxiliary.table.state.set_members(members);
+    }
+
+    /// Stores the changes of the table; returns true if there were any
+    pub(crate) fn persist_table(&mut self) -> bool {
+        let sections = self.auxiliary.table.state.take_unstored();
+        let has_changed = !sections.is_empty();
+        if has_changed {
+            self.persist(Persist::Table(sections));
+        }
+        has_changed
+    }
+}

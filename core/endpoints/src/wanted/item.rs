@@ -1,0 +1,134 @@
+//! The things that weaved puts into a network namespace.
+
+use std::mem::discriminant;
+use std::net::Ipv4Addr;
+
+use api::InterfaceRoute;
+use api::catalog::{self, Code};
+use ipnetwork::IpNetwork;
+use model::{IfName, Ipv6Prefix, Mac};
+use policy::Outside;
+
+use crate::Fence;
+use crate::owner::{self, Change, Usage};
+
+/// One part of the wanted state of a namespace
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Item {
+    /// An address
+    Address(Device, IpNetwork),
+    /// A route
+    Route(Device, InterfaceRoute),
+    /// IPv6 multicast leaves by this device
+    Ipv6Multicast(Device),
+    /// The device answers ARP only for its own addresses
+    OwnArpOnly(Device),
+    /// The rules that keep the packets of other networks out
+    Fences(Fences),
+    /// The rules of policies for the interfaces outside this network
+    Policies(PolicyRules),
+    /// The name servers that only weaved's sockets in the namespace can provide
+    NameServers(Vec<NameServer>),
+}
+
+/// A device in a namespace
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Device {
+    /// Its present name
+    pub name: IfName,
+    /// Index of its end on the host, which tells it from an earlier one; none for the host's own device
+    pub port: Option<u32>,
+}
+
+/// See [`Item::Fences`]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Fences {
+    /// One for each interface
+    pub fences: Vec<Fence>,
+    /// MAC address of the host, whose packets pass
+    pub host: Option<Mac>,
+    /// Prefix of the derived addresses
+    pub prefix: Option<Ipv6Prefix>,
+}
+
+/// See [`Item::Policies`]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PolicyRules {
+    /// The allowed peers
+    pub rules: Outside,
+    /// Devices on this network, whose packets the host judges
+    pub spared: Vec<IfName>,
+    /// Addresses on this network
+    pub addresses: Vec<Ipv4Addr>,
+    /// Nothing is dropped
+    pub audits: bool,
+}
+
+/// See [`Item::NameServers`]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NameServer {
+    /// The address to which the container sends its queries
+    pub server: Ipv4Addr,
+    /// An address of the container on the network
+    pub client: Ipv4Addr,
+}
+
+impl Item {
+    /// Returns one of each item that is an nftables table, to remove what an earlier run has left
+    pub fn tables() -> [Self; 3] {
+        [
+            Self::Fences(Fences::default()),
+            Self::Policies(PolicyRules::default()),
+            Self::NameServers(Vec::new()),
+        ]
+    }
+
+    /// Returns true if writing this item leaves nothing of the other one to remove
+    pub fn replaces(&self, other: &Self) -> bool {
+        match self {
+            Self::Fences(_) | Self::Policies(_) | Self::NameServers(_) => {
+                discriminant(self) == discriminant(other)
+            }
+            Self::Address(..) | Self::Route(..) | Self::Ipv6Multicast(_) | Self::OwnArpOnly(_) => {
+                self == other
+            }
+        }
+    }
+
+    /// Returns true if weaved undoes changes of it; any other item is written once for each device
+    pub fn is_repaired(&self) -> bool {
+        let change = match self {
+            Self::Address(..) => Change::AddressRemoved,
+            Self::Route(..) | Self::Ipv6Multicast(_) => Change::RouteDeleted,
+            Self::OwnArpOnly(_) => Change::Sysctl,
+            Self::Fences(_) | Self::Policies(_) | Self::NameServers(_) => Change::Rules,
+        };
+        !owner::stays(change, Usage::default())
+    }
+
+    /// Returns the code of the problem if it cannot be written
+    pub const fn problem(&self) -> &'static Code {
+        match self {
+            Self::Address(..) | Self::Route(..) | Self::Ipv6Multicast(_) | Self::OwnArpOnly(_) => {
+                catalog::INTERFACE_SETTING
+            }
+            Self::Fences(_) => catalog::NETWORK_RULES,
+            Self::Policies(_) => catalog::POLICY_IN_CONTAINER,
+            Self::NameServers(_) => catalog::DNS_IN_CONTAINER,
+        }
+    }
+}
+
+impl std::fmt::Display for Item {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Address(_device, address) => write!(f, "the address {address}"),
+            Self::Route(_device, route) => write!(f, "the route to {}", route.destination),
+            Self::Ipv6Multicast(_device) => f.write_str("the route for IPv6 multicast"),
+            Self::OwnArpOnly(device) => write!(f, "the ARP settings of {}", device.name),
+            Self::Fences(_) => f.write_str("the rules that keep other networks out"),
+            Self::Policies(_) => f.write_str("the rules of policies for its other interfaces"),
+            Self::NameServers(_) => f.write_str("the rules that lead to its name server"),
+        }
+    }
+}

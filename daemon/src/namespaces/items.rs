@@ -1,0 +1,185 @@
+//! Writes, reads and removes each kind of [`Item`] in the kernel.
+
+use std::net::IpAddr;
+
+use anyhow::{Context as _, Result};
+use api::InterfaceRoute;
+use endpoints::wanted::{Device, Item, PolicyRules};
+use link::{Links, NetlinkError, Netns, Route, sysctl};
+use netfilter::fences;
+use netfilter::network_policy::outside;
+use netfilter::redirect::{self, Redirection};
+use netfilter::tables::GuestTables;
+use netlink::netfilter::OldConnections;
+
+use super::namespace::Namespace;
+
+/// The namespace that has an item
+#[derive(Debug, Clone)]
+pub(crate) enum Site {
+    Host(Links),
+    Container(Namespace),
+}
+
+/// A number that changes with an item in the kernel; none if the item is missing
+pub(super) type Fingerprint = Option<u64>;
+
+/// The fingerprint of an item that can only be there or not
+const PRESENT: Fingerprint = Some(0);
+
+impl Site {
+    /// Writes an item; `redirections` lead to the sockets of [`Item::NameServers`]
+    pub(crate) async fn write(&self, item: &Item, redirections: &[Redirection]) -> Result<Fingerprint> {
+        match item {
+            Item::Address(device, address) => {
+                self.links().await?.add_address(&device.name, *address).await?;
+            }
+            Item::Route(device, route) => {
+                let (links, index) = self.find(device).await?;
+                links.add_route(index, kernel_route(route)).await?;
+            }
+            Item::Ipv6Multicast(device) => {
+                let (links, index) = self.find(device).await?;
+                links.route_ipv6_multicast(index).await?;
+            }
+            Item::OwnArpOnly(device) => {
+                let (links, _index) = self.find(device).await?;
+                let written = links.write_sysctls(sysctl::one_of_several(&device.name)).await?;
+                written.warnings.into_iter().next().map_or(Ok(()), Err)?;
+            }
+            Item::Fences(_) | Item::Policies(_) | Item::NameServers(_) => {
+                let write = |item: &Item, tables: GuestTables| {
+                    tables.write()?;
+                    let fingerprint = tables.fingerprint()?;
+                    if let Item::Policies(rules) = item {
+                        orient_connections(rules)?;
+                    }
+                    Ok(fingerprint)
+                };
+                return self.with_tables(item, redirections, write).await;
+            }
+        }
+        Ok(PRESENT)
+    }
+
+    /// Reads an item that [is repaired](Item::is_repaired)
+    pub(super) async fn read(&self, item: &Item, redirections: &[Redirection]) -> Result<Fingerprint> {
+        match item {
+            Item::Address(device, address) => {
+                let devices = self.links().await?.devices().await?;
+                // The kernel takes an IPv6 address only once, whatever its prefix length.
+                let is_it = |found: &ipnetwork::IpNetwork| {
+                    found == address || (found.is_ipv6() && found.ip() == address.ip())
+                };
+                let has_it = devices
+                    .iter()
+                    .any(|found| found.name == device.name && found.addresses.iter().any(is_it));
+                Ok(PRESENT.filter(|_present| has_it))
+            }
+            Item::Route(..) | Item::Ipv6Multicast(_) | Item::OwnArpOnly(_) => Ok(PRESENT),
+            Item::Fences(_) | Item::Policies(_) | Item::NameServers(_) => {
+                self.with_tables(item, redirections, |_item, tables| Ok(tables.fingerprint()?))
+                    .await
+            }
+        }
+    }
+
+    /// Removes an item, if it exists
+    pub(crate) async fn remove(&self, item: &Item) -> Result<()> {
+        match item {
+            Item::Address(device, address) => {
+                self.links().await?.remove_address(&device.name, *address).await?;
+            }
+            Item::Route(device, route) => {
+                let links = self.links().await?;
+                if let Some(index) = links.index(&device.name).await? {
+                    links.remove_route(index, kernel_route(route)).await?;
+                }
+            }
+            // These do no harm, and end with their device.
+            Item::Ipv6Multicast(_) | Item::OwnArpOnly(_) => {}
+            Item::Fences(_) | Item::Policies(_) | Item::NameServers(_) => {
+                self.with_tables(item, &[], |_item, tables| Ok(tables.remove()?))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn open(&self) -> Result<Netns> {
+        match self {
+            Self::Host(links) => Ok(links.netns().try_clone()?),
+            Self::Container(namespace) => Ok(namespace.open()?),
+        }
+    }
+
+    async fn links(&self) -> Result<Links> {
+        match self {
+            Self::Host(links) => Ok(links.clone()),
+            Self::Container(namespace) => Ok(Links::open_in(&namespace.open()?).await?),
+        }
+    }
+
+    async fn find(&self, device: &Device) -> Result<(Links, u32)> {
+        let links = self.links().await?;
+        let index = links.index(&device.name).await?;
+        Ok((
+            links,
+            index.ok_or_else(|| NetlinkError::NoDevice(device.name.to_string()))?,
+        ))
+    }
+
+    /// Runs a job for the tables of an item on a thread in the namespace
+    async fn with_tables<T: Send + 'static>(
+        &self,
+        item: &Item,
+        redirections: &[Redirection],
+        job: fn(&Item, GuestTables) -> Result<T>,
+    ) -> Result<T> {
+        let item = item.clone();
+        let redirections = redirections.to_vec();
+        let run = move || job(&item, tables(&item, &redirections));
+        self.open()?.run(run).await?
+    }
+}
+
+fn tables(item: &Item, redirections: &[Redirection]) -> GuestTables {
+    match item {
+        Item::Fences(wanted) => fences::tables(&wanted.fences, wanted.host, wanted.prefix),
+        Item::Policies(wanted) => outside::tables(&wanted.rules, &wanted.spared, wanted.audits),
+        Item::NameServers(_) => redirect::tables(redirections),
+        Item::Address(..) | Item::Route(..) | Item::Ipv6Multicast(_) | Item::OwnArpOnly(_) => {
+            GuestTables::default()
+        }
+    }
+}
+
+/// Tells conntrack in the calling thread's namespace who the servers of the connections are that the rules judge
+fn orient_connections(wanted: &PolicyRules) -> Result<()> {
+    let prefix = wanted.rules.ipv6.as_ref().map(|(twins, _rules)| twins.prefix());
+    let is_judged = |address: IpAddr| match address {
+        _ if address.is_loopback() => false,
+        IpAddr::V4(address) => !wanted.addresses.contains(&address),
+        IpAddr::V6(address) => prefix.is_some_and(|prefix| !prefix.contains(address)),
+    };
+    let mut sockets = netlink::tcp_sockets().context("cannot list its sockets")?;
+    sockets.retain(|socket| is_judged(socket.local.ip()));
+    if sockets.is_empty() {
+        return Ok(());
+    }
+    let table = OldConnections::open()?;
+    for (client, server) in sockets.iter().map(netlink::TcpSocket::ends) {
+        if !table.correct(client, server)? {
+            table.add(client, server, 0)?;
+        }
+    }
+    Ok(())
+}
+
+pub(crate) const fn kernel_route(route: &InterfaceRoute) -> Route {
+    Route {
+        destination: route.destination,
+        gateway: route.gateway,
+        metric: route.metric,
+    }
+}

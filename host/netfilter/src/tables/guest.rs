@@ -1,0 +1,79 @@
+//! Tables inside containers.
+
+use netlink::netfilter::NftOwner;
+use netlink::netfilter::nftables::TableFlags;
+
+use super::place::{Family, Place};
+use super::rule::Ip;
+use super::{Table, TableError};
+
+/// The tables for one purpose, each with its content or with none if it must not exist
+///
+/// Its methods block, and act in the calling thread's network namespace.
+#[derive(Debug, Default)]
+pub struct GuestTables(pub(crate) Vec<(GuestTable, Option<Table>)>);
+
+impl GuestTables {
+    /// Replaces the tables
+    pub fn write(&self) -> Result<(), TableError> {
+        self.0
+            .iter()
+            .try_for_each(|(table, content)| table.set(content.as_ref()))
+    }
+
+    /// Removes the tables, if there are any
+    pub fn remove(&self) -> Result<(), TableError> {
+        self.0.iter().try_for_each(|(table, _content)| table.set(None))
+    }
+
+    /// Returns a number that changes with their rules, chains and sets; none if one is missing
+    pub fn fingerprint(&self) -> std::io::Result<Option<u64>> {
+        let mut all: u64 = 0;
+        for (GuestTable(place), content) in self.0.iter().filter(|(_table, content)| content.is_some()) {
+            let Some(one) = place.fingerprint(content.as_ref())? else {
+                return Ok(None);
+            };
+            all = all.rotate_left(1) ^ one;
+        }
+        Ok(Some(all))
+    }
+}
+
+/// A table in the calling thread's network namespace; its methods block
+#[derive(Debug)]
+pub(crate) struct GuestTable(Place);
+
+impl GuestTable {
+    /// Returns one for both versions of IP
+    pub(crate) fn new(name: &str) -> Self {
+        Self(Place::unlocked(Family::Inet, name))
+    }
+
+    pub(crate) fn for_version(ip: Ip, name: &str) -> Self {
+        Self(Place::unlocked(Family::of(ip), name))
+    }
+
+    /// Replaces or removes it in one transaction
+    pub(crate) fn set(&self, table: Option<&Table>) -> Result<(), TableError> {
+        let mut batch = self.0.batch();
+        let mut encoder = self.0.encoder(&mut batch);
+        match table {
+            Some(table) => {
+                encoder.renew_table(TableFlags::empty());
+                encoder.fill(table)?;
+            }
+            None if matches!(self.0.outline(None), Ok(Some(_))) => encoder.remove_table(),
+            None => return Ok(()),
+        }
+        Ok(NftOwner::open()?.run(&batch)?)
+    }
+
+    /// Returns a number that changes with its rules; none if it does not exist
+    pub(crate) fn fingerprint(&self) -> std::io::Result<Option<u64>> {
+        self.0.fingerprint(None)
+    }
+
+    pub(crate) fn keys(&self, set: &str) -> std::io::Result<Vec<Vec<u8>>> {
+        self.0.open()?.keys(set)
+    }
+}
