@@ -7,7 +7,7 @@ use anyhow::Result;
 use crate::build::Workspace;
 use crate::command::{cargo, run};
 use crate::stage::Stages;
-use crate::{bpf, cache, docs, language, public_items, purity, scripts};
+use crate::{bpf, cache, daemon_parts, docs, language, public_items, purity, scripts};
 
 /// Later versions take longer to build, and need a newer Rust than this workspace
 const CARGO_SHEAR: &str = "cargo-shear@1.7.0";
@@ -28,6 +28,7 @@ pub(crate) fn lint(is_quick: bool) -> Result<()> {
     stages.attempt("scripts", || scripts::check(&workspace));
     stages.attempt("public items", || public_items::check(&workspace));
     stages.attempt("pure crates", purity::check);
+    stages.attempt("parts of the daemon", || daemon_parts::check(&workspace));
     stages.attempt("BPF objects", || bpf::check(&workspace));
     stages.attempt("clippy", || {
         run(cargo().args([

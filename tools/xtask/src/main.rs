@@ -32,6 +32,7 @@ mod cache;
 mod cni_callers;
 mod command;
 mod conda;
+mod daemon_parts;
 mod demo;
 mod docs;
 mod fuzz;
