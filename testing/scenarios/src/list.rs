@@ -102,10 +102,12 @@ const DEFAULT: &[Scenario] = &[
     crate::policies::ipv6::SCENARIO,
     crate::ipv6::containers::SCENARIO,
     crate::policies::bystanders::SCENARIO,
+    crate::policies::guests::SCENARIO,
     crate::policies::services::SCENARIO,
     crate::policies::agreement::EVALUATOR,
     crate::policies::agreement::GENERATED,
     repairs::SCENARIO,
+    crate::wanted_state::SCENARIO,
     shortages::SCENARIO,
     signals::SCENARIO,
     completion::SCENARIO,
@@ -170,6 +172,7 @@ const CLUSTERS: &[Scenario] = &[
     crate::kubernetes::dual_stack::PATHS,
     crate::kubernetes::pools::SCENARIO,
     crate::kubernetes::kills::SCENARIO,
+    crate::kubernetes::lost_endpoint::SCENARIO,
 ];
 
 const MANIFESTS: &[Scenario] = &[
@@ -192,6 +195,7 @@ const NEWEST_DOCKER: &[Scenario] = &[
     docker::soak::SCENARIO,
     docker::docker_py::ALL,
     docker::agent_health::FROZEN,
+    docker::agent_health::LOST_ENDPOINT,
     docker::flags::SCENARIO,
     docker::aliases::SCENARIO,
     docker::ipv6::SCENARIO,

@@ -62,6 +62,7 @@ mod underlay;
 mod upcalls;
 mod upgrade;
 mod waits;
+mod wanted_state;
 mod why;
 
 use std::path::PathBuf;

@@ -11,7 +11,7 @@ use lab::weave::{Launch, launch_mesh, usual_path};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::faults::reports::recovers;
+use crate::faults::reports::{full_status, has_code, recovers};
 use crate::scenario::{Scenario, Timed};
 use crate::state::call;
 
@@ -26,6 +26,12 @@ pub(crate) const FROZEN: Scenario = Scenario::new(
     "docker-frozen",
     "commands fail if weave-docker or Docker hangs, and the printed remedy works",
     frozen,
+);
+
+pub(crate) const LOST_ENDPOINT: Scenario = Scenario::new(
+    "docker-lost-endpoint",
+    "a running container without its endpoint is a problem until it is restarted; healthy and detached ones are none",
+    lost_endpoint,
 );
 
 /// Time limit from the end of weave-docker to the problem
@@ -59,6 +65,42 @@ fn act(lab: &mut Lab) -> Result<()> {
     host1.launch(&launch)?;
     wait_problems(&host1, "weave_docker", 0, PATIENCE)?;
     recovers(&host1)
+}
+
+fn lost_endpoint(lab: &mut Lab) -> Result<()> {
+    let host = lab.host("host1")?;
+    let [mut docker] = Docker::boot([&host])?;
+    host.launch(&Launch::plain())?;
+    docker.start_agent(&[])?;
+    let direct = docker.direct();
+    direct.output(&["network", "create", "--driver=weave", "shop"])?;
+    direct.sleeper("lost", &["--network=shop"])?;
+    let lost = api::reserved_for(direct.address("lost")?);
+    direct.sleeper("of_a_project", &["--network=shop", "--label=app=shop"])?;
+    direct.sleeper("attached", &[])?;
+    for name in ["proxied", "detached", "labeled", "renamed", "paused"] {
+        docker.proxied().sleeper(name, &["--label=app=web"])?;
+    }
+    host.ctl(&["attach", "attached"])?;
+    host.ctl(&["detach", "detached"])?;
+    host.ctl(&["policy", "label", "labeled", "app=db"])?;
+    docker.sh("docker rename renamed other; docker pause paused; docker network connect shop proxied")?;
+    call(
+        &host,
+        routes::DELETE_ENDPOINT.path,
+        Some(&serde_json::json!({"container": lost})),
+    )?;
+    has_code(&host, api::catalog::RUNTIME_MISMATCH, "lost: runs with")?;
+    let status = full_status(&host)?;
+    let of_containers = Vec::from_iter(
+        status
+            .found()
+            .filter(|problem| problem.kind == api::ProblemKind::Container),
+    );
+    ensure!(of_containers.len() == 1, "false alarms among {of_containers:?}");
+    direct.output(&["restart", "-t0", "lost"])?;
+    direct.ping("lost", &direct.address("of_a_project")?.to_string())?;
+    recovers(&host)
 }
 
 fn frozen(lab: &mut Lab) -> Result<()> {

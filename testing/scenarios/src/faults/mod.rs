@@ -8,6 +8,7 @@ mod joining;
 mod loss;
 pub(crate) mod reports;
 mod settings;
+mod symptoms;
 mod tables;
 mod underlay;
 
@@ -23,6 +24,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "no command reports a fault on healthy hosts, and the report has no secret",
         AnyInAll,
         healthy::none,
+    ),
+    fault(
+        "fault-failed-start",
+        "a start fails for a reason of the network; a typo is no problem",
+        Own,
+        symptoms::failed_start,
     ),
     fault(
         "fault-before-joining",
@@ -191,6 +198,18 @@ pub(crate) const SLOW: &[Scenario] = &[
         loss::on_one_path,
     )
     .timed(Timed::InAll),
+    fault(
+        "fault-lasting-drops",
+        "a queue of the underlay keeps overflowing",
+        AnyInAll,
+        symptoms::lasting_drops,
+    ),
+    fault(
+        "fault-reconnects",
+        "the weaved of a peer crashes again and again",
+        Own,
+        symptoms::reconnects,
+    ),
     fault(
         "fault-hangs",
         "weave-docker, Docker and weaved accept connections, but hang",

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use api::TraceCauseKind;
+use api::catalog::Code;
+use api::{FullStatus, Severity, TraceCauseKind};
 use lab::namespace::Namespace;
 use lab::site::{Site, full_mesh};
 use lab::topology::{Host, Lab};
@@ -22,6 +23,7 @@ pub(crate) struct Check {
     pub(crate) id: String,
     pub(crate) outcome: String,
     pub(crate) message: String,
+    code: Option<String>,
 }
 
 impl Check {
@@ -79,6 +81,37 @@ pub(crate) fn status_names(host: &Host, text: &str) -> Result<()> {
     let expected = if finished.stdout.starts_with("ok") { 0 } else { 3 };
     ensure!(finished.status.code() == Some(expected), "{finished}");
     Ok(())
+}
+
+/// Waits until the status has a problem with this code and text, and `weavectl check` has it with its severity
+pub(crate) fn has_code(host: &Host, code: &Code, text: &str) -> Result<()> {
+    named(&format!("status on {host}"), code.id, text, || {
+        let status = full_status(host)?;
+        let lines = status
+            .found()
+            .map(|problem| format!("{}: {}: {}", problem.code, problem.subject, problem.message));
+        Ok(lines.collect())
+    })?;
+    let outcome = if code.severity == Severity::Error {
+        "failed"
+    } else {
+        "warning"
+    };
+    let checks = checks(host, &[])?;
+    let is_listed = checks
+        .iter()
+        .any(|check| check.code.as_deref() == Some(code.id) && check.outcome == outcome);
+    ensure!(is_listed, "check lacks {}: {checks:?}", code.id);
+    Ok(())
+}
+
+/// Returns the status with the codes of its problems
+pub(crate) fn full_status(host: &Host) -> Result<FullStatus> {
+    Ok(serde_json::from_value(crate::state::call(
+        host,
+        api::routes::FULL_STATUS.path,
+        None,
+    )?)?)
 }
 
 /// Waits until `weavectl check` has a warning or failure with this id and text

@@ -9,6 +9,7 @@ pub(crate) mod first_steps;
 pub(crate) mod from_flannel;
 pub(crate) mod helm;
 pub(crate) mod kills;
+pub(crate) mod lost_endpoint;
 pub(crate) mod moved;
 pub(crate) mod neighbors;
 pub(crate) mod networks;

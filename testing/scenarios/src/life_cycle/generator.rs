@@ -78,6 +78,7 @@ fn choices(model: &Model, duty: Duty) -> Vec<Choice> {
         (5, of_containers(model, ContainerEvent::Restart)),
         (6, of_containers(model, ContainerEvent::Crash)),
         (4, of_containers(model, ContainerEvent::Remove)),
+        (3, running.iter().copied().map(Step::Damage).collect()),
         (8, combine(&running, App::ALL, Step::Label)),
         (4, combine(&running, Alias::ALL, Step::AddName)),
         (2, combine(&running, Alias::ALL, Step::RemoveName)),
@@ -181,7 +182,7 @@ mod tests {
         for seed in 0..10 {
             let follow = |model: Model, step| model.after(step);
             let model = generate(seed, 60).into_iter().fold(Model::new(), follow);
-            assert!(model.is_whole(), "seed {seed}");
+            assert!(model.is_healthy(), "seed {seed}");
         }
     }
 

@@ -233,6 +233,8 @@ pub(crate) struct Spec {
 pub(crate) enum Step {
     Start(ContainerId, Spec),
     Container(ContainerEvent, ContainerId),
+    /// A program in the container removes its IPv4 address and the rules of weaved
+    Damage(ContainerId),
     Label(ContainerId, App),
     AddName(ContainerId, Alias),
     RemoveName(ContainerId, Alias),
@@ -252,6 +254,7 @@ impl Step {
         match self {
             Self::Start(container, _)
             | Self::Container(_, container)
+            | Self::Damage(container)
             | Self::Label(container, _)
             | Self::AddName(container, _)
             | Self::RemoveName(container, _)
@@ -272,6 +275,7 @@ impl fmt::Display for Step {
                 write!(f, "start {container} {host} {way} {app} {duty}")
             }
             Self::Container(event, container) => write!(f, "{event} {container}"),
+            Self::Damage(container) => write!(f, "damage {container}"),
             Self::Label(container, app) => write!(f, "label {container} {app}"),
             Self::AddName(container, alias) => write!(f, "add-name {container} {alias}"),
             Self::RemoveName(container, alias) => write!(f, "remove-name {container} {alias}"),
@@ -310,6 +314,7 @@ impl FromStr for Step {
                 };
                 Self::Start(container.parse()?, spec)
             }
+            ["damage", container] => Self::Damage(container.parse()?),
             ["label", container, app] => Self::Label(container.parse()?, app.parse()?),
             ["add-name", container, alias] => Self::AddName(container.parse()?, alias.parse()?),
             ["remove-name", container, alias] => Self::RemoveName(container.parse()?, alias.parse()?),

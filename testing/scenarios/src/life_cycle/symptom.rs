@@ -41,6 +41,8 @@ pub(crate) enum Symptom {
         /// The containers that ever had the address
         holders: Vec<ContainerId>,
     },
+    /// The status of a host has a problem, although the network is healthy
+    FalseAlarm { host: HostId, problem: String },
     /// A command or a query fails
     Error(String),
 }
@@ -102,7 +104,9 @@ impl Symptom {
                 containers.collect()
             }
             Self::NameStray { holders, .. } => holders.clone(),
-            Self::Granted { .. } | Self::Undecided { .. } | Self::Error(_) => Vec::new(),
+            Self::Granted { .. } | Self::Undecided { .. } | Self::FalseAlarm { .. } | Self::Error(_) => {
+                Vec::new()
+            }
         }
     }
 }
@@ -132,6 +136,7 @@ impl fmt::Display for Symptom {
             Self::NameStray {
                 host, name, address, ..
             } => write!(f, "on {host}, the name {name} has the stray address {address}"),
+            Self::FalseAlarm { host, problem } => write!(f, "a false alarm on {host}: {problem}"),
             Self::Error(text) => f.write_str(text),
         }
     }

@@ -135,6 +135,9 @@ impl<'lab> Walk<'lab> {
         {
             self.settle(|walk, _patience| walk.driver.contest_address(host))?;
         }
+        if self.model.is_healthy() {
+            self.settle(|walk, _patience| walk.driver.false_alarms())?;
+        }
         Ok(())
     }
 

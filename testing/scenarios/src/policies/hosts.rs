@@ -111,6 +111,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         status.contains("(host2): it does not enforce policies"),
         "{status}"
     );
+    crate::faults::reports::has_code(&host1, api::catalog::POLICY_ON_PEER, "host2")?;
     let leg = host2.leg_towards(&host1)?;
     host2.namespace().ip(&["link", "set", &leg.device, "down"])?;
     let warns = || Ok(apply(&host1, &[only("web", "db")])?.contains("host2: it is not reachable"));

@@ -104,6 +104,14 @@ impl Driver<'_> {
         }
     }
 
+    pub(super) fn damage(&self, container: ContainerId, model: &Model) -> Result<()> {
+        let script = "nft list tables | sed -n 's/.* weave-.*/delete &/p' | nft -f -; ip -4 address flush to 10.32.0.0/12";
+        let namespace = format!("--net={}", self.namespace_of(container, model)?.display());
+        lab::command::run_here(&["nsenter", &namespace, "sh", "-e", "-c", script])?
+            .ok()
+            .map(drop)
+    }
+
     pub(super) fn label(&self, container: ContainerId, spec: Spec, app: App) -> Result<()> {
         let name = self.name_for_weavectl(container, spec);
         self.machines[&spec.host].ctl(&["policy", "label", &name, &format!("app={app}")])

@@ -10,6 +10,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use api::catalog;
 use lab::command::Background;
 use lab::fault::Fault;
 use lab::ipv6::IpVersion;
@@ -27,6 +28,7 @@ use super::step::{
 use super::symptom::Symptom;
 use super::traffic::{Addresses, addresses_in};
 use crate::cni::Runtime;
+use crate::faults::reports::full_status;
 use crate::policies::{app, apply_with, policy};
 
 /// Time limit for a command, and for the network to follow a step, on a very busy machine
@@ -90,6 +92,7 @@ impl<'lab> Driver<'lab> {
             }
             Step::Start(container, spec) => self.start(container, spec),
             Step::Container(event, container) => self.change_container(event, container, model),
+            Step::Damage(container) => self.damage(container, model),
             Step::Label(container, app) => self.label(container, model.containers[&container].spec, app),
             Step::AddName(container, alias) => self.change_name("dns-add", container, alias, model),
             Step::RemoveName(container, alias) => self.change_name("dns-remove", container, alias, model),
@@ -170,6 +173,24 @@ impl<'lab> Driver<'lab> {
                 }))
             })
         })
+    }
+
+    /// Returns the errors and warnings of all hosts
+    pub(crate) fn false_alarms(&self) -> Result<Vec<Symptom>> {
+        // Other tests on the same machine can cause these.
+        let of_the_machine = [catalog::LASTING_DROPS.id, catalog::CPU_THROTTLED.id];
+        let mut alarms = Vec::new();
+        for host in HOSTS {
+            let status = full_status(self.host(host))?;
+            let problems = status
+                .found()
+                .filter(|problem| !of_the_machine.contains(&problem.code.as_str()));
+            alarms.extend(problems.map(|problem| Symptom::FalseAlarm {
+                host,
+                problem: format!("{}: {}: {}", problem.code, problem.subject, problem.message),
+            }));
+        }
+        Ok(alarms)
     }
 
     /// Returns true if `weavectl status` says ok on all hosts whose weaved runs

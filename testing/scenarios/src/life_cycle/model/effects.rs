@@ -16,6 +16,7 @@ impl Model {
         match step {
             Step::Start(container, spec) => next.start(container, spec),
             Step::Container(event, container) => next.apply_to_container(event, container),
+            Step::Damage(container) => next.flush_neighbors(container),
             Step::Label(container, app) => next.container(container).app = app,
             Step::AddName(container, alias) => next.container(container).aliases.extend([alias]),
             Step::RemoveName(container, alias) => {
@@ -73,11 +74,16 @@ impl Model {
         state.ends += 1;
         state.address_changes += u32::from(!keeps_address || !state.has_recorded_address);
         state.has_recorded_address = true;
-        self.acquainted
-            .retain(|(one, other)| *one != container && *other != container);
+        self.flush_neighbors(container);
         for host in self.hosts.values_mut() {
             host.labels.remove(&container);
         }
+    }
+
+    /// The kernel empties the ARP cache of an interface that loses its last address
+    fn flush_neighbors(&mut self, container: ContainerId) {
+        self.acquainted
+            .retain(|(one, other)| *one != container && *other != container);
     }
 
     fn apply_to_host(&mut self, event: HostEvent, host: HostId) {

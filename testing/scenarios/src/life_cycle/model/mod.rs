@@ -148,6 +148,11 @@ impl Model {
         self.links.values().all(|link| *link == Link::Up)
     }
 
+    /// Returns true if no fault lasts
+    pub(crate) fn is_healthy(&self) -> bool {
+        self.is_whole() && self.hosts.values().all(|host| host.runs_agent)
+    }
+
     /// Returns true if the programs run that serve such a container
     fn is_served(&self, spec: Spec) -> bool {
         let host = &self.hosts[&spec.host];

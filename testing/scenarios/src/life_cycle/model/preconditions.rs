@@ -16,6 +16,7 @@ impl Model {
             Step::Container(event, container) => self
                 .running(container)
                 .is_some_and(|state| self.allows_for_container(event, state.spec)),
+            Step::Damage(container) => is_managed(container),
             Step::Label(container, app) => is_managed(container) && self.containers[&container].app != app,
             Step::AddName(container, alias) => is_managed(container) && !has_alias(container, alias),
             Step::RemoveName(container, alias) => is_managed(container) && has_alias(container, alias),
