@@ -59,7 +59,12 @@ impl GuestTable {
         let mut encoder = self.0.encoder(&mut batch);
         match table {
             Some(table) => {
-                encoder.renew_table(TableFlags::empty());
+                // After a deletion, closing the socket waits for a grace period of RCU, which would delay each start.
+                if matches!(self.0.outline(None), Ok(None)) {
+                    encoder.add_table();
+                } else {
+                    encoder.renew_table(TableFlags::empty());
+                }
                 encoder.fill(table)?;
             }
             None if matches!(self.0.outline(None), Ok(Some(_))) => encoder.remove_table(),
