@@ -232,12 +232,13 @@ async fn closes_idle_connection() {
         client.send("GET /_ping").await;
         let mut docker = setup.docker().await;
         docker.head().await;
+        // The timer of the proxy starts with the response, before the client has read it.
+        let since = Instant::now();
         docker.write("HTTP/1.1 204 No Content\r\n\r\n").await;
         client.head().await;
         client.write(begun).await;
         // While all tasks wait, the paused clock advances to the next deadline.
         tokio::time::pause();
-        let since = Instant::now();
         let end = timeout(2 * HEAD_TIMEOUT, client.0.read(&mut [0])).await;
         assert_eq!(end.expect("the connection is still open").unwrap(), 0);
         assert!(since.elapsed() >= HEAD_TIMEOUT);
