@@ -162,7 +162,7 @@ impl Table {
 
     /// Returns each declared topic with entries in which some hosts take no part, with these hosts
     ///
-    /// `epochs` has the present runs of the hosts. An earlier run proves nothing, since a host may have been downgraded.
+    /// `epochs` has the present runs of the hosts. An earlier run proves nothing: a host may have been downgraded.
     pub fn hosts_without_topics(
         &self,
         epochs: &BTreeMap<PeerName, u64>,
