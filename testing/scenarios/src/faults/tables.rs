@@ -29,6 +29,9 @@ pub(super) fn of_the_bridge(lab: &mut Lab) -> Result<()> {
     let refused = host.weavectl(&["attach", late.namespace().name()])?.refused()?;
     ensure!(refused.contains("1,023 ports"), "{refused}");
     sh(host.namespace(), "ip link delete filler1")?;
+    // One port for the container, whose start ends the report of its failure, and one that stays free
+    sh(host.namespace(), "ip link delete filler2")?;
+    host.attach_any(&late, &[])?;
     recovers(host)?;
     sh(host.namespace(), "ip link delete group 7")?;
 

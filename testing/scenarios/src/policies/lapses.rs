@@ -84,12 +84,14 @@ fn act(lab: &mut Lab) -> Result<()> {
         reach::wait(&stations, &local, PATIENCE).context("without the state")
     };
     lose_state()?;
-    let refused = host1.weavectl(&["attach", "10.2.0.9/24", lab.container("late")?.namespace().name()])?;
+    let late = lab.container("late")?;
+    let refused = host1.weavectl(&["attach", "10.2.0.9/24", late.namespace().name()])?;
     ensure!(
         !refused.status.success() && refused.stderr.contains("policy apply"),
         "{refused}"
     );
     apply(&host1, &database)?;
+    host1.attach(&late, &["10.2.0.9/24"])?;
     let has_them = || Ok(!host1.ctl(&["status"])?.contains("has lost them"));
     wait_until("the first remedy works", PATIENCE, has_them)?;
     lose_state()?;
