@@ -3,31 +3,44 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use api::ipv4_addresses;
+use api::{Problem, ProblemKind, ipv4_addresses};
 use endpoints::Record;
 use endpoints::wanted::NameServer;
 use link::NetnsRef;
+use tokio::sync::watch;
 
 use crate::{InsideServer, InsideServers, LocalEndpoints, RETRY};
 
 /// Follows the records until it is dropped
-pub(super) async fn serve(servers: InsideServers, mut endpoints: LocalEndpoints) {
+pub(super) async fn serve(
+    servers: InsideServers,
+    mut endpoints: LocalEndpoints,
+    problems: watch::Sender<Vec<Problem>>,
+) {
     let mut running = BTreeMap::new();
     loop {
         let records = endpoints.records.borrow_and_update().clone();
         let needed = |record: &Record| {
-            Some((
-                (record.netns.clone()?, record.dns_server?),
-                *ipv4_addresses(&record.addresses).first()?,
-            ))
+            let key = (record.netns.clone()?, record.dns_server?);
+            let client = *ipv4_addresses(&record.addresses).first()?;
+            Some((key, (record.id.container.clone(), client)))
         };
         let mut wanted = BTreeMap::from_iter(records.iter().filter_map(needed));
         running.retain(|key, _server| wanted.remove(key).is_some());
-        for ((path, server), client) in wanted {
+        let mut failures = Vec::new();
+        for ((path, server), (container, client)) in wanted {
             match start(&servers, &path, NameServer { server, client }).await {
                 Ok(started) => drop(running.insert((path, server), started)),
-                Err(error) => log::warn!("{client} cannot use its name server {server}: {error:#}"),
+                Err(error) => failures.push(Problem {
+                    kind: ProblemKind::DnsAddress,
+                    subject: container.to_string(),
+                    message: format!("the container cannot use its name server {server}: {error:#}"),
+                }),
             }
+        }
+        let earlier = problems.send_replace(failures.clone());
+        for new in failures.iter().filter(|failure| !earlier.contains(failure)) {
+            log::warn!("{}: {}", new.subject, new.message);
         }
         endpoints.served.send_replace(records.version());
         tokio::select! {

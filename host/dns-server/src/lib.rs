@@ -54,6 +54,7 @@ pub struct Server {
     listeners: Listeners,
     endpoints: Option<LocalEndpoints>,
     problems: watch::Sender<Vec<Problem>>,
+    inside_problems: watch::Sender<Vec<Problem>>,
     rng: StdRng,
 }
 
@@ -62,6 +63,7 @@ pub struct Server {
 pub struct View {
     responder: Arc<Responder>,
     problems: watch::Receiver<Vec<Problem>>,
+    inside_problems: watch::Receiver<Vec<Problem>>,
 }
 
 impl View {
@@ -72,7 +74,7 @@ impl View {
 
     /// Returns a problem for each address that the server cannot bind
     pub fn problems(&self) -> Vec<Problem> {
-        self.problems.borrow().clone()
+        [&self.problems.borrow()[..], &self.inside_problems.borrow()].concat()
     }
 
     /// Returns the servers for other names
@@ -117,6 +119,7 @@ impl Server {
             wanted,
             listeners,
             problems: watch::Sender::default(),
+            inside_problems: watch::Sender::default(),
             rng,
         })
     }
@@ -132,6 +135,7 @@ impl Server {
         View {
             responder: Arc::clone(&self.responder),
             problems: self.problems.subscribe(),
+            inside_problems: self.inside_problems.subscribe(),
         }
     }
 
@@ -160,10 +164,11 @@ impl Server {
         };
         if let Some(endpoints) = self.endpoints {
             let servers = InsideServers(main.child(&stop, None).into());
-            tasks.spawn(
-                stop.clone()
-                    .run_until_cancelled_owned(compat::serve(servers, endpoints)),
-            );
+            tasks.spawn(stop.clone().run_until_cancelled_owned(compat::serve(
+                servers,
+                endpoints,
+                self.inside_problems,
+            )));
         }
         let mut errors = Vec::new();
         loop {
