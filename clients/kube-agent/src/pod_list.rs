@@ -14,6 +14,7 @@ use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 
 use crate::Agent;
+use crate::api_server::PodStatus;
 
 /// Shortest pause between two lists without a difference, and the time limit of one
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -26,14 +27,6 @@ const INTERVAL_PER_NODE: Duration = Duration::from_millis(300);
 struct PodSpec {
     node_name: String,
     host_network: bool,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-struct PodStatus {
-    phase: String,
-    #[serde(rename = "podIP")]
-    address: String,
 }
 
 type ListedPod = Object<PodSpec, PodStatus>;

@@ -205,7 +205,7 @@ This page is generated from the OpenAPI document of the [control API](api.md), w
 |---|---|---|---|
 ";
 
-    /// Returns the page with a row for each route of the API
+    /// Returns the page with a row for each problem of the catalog
     fn problems() -> String {
         let mut text = PROBLEMS.to_owned();
         for code in api::catalog::ALL {
@@ -229,6 +229,7 @@ This page is generated from the OpenAPI document of the [control API](api.md), w
         text
     }
 
+    /// Returns the page with a row for each route of the API
     fn routes() -> String {
         let mut text = ROUTES.to_owned();
         for (path, methods) in api::openapi()["paths"].as_object().unwrap() {

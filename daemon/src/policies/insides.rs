@@ -109,7 +109,7 @@ impl Insides {
         let open = self
             .containers
             .values()
-            .filter(|it| it.isolation.uncovered.contains(&true));
+            .filter(|inside| inside.isolation.uncovered.contains(&true));
         let ways = open.flat_map(|Inside { isolation, found }| {
             let ends = isolation
                 .addresses

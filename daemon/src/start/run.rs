@@ -18,14 +18,12 @@ use super::dns::Dns;
 use super::listeners::Listeners;
 use super::restored;
 use crate::driver::control_task::{self, Control, Input, unix_ms};
-
 use crate::process::shutdown::{Ending, Shutdown};
 use crate::reconcile::Reconciler;
 use crate::routes::app::App;
 use crate::routes::listener::{CHANGING, READING};
 use crate::routes::server::Server;
 use crate::routes::{metrics, peers, weave_net};
-
 use crate::watchers::container_side;
 use crate::watchers::underlay_watch;
 

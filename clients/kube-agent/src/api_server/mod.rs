@@ -23,6 +23,15 @@ use self::trust::Authorities;
 /// Seconds after which the server ends a watch; so even a quiet one shows regularly that it works
 pub(crate) const WATCH_TIMEOUT: u32 = 25;
 
+/// The fields of a pod's status that the agent reads
+#[derive(Debug, Clone, Default, serde::Deserialize)]
+#[serde(default)]
+pub(crate) struct PodStatus {
+    pub(crate) phase: String,
+    #[serde(rename = "podIP")]
+    pub(crate) address: String,
+}
+
 /// Time limit for the next byte of a response
 const SILENCE: Duration = Duration::from_secs(WATCH_TIMEOUT as u64 + 4);
 

@@ -13,7 +13,7 @@ use kube::{Api, Resource};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::api_server::WATCH_TIMEOUT;
+use crate::api_server::{PodStatus, WATCH_TIMEOUT};
 
 /// Number of whole objects in memory at a time
 const PAGE: u32 = 200;
@@ -72,14 +72,6 @@ struct ContainerPort {
     name: String,
     protocol: PortProtocol,
     container_port: u16,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-struct PodStatus {
-    phase: String,
-    #[serde(rename = "podIP")]
-    address: String,
 }
 
 pub(super) fn watch(api: &kube::Client, kind: Kind) -> Watch {
