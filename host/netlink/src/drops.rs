@@ -32,7 +32,7 @@ pub fn device_drops() -> io::Result<Vec<(u32, DeviceCounter, u64)>> {
     // This dump is much shorter than one of the devices themselves.
     let only_link_64 = [0, 0, 1 << (IFLA_STATS_LINK_64 - 1)].map(u32::to_ne_bytes);
     requests.run(
-        &Dump(libc::RTM_GETSTATS, only_link_64.as_flattened()),
+        &Dump(RTM_GETSTATS, only_link_64.as_flattened()),
         NLM_F_DUMP,
         |reply| counters.extend(of_device(reply.payload()).into_iter().flatten()),
     )?;
@@ -86,6 +86,8 @@ impl NetlinkSerializable for Dump<'_> {
 // linux/if_link.h, rtnetlink.h, pkt_sched.h and gen_stats.h
 const IF_STATS_MSG: usize = 12;
 const IFLA_STATS_LINK_64: u16 = 1;
+/// The crate libc has it only for glibc, and the packages use musl
+const RTM_GETSTATS: u16 = 94;
 const TCMSG: usize = 20;
 const TC_H_ROOT: u32 = 0xffff_ffff;
 const TCA_STATS2: u16 = 7;
