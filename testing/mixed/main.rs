@@ -12,7 +12,7 @@ use std::time::Duration;
 use rand::RngExt as _;
 use sim::for_each_seed;
 
-use self::network::{LEASE, Network, PRESENT, V0_3_0};
+use self::network::{LEASE, Network, PRESENT, V0_3_0, V0_4_0};
 
 const SEEDS: u64 = 200;
 /// Time in which connected hosts agree on the owner of each address
@@ -100,6 +100,37 @@ fn split_by_rmpeer_ends_with_a_slow_upgrade() {
         }
         network.assert_one_view(ONE_VIEW);
         assert!(network.are_equal_or_reported(ONE_VIEW), "the states differ");
+    });
+}
+
+/// Upgraded hosts spread a subnet and widen the range; each other host may be of 0.4.0, or go back to it
+#[test]
+fn subnet_outlives_its_first_host_and_a_widening_beside_0_4_0() {
+    for_each_seed(SEEDS, &[], |seed| {
+        let mut network = Network::new(seed);
+        let subnet = "10.0.0.0/28".parse().ok();
+        let first = network.any_host();
+        let others = Vec::from_iter((0..network.len()).filter(|host| *host != first));
+        others.iter().for_each(|host| network.restart(*host, V0_4_0));
+        network.restart(first, PRESENT);
+        network.advance(ONE_VIEW);
+        network.allocate_in(first, subnet);
+        network.advance(ONE_VIEW);
+        network.kill(first);
+        network.allocate_in(others[0], subnet);
+        network.assert_all_have_addresses(ONE_VIEW);
+        network.heal();
+        network.widen();
+        for host in 0..network.len() {
+            network.restart(host, PRESENT);
+            network.allocate_in(host, subnet);
+            network.advance(ONE_VIEW);
+        }
+        network.restart(others[0], V0_4_0);
+        network.assert_all_have_addresses(ANSWERED);
+        network.assert_one_view(ONE_VIEW);
+        network.assert_fills_up(ANSWERED);
+        assert_eq!(network.duplicates(), 0);
     });
 }
 

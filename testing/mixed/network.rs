@@ -17,6 +17,8 @@ const RELEASES: [Release; 4] = [v0_2_0::start, v0_3_0::start, v0_4_0::start, pre
 pub const PRESENT: usize = RELEASES.len() - 1;
 /// The index of the last release in which `rmpeer` of a running host splits the view
 pub const V0_3_0: usize = 1;
+/// The index of the first release that can be the second holder of a subnet
+pub const V0_4_0: usize = 2;
 pub const LEASE: Duration = Duration::from_secs(300);
 /// Time that a message takes
 const ROUND: Duration = Duration::from_millis(10);
@@ -174,11 +176,27 @@ impl Network {
     }
 
     pub fn allocate(&mut self, number: usize) {
+        self.allocate_in(number, None);
+    }
+
+    /// Doubles the range of the hosts that start from now on
+    pub fn widen(&mut self) {
+        self.range = Ipv4Network::new(self.range.ip(), self.range.prefix() - 1).unwrap();
+    }
+
+    pub fn assert_all_have_addresses(&mut self, limit: Duration) {
+        let have_all = self.comes_true(limit, |network| {
+            network.addresses().all(|address| address.is_some())
+        });
+        assert!(have_all, "a container has no address");
+    }
+
+    pub fn allocate_in(&mut self, number: usize, subnet: Option<Ipv4Network>) {
         self.last_ticket += 1;
         let ticket = self.last_ticket;
         if self.hosts[number].peer.is_some() {
             self.hosts[number].containers.insert(ticket, None);
-            self.with(number, |peer, now| peer.allocate(ticket, now));
+            self.with(number, |peer, now| peer.allocate(ticket, subnet, now));
         }
     }
 

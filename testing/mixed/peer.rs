@@ -38,7 +38,7 @@ pub struct Effects {
 pub trait Peer {
     fn set_neighbors(&mut self, neighbors: &BTreeSet<u8>, now: Instant);
     fn receive(&mut self, from: u8, bytes: &[u8], now: Instant);
-    fn allocate(&mut self, ticket: u64, now: Instant);
+    fn allocate(&mut self, ticket: u64, subnet: Option<Ipv4Network>, now: Instant);
     fn release(&mut self, ticket: u64, now: Instant);
     fn remove(&mut self, ticket: u64, host: u8, now: Instant);
     /// Handles expired timers, and carries out the outputs
@@ -156,10 +156,14 @@ macro_rules! release {
                     );
                 }
 
-                fn allocate(&mut self, ticket: u64, now: Instant) {
+                fn allocate(&mut self, ticket: u64, subnet: Option<Ipv4Network>, now: Instant) {
                     let range = self.ipam.status(now).range;
-                    self.ipam
-                        .allocate(Ticket(ticket), container(ticket), range, now);
+                    self.ipam.allocate(
+                        Ticket(ticket),
+                        container(ticket),
+                        subnet.unwrap_or(range),
+                        now,
+                    );
                 }
 
                 fn release(&mut self, ticket: u64, now: Instant) {

@@ -124,20 +124,31 @@ pub(crate) fn next_address(free: &[Free]) -> Option<u32> {
 
 /// Returns the largest aligned block of at most `most` addresses in the first of these tiers that has any
 pub(crate) fn next_block(free: &[Free], tiers: [Tier; 3], most: u64, subnet: Span) -> Option<Span> {
-    let lengths = std::iter::successors(Some(1_u64 << most.max(1).ilog2()), |len| {
-        (*len > 1).then_some(len / 2)
-    });
     tiers.into_iter().find_map(|tier| {
         let end = tier.near_end();
         let spans = tier.spans(free, end);
-        lengths.clone().find_map(|len| {
-            // A single address has to be usable; a larger block may begin or end its subnet.
-            let inner = Span::new(subnet.first.saturating_add(1), subnet.last.saturating_sub(1));
-            let bounds = if len > 1 { Some(subnet) } else { inner };
-            let mut within = spans.iter().filter_map(|span| span.meet(bounds?));
-            within.find_map(|span| end.aligned(span, len))
-        })
+        lengths_up_to(most).find_map(|len| block_at(end, &spans, len, subnet))
     })
+}
+
+/// Returns the largest aligned block of at most `most` addresses that its owner would use last
+pub(crate) fn far_block(free: &[Free], most: u64, subnet: Span) -> Option<Span> {
+    lengths_up_to(most).find_map(|len| {
+        let mut tiers = Tier::ALL.into_iter().rev();
+        tiers.find_map(|tier| block_at(tier.far_end(), &tier.spans(free, tier.far_end()), len, subnet))
+    })
+}
+
+/// Returns the powers of two up to a limit, the largest first
+fn lengths_up_to(most: u64) -> impl Iterator<Item = u64> {
+    (0..=most.max(1).ilog2()).rev().map(|bits| 1 << bits)
+}
+
+/// Returns an aligned block at one end of the first span that has any
+fn block_at(end: End, spans: &[Span], len: u64, subnet: Span) -> Option<Span> {
+    // A single address has to be usable; a larger block may begin or end its subnet.
+    let bounds = if len > 1 { subnet } else { subnet.without_ends()? };
+    spans.iter().find_map(|span| end.aligned(span.meet(bounds)?, len))
 }
 
 #[cfg(test)]

@@ -133,7 +133,7 @@ impl Donations {
     pub(crate) fn answer_requests(
         &mut self,
         cluster: &mut Cluster,
-        allocation: &Allocation,
+        allocation: &mut Allocation,
         inherited: &[Owner],
         now: Instant,
     ) {
@@ -168,7 +168,12 @@ impl Donations {
             } else {
                 let own = share_of(cluster, allocation, want.span, need);
                 let is_last = own.is_none() && need == Need::LastResort;
-                own.or_else(|| is_last.then(|| take_last_resort(cluster, allocation, want.span))?)
+                // Earlier releases ask before they have tried all others, so no kept address yields to them.
+                let kept = (is_last && !is_earlier)
+                    .then(|| allocation.yield_one(cluster, want.span))
+                    .flatten();
+                own.or(kept)
+                    .or_else(|| is_last.then(|| take_last_resort(cluster, allocation, want.span))?)
             };
             let is_coming = |piece: Piece| {
                 let owner = piece.register.owner;
@@ -186,10 +191,7 @@ impl Donations {
         self.granted.insert((to, number));
         self.refused
             .retain(|refused| (refused.requester, refused.number) != (to, number));
-        let registers: Vec<(Span, Register)> = cluster.own_within(block).collect();
-        for (span, register) in registers {
-            cluster.write(span, register.donated_to(to), Why::Given, true);
-        }
+        cluster.donate(block, to);
     }
 
     fn refuse(
@@ -321,7 +323,7 @@ mod tests {
     };
 
     /// Owner 0 has the whole range, and answers a request of owner 1
-    fn answer(span: Span, exact: bool, allocation: &Allocation) -> (TestCluster, Donations) {
+    fn answer(span: Span, exact: bool, allocation: &mut Allocation) -> (TestCluster, Donations) {
         let mut test = TestCluster::seeded(0..1);
         test.reach(0..2);
         let request = TransferRequest {
@@ -338,18 +340,18 @@ mod tests {
 
     #[test]
     fn donates_aligned_block_of_at_most_half() {
-        let (test, donations) = answer(ALL, false, &Allocation::default());
+        let (test, donations) = answer(ALL, false, &mut Allocation::default());
         assert_eq!(test.cluster.space().addresses_of(owner(1)), 8);
         assert_eq!(donations.refused, []);
     }
 
     #[test]
     fn stored_request_is_not_granted_again_after_a_restart() {
-        let allocation = Allocation::default();
-        let (mut test, _) = answer(ALL, false, &allocation);
+        let mut allocation = Allocation::default();
+        let (mut test, _) = answer(ALL, false, &mut allocation);
         let own = Record::new(owner(0), owner(0).incarnation, true, identity(0).key());
         let mut donations = Donations::restored(&own, &test.cluster);
-        donations.answer_requests(&mut test.cluster, &allocation, &[], test.now);
+        donations.answer_requests(&mut test.cluster, &mut allocation, &[], test.now);
         assert_eq!(test.cluster.space().addresses_of(owner(1)), 8);
 
         let again = TransferRequest {
@@ -359,14 +361,14 @@ mod tests {
             exact: false,
         };
         test.receive(1, |record| record.requests = vec![again]);
-        donations.answer_requests(&mut test.cluster, &allocation, &[], test.now);
+        donations.answer_requests(&mut test.cluster, &mut allocation, &[], test.now);
         assert_eq!(test.cluster.space().addresses_of(owner(1)), 16);
     }
 
     #[test]
     fn donates_requested_address() {
         let address = Span::one(ALL.first + 7);
-        let (test, _) = answer(address, true, &Allocation::default());
+        let (test, _) = answer(address, true, &mut Allocation::default());
         assert_eq!(test.cluster.space().get(address.first).unwrap().owner, owner(1));
         assert_eq!(test.cluster.space().addresses_of(owner(1)), 1);
     }
@@ -378,8 +380,8 @@ mod tests {
             container: "c1".parse().unwrap(),
             network: address.into(),
         };
-        let allocation = Allocation::restored([(address.into(), held)].into());
-        let (test, donations) = answer(Span::one(address.into()), true, &allocation);
+        let mut allocation = Allocation::restored([(address.into(), held)].into());
+        let (test, donations) = answer(Span::one(address.into()), true, &mut allocation);
         assert_eq!(test.cluster.space().addresses_of(owner(1)), 0);
         assert!(donations.refused[0].in_use);
     }

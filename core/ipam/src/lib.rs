@@ -53,7 +53,7 @@ mod wire;
 pub use allocation::Dormant;
 pub use config::{Config, Init, MAX_VOTERS, Timers};
 pub use holders::Holders;
-pub use machine::Ipam;
+pub use machine::{Abstention, Ipam};
 pub use output::{Event, Output, Refusal, Ticket, Why};
 pub use owner::{Incarnation, Owner};
 pub use rejection::Rejection;

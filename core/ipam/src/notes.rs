@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::owner::{Incarnation, Owner};
+use crate::range::Span;
 use crate::record::{MAX_ECHOES, Record};
 
 /// The facts of one record
@@ -22,6 +23,12 @@ pub(crate) struct Notes {
 const LEASE_MS: Incarnation = Incarnation(1);
 const USED: Incarnation = Incarnation(2);
 const YIELDS: Incarnation = Incarnation(3);
+const AWAITS_PEERS: Incarnation = Incarnation(4);
+/// The note about a subnet has this incarnation plus the prefix length
+const FIRST_SUBNET: u64 = 64;
+
+/// The number of subnets whose use a record tells; a record with all of them is still a small one
+pub(crate) const MAX_NOTED_SUBNETS: usize = 96;
 
 impl Record {
     /// Returns none for the record of an earlier release
@@ -39,19 +46,54 @@ impl Record {
         })
     }
 
+    /// Returns true if the owner waits for peers that may have an allocation
+    pub(crate) fn awaits_peers(&self) -> bool {
+        self.values_of(AWAITS_PEERS).next().is_some()
+    }
+
+    /// Returns a lower bound for the owner's addresses in a subnet that it cannot give to another container
+    pub(crate) fn used_in(&self, subnet: Span) -> u64 {
+        let value = self
+            .values_of(note_about(subnet))
+            .find(|value| value >> u32::BITS == u64::from(subnet.first));
+        value.map_or(0, |value| value & u64::from(u32::MAX))
+    }
+
+    fn values_of(&self, kind: Incarnation) -> impl Iterator<Item = u64> {
+        let notes = self
+            .echoes
+            .iter()
+            .rev()
+            .take_while(|(of, _value)| of.name == self.owner.name);
+        notes.filter_map(move |(of, value)| (of.incarnation == kind).then_some(*value))
+    }
+
     /// Appends the notes to the real echoes
-    pub(crate) fn set_notes(&mut self, notes: Notes) {
+    pub(crate) fn set_notes(&mut self, notes: Notes, awaits_peers: bool, used: &[(Span, u64)]) {
         let lease_ms = notes.lease.unwrap_or_default().as_millis();
-        let values = [
+        let of_subnet = |(subnet, used): &(Span, u64)| {
+            (note_about(*subnet), (u64::from(subnet.first) << u32::BITS) | used)
+        };
+        let mut values = Vec::from_iter(used.iter().map(of_subnet));
+        values.extend(awaits_peers.then_some((AWAITS_PEERS, 1)));
+        // Release 0.4.0 reads only the last three.
+        values.extend([
             (LEASE_MS, u64::try_from(lease_ms).unwrap_or(u64::MAX)),
             (USED, notes.used),
             (YIELDS, notes.yields.into()),
-        ];
+        ]);
         let name = self.owner.name;
         self.echoes.truncate(MAX_ECHOES.saturating_sub(values.len()));
-        self.echoes
-            .extend(values.map(|(incarnation, value)| (Owner { name, incarnation }, value)));
+        self.echoes.extend(
+            values
+                .into_iter()
+                .map(|(incarnation, value)| (Owner { name, incarnation }, value)),
+        );
     }
+}
+
+fn note_about(subnet: Span) -> Incarnation {
+    Incarnation(FIRST_SUBNET | u64::from(subnet.network().map_or(0, |subnet| subnet.prefix())))
 }
 
 #[cfg(test)]
@@ -69,7 +111,14 @@ mod tests {
             used: 12,
             yields: true,
         };
-        record.set_notes(notes);
+        let whole = Span {
+            first: 256,
+            last: 511,
+        };
+        let half = Span { last: 383, ..whole };
+        record.set_notes(notes, true, &[(whole, 200)]);
+        assert!(record.awaits_peers());
+        assert_eq!([whole, half].map(|subnet| record.used_in(subnet)), [200, 0]);
         assert_eq!(record.notes(), Some(notes));
         assert_eq!(record.echoes.len(), MAX_ECHOES);
     }

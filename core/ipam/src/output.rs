@@ -38,7 +38,7 @@ pub enum Output {
         /// The number of addresses that it owned
         addresses: u64,
     },
-    /// Every address has an owner
+    /// Every address has an owner, or a check is complete
     Primed {
         /// The request
         ticket: Ticket,

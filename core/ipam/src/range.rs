@@ -35,8 +35,16 @@ impl Span {
 
     /// Returns the host addresses of a network: all but the first and the last
     pub(crate) fn hosts(network: Ipv4Network) -> Option<Self> {
-        let Self { first, last } = Self::of(network);
-        Self::new(first.checked_add(1)?, last.checked_sub(1)?)
+        Self::of(network).without_ends()
+    }
+
+    pub(crate) fn without_ends(self) -> Option<Self> {
+        Self::new(self.first.checked_add(1)?, self.last.checked_sub(1)?)
+    }
+
+    /// Returns the first address, with the prefix length that all addresses share
+    pub(crate) fn network(self) -> Option<Ipv4Network> {
+        Ipv4Network::new(self.first.into(), (self.first ^ self.last).leading_zeros() as u8).ok()
     }
 
     pub(crate) const fn len(self) -> u64 {

@@ -75,7 +75,7 @@ pub(crate) struct TransferRequest {
 pub(crate) enum Need {
     /// A container waits
     Container = 0,
-    /// The same, and no reachable owner has free addresses except those of removed owners
+    /// The same, and no reachable owner has free addresses except kept ones, and those of removed owners
     LastResort = 1,
     /// No container waits, so the donor keeps its own reserve
     Reserve = 2,

@@ -191,7 +191,7 @@ pub struct Conflict {
     pub peer: PeerName,
 }
 
-/// The addresses of the default subnet that new containers can get
+/// The addresses of a subnet that new containers can get
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Supply {

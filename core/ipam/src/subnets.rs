@@ -87,7 +87,13 @@ pub fn choose_subnet_where(
 
 /// Returns the parts of `span` that no subnet covers which is narrower than `whole`; `subnets` are without host bits
 pub(crate) fn outside_narrower(span: Span, whole: Span, subnets: &BTreeSet<Ipv4Network>) -> Vec<Span> {
-    let narrower = subnets.iter().map(|subnet| Span::of(*subnet));
+    let from_first = whole
+        .network()
+        .into_iter()
+        .flat_map(|whole| subnets.range(whole..));
+    let narrower = from_first
+        .map(|subnet| Span::of(*subnet))
+        .take_while(|subnet| subnet.first <= span.last);
     let narrower = narrower.filter(|it| whole.covers(*it) && *it != whole);
     let (mut parts, mut next) = (Vec::new(), Some(span.first));
     for taken in narrower.filter_map(|it| it.meet(span)) {

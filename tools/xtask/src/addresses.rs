@@ -23,6 +23,7 @@ pub(crate) fn simulate(histories: u32) -> Result<()> {
         "--",
         "chaos::",
         "byzantine::",
+        "single_failure::",
     ]);
     mixed(histories)?;
     run(with_seeds(&mut alone, histories))

@@ -1,7 +1,8 @@
 //! Addresses that are kept for containers that do not run.
 //!
 //! The container gets such an address again without any other host. But it yields to every real need: an explicit
-//! request on any host, a container elsewhere that has it, or a subnet without another free address.
+//! request on any host, a container elsewhere that has it, or a request of any host in a subnet without another free
+//! address.
 
 use std::net::Ipv4Addr;
 use std::time::Instant;
@@ -30,6 +31,7 @@ impl Allocation {
             .get(&address)
             .is_some_and(|held| held.container == *container)
         {
+            self.displaced.remove(&address);
             self.dormant.insert(address, terms);
         }
     }
@@ -66,13 +68,69 @@ impl Allocation {
         }
     }
 
-    /// Releases the kept address of a span that this peer owns and would release next
-    pub(super) fn yield_one(&mut self, cluster: &mut Cluster, span: Span) {
-        let kept = self.dormant.range(span.first..=span.last);
-        let is_open = |address| !self.subnets.open(Span::one(address), span).is_empty();
-        let own = kept.filter(|(address, _)| cluster.own(**address).is_some() && is_open(**address));
-        if let Some((&address, _)) = own.min_by_key(|(_, terms)| terms.until) {
-            self.free(cluster, address);
+    /// Returns the kept addresses that a new container of a subnet could get
+    pub(super) fn yielding(&self, cluster: &Cluster, subnet: Span) -> impl Iterator<Item = (u32, Dormant)> {
+        let open = self
+            .subnets
+            .open(subnet, subnet)
+            .into_iter()
+            .filter_map(move |open| open.meet(subnet.without_ends()?));
+        let kept = open.flat_map(|open| self.dormant.range(open.first..=open.last));
+        kept.filter_map(|(address, terms)| cluster.own(*address).map(|_register| (*address, *terms)))
+    }
+
+    /// Releases the kept address of a subnet that this peer owns and would release next, and returns it
+    pub(crate) fn yield_one(&mut self, cluster: &mut Cluster, subnet: Span) -> Option<Span> {
+        let (address, _terms) = self
+            .yielding(cluster, subnet)
+            .min_by_key(|(_address, terms)| terms.until)?;
+        self.free(cluster, address);
+        Some(Span::one(address))
+    }
+
+    /// Keeps the addresses of a container until this time at the latest
+    pub(crate) fn shorten(&mut self, container: &ContainerId, until: Instant) {
+        for (address, terms) in &mut self.dormant {
+            if self
+                .held
+                .get(address)
+                .is_some_and(|held| held.container == *container)
+            {
+                terms.until = terms.until.min(until);
+            }
+        }
+    }
+
+    /// Ends the keeping of an address for a start, and remembers it in case that start fails
+    pub(super) fn wake(&mut self, address: u32) {
+        if let Some(terms) = self.dormant.remove(&address)
+            && let Some(held) = self.held.get(&address)
+        {
+            self.displaced.insert(address, (held.clone(), terms));
+        }
+    }
+
+    /// Returns the terms on which an address was kept before its last grant
+    pub(crate) fn former_terms(&self, address: Ipv4Addr) -> Option<Dormant> {
+        self.displaced.get(&address.into()).map(|(_held, terms)| *terms)
+    }
+
+    /// Takes an address from a container that has failed to start: it is kept or free, as it was before
+    pub(crate) fn revert(&mut self, cluster: &mut Cluster, container: &ContainerId, address: Ipv4Addr) {
+        let address = u32::from(address);
+        let has_it = self
+            .held
+            .get(&address)
+            .is_some_and(|held| held.container == *container);
+        if !has_it || self.dormant.contains_key(&address) {
+            return;
+        }
+        match self.displaced.remove(&address) {
+            Some((held, terms)) => {
+                self.reclaim(cluster, held);
+                self.dormant.insert(address, terms);
+            }
+            None => self.free(cluster, address),
         }
     }
 

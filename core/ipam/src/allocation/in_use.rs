@@ -17,6 +17,8 @@ pub(crate) struct InUse {
     reported: Option<BTreeSet<Ipv4Network>>,
     /// Both together
     all: BTreeSet<Ipv4Network>,
+    /// Earlier default subnets that the present one contains
+    pub(crate) widened: BTreeSet<Ipv4Network>,
 }
 
 impl InUse {
@@ -29,7 +31,13 @@ impl InUse {
         &self.own
     }
 
+    /// Returns the subnets of all hosts; some may appear twice
+    pub(super) fn known(&self) -> impl Iterator<Item = Ipv4Network> {
+        self.all.iter().chain(&self.own).copied()
+    }
+
     pub(crate) fn set_reported(&mut self, subnets: BTreeSet<Ipv4Network>) {
+        let subnets = BTreeSet::from_iter(subnets.difference(&self.widened).copied());
         self.all = &subnets | &self.own;
         self.reported = Some(subnets);
     }
@@ -54,7 +62,12 @@ impl Allocation {
         let all = self.held.values().map(|held| held.network).chain(requested);
         let is_narrower =
             |it: &Ipv4Network| it.prefix() <= 30 && range.covers(Span::of(*it)) && Span::of(*it) != range;
-        let own: BTreeSet<Ipv4Network> = all.filter(is_narrower).map(subnet_of).collect();
+        let mut own: BTreeSet<Ipv4Network> = all.filter(is_narrower).map(subnet_of).collect();
+        for widened in &self.subnets.widened {
+            own.remove(widened);
+            // Containers with the earlier prefix take these two for broadcast addresses, so no host may give them out.
+            own.extend([widened.network(), widened.broadcast()].map(Ipv4Network::from));
+        }
         let subnets = &mut self.subnets;
         if own != subnets.own {
             subnets.all = subnets

@@ -1,9 +1,12 @@
 //! Addresses of this host's containers, and requests that wait for one.
 
+mod checks;
 mod dormant;
 mod in_use;
+mod pings;
 mod request;
 mod search;
+mod spread;
 mod supply;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +24,7 @@ pub(crate) use self::supply::{reserve_for_networks, reserve_in};
 use crate::blocks::{Free, next_address};
 use crate::cluster::Cluster;
 use crate::output::{Event, Output, Refusal, Ticket};
+use crate::owner::Owner;
 use crate::range::Span;
 use crate::record::{MAX_USES, Need, Record, TransferRequest};
 use crate::state::Held;
@@ -35,6 +39,8 @@ pub(crate) struct Allocation {
     held: BTreeMap<u32, Held>,
     /// The addresses of `held` whose containers do not run
     dormant: BTreeMap<u32, Dormant>,
+    /// The addresses of `held` that were kept before their last grant, with their holders and terms of that time
+    displaced: BTreeMap<u32, (Held, Dormant)>,
     /// Requests that wait, oldest first
     requests: Vec<Request>,
     /// Searches for donors of addresses that requests lack
@@ -43,6 +49,11 @@ pub(crate) struct Allocation {
     last_number: u64,
     /// Requests to other owners, for this peer's record
     transfers: Vec<TransferRequest>,
+    pings: pings::Pings,
+    checks: Vec<(Ticket, checks::Check)>,
+    unconfirmed: Option<spread::Unconfirmed>,
+    /// Blocks that were donated without a request since the last change of `held`, with their recipients
+    spread_blocks: BTreeSet<(Span, Owner)>,
     conflicts: BTreeSet<Conflict>,
     pub(crate) subnets: in_use::InUse,
     /// The subnets of this host's networks; none on a host without a container runtime that has networks
@@ -178,6 +189,7 @@ impl Allocation {
 
     pub(crate) fn cancel(&mut self, ticket: Ticket) {
         self.requests.retain(|request| request.ticket != ticket);
+        self.checks.retain(|(waiting, _check)| *waiting != ticket);
     }
 
     /// Refuses all requests: this peer leaves
@@ -218,10 +230,17 @@ impl Allocation {
     }
 
     /// Returns when to call [`Allocation::step`] although nothing changed
-    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        let retries = self.searches.values().filter_map(Search::retry_at);
+    pub(crate) fn poll_timeout(&self, cluster: &Cluster) -> Option<Instant> {
+        let retries = self
+            .searches
+            .values()
+            .filter_map(|search| search.poll_timeout(cluster));
+        let releases = self.dormant.values().map(|terms| terms.until);
+        let votes = self.requests.iter().filter_map(|request| request.ping_voters_at);
         retries
-            .chain(self.dormant.values().map(|terms| terms.until))
+            .chain(releases)
+            .chain(votes)
+            .chain(self.pings.poll_timeout(cluster))
             .min()
     }
 
@@ -234,6 +253,9 @@ impl Allocation {
                 *search = Search::default();
             }
         }
+        self.pings.review(cluster, now);
+        self.answer_checks(cluster, now);
+        self.spread(cluster, now);
         let mut lacking = BTreeSet::new();
         for mut request in std::mem::take(&mut self.requests) {
             match self.serve(cluster, &request, now) {
@@ -242,12 +264,13 @@ impl Allocation {
                     cluster.outbox().mark_changed();
                     continue;
                 }
+                Outcome::Waits(Waits::Vote) => self.await_vote(cluster, &mut request, now),
                 Outcome::Waits(waits) => request.waits = waits,
                 Outcome::Lacks(wanted) => {
                     lacking.insert(wanted);
-                    let requested = self.searches.get(&wanted).and_then(Search::requested_from);
+                    let requested = self.searches.get(&wanted).and_then(Search::awaited);
                     request.waits = requested.map_or_else(
-                        || search::waits_without_donor(cluster, wanted.span),
+                        || self.waits_without_donor(cluster, wanted.span),
                         |donor| Waits::Answer(donor.name),
                     );
                 }
@@ -260,8 +283,25 @@ impl Allocation {
         self.search(cluster, &lacking, now);
     }
 
+    /// Pings the voters if they are slow to decide: one that cannot store its vote is as good as unreachable
+    fn await_vote(&mut self, cluster: &Cluster, request: &mut Request, now: Instant) {
+        if std::mem::replace(&mut request.waits, Waits::Vote) != Waits::Vote {
+            request.ping_voters_at = Some(model::later(now, cluster.config().timers.settle));
+        }
+        if request.ping_voters_at.take_if(|at| *at <= now).is_some() {
+            for voter in cluster.electorate().live() {
+                self.ping(cluster, *voter, now);
+            }
+        }
+    }
+
     fn serve(&mut self, cluster: &mut Cluster, request: &Request, now: Instant) -> Outcome {
         let ticket = request.ticket;
+        if let Kind::Subnet(subnet) | Kind::Address(subnet) = request.kind
+            && let Some(holder) = self.awaited_holder(Span::of(subnet))
+        {
+            return Outcome::Waits(Waits::Answer(holder.name));
+        }
         match (&request.kind, &request.container) {
             (Kind::First, _) if cluster.configuration().is_some() => Outcome::Done(Output::Primed { ticket }),
             (Kind::Removal(removal), _) if cluster.detector().reaches(removal.name) => {
@@ -274,7 +314,7 @@ impl Allocation {
                     .iter()
                     .all(|owner| cluster.removed().contains(*owner))
                 {
-                    if cluster.can_decide() {
+                    if cluster.can_decide_without(self.silent_owners()) {
                         return Outcome::Waits(Waits::Vote);
                     }
                     cluster.remove_without_quorum(&removal.owners);
@@ -366,7 +406,7 @@ impl Allocation {
         let mut held = self.held.range(hosts.first..=hosts.last);
         let (&address, _) =
             held.find(|(address, held)| held.container == *container && !is_fixed(address))?;
-        self.dormant.remove(&address);
+        self.wake(address);
         Ipv4Network::new(Ipv4Addr::from(address), subnet.prefix()).ok()
     }
 
@@ -390,12 +430,15 @@ impl Allocation {
         let address = held.network.ip();
         cluster.outbox().persist_address(address, Some(held.clone()));
         cluster.outbox().mark_changed();
-        self.dormant.remove(&address.into());
+        self.wake(address.into());
         self.held.insert(address.into(), held);
+        self.spread_blocks.clear();
     }
 
     fn free(&mut self, cluster: &mut Cluster, address: u32) {
         self.held.remove(&address);
+        self.spread_blocks.clear();
+        self.displaced.remove(&address);
         self.dormant.remove(&address);
         cluster.outbox().persist_address(address.into(), None);
         cluster.outbox().mark_changed();

@@ -1,6 +1,7 @@
 //! Requests of the driver that wait.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use ipnetwork::Ipv4Network;
 use model::{ContainerId, PeerName};
@@ -16,6 +17,8 @@ pub(crate) struct Request {
     pub(crate) container: Option<ContainerId>,
     pub(crate) kind: Kind,
     pub(crate) waits: Waits,
+    /// Time at which the decision about a removal is overdue
+    pub(crate) ping_voters_at: Option<Instant>,
 }
 
 #[derive(Debug, Clone)]
@@ -44,6 +47,7 @@ impl Request {
             container,
             kind,
             waits: Waits::Consensus,
+            ping_voters_at: None,
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Instant;
 use model::{PeerName, later};
 use rand::RngExt;
 
+use super::pings::{Pings, Silence};
 use super::supply::{reserve_for_networks, reserve_in};
 use super::{Allocation, Wanted};
 use crate::cluster::Cluster;
@@ -26,6 +27,8 @@ const MAX_DOUBLINGS_FOR_RESERVE: u32 = 8;
 pub(super) struct Search {
     /// The request that has no answer yet
     requested: Option<TransferRequest>,
+    /// Time of that request, until its answer is overdue
+    asked_at: Option<Instant>,
     /// Requests that were refused: they stand, so that the owner donates as soon as it can
     refused: Vec<TransferRequest>,
     /// Owners that did not answer in time; the mesh reaches a host for minutes after its weaved has stopped
@@ -39,21 +42,23 @@ pub(super) struct Search {
 }
 
 impl Search {
-    pub(super) fn requested_from(&self) -> Option<Owner> {
+    fn requested_from(&self) -> Option<Owner> {
         self.requested.map(|request| request.donor)
     }
 
-    pub(super) const fn retry_at(&self) -> Option<Instant> {
-        self.retry_at
+    /// Returns the owner whose answer is the reason to wait; one that is only asked again will refuse in a moment
+    pub(super) fn awaited(&self) -> Option<Owner> {
+        self.requested_from()
+            .filter(|_donor| self.rounds == 0 || self.asked_at.is_none())
+    }
+
+    pub(super) fn poll_timeout(&self, cluster: &Cluster) -> Option<Instant> {
+        let overdue_at = self.asked_at.map(|at| later(at, cluster.config().timers.settle));
+        overdue_at.into_iter().chain(self.retry_at).min()
     }
 
     pub(super) const fn used_by(&self) -> Option<PeerName> {
         self.used_by
-    }
-
-    /// Returns true if no owner is left to ask
-    pub(super) const fn is_in_vain(&self) -> bool {
-        self.requested.is_none() && self.rounds > 0
     }
 
     /// Reads the refusal of the last request, or notes that its time is over
@@ -83,12 +88,23 @@ impl Search {
         } else if cluster.reaches(donor) && !cluster.is_dead(donor) {
             return;
         }
+        self.withdraw();
+    }
+
+    const fn withdraw(&mut self) {
         self.requested = None;
+        self.asked_at = None;
         self.retry_at = None;
     }
 
     /// Returns a random owner that may donate for this need, weighted by the number of its addresses
-    fn choose_donor(&self, cluster: &mut Cluster, wanted: Wanted, need: Need) -> Option<Owner> {
+    fn choose_donor(
+        &self,
+        cluster: &mut Cluster,
+        pings: &Pings,
+        wanted: Wanted,
+        need: Need,
+    ) -> Option<Owner> {
         let least = match need {
             Need::Reserve => reserve_in(cluster, wanted.span).saturating_mul(2),
             Need::Networks => reserve_for_networks(cluster).saturating_mul(4),
@@ -115,11 +131,19 @@ impl Search {
         };
         let is_estate = |piece: &Piece| cluster.removed().contains(piece.register.owner);
         let pieces = cluster.space().within(wanted.span);
-        let pieces = pieces.filter(|piece| is_estate(piece) == (need == Need::LastResort));
-        let owners: Vec<(Owner, u64)> = owners_of(cluster, pieces)
+        let pieces = pieces.filter(|piece| match need {
+            // A living owner may have kept addresses.
+            Need::LastResort => is_estate(piece) || !wanted.exact,
+            Need::Container | Need::Reserve | Need::Networks => !is_estate(piece),
+        });
+        let mut owners: Vec<(Owner, u64)> = owners_of(cluster, pieces)
             .into_iter()
             .filter(may_donate)
             .collect();
+        let answers = |(owner, _count): &(Owner, u64)| pings.answers(cluster, *owner);
+        if owners.iter().any(answers) {
+            owners.retain(answers);
+        }
         let total: u64 = owners.iter().map(|(_, count)| count).sum();
         if total == 0 {
             return None;
@@ -134,14 +158,14 @@ impl Search {
         None
     }
 
-    /// Returns the next owner to ask; the addresses of removed owners come last
-    fn next_donor(&self, cluster: &mut Cluster, wanted: Wanted) -> Option<(Owner, Need)> {
+    /// Returns the next owner to ask; kept addresses and those of removed owners come last
+    fn next_donor(&self, cluster: &mut Cluster, pings: &Pings, wanted: Wanted) -> Option<(Owner, Need)> {
         let needs: &[Need] = match wanted.need {
             Need::Reserve => &[Need::Reserve],
             Need::Networks => &[Need::Networks],
             Need::Container | Need::LastResort => &[Need::Container, Need::LastResort],
         };
-        let with_donor = |need: &Need| Some((self.choose_donor(cluster, wanted, *need)?, *need));
+        let with_donor = |need: &Need| Some((self.choose_donor(cluster, pings, wanted, *need)?, *need));
         needs.iter().find_map(with_donor)
     }
 
@@ -161,13 +185,18 @@ impl Search {
 impl Allocation {
     /// Goes on with the searches for these addresses, and ends all others
     pub(super) fn search(&mut self, cluster: &mut Cluster, lacking: &BTreeSet<Wanted>, now: Instant) {
-        let lacking: Vec<Wanted> = lacking.iter().copied().take(MAX_TRANSFER_REQUESTS).collect();
-        let each = MAX_TRANSFER_REQUESTS.checked_div(lacking.len()).unwrap_or(0);
         let mut before = std::mem::take(&mut self.searches);
-        self.transfers.clear();
+        before.retain(|wanted, _search| lacking.contains(wanted));
+        for (wanted, search) in &mut before {
+            search.read_answer(cluster, now);
+            self.bypass_overdue(cluster, *wanted, search, now);
+        }
+        self.transfers = self.pings.requests(cluster).collect();
+        let room = MAX_TRANSFER_REQUESTS.saturating_sub(self.transfers.len());
+        let lacking: Vec<Wanted> = lacking.iter().copied().take(room).collect();
+        let each = room.checked_div(lacking.len()).unwrap_or(0);
         for wanted in lacking {
             let mut search = before.remove(&wanted).unwrap_or_default();
-            search.read_answer(cluster, now);
             if search.requested.is_none() {
                 self.ask_next(cluster, wanted, &mut search, now);
             }
@@ -175,27 +204,44 @@ impl Allocation {
             let standing = search.refused.iter().filter(|_| !wanted.need.is_for_later());
             let requests = search.requested.iter().chain(standing.rev());
             self.transfers.extend(requests.take(each));
-            let is_for_any = !wanted.exact && wanted.need == Need::Container;
-            if is_for_any && search.is_in_vain() && waits_without_donor(cluster, wanted.span) == Waits::Full {
-                self.yield_one(cluster, wanted.span);
-            }
+
             self.searches.insert(wanted, search);
         }
     }
 
-    /// Asks another owner, or takes addresses of a removed one if nothing else is left
+    /// Withdraws a request whose answer is overdue, if another owner is likely to be quicker
+    fn bypass_overdue(&mut self, cluster: &mut Cluster, wanted: Wanted, search: &mut Search, now: Instant) {
+        let asked_at = search
+            .asked_at
+            .take_if(|at| later(*at, cluster.config().timers.settle) <= now);
+        let Some((asked_at, donor)) = asked_at.zip(search.requested_from()) else {
+            return;
+        };
+        if self.pings.silence_of(donor) == Silence::None {
+            self.ping(cluster, donor, asked_at);
+        }
+        let next = search.next_donor(cluster, &self.pings, wanted);
+        if next.is_some_and(|(next, _need)| next != donor && self.answers(cluster, next)) {
+            search.withdraw();
+        }
+    }
+
+    /// Asks another owner; if nothing else is left, takes a kept address, or addresses of a removed owner
     fn ask_next(&mut self, cluster: &mut Cluster, wanted: Wanted, search: &mut Search, now: Instant) {
-        let mut next = search.next_donor(cluster, wanted);
+        let mut next = search.next_donor(cluster, &self.pings, wanted);
         let is_for_container = wanted.need == Need::Container;
         if next.is_none_or(|(_donor, need)| need == Need::LastResort)
             && is_for_container
             && !wanted.exact
-            && take_last_resort(cluster, self, wanted.span).is_some()
+            && self
+                .yield_one(cluster, wanted.span)
+                .or_else(|| take_last_resort(cluster, self, wanted.span))
+                .is_some()
         {
             return;
         }
         if next.is_none() && !std::mem::take(&mut search.silent).is_empty() && is_for_container {
-            next = search.next_donor(cluster, wanted);
+            next = search.next_donor(cluster, &self.pings, wanted);
         }
         let Some((donor, need)) = next else {
             if search.retry_at.is_none() {
@@ -203,38 +249,45 @@ impl Allocation {
             }
             return;
         };
-        self.last_number = self.last_number.saturating_add(1);
+        search.asked_at = Some(now);
         search.requested = Some(TransferRequest {
-            number: need.mark(self.last_number),
+            number: self.next_number(need),
             donor,
             span: wanted.span,
             exact: wanted.exact,
         });
         search.retry_at = Some(later(now, cluster.config().timers.retry));
     }
-}
 
-/// Returns the reason for which a request waits without a donor
-pub(super) fn waits_without_donor(cluster: &Cluster, span: Span) -> Waits {
-    let is_unreachable = |owner: &&Owner| **owner != cluster.me() && !cluster.reaches(**owner);
-    let owners = owners_of(cluster, cluster.space().within(span));
-    let unreachable: BTreeSet<PeerName> = owners
-        .keys()
-        .filter(is_unreachable)
-        .map(|owner| owner.name)
-        .collect();
-    let is_awaited = |piece: &Piece| {
-        let owner = piece.register.owner;
-        let heir = cluster.records().get(cluster.removed().resolve(owner));
-        let is_used_up = cluster.is_contested(owner) && heir.is_some_and(|heir| !heir.has_free);
-        cluster.removed().contains(owner) && !(is_used_up && piece.span.len() <= 2)
-    };
-    if !unreachable.is_empty() {
-        Waits::Unreachable(unreachable.into_iter().collect())
-    } else if cluster.space().within(span).any(|piece| is_awaited(&piece)) {
-        Waits::Inheritance
-    } else {
-        Waits::Full
+    pub(super) const fn next_number(&mut self, need: Need) -> u64 {
+        self.last_number = self.last_number.saturating_add(1);
+        need.mark(self.last_number)
+    }
+
+    /// Returns the reason for which a request waits without a donor
+    pub(super) fn waits_without_donor(&self, cluster: &Cluster, span: Span) -> Waits {
+        let open = self.subnets.open(span, span);
+        let pieces = || open.iter().flat_map(|open| cluster.space().within(*open));
+        let is_unreachable = |owner: &&Owner| **owner != cluster.me() && !cluster.reaches(**owner);
+        let owners = owners_of(cluster, pieces());
+        let unreachable: BTreeSet<PeerName> = owners
+            .keys()
+            .filter(is_unreachable)
+            .map(|owner| owner.name)
+            .collect();
+        let is_awaited = |piece: &Piece| {
+            let owner = piece.register.owner;
+            let heir = cluster.records().get(cluster.removed().resolve(owner));
+            let is_used_up = cluster.is_contested(owner) && heir.is_some_and(|heir| !heir.has_free);
+            cluster.removed().contains(owner) && !(is_used_up && piece.span.len() <= 2)
+        };
+        if !unreachable.is_empty() {
+            Waits::Unreachable(unreachable.into_iter().collect())
+        } else if pieces().any(|piece| is_awaited(&piece)) {
+            Waits::Inheritance
+        } else {
+            Waits::Full
+        }
     }
 }
 

@@ -1,14 +1,18 @@
 //! The free addresses of this host: its reserve, and what it knows of those of all hosts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use ipnetwork::Ipv4Network;
+
+use super::pings::Silence;
 use super::{Allocation, Wanted};
-use crate::blocks::{Free, Tier, usable};
+use crate::blocks::{Free, Tier, usable, usable_in};
 use crate::cluster::Cluster;
+use crate::notes::MAX_NOTED_SUBNETS;
 use crate::owner::Owner;
-use crate::range::{Span, free_of};
+use crate::range::{Span, free_of, meeting};
 use crate::record::{MAX_TRANSFER_REQUESTS, Need};
-use crate::status::Supply;
+use crate::status::{Supply, Waits};
 use crate::subnets::network_prefix;
 
 /// The number of further containers that a host can start alone, where the subnet is large enough
@@ -107,8 +111,9 @@ impl Allocation {
         let owners = std::iter::once(cluster.me()).chain(cluster.last_resort().iter().copied());
         let mut pieces = owners.flat_map(|owner| cluster.space().of_owner(owner, range));
         pieces.any(|piece| {
-            let held = self.held_within(piece.span).count() as u64;
-            held < crate::blocks::usable_in(piece.span, range)
+            // Kept addresses yield.
+            let held = self.active_within(piece.span) as u64;
+            held < usable_in(piece.span, range)
         })
     }
 
@@ -116,46 +121,149 @@ impl Allocation {
     pub(crate) fn used_roughly(&self, cluster: &Cluster) -> u64 {
         let subnet = cluster.local().default_subnet();
         let step = 1 << share_of(cluster, subnet, PRECISION).max(1).ilog2();
-        let used = self.active_within(subnet) as u64;
+        let used = self.active_in(subnet);
         used.saturating_sub(used.checked_rem(step).unwrap_or(0))
     }
 
-    /// Returns the supply of addresses in the default subnet
-    pub(crate) fn supply(&self, cluster: &Cluster) -> Supply {
-        let subnet = cluster.local().default_subnet();
-        let others = cluster
-            .records()
-            .iter()
-            .filter(|record| record.owner != cluster.me());
-        let used_elsewhere = others.map(|record| match (record.has_free, record.notes()) {
-            (true, notes) => notes.map_or(0, |notes| notes.used),
-            (false, _) => {
-                let pieces = cluster.space().of_owner(record.owner, subnet);
-                pieces
-                    .map(|piece| crate::blocks::usable_in(piece.span, subnet))
-                    .sum()
+    /// Returns the number of addresses that running containers have in a subnet, outside the narrower ones
+    fn active_in(&self, subnet: Span) -> u64 {
+        self.subnets
+            .open(subnet, subnet)
+            .into_iter()
+            .map(|open| self.active_within(open) as u64)
+            .sum()
+    }
+
+    /// Returns the subnets from which containers of any host get addresses, the range included
+    pub(super) fn pools(&self, cluster: &Cluster) -> BTreeSet<Ipv4Network> {
+        let usual = [cluster.range(), cluster.local().default_subnet()]
+            .into_iter()
+            .filter_map(Span::network);
+        let known = self
+            .subnets
+            .known()
+            .chain(self.networks.iter().flatten().copied());
+        let is_pool =
+            |subnet: &Ipv4Network| subnet.prefix() <= 30 && cluster.range().covers(Span::of(*subnet));
+        known.chain(usual).filter(is_pool).collect()
+    }
+
+    /// Returns the subnets in which this peer has used more than half of its addresses, each with about that number
+    ///
+    /// The rest is rounded up to one less than a power of two, so few containers change a record, and zero is exact.
+    pub(crate) fn crowded_subnets(&self, cluster: &Cluster) -> Vec<(Span, u64)> {
+        let mut crowded = Vec::new();
+        for subnet in self.pools(cluster).into_iter().map(Span::of) {
+            if self.held_within(subnet).next().is_none() {
+                continue;
             }
-        });
-        let used = used_elsewhere.fold(self.active_within(subnet) as u64, u64::saturating_add);
-        let size = subnet.len().saturating_sub(2);
-        let own = self.own_supply(cluster, subnet);
-        let may_donate = |owner: Owner| {
-            let has_free = cluster.records().get(owner).is_some_and(|record| record.has_free);
-            let is_another = owner != cluster.me() && cluster.reaches(owner);
-            is_another && has_free
-        };
-        let has_source = cluster.space().within(subnet).any(|piece| {
-            let owner = piece.register.owner;
-            let is_open = cluster.last_resort().contains(&owner) && self.has_free(cluster);
-            is_open || may_donate(cluster.removed().resolve(owner))
-        });
-        let has_kept = self.dormant.range(subnet.first..=subnet.last).next().is_some();
-        let is_short = own == 0 && !has_source && !has_kept;
-        Supply {
-            size,
-            free: size.saturating_sub(used).max(own),
-            own,
-            shortage: is_short.then(|| super::search::waits_without_donor(cluster, subnet)),
+            let open = self.subnets.open(subnet, subnet).into_iter();
+            let own = open.flat_map(|open| cluster.own_within(open));
+            let own = Vec::from_iter(own.filter_map(|(span, _register)| span.meet(subnet.without_ends()?)));
+            let owned: u64 = own.iter().map(|span| span.len()).sum();
+            let used: u64 = own.iter().map(|span| self.active_within(*span) as u64).sum();
+            let rest = owned
+                .saturating_sub(used)
+                .saturating_add(1)
+                .next_power_of_two()
+                .saturating_sub(1);
+            if rest < owned.div_ceil(2) {
+                crowded.push((rest, subnet, owned.saturating_sub(rest)));
+            }
         }
+        crowded.sort_unstable();
+        crowded
+            .into_iter()
+            .take(MAX_NOTED_SUBNETS)
+            .map(|(_rest, subnet, used)| (subnet, used))
+            .collect()
+    }
+
+    /// Returns upper bounds for what other owners can give of these parts of a subnet; an owner may appear many times
+    pub(super) fn supply_of_others(
+        &self,
+        cluster: &Cluster,
+        subnet: Span,
+        parts: &[Span],
+    ) -> impl Iterator<Item = (Owner, u64)> {
+        let mut uncounted_uses = BTreeMap::new();
+        let open = self
+            .subnets
+            .open(subnet, subnet)
+            .into_iter()
+            .flat_map(|open| meeting(parts, open));
+        let pieces = open.flat_map(|open| cluster.space().within(open));
+        pieces
+            .filter(|piece| piece.register.owner != cluster.me())
+            .filter_map(move |piece| {
+                let owner = piece.register.owner;
+                let noted = || {
+                    cluster
+                        .records()
+                        .get(owner)
+                        .map_or(0, |record| record.used_in(subnet))
+                };
+                let used: &mut u64 = uncounted_uses.entry(owner).or_insert_with(noted);
+                let owned = usable_in(piece.span, subnet);
+                let free = owned.saturating_sub(*used);
+                *used = used.saturating_sub(owned);
+                (free > 0).then_some((owner, free))
+            })
+    }
+
+    /// Returns the supply of addresses in a subnet
+    pub(crate) fn supply(&self, cluster: &Cluster, subnet: Span) -> Supply {
+        let own = self.own_supply(cluster, subnet);
+        let kept = self.yielding(cluster, subnet).count() as u64;
+        let mut others: BTreeMap<Owner, u64> = BTreeMap::new();
+        for (owner, addresses) in self.supply_of_others(cluster, subnet, &[subnet]) {
+            let sum = others.entry(owner).or_default();
+            *sum = sum.saturating_add(addresses);
+        }
+        // Earlier releases tell nothing but this about subnets.
+        others.retain(|owner, _addresses| cluster.records().get(*owner).is_none_or(|record| record.has_free));
+        let free_of_owner = |(owner, addresses): (&Owner, &u64)| {
+            // For the default subnet, records have a finer count.
+            let record = cluster
+                .records()
+                .get(*owner)
+                .filter(|_| subnet == cluster.local().default_subnet());
+            let further = record.and_then(|record| record.notes()?.used.checked_sub(record.used_in(subnet)));
+            addresses.saturating_sub(further.unwrap_or(0))
+        };
+        let here = own.saturating_add(kept);
+        Supply {
+            size: subnet.len().saturating_sub(2),
+            free: others.iter().map(free_of_owner).fold(here, u64::saturating_add),
+            own,
+            shortage: (here == 0)
+                .then(|| self.shortage(cluster, subnet, others.into_keys()))
+                .flatten(),
+        }
+    }
+
+    /// Returns the reason for which none of these owners of free addresses would donate one
+    fn shortage(
+        &self,
+        cluster: &Cluster,
+        subnet: Span,
+        owners: impl Iterator<Item = Owner>,
+    ) -> Option<Waits> {
+        let mut silent = None;
+        for owner in owners {
+            if cluster.last_resort().contains(&owner) {
+                return None;
+            }
+            let donor = cluster.removed().resolve(owner);
+            if !cluster.reaches(donor) || !cluster.records().get(donor).is_some_and(|record| record.has_free)
+            {
+                continue;
+            }
+            if self.pings.silence_of(donor) < Silence::Lasting {
+                return None;
+            }
+            silent = Some(Waits::Answer(donor.name));
+        }
+        Some(silent.unwrap_or_else(|| self.waits_without_donor(cluster, subnet)))
     }
 }

@@ -80,7 +80,7 @@ impl Cluster {
     }
 
     /// Returns true if running hosts have had the time to tell this peer of its removal, or of a later state
-    fn has_waited(&self, now: Instant) -> bool {
+    pub(crate) fn has_waited(&self, now: Instant) -> bool {
         self.configuration().is_some()
             && !self.removed().contains(self.me())
             && self.local.hold_until().max(self.local.answered_by()) <= now

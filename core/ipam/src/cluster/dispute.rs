@@ -185,7 +185,8 @@ impl Cluster {
                     let is_titled = has_title(rival);
                     let is_entitled = is_own && has_title(&as_own);
                     let gives_way = is_titled && (!is_entitled || self.yields());
-                    if is_own && is_titled {
+                    // After a partition, a rival may lack its title only because this host has refused a removal.
+                    if is_own && (is_titled || self.yields()) {
                         self.await_users(now);
                     }
                     match (is_own, gives_way && rival.register.owner != self.me()) {

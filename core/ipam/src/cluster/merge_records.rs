@@ -76,6 +76,9 @@ impl Cluster {
             self.forget_references();
         }
         self.peers.receive_record(record.clone(), now);
+        if record.left {
+            self.outbox.persist_peers();
+        }
         if self.local.meet_peer() {
             self.outbox.persist_ledger();
         }

@@ -258,6 +258,13 @@ impl Cluster {
         }
     }
 
+    /// Signs this peer's addresses in a span over to another owner
+    pub(crate) fn donate(&mut self, block: Span, to: Owner) {
+        for (span, register) in Vec::from_iter(self.own_within(block)) {
+            self.write(span, register.donated_to(to), Why::Given, true);
+        }
+    }
+
     /// Joins a register into the space; returns the changes
     fn put(&mut self, span: Span, register: Register, signed: Option<SignedSpan>) -> Vec<RegisterChange> {
         let had_addresses = self.space().addresses_of(register.owner) > 0;
@@ -467,10 +474,7 @@ impl Cluster {
         self.local.leave();
         let heir = self.heir(Some(self.me()));
         if let Some(heir) = heir.filter(|_| may_write) {
-            let own: Vec<(Span, Register)> = self.own_within(self.range()).collect();
-            for (span, register) in own {
-                self.write(span, register.donated_to(heir), Why::Given, true);
-            }
+            self.donate(self.range(), heir);
         }
         heir
     }

@@ -55,8 +55,14 @@ impl Cluster {
 
     /// Returns true if the reachable voters can decide
     pub(crate) fn can_decide(&self) -> bool {
+        self.can_decide_without([])
+    }
+
+    /// Returns true if the reachable voters can decide without these
+    pub(crate) fn can_decide_without(&self, silent: impl IntoIterator<Item = Owner>) -> bool {
         let electorate = self.electorate();
-        let unreachable = self.unreachable_of(&electorate);
+        let mut unreachable = self.unreachable_of(&electorate);
+        unreachable.extend(silent);
         let reachable = electorate.live().difference(&unreachable).copied().collect();
         electorate.is_quorum(&reachable, false)
     }

@@ -131,7 +131,7 @@ const fn stored(space: StoredSpace, ledger: StoredLedger, record: Record, seen: 
             records: vec![],
             seen,
         },
-        is_earlier: true,
+        is_converted: true,
     }
 }
 

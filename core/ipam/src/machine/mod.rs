@@ -3,12 +3,14 @@
 mod earlier_format;
 #[cfg(feature = "hostile")]
 mod earlier_writer;
+mod founding;
 mod parts;
 mod reboot;
 mod replica;
 mod report;
 mod restore;
 mod step;
+mod widening;
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +33,8 @@ use crate::owner::Owner;
 use crate::range::Span;
 use crate::state::{Held, State};
 
+pub use self::founding::Abstention;
+
 /// One peer's part in allocating the addresses of a range
 #[derive(Debug)]
 pub struct Ipam {
@@ -42,6 +46,7 @@ pub struct Ipam {
     allocation: Allocation,
     /// Peers that allocate from another range
     other_ranges: BTreeMap<PeerName, Ipv4Network>,
+    evidence: founding::Evidence,
     /// The summary of the replicated state, once it was requested
     summary: OnceCell<Vec<u8>>,
     next_tick: Option<Instant>,
@@ -94,6 +99,12 @@ impl Ipam {
         if let Some(subnet) = Span::of(subnet).meet(self.cluster.range()) {
             self.cluster.local_mut().set_default_subnet(subnet);
         }
+        self.react_soon(now);
+    }
+
+    /// Names the earlier default subnets inside the present one; unlike other narrower subnets, they are not avoided
+    pub fn set_widened_subnets(&mut self, subnets: BTreeSet<Ipv4Network>, now: Instant) {
+        self.allocation.subnets.widened = subnets;
         self.react_soon(now);
     }
 
@@ -151,9 +162,26 @@ impl Ipam {
         self.react_soon(now);
     }
 
+    /// Returns the terms on which an address was kept before its last grant
+    pub fn former_terms(&self, address: Ipv4Addr) -> Option<Dormant> {
+        self.allocation.former_terms(address)
+    }
+
     /// Releases the addresses that are kept for a container
     pub fn release_kept(&mut self, container: &ContainerId, now: Instant) {
         self.allocation.release_dormant(&mut self.cluster, container);
+        self.react_soon(now);
+    }
+
+    /// Releases the addresses that are kept for a container at this time, unless their terms end sooner
+    pub fn release_kept_at(&mut self, container: &ContainerId, until: Instant, now: Instant) {
+        self.allocation.shorten(container, until);
+        self.react_soon(now);
+    }
+
+    /// Takes back a grant for a start that has failed: an address that was kept is kept again, on the same terms
+    pub fn revert(&mut self, container: &ContainerId, address: Ipv4Addr, now: Instant) {
+        self.allocation.revert(&mut self.cluster, container, address);
         self.react_soon(now);
     }
 
@@ -196,14 +224,27 @@ impl Ipam {
         }
     }
 
-    /// Returns true if all addresses of a subnet belong to this host, or to hosts that it reaches
+    /// Returns true if all addresses of a subnet belong to this host, or to hosts that it reaches and that answer
     pub fn reaches_owners_of(&self, subnet: Ipv4Network) -> bool {
         let cluster = &self.cluster;
         let mut pieces = cluster.space().within(Span::of(subnet));
         pieces.all(|piece| {
             let owner = piece.register.owner;
-            owner == cluster.me() || (cluster.reaches(owner) && !cluster.is_dead(owner))
+            owner == cluster.me() || self.allocation.answers(cluster, owner)
         })
+    }
+
+    /// Requests [`Output::Primed`] once [`Ipam::reaches_owners_of`] rests on a fresh answer of each owner, or its lack
+    pub fn check_owners_of(&mut self, ticket: Ticket, subnet: Ipv4Network, now: Instant) {
+        self.react_soon(now);
+        self.allocation
+            .check_owners(&self.cluster, ticket, Span::of(subnet), now);
+    }
+
+    /// Requests [`Output::Primed`] once running hosts have had the time to make [`Ipam::lost_addresses`] complete
+    pub fn check_standing(&mut self, ticket: Ticket, now: Instant) {
+        self.allocation.check_standing(ticket);
+        self.react_soon(now);
     }
 
     /// Returns the addresses of running containers that are inside a narrower subnet, each with that subnet
@@ -312,7 +353,7 @@ impl Ipam {
             self.lease.poll_timeout(),
             self.election.poll_timeout(),
             self.inheritance.poll_timeout(),
-            self.allocation.poll_timeout(),
+            self.allocation.poll_timeout(&self.cluster),
             hold,
         ];
         due.into_iter().flatten().min()

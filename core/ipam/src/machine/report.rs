@@ -14,6 +14,7 @@ use crate::electorate::Electorate;
 use crate::owner::Owner;
 use crate::ownership::{MAX_PIECES, MAX_SUPERSEDED, MAX_UNPROVEN};
 use crate::peers::MAX_RECORD_BYTES;
+use crate::range::Span;
 use crate::rejection::Rejection;
 use crate::status::{
     Budget, Conflict, Contest, Entry, Inheriting, OwnerStatus, Pending, Phase, Status, Supply, Waits,
@@ -71,13 +72,54 @@ impl Ipam {
             return vec![];
         }
         let unreachable = self.cluster.unreachable_voters().into_iter();
-        unreachable.map(|owner| owner.name).collect()
+        unreachable
+            .map(|owner| owner.name)
+            .filter(|peer| !self.has_other_range(*peer))
+            .collect()
+    }
+
+    /// Returns true for a reachable peer whose record is missing only because of its range
+    fn has_other_range(&self, peer: PeerName) -> bool {
+        self.other_ranges.contains_key(&peer) && self.cluster.detector().reaches(peer)
     }
 
     /// Returns the supply of addresses in the default subnet; none before the first configuration
     pub fn supply(&self) -> Option<Supply> {
+        self.supply_in(self.cluster.local().default_subnet().network()?)
+    }
+
+    /// Returns the supply of addresses in a subnet; none before the first configuration, and outside the range
+    pub fn supply_in(&self, subnet: Ipv4Network) -> Option<Supply> {
+        let subnet = Span::of(subnet);
         let allocates = self.cluster.configuration().is_some() && !self.cluster.has_left();
-        allocates.then(|| self.allocation.supply(&self.cluster))
+        (allocates && self.cluster.range().covers(subnet))
+            .then(|| self.allocation.supply(&self.cluster, subnet))
+    }
+
+    /// Returns the subnets of this host's networks and containers that are narrower than the range
+    pub fn own_subnets(&self) -> BTreeSet<Ipv4Network> {
+        let all = self
+            .allocation
+            .networks
+            .iter()
+            .flatten()
+            .chain(self.allocation.subnets.own());
+        all.copied().filter(|subnet| subnet.prefix() <= 30).collect()
+    }
+
+    /// Returns true if the mesh reaches a peer, but it has left a request unanswered for seconds
+    pub fn is_silent(&self, peer: PeerName) -> bool {
+        self.allocation.silent_owners().any(|owner| owner.name == peer)
+    }
+
+    /// Returns the conflicts in which the other host is reachable and owns the address
+    pub fn lost_addresses(&self) -> impl Iterator<Item = Conflict> {
+        self.conflicts().into_iter().filter(|conflict| {
+            let register = self.cluster.space().get(conflict.address.into());
+            register.is_some_and(|register| {
+                register.owner.name == conflict.peer && self.cluster.reaches(register.owner)
+            })
+        })
     }
 
     /// Returns the reason for which an address that a user has chosen is refused although no container is known there
@@ -171,8 +213,10 @@ impl Ipam {
         let called = self.cluster.records().iter().any(|record| record.requests_start);
         match self.cluster.electorate() {
             Electorate::First { electors, quorum } if called => {
-                let known = electors.len();
-                if known < quorum || !matches!(self.cluster.config().init, Init::Consensus { .. }) {
+                let abstains = self.cluster.local().is_elector() && self.abstention().is_some();
+                let known = electors.len().saturating_add(abstains.into());
+                if abstains || known < quorum || !matches!(self.cluster.config().init, Init::Consensus { .. })
+                {
                     Phase::AwaitingConsensus { quorum, known }
                 } else {
                     Phase::Priming
@@ -186,7 +230,9 @@ impl Ipam {
         let status = |(owner, addresses): (&Owner, &u64)| OwnerStatus {
             owner: *owner,
             addresses: *addresses,
-            reachable: *owner == self.cluster.me() || self.cluster.reaches(*owner),
+            reachable: *owner == self.cluster.me()
+                || self.cluster.reaches(*owner)
+                || self.has_other_range(owner.name),
         };
         let mut holdings: BTreeMap<Owner, u64> = BTreeMap::new();
         for (owner, addresses) in self.cluster.space().holdings() {

@@ -11,6 +11,7 @@ use replica::IdentityKey;
 use replica::encoding::encode;
 use serde::{Deserialize, Serialize};
 
+use super::founding::Evidence;
 use super::{Ipam, earlier_format};
 use crate::allocation::Allocation;
 use crate::cluster::Cluster;
@@ -79,8 +80,8 @@ pub(super) struct Stored {
     pub(super) ledger: StoredLedger,
     pub(super) record: Record,
     pub(super) peers: StoredPeers,
-    /// Another version stored the state: it is stored again as a whole
-    pub(super) is_earlier: bool,
+    /// The state had another format or range: it is stored again as a whole
+    pub(super) is_converted: bool,
 }
 
 impl State {
@@ -102,7 +103,8 @@ impl State {
 impl Stored {
     fn read(state: &State, config: &Config) -> Option<Self> {
         let mut stored = Self::decode(state, config.voters)?;
-        if stored.is_earlier {
+        stored.widen(config.range);
+        if stored.is_converted {
             stored.record.key = config.identity.key();
             stored.record.sign(&config.identity);
         }
@@ -122,7 +124,7 @@ impl Stored {
                 Some(peers) => decode(peers)?,
                 None => StoredPeers::default(),
             },
-            is_earlier: false,
+            is_converted: false,
         };
         (stored.ledger.format == FORMAT && stored.is_valid()).then_some(stored)
     }
@@ -134,7 +136,7 @@ impl Stored {
             ledger,
             record,
             peers,
-            is_earlier: _,
+            is_converted: _,
         } = self;
         let range = Span::of(space.range);
         let mut pieces = space.pieces.iter().chain(&space.superseded);
@@ -166,6 +168,9 @@ impl Ipam {
         let held = held.map(|held| (u32::from(held.network.ip()), held)).collect();
         let is_same =
             |stored: &Stored| stored.space.range == config.range && stored.space.owner.name == config.name;
+        let has_changed_range = stored
+            .as_ref()
+            .is_some_and(|stored| stored.space.range != config.range);
         let stored = stored.filter(is_same);
         let record = stored.as_ref().map(|stored| stored.record.clone());
         let mut cluster = Cluster::new(Local::new(config, unix_ms, rng, now), now);
@@ -193,6 +198,7 @@ impl Ipam {
             election: Election::restored(record.and_then(|record| record.vote)),
             allocation,
             other_ranges: BTreeMap::new(),
+            evidence: Evidence::new(has_changed_range),
             summary: OnceCell::new(),
             next_tick: None,
             input_at: None,
@@ -229,7 +235,7 @@ fn restore(cluster: &mut Cluster, stored: Stored, away: Option<Duration>, now: I
         ledger,
         record,
         peers,
-        is_earlier,
+        is_converted,
     } = stored;
     let stored = Ledger {
         configuration: ledger.configuration,
@@ -257,7 +263,7 @@ fn restore(cluster: &mut Cluster, stored: Stored, away: Option<Duration>, now: I
     let seen = seen.into_iter().filter_map(last_seen).collect();
     // A migration drops the records of others: without any, this peer has met none since then.
     let is_migrated = cluster.membership().lineage().is_some_and(Lineage::is_migrated);
-    if is_earlier || (is_migrated && peers.records.is_empty()) {
+    if is_converted || (is_migrated && peers.records.is_empty()) {
         cluster.set_migrated();
     }
     let was_absent = away.is_none_or(|away| away >= cluster.config().timers.retry);
@@ -270,7 +276,7 @@ fn restore(cluster: &mut Cluster, stored: Stored, away: Option<Duration>, now: I
     cluster.outbox().announce_record();
     // The time since others were seen counts from the last stored state: so this one is stored first.
     cluster.outbox().persist_peers();
-    if is_earlier {
+    if is_converted {
         cluster.outbox().persist_all();
     }
 }

@@ -52,6 +52,10 @@ impl Ipam {
         self.cluster.review_contact(now);
         self.cluster.settle_disputes(now);
         self.lease.confirm(&mut self.cluster, now);
+        if self.abstention().is_some() {
+            // The election reads from this peer's record whether it takes part.
+            self.publish();
+        }
         self.election.step(&mut self.cluster, now);
         self.follow_configuration();
         self.lease.report_expired(&self.cluster, now);
@@ -66,7 +70,7 @@ impl Ipam {
         self.allocation.step(&mut self.cluster, now);
         let inherited = self.inheritance.owners();
         self.donations
-            .answer_requests(&mut self.cluster, &self.allocation, inherited, now);
+            .answer_requests(&mut self.cluster, &mut self.allocation, inherited, now);
     }
 
     /// Tells the machines of a new configuration
@@ -102,17 +106,21 @@ impl Ipam {
     fn publish(&mut self) {
         let cluster = &self.cluster;
         let local = cluster.local();
-        let mut record = Record::new(cluster.me(), local.created(), local.is_elector(), local.key());
+        let abstention = self.abstention();
+        let is_elector = local.is_elector() && abstention.is_none();
+        let mut record = Record::new(cluster.me(), local.created(), is_elector, local.key());
         record.vote = self.election.vote().cloned();
         self.lease.report(&mut record);
         self.inheritance.report(&mut record);
         self.donations.report(&mut record);
         self.allocation.report(cluster, &mut record);
-        record.set_notes(Notes {
+        let notes = Notes {
             lease: cluster.config().lease,
             used: self.allocation.used_roughly(cluster),
             yields: cluster.yields(),
-        });
+        };
+        let awaits_peers = abstention.is_some_and(|reason| reason.binds_others());
+        record.set_notes(notes, awaits_peers, &self.allocation.crowded_subnets(cluster));
         self.cluster.publish(record);
     }
 }

@@ -15,8 +15,8 @@ use crate::world::{World, config, consensus, name};
 const SEEDS: u64 = 300;
 
 /// Histories that once failed
-const REGRESSIONS: [u64; 13] = [
-    202, 480, 772, 891, 1456, 1457, 1860, 2032, 2409, 2469, 2707, 3163, 5156,
+const REGRESSIONS: [u64; 14] = [
+    167, 202, 480, 772, 891, 1456, 1457, 1860, 2032, 2409, 2469, 2707, 3163, 5156,
 ];
 
 const LEASE: u64 = 300;

@@ -45,6 +45,8 @@ pub struct Host {
     pub is_strict: bool,
     /// Its disk at an earlier time
     pub backup: Option<State>,
+    /// Its disk takes no write, so all outputs of its program wait
+    pub has_failing_disk: bool,
 }
 
 impl Host {
@@ -67,6 +69,7 @@ impl Host {
             buried: false,
             is_strict: false,
             backup: None,
+            has_failing_disk: false,
         }
     }
 

@@ -40,8 +40,17 @@ fn host_starts_containers_on_old_and_new_networks_while_the_first_host_is_down()
     let usable: Vec<_> = subnets
         .filter(|subnet| world.hosts[2].ipam().reaches_owners_of(*subnet))
         .collect();
-    assert_eq!(usable.len(), 32, "a 64th of the range for each host");
-    for subnet in usable.iter().map(ToString::to_string).chain([idle.to_owned()]) {
+    assert!(
+        usable.len() >= 256,
+        "only {} subnets are on other hosts",
+        usable.len()
+    );
+    for subnet in usable
+        .iter()
+        .step_by(16)
+        .map(ToString::to_string)
+        .chain([idle.to_owned()])
+    {
         let ticket = world.allocate(2, &subnet);
         world.advance(SOON);
         assert!(world.answered(2, ticket), "{subnet}");

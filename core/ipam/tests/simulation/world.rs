@@ -484,6 +484,9 @@ impl World {
 
     /// Does what the program of a host says, as far as it gets
     fn settle(&mut self, n: usize) {
+        if self.hosts[n].has_failing_disk {
+            return;
+        }
         while let Some(output) = self.hosts[n]
             .daemon
             .as_mut()
