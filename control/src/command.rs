@@ -1,7 +1,7 @@
 //! Commands of the control plane.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use api::ApiError;
@@ -99,6 +99,8 @@ pub enum Command {
     PublishPolicies(policy::Snapshot),
     /// Containers: replace the subnets of the networks that keep to themselves
     PublishClosedSubnets(BTreeSet<Ipv4Network>),
+    /// Publishes the exposed addresses of this host that another host owns and uses
+    PublishLostAddresses(BTreeSet<Ipv4Addr>),
 }
 
 /// A heartbeat to send through the kernel's datapath

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use ipam::Dormant;
 use ipnetwork::IpNetwork;
 use model::ContainerId;
 use serde::{Deserialize, Serialize};
 
 use crate::plane::ControlPlane;
+use crate::{KeepReason, KeptAddress};
 
 /// Container id for names of addresses outside the network, which any number of hosts may add
 pub const OUTSIDE: &str = dns::OUTSIDE;
@@ -36,20 +36,22 @@ pub struct AwaitedAddress {
     pub is_fixed: bool,
 }
 
-/// Time for which an awaited address is kept: no runtime takes as long to start, and it yields to any need before
-const AWAIT_TIME: Duration = Duration::from_secs(24 * 3600);
+impl From<AwaitedAddress> for KeptAddress {
+    fn from(awaited: AwaitedAddress) -> Self {
+        Self {
+            container: awaited.container,
+            address: awaited.address,
+            is_fixed: awaited.is_fixed,
+            reason: KeepReason::Rebooted,
+        }
+    }
+}
 
 impl ControlPlane {
     /// Keeps addresses for containers that may return after a reboot; precedes [`Self::restore_containers`]
     pub fn await_containers(&mut self, awaited: &[AwaitedAddress], now: Instant) {
-        let Some(ipam) = &mut self.ipam else { return };
         for awaited in awaited {
-            let terms = Dormant {
-                until: now + AWAIT_TIME,
-                is_fixed: awaited.is_fixed,
-            };
-            ipam.state.keep(&awaited.container, awaited.address, terms, now);
-            self.unconfirmed.remove(&awaited.container);
+            self.keep_address(&awaited.clone().into(), now);
         }
     }
 
@@ -78,15 +80,15 @@ impl ControlPlane {
             let ipam = &mut ipam.state;
             let mut ended = std::mem::take(&mut self.unconfirmed);
             for container in containers {
-                ended.remove(&container.id);
                 for address in &container.addresses {
                     if let IpNetwork::V4(address) = address {
+                        ended.remove(&address.ip());
                         ipam.reclaim(container.id.clone(), *address, now);
                     }
                 }
             }
-            for id in ended.iter().filter(|id| !held.contains(id)) {
-                ipam.release(id, None, now);
+            for (address, id) in ended.iter().filter(|(_address, id)| !held.contains(id)) {
+                ipam.release(id, Some(*address), now);
             }
         }
         if !self.config.has_names {

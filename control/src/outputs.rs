@@ -69,7 +69,11 @@ impl ControlPlane {
         if self.exchange_subnets(now) {
             return true;
         }
+        if let Some(ipam) = self.ipam.as_mut().filter(|ipam| ipam.state.lineage().is_none()) {
+            ipam.state.set_misses_targets(self.mesh.misses_targets(), now);
+        }
         if let Some(output) = self.ipam.as_mut().and_then(|ipam| ipam.state.poll_output()) {
+            self.follow_lost_addresses();
             self.handle_ipam_output(output, now);
             return true;
         }
@@ -127,6 +131,9 @@ impl ControlPlane {
             }
             IpamOutput::Removed { ticket, addresses } => {
                 self.durability.push_reply(ticket, IpamReply::Removed(addresses));
+            }
+            IpamOutput::Primed { ticket } if self.new_networks.contains_key(&ticket) => {
+                self.resume_network(ticket, now)
             }
             IpamOutput::Primed { ticket } | IpamOutput::MayStop { ticket } => {
                 self.durability.push_reply(ticket, IpamReply::Done);
@@ -270,6 +277,7 @@ impl ControlPlane {
             ipam.state
                 .reachable(if self.is_duplicate { &nobody } else { &peers }, now);
         }
+        self.follow_lost_addresses();
         self.names.state.set_reachable(&peers, now);
         self.follow_members();
         self.auxiliary.table.state.set_epoch(self.mesh.epoch());

@@ -1,7 +1,7 @@
 //! The control plane of one host: membership, paths to neighbors, addresses, names.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use gossip::{
     Config, ConnId, Departure, DialId, Disconnect, Entropy, Held, Mesh, Passwords, Refusal, Timers, Topology,
 };
 use ipam::Ipam;
-use ipnetwork::IpNetwork;
+use ipnetwork::{IpNetwork, Ipv4Network};
 use model::{ContainerId, NickName, PeerName, Underlay};
 use overlay::{Forwarding, TunnelFault};
 use rand::SeedableRng as _;
@@ -25,7 +25,7 @@ use crate::config::ControlConfig;
 use crate::durability::DurabilityQueue;
 use crate::hops::Hops;
 use crate::neighbors::Neighbors;
-use crate::networks::AbsentHosts;
+use crate::networks::{AbsentHosts, NewNetwork};
 use crate::offer;
 use crate::pending::{OwnershipHistory, PendingRequests};
 use crate::persisted::{Persist, Persisted};
@@ -89,8 +89,14 @@ pub struct ControlPlane {
     /// Next check for silent MAC addresses, if the sleeve keeps their table
     pub(crate) expire_at: Option<Instant>,
     pub(crate) commands: VecDeque<Command>,
-    /// Containers with addresses in the state of the previous run, until [`Self::restore_containers`]
-    pub(crate) unconfirmed: BTreeSet<ContainerId>,
+    /// Addresses in the state of the previous run, with their containers, until [`Self::restore_containers`]
+    pub(crate) unconfirmed: BTreeMap<Ipv4Addr, ContainerId>,
+    /// Earlier default subnets inside the present one
+    pub(crate) widened_subnets: BTreeSet<Ipv4Network>,
+    /// The content of the last [`Command::PublishLostAddresses`]
+    pub(crate) lost_addresses: BTreeSet<Ipv4Addr>,
+    /// New networks that wait for an answer of the owners of their subnet
+    pub(crate) new_networks: BTreeMap<ipam::Ticket, NewNetwork>,
     /// Other hosts refuse this one because another host runs under its name, and so has its addresses
     pub(crate) is_duplicate: bool,
     /// Neighbors as last persisted
@@ -151,7 +157,9 @@ impl ControlPlane {
         mesh.hold_direct_paths(&persisted.direct_paths.iter().map(held).collect::<Vec<_>>(), now);
         let target_count = persisted.targets.len();
         let addresses = persisted.ipam.iter().flat_map(|state| state.addresses.values());
-        let unconfirmed = addresses.map(|held| held.container.clone()).collect();
+        let unconfirmed = addresses
+            .map(|held| (held.network.ip(), held.container.clone()))
+            .collect();
         mesh.set_targets(persisted.targets, true, now);
         let ipam = config.ipam.as_ref().map(|ipam| {
             let config = ipam::Config {
@@ -201,6 +209,9 @@ impl ControlPlane {
             persisted_neighbors: None,
             persisted_direct_paths: None,
             unconfirmed,
+            widened_subnets: BTreeSet::new(),
+            lost_addresses: BTreeSet::new(),
+            new_networks: BTreeMap::new(),
             is_duplicate: false,
             durability: DurabilityQueue::default(),
             pending: PendingRequests::default(),

@@ -136,6 +136,14 @@ pub enum IpamRequest {
     },
     /// Releases the addresses that are kept for a container: [`Response::Done`]
     ReleaseKept(ContainerId),
+    /// Keeps an address for a container that may start, unless another one needs it: [`Response::Done`]
+    KeepAddress(crate::KeptAddress),
+    /// Releases the addresses that are kept for a container after this time at the latest: [`Response::Done`]
+    ReleaseKeptAfter(ContainerId, Duration),
+    /// Takes back the grant for a start that has failed, so the address is kept or free as before: [`Response::Done`]
+    Revert(ContainerId, Ipv4Addr),
+    /// Waits until running hosts could tell this one of addresses that it has lost: [`Response::Done`]
+    CheckStanding,
     /// Replaces all addresses of this host and its containers, allocated or not: [`Response::Done`]
     SetOwn(BTreeMap<IpAddr, ContainerId>),
     /// Announces the stop of this host: [`Response::Done`], once the other voters do not need it

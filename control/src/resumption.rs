@@ -1,7 +1,12 @@
 //! Reservations about the state of the previous run.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
+use ipnetwork::Ipv4Network;
+use model::PeerName;
+
+use crate::Command;
 use crate::plane::ControlPlane;
 
 impl ControlPlane {
@@ -24,6 +29,32 @@ impl ControlPlane {
     pub fn doubt_addresses(&mut self, now: Instant) {
         if let Some(ipam) = &mut self.ipam {
             ipam.state.doubt(now);
+        }
+    }
+
+    /// Founds no allocation before all of these peers have shown that they have none
+    pub fn set_predecessors(&mut self, peers: BTreeSet<PeerName>, now: Instant) {
+        if let Some(ipam) = &mut self.ipam {
+            ipam.state.set_predecessors(peers, now);
+        }
+    }
+
+    /// Names the default subnets of earlier runs that the present one contains
+    pub fn set_widened_subnets(&mut self, subnets: BTreeSet<Ipv4Network>, now: Instant) {
+        if let Some(ipam) = &mut self.ipam {
+            ipam.state.set_widened_subnets(subnets.clone(), now);
+        }
+        self.widened_subnets = subnets;
+    }
+
+    /// Tells the driver of exposed addresses that have gone to another host while this one was away
+    pub(crate) fn follow_lost_addresses(&mut self) {
+        let all = self.ipam.iter().flat_map(|ipam| ipam.state.lost_addresses());
+        let exposed = all.filter(|conflict| conflict.container.as_str() == api::HOST_CONTAINER);
+        let lost = BTreeSet::from_iter(exposed.map(|conflict| conflict.address));
+        if lost != self.lost_addresses {
+            self.lost_addresses.clone_from(&lost);
+            self.commands.push_back(Command::PublishLostAddresses(lost));
         }
     }
 }

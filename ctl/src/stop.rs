@@ -66,9 +66,13 @@ pub(crate) fn reset(args: &ResetArgs, daemon: &Daemon) -> Result<()> {
         Ok(_) | Err(_) => {
             // weaved has to run while weave-docker removes its networks.
             launch::end_docker(daemon.socket())?;
+            let warning = crate::ipam::warning_before_reset(daemon);
             match request_stop(&daemon.with_timeout(RESET_LIMIT)?, &routes::RESET) {
                 Ok(Stopping { pid }) => {
                     wait_for_end(pid, RESET_LIMIT, daemon)?;
+                    if let Some(warning) = &warning {
+                        print::warning(warning);
+                    }
                     return launch::forget(daemon.socket());
                 }
                 // A killed weaved takes a moment to end.

@@ -6,7 +6,7 @@
 use std::fs;
 use std::time::Duration;
 
-use api::routes;
+use api::{IpamState, SubnetQuery, routes};
 use cni::call::Config;
 use cni::{Code, Failure};
 
@@ -18,7 +18,7 @@ const LAST_SUCCESS: &str = "cni-status";
 
 /// Fails unless weaved can make interfaces, and if asked allocate their addresses, or could within the grace period
 pub(crate) fn answer(config: &Config, weaved: &Weaved, allocates: bool) -> Result<(), Failure> {
-    let found = ask(weaved, allocates).map_err(|failure| Code::Unavailable.because(failure.message));
+    let found = ask(config, weaved, allocates).map_err(|failure| Code::Unavailable.because(failure.message));
     let Some(grace) = config.status_grace_seconds.map(Duration::from_secs) else {
         return found;
     };
@@ -38,14 +38,28 @@ pub(crate) fn answer(config: &Config, weaved: &Weaved, allocates: bool) -> Resul
     Err(failure)
 }
 
-fn ask(weaved: &Weaved, allocates: bool) -> Result<(), Failure> {
+fn ask(config: &Config, weaved: &Weaved, allocates: bool) -> Result<(), Failure> {
     if let Some(why) = weaved.get(&routes::HEALTH)?.why {
         return Err(Code::Unavailable.because(format!("weaved is {why}")));
     }
     if !allocates {
         return Ok(());
     }
-    weaved.get(&routes::IPAM)?.refusal().map_or(Ok(()), |refusal| {
+    let ipam = weaved.get(&routes::IPAM)?;
+    let refusal = match weaved.call(&routes::SUPPLY, &SubnetQuery::new(config.subnet())) {
+        // The state `Unreachable` is about the default subnet.
+        Ok(supply) if ipam.state.allocates() || ipam.state == IpamState::Unreachable => {
+            // A full subnet would make all nodes of a cluster unready at once, and so end pods that run well.
+            let is_tolerated = supply.full && config.status_grace_seconds.is_some();
+            supply
+                .shortage
+                .filter(|_reason| !is_tolerated)
+                .map(|reason| format!("weaved allocates no addresses: {reason}"))
+        }
+        // Up to release 0.4.0, weaved lacks that route.
+        Ok(_) | Err(_) => ipam.refusal(),
+    };
+    refusal.map_or(Ok(()), |refusal| {
         Err(Code::Unavailable.because(format!("{refusal}; see weavectl status ipam")))
     })
 }

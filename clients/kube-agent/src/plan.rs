@@ -69,10 +69,7 @@ impl Plan {
             plan.ipv6_prefix = ipv6_prefix(settings, plan.ipv6_prefix, false, (survey, nodes))?;
             return Ok(plan);
         }
-        let is_running = registry
-            .entries
-            .iter()
-            .any(|entry| entry.node != settings.node && nodes.has_uid(&entry.node, &entry.uid));
+        let is_running = !registry.oldest_peers(&settings.node, nodes).is_empty();
         // Peers that the operator names may be a network outside the cluster, which has the default name.
         let has_own_name = !is_running && settings.peers.is_none();
         let own_name = survey

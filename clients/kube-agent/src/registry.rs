@@ -28,6 +28,9 @@ const IPV6_PREFIX: &str = "ipv6-prefix";
 /// In place of the uid, after another peer has become that Node
 const REPLACED: &str = "replaced";
 
+/// Number of peers that a new node asks for an allocation; if the cluster has one, its oldest Nodes know it
+const MAX_PREDECESSORS: usize = 32;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) peer: PeerName,
@@ -77,6 +80,18 @@ impl Registry {
             ipv6_prefix: data.get(IPV6_PREFIX).and_then(|text| text.trim().parse().ok()),
             range: data.get(RANGE).and_then(|text| text.trim().parse().ok()),
         })
+    }
+
+    /// Returns the peers of the oldest other Nodes that still exist
+    pub(crate) fn oldest_peers(&self, own_node: &str, nodes: &Nodes) -> Vec<PeerName> {
+        let is_other = |entry: &&Entry| entry.node != own_node && nodes.has_uid(&entry.node, &entry.uid);
+        let mut others = Vec::from_iter(self.entries.iter().filter(is_other));
+        others.sort_by_cached_key(|entry| nodes.0.get(&entry.node).and_then(|node| node.created));
+        others
+            .into_iter()
+            .take(MAX_PREDECESSORS)
+            .map(|entry| entry.peer)
+            .collect()
     }
 
     /// Fills in the name and the range where they are missing, and sets the IPv6 prefix; returns false if another node
@@ -223,6 +238,24 @@ pub(crate) mod tests {
         ];
         let found = gone(&entries, &cluster(2), &[entries[4].peer].into());
         assert_eq!(found, [&entries[1], &entries[2], &entries[3]]);
+    }
+
+    #[test]
+    fn new_node_waits_only_for_peers_of_other_nodes_that_exist() {
+        let entries = vec![
+            entry(0, "n00", "u0"),
+            entry(1, "n01", "u1"),
+            entry(2, "n00", REPLACED),
+            entry(3, "n09", "u9"),
+        ];
+        let registry = Registry {
+            entries,
+            ..Registry::default()
+        };
+        assert_eq!(
+            registry.oldest_peers("n01", &cluster(2)),
+            [registry.entries[0].peer]
+        );
     }
 
     #[test]

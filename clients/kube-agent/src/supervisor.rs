@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use model::PeerName;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
@@ -46,8 +47,10 @@ pub(crate) enum Run {
 }
 
 /// The settings of one weaved that follow the cluster
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct Followed {
+    /// Peers of other Nodes, whose allocation a new node joins
+    predecessors: Vec<PeerName>,
     /// Number of hosts that the first allocation expects
     hosts: Option<usize>,
     address: Option<IpAddr>,
@@ -100,7 +103,7 @@ async fn supervise(agent: &Agent, api: &kube::Client, slot: &mut Option<Child>) 
     loop {
         prepare_state(agent, &mut admission).await?;
         let followed = Followed::now(agent);
-        let child = slot.insert(start(agent, &admission, followed)?);
+        let child = slot.insert(start(agent, &admission, &followed)?);
         let started = Instant::now();
         let end = tokio::select! {
             status = child.wait() => End::Exited(status.context("cannot wait for weaved")?),
@@ -192,7 +195,9 @@ async fn give_back(agent: &Agent, turn: &Turn, child: &mut Child, reason: String
 /// Sets the state of another cluster aside, and marks the state with this one
 async fn prepare_state(agent: &Agent, admission: &mut Admission) -> Result<()> {
     let directory = &agent.settings.state_dir;
-    let mut gateway = Mark::read(directory).and_then(|mark| mark.gateway);
+    let mut gateway = Mark::read(directory)
+        .and_then(|mark| mark.gateway)
+        .filter(|_gateway| state::exists(directory));
     if std::mem::take(&mut admission.plan.sets_state_aside) {
         let aside = directory.join(state::ASIDE);
         log::warn!(
@@ -232,6 +237,7 @@ impl Followed {
         let address = nodes.and_then(|nodes| nodes.0.get(&agent.settings.node)?.address);
         let is_usable = |address: &IpAddr| !agent.settings.has_host && UdpSocket::bind((*address, 0)).is_ok();
         Self {
+            predecessors: predecessors(agent),
             hosts: hosts
                 .filter(|_hosts| agent.settings.counts_nodes)
                 .map(|hosts| hosts.max(1)),
@@ -240,7 +246,7 @@ impl Followed {
     }
 
     /// Waits for a change that needs a new start, and describes it
-    async fn outdated(self, agent: &Agent) -> &'static str {
+    async fn outdated(&self, agent: &Agent) -> &'static str {
         loop {
             sleep(LOOK).await;
             let now = Self::now(agent);
@@ -250,8 +256,27 @@ impl Followed {
             if now.hosts != self.hosts && agent.awaits_allocation.load(Ordering::Relaxed) {
                 return "the number of Nodes has changed before the first allocation";
             }
+            let has_lost_one = self
+                .predecessors
+                .iter()
+                .any(|peer| !now.predecessors.contains(peer));
+            if has_lost_one && agent.awaits_allocation.load(Ordering::Relaxed) && is_new(agent) {
+                return "a Node whose allocation this one waits for is gone";
+            }
         }
     }
+}
+
+fn predecessors(agent: &Agent) -> Vec<PeerName> {
+    let known = agent.known_cluster().filter(|_known| agent.settings.counts_nodes);
+    known
+        .map(|(survey, nodes)| survey.registry.oldest_peers(&agent.settings.node, &nodes))
+        .unwrap_or_default()
+}
+
+/// Returns true unless this node has had an address; then it lacks an allocation only after a change of the range
+fn is_new(agent: &Agent) -> bool {
+    Mark::read(&agent.settings.state_dir).is_none_or(|mark| mark.gateway.is_none())
 }
 
 /// Returns the command of weaved with the settings of the pod
@@ -264,7 +289,7 @@ fn weaved(agent: &Agent) -> Command {
     command
 }
 
-fn start(agent: &Agent, admission: &Admission, followed: Followed) -> Result<Child> {
+fn start(agent: &Agent, admission: &Admission, followed: &Followed) -> Result<Child> {
     let mut command = weaved(agent);
     command.env(NETWORK, admission.plan.network.as_str());
     command.envs(admission.plan.range.map(|range| (RANGE, range.to_string())));
@@ -291,6 +316,10 @@ fn start(agent: &Agent, admission: &Admission, followed: Followed) -> Result<Chi
             .address
             .map(|address| ("WEAVE_HOST", address.to_string())),
     );
+    if !followed.predecessors.is_empty() && is_new(agent) {
+        let names = Vec::from_iter(followed.predecessors.iter().map(ToString::to_string));
+        command.env("WEAVE_IPALLOC_JOIN", names.join(","));
+    }
     if state::exists(&agent.settings.state_dir) {
         command.env("WEAVE_RESUME", "1");
     }

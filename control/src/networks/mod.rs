@@ -7,6 +7,7 @@
 //! ```
 
 mod absent;
+mod creation;
 mod registry;
 mod requests;
 mod rules;
@@ -20,6 +21,7 @@ use ipnetwork::Ipv4Network;
 use model::PeerName;
 
 pub(crate) use self::absent::AbsentHosts;
+pub(crate) use self::creation::NewNetwork;
 use self::registry::Entry;
 pub use self::registry::KnownNetworks;
 pub(crate) use self::registry::Registry;
@@ -172,6 +174,12 @@ impl ControlPlane {
         registry
             .all()
             .filter(move |(_host, entry)| !entry.removed || !entry.network.subnets.iter().any(&is_taken))
+    }
+
+    /// Returns true if any network has a subnet of its own
+    pub(crate) fn has_network_subnets(&self) -> bool {
+        self.valid_entries()
+            .any(|(_host, entry)| !entry.network.subnets.is_empty())
     }
 
     /// Tells where a network is

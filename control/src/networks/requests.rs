@@ -119,6 +119,9 @@ impl ControlPlane {
                 listed.conflicts.push(text);
             }
         }
+        for listed in by_name.values_mut() {
+            listed.shortage = self.shortage_of(listed);
+        }
         by_name.into_values().collect()
     }
 
@@ -127,13 +130,15 @@ impl ControlPlane {
         let config = self.config.ipam.as_ref();
         let is_shared =
             |subnet: &_| config.is_some_and(|ipam| [ipam.range, ipam.default_subnet].contains(subnet));
-        network.subnets.retain(|subnet| !is_shared(subnet));
+        network
+            .subnets
+            .retain(|subnet| !is_shared(subnet) && !self.widened_subnets.contains(subnet));
         network.subnets.sort_unstable();
         network.closed &= !network.subnets.is_empty();
     }
 
     /// Chooses the subnet of a network that no host has; none if it shares the default subnet
-    fn choose_subnet(&self, name: &str) -> Result<Option<Ipv4Network>, ApiError> {
+    pub(super) fn choose_subnet(&self, name: &str) -> Result<Option<Ipv4Network>, ApiError> {
         if name == DEFAULT_NETWORK {
             return Ok(None);
         }
@@ -149,6 +154,11 @@ impl ControlPlane {
             return Ok(None);
         }
         let is_reachable = |subnet: Ipv4Network| ipam.state.reaches_owners_of(subnet);
+        let has_supply = |subnet: Ipv4Network| {
+            ipam.state
+                .supply_in(subnet)
+                .is_some_and(|supply| supply.shortage.is_none())
+        };
         let (kept, present): (Vec<&Entry>, Vec<&Entry>) = self
             .valid_entries()
             .map(|(_host, entry)| entry)
@@ -161,9 +171,9 @@ impl ControlPlane {
         // A host that has had the network still has its reserve there.
         let own = self.auxiliary.networks.state.own();
         let has_had = |subnet: &Ipv4Network| own.iter().any(|entry| entry.network.subnets.contains(subnet));
-        if let Some(subnet) =
-            former.find(|subnet| is_usual(subnet) && (has_had(subnet) || is_reachable(*subnet)))
-        {
+        if let Some(subnet) = former.find(|subnet| {
+            is_usual(subnet) && (has_had(subnet) || is_reachable(*subnet) || has_supply(*subnet))
+        }) {
             return Ok(Some(subnet));
         }
 
@@ -179,6 +189,7 @@ impl ControlPlane {
         let addresses: BTreeSet<Ipv4Addr> = named.chain(held).collect();
         let chosen = ipam::choose_subnet_where(name, range, &in_use_or_kept, &addresses, &is_reachable)
             .or_else(|| ipam::choose_subnet_where(name, range, &in_use, &addresses, &is_reachable))
+            .or_else(|| ipam::choose_subnet_where(name, range, &in_use, &addresses, &has_supply))
             .or_else(|| ipam::choose_subnet(name, range, &in_use_or_kept, &addresses))
             .or_else(|| ipam::choose_subnet(name, range, &in_use, &addresses));
         chosen.map(Some).ok_or_else(|| {

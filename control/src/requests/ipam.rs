@@ -3,15 +3,16 @@
 use std::time::Instant;
 
 use api::{ApiError, ErrorKind, OwnershipChange};
-use ipam::{Dormant, Event, Ipam, Refusal, Ticket, Why};
+use ipam::{Event, Ipam, Refusal, Ticket, Why};
 use model::PeerName;
 
 use crate::command::Command;
 use crate::directory::Directory;
 use crate::durability::IpamReply;
+use crate::networks::NewNetwork;
 use crate::plane::ControlPlane;
 use crate::request::{IpamRequest, RequestId, Response};
-use crate::status;
+use crate::{KeepReason, KeptAddress, status};
 
 impl ControlPlane {
     pub(super) fn handle_ipam_request(&mut self, id: RequestId, request: IpamRequest, now: Instant) {
@@ -30,12 +31,10 @@ impl ControlPlane {
                 held.collect()
             }))),
             (IpamRequest::ClaimSubnet(name), _) => {
-                let subnet = self.claim_subnet(name).map(Response::Address);
-                return self.reply_about_networks(id, subnet, now);
+                return self.begin_network(ticket, NewNetwork::only_subnet(name), now);
             }
             (IpamRequest::CreateNetwork(request), _) => {
-                let network = self.create_network(request.runtime, request.network);
-                return self.reply_about_networks(id, network.map(Response::Network), now);
+                return self.begin_network(ticket, NewNetwork::new(request), now);
             }
             (IpamRequest::SetNetworks(networks), _) => {
                 self.set_networks(networks);
@@ -69,11 +68,32 @@ impl ControlPlane {
                     address,
                     time,
                 },
-                Some(ipam),
+                _,
             ) => {
-                let (until, is_fixed) = (now + time, true);
-                ipam.keep(&container, address, Dormant { until, is_fixed }, now);
+                let kept = KeptAddress {
+                    container,
+                    address,
+                    is_fixed: true,
+                    reason: KeepReason::Ended(time),
+                };
+                self.keep_address(&kept, now);
                 Ok(Response::Done)
+            }
+            (IpamRequest::KeepAddress(kept), _) => {
+                self.keep_address(&kept, now);
+                Ok(Response::Done)
+            }
+            (IpamRequest::ReleaseKeptAfter(container, time), Some(ipam)) => {
+                ipam.release_kept_at(&container, now + time, now);
+                Ok(Response::Done)
+            }
+            (IpamRequest::Revert(container, address), Some(ipam)) => {
+                ipam.revert(&container, address, now);
+                Ok(Response::Done)
+            }
+            (IpamRequest::CheckStanding, Some(ipam)) => {
+                ipam.check_standing(ticket, now);
+                return self.await_reply(ticket);
             }
             (IpamRequest::ReleaseKept(container), Some(ipam)) => {
                 ipam.release_kept(&container, now);
@@ -87,9 +107,14 @@ impl ControlPlane {
                 ipam.prepare_stop(ticket, now);
                 return self.await_reply(ticket);
             }
-            (IpamRequest::Keep { .. } | IpamRequest::ReleaseKept(_) | IpamRequest::PrepareStop, None) => {
-                Ok(Response::Done)
-            }
+            (
+                IpamRequest::ReleaseKeptAfter(..)
+                | IpamRequest::Revert(..)
+                | IpamRequest::CheckStanding
+                | IpamRequest::ReleaseKept(_)
+                | IpamRequest::PrepareStop,
+                None,
+            ) => Ok(Response::Done),
             // Without address allocation, a peer owns no addresses.
             (IpamRequest::RemovePeer(peer), None) if directory.find(&peer).is_ok() => {
                 Ok(Response::PeerRemoved(0))
@@ -132,7 +157,12 @@ impl ControlPlane {
     }
 
     /// Replies once a change of the networks is in force and stored
-    fn reply_about_networks(&mut self, id: RequestId, result: Result<Response, ApiError>, now: Instant) {
+    pub(crate) fn reply_about_networks(
+        &mut self,
+        id: RequestId,
+        result: Result<Response, ApiError>,
+        now: Instant,
+    ) {
         self.exchange_subnets(now);
         match result {
             Ok(response) => self.commands.push_back(Command::ReplyWhenPersisted(id, response)),
@@ -325,7 +355,7 @@ impl ControlPlane {
                     "the addresses of this host were transferred to {}",
                     peer(heir.name)
                 ),
-                None => log::info!("no other host is reachable to take over the addresses of this host"),
+                None => log::warn!("no other host is reachable to take over the addresses of this host"),
             },
         }
     }

@@ -89,6 +89,7 @@ impl World {
             | Command::ReplyWhenPersisted(..)
             | Command::PublishPolicies(_)
             | Command::PublishClosedSubnets(_)
+            | Command::PublishLostAddresses(_)
             | Command::PublishZone(_) => self.hosts[host].execute(command, self.now - self.start),
         }
     }

@@ -356,7 +356,9 @@ impl Host {
             Command::ForgetStations(peer) => self.forgotten.push(peer),
             Command::ExpireStations => self.expiries += 1,
             Command::Persist(change) => self.persisted.push(change),
-            Command::PublishPolicies(_) | Command::PublishClosedSubnets(_) => {}
+            Command::PublishPolicies(_)
+            | Command::PublishClosedSubnets(_)
+            | Command::PublishLostAddresses(_) => {}
             Command::PublishZone(zone) => self.zone = Some(zone),
             Command::Reply(id, Ok(_response)) => self.completed.push(id),
             Command::Reply(_id, Err(error)) => self.refused.push(error.message),

@@ -1,13 +1,11 @@
 //! Problems of the address allocation.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use api::{CodedProblem, catalog};
-use ipam::{Ipam, Phase, Status, Waits, Wanted};
-use ipnetwork::Ipv4Network;
+use ipam::{Ipam, Phase, Status, Waits};
 
-use super::allocation::{WIDEN, listed, other_range, wait_reason};
+use super::allocation::{listed, other_range, wait_reason};
 use super::drops::of_addresses;
 use crate::config::IpamConfig;
 use crate::directory::Directory;
@@ -31,7 +29,7 @@ pub(super) fn problems(plane: &ControlPlane, now: Instant) -> Vec<CodedProblem> 
         other_settings(ipam, config, &directory),
         Vec::from_iter(few_voters(plane, ipam, config, now)),
         Vec::from_iter(few_founders(plane, &status)),
-        shortages(plane, ipam, config, &status),
+        super::supply::problems(plane, ipam, config.default_subnet, &status),
         disagreements(ipam, &directory),
     ]
     .concat()
@@ -86,36 +84,6 @@ fn few_founders(plane: &ControlPlane, status: &Status) -> Option<CodedProblem> {
             ),
         )
     })
-}
-
-/// Returns a problem for the default subnet if it has no address for this host, and for others requested in vain
-fn shortages(plane: &ControlPlane, ipam: &Ipam, config: &IpamConfig, status: &Status) -> Vec<CodedProblem> {
-    let mut short: BTreeMap<Ipv4Network, Waits> = BTreeMap::new();
-    for pending in &status.pending {
-        if let (Wanted::Subnet(subnet), Waits::Full | Waits::Unreachable(_)) =
-            (pending.wanted, &pending.waits)
-        {
-            short.insert(subnet, pending.waits.clone());
-        }
-    }
-    let of_default = ipam.supply().and_then(|supply| supply.shortage);
-    short.extend(of_default.map(|waits| (config.default_subnet, waits)));
-    let has_subnet =
-        |listed: &api::ListedNetwork| listed.hosts.iter().any(|host| !host.network.subnets.is_empty());
-    let problem = |(subnet, waits): (Ipv4Network, Waits)| {
-        let reason = match waits == Waits::Full && subnet == config.range {
-            true if plane.list_networks().iter().any(has_subnet) => format!(
-                "all are in use, or in the subnets of networks; remove those in 'weavectl network ls', {WIDEN}"
-            ),
-            true => format!("all are in use; {WIDEN}"),
-            false => wait_reason(plane, &waits, status),
-        };
-        catalog::NO_FREE_ADDRESS.problem(
-            subnet.to_string(),
-            format!("a new container of this host gets no address: {reason}"),
-        )
-    };
-    short.into_iter().take(MAX_PROBLEMS).map(problem).collect()
 }
 
 /// Returns a problem for each neighbor whose statements are rejected for good

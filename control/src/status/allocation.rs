@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use api::{AddressOwner, AddressSpec, IpamState, IpamStatus, NameEntry, PendingAddress};
-use ipam::{Budget, Contest, Inheriting, OwnerStatus, Phase, Status, Supply, Waits, Wanted};
+use ipam::{Abstention, Budget, Contest, Inheriting, OwnerStatus, Phase, Status, Supply, Waits, Wanted};
 use ipnetwork::Ipv4Network;
 use model::PeerName;
 
@@ -88,6 +88,7 @@ pub(crate) fn ipam(plane: &ControlPlane, now: Instant) -> Option<IpamStatus> {
             .iter()
             .filter_map(limit)
             .chain(low_supply)
+            .chain(super::supply::full_subnets(ipam, default_subnet))
             .collect(),
     })
 }
@@ -207,7 +208,7 @@ fn state(phase: Phase, supply: Option<&Supply>) -> IpamState {
 fn reason(plane: &ControlPlane, status: &Status) -> Option<String> {
     let directory = &plane.directory();
     match status.phase {
-        Phase::AwaitingConsensus { .. } => missing_hosts(status, directory),
+        Phase::AwaitingConsensus { .. } => missing_hosts(status, abstention(plane), directory),
         Phase::Fenced { since } => Some(format!(
             "too few peers were reachable for {} s: other hosts may have taken over the addresses of this host; {}",
             since.as_secs(),
@@ -233,11 +234,42 @@ fn voters_cure(status: &Status, directory: &Directory) -> String {
     format!("start or connect {hosts}, or remove lost hosts with 'weavectl rmpeer'")
 }
 
+fn abstention(plane: &ControlPlane) -> Option<Abstention> {
+    plane.ipam.as_ref()?.state.abstention()
+}
+
 /// Returns the number of known hosts, and the cure, while there are too few for the initial allocation
-pub(super) fn missing_hosts(status: &Status, directory: &Directory) -> Option<String> {
+pub(super) fn missing_hosts(
+    status: &Status,
+    abstention: Option<Abstention>,
+    directory: &Directory,
+) -> Option<String> {
     let Phase::AwaitingConsensus { quorum, known } = status.phase else {
         return None;
     };
+
+    let mut cause = format!("{known} of at least {quorum} hosts have met");
+    match abstention {
+        Some(Abstention::Predecessors(peers)) if status.other_ranges.is_empty() => {
+            return Some(format!(
+                "this host joins the allocation of {}, and has not heard of it; start weaved there, or see weavectl \
+                 status connections; if they are gone for good, on Kubernetes delete their Nodes, and elsewhere \
+                 launch without --ipalloc-join",
+                listed(&peers, directory)
+            ));
+        }
+        Some(Abstention::OwnTargets) => cause += ", and this host reaches none of the peers of its launch",
+        Some(Abstention::TargetsOf(peer)) => {
+            cause = format!(
+                "{} waits for its own peers, which may have an allocation ('weavectl forget' there drops wrong ones)",
+                directory.peer(peer)
+            )
+        }
+        Some(Abstention::Member(peer)) => {
+            cause = format!("this host waits for the allocation of {}", directory.peer(peer))
+        }
+        Some(_) | None => {}
+    }
     let cure = match status.other_ranges.first() {
         Some((peer, range)) => {
             format!("{} {}", directory.peer(*peer), other_range(*range, status.range))
@@ -248,7 +280,7 @@ pub(super) fn missing_hosts(status: &Status, directory: &Directory) -> Option<St
                 .to_owned()
         }
     };
-    Some(format!("{known} of at least {quorum} hosts have met; {cure}"))
+    Some(format!("{cause}; {cure}"))
 }
 
 /// Returns the reason for which a request waits
@@ -256,15 +288,10 @@ pub(crate) fn wait_reason(plane: &ControlPlane, waits: &Waits, status: &Status) 
     let directory = &plane.directory();
     match waits {
         Waits::Fence if plane.is_duplicate => DUPLICATE.to_owned(),
-        Waits::Answer(peer) => format!(
-            "{} has not replied to a request for addresses",
-            directory.peer(*peer)
-        ),
-        Waits::Unreachable(peers) => format!(
-            "all IP ranges there are owned by unreachable peers ({}); use 'weavectl rmpeer' if they are dead",
-            listed(peers, directory)
-        ),
-        Waits::Consensus => missing_hosts(status, directory).unwrap_or_else(|| waits.to_string()),
+
+        Waits::Consensus => {
+            missing_hosts(status, abstention(plane), directory).unwrap_or_else(|| waits.to_string())
+        }
         Waits::Fence if !matches!(status.phase, Phase::Fenced { .. }) => format!(
             "other hosts have not confirmed the addresses of this host yet; if this lasts, {}",
             voters_cure(status, directory)
@@ -274,7 +301,52 @@ pub(crate) fn wait_reason(plane: &ControlPlane, waits: &Waits, status: &Status) 
              {}",
             voters_cure(status, directory)
         ),
-        Waits::Full | Waits::Inheritance | Waits::Vote => waits.to_string(),
+        Waits::Answer(_) | Waits::Unreachable(_) | Waits::Full | Waits::Inheritance => {
+            donor_reason(plane, waits)
+        }
+        Waits::Vote => format!(
+            "{waits}, and the removal takes effect once they do; see 'weavectl status' on {}",
+            listed(
+                &Vec::from_iter(status.voters.iter().map(|voter| voter.name)),
+                directory
+            )
+        ),
+    }
+}
+
+/// Returns the reason for which no other host donates addresses, and the cure
+pub(super) fn donor_reason(plane: &ControlPlane, waits: &Waits) -> String {
+    let directory = &plane.directory();
+    let Some(ipam) = plane.ipam.as_ref().map(|ipam| &ipam.state) else {
+        return waits.to_string();
+    };
+    let owners = match waits {
+        Waits::Answer(peer) => std::slice::from_ref(peer),
+        Waits::Unreachable(peers) => peers,
+        Waits::Consensus | Waits::Fence | Waits::Full | Waits::Inheritance | Waits::Vote => {
+            return waits.to_string();
+        }
+    };
+    if let Some((peer, range)) = ipam.other_ranges().find(|(peer, _range)| owners.contains(peer)) {
+        return format!(
+            "their owner {} {}",
+            directory.peer(peer),
+            other_range(range, ipam.range())
+        );
+    }
+    let owners = listed(owners, directory);
+    let Waits::Answer(peer) = waits else {
+        return format!(
+            "all IP ranges there are owned by unreachable peers ({owners}); use 'weavectl rmpeer' if they are dead"
+        );
+    };
+    match ipam.is_silent(*peer) {
+        true => format!(
+            "{owners} has not replied to a request for addresses; start weaved there, or repair what 'weavectl \
+             status' reports there; or turn that host off, and once it is unreachable, run 'weavectl rmpeer \
+             {peer}' here"
+        ),
+        false => format!("{owners} has not replied to a request for addresses"),
     }
 }
 

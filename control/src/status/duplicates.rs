@@ -22,6 +22,13 @@ pub(super) fn problems(plane: &ControlPlane) -> Vec<CodedProblem> {
             true => "if that is this host before it lost its state, this ends within a minute; otherwise ",
             false => "",
         };
+        if matches!(address, IpAddr::V4(address) if plane.lost_addresses.contains(address)) {
+            let message = format!(
+                "exposed by this host, but {peer} owns and uses it; stop the containers here that have it as their \
+                 gateway, and run 'weavectl restart', after which this host takes another one"
+            );
+            return catalog::ADDRESS_CONFLICT.problem(address.to_string(), message);
+        }
         catalog::ADDRESS_CONFLICT.problem(address.to_string(), format!(
                 "in use by container {container} here and by a container on {peer}; {condition}stop the younger \
                  one, or give it another address"

@@ -13,6 +13,7 @@ mod path_audit;
 mod relays;
 mod replication;
 mod speed_limits;
+mod supply;
 
 use std::ops::Bound;
 use std::sync::Arc;

@@ -188,6 +188,40 @@ pub struct PendingAddress {
     pub wanted: AddressSpec,
 }
 
+/// Selects a subnet
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SubnetQuery {
+    /// The subnet; absent: the default subnet
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<Network>")]
+    pub subnet: Option<Ipv4Network>,
+}
+
+impl SubnetQuery {
+    /// Selects this subnet, or the default one
+    pub const fn new(subnet: Option<Ipv4Network>) -> Self {
+        Self { subnet }
+    }
+}
+
+/// The addresses of a subnet that new containers of this host can get
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct SubnetSupply {
+    /// Upper estimate of the free addresses of all hosts; absent before the initial allocation, and outside the range
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub free: Option<u64>,
+    /// Number of the free addresses that this host has without another host
+    pub own: u64,
+    /// Cause and cure, for people, if a new container would get no address
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shortage: Option<String>,
+    /// All addresses are in use, so the return of no host would end the shortage
+    pub full: bool,
+}
+
 /// Reserves an address before its interface exists
 ///
 /// The address stays reserved for the id [`reserved_for`] until that id is attached and detached, or releases it.

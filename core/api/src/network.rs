@@ -162,6 +162,9 @@ pub struct ListedNetwork {
     pub hosts: Vec<NetworkOnHost>,
     /// Disagreements between hosts about it, one line each with the remedy
     pub conflicts: Vec<String>,
+    /// Cause and cure, if a new container of the reporting host would get no address in it
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shortage: Option<String>,
 }
 
 /// A network in one runtime of one host

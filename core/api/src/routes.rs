@@ -15,8 +15,8 @@ use crate::{
     InterfaceRequest, IpamStatus, Ipv6Probe, Ipv6Status, JoinRequest, LookupRequest, MacEntry, NameEntry,
     NameRequest, NetworksRequest, OffloadTest, PasswordChanged, PasswordRequest, Peer, PeerKey, PeerQuery,
     PeerStatus, PeersPage, Perf, PerfRequest, Ping, PingRequest, RemovePeersRequest, RemovedPeer,
-    RenameRequest, Report, ReserveRequest, StatusReport, Stopping, SubnetRequest, Trace, TraceRequest,
-    UnicastRoute,
+    RenameRequest, Report, ReserveRequest, StatusReport, Stopping, SubnetQuery, SubnetRequest, SubnetSupply,
+    Trace, TraceRequest, UnicastRoute,
 };
 use crate::{
     AgentHealth, AgentRequest, ClusterUpdate, Denial, InterfaceLabels, LabelChange, LabelRequest,
@@ -167,6 +167,8 @@ routes! {
     HIDE: POST "/v1/hide", HideRequest => Hidden;
     /// State of the address allocation
     IPAM: GET "/v1/ipam", () => IpamStatus;
+    /// Free addresses of a subnet, and the reason for which this host gets none
+    SUPPLY: GET "/v1/ipam/supply", SubnetQuery => SubnetSupply;
     /// Reserves an address for a later interface
     RESERVE_ADDRESS: POST "/v1/ipam/reserve", ReserveRequest => IpNetwork as Network;
     /// Releases the addresses reserved for a container that is not attached; succeeds even if there are none

@@ -226,6 +226,11 @@ impl Config {
             .any(|text| !text.contains('/'))
     }
 
+    /// Returns the subnet from which weaved allocates for this network, unless that is its default subnet
+    pub fn subnet(&self) -> Option<Ipv4Network> {
+        self.own_ipam().ok()?.subnet
+    }
+
     fn requested_addresses(&self, variables: Variables<'_>) -> Vec<String> {
         let by_variable = argument(variables, "IP").map(|list| list.split(',').map(str::to_owned).collect());
         let lists = [&self.runtime_config.ips, &self.args.cni.ips];

@@ -23,6 +23,11 @@ impl Widening {
         &self.0
     }
 
+    /// Returns the subnets that the present one has replaced
+    pub fn earlier(&self) -> &[Ipv4Network] {
+        self.0.split_last().map_or(&[], |(_present, earlier)| earlier)
+    }
+
     /// Returns the destination of the route that an interface with these addresses needs
     pub fn route(&self, addresses: &[IpNetwork]) -> Option<IpNetwork> {
         self.earlier_subnet(addresses)?;

@@ -204,6 +204,9 @@ pub struct IpallocOptions {
     /// a vote
     #[arg(long, value_name = "METHOD", default_value = "consensus")]
     pub ipalloc_init: IpallocInit,
+    /// Peer names of hosts that may have an allocation; this host founds none before it has heard from all of them
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub ipalloc_join: Vec<PeerName>,
     /// Time after which other hosts may use the addresses of an unreachable host, the same on all hosts; 0 for never
     #[arg(long, value_name = "DURATION", default_value = "24h",
         // A twentieth of it has to be longer than peers take to detect a failed host.

@@ -30,6 +30,8 @@ impl NetworkView {
             "conflict"
         } else if self.network.hosts.iter().all(|host| host.removed) {
             "removed"
+        } else if self.network.shortage.is_some() {
+            "no-address"
         } else {
             "ok"
         }
@@ -45,7 +47,7 @@ impl NetworkView {
     }
 }
 
-/// Prints a row for each network, and then their conflicts
+/// Prints a row for each network, and then their shortages and conflicts
 pub(crate) struct Networks<'a>(pub(crate) &'a [NetworkView]);
 
 impl Display for Networks<'_> {
@@ -61,6 +63,16 @@ impl Display for Networks<'_> {
             ]);
         }
         write!(f, "{table}")?;
+        for NetworkView { network, .. } in self.0 {
+            if let Some(reason) = &network.shortage {
+                writeln!(
+                    f,
+                    "{} has no address for this host: {}",
+                    clean(&network.name),
+                    clean(reason)
+                )?;
+            }
+        }
         let mut conflicts = self.0.iter().flat_map(|view| &view.network.conflicts);
         conflicts.try_for_each(|conflict| writeln!(f, "{}", clean(conflict)))
     }

@@ -85,12 +85,12 @@ pub(crate) fn run(command: &Command, daemon: &dyn Fn() -> Result<Daemon>) -> Opt
         }),
         Command::DnsLookup(args) => with(&|daemon| or_nothing(names::lookup(args, daemon)).map(drop)),
         Command::Rmpeer(args) if !args.ban && !args.unban => with(&|daemon| {
-            args.peers
-                .iter()
-                .try_for_each(|peer| match or_nothing(ipam::remove_peer(peer, daemon))? {
+            args.peers.iter().try_for_each(|peer| {
+                match or_nothing(ipam::remove_peers(std::slice::from_ref(peer), daemon))? {
                     Some(()) => Ok(()),
                     None => ipam::print_removal(peer, 0),
-                })
+                }
+            })
         }),
         Command::Hide(args) => with(&|daemon| {
             remove_each(&args.addresses, daemon, &|one| host::hide_addresses(one, daemon))?;

@@ -8,15 +8,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use api::ipv4_addresses;
-use api::{
-    AddressSpec, ApiError, Attached, Endpoint, EndpointRequest, ErrorKind, InterfaceNaming, JoinRequest,
-};
+use api::{ApiError, Attached, Endpoint, EndpointRequest, ErrorKind, InterfaceNaming, JoinRequest};
+use control::KeepReason;
 use endpoints::LabelsByWriter;
 use endpoints::life_cycle::Event;
 use ipnetwork::IpNetwork;
 use link::{LinkEvent, LinkState, Links, NetnsRef, Watch};
 use model::{ContainerId, IfName};
 
+use super::addresses::kept_addresses;
 use super::ensure::{InterfaceSpec, Purpose};
 use super::error::{done_but, netns_error};
 use super::locks::Key;
@@ -39,7 +39,10 @@ impl Attachments {
                 chosen: allocation.chosen,
                 ..Record::new(id.clone())
             };
-            self.end(&record).await;
+            self.0
+                .network
+                .keep(kept_addresses(&record, KeepReason::Prepared(self.0.hold)))
+                .await;
         }
         Ok(())
     }
@@ -211,15 +214,6 @@ impl Attachments {
         let id = InterfaceId::of(container.clone());
         let _guard = self.0.locks.interface(&id).await;
         self.handle(&id, Event::Remove).await.map(drop)
-    }
-
-    /// Allocates an address before its interface exists
-    pub(crate) async fn reserve(&self, requested: AddressSpec) -> Result<IpNetwork, ApiError> {
-        if let AddressSpec::Address(IpNetwork::V4(address)) = requested {
-            self.take_held(&api::reserved_for(address.ip()), &[requested])
-                .await;
-        }
-        self.0.network.reserve(requested).await
     }
 
     /// Releases the addresses of a container without an interface

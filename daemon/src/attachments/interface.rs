@@ -89,8 +89,8 @@ impl Attachments {
         let id = InterfaceId::from(interface);
         let _guard = self.0.locks.interface(&id).await;
         if self.record(&id).is_none() {
-            // After a reboot its addresses wait for it.
-            self.0.network.release_kept(&id.key()).await;
+            // Its addresses may wait since a reboot. Runtimes also remove an interface whose start has failed.
+            self.0.network.release_kept_after(&id.key(), self.0.hold).await;
         }
         self.handle(&id, Event::Remove).await.map(drop)
     }

@@ -5,7 +5,7 @@
 //! container that the next start finds and adopts, never an acknowledged container that is missing.
 
 mod abandoned;
-mod address_hold;
+mod addresses;
 mod alias;
 mod awaited;
 mod container;
@@ -37,7 +37,7 @@ use std::time::Duration;
 use api::{
     AddressSpec, ApiError, AttachRequest, Attached, DetachRequest, Detached, ErrorKind, ipv4_addresses,
 };
-use control::{AwaitedAddress, RestoredContainer};
+use control::{KeepReason, KeptAddress, RestoredContainer};
 use dataplane::Datapath;
 use endpoints::life_cycle::Event;
 use endpoints::wanted::Item;
@@ -49,7 +49,7 @@ use model::ContainerId;
 use store::{Store, Written};
 use tokio::sync::{Semaphore, watch};
 
-use self::address_hold::HeldAddresses;
+use self::addresses::kept_addresses;
 pub(crate) use self::container::container_id;
 use self::container::{container, default_name};
 use self::ensure::{InterfaceSpec, Purpose};
@@ -89,9 +89,8 @@ struct Inner {
     records: watch::Sender<Arc<Records>>,
     locks: Locks,
     kernel_work: Semaphore,
-    held: tokio::sync::Mutex<HeldAddresses>,
-    /// Addresses of containers that had not returned from a reboot when this run began
-    awaited: Vec<AwaitedAddress>,
+    /// Addresses of the containers that had ended when this run began
+    kept_at_start: Vec<KeptAddress>,
     admission: Box<dyn Admission>,
     labels_ahead: Mutex<labels::Ahead>,
     kept_labels: KeptLabels,
@@ -178,20 +177,13 @@ impl Attachments {
             record::erase(record, &store).later();
         }
         gone.retain(|record| !awaited.iter().any(|awaited| awaited.container == record.id.key()));
-        let mut held = HeldAddresses::default();
-        let timers: Vec<(ContainerId, u64)> = gone
-            .into_iter()
-            .filter(|record| !hold.is_zero() && !record.chosen.is_empty())
-            .map(|record| {
-                (
-                    record.id.key(),
-                    held.hold(record.id.key(), ipv4_addresses(&record.chosen)),
-                )
-            })
-            .collect();
+        let ended = gone
+            .iter()
+            .flat_map(|record| kept_addresses(record, KeepReason::Ended(hold)));
+        let kept_at_start = awaited.into_iter().map(KeptAddress::from).chain(ended).collect();
         subscribers.records.send_replace(Arc::new(records));
         namespaces.adopt_containers().await;
-        let attachments = Self(Arc::new(Inner {
+        Ok(Self(Arc::new(Inner {
             links,
             datapath,
             store,
@@ -204,16 +196,11 @@ impl Attachments {
             records: subscribers.records,
             locks: Locks::default(),
             kernel_work: Semaphore::new(PARALLEL_SETUPS),
-            held: held.into(),
-            awaited,
+            kept_at_start,
             admission: subscribers.admission,
             labels_ahead: Mutex::default(),
             kept_labels,
-        }));
-        for (id, number) in timers {
-            attachments.release_after_hold(id, number);
-        }
-        Ok(attachments)
+        })))
     }
 
     /// Returns an error for addresses in networks that this host reaches through other devices

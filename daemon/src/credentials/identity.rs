@@ -75,6 +75,8 @@ fn disown(store: &Store) -> Result<(), StoreError> {
     store.remove_allocation().later();
     store.put_set::<()>(Slot::OUTSIDE_NAMES, &[]).later();
     for slot in [
+        // Without it, the start is like one after a lost state, and joins the earlier neighbors.
+        Slot::EPOCH,
         Slot::SHORT_ID,
         Slot::NEIGHBORS,
         Slot::DIRECT_PATHS,

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use api::{
-    AddressSpec, Addresses, ApiError, BanRequest, Banned, Connection, ErrorKind, IpamStatus, NameEntry,
-    OwnershipChange, PasswordChanged, Peer, PeersPage,
+    AddressSpec, ApiError, BanRequest, Banned, Connection, ErrorKind, IpamStatus, NameEntry, OwnershipChange,
+    PasswordChanged, Peer, PeersPage,
 };
 use control::{
     ControlPlane, Directory, IpamRequest, MeshRequest, NamesRequest, PolicyRequest, Request, RequestId,
@@ -36,6 +36,8 @@ macro_rules! expect {
         }
     };
 }
+
+mod addresses;
 
 /// A client of the control task
 #[derive(Debug, Clone)]
@@ -71,108 +73,6 @@ impl ControlClient {
 
     pub(crate) const fn allocates(&self) -> bool {
         self.default_subnet.is_some()
-    }
-
-    /// Allocates an address for a container that does not exist yet
-    pub(crate) async fn reserve(&self, spec: AddressSpec) -> Result<IpNetwork, ApiError> {
-        self.reserve_as(spec, api::reserved_for).await
-    }
-
-    /// Allocates an address that no container has, and gives it to the holder for that address
-    pub(crate) async fn reserve_as(
-        &self,
-        spec: AddressSpec,
-        holder: impl FnOnce(Ipv4Addr) -> ContainerId,
-    ) -> Result<IpNetwork, ApiError> {
-        // A container id of its own, so that the address of no other container is returned.
-        let RequestId(number) = self.next_id();
-        let nobody: ContainerId =
-            format!("reserved:{number}")
-                .parse()
-                .map_err(|error: model::ContainerIdError| {
-                    ApiError::new(ErrorKind::Internal, error.to_string())
-                })?;
-        let address = match self.acquire_one(&nobody, spec).await {
-            Ok(address) => address,
-            Err(NotAllocated { error, .. }) => {
-                self.release(&nobody, None).await;
-                return Err(error);
-            }
-        };
-        if client_disconnect::is_disconnected() {
-            self.release(&nobody, None).await;
-            return Err(client_disconnect::error());
-        }
-        if let IpNetwork::V4(address) = address {
-            let to = holder(address.ip());
-            self.call(IpamRequest::Transfer { address, to }).await?;
-        }
-        Ok(address)
-    }
-
-    /// Allocates addresses for a container
-    ///
-    /// If one allocation fails, all addresses that the container did not have before are released.
-    pub(crate) async fn acquire(
-        &self,
-        container: &ContainerId,
-        specs: &[AddressSpec],
-        had: &[IpNetwork],
-    ) -> Result<Addresses, ApiError> {
-        let mut got = Vec::new();
-        for spec in specs {
-            match self.acquire_one(container, *spec).await {
-                // A requested address may be equal to one that was allocated in a subnet.
-                Ok(address) if got.contains(&address) => {}
-                Ok(address) => got.push(address),
-                Err(NotAllocated { error, address }) => {
-                    got.extend(address.map(IpNetwork::V4));
-                    self.release_except(container, &got, had).await;
-                    return Err(error);
-                }
-            }
-        }
-        if client_disconnect::is_disconnected() {
-            self.release_except(container, &got, had).await;
-            return Err(client_disconnect::error());
-        }
-        match Addresses::try_from(got.clone()) {
-            Ok(addresses) => Ok(addresses),
-            Err(error) => {
-                self.release_except(container, &got, had).await;
-                Err(ApiError::new(ErrorKind::BadInput, error.to_string()))
-            }
-        }
-    }
-
-    async fn acquire_one(
-        &self,
-        container: &ContainerId,
-        spec: AddressSpec,
-    ) -> Result<IpNetwork, NotAllocated> {
-        let container = container.clone();
-        let request = match spec {
-            AddressSpec::Address(IpNetwork::V4(address)) if self.default_subnet.is_some() => {
-                IpamRequest::Claim { container, address }
-            }
-            AddressSpec::Address(address) => return Ok(address),
-            AddressSpec::DefaultSubnet => IpamRequest::Allocate {
-                container,
-                subnet: None,
-            },
-            AddressSpec::Subnet(subnet) => IpamRequest::Allocate {
-                container,
-                subnet: Some(subnet),
-            },
-        };
-        let response = self.call_and_wait(request).await?;
-        if let Response::AddressNotPersisted { address, error } = response {
-            return Err(NotAllocated {
-                error,
-                address: Some(address),
-            });
-        }
-        Ok(expect!(response, Response::Address).map(IpNetwork::V4)?)
     }
 
     /// Returns the subnet for a network of the container runtime
@@ -217,43 +117,6 @@ impl ControlClient {
         self.read(|plane, _now| plane.list_networks()).await
     }
 
-    /// Returns the addresses in use with their holders; none without address allocation
-    pub(crate) async fn held(&self) -> Result<Option<Vec<(ContainerId, Ipv4Network)>>, ApiError> {
-        expect!(self.call(IpamRequest::Held).await?, Response::Held)
-    }
-
-    /// Releases addresses of a container, except those that it had before
-    pub(crate) async fn release_except(&self, container: &ContainerId, got: &[IpNetwork], had: &[IpNetwork]) {
-        for address in unused(got, had) {
-            if let IpNetwork::V4(address) = address {
-                self.release(container, Some(address.ip())).await;
-            }
-        }
-    }
-
-    /// Releases an address of a container, or all of them
-    pub(crate) async fn release(&self, container: &ContainerId, address: Option<Ipv4Addr>) {
-        let container = container.clone();
-        let _stopping = self.call(IpamRequest::Release { container, address }).await;
-    }
-
-    /// Keeps an address that a user chose for a container that ended, unless another container needs it
-    pub(crate) async fn keep(&self, container: &ContainerId, address: Ipv4Addr, time: Duration) {
-        let container = container.clone();
-        let _stopping = self
-            .call(IpamRequest::Keep {
-                container,
-                address,
-                time,
-            })
-            .await;
-    }
-
-    /// Releases the addresses that are kept for a container
-    pub(crate) async fn release_kept(&self, container: &ContainerId) {
-        let _stopping = self.call(IpamRequest::ReleaseKept(container.clone())).await;
-    }
-
     /// Replaces the addresses for which other holders are reported
     pub(crate) async fn set_own_addresses(&self, own: BTreeMap<IpAddr, ContainerId>) -> Result<(), ApiError> {
         self.call(IpamRequest::SetOwn(own)).await.map(|_done| ())
@@ -270,33 +133,6 @@ impl ControlClient {
                  return, see 'weavectl status' on another one"
             );
         }
-    }
-
-    /// Releases addresses of a container and removes their names, except for those that it keeps
-    pub(crate) async fn release_with_names(
-        &self,
-        container: &ContainerId,
-        addresses: &[IpNetwork],
-        kept: &[IpNetwork],
-    ) {
-        for address in unused(addresses, kept) {
-            if let IpNetwork::V4(address) = address {
-                self.release(container, Some(address.ip())).await;
-                let filter = dns::Filter {
-                    container: Some(container.clone()),
-                    address: Some(address.ip()),
-                    name: None,
-                };
-                // This fails if names are disabled.
-                let _no_names = self.remove_names(filter).await;
-            }
-        }
-    }
-
-    /// Releases all addresses of a removed container and removes its names
-    pub(crate) async fn forget(&self, container: &ContainerId) {
-        self.release(container, None).await;
-        self.forget_names(container).await;
     }
 
     /// Removes all names of a container
@@ -576,32 +412,10 @@ impl ControlClient {
     }
 }
 
-/// No address was allocated, or it was not persisted
-#[derive(Debug)]
-struct NotAllocated {
-    error: ApiError,
-    /// The allocated address, which the caller releases unless the container had it before
-    address: Option<Ipv4Network>,
-}
-
-impl From<ApiError> for NotAllocated {
-    fn from(error: ApiError) -> Self {
-        Self { error, address: None }
-    }
-}
-
 fn unexpected(response: &Response) -> ApiError {
     ApiError::new(ErrorKind::Internal, format!("unexpected response: {response:?}"))
 }
 
 fn stopping() -> ApiError {
     ApiError::new(ErrorKind::NotReady, "weaved is stopping")
-}
-
-/// Returns the addresses that are not in use with any prefix length
-///
-/// The allocator answers a request for a wider subnet with the address that the container has in a narrower one.
-fn unused(addresses: &[IpNetwork], in_use: &[IpNetwork]) -> Vec<IpNetwork> {
-    let is_unused = |address: &IpNetwork| in_use.iter().all(|used| used.ip() != address.ip());
-    addresses.iter().copied().filter(is_unused).collect()
 }

@@ -8,8 +8,8 @@ mod accept;
 mod input;
 mod queues;
 
-use std::collections::{BTreeMap, VecDeque};
-use std::net::{IpAddr, SocketAddr};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -70,6 +70,8 @@ pub(crate) struct Control {
     /// Zone of the DNS server
     pub(crate) zone: watch::Sender<Zone>,
     pub(crate) networks: watch::Sender<ClosedNetworks>,
+    /// Exposed addresses that another host owns and uses
+    pub(crate) lost_addresses: watch::Sender<BTreeSet<Ipv4Addr>>,
     /// Replicated policies
     pub(crate) policies: watch::Sender<policy::Snapshot>,
     pub(crate) queues: Queues<Input, Event>,
@@ -303,6 +305,7 @@ impl Control {
                 }
             }
             Command::PublishPolicies(snapshot) => drop(self.policies.send_replace(snapshot)),
+            Command::PublishLostAddresses(addresses) => drop(self.lost_addresses.send_replace(addresses)),
             Command::PublishClosedSubnets(subnets) => {
                 let range = self.plane.config().ipam.as_ref().map(|ipam| ipam.range);
                 let networks = ClosedNetworks::new(subnets, range);

@@ -32,8 +32,8 @@ pub(crate) fn of_lost_state(store: &Store) -> Vec<Target> {
     }
     if !targets.is_empty() {
         log::warn!(
-            "this host has lost its state, and connects to its earlier peers; to leave their network, run 'weavectl \
-             reset'"
+            "this host has lost its state or is a copy, and connects to its earlier peers; to leave their network, run \
+             'weavectl reset'"
         );
     }
     targets

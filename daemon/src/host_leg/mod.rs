@@ -63,6 +63,8 @@ struct Inner {
     namespaces: Namespaces,
     /// Locked while an address is found or made that serves as a gateway
     gateway: Mutex<()>,
+    /// False after a reboot, until other hosts could tell whether the addresses are still those of this host
+    is_confirmed: watch::Sender<bool>,
     /// Locked during a change
     state: Mutex<State>,
     /// Addresses after the last change, for readers that must not wait
@@ -96,6 +98,10 @@ impl HostLeg {
         let to: ExposeTo = store.value(Slot::EXPOSED_TO)?.unwrap_or_default();
         let exposed = watch::Sender::new((!kept.is_empty()).then(|| to.clone()));
         let published = watch::Sender::new(kept.clone());
+        let has_rebooted = store
+            .addresses()?
+            .is_some_and(|(_state, mark)| mark.elapsed().is_none());
+        let is_confirmed = watch::Sender::new(kept.is_empty() || !has_rebooted);
         let exposures = kept.into_iter().map(|exposure| (exposure.address, exposure));
         let leg = Self(Arc::new(Inner {
             links,
@@ -109,6 +115,7 @@ impl HostLeg {
             dual_stack,
             namespaces,
             gateway: Mutex::default(),
+            is_confirmed,
             state: Mutex::new(State {
                 exposures: exposures.collect(),
                 to,
@@ -178,6 +185,21 @@ impl HostLeg {
     /// Waits until no other task looks for a gateway
     pub(crate) async fn lock_gateway(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.0.gateway.lock().await
+    }
+
+    /// Waits until the addresses of the last boot may be announced, and given to containers as their gateway
+    pub(crate) async fn confirmed(&self) {
+        drop(
+            self.0
+                .is_confirmed
+                .subscribe()
+                .wait_for(|is_confirmed| *is_confirmed)
+                .await,
+        );
+    }
+
+    pub(crate) fn confirm(&self) {
+        self.0.is_confirmed.send_replace(true);
     }
 
     /// Returns the sources that reach containers through this host

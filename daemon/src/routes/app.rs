@@ -1,6 +1,7 @@
 //! Handlers of the API requests that involve several parts of weaved.
 
 mod interface;
+mod lost_exposures;
 mod networks;
 mod ping;
 mod starts;
@@ -100,10 +101,12 @@ impl App {
         if let Some(holder) = &request.container {
             return self.reserve_for(holder, request.address).await;
         }
-        let address = self.attachments.reserve(request.address).await?;
+        let address = self.control.reserve(request.address).await?;
         let stored = self.stored().await;
         if let (Err(_), IpNetwork::V4(address)) = (&stored, address) {
-            self.attachments.release(&api::reserved_for(address.ip())).await;
+            self.control
+                .revert(&api::reserved_for(address.ip()), &[address.into()], &[])
+                .await;
         }
         stored.map(|()| address)
     }
@@ -119,7 +122,7 @@ impl App {
         if !holder.as_str().starts_with(HOLDER_PREFIX) {
             return Err(bad());
         }
-        let addresses = self.control.acquire(holder, &[spec], &[]).await?;
+        let addresses = self.control.acquire_further(holder, spec).await?;
         addresses
             .first()
             .copied()
@@ -149,6 +152,7 @@ impl App {
             self.attachments.refuse_routed(&request.addresses).await?;
         }
         self.reporter.dual_stack.refuse_derived(&request.addresses)?;
+        self.host_leg.confirmed().await;
         let had = self.host_leg.addresses();
         let wanted = self.beside_gateways(&host, &request.addresses, &had).await?;
         let addresses = self.control.acquire(&host, &wanted, &had).await?;
@@ -159,7 +163,7 @@ impl App {
         let mut warnings = match exposed {
             Ok(warnings) => warnings,
             Err(error) => {
-                self.control.release_except(&host, &addresses, &had).await;
+                self.control.revert(&host, &addresses, &had).await;
                 return Err(error);
             }
         };

@@ -132,6 +132,7 @@ fn router(app: App) -> Router {
         TARGETS => |app, ()| app.control.targets(MeshRequest::Targets).await,
         CONNECT => |app, request| app.control.targets(MeshRequest::Connect(request)).await,
         FORGET => |app, request| app.control.targets(MeshRequest::ForgetTargets(request)).await,
+        SUPPLY => |app, query| app.control.read(move |plane, _now| plane.supply_in(query.subnet)).await,
         REMOVE_PEERS => |app, request| app.remove_peers(request).await,
         BAN => |app, request| app.control.ban(request).await,
         PASSWORD => |app, request| app.password(request).await,

@@ -130,10 +130,10 @@ impl Containers {
     /// Restores the addresses of containers in the control plane
     pub(super) async fn restore(&self, plane: &mut ControlPlane, now: Instant) -> anyhow::Result<()> {
         let containers = restore::containers(&self.attachments, &self.host_leg).await?;
-        let mut held = self.attachments.held_containers().await;
-        held.extend_from_slice(&self.reserved);
-        plane.await_containers(self.attachments.awaited(), now);
-        plane.restore_containers(&containers, &held, now);
+        for kept in self.attachments.kept_at_start() {
+            plane.keep_address(kept, now);
+        }
+        plane.restore_containers(&containers, &self.reserved, now);
         Ok(())
     }
 

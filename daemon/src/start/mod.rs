@@ -212,6 +212,18 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     if is_restored {
         plane.doubt_addresses(now);
     }
+    plane.set_predecessors(options.ipalloc.ipalloc_join.iter().copied().collect(), now);
+    plane.set_widened_subnets(
+        containers
+            .namespaces
+            .sources()
+            .widening
+            .earlier()
+            .iter()
+            .copied()
+            .collect(),
+        now,
+    );
     plane.restore_policies(policy_records, now);
     containers.restore(&mut plane, now).await?;
     if let Some((prefix, addresses)) = dual_stack.holders() {
@@ -294,6 +306,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         queries,
         zone,
         networks,
+        lost_addresses: watch::Sender::default(),
         policies: snapshot,
         queues: Queues::new(request_queue, heartbeat_queue, input_queue),
         inputs_sender: inputs.clone(),

@@ -94,6 +94,11 @@ impl Daemon {
             stop.clone()
                 .run_until_cancelled_owned(Arc::clone(&self.app.reporter).audit_host()),
         );
+        let exposures = self
+            .app
+            .clone()
+            .replace_lost_exposures(self.control.lost_addresses.subscribe());
+        tasks.spawn(stop.clone().run_until_cancelled_owned(exposures));
         tasks.spawn(self.control.run(shutdown.clone()));
         tasks.spawn(control_task::accept(
             self.listeners.control,

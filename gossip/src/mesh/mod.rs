@@ -511,6 +511,12 @@ impl Mesh {
         self.targets.user()
     }
 
+    /// Returns true if the operator has named other hosts, and none of them is reachable
+    pub fn misses_targets(&self) -> bool {
+        self.targets
+            .misses_all_named(|peer| self.neighbors.is_up(peer) || self.topology.peers.contains_key(&peer))
+    }
+
     /// Returns the counters since the start
     pub const fn counters(&self) -> &Counters {
         &self.counters

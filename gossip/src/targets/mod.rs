@@ -378,6 +378,15 @@ impl Targets {
         })
     }
 
+    /// Returns true if targets of the operator may lead to other hosts, and none has led to a reachable one
+    pub(crate) fn misses_all_named(&self, is_reachable: impl Fn(PeerName) -> bool) -> bool {
+        let is_named = |entry: &&Entry| {
+            entry.user.is_some() && entry.state != State::GivenUp && entry.peer != Some(self.us)
+        };
+        let mut named = self.entries.values().filter(is_named).peekable();
+        named.peek().is_some() && !named.any(|entry| entry.peer.is_some_and(&is_reachable))
+    }
+
     /// Records that the connection ended before it led to a neighbor
     pub(crate) fn failed(&mut self, conn: ConnId, error: String, is_final: bool, now: Instant) {
         if let Some(place) = self.find_active(|entry| entry.state == (State::Handshake { conn })) {

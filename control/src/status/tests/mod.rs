@@ -98,11 +98,11 @@ fn waiting_request_reports_missing_hosts_and_the_cure() {
         budgets: vec![],
         other_ranges: vec![],
     };
-    let text = allocation::missing_hosts(&status, &directory).unwrap();
+    let text = allocation::missing_hosts(&status, None, &directory).unwrap();
     assert!(text.starts_with("1 of at least 2 hosts have met; "), "{text}");
     assert!(text.contains("see weavectl status connections"), "{text}");
     status.phase = ipam::Phase::Priming;
-    assert_eq!(allocation::missing_hosts(&status, &directory), None);
+    assert_eq!(allocation::missing_hosts(&status, None, &directory), None);
 }
 
 #[test]

@@ -140,6 +140,7 @@ fn prints_every_option_as_an_argument() {
         "--ipalloc-default-subnet=10.48.1.0/24",
         "--ipalloc-hold=5m",
         "--ipalloc-init=consensus=3",
+        "--ipalloc-join=02:00:00:00:00:01",
         "--ipalloc-lease=0",
         "--ipalloc-range=10.48.0.0/16",
         "--ipalloc-strict",

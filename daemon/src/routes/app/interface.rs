@@ -68,6 +68,7 @@ impl App {
             )
         };
         let subnet = subnet.ok_or_else(no_address)?;
+        self.host_leg.confirmed().await;
         // Of many containers that start at once, only the first one changes the host.
         let _first = self.host_leg.lock_gateway().await;
         let to = self.host_leg.to();

@@ -141,7 +141,7 @@ async fn allocate_in(
     {
         return Ok(present.to_string());
     }
-    let addresses = app.control.acquire(&holder(&id)?, &[spec], &[]).await?;
+    let addresses = app.control.acquire_further(&holder(&id)?, spec).await?;
     Ok(addresses.iter().map(ToString::to_string).collect())
 }
 
@@ -151,7 +151,7 @@ async fn claim(
 ) -> Answer<StatusCode> {
     let spec: AddressSpec = format!("{address}/{prefix}").parse().map_err(Failure::bad)?;
     if owned_in(&app, &id, address.into()).await?.is_empty() {
-        app.control.acquire(&holder(&id)?, &[spec], &[]).await?;
+        app.control.acquire_further(&holder(&id)?, spec).await?;
     }
     Ok(StatusCode::NO_CONTENT)
 }
