@@ -70,6 +70,8 @@ pub enum Measure {
     Policies,
     /// IPv6, relative to IPv4
     Ipv6,
+    /// Projects that move from a failed host
+    Failover,
 }
 
 impl Figure {
@@ -94,7 +96,7 @@ impl Figure {
 
 impl Measure {
     /// All, in order of execution
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Stream,
         Self::PacedStream,
         Self::Streams,
@@ -112,6 +114,7 @@ impl Measure {
         Self::Pods,
         Self::Policies,
         Self::Ipv6,
+        Self::Failover,
     ];
 
     /// Returns the text for progress reports
@@ -134,6 +137,7 @@ impl Measure {
             Self::Pods => "pods of Kubernetes",
             Self::Policies => "network policies",
             Self::Ipv6 => "IPv6",
+            Self::Failover => "loss of a host",
         }
     }
 
@@ -151,6 +155,7 @@ impl Measure {
                 | Self::Pods
                 | Self::Policies
                 | Self::Ipv6
+                | Self::Failover
         )
     }
 }

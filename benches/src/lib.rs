@@ -17,6 +17,7 @@
 //! | [`growth`] | a weaved beside many routes or containers |
 //! | [`names`] | DNS queries to a weaved |
 //! | [`containers`] | starts of Docker containers |
+//! | [`failover`] | projects that move from a failed host |
 //! | [`scale`] | networks of many hosts |
 //! | [`report`], [`target`], [`plot`] | results: tables, verdicts, charts |
 //! | [`page`] | `docs/benchmarks.md` |
@@ -37,6 +38,7 @@
 
 pub mod containers;
 mod control;
+pub mod failover;
 pub mod figure;
 pub mod growth;
 pub mod idle;

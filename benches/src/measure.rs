@@ -61,7 +61,8 @@ impl Lengths {
             | Measure::Growth
             | Measure::Pods
             | Measure::Policies
-            | Measure::Ipv6 => Duration::ZERO,
+            | Measure::Ipv6
+            | Measure::Failover => Duration::ZERO,
         }
     }
 }
@@ -145,7 +146,8 @@ pub fn measure_path(measure: Measure, path: &Path, lengths: &Lengths) -> Result<
         | Measure::Growth
         | Measure::Pods
         | Measure::Policies
-        | Measure::Ipv6 => Vec::new(),
+        | Measure::Ipv6
+        | Measure::Failover => Vec::new(),
     };
     Ok(figures)
 }

@@ -58,6 +58,7 @@ impl Plan {
                             | Measure::Pods
                             | Measure::Policies
                             | Measure::Ipv6
+                            | Measure::Failover
                     )
                 })
                 .collect(),
@@ -137,6 +138,7 @@ impl Plan {
             if_wanted(Measure::Growth, true, GROWTH),
             if_wanted(Measure::Pods, true, PODS),
             if_wanted(Measure::Ipv6, true, IPV6 * setups),
+            if_wanted(Measure::Failover, true, FAILOVER * setups),
             if_wanted(
                 Measure::Policies,
                 true,
@@ -175,3 +177,6 @@ const IPV6: Duration = Duration::from_secs(40);
 
 /// Expected duration of the measurements for Kubernetes
 const PODS: Duration = Duration::from_secs(150);
+
+/// Expected duration of one round with the loss of a host
+const FAILOVER: Duration = Duration::from_secs(45);

@@ -8,7 +8,6 @@ use lab::requirement::Kernel;
 use serde::{Deserialize, Serialize};
 
 use crate::containers::{self, Starts};
-use crate::control;
 use crate::figure::Figure;
 use crate::growth::Growth;
 use crate::idle::Idle;
@@ -22,6 +21,7 @@ use crate::scale::{self, Scale};
 use crate::series::Series;
 use crate::table::Table;
 use crate::traffic::{self, ShapeCosts};
+use crate::{control, failover};
 
 /// All results of one run
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -57,6 +57,9 @@ pub struct Report {
     /// Starts of Docker containers, one sample per round, if measured
     #[serde(default)]
     pub containers: Vec<Starts>,
+    /// Projects that move from a failed host, one sample per round, if measured
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failovers: Vec<failover::Failover>,
     /// A weaved beside many routes or containers, if measured
     #[serde(default)]
     pub growth: Option<Growth>,
@@ -91,6 +94,7 @@ pub(crate) enum Part {
     Idle,
     Names,
     Containers,
+    Failover,
     Pods,
     Policies,
     Ipv6,
@@ -99,7 +103,7 @@ pub(crate) enum Part {
 }
 
 /// All parts with their headings, in the order of the text
-pub(crate) const PARTS: [(Part, &str); 13] = [
+pub(crate) const PARTS: [(Part, &str); 14] = [
     (Part::Traffic, "Traffic of applications"),
     (Part::Paths, "Paths"),
     (Part::Newcomers, "New containers"),
@@ -108,6 +112,7 @@ pub(crate) const PARTS: [(Part, &str); 13] = [
     (Part::Idle, "Idle"),
     (Part::Names, "DNS"),
     (Part::Containers, "Docker"),
+    (Part::Failover, "Loss of a host"),
     (Part::Pods, "Kubernetes"),
     (Part::Policies, "Network policies"),
     (Part::Ipv6, "IPv6"),
@@ -228,6 +233,7 @@ impl Report {
             Part::Containers => Release::ALL
                 .map(|docker| containers::table(docker, &self.containers))
                 .to_vec(),
+            Part::Failover => vec![failover::table(&self.failovers)],
             Part::Pods => self.pods.as_ref()?.tables(),
             Part::Policies => vec![
                 self.policy_costs.map(|it| it.table(self.has_open_vswitch)),
@@ -261,6 +267,7 @@ impl Report {
             Part::Idle => self.rest = None,
             Part::Names => (self.names, self.forwarding) = Default::default(),
             Part::Containers => self.containers.clear(),
+            Part::Failover => self.failovers.clear(),
             Part::Pods => self.pods = None,
             Part::Policies => (self.policies, self.policy_costs, self.policy_attaches) = (None, None, None),
             Part::Ipv6 => self.ipv6.clear(),

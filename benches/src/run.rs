@@ -9,7 +9,6 @@ use anyhow::Result;
 use lab::docker::Release;
 use lab::topology::Lab;
 
-use crate::containers;
 use crate::figure::{Figure, Measure};
 use crate::growth;
 use crate::idle;
@@ -21,6 +20,7 @@ use crate::path::{Path, Tally, Way};
 use crate::plan::Plan;
 use crate::pods;
 use crate::report::{Report, Row};
+use crate::{containers, failover};
 
 /// Executes a plan; reports progress to `log`
 pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
@@ -110,6 +110,19 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
             log(&format!("round {round} of {}, IPv6", plan.setups));
             match pods::ipv6::measure(&mut Lab::new()?) {
                 Ok(costs) => report.ipv6.push(costs),
+                Err(error) => log(&format!("  failed: {error:#}")),
+            }
+        }
+    }
+    if plan.wants(Measure::Failover) && !report.machine.is_guest {
+        for round in 1..=plan.setups {
+            log(&format!(
+                "round {round} of {}, {}",
+                plan.setups,
+                Measure::Failover.label()
+            ));
+            match failover::measure() {
+                Ok(sample) => report.failovers.push(sample),
                 Err(error) => log(&format!("  failed: {error:#}")),
             }
         }

@@ -6,6 +6,7 @@ use super::Bound::{AtLeast, AtMost};
 use super::Place::{Bridge, Everywhere, Native, OpenVswitch};
 use super::{Bound, Place, Source, Target};
 use crate::containers::{Commands, Starts};
+use crate::failover::Failover;
 use crate::figure::Figure::{
     self, Exchange, FirstPacket, FirstPing, OneStream, PacedCpu, PacketCost, RoundTrip, SlowRoundTrip,
     SmallPackets,
@@ -321,7 +322,7 @@ fn floods(report: &Report) -> Option<Series> {
     Some(report.floods.iter().map(Flood::kept).collect())
 }
 
-fn docker_commands() -> [Target; 2] {
+fn docker_commands() -> [Target; 3] {
     fn ratios(report: &Report, ratio: fn(&Commands) -> f64) -> Option<Series> {
         let newest = report
             .containers
@@ -339,6 +340,11 @@ fn docker_commands() -> [Target; 2] {
             "compose up with the newest Docker, relative to its own driver",
             (Native, AtMost(1.25), "×"),
             |report| ratios(report, |commands| commands.compose),
+        ),
+        target(
+            "compose up of the projects of a failed host, relative to a healthy network",
+            (Native, AtMost(1.5), "×"),
+            |report| Some(report.failovers.iter().map(Failover::ratio).collect()),
         ),
     ]
 }

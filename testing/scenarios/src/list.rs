@@ -79,6 +79,8 @@ const DEFAULT: &[Scenario] = &[
     addresses::narrower::SCENARIO,
     addresses::imported::SCENARIO,
     addresses::full::SCENARIO,
+    addresses::failover::SCENARIO,
+    addresses::returns::SCENARIO,
     addresses::partition::WHILE_APART,
     addresses::partition::TWO_NETWORKS,
     names::three_hosts::SCENARIO,

@@ -69,6 +69,13 @@ fn act(lab: &mut Lab) -> Result<()> {
         }
         ping(&new, exposed)?;
     }
+    // The earlier range is no narrower subnet: its addresses are given out again.
+    host1.ctl(&["detach", old[1].namespace().name()])?;
+
+    ensure!(
+        host1.attach_any(&lab.container("last")?, &[])? == addresses[1..2],
+        "the earlier range is avoided"
+    );
     Ok(())
 }
 

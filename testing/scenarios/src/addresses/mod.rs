@@ -3,6 +3,7 @@
 pub(crate) mod alone;
 pub(crate) mod chosen;
 pub(crate) mod cures;
+pub(crate) mod failover;
 pub(crate) mod first;
 pub(crate) mod full;
 pub(crate) mod gone;
@@ -13,6 +14,7 @@ pub(crate) mod parting;
 pub(crate) mod partition;
 pub(crate) mod relayed;
 pub(crate) mod replaced;
+pub(crate) mod returns;
 pub(crate) mod seeds;
 pub(crate) mod several;
 pub(crate) mod shrinking;

@@ -80,7 +80,7 @@ impl<'a> Runtime<'a> {
     }
 
     /// Runs a command that must fail with this code and a message with this text
-    fn fails(
+    pub(crate) fn fails(
         &self,
         command: &str,
         interface: (&Container, &str),

@@ -25,7 +25,7 @@ struct Choice {
     steps: Vec<Step>,
 }
 
-/// Returns this many random steps, and then those that end the faults
+/// Returns this many random steps, those that end the faults, and the loss of a host
 pub(crate) fn generate(seed: u64, length: usize) -> Vec<Step> {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut model = Model::new();
@@ -36,7 +36,26 @@ pub(crate) fn generate(seed: u64, length: usize) -> Vec<Step> {
         steps.push(step);
     }
     steps.extend(exhaust(&model, recoveries));
+    steps.extend(loss_for_good(seed, &model));
     steps
+}
+
+/// Destroys a host, with seed 1 the first one; then each other host starts a container of the project
+fn loss_for_good(seed: u64, model: &Model) -> impl Iterator<Item = Step> {
+    let lost = HOSTS[seed.wrapping_sub(1) as usize % HOSTS.len()];
+    let last = model.containers.keys().next_back().map_or(0, |last| last.0);
+    let starts = lost.others().zip(last + 1..).map(|(host, number)| {
+        Step::Start(
+            ContainerId(number),
+            Spec {
+                host,
+                way: Way::Podman,
+                app: App::Web,
+                duty: Duty::Active,
+            },
+        )
+    });
+    std::iter::once(Step::Host(HostEvent::Destroy, lost)).chain(starts)
 }
 
 /// Takes the first possible one of these steps, until none is left
@@ -100,6 +119,8 @@ fn choices(model: &Model, duty: Duty) -> Vec<Choice> {
 /// A fault lasts for about three further steps
 const fn weight_of(event: HostEvent) -> u32 {
     match event {
+        // Most other faults need all hosts, so this one only ends a walk.
+        HostEvent::Destroy => 0,
         HostEvent::StopAgent | HostEvent::KillAgent | HostEvent::Replace => 1,
         HostEvent::LoseState | HostEvent::PowerOff | HostEvent::RestartWeaved => 2,
         HostEvent::StopWeaved | HostEvent::KillWeaved | HostEvent::CutOff => 3,
@@ -178,11 +199,17 @@ mod tests {
     }
 
     #[test]
-    fn walks_end_healthy() {
+    fn walks_get_healthy_and_then_survive_the_loss_of_a_host() {
         for seed in 0..10 {
-            let follow = |model: Model, step| model.after(step);
-            let model = generate(seed, 60).into_iter().fold(Model::new(), follow);
-            assert!(model.is_healthy(), "seed {seed}");
+            let mut model = Model::new();
+            for step in generate(seed, 60) {
+                assert!(model.allows(step), "seed {seed}: {step}");
+                assert!(
+                    model.is_healthy() || !matches!(step, Step::Host(HostEvent::Destroy, _)),
+                    "seed {seed}"
+                );
+                model = model.after(step);
+            }
         }
     }
 

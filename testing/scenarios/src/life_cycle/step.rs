@@ -202,6 +202,8 @@ words! {
         LoseState = "lose-state",
         /// The host is destroyed and removed, and a new one gets its address
         Replace = "replace",
+        /// The host is lost for good, and no operator removes it
+        Destroy = "destroy",
     }
 }
 

@@ -92,7 +92,8 @@ fn cloned(lab: &mut Lab) -> Result<()> {
     unharmed().context("the reset of a clone")?;
 
     snapshot(&original.host, &clone.host.state_dir())?;
-    launch_on(&clone.host, "b", "", &target)?;
+    // It finds the network by the peers that the original had.
+    launch_on(&clone.host, "b", "", "")?;
     clone.host.wait_path(&original.host, usual_path(), PATIENCE)?;
     ensure!(
         clone.host.exposed()?.is_empty(),

@@ -31,7 +31,7 @@ impl Driver<'_> {
             HostEvent::CutOff => self.cut_off(host),
             HostEvent::FollowAdvice => self.follow_advice(host),
             HostEvent::Reconnect => self.reconnect(),
-            HostEvent::PowerOff => self.power_off(host, model),
+            HostEvent::PowerOff | HostEvent::Destroy => self.power_off(host, model),
             HostEvent::DamageState => machine.damage_state(),
             HostEvent::PowerOn => {
                 machine.power_on()?;

@@ -108,6 +108,10 @@ impl Model {
                 state.has_addresses &= !std::mem::take(&mut state.has_followed_advice);
             }
             HostEvent::PowerOff => self.power_off(host, &residents),
+            HostEvent::Destroy => {
+                self.power_off(host, &residents);
+                self.host(host).is_destroyed = true;
+            }
             HostEvent::DamageState => {
                 self.host(host).has_damaged_state = true;
                 self.forget_state(host);

@@ -36,6 +36,7 @@ pub(crate) struct HostState {
     pub(crate) runs_weaved: bool,
     pub(crate) runs_agent: bool,
     pub(crate) has_damaged_state: bool,
+    is_destroyed: bool,
     /// Its operator has followed the advice since it was cut off
     has_followed_advice: bool,
     /// It surely owns free addresses of the default subnet
@@ -168,6 +169,7 @@ impl HostState {
             runs_weaved: true,
             runs_agent: true,
             has_damaged_state: false,
+            is_destroyed: false,
             has_followed_advice: false,
             has_addresses,
             policies: Policies::default(),

@@ -1,6 +1,6 @@
 //! The steps that are possible in a state of the model.
 
-use super::{ContainerState, Model, Phase};
+use super::{ContainerState, Link, Model, Phase};
 use crate::life_cycle::step::{ContainerEvent, HostEvent, HostId, Spec, Step, Way};
 
 impl Model {
@@ -41,8 +41,10 @@ impl Model {
         let Some(host) = self.hosts.get(&spec.host) else {
             return false;
         };
+        let is_settled = |other| self.hosts[&other].is_destroyed || self.link(spec.host, other) == Link::Up;
         // A host that is cut off may give the project another subnet.
-        let gets_address = self.is_whole() || (host.has_addresses && !spec.way.is_of_project());
+        let gets_address =
+            spec.host.others().all(is_settled) || (host.has_addresses && !spec.way.is_of_project());
         gets_address && self.is_served(spec) && (spec.host.has_docker() || !spec.way.is_docker())
     }
 
@@ -68,6 +70,7 @@ impl Model {
         let are_all_there = self.hosts.values().all(|other| other.is_on && !other.is_cut_off);
         let do_others_run = host.others().all(|other| self.hosts[&other].runs_weaved);
         match event {
+            _ if state.is_destroyed => false,
             HostEvent::StopWeaved | HostEvent::KillWeaved | HostEvent::RestartWeaved => state.runs_weaved,
             HostEvent::StartWeaved => state.is_on && !state.runs_weaved,
             HostEvent::StopAgent | HostEvent::KillAgent => host.has_docker() && state.runs_agent,
@@ -80,7 +83,7 @@ impl Model {
             }
             HostEvent::DamageState => !state.is_on && !state.has_damaged_state && self.is_known_without(host),
             HostEvent::PowerOn => !state.is_on && (do_others_run || !state.has_damaged_state),
-            HostEvent::LoseState | HostEvent::Replace => self.is_whole(),
+            HostEvent::LoseState | HostEvent::Replace | HostEvent::Destroy => self.is_whole(),
         }
     }
 
