@@ -32,6 +32,8 @@ const YIELDS_FOR: Duration = Duration::from_secs(60);
 const KEPT_FOR: Duration = Duration::from_secs(20);
 /// The number of [`Timers::settle`](crate::Timers::settle) in which a host loses a dispute, and reports its containers
 const PAUSE: u32 = 3;
+/// The same if the rival has no title here: the ledgers differ, so its host may need another comparison first
+const PAUSE_WITHOUT_TITLE: u32 = 5;
 /// Time for which further rivals prolong a pause, and the time until the next pause: members can send them forever
 const PROLONGED_FOR: Duration = Duration::from_secs(2);
 const PAUSE_INTERVAL: Duration = Duration::from_secs(30);
@@ -111,19 +113,19 @@ impl Cluster {
     }
 
     /// Lets hosts report the containers that they have at addresses which they are about to lose to this one
-    fn await_users(&mut self, now: Instant) {
+    fn await_users(&mut self, pause: u32, now: Instant) {
         let paused_at = &mut self.disputes.paused_at;
         paused_at.take_if(|at| later(*at, PAUSE_INTERVAL) <= now);
         if now <= later(*paused_at.get_or_insert(now), PROLONGED_FOR) {
             self.local
-                .hold(later(now, self.config().timers.settle.saturating_mul(PAUSE)));
+                .hold(later(now, self.config().timers.settle.saturating_mul(pause)));
         }
     }
 
     /// Notes a takeover: soon after a partition, other hosts may have owned the addresses in their view
     pub(crate) fn note_takeover(&mut self, now: Instant) {
         if !self.disputes.is_cut_off && self.disputes.yields_until.is_some() {
-            self.await_users(now);
+            self.await_users(PAUSE, now);
         }
     }
 
@@ -187,7 +189,7 @@ impl Cluster {
                     let gives_way = is_titled && (!is_entitled || self.yields());
                     // After a partition, a rival may lack its title only because this host has refused a removal.
                     if is_own && (is_titled || self.yields()) {
-                        self.await_users(now);
+                        self.await_users(if is_titled { PAUSE } else { PAUSE_WITHOUT_TITLE }, now);
                     }
                     match (is_own, gives_way && rival.register.owner != self.me()) {
                         (true, true) => self.endorse(rival, span),
