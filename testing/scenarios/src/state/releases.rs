@@ -142,9 +142,15 @@ fn upgrade(lab: &mut Lab, release: &Release) -> Result<()> {
     ];
     let active = &mut restored[0].report["status"]["ipam"]["active"];
     *active = json!(active.as_u64().context("no addresses")? - release.reserved);
+    // Hosts that meet spread their free addresses, so only a host that is alone shows the stored shares.
+    for alone in &restored {
+        alone.launch()?;
+        alone.reports_the_same(|report| lasting(report)["owners"].take())?;
+        alone.host.stop()?;
+    }
     restored.iter().try_for_each(Restored::launch)?;
     restored.iter().try_for_each(Restored::is_whole)?;
-    // The second start reads the state that the first one wrote.
+    // The next start reads the state that the hosts wrote together.
     host1.stop()?;
     host2.stop()?;
     restored.iter().try_for_each(Restored::launch)?;
@@ -252,14 +258,19 @@ impl Restored {
         launch_on(&self.host, machine_id.trim(), &mounts, "--resume")
     }
 
-    /// Waits until weaved reports what the release did
+    /// Waits until weaved reports what the release did, apart from the division of the range
     fn is_whole(&self) -> Result<()> {
-        let expected = with_records(&self.report);
+        self.reports_the_same(without_shares)
+    }
+
+    /// Waits until the given parts of weaved's report equal those of the release's
+    fn reports_the_same(&self, parts_of: fn(&Value) -> Value) -> Result<()> {
+        let expected = parts_of(&self.report);
         let look = || {
             let mut report = call(&self.host, routes::REPORT.path, None)?;
             report["interfaces"] = call(&self.host, routes::INTERFACES.path, None)?;
             report["policies"] = call(&self.host, routes::POLICIES.path, None)?;
-            let found = with_records(&report);
+            let found = parts_of(&report);
             ensure!(found == expected, "{found}");
             Ok(Look::Done(()))
         };
@@ -288,6 +299,18 @@ fn with_records(report: &Value) -> Value {
         &report["status"]["ipam"]["networks"],
         &["/subnet", "/name"]
     ));
+    parts
+}
+
+/// Returns the parts of [`with_records`], with the sum of the owners' shares in place of each share
+fn without_shares(report: &Value) -> Value {
+    let owners = report["status"]["ipam"]["owners"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    let owned: u64 = owners.filter_map(|owner| owner["addresses"].as_u64()).sum();
+    let mut parts = with_records(report);
+    parts["owners"] = json!(owned);
     parts
 }
 
