@@ -126,6 +126,8 @@ fn snapshot(host: &Host) -> Result<Value> {
     snapshot["macs"] = project(&report["containers"], &["/container", "/mac"]).into();
     snapshot["exposed"] = json!([status["host"]["exposed"], status["host"]["exposed_to"]]);
     snapshot["networks"] = status["ipam"]["networks"].clone();
+    // A kept address is not in use, so only the supply shows it.
+    snapshot["free"] = call(host, routes::SUPPLY.path, None)?["own"].take();
     snapshot["known_networks"] = call(host, routes::NETWORKS.path, None)?;
     snapshot["policies"] = call(host, routes::POLICIES.path, None)?;
     snapshot["labels"] = call(host, routes::LABELS.path, None)?;
