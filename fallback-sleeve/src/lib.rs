@@ -48,6 +48,7 @@
 #![deny(clippy::arithmetic_side_effects)]
 #![cfg_attr(test, allow(clippy::disallowed_methods, clippy::arithmetic_side_effects))]
 
+mod bytes;
 pub mod coalesce;
 pub mod datagram;
 pub mod fit;

@@ -21,6 +21,7 @@ mod tests;
 
 use std::ops::Range;
 
+use crate::bytes;
 use crate::datagram::{MAX_LEN, Room};
 use crate::vnet::VnetHeader;
 use gso::{Gso, Offload};
@@ -289,8 +290,8 @@ impl<'a> Segmenter<'a> {
             return;
         };
         let (headers, payload) = frame.split_at_mut(head.len());
-        headers.copy_from_slice(head);
-        payload.copy_from_slice(piece);
+        bytes::copy(headers, head);
+        bytes::copy(payload, piece);
         match &self.finish {
             Finish::Whole => {}
             Finish::Checksum { start, at } => {

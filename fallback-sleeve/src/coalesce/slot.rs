@@ -4,6 +4,7 @@ use std::io::IoSlice;
 use std::ops::Range;
 
 use super::candidate::Candidate;
+use crate::bytes::are_equal;
 use crate::vnet::VnetHeader;
 use path::checksum;
 use path::headers::{
@@ -73,8 +74,8 @@ impl Slot {
             && own.protocol == other.protocol
             && self.tags == *tags
             && ports(first) == ports(frame)
-            && own.network.addresses(first) == own.network.addresses(frame)
-            && first.get(..own.network.l3) == frame.get(..own.network.l3)
+            && are_equal(own.network.addresses(first), own.network.addresses(frame))
+            && are_equal(first.get(..own.network.l3), frame.get(..own.network.l3))
     }
 
     /// Appends a segment of this slot's flow, located at `start` in the arena, if it continues the frame
@@ -210,7 +211,7 @@ impl Slot {
             ..
         } = self.candidate;
         let l3 = network.l3;
-        let same = |range: Range<usize>| first.get(range.clone()) == frame.get(range);
+        let same = |range: Range<usize>| are_equal(first.get(range.clone()), frame.get(range));
         let network_agrees = match network.version {
             Version::V4 => {
                 same(l3..l3.wrapping_add(ipv4::TOTAL_LENGTH))
