@@ -50,8 +50,19 @@ impl ControlPlane {
         let mut shortcuts = self.mesh.shortcuts();
         // The mesh trusts the paths of the previous run.
         shortcuts.retain(|peer| self.neighbors.path(*peer).is_some());
+        // Gossip stalls on an overloaded link, so the last records of such a peer may deny a path that it has again.
+        shortcuts.extend(
+            self.neighbors
+                .overloaded()
+                .filter(|peer| self.topology.unicast(*peer).is_none()),
+        );
         let bridged = self.neighbors.bridged();
         let bridged = bridged.map(|peer| (peer, self.mesh.is_on_demand(peer)));
-        self.hops.update(&self.topology, shortcuts, bridged, now)
+        let mut unrecorded = self.tunnels.short_ids();
+        unrecorded.retain(|peer, id| {
+            !self.topology.peers.contains_key(peer) && self.topology.by_short_id(*id).is_none()
+        });
+        self.hops
+            .update(&self.topology, shortcuts, unrecorded, bridged, now)
     }
 }

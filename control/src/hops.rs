@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gossip::Topology;
-use model::PeerName;
+use model::{PeerName, ShortId};
 use overlay::Carries;
 
 /// Time for which a neighbor has to pass flooded frames on until they move to the sleeve: a new peer needs relays only
@@ -13,12 +13,18 @@ use overlay::Carries;
 const FLOOD_DELAY: Duration = Duration::from_millis(500);
 
 /// Immutable part of the routes
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct HopTable {
     /// Peers that are their own next hop, whatever the topology says
     pub(crate) shortcuts: BTreeSet<PeerName>,
     /// Neighbors whose tunnels have a bridge at one end
     pub(crate) carries: BTreeMap<PeerName, Carries>,
+    /// Neighbors of the previous run of which no running host has a record
+    pub(crate) unrecorded: BTreeMap<PeerName, ShortId>,
+    /// Neighbors behind an overloaded link, on which gossip stalls: they may use a relay that their records do not show
+    pub(crate) overloaded: BTreeSet<PeerName>,
+    /// Receivers of this host's flooded frames; none if the topology has them all
+    pub(crate) own_floods: Option<Vec<PeerName>>,
 }
 
 impl HopTable {
@@ -38,6 +44,19 @@ pub(crate) struct Hops {
 }
 
 impl Hops {
+    /// Notes whether the link to a neighbor is overloaded; returns true if this is new
+    pub(crate) fn set_overloaded(&mut self, peer: PeerName, is_overloaded: bool) -> bool {
+        if self.table.overloaded.contains(&peer) == is_overloaded {
+            return false;
+        }
+        let overloaded = &mut Arc::make_mut(&mut self.table).overloaded;
+        if is_overloaded {
+            overloaded.insert(peer)
+        } else {
+            overloaded.remove(&peer)
+        }
+    }
+
     pub(crate) fn table(&self) -> Arc<HopTable> {
         Arc::clone(&self.table)
     }
@@ -48,7 +67,8 @@ impl Hops {
     pub(crate) fn update(
         &mut self,
         topology: &Topology,
-        shortcuts: BTreeSet<PeerName>,
+        mut shortcuts: BTreeSet<PeerName>,
+        unrecorded: BTreeMap<PeerName, ShortId>,
         bridged: impl Iterator<Item = (PeerName, bool)>,
         now: Instant,
     ) -> bool {
@@ -71,7 +91,22 @@ impl Hops {
             (peer, Carries::Unicast)
         });
         let carries = carries.collect();
-        let table = HopTable { shortcuts, carries };
+        shortcuts.extend(unrecorded.keys());
+        let own_floods = (!unrecorded.is_empty()).then(|| {
+            topology
+                .broadcast(topology.name())
+                .iter()
+                .chain(unrecorded.keys())
+                .copied()
+                .collect()
+        });
+        let table = HopTable {
+            shortcuts,
+            carries,
+            unrecorded,
+            overloaded: self.table.overloaded.clone(),
+            own_floods,
+        };
         let has_changed = table != *self.table;
         if has_changed {
             self.table = Arc::new(table);

@@ -52,6 +52,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod tunnels;
 
 pub use command::{Command, IncomingHeartbeat, OutgoingHeartbeat, SleeveHeartbeat};
 pub use config::{ControlConfig, IpamConfig};
@@ -77,3 +78,4 @@ pub use status::{
     AcceleratedFlow, Card, CounterSample, FlowDump, KernelShare, MacLocation, PathAudit, SpeedFacts,
     TrafficMeter, TunnelCounters, flow_entries, mac_entries, staged_flow_entries,
 };
+pub use tunnels::{StoredTunnel, StoredTunnels};

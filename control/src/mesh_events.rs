@@ -76,6 +76,7 @@ impl ControlPlane {
                     self.describe(peer)
                 );
                 self.neighbors.down(peer);
+                self.tunnels.retain(|other| other != peer);
                 self.reconnects.closed(peer, reason, now);
                 self.key_messages.retain(|(to, _bytes)| *to != peer);
                 self.stop_replication(peer, now);
@@ -184,6 +185,8 @@ impl ControlPlane {
             self.auxiliary.handle(Input::Doubt(neighbor), now);
         }
         self.topology = topology;
+        self.neighbors.set_detours(&self.topology.relayable());
+        self.tunnels.changed(now);
         self.direct_peers.topology_changed(&self.topology, now);
         self.update_hops(now);
         self.publish();

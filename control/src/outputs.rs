@@ -194,9 +194,20 @@ impl ControlPlane {
             NeighborOutput::SetFastdp(peer, fastdp) => Command::SetFastdp(peer, fastdp),
             NeighborOutput::PathChanged(peer) => return self.path_changed(peer, now),
             NeighborOutput::SleeveMoved(peer, address) => return self.mesh.sleeve_moved(peer, address),
-            NeighborOutput::KernelForwards(peer) => return self.mesh.still_forwards(peer, now),
+            NeighborOutput::Overloaded(peer, is_overloaded) => {
+                return self.set_overloaded(peer, is_overloaded, now);
+            }
+            NeighborOutput::StillForwards(peer) => return self.mesh.still_forwards(peer, now),
         };
         self.commands.push_back(command);
+    }
+
+    fn set_overloaded(&mut self, peer: PeerName, is_overloaded: bool, now: Instant) {
+        self.mesh.set_overloaded(peer, is_overloaded, now);
+        if self.hops.set_overloaded(peer, is_overloaded) {
+            self.update_hops(now);
+            self.publish();
+        }
     }
 
     /// Sends the key messages that are due
@@ -222,6 +233,7 @@ impl ControlPlane {
         }
         // Only neighbors with a path are held through a restart, so each change counts.
         self.persist_neighbors();
+        self.tunnels.changed(now);
         // Routes leave a direct path before it ends, and take it after it begins.
         if path.is_none() {
             self.publish_hops(now);

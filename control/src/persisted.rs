@@ -18,6 +18,8 @@ pub struct Persisted {
     pub neighbors: Vec<(PeerName, SocketAddr)>,
     /// The same for peers with a direct path on demand
     pub direct_paths: Vec<(PeerName, SocketAddr)>,
+    /// Tunnels to both kinds of peers, if the settings that admitted them are the same
+    pub tunnels: crate::StoredTunnels,
     /// Nicknames of all peers, also of unreachable ones
     pub nicknames: Vec<(PeerName, NickName)>,
     /// Peer names with their keys
@@ -49,6 +51,8 @@ pub enum Persist {
     Neighbors(Vec<(PeerName, SocketAddr)>),
     /// Peers with a direct path on demand, with their control addresses
     DirectPaths(Vec<(PeerName, SocketAddr)>),
+    /// Tunnels in use
+    Tunnels(crate::StoredTunnels),
     /// Nicknames of all peers
     Nicknames(Vec<(PeerName, NickName)>),
     /// Peer names with their keys

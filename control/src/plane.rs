@@ -35,6 +35,7 @@ use crate::replicated::{ADDRESSES, NAMES, Replicated};
 use crate::restart::RestartTimers;
 use crate::routes::{DirectPeers, TopologyRoutes};
 use crate::session::{Session, canonical};
+use crate::tunnels::TunnelMemory;
 
 /// Interval of the check for MAC addresses without recent frames, on a bridge
 const STATION_CHECK: Duration = Duration::from_secs(60);
@@ -84,6 +85,7 @@ pub struct ControlPlane {
     pub(crate) restart_timers: RestartTimers,
     pub(crate) direct_peers: DirectPeers,
     pub(crate) hops: Hops,
+    pub(crate) tunnels: TunnelMemory,
     pub(crate) reconnects: Reconnects,
     pub(crate) absent_hosts: AbsentHosts,
     /// Next check for silent MAC addresses, if the sleeve keeps their table
@@ -202,6 +204,7 @@ impl ControlPlane {
             restart_timers: RestartTimers::new(neighbors.into_iter().collect(), config.restart_grace, now),
             direct_peers: DirectPeers::default(),
             hops: Hops::default(),
+            tunnels: TunnelMemory::new(persisted.tunnels, config.restart_grace, now),
             reconnects: Reconnects::default(),
             absent_hosts: AbsentHosts::default(),
             expire_at: (!config.fastdp.capabilities().tags_sleeve).then(|| now + STATION_CHECK),
@@ -309,7 +312,7 @@ impl ControlPlane {
         self.neighbors.heartbeat_too_large(peer, size, now);
     }
 
-    /// Handles the size of the longest packet that the kernel sends to a neighbor, on a host with a bridge
+    /// Handles the size of the longest packet that the kernel sends to a neighbor
     pub fn set_kernel_mtu(&mut self, peer: PeerName, size: u16, now: Instant) {
         self.neighbors.set_kernel_mtu(peer, size, now);
     }
@@ -358,6 +361,11 @@ impl ControlPlane {
     pub fn set_passwords(&mut self, passwords: Passwords, password: PasswordStatus, now: Instant) {
         self.password = password;
         self.mesh.set_passwords(passwords, now);
+        // A change that leaves one password has dropped the other.
+        if password.state != PasswordState::Rotating {
+            self.distrust_absent_neighbors(now);
+        }
+        self.rewrite_tunnels();
     }
 
     /// Handles durable writes of [`Persist::Ipam`] up to this number
@@ -379,8 +387,11 @@ impl ControlPlane {
                 ipam.state.leave(now);
             }
             while self.advance_replicated(now) {}
-        } else if self.nicknames_due.is_some() {
-            self.persist_nicknames();
+        } else {
+            self.persist_tunnels();
+            if self.nicknames_due.is_some() {
+                self.persist_nicknames();
+            }
         }
         self.mesh.shut_down(departure, now);
     }
@@ -397,6 +408,7 @@ impl ControlPlane {
         self.names.handle_timeout(now);
         self.auxiliary.handle(Input::Timeout, now);
         self.expire_queries(now);
+        self.handle_tunnel_timeout(now);
         if self.direct_peers.handle_timeout(now) {
             self.publish();
         }
@@ -426,6 +438,7 @@ impl ControlPlane {
             self.neighbors.poll_timeout(),
             self.restart_timers.poll_timeout(),
             self.direct_peers.poll_timeout(),
+            self.tunnels.poll_timeout(),
             self.hops.poll_timeout(),
             self.expire_at,
             self.nicknames_due,

@@ -72,12 +72,17 @@ impl overlay::Routes for TopologyRoutes {
     }
 
     fn short_id(&self, peer: PeerName) -> Option<ShortId> {
-        let id = self.topology.peers.get(&peer)?.short_id;
+        let Some(id) = self.topology.peers.get(&peer).map(|record| record.short_id) else {
+            return self.hops.as_ref()?.unrecorded.get(&peer).copied();
+        };
         (self.topology.by_short_id(id) == Some(peer)).then_some(id)
     }
 
     fn peer(&self, id: ShortId) -> Option<PeerName> {
-        self.topology.by_short_id(id)
+        self.topology.by_short_id(id).or_else(|| {
+            let mut unrecorded = self.hops.as_ref()?.unrecorded.iter();
+            unrecorded.find_map(|(peer, stored)| (*stored == id).then_some(*peer))
+        })
     }
 
     fn unicast(&self, destination: PeerName) -> Option<PeerName> {
@@ -94,10 +99,17 @@ impl overlay::Routes for TopologyRoutes {
 
     fn comes_directly(&self, source: PeerName) -> bool {
         self.direct.contains(&source)
+            && !self
+                .hops
+                .as_ref()
+                .is_some_and(|hops| hops.overloaded.contains(&source))
     }
 
     fn broadcast(&self, source: PeerName) -> &[PeerName] {
-        self.topology.broadcast(source)
+        match self.hops.as_ref().and_then(|hops| hops.own_floods.as_ref()) {
+            Some(receivers) if source == self.own() => receivers,
+            Some(_) | None => self.topology.broadcast(source),
+        }
     }
 }
 

@@ -127,10 +127,16 @@ impl Traffic {
         self.sent_packets.load(Ordering::Relaxed)
     }
 
-    /// Counts received frames
+    /// Counts received frames; only the one thread that receives from the neighbor may call it
+    #[inline]
     pub fn received(&self, packets: u64, bytes: u64) {
-        self.received_packets.fetch_add(packets, Ordering::Relaxed);
-        self.received_bytes.fetch_add(bytes, Ordering::Relaxed);
+        for (counter, more) in [(&self.received_packets, packets), (&self.received_bytes, bytes)] {
+            // An atomic addition would wait for all stores of the decryption.
+            counter.store(
+                counter.load(Ordering::Relaxed).wrapping_add(more),
+                Ordering::Relaxed,
+            );
+        }
     }
 }
 

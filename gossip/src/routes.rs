@@ -8,7 +8,7 @@
 //! A peer whose weaved is stopped is a relay only if there is no other path: its kernel forwards existing
 //! flows, and no new ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -112,6 +112,37 @@ impl Topology {
         let others = self.peers.len().saturating_sub(1);
         let mut peers = self.peers.keys().filter_map(|name| self.graph.find(*name));
         peers.any(|peer| self.graph.linked(peer).count() < others)
+    }
+
+    /// Returns the peers that frames can reach without a link of their own to this peer
+    pub fn relayable(&self) -> BTreeSet<PeerName> {
+        let mut seen = vec![false; self.graph.len()];
+        seen[self.us] = true;
+        let neighbors = BTreeSet::from_iter(self.graph.linked(self.us));
+        let mut relayable = BTreeSet::new();
+        // Without this peer, the graph falls into groups. Only the single neighbor in a group has no relay.
+        for first in &neighbors {
+            if std::mem::replace(&mut seen[*first], true) {
+                continue;
+            }
+            let mut group = Vec::new();
+            let mut todo = vec![*first];
+            while let Some(peer) = todo.pop() {
+                self.graph.visit_linked(peer, &mut seen, |next| {
+                    group.push(next);
+                    todo.push(next);
+                });
+                // In a full mesh, the first step reaches all others.
+                if group.len().saturating_add(2) == seen.len() {
+                    break;
+                }
+            }
+            if group.iter().any(|peer| neighbors.contains(peer)) {
+                group.push(*first);
+            }
+            relayable.extend(group.into_iter().map(|peer| self.graph.names()[peer]));
+        }
+        relayable
     }
 
     /// Returns true if the records name no peer without one

@@ -9,6 +9,7 @@ mod heartbeat_channel;
 mod heartbeat_filter;
 mod heartbeat_frame;
 mod kernel_mtu;
+mod last_path;
 mod neighbor;
 mod params;
 mod probes;
@@ -43,6 +44,7 @@ pub(crate) use self::settings::Settings;
 pub use self::traffic::KernelFrames;
 use self::traffic::KernelTraffic;
 use crate::session::Session;
+use crate::tunnels::{StoredTunnel, StoredTunnels};
 
 /// Output for the control plane
 #[derive(Debug)]
@@ -78,8 +80,10 @@ pub(crate) enum Output {
     PathChanged(PeerName),
     /// The neighbor has proved another address for its sleeve
     SleeveMoved(PeerName, SocketAddr),
-    /// The neighbor is silent, but its kernel forwards frames
-    KernelForwards(PeerName),
+    /// The neighbor has no connection, but frames still reach its containers
+    StillForwards(PeerName),
+    /// Whether the link to the neighbor loses most packets, so that a silence does not mean that it is gone
+    Overloaded(PeerName, bool),
 }
 
 /// Way in which the connection to a held neighbor ended
@@ -132,6 +136,8 @@ pub(crate) struct Neighbors {
     settings: Settings,
     entropy: Entropy,
     all: BTreeMap<PeerName, Neighbor>,
+    /// Neighbors with a path that shows no overload
+    sound: BTreeSet<PeerName>,
     deadlines: Deadlines<PeerName>,
     kernel_traffic: KernelTraffic,
     outputs: VecDeque<Output>,
@@ -144,6 +150,7 @@ impl Neighbors {
             settings,
             entropy,
             all: BTreeMap::new(),
+            sound: BTreeSet::new(),
             deadlines: Deadlines::default(),
             kernel_traffic: KernelTraffic::default(),
             outputs: VecDeque::new(),
@@ -174,8 +181,72 @@ impl Neighbors {
         self.with(peer, now, |neighbor, _rng| neighbor.hold(absence, now));
     }
 
+    /// Adds a neighbor of the previous run, unless it has connected
+    pub(crate) fn restore(
+        &mut self,
+        neighbor: PeerRef,
+        tunnel: &StoredTunnel,
+        is_on_demand: bool,
+        now: Instant,
+    ) {
+        let peer = neighbor.name;
+        if self.all.contains_key(&peer) {
+            return;
+        }
+        let params = PathParams {
+            is_on_demand,
+            ..tunnel.params(self.entropy.rng())
+        };
+        let mut restored = Neighbor::new(
+            neighbor,
+            self.free_slot(),
+            params,
+            &self.settings,
+            self.entropy.rng(),
+            now,
+        );
+        restored.restore(tunnel.mtu, now);
+        self.all.insert(peer, restored);
+        self.poll_neighbor(peer, now);
+    }
+
+    /// Returns the tunnels that are in use
+    pub(crate) fn tunnels(&self, routes: &dyn overlay::Routes) -> StoredTunnels {
+        let admitted = self
+            .all
+            .iter()
+            .filter(|(_peer, neighbor)| !neighbor.needs_handshake);
+        admitted
+            .filter_map(|(peer, neighbor)| Some((*peer, neighbor.tunnel(routes.short_id(*peer)?)?)))
+            .collect()
+    }
+
+    /// Notes the neighbors to which other hosts can relay; their next heartbeats apply this
+    pub(crate) fn set_detours(&mut self, relayable: &BTreeSet<PeerName>) {
+        for (peer, neighbor) in &mut self.all {
+            neighbor.detour.is_in_topology = relayable.contains(peer);
+        }
+    }
+
+    /// Returns the neighbors whose paths are in use in spite of an overload
+    pub(crate) fn overloaded(&self) -> impl Iterator<Item = PeerName> {
+        let overloaded = self
+            .all
+            .iter()
+            .filter(|(_peer, neighbor)| neighbor.is_overloaded && neighbor.published().is_some());
+        overloaded.map(|(peer, _neighbor)| *peer)
+    }
+
+    /// Lets the holds of all neighbors without a connection run out
+    pub(crate) fn require_handshakes(&mut self) {
+        for neighbor in self.all.values_mut() {
+            neighbor.needs_handshake = !neighbor.is_connected();
+        }
+    }
+
     /// Removes a neighbor
     pub(crate) fn down(&mut self, peer: PeerName) {
+        self.sound.remove(&peer);
         self.deadlines.set(peer, None);
         if let Some(mut neighbor) = self.all.remove(&peer) {
             neighbor.shut_down(&mut self.outputs);
@@ -259,11 +330,13 @@ impl Neighbors {
         }
     }
 
-    /// Handles the size of the longest packet that the kernel of this host, which has a bridge, sends to a neighbor
+    /// Handles the size of the longest packet that the kernel of this host sends to a neighbor
     pub(crate) fn set_kernel_mtu(&mut self, peer: PeerName, size: u16, now: Instant) {
         let ceiling = self.settings.underlay_mtu;
-        self.with(peer, now, |neighbor, _rng| {
-            neighbor.set_kernel_mtu(size, ceiling, now)
+        let kernel_pmtu = self.settings.fastdp.capabilities().kernel_pmtu;
+        self.with(peer, now, |neighbor, _rng| match kernel_pmtu {
+            true => neighbor.set_kernel_mtu(size, ceiling, now),
+            false => neighbor.probes.limit_fastdp(size.min(ceiling), now),
         });
     }
 
@@ -411,9 +484,15 @@ impl Neighbors {
         let Some(neighbor) = self.all.get_mut(&peer) else {
             return;
         };
+        // If all paths fail at once, the overloaded link is this host's own, and no relay leads around it.
+        neighbor.detour.has_first_hop = self.sound.iter().any(|other| *other != peer);
         if neighbor.poll(&self.settings, &mut self.outputs, now) {
             self.outputs.push_back(Output::PathChanged(peer));
         }
+        match neighbor.is_sound(now) {
+            true => self.sound.insert(peer),
+            false => self.sound.remove(&peer),
+        };
         self.deadlines.set(peer, neighbor.timeout());
     }
 

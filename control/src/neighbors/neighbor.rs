@@ -1,5 +1,7 @@
 //! One neighbor: its protocol machines and the resulting path.
 
+mod absence;
+
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -8,7 +10,7 @@ use std::time::{Duration, Instant};
 use api::PeerRef;
 use fallback_sleeve::rekey::{KeyMessageError, Keys, KeysConfig, KeysError, Output as Keyed};
 use model::{NickName, PathKind, PeerName, Underlay};
-use overlay::{Announcer, ChooserConfig, Health, Inputs, PathChooser};
+use overlay::{Announcer, Choice, ChooserConfig, Health, Inputs, PathChooser};
 use path::heartbeat::Heartbeat;
 use path::mtu;
 use path::probe::Transmit;
@@ -18,14 +20,15 @@ use super::chosen_path::{log_path, no_path, reason_id};
 use super::echoes::Echoes;
 use super::heartbeat_channel::HeartbeatChannel;
 use super::heartbeat_filter::HeartbeatFilter;
-use super::heartbeat_frame::{echo_frame, heartbeat_frame};
+use super::heartbeat_frame::heartbeat_frame;
 use super::kernel_mtu::{KernelMtu, too_small_mtu};
+use super::last_path::{Detour, LastPath};
 use super::params::{PathParams, Protection};
 use super::probes::Probes;
 use super::release::Release;
 use super::settings::Settings;
 use super::traffic::{BusyPaths, Load};
-use super::{Absence, Fastdp, Output, Path, View};
+use super::{Fastdp, Output, Path, View};
 use crate::session::{Ends, Session};
 
 /// Time for which a connection has to relay until it leaves a path that cannot: a new peer needs relays until it is
@@ -67,6 +70,14 @@ pub(super) struct Neighbor {
     keys: Keys,
     session: Arc<Session>,
     chooser: PathChooser,
+    last_path: LastPath,
+    pub(super) detour: Detour,
+    /// Overload of the link, as reported
+    pub(super) is_overloaded: bool,
+    /// Only its connection can show that the neighbor still belongs to the network, because the passwords have changed
+    pub(super) needs_handshake: bool,
+    /// MTU of fastdp in the previous run of this host; none once the neighbor has connected in this run
+    restored_mtu: Option<u16>,
     announcer: Announcer,
     /// Path in use, as published
     published: Option<Path>,
@@ -99,6 +110,11 @@ impl Neighbor {
             slot,
             fastdp: HeartbeatChannel::new(PathKind::Fastdp, by_fastdp, &params.keys, ends.remote.ip()),
             sleeve: HeartbeatChannel::new(PathKind::Sleeve, by_sleeve, &params.keys, ends.remote),
+            detour: Detour {
+                is_in_topology: params.is_on_demand,
+                has_first_hop: true,
+            },
+            is_overloaded: false,
             params,
             proved: None,
             reported_fastdp: None,
@@ -115,6 +131,9 @@ impl Neighbor {
             session: Arc::new(session),
             chooser: PathChooser::new(ChooserConfig::default()),
             announcer: Announcer::new(grace(settings.heartbeat_interval), now),
+            last_path: LastPath::default(),
+            needs_handshake: false,
+            restored_mtu: None,
             published: None,
             path_since: now,
             release: None,
@@ -139,28 +158,13 @@ impl Neighbor {
         self.params = params;
         self.keys.reconnected(rng, now);
         self.held_since = None;
-        self.reconnects = self.reconnects.saturating_add(1);
+        self.needs_handshake = false;
+        if self.restored_mtu.take().is_none() {
+            self.reconnects = self.reconnects.saturating_add(1);
+        }
         self.kernel_mtu = KernelMtu::default();
         self.chooser.hold();
         self.release = Some(Release::new(settings.stop_grace, now));
-    }
-
-    /// Handles the end of a connection that may return
-    pub(super) fn hold(&mut self, absence: Absence, now: Instant) {
-        self.held_since = Some(now);
-        // The connection of a dead host can time out just before its paths, whose loss then ends the hold.
-        if absence == Absence::Silence && !self.echoes.are_returned(now) {
-            return;
-        }
-        self.chooser.hold();
-        self.release = None;
-        self.probes.freeze();
-        if absence == Absence::Restart {
-            // The sleeve's threads keep the frames until the neighbor offers a key.
-            self.session.remove_sealer();
-        }
-        // Otherwise the keys stay in use: the neighbor may still count the connection as up, and needs replies to keep
-        // its path.
     }
 
     /// Closes all sessions and filters
@@ -170,6 +174,7 @@ impl Neighbor {
         self.sleeve.clear_key();
         self.fastdp.clear_key();
         outputs.push_back(Output::SetFastdp(self.peer, None));
+        outputs.extend(self.is_overloaded.then_some(Output::Overloaded(self.peer, false)));
     }
 
     /// Handles a genuine heartbeat from the kernel's datapath
@@ -218,11 +223,6 @@ impl Neighbor {
         self.relayed = peer.map(|peer| (peer, counts_from));
     }
 
-    /// Handles an echo that the neighbor's kernel returned
-    pub(super) const fn handle_echo(&mut self, now: Instant) {
-        self.echoes.handle_echo(now);
-    }
-
     /// Handles a genuine heartbeat from the sleeve
     pub(super) fn handle_sleeve_heartbeat(
         &mut self,
@@ -232,7 +232,7 @@ impl Neighbor {
         rng: &mut dyn CryptoRng,
         now: Instant,
     ) {
-        if !beat.is_reply() && self.chooser.choice().path == Some(PathKind::Fastdp) {
+        if !beat.is_reply() && self.choice().path == Some(PathKind::Fastdp) {
             self.probes.handle_standby_ping(now);
         }
         let size = mtu::sleeve_packet_size(len, from.ip().into());
@@ -317,7 +317,7 @@ impl Neighbor {
             self.release.map(Release::due),
             self.kernel_mtu.timeout(),
             self.relayed.map(|(_, at)| at).filter(|_| !self.is_relayed),
-            self.fastdp_in_use().then(|| self.echoes.timeout()),
+            self.sends_echoes().then(|| self.echoes.timeout()),
         ];
         times.into_iter().flatten().min()
     }
@@ -348,7 +348,7 @@ impl Neighbor {
     }
 
     pub(super) fn view(&self) -> View {
-        let choice = self.chooser.choice();
+        let choice = self.choice();
         let path = self.published.map(Path::kind);
         View {
             path,
@@ -372,10 +372,15 @@ impl Neighbor {
         self.take_key_outputs(outputs);
         self.report_fastdp(outputs);
         self.take_probe_outputs(outputs);
-        self.poll_echoes(settings, outputs, now);
+        self.poll_echoes(outputs, now);
+
+        if self.forwards_without_connection(settings, now) {
+            outputs.push_back(Output::StillForwards(self.peer));
+        }
         self.choose(settings, now);
+        self.report_overload(outputs, now);
         let path = self.path(settings.overlay_mtu);
-        if let Some(choice) = self.announcer.update(self.chooser.choice(), now)
+        if let Some(choice) = self.announcer.update(self.choice(), now)
             && (choice.path.is_some() || !self.params.is_on_demand)
         {
             let peer = PeerRef {
@@ -401,6 +406,8 @@ impl Neighbor {
                 }
                 Keyed::Close(session) => outputs.push_back(Output::CloseSession(session)),
                 Keyed::Seal(sealer) => self.session.set_sealer(Arc::new(sealer)),
+                // The first connection brings new keys.
+                Keyed::Send(_) if self.restored_mtu.is_some() => {}
                 Keyed::Send(bytes) => outputs.push_back(Output::KeyMessage { peer, bytes }),
             }
         }
@@ -423,26 +430,9 @@ impl Neighbor {
         }
     }
 
-    /// Sends echoes to the neighbor's kernel, and reports a kernel that forwards without its weaved
-    fn poll_echoes(&mut self, settings: &Settings, outputs: &mut VecDeque<Output>, now: Instant) {
-        let is_held = self.held_since.is_some() || self.release.is_some();
-        let is_silent = is_held || self.probes.is_fastdp_silent(now);
-        self.echoes.set_silent(is_silent, now);
-        if !self.fastdp_in_use() {
-            return;
-        }
-        if let Some(body) = self.echoes.poll(now) {
-            outputs.push_back(self.fastdp_output(self.fastdp.remote(), echo_frame(&body)));
-        }
-        let held_for = self.held_since.map(|since| now.saturating_duration_since(since));
-        if held_for.is_some_and(|time| time < settings.stop_grace) && self.echoes.are_returned(now) {
-            outputs.push_back(Output::KernelForwards(self.peer));
-        }
-    }
-
-    /// Returns true if frames take the neighbor's kernel path
-    fn fastdp_in_use(&self) -> bool {
-        self.probes.fastdp.is_some() && matches!(self.published, Some(Path::Fastdp { .. }))
+    /// Returns the choice that frames follow
+    fn choice(&self) -> Choice {
+        self.last_path.kept().unwrap_or_else(|| self.chooser.choice())
     }
 
     fn sleeve_heartbeat(&self, to: SocketAddr, body: [u8; Heartbeat::LEN], size: u16) -> Output {
@@ -507,7 +497,7 @@ impl Neighbor {
             health @ (Health::Unproven | Health::Up { .. } | Health::OneWay | Health::Down { .. }) => health,
         };
         self.relayed.take_if(|_| !self.probes.has_only_fastdp());
-        let before = self.chooser.choice().path;
+        let before = self.choice().path;
         let sleeve_overhead = self.overhead(PathKind::Sleeve, settings);
         let inputs = Inputs {
             fastdp,
@@ -530,10 +520,11 @@ impl Neighbor {
         self.is_relayed = inputs.relayed.is_some();
         let _compared_by_path = self.chooser.update(inputs, now);
         self.release_when_due(&inputs, now);
+        self.follow_last_path(now);
         if let Health::Up { mtu: Some(mtu), .. } = inputs.sleeve {
             self.session.set_mtu(mtu.min(self.params.overlay_mtu));
         }
-        let in_use = self.chooser.choice().path;
+        let in_use = self.choice().path;
         if before == Some(PathKind::Fastdp) && in_use == Some(PathKind::Sleeve) {
             self.probes.tell_move_to_sleeve(now);
         }
@@ -598,7 +589,7 @@ impl Neighbor {
 
     /// Returns the path of the current choice, with its current addresses and MTU
     fn path(&self, overlay_mtu: u16) -> Option<Path> {
-        let choice = self.chooser.choice();
+        let choice = self.choice();
         let remote = self.fastdp.remote();
         Some(match choice.path? {
             PathKind::Sleeve => Path::Sleeve,

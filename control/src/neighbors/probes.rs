@@ -17,6 +17,8 @@ use super::traffic::BusyPaths;
 pub(super) struct Probes {
     pub(super) fastdp: Option<PathProbe>,
     pub(super) sleeve: PathProbe,
+    /// Largest size that the probe of fastdp tries
+    fastdp_ceiling: u16,
     last_standby_ping: Option<Instant>,
     /// Last time at which a timer was overdue, because this host is busy
     last_overdue: Option<Instant>,
@@ -45,6 +47,7 @@ impl Probes {
         Self {
             fastdp,
             sleeve,
+            fastdp_ceiling: settings.underlay_mtu,
             last_standby_ping: None,
             last_overdue: None,
         }
@@ -61,6 +64,7 @@ impl Probes {
     }
 
     pub(super) fn network_changed(&mut self, ceiling: u16, now: Instant) {
+        self.fastdp_ceiling = ceiling;
         self.each(|probe| probe.network_changed(ceiling, now));
     }
 
@@ -121,6 +125,44 @@ impl Probes {
     pub(super) fn measure_fastdp(&mut self, ceiling: u16, now: Instant) {
         if let Some(probe) = &mut self.fastdp {
             probe.network_changed(ceiling, now);
+        }
+    }
+
+    /// Keeps the measurement of the kernel's path within this size
+    pub(super) fn limit_fastdp(&mut self, ceiling: u16, now: Instant) {
+        if std::mem::replace(&mut self.fastdp_ceiling, ceiling) != ceiling {
+            self.measure_fastdp(ceiling, now);
+        }
+    }
+
+    /// Returns the probe of a path
+    pub(super) const fn of(&self, kind: PathKind) -> Option<&PathProbe> {
+        match kind {
+            PathKind::Fastdp => self.fastdp.as_ref(),
+            PathKind::Sleeve => Some(&self.sleeve),
+        }
+    }
+
+    /// Returns the time of the last heartbeat on any path
+    pub(super) fn last_heard(&self) -> Option<Instant> {
+        self.all()
+            .filter_map(|(_kind, probe)| probe.status().last_heard)
+            .max()
+    }
+
+    /// Returns the time of the last reply on any path, or of the start before the first one
+    pub(super) fn last_reply(&self) -> Instant {
+        self.fastdp
+            .iter()
+            .map(PathProbe::last_reply)
+            .fold(self.sleeve.last_reply(), Instant::max)
+    }
+
+    /// Has the pings on this path repeated even while it is down
+    pub(super) fn insist_on(&mut self, kind: Option<PathKind>) {
+        self.sleeve.set_persistent(kind == Some(PathKind::Sleeve));
+        if let Some(probe) = &mut self.fastdp {
+            probe.set_persistent(kind == Some(PathKind::Fastdp));
         }
     }
 
@@ -220,10 +262,7 @@ impl Probes {
     }
 
     fn status(&self, kind: PathKind) -> Option<ProbeStatus> {
-        match kind {
-            PathKind::Fastdp => self.fastdp.as_ref().map(PathProbe::status),
-            PathKind::Sleeve => Some(self.sleeve.status()),
-        }
+        self.of(kind).map(PathProbe::status)
     }
 
     fn each(&mut self, change: impl Fn(&mut PathProbe)) {

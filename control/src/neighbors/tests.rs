@@ -94,7 +94,8 @@ impl End {
                 Output::CloseSession(_)
                 | Output::PathChanged(_)
                 | Output::SleeveMoved(..)
-                | Output::KernelForwards(_) => {}
+                | Output::StillForwards(_)
+                | Output::Overloaded(..) => {}
             }
         }
     }

@@ -297,6 +297,7 @@ impl Host {
                 Persist::Targets(targets) => persisted.targets = targets,
                 Persist::Neighbors(neighbors) => persisted.neighbors = neighbors,
                 Persist::DirectPaths(paths) => persisted.direct_paths = paths,
+                Persist::Tunnels(tunnels) => persisted.tunnels = tunnels,
                 Persist::Pins(pins) => persisted.pins = pins,
                 Persist::Bans(bans) => persisted.bans = bans,
                 Persist::Networks(networks) => persisted.networks = networks,

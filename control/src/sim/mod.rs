@@ -197,7 +197,8 @@ impl World {
         };
         let now = self.now;
         if let Some(plane) = &mut self.hosts[host].plane {
-            plane.mesh.set_passwords(passwords, now);
+            let state = other.map_or(api::PasswordState::Set, |_other| api::PasswordState::Rotating);
+            plane.set_passwords(passwords, crate::PasswordStatus { state, weak: false }, now);
         }
         self.execute_commands(host);
     }

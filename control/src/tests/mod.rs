@@ -4,6 +4,7 @@ mod addresses;
 mod bridge_mtu;
 mod durability;
 mod heartbeats;
+mod last_paths;
 mod names;
 mod networks;
 mod paths;

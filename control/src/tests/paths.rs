@@ -161,7 +161,8 @@ fn cut_moves_frames_to_the_other_path_and_back() {
     );
 
     world.cut(0, 1, Wire::Vxlan);
-    world.wait("no path", ms(2000), |world| world.path(0, 1, None));
+    // The last path gets more time.
+    world.wait("no path", ms(11_000), |world| world.path(0, 1, None));
     assert!(world.line(0).starts_with("pending ("), "{}", world.line(0));
     world.heal();
     world.wait("fastdp again", ms(10_000), |world| world.path(0, 1, FASTDP));

@@ -25,6 +25,13 @@ fn connected() -> World {
     world
 }
 
+/// Connects three hosts: a path is given up quickly only if a relay can take its frames
+fn connect_with_detour(world: &mut World) {
+    world.connect(0, 1);
+    world.connect(0, 2);
+    world.connect(1, 2);
+}
+
 #[test]
 fn keeps_path_to_a_lost_neighbor_for_the_time_of_each_failure() {
     struct Case {
@@ -73,13 +80,15 @@ fn keeps_path_to_a_lost_neighbor_for_the_time_of_each_failure() {
         Case {
             failure: "power loss",
             fail: |world| world.unplug(1),
-            kept_for: [ms(1500), ms(2000)],
+            // The only path ends with the connection.
+            kept_for: [SILENCE, SILENCE + ms(1500)],
             status: "established fastdp 1450",
         },
         Case {
             failure: "all traffic cut",
             fail: |world| world.cut(0, 1, Wire::All),
-            kept_for: [ms(1500), ms(2000)],
+            // The only path ends with the connection.
+            kept_for: [SILENCE, SILENCE + ms(1500)],
             status: "established fastdp 1450",
         },
         Case {
@@ -115,7 +124,9 @@ fn power_loss_removes_the_path_within_two_seconds_at_any_time() {
     let after_echo = (54_000..56_000).step_by(100).map(|time| (false, time));
     let after_return = (0..2000).step_by(100).map(|time| (true, time));
     for (returns, time) in after_echo.chain(after_return) {
-        let mut world = connected();
+        let mut world = World::new([USUAL; 3]);
+        connect_with_detour(&mut world);
+        world.run(ms(5000));
         if returns {
             world.cut(0, 1, Wire::Vxlan);
             world.run(ms(62_000));
@@ -134,14 +145,14 @@ fn power_loss_removes_the_path_within_two_seconds_at_any_time() {
 #[test]
 fn failure_of_an_idle_path_is_detected_at_any_time() {
     for phase in 0..60 {
-        let mut world = World::new([USUAL, USUAL]);
+        let mut world = World::new([USUAL; 3]);
         for host in &mut world.hosts {
             host.sends_frames = false;
         }
         // The times of heartbeats depend on the start of a host.
         world.run(ms(30 + 70 * (phase % 7)));
         world.boot(1);
-        world.connect(0, 1);
+        connect_with_detour(&mut world);
         world.run(ms(20_000 + 47 * phase));
         world.cut(0, 1, Wire::All);
         world.wait("no path", ms(2500), |world| world.path(0, 1, None));
@@ -327,6 +338,7 @@ fn reconciles_adopted_flows_when_all_neighbors_return_or_the_grace_time_is_over(
     world.hosts[0].reconciled.clear();
     world.kill(1);
     world.kill(0);
+    world.delete_datapath(1);
     world.boot(0);
     let booted = world.elapsed();
     world.run(ms(10_000));
@@ -376,6 +388,7 @@ fn each_returning_neighbor_renews_the_grace_time_of_the_others() {
     world.kill(0);
     world.kill(1);
     world.kill(2);
+    world.delete_datapath(2);
     world.hosts[0].reconciled.clear();
     world.boot(0);
     world.run(ms(3000));

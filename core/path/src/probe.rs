@@ -400,6 +400,16 @@ impl PathProbe {
         self.liveness.is_in_doubt()
     }
 
+    /// Returns the time of the last reply, or of the start before the first one
+    pub const fn last_reply(&self) -> Instant {
+        self.liveness.last_answer()
+    }
+
+    /// Sets whether pings are repeated within their round although the path is down, because frames still take it
+    pub const fn set_persistent(&mut self, is_persistent: bool) {
+        self.liveness.set_persistent(is_persistent);
+    }
+
     /// Returns true if the neighbor was heard earlier, and its next heartbeat is overdue
     pub fn is_silent(&self, now: Instant) -> bool {
         let limit = self

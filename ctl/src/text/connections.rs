@@ -137,6 +137,9 @@ fn reason(connection: &Connection) -> String {
             )
         }
         (ConnectionState::Reconnecting, Some(ms)) => format!("routes are kept for {} s", ms.div_ceil(1000)),
+        (ConnectionState::Reconnecting, None) if connection.path != Some(model::PathKind::Fastdp) => {
+            "the link loses most packets, but the peer is still heard".to_owned()
+        }
         (ConnectionState::Reconnecting, None) => {
             "weaved is not running there; its kernel keeps forwarding".to_owned()
         }

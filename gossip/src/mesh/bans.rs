@@ -205,7 +205,17 @@ impl Mesh {
         }
         // The name stays pinned to the key: otherwise the peer that banned its owner could claim it next.
         let names = self.table.iter().filter(|record| is_refused(&record.key));
-        let names: Vec<PeerName> = names.map(|record| record.name).collect();
+        let mut names: Vec<PeerName> = names.map(|record| record.name).collect();
+        // A neighbor from before this host's restart may have no record.
+        let pinned = self
+            .pins
+            .iter()
+            .filter(|pin| is_refused(&pin.key))
+            .map(|pin| pin.name);
+        let derived = refused.keys().map(|key| key.peer_name());
+        let lacks_record =
+            |name: &PeerName| self.neighbors.any(*name).is_some() && self.table.get(*name).is_none();
+        names.extend(pinned.chain(derived).filter(lacks_record));
         for name in names {
             self.drop_peer(name, now);
         }

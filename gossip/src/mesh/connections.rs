@@ -296,6 +296,17 @@ impl Mesh {
         self.report_failures();
     }
 
+    /// Reports whether a neighbor is heard through a link that loses most packets
+    ///
+    /// Such a neighbor is held after the end of its connection, with or without a path. Each report of an overload
+    /// counts as a sign of life.
+    pub fn set_overloaded(&mut self, peer: PeerName, is_overloaded: bool, now: Instant) {
+        self.neighbors.set_overloaded(peer, is_overloaded);
+        if is_overloaded {
+            self.handle_heartbeat(peer, false, now);
+        }
+    }
+
     /// Handles an authentic heartbeat of a neighbor on a data path, or its reply to one of this host
     ///
     /// Heartbeats replace keepalives. Without reports, neighbors exchange keepalives only.

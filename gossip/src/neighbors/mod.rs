@@ -38,6 +38,8 @@ pub(crate) struct Neighbor {
     /// The peer accepts frames whether or not the topology has the connection
     pub(crate) is_ready: bool,
     relaying: Relaying,
+    /// Its link loses most packets, but not all
+    is_overloaded: bool,
 }
 
 /// Use of a neighbor as a relay
@@ -174,6 +176,7 @@ impl Neighbors {
                 is_listed: info.connection.kind == Kind::Listed,
                 is_ready: before.as_ref().is_some_and(|neighbor| neighbor.is_ready),
                 relaying,
+                is_overloaded: before.as_ref().is_some_and(|neighbor| neighbor.is_overloaded),
                 info: Some(info),
                 remote,
                 dial,
@@ -204,7 +207,11 @@ impl Neighbors {
     /// Returns the end of the last wait for a neighbor from before this host's restart, or for its path
     pub(crate) fn restart_deadline(&self) -> Option<Instant> {
         let deadline = |neighbor: &Neighbor| match neighbor.state {
-            State::Held { until, .. } if neighbor.is_awaited_since_start() => Some(until),
+            State::Held {
+                until,
+                stopped: false,
+                ..
+            } if neighbor.is_awaited_since_start() => Some(until),
             State::Held { .. } | State::Up { .. } => neighbor.confirm,
         };
         self.all.values().filter_map(deadline).max()
@@ -224,7 +231,10 @@ impl Neighbors {
         if change == Change::Recovered {
             neighbor.relaying = Relaying::Yes;
         }
-        let after = before.next(change);
+        let after = match neighbor.is_overloaded {
+            true => before.next_under_overload(change),
+            false => before.next(change),
+        };
         match after {
             Ok(state) => neighbor.state = state,
             Err(_) => {
@@ -233,6 +243,13 @@ impl Neighbors {
         }
         self.schedule(peer);
         Some((before, after))
+    }
+
+    /// Notes whether the link to a neighbor loses most packets
+    pub(crate) fn set_overloaded(&mut self, peer: PeerName, is_overloaded: bool) {
+        if let Some(neighbor) = self.all.get_mut(&peer) {
+            neighbor.is_overloaded = is_overloaded;
+        }
     }
 
     /// Has routes avoid a held neighbor until a moment after its return
@@ -376,6 +393,7 @@ impl Neighbor {
             is_listed: true,
             is_ready: false,
             relaying: Relaying::Yes,
+            is_overloaded: false,
         }
     }
 

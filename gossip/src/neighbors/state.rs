@@ -78,6 +78,38 @@ impl State {
         }
     }
 
+    /// Like [`Self::next`], for a neighbor that is heard through an overloaded link
+    ///
+    /// Its path comes and goes, and no new connection would get through, so it is held without a path too.
+    pub(crate) fn next_under_overload(self, change: Change) -> Result<Self, DownReason> {
+        let held = |until, established| Self::Held {
+            until,
+            established,
+            silent: false,
+            stopped: self.stopped(),
+        };
+        match (self, change) {
+            (Self::Up { established, .. }, Change::Lost { ended, until })
+                if matches!(Loss::from(ended), Loss::Passing { .. }) =>
+            {
+                Ok(held(until, established))
+            }
+            (Self::Held { until, .. }, Change::Path(established)) => Ok(held(until, established)),
+            (
+                Self::Held {
+                    until, established, ..
+                },
+                Change::Forwards { until: prolonged },
+            ) if prolonged > until => Ok(Self::Held {
+                until: prolonged,
+                established,
+                silent: false,
+                stopped: true,
+            }),
+            _ => self.next(change),
+        }
+    }
+
     /// Returns the state after the change, or the reason why the neighbor is down
     pub(crate) fn next(self, change: Change) -> Result<Self, DownReason> {
         match (self, change) {

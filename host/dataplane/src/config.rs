@@ -1,5 +1,6 @@
 //! Configuration of the switch, and the state that its parts share.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -44,6 +45,8 @@ pub struct DatapathConfig {
     pub has_ipv6: bool,
     /// An earlier run had policies, so no new flow leads to a container until they are set
     pub awaits_policies: bool,
+    /// Socket beside which a supervisor may hold the files of the TAP
+    pub control_socket: Option<PathBuf>,
 }
 
 /// Tables that the back end shares with the sleeve

@@ -79,6 +79,7 @@ pub(crate) fn config() -> DatapathConfig {
         returns_replies: false,
         has_ipv6: false,
         awaits_policies: false,
+        control_socket: None,
     }
 }
 

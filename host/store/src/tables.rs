@@ -40,6 +40,8 @@ impl Slot {
     pub const NEIGHBORS: Self = Self("neighbours");
     /// `Vec<(PeerName, SocketAddr)>`: the same for peers with a direct path on demand
     pub const DIRECT_PATHS: Self = Self("direct-paths");
+    /// `AdmittedTunnels`: the paths over fastdp to both kinds of peers
+    pub const TUNNELS: Self = Self("tunnels");
     /// `WayBack`: targets and some neighbors, which have a copy in a file of their own that outlives a lost state
     pub const WAY_BACK: Self = Self("way-back");
     /// `u64`: time of the last orderly end, in milliseconds of Unix time

@@ -169,6 +169,8 @@ impl Ovs {
         for action in actions {
             let frame = &mut packet.frame;
             match action {
+                // The packet filter drops the copy for the check of a length.
+                Action::Output(_) if packet.tunnel.is_some_and(|tunnel| tunnel.ttl == 1) => {}
                 Action::Output(port) => run.out.push(Out::Port(*port, frame.clone(), packet.tunnel)),
                 Action::SetTunnel(set) => {
                     assert_ne!(set.ttl, 0, "the kernel rejects TTL 0");

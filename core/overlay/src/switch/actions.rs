@@ -84,13 +84,31 @@ impl TunnelCopy {
             None => list.extend(send),
             Some((cookie, pid)) => list.push(Action::CheckPktLen {
                 max: mtu.saturating_add(ETHERNET),
-                greater: vec![Action::Userspace {
-                    pid,
-                    cookie: cookie.into(),
-                }],
+                greater: self.oversize(cookie, pid, set),
                 less_equal: send.into(),
             }),
         }
+    }
+
+    /// Returns the actions for a frame that is too long for the path
+    fn oversize(&self, cookie: Cookie, pid: u32, usual: SetTunnel) -> Vec<Action> {
+        let mut actions = vec![Action::Userspace {
+            pid,
+            cookie: cookie.into(),
+        }];
+        if !cookie.flooded {
+            // weaved may be stopped. The VXLAN device turns a packet that exceeds its route into an ICMP error, and
+            // receives that with the same VNI. With the VNI of replies, their flows take the error to the sender.
+            let reverse = Vni::new(self.vni.destination(), self.vni.source());
+            let check = SetTunnel {
+                id: u32::from(reverse).into(),
+                ttl: LENGTH_CHECK_TTL,
+                dont_fragment: false,
+                ..usual
+            };
+            actions.extend([Action::SetTunnel(check), Action::Output(self.tunnel.port)]);
+        }
+        actions
     }
 }
 
@@ -167,6 +185,9 @@ impl Pending {
 
 /// Bytes of an Ethernet header: path MTUs exclude it, `check_pkt_len` includes it
 const ETHERNET: u16 = 14;
+
+/// TTL by which the packet filter knows and drops a copy that the VXLAN device has not answered
+const LENGTH_CHECK_TTL: u8 = 1;
 
 /// Maximum bytes of actions in a list. The kernel accepts 32 KiB in its own format (`MAX_ACTIONS_BUFSIZE`), which
 /// is no longer than the netlink format that is counted here.

@@ -21,6 +21,8 @@ pub(super) struct Liveness {
     calm_interval: Duration,
     /// No frames are at stake, so a path that has worked gets more time for its replies
     is_patient: bool,
+    /// Frames take the path even while it is down
+    is_persistent: bool,
     /// Reference time of the rounds
     grid: Instant,
     missed: u32,
@@ -72,6 +74,7 @@ impl Liveness {
             interval,
             calm_interval: interval,
             is_patient: false,
+            is_persistent: false,
             grid,
             missed: missed.max(1),
             in_flight: 0,
@@ -116,6 +119,14 @@ impl Liveness {
 
     pub(super) const fn set_patient(&mut self, is_patient: bool) {
         self.is_patient = is_patient;
+    }
+
+    pub(super) const fn set_persistent(&mut self, is_persistent: bool) {
+        self.is_persistent = is_persistent;
+    }
+
+    pub(super) const fn last_answer(&self) -> Instant {
+        self.last_answer
     }
 
     /// Returns the time between rounds of a path that is in doubt, or down
@@ -366,7 +377,7 @@ impl Liveness {
 
     /// Returns true if repeated pings would be useless
     fn is_unreachable(&self) -> bool {
-        matches!(self.phase, Phase::Untried | Phase::Down { good: 0 })
+        !self.is_persistent && matches!(self.phase, Phase::Untried | Phase::Down { good: 0 })
     }
 }
 

@@ -13,7 +13,7 @@ use std::time::Instant;
 use control::{
     Ends, HEARTBEAT_ETHERTYPE, HeartbeatDrops, HeartbeatFilter, IncomingHeartbeat, OutgoingHeartbeat,
 };
-use link::{FrameReader, kernel_mtu};
+use link::FrameReader;
 use model::PeerName;
 use path::headers::ETHERNET;
 use tokio::sync::mpsc;
@@ -24,8 +24,6 @@ use super::vxlan;
 use crate::sleeve::UdpSocket;
 use crate::{Event, heartbeat_ports};
 
-/// Length of a heartbeat frame that is not padded to the path MTU
-const MIN_FRAME: usize = 60;
 /// Longest heartbeat frame
 const MAX_FRAME: usize = 1 << 16;
 
@@ -46,15 +44,6 @@ impl HeartbeatSender {
         ) {
             log::debug!("heartbeat to {} not sent: {error}", heartbeat.peer);
         }
-    }
-
-    /// Returns the size of the longest packet that the kernel sends to the neighbor, if the heartbeat measures the path
-    pub(super) fn kernel_mtu(heartbeat: &OutgoingHeartbeat) -> Option<u16> {
-        let remote = SocketAddr::new(heartbeat.remote, heartbeat.udp_port);
-        let measures = heartbeat.frame.len() > MIN_FRAME;
-        measures
-            .then(|| kernel_mtu(heartbeat.local, remote).ok())
-            .flatten()
     }
 
     fn try_send(&self, local: IpAddr, number: u8, remote: SocketAddr, packet: &[u8]) -> io::Result<()> {

@@ -235,7 +235,7 @@ impl Backend for Bridge {
         {
             log::debug!("cannot receive the echo of {}: {error}", heartbeat.peer);
         }
-        let mtu = HeartbeatSender::kernel_mtu(&heartbeat);
+        let mtu = crate::route_mtu::read(&heartbeat);
         let admitted = paths.shared.neighbors().admit(heartbeat);
         if let Some(heartbeat) = admitted {
             paths.shared.sender.send(&heartbeat);

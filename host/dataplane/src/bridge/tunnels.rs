@@ -79,6 +79,8 @@ struct Owner {
     _heartbeats: HeartbeatReceiver,
     /// None if all packets of containers fit the path
     fragmenter: Option<Fragmenter>,
+    /// Index of the bridge that gets copies of the errors about long packets
+    errors_to: Option<u32>,
 }
 
 impl Tunnels {
@@ -231,6 +233,7 @@ impl Tunnels {
         // This also hands all events so far to the check.
         let devices = self.links.devices().await?;
         let bridge = devices.iter().find(|device| device.name == self.bridge);
+        let is_gateway = bridge.is_some_and(|bridge| !bridge.addresses.is_empty());
         let bridge = bridge
             .map(|bridge| bridge.index)
             .with_context(|| format!("device {} is gone", self.bridge))?;
@@ -271,7 +274,27 @@ impl Tunnels {
                 failed.insert(wanted.peer, error.context(device));
             }
         }
+        if is_gateway {
+            self.copy_mtu_errors(bridge).await;
+        }
         Ok(failed)
+    }
+
+    /// Lets the clients of this host's NAT learn the MTU of each narrow path
+    async fn copy_mtu_errors(&mut self, bridge: u32) {
+        for (name, device) in &mut self.devices {
+            if let Some(owner) = &mut device.owner
+                && owner.fragmenter.is_some()
+                && owner.errors_to.replace(bridge) != Some(bridge)
+                && let Err(error) = self.links.copy_mtu_errors(name, device.index, bridge).await
+            {
+                log::warn!(
+                    "long packets to Services behind {name} are lost: lower --mtu, or load the kernel modules \
+                     sch_ingress, cls_u32 and act_mirred and restart weaved ({:#})",
+                    anyhow::Error::from(error)
+                );
+            }
+        }
     }
 
     /// Lets the bridge learn the stations behind tunnels that only received so far, and are about to flood
@@ -344,6 +367,7 @@ impl Tunnels {
                 filter: Arc::clone(&wanted.filter),
                 _heartbeats: heartbeats.context("cannot receive heartbeats")?,
                 fragmenter: None,
+                errors_to: None,
             });
         }
         if let Some(owner) = &mut device.owner {

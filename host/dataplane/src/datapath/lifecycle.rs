@@ -1,6 +1,6 @@
 //! Creation or adoption of the switch and the TAP, and their removal.
 
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
@@ -104,7 +104,16 @@ fn open_tap(config: &DatapathConfig) -> anyhow::Result<Tap> {
     };
     let name = &config.tap;
     let (mut queues, mut writer) = (Vec::new(), None);
-    for (role, file) in service::kept_files() {
+    let kept = service::kept_files();
+    let is_kept = !kept.is_empty();
+    let held = config
+        .control_socket
+        .as_deref()
+        .map(service::handover::collect)
+        .unwrap_or_default();
+    // Both are the same files, and none may stay open if they are of no use.
+    let files = [kept, held].into_iter().find(|files| !files.is_empty());
+    for (role, file) in files.into_iter().flatten() {
         match role.as_str() {
             KEPT_QUEUE => queues.push(file),
             KEPT_WRITER => writer = Some(file),
@@ -113,19 +122,29 @@ fn open_tap(config: &DatapathConfig) -> anyhow::Result<Tap> {
     }
     if !queues.is_empty() {
         match Tap::take_over(name, options, queues, writer) {
-            Ok(tap) => return Ok(tap),
-            Err(error) => log::info!("the files of the TAP that systemd kept are of no use: {error}"),
+            Ok(tap) if is_kept => return Ok(tap),
+            Ok(tap) => return Ok(keep_tap(tap)),
+            Err(error) => log::info!("the files of the TAP from the previous run are of no use: {error}"),
         }
         release_tap();
     }
     let tap = Tap::open(name, options).with_context(|| format!("cannot open the TAP {name}"))?;
-    for queue in &tap.queues {
-        service::keep_file(KEPT_QUEUE, queue.as_fd());
-    }
-    if tap.queues.len() > 1 {
-        service::keep_file(KEPT_WRITER, tap.writer.as_fd());
-    }
-    Ok(tap)
+    Ok(keep_tap(tap))
+}
+
+/// Returns the files of the TAP, with the names under which the next run expects them
+pub fn tap_files(tap: &Tap) -> impl Iterator<Item = (&'static str, BorrowedFd<'_>)> {
+    let writer = (tap.queues.len() > 1).then(|| (KEPT_WRITER, tap.writer.as_fd()));
+    tap.queues
+        .iter()
+        .map(|queue| (KEPT_QUEUE, queue.as_fd()))
+        .chain(writer)
+}
+
+/// Asks systemd to keep the files of the TAP
+fn keep_tap(tap: Tap) -> Tap {
+    tap_files(&tap).for_each(|(name, file)| service::keep_file(name, file));
+    tap
 }
 
 /// Asks systemd to close its files of the TAP, which otherwise stays in use

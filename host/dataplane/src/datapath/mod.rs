@@ -13,7 +13,7 @@ use crate::backend::Backend;
 use crate::config::Context;
 
 pub use self::devices::Devices;
-pub use self::lifecycle::remove;
+pub use self::lifecycle::{remove, tap_files};
 pub use self::selection::{Kernel, VXLAN_PREFIXES, is_tunnel};
 
 /// Shared handle of the switch, with all methods of its [`Backend`]

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use anyhow::Context as _;
 use link::{LinkKind, Links, SourcePolicy, Tunnel, TunnelUse};
 use model::{IfName, Vni};
+use netfilter::filter::TunnelGuard;
 use odp::{Dpif as _, Odp, OpenError};
 use options::Fastdp;
 use overlay::FastdpHere;
@@ -34,9 +35,16 @@ pub enum Kernel {
 impl Kernel {
     /// Selects the switch of this name for the choice of the operator
     pub async fn select(choice: Fastdp, name: &IfName, links: &Links) -> Self {
+        Self::select_for(true, choice, name, links).await
+    }
+
+    /// Like [`Self::select`]; unless some neighbor may use a tunnel, the switch of the previous run is proof enough
+    ///
+    /// A trial takes tens of milliseconds, for which the sleeve would pause.
+    pub async fn select_for(needs_tunnels: bool, choice: Fastdp, name: &IfName, links: &Links) -> Self {
         let (mut fastdp, mut errors) = (FastdpHere::Disabled, Vec::new());
         if matches!(choice, Fastdp::Auto | Fastdp::Datapath) {
-            let error = match probe_datapath(name, links).await {
+            let error = match probe_datapath(name, links, needs_tunnels).await {
                 Ok(odp) => return Self::Datapath(Box::new(odp)),
                 Err(error) => error,
             };
@@ -49,6 +57,9 @@ impl Kernel {
             errors.push(format!("{error:#}"));
         }
         if matches!(choice, Fastdp::Auto | Fastdp::Bridge) {
+            if !needs_tunnels && TunnelGuard::default().is_in_kernel(name) {
+                return Self::Bridge(FastdpHere::Bridge, None);
+            }
             let Err((reason, error)) = probe_bridge(links).await else {
                 return Self::Bridge(FastdpHere::Bridge, None);
             };
@@ -77,7 +88,7 @@ impl Kernel {
     }
 }
 
-async fn probe_datapath(name: &IfName, links: &Links) -> anyhow::Result<Odp> {
+async fn probe_datapath(name: &IfName, links: &Links, needs_tunnels: bool) -> anyhow::Result<Odp> {
     let mut odp = Odp::open()?;
     // A tunnel of the previous run is proof enough, and a restart should be quick.
     if let Some(datapath) = odp.datapath(name)? {
@@ -85,7 +96,7 @@ async fn probe_datapath(name: &IfName, links: &Links) -> anyhow::Result<Odp> {
             links.tunnels(ovs::VXLAN_PREFIX).await?,
             datapath.ifindex.cast_unsigned(),
         );
-        if tunnels.values().any(|tunnel| tunnel.master == Some(index)) {
+        if !needs_tunnels || tunnels.values().any(|tunnel| tunnel.master == Some(index)) {
             return Ok(odp);
         }
     }

@@ -205,11 +205,17 @@ impl Backend for OpenVSwitch {
     }
 
     fn send_heartbeat(&self, heartbeat: OutgoingHeartbeat) -> Option<u16> {
+        let mtu = crate::route_mtu::read(&heartbeat);
+        let size = path::mtu::fastdp_packet_size(heartbeat.frame.len(), heartbeat.remote.into());
+        if mtu.is_some_and(|mtu| size > mtu) {
+            // The kernel would fragment it, which proves nothing, or answer with an error that changes its own route.
+            return mtu;
+        }
         if self.messages.try_send(Message::Heartbeat(heartbeat)).is_err() {
             self.signals.unsent_heartbeats.fetch_add(1, Ordering::Relaxed);
         }
         self.signals.wake();
-        None
+        mtu
     }
 
     fn tunnel_guard(&self) -> Option<TunnelGuard> {

@@ -21,8 +21,10 @@ pub(super) enum Drop {
     NoKey,
     /// Malformed frame from the TAP
     Malformed,
-    /// The socket buffer was full
+    /// The socket buffer was full, or the send thread is overloaded
     SendFull,
+    /// The receive thread is overloaded
+    ReceiveFull,
     /// The kernel refused to send
     SendFailed,
     /// The TAP refused the frame
@@ -38,7 +40,7 @@ pub(super) enum Drop {
 }
 
 /// Names of the reasons in the API
-const REASONS: [(Drop, DropReason); 13] = [
+const REASONS: [(Drop, DropReason); 14] = [
     (Drop::UnknownSession, DropReason::SleeveUnknownSession),
     (Drop::Refused, DropReason::SleeveRefused),
     (Drop::Unproved, DropReason::SleeveUnprovedAddress),
@@ -46,6 +48,7 @@ const REASONS: [(Drop, DropReason); 13] = [
     (Drop::NoKey, DropReason::SleeveNoKey),
     (Drop::Malformed, DropReason::SleeveMalformed),
     (Drop::SendFull, DropReason::SleeveSendFull),
+    (Drop::ReceiveFull, DropReason::SleeveReceiveFull),
     (Drop::SendFailed, DropReason::SleeveSendFailed),
     (Drop::TapRefused, DropReason::SleeveTapRefused),
     (Drop::ControlFull, DropReason::SleeveControlFull),
@@ -66,7 +69,9 @@ impl Drops {
 
     /// Counts several drops
     pub(super) fn add(&self, reason: Drop, count: u64) {
-        if let Some(counter) = self.0.get(reason as usize) {
+        if count > 0
+            && let Some(counter) = self.0.get(reason as usize)
+        {
             counter.fetch_add(count, Ordering::Relaxed);
         }
     }

@@ -1,7 +1,6 @@
 //! Frames that wait for the key of their neighbor, which restarts or has just connected.
 //!
-//! A restart takes some tens of milliseconds, in which the neighbor receives nothing. Frames wait here, in order, until
-//! it offers a new key.
+//! The neighbor receives nothing during its restart. Frames wait here, in order, until it offers a new key.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,8 +12,8 @@ use model::Vni;
 
 /// Maximum memory for the frames of one thread
 const MAX_BYTES: usize = 4 << 20;
-/// Maximum time that frames wait; later ones to the same neighbor do not wait at all
-const MAX_AGE: Duration = Duration::from_secs(1);
+/// Maximum time that a frame waits: the default time for which a restarting neighbor is held
+const MAX_AGE: Duration = Duration::from_secs(5);
 
 /// A frame from the TAP or from another neighbor; a waiting one owns its bytes
 #[derive(Debug, Clone, Copy)]
@@ -36,9 +35,8 @@ pub(super) struct Held {
 #[derive(Debug)]
 struct Queue {
     session: Arc<Session>,
-    frames: VecDeque<Frame<Vec<u8>>>,
-    since: Instant,
-    is_over: bool,
+    /// With the times of their arrival
+    frames: VecDeque<(Instant, Frame<Vec<u8>>)>,
 }
 
 impl Held {
@@ -58,24 +56,25 @@ impl Held {
             self.queues.push(Queue {
                 session: Arc::clone(session),
                 frames: VecDeque::new(),
-                since: now,
-                is_over: false,
             });
             self.queues.len() - 1
         });
         let Some(queue) = self.queues.get_mut(place) else {
             return false;
         };
-        if queue.is_over || self.bytes + frame.bytes.len() > MAX_BYTES {
+        if self.bytes + frame.bytes.len() > MAX_BYTES {
             return false;
         }
         self.bytes += frame.bytes.len();
-        queue.frames.push_back(Frame {
-            vni: frame.vni,
-            vnet: frame.vnet,
-            bytes: frame.bytes.to_vec(),
-            strip: frame.strip,
-        });
+        queue.frames.push_back((
+            now,
+            Frame {
+                vni: frame.vni,
+                vnet: frame.vnet,
+                bytes: frame.bytes.to_vec(),
+                strip: frame.strip,
+            },
+        ));
         true
     }
 
@@ -84,7 +83,11 @@ impl Held {
         let frames = self
             .place(session)
             .map(|place| self.queues.swap_remove(place).frames);
-        let frames = frames.unwrap_or_default();
+        let frames = frames
+            .into_iter()
+            .flatten()
+            .map(|(_arrival, frame)| frame)
+            .collect();
         self.bytes -= length(&frames);
         frames
     }
@@ -104,17 +107,16 @@ impl Held {
     /// Drops the frames that have waited for too long, and returns their number
     pub(super) fn expire(&mut self, now: Instant) -> u64 {
         let mut dropped = 0;
-        // Only this thread knows the session of a neighbor that was removed.
-        self.queues
-            .retain(|queue| !queue.is_over || Arc::strong_count(&queue.session) > 1);
         for queue in &mut self.queues {
-            if !queue.is_over && now.saturating_duration_since(queue.since) >= MAX_AGE {
-                queue.is_over = true;
-                dropped += queue.frames.len() as u64;
-                self.bytes -= length(&queue.frames);
-                queue.frames = VecDeque::new();
+            let outdated = queue
+                .frames
+                .partition_point(|(arrival, _frame)| *arrival + MAX_AGE <= now);
+            for (_arrival, frame) in queue.frames.drain(..outdated) {
+                self.bytes -= frame.bytes.len();
+                dropped += 1;
             }
         }
+        self.queues.retain(|queue| !queue.frames.is_empty());
         dropped
     }
 }

@@ -10,8 +10,10 @@
 //! the control task replaces, and never wait for that task. The usual path of a packet has no allocation, lock or
 //! channel.
 
+mod backlog;
 mod counters;
 mod dry_run;
+mod fair_queue;
 mod held;
 mod outgoing;
 mod polling;
@@ -228,8 +230,10 @@ impl Sleeve {
     pub fn drops(&self) -> std::collections::BTreeMap<api::DropReason, u64> {
         let mut drops = self.shared.drops.by_reason();
         drops.extend(self.shared.heartbeat_drops.by_reason(PathKind::Sleeve));
-        let by_kernel = self.sockets.iter().map(link::socket_drops).sum();
-        drops.extend((by_kernel > 0).then_some((api::DropReason::SleeveReceiveFull, by_kernel)));
+        let by_kernel: u64 = self.sockets.iter().map(link::socket_drops).sum();
+        if by_kernel > 0 {
+            *drops.entry(api::DropReason::SleeveReceiveFull).or_default() += by_kernel;
+        }
         drops
     }
 

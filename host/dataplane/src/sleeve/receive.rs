@@ -1,24 +1,26 @@
 //! The receive threads, which open datagrams and write frames to the TAP.
 
-use std::io::{self, IoSliceMut};
+use std::io::{self, IoSlice, IoSliceMut};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use control::Session;
 use control::SleeveHeartbeat;
 use fallback_sleeve::coalesce::{Coalescer, Received, partial_checksum};
 use fallback_sleeve::datagram::{Header, InnerHeader, Kind, SessionId};
 use fallback_sleeve::{Opened, Opener, Reassembler, Reassemblers};
-use model::Vni;
+use model::{PeerName, Vni};
 use nix::poll::PollTimeout;
 use overlay::Inject;
+use path::headers::ADDRESSES;
 use path::vlan::Tags;
 use quinn_udp::RecvMeta;
 
+use super::backlog::Backlog;
 use super::counters::Drop;
 use super::outgoing::{Outgoing, Wire};
 use super::polling::Polling;
@@ -29,8 +31,15 @@ use crate::Event;
 const RECEIVE: usize = 64 << 10;
 /// Number of receives in one system call
 const BATCH: usize = quinn_udp::BATCH_SIZE;
-/// Number of batches received before the thread checks whether to stop
-const BURST: usize = 64;
+/// The same while the kernel joins datagrams: these bytes stay in the CPU's cache until they are written to the TAP
+const LARGE_BATCH: usize = 4;
+
+/// Most batches and bytes that are received in a turn; both exceed what a turn takes from the backlog
+const TURN_BATCHES: usize = 32;
+const TURN_BYTES: usize = 1 << 20;
+
+/// Time for which a thread that stops reads what is left in its socket
+const LAST_READS: Duration = Duration::from_millis(100);
 /// Milliseconds without a datagram after which session changes are handled, so that old keys do not stay in memory
 const TIMEOUT: u16 = 10_000;
 /// [`TIMEOUT`] while there are incomplete frames
@@ -47,29 +56,18 @@ pub(super) fn run(wire: &Wire, changes: &Receiver<SessionChange>, memory: usize)
     let mut receiver = ReceiveThread::new(wire.clone(), wire.shared.tap.uso, memory);
     let mut metas = [RecvMeta::default(); BATCH];
     let mut polling = Polling::new();
-    while wire
-        .shared
-        .wait(wire.socket.as_fd(), receiver.timeout(), &mut polling)
-    {
-        for _ in 0..BURST {
-            while let Ok(change) = changes.try_recv() {
-                receiver.change(change);
-            }
-            match receiver.batch(&mut metas) {
-                // There was no other, and the wait notices those that arrive meanwhile.
-                Ok(count) if count < BATCH => break,
-                Ok(_count) => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                Err(error) => {
-                    log::debug!("receiving from the sleeve: {error}");
-                    break;
-                }
-            }
+    while !wire.shared.is_stopping() {
+        if !receiver.backlog.is_busy() {
+            wire.shared
+                .wait(wire.socket.as_fd(), receiver.timeout(), &mut polling);
         }
-        receiver.expire_fragments();
-        receiver.outgoing.release();
-        receiver.outgoing.flush();
+        receiver.turn(changes, &mut metas);
     }
+    let deadline = Instant::now() + LAST_READS;
+    while !receiver.turn(changes, &mut metas) && Instant::now() < deadline {}
+    receiver
+        .backlog
+        .finish(|frame| wire.shared.write(&[IoSlice::new(frame)]));
 }
 
 struct ReceiveThread {
@@ -84,6 +82,26 @@ struct ReceiveThread {
     frames: Vec<(Received, bool)>,
     /// Time of the batch, for the MAC table
     tick: u32,
+    /// Number of receives that the next system call asks for
+    batch_size: usize,
+    backlog: Backlog,
+    /// The last frame of this batch, if it went only to the TAP; the next one usually has the same way
+    last_delivery: Option<(Way, Tags)>,
+}
+
+/// All that decides where a frame goes
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Way {
+    neighbor: PeerName,
+    vni: Vni,
+    addresses: [u8; ADDRESSES],
+}
+
+/// Result of one system call
+struct Batch {
+    bytes: usize,
+    /// The socket has no further datagram
+    is_last: bool,
 }
 
 /// Sessions of one neighbor: the current one, and during a key change also the next and the last
@@ -99,6 +117,9 @@ impl ReceiveThread {
             arena: vec![0; RECEIVE * BATCH],
             frames: Vec::with_capacity(64 * BATCH),
             tick: 0,
+            batch_size: BATCH,
+            backlog: Backlog::default(),
+            last_delivery: None,
             wire,
         }
     }
@@ -146,42 +167,105 @@ impl ReceiveThread {
         }
     }
 
-    /// Receives and forwards datagrams; returns the number of receives
-    fn batch(&mut self, metas: &mut [RecvMeta; BATCH]) -> io::Result<usize> {
+    /// Receives and forwards for a short time; returns true if the socket is empty
+    fn turn(&mut self, changes: &Receiver<SessionChange>, metas: &mut [RecvMeta; BATCH]) -> bool {
+        self.backlog.begin_turn(Instant::now());
+        let mut has_read_all = false;
+        let mut bytes = 0;
+        for _ in 0..TURN_BATCHES {
+            while let Ok(change) = changes.try_recv() {
+                self.change(change);
+            }
+            match self.batch(metas) {
+                Ok(batch) => {
+                    bytes += batch.bytes;
+                    has_read_all = batch.is_last;
+                }
+                Err(error) => {
+                    if error.kind() != io::ErrorKind::WouldBlock {
+                        log::debug!("receiving from the sleeve: {error}");
+                    }
+                    has_read_all = true;
+                }
+            }
+            if has_read_all || bytes >= TURN_BYTES {
+                break;
+            }
+        }
+        let shared = &self.wire.shared;
+        let dropped = self
+            .backlog
+            .end_turn(has_read_all, |frame| shared.write(&[IoSlice::new(frame)]));
+        shared.drops.add(Drop::ReceiveFull, dropped);
+        self.expire_fragments();
+        self.outgoing.release();
+        self.outgoing.flush();
+        has_read_all
+    }
+
+    /// Receives and forwards the datagrams of one system call
+    fn batch(&mut self, metas: &mut [RecvMeta; BATCH]) -> io::Result<Batch> {
         let count = {
             let mut buffers = self.arena.chunks_mut(RECEIVE);
             let mut buffers: [IoSliceMut<'_>; BATCH] =
                 std::array::from_fn(|_| IoSliceMut::new(buffers.next().unwrap_or_default()));
-            self.wire.socket.receive(&mut buffers, metas)?
+            self.wire.socket.receive(&mut buffers[..self.batch_size], metas)?
+        };
+        let batch = Batch {
+            bytes: metas[..count].iter().map(|meta| meta.len).sum(),
+            is_last: count < self.batch_size,
+        };
+        self.batch_size = if batch.bytes > count * RECEIVE / 8 {
+            LARGE_BATCH
+        } else {
+            BATCH
         };
         self.frames.clear();
+        self.last_delivery = None;
         let now = Instant::now();
         self.tick = self.wire.shared.tick(now);
-        for (at, meta) in metas.iter().enumerate().take(count) {
-            let start = at * RECEIVE;
-            let stride = meta.stride.max(1);
-            let end = start + meta.len;
-            let mut from = start;
-            // At least once, for an empty datagram.
-            loop {
-                let to = (from + stride).min(end);
-                self.datagram(from..to, meta.addr, now);
-                from = to;
-                if from == end {
-                    break;
-                }
-            }
+        // Datagrams borrow their sessions from here, which spares each a count of references.
+        let mut slots = std::mem::take(&mut self.slots);
+        for (at, meta) in metas[..count].iter().enumerate() {
+            self.datagrams(&mut slots, at * RECEIVE, meta, now);
         }
+        self.slots = slots;
         self.outgoing.flush();
-        let shared = &self.wire.shared;
         let frames = self.frames.iter().map(|(frame, is_partial)| (frame, *is_partial));
-        self.coalescer
-            .coalesce_partial(&self.arena, frames, |slices| shared.write(slices));
-        Ok(count)
+        self.coalescer.coalesce_partial(&self.arena, frames, |slices| {
+            if !self.backlog.defer(slices) {
+                self.wire.shared.write(slices);
+            }
+        });
+        Ok(batch)
     }
 
-    fn datagram(&mut self, range: Range<usize>, from: SocketAddr, now: Instant) {
-        let Some((id, opened, session)) = self.open(range.clone(), from) else {
+    /// Handles the datagrams of one receive, which begins at `start` in the arena
+    fn datagrams(&mut self, slots: &mut [Slot], start: usize, meta: &RecvMeta, now: Instant) {
+        let stride = meta.stride.max(1);
+        let end = start + meta.len;
+        let mut from = start;
+        if self.backlog.is_overrun()
+            && let Some(skipped @ 1..) = meta.len.div_ceil(stride).checked_sub(1)
+        {
+            // There is no time to decrypt them and see their flows, but a run of equal lengths is bulk traffic. The
+            // last datagram may be a short one of another flow.
+            self.wire.shared.drops.add(Drop::ReceiveFull, skipped as u64);
+            from += skipped * stride;
+        }
+        // At least once, for an empty datagram.
+        loop {
+            let to = (from + stride).min(end);
+            self.datagram(slots, from..to, meta.addr, now);
+            from = to;
+            if from == end {
+                break;
+            }
+        }
+    }
+
+    fn datagram(&mut self, slots: &mut [Slot], range: Range<usize>, from: SocketAddr, now: Instant) {
+        let Some((id, opened, session)) = self.open(slots, range.clone(), from) else {
             return;
         };
         let body = range.start + opened.body.start..range.start + opened.body.end;
@@ -192,11 +276,11 @@ impl ReceiveThread {
             Kind::Data => {
                 let is_partial = opened.flags & InnerHeader::PARTIAL_CHECKSUM != 0;
                 let frame = Frame::InArena(body.clone(), is_partial);
-                if let Some(tags) = self.forward(opened.vni, &session, frame) {
+                if let Some(tags) = self.forward(opened.vni, session, frame) {
                     self.frames.push((Received { frame: body, tags }, is_partial));
                 }
             }
-            Kind::Fragment => self.fragment(id, opened.vni, &session, body, now),
+            Kind::Fragment => self.fragment(id, opened.vni, session, body, now),
             Kind::Control => {
                 let body = self.arena.get(body).unwrap_or_default();
                 let beat = match session.heartbeat_filter.check(body, now) {
@@ -222,14 +306,19 @@ impl ReceiveThread {
         }
     }
 
-    fn open(&mut self, range: Range<usize>, from: SocketAddr) -> Option<(SessionId, Opened, Arc<Session>)> {
+    fn open<'a>(
+        &mut self,
+        slots: &'a mut [Slot],
+        range: Range<usize>,
+        from: SocketAddr,
+    ) -> Option<(SessionId, Opened, &'a Session)> {
         let datagram = self.arena.get_mut(range)?;
         let drops = &self.wire.shared.drops;
         let Ok(header) = Header::parse(datagram) else {
             drops.count(Drop::Refused);
             return None;
         };
-        let slot = self.slots.get_mut(usize::from(header.session.slot()));
+        let slot = slots.get_mut(usize::from(header.session.slot()));
         let known = slot.and_then(|slot| {
             slot.iter_mut()
                 .find(|(opener, _)| opener.session().matches(header.session))
@@ -252,7 +341,7 @@ impl ReceiveThread {
                 if !opener.suite().is_sealed() {
                     opened.flags &= !InnerHeader::PARTIAL_CHECKSUM;
                 }
-                Some((header.session, opened, Arc::clone(session)))
+                Some((header.session, opened, session))
             }
             Err(error) => {
                 log::debug!("datagram of {}: {error}", session.peer);
@@ -288,6 +377,17 @@ impl ReceiveThread {
             self.wire.shared.drops.count(Drop::Malformed);
             return None;
         };
+        let way = Way {
+            neighbor: session.peer,
+            vni,
+            addresses: *frame.first_chunk()?,
+        };
+        if let Some((last, tags)) = self.last_delivery
+            && last == way
+        {
+            return Some(tags);
+        }
+        let mut is_relayed = false;
         let (shared, outgoing) = (&self.wire.shared, &mut self.outgoing);
         let forwarding = shared.forwarding.load();
         let injected = forwarding.ingress(
@@ -298,11 +398,12 @@ impl ReceiveThread {
             dst,
             self.tick,
             |vni, next| {
+                is_relayed = true;
                 let vnet = is_partial.then(|| partial_checksum(frame));
                 outgoing.send(vni, next, vnet.unwrap_or_default(), frame, 0);
             },
         );
-        match injected {
+        let tags = match injected {
             Ok(Inject::No) => None,
             Ok(Inject::Plain) => {
                 if forwarding.is_stray(&shared.macs, src) {
@@ -315,7 +416,9 @@ impl ReceiveThread {
                 shared.switch_drops.count(reason);
                 None
             }
-        }
+        };
+        self.last_delivery = tags.filter(|_tags| !is_relayed).map(|tags| (way, tags));
+        tags
     }
 }
 

@@ -52,8 +52,8 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// Waits until `fd` is readable, at most for `limit`; returns false once the sleeve has to stop
-    pub(super) fn wait(&self, fd: BorrowedFd<'_>, limit: PollTimeout, polling: &mut Polling) -> bool {
+    /// Waits until `fd` is readable, or the sleeve has to stop, at most for `limit`
+    pub(super) fn wait(&self, fd: BorrowedFd<'_>, limit: PollTimeout, polling: &mut Polling) {
         // The event is never read, so it wakes every thread.
         let mut fds = [
             PollFd::new(fd, PollFlags::POLLIN),
@@ -66,15 +66,18 @@ impl Shared {
         if !polling.poll(Instant::now, look) {
             let _interrupted = poll(&mut fds, limit);
         }
-        !self.stopping.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::SeqCst)
     }
 
     /// Waits until frames of containers may be read; returns false once the sleeve has to stop
     pub(super) fn wait_reads(&self) -> bool {
-        while !self.reads.load(Ordering::SeqCst) && !self.stopping.load(Ordering::SeqCst) {
+        while !self.reads.load(Ordering::SeqCst) && !self.is_stopping() {
             self.wait_stop(RETRY);
         }
-        !self.stopping.load(Ordering::SeqCst)
+        !self.is_stopping()
     }
 
     /// Waits for [`PAUSE`], or until the sleeve has to stop

@@ -1,7 +1,8 @@
 //! The send threads, which read the TAP and send datagrams.
 
 use std::collections::BTreeSet;
-use std::io::{self, Read as _};
+use std::fs::File;
+use std::io::{self, IoSlice, Read as _};
 use std::os::fd::AsFd as _;
 use std::time::Instant;
 
@@ -11,6 +12,7 @@ use nix::poll::PollTimeout;
 use overlay::Mode;
 use path::vlan::PeerTags;
 
+use super::backlog::Backlog;
 use super::counters::Drop;
 use super::outgoing::{Outgoing, Wire};
 use super::polling::Polling;
@@ -19,13 +21,14 @@ use crate::Event;
 
 /// Size of the largest read: a frame of 64 KiB, tags, and the vnet header
 const READ: usize = (64 << 10) + 256;
-/// Number of frames read before the thread checks whether to stop
-const BURST: usize = 256;
+/// Most frames and bytes that are read in a turn; both exceed what a turn takes from the backlog
+const TURN_FRAMES: usize = 1024;
+const TURN_BYTES: usize = 1 << 20;
 
 /// Runs the send thread of a queue of the TAP until the sleeve is stopped
 pub(super) fn run(wire: &Wire, number: usize) {
     let shared = &*wire.shared;
-    let Some(mut queue) = shared.tap.queues.get(number) else {
+    let Some(queue) = shared.tap.queues.get(number) else {
         return;
     };
     let mut outgoing = Outgoing::new(wire.clone());
@@ -35,31 +38,61 @@ pub(super) fn run(wire: &Wire, number: usize) {
         return;
     }
     let mut polling = Polling::new();
-    while shared.wait(
-        queue.as_fd(),
-        outgoing.retry().unwrap_or(PollTimeout::NONE),
-        &mut polling,
-    ) {
-        let tick = shared.tick(Instant::now());
-        for frame in 0..BURST {
-            match queue.read(&mut buffer) {
-                Ok(len) => {
-                    let read = buffer.get(..len).unwrap_or_default();
-                    from_tap(shared, &mut outgoing, &mut relayed, read, tick);
-                    // The first does not wait for the search for others, of which there are often none.
-                    if frame == 0 {
-                        outgoing.flush();
-                    }
-                }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+    let mut backlog = Backlog::default();
+    loop {
+        let is_busy = backlog.is_busy();
+        if !is_busy {
+            shared.wait(
+                queue.as_fd(),
+                outgoing.retry().unwrap_or(PollTimeout::NONE),
+                &mut polling,
+            );
+        }
+        let now = Instant::now();
+        let tick = shared.tick(now);
+        let mut forward =
+            |outgoing: &mut Outgoing, read: &[u8]| from_tap(shared, outgoing, &mut relayed, read, tick);
+        if shared.is_stopping() {
+            // Unread frames stay in the TAP for the next run.
+            backlog.finish(|read| forward(&mut outgoing, read));
+            return outgoing.flush();
+        }
+
+        /// Reads a frame with its vnet header; none if the queue is empty
+        fn next_frame<'a>(shared: &Shared, mut queue: &File, buffer: &'a mut [u8]) -> Option<&'a [u8]> {
+            match queue.read(buffer) {
+                Ok(len) => buffer.get(..len),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
                 Err(error) => {
                     // The TAP is down or was deleted; weaved restores it.
                     log::debug!("reading the TAP: {error}");
                     shared.pause();
-                    break;
+                    None
                 }
             }
         }
+        backlog.begin_turn(now);
+        let mut frames = 0;
+        let mut bytes = 0;
+        let has_read_all = loop {
+            let Some(read) = next_frame(shared, queue, &mut buffer) else {
+                break true;
+            };
+            if !backlog.defer(&[IoSlice::new(read)]) {
+                forward(&mut outgoing, read);
+            }
+            // The first does not wait for the search for others, of which there are often none.
+            if frames == 0 && !is_busy {
+                outgoing.flush();
+            }
+            frames += 1;
+            bytes += read.len();
+            if frames >= TURN_FRAMES || bytes >= TURN_BYTES {
+                break false;
+            }
+        };
+        let dropped = backlog.end_turn(has_read_all, |read| forward(&mut outgoing, read));
+        shared.drops.add(Drop::SendFull, dropped);
         outgoing.release();
         outgoing.flush();
     }

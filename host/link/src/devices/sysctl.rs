@@ -67,6 +67,7 @@ pub fn endpoint(device: &IfName) -> Vec<Sysctl> {
         neighbor("base_reachable_time_ms", "5000"),
         neighbor("delay_first_probe_time", "2"),
         neighbor("ucast_solicit", "1"),
+        neighbor("mcast_resolicit", LATER_PROBES),
         // Without it the kernel removes all addresses of a subnet together with the first one.
         enabled("promote_secondaries"),
         // The kernel announces a changed MAC address, so other hosts have its flows before its first packet.
@@ -92,6 +93,7 @@ pub fn ipv6_endpoint(device: &IfName) -> Vec<Sysctl> {
         setting("neigh", "base_reachable_time_ms", "5000"),
         setting("neigh", "delay_first_probe_time", "2"),
         setting("neigh", "ucast_solicit", "1"),
+        setting("neigh", "mcast_resolicit", LATER_PROBES),
         // A router looks for neighbors from its link-local address, which that test would withhold for a second or two.
         setting("conf", "accept_dad", "0"),
         ipv6_on(device),
@@ -131,6 +133,27 @@ pub fn forward_ipv6() -> Result<bool, SysctlWarning> {
 pub fn ipv6_flag(name: &str) -> Option<bool> {
     let value = fs::read_to_string(format!("{IPV6}/conf/all/{name}")).ok()?;
     Some(value.trim() != "0")
+}
+
+/// Returns a setting under `net.ipv6.conf` for a device, for `all` or for `default`
+pub fn ipv6_setting(device: &str, name: &str, value: &'static str) -> Sysctl {
+    Sysctl {
+        path: PathBuf::from(format!("{IPV6}/conf/{device}/{name}")),
+        value,
+        ipv6: true,
+    }
+}
+
+/// Returns those among the devices, `all` and `default` on which such a setting has this value
+pub fn ipv6_devices_with(name: &str, value: &'static str) -> Vec<String> {
+    let entries = fs::read_dir(format!("{IPV6}/conf"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let devices = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    devices
+        .filter(|device| ipv6_setting(device, name, value).is_set())
+        .collect()
 }
 
 /// Returns the sysctls of an interface that is not the only one of its container on the network
@@ -249,6 +272,12 @@ impl Directories {
     }
 }
 
+/// Number of broadcast probes after a unicast one without a reply
+///
+/// They find a station that has moved. The kernel keeps sending to the known address meanwhile, so probes that a
+/// congested link loses cost no packets.
+const LATER_PROBES: &str = "20";
+
 const IPV4: &str = "/proc/sys/net/ipv4";
 const IPV6: &str = "/proc/sys/net/ipv6";
 
@@ -260,7 +289,7 @@ mod tests {
     fn only_missing_ipv4_sysctls_cause_warnings() {
         let device: IfName = "nosuch0".parse().unwrap();
         let warnings = write(&endpoint(&device)).warnings;
-        assert_eq!(warnings.len(), 5);
+        assert_eq!(warnings.len(), 6);
         assert!(warnings.iter().all(|w| w.path.starts_with("/proc/sys/net/ipv4")));
         assert!(write(&port(&device)).warnings.is_empty());
     }

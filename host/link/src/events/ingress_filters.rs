@@ -18,6 +18,9 @@ pub(crate) const PARENT: TcHandle = TcHandle {
     ..TcHandle::INGRESS
 };
 
+/// Priorities of the filters of [`Links::copy_mtu_errors`], which act on no packet of a container
+pub(crate) const OWN_PRIORITIES: [u32; 2] = [0x7764, 0x7766];
+
 impl Links {
     /// Returns true if the device with this index has a filter that may act on IP packets
     pub async fn filters_received_ip(&self, index: u32) -> Result<bool, NetlinkError> {
@@ -48,7 +51,8 @@ impl Links {
         let types = [libc::ETH_P_ALL, libc::ETH_P_IP, libc::ETH_P_IPV6];
         Ok(filters.await?.iter().any(|reply| {
             matches!(reply, RouteNetlinkMessage::NewTrafficFilter(filter)
-                if types.contains(&u16::from_be(filter.header.info as u16).into()))
+                if types.contains(&u16::from_be(filter.header.info as u16).into())
+                    && !OWN_PRIORITIES.contains(&(filter.header.info >> 16)))
         }))
     }
 

@@ -22,10 +22,15 @@ fn checks_frame_length_on_narrow_paths() {
         panic!("no length check: {measured:?}");
     };
     assert_eq!((max, less_equal), (1314, tunneled(1, vni(0, 3))));
-    let [A::Userspace { pid: 7, cookie }] = *greater.as_slice() else {
+    let [A::Userspace { pid: 7, cookie }, A::SetTunnel(check), A::Output(_)] = *greater.as_slice() else {
         panic!("no upcall: {greater:?}");
     };
     assert!(Switch::is_oversize(cookie));
+    assert_eq!(
+        check.id,
+        u64::from(u32::from(vni(3, 0))),
+        "the error returns like a reply"
+    );
     let answer = bench.ovs.switch.oversize(C1, station(13), cookie, now).unwrap();
     assert_eq!(
         answer,

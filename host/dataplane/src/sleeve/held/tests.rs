@@ -24,18 +24,16 @@ fn frame(len: usize) -> Frame<&'static [u8]> {
 }
 
 #[test]
-fn frames_wait_for_a_second_and_later_ones_not_at_all() {
+fn drops_only_frames_that_are_too_old() {
     let (mut held, session, now) = (Held::default(), session(1), Instant::now());
     assert!(held.push(&session, frame(10), now));
     assert!(held.push(&session, frame(10), now + MAX_AGE / 2));
     assert_eq!(held.expire(now + MAX_AGE / 2), 0);
     assert!(held.is_waiting());
-    assert_eq!(held.expire(now + MAX_AGE), 2);
+    assert_eq!(held.expire(now + MAX_AGE), 1);
+    assert!(held.push(&session, frame(10), now + MAX_AGE));
+    assert_eq!(held.take(&session).len(), 2);
     assert!(!held.is_waiting());
-    assert!(!held.push(&session, frame(10), now + MAX_AGE));
-
-    assert_eq!(held.take(&session).len(), 0);
-    assert!(held.push(&session, frame(10), now + MAX_AGE), "after a new key");
 }
 
 #[test]

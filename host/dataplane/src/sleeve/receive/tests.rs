@@ -130,7 +130,7 @@ fn drops_and_counts_an_incomplete_frame_without_further_datagrams() {
     assert_eq!(receiver.timeout(), PollTimeout::from(REASSEMBLY_TIMEOUT));
     while !receiver.incomplete.is_empty() {
         receiver.expire_fragments();
-        std::thread::sleep(std::time::Duration::from_millis(20));
+        std::thread::sleep(Duration::from_millis(20));
     }
     assert!(begun.elapsed() >= Reassembler::TIMEOUT);
     receiver.expire_fragments();

@@ -1,6 +1,6 @@
-//! Frames that the kernel returns through the tunnel by which they came, without any program.
+//! Filters on tunnels that work without any program: they return echoes, and pass ICMP errors to the host.
 
-use model::Mac;
+use model::{IfName, Mac};
 use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::tc::{
@@ -12,6 +12,7 @@ use rtnetlink::packet_route::tc::{
 use super::{Tunnel, entry_to_remote};
 use crate::devices::links::Links;
 use crate::error::{NetlinkError, Tolerant as _};
+use crate::events::ingress_filters::{OWN_PRIORITIES, PARENT};
 
 impl Links {
     /// Has the tunnel with this index return frames of one type from the zero address to `mac`
@@ -34,7 +35,7 @@ impl Links {
             .await?;
         for message in [
             RouteNetlinkMessage::NewQueueDiscipline(qdisc(index)),
-            RouteNetlinkMessage::NewTrafficFilter(filter(index, mac, ethertype)),
+            RouteNetlinkMessage::NewTrafficFilter(echo_filter(index, mac, ethertype)),
         ] {
             self.rtnl
                 .change(message, NLM_F_CREATE | NLM_F_EXCL)
@@ -42,6 +43,62 @@ impl Links {
                 .unless_exists()?;
         }
         Ok(())
+    }
+
+    /// Has the IP stack behind a bridge receive a copy of each error with which this tunnel answers a long packet
+    ///
+    /// The kernel builds the error in the buffer of that packet, which keeps its route and its entry of conntrack, and
+    /// so goes to the server behind a NAT. The copy loses both on its way from the tunnel's egress to the bridge's
+    /// ingress. The stack ignores the copies of errors from other hosts, whose frames are not addressed to the tunnel.
+    pub async fn copy_mtu_errors(&self, name: &IfName, tunnel: u32, bridge: u32) -> Result<(), NetlinkError> {
+        let queue = RouteNetlinkMessage::NewQueueDiscipline(qdisc(tunnel));
+        self.rtnl
+            .change(queue, NLM_F_CREATE | NLM_F_EXCL)
+            .await
+            .unless_exists()?;
+        // The protocol, then the type and the code
+        let fragmentation_needed = [
+            key(8, 0x0001_0000, 0x00ff_0000),
+            key(20, 0x0304_0000, 0xffff_0000),
+        ];
+        let packet_too_big = [
+            key(4, 0x0000_3a00, 0x0000_ff00),
+            key(40, 0x0200_0000, 0xffff_0000),
+        ];
+        let errors = [
+            (libc::ETH_P_IP, fragmentation_needed),
+            (libc::ETH_P_IPV6, packet_too_big),
+        ];
+        for (priority, (ethertype, keys)) in OWN_PRIORITIES.into_iter().zip(errors) {
+            let mut leaving = empty_filter(tunnel, priority, ethertype as u16);
+            leaving.header.parent.minor = TcHandle::MIN_EGRESS;
+            let to_host = mirred(TcMirrorActionType::IngressRedir, bridge, TcActionType::Stolen);
+            // Only the copies leave by the tunnel on which they have arrived.
+            self.replace_filter(leaving, attributes(&keys, Some(name), to_host))
+                .await?;
+
+            let arriving = empty_filter(tunnel, priority, ethertype as u16);
+            let to_egress = mirred(TcMirrorActionType::EgressMirror, tunnel, TcActionType::Pipe);
+            self.replace_filter(arriving, attributes(&keys, None, to_egress))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// The filter of an earlier run may lead to a bridge that is gone
+    async fn replace_filter(
+        &self,
+        mut filter: TcMessage,
+        attributes: Vec<TcAttribute>,
+    ) -> Result<(), NetlinkError> {
+        let _missing = self
+            .rtnl
+            .change(RouteNetlinkMessage::DelTrafficFilter(filter.clone()), 0)
+            .await;
+        filter.attributes = attributes;
+        self.rtnl
+            .change(RouteNetlinkMessage::NewTrafficFilter(filter), NLM_F_CREATE)
+            .await
     }
 }
 
@@ -56,42 +113,59 @@ fn qdisc(index: u32) -> TcMessage {
     qdisc
 }
 
-fn filter(index: u32, mac: Mac, ethertype: u16) -> TcMessage {
-    let mut filter = TcMessage::with_index(index.cast_signed());
-    filter.header.parent = crate::events::ingress_filters::PARENT;
+fn echo_filter(index: u32, destination: Mac, ethertype: u16) -> TcMessage {
+    let [a, b, c, d, e, f] = destination.octets();
+    let addresses = [(-14, [a, b, c, d]), (-10, [e, f, 0, 0]), (-6, [0; 4])];
+    let keys = addresses.map(|(offset, bytes)| key(offset, u32::from_be_bytes(bytes), u32::MAX));
+    let mut filter = empty_filter(index, PRIORITY, ethertype);
     filter.header.handle = FIRST_NODE.into();
-    filter.header.info = PRIORITY << 16 | u32::from(ethertype.to_be());
-    let options = [
-        TcFilterU32Option::Selector(selector(mac)),
-        TcFilterU32Option::Action(vec![send_by(index)]),
-    ];
-    filter.attributes = vec![
-        TcAttribute::Kind(TcFilterU32::KIND.to_owned()),
-        TcAttribute::Options(options.map(TcOption::U32).into()),
-    ];
+    filter.attributes = attributes(&keys, None, send_by(index));
     filter
 }
 
-/// Returns a selector of both Ethernet addresses; offsets count from the end of the header
-fn selector(destination: Mac) -> TcU32Selector {
-    let [a, b, c, d, e, f] = destination.octets();
-    let keys = [(-14, [a, b, c, d]), (-10, [e, f, 0, 0]), (-6, [0; 4])].map(|(offset, bytes)| {
-        let mut key = TcU32Key::default();
-        (key.off, key.val, key.mask) = (offset, u32::from_be_bytes(bytes), u32::MAX);
-        key
-    });
+fn empty_filter(index: u32, priority: u32, ethertype: u16) -> TcMessage {
+    let mut filter = TcMessage::with_index(index.cast_signed());
+    filter.header.parent = PARENT;
+    filter.header.info = priority << 16 | u32::from(ethertype.to_be());
+    filter
+}
+
+/// Returns a test of four bytes; offsets count from the end of the Ethernet header
+fn key(offset: i32, value: u32, mask: u32) -> TcU32Key {
+    let mut key = TcU32Key::default();
+    key.off = offset;
+    key.val = value;
+    key.mask = mask;
+    key
+}
+
+/// Returns the attributes of a filter that acts on the frames which pass all these tests
+fn attributes(keys: &[TcU32Key], input: Option<&IfName>, action: TcAction) -> Vec<TcAttribute> {
     let mut selector = TcU32Selector::default();
     selector.flags = TcU32SelectorFlags::Terminal;
     selector.nkeys = keys.len() as u8;
     selector.keys = keys.into();
-    selector
+    let input = input.map(|name| TcFilterU32Option::Indev(format!("{name}\0").into_bytes()));
+    let options = [
+        TcFilterU32Option::Selector(selector),
+        TcFilterU32Option::Action(vec![action]),
+    ];
+    vec![
+        TcAttribute::Kind(TcFilterU32::KIND.to_owned()),
+        TcAttribute::Options(options.into_iter().chain(input).map(TcOption::U32).collect()),
+    ]
 }
 
 /// Returns the action that sends a frame by the device with this index
 pub(crate) fn send_by(index: u32) -> TcAction {
+    mirred(TcMirrorActionType::EgressRedir, index, TcActionType::Stolen)
+}
+
+fn mirred(kind: TcMirrorActionType, index: u32, verdict: TcActionType) -> TcAction {
     let mut redirect = TcMirror::default();
-    (redirect.eaction, redirect.ifindex) = (TcMirrorActionType::EgressRedir, index);
-    redirect.generic.action = TcActionType::Stolen;
+    redirect.eaction = kind;
+    redirect.ifindex = index;
+    redirect.generic.action = verdict;
     let mut action = TcAction::default();
     action.attributes = vec![
         TcActionAttribute::Kind(TcActionMirror::KIND.to_owned()),
