@@ -13,6 +13,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use api::{Health, PasswordState, routes};
 use api_client::ClientError;
 use options::{Layer, PASSWORD, PEERS, Source, Value};
+use service::handover::Offer;
 
 use self::docker_settings::Docker;
 use self::last::Running;
@@ -122,8 +123,13 @@ pub(crate) fn restart(given: Layer, daemon: &Daemon) -> Result<()> {
     let last = last.context("weaved is not running, and no earlier launch is known; run weavectl launch")?;
     let settings = settings(&given, Some(&last), true, daemon)?;
     let by_systemd = by_systemd(&settings);
+    let mut held_tap = None;
     if let Some(running) = &running {
         ensure_startable(&settings, running, by_systemd, daemon)?;
+        if start::prepare(&settings) {
+            // Frames of containers wait in the TAP for as long as it is open.
+            held_tap = Offer::hold(daemon.socket()).ok();
+        }
         let (before, now) = (last.effective(), settings.record.effective());
         if now.has(PEERS) && !given.has(PEERS) && now.value(PEERS) == before.value(PEERS) {
             // After a signal, weaved keeps the changes of connect and forget to the peers of the file.
@@ -145,6 +151,7 @@ pub(crate) fn restart(given: Layer, daemon: &Daemon) -> Result<()> {
         ),
         None => error,
     })?;
+    drop(held_tap);
     if by_systemd && (!settings.restart || last.given.has("no-restart")) {
         systemd::set_start_on_boot(settings.restart);
     }

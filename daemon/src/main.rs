@@ -26,6 +26,7 @@ use std::process::ExitCode;
 
 use options::{OtherPasswords, PASSWORD, WeavedArgs};
 
+use crate::credentials::key_cache::KeyCache;
 use crate::credentials::{password, password_variable};
 use crate::process::privileges;
 use crate::process::shutdown::{Ending, Shutdown};
@@ -60,12 +61,11 @@ fn read_options() -> (WeavedArgs, Vec<String>) {
 async fn run(args: WeavedArgs) -> anyhow::Result<()> {
     privileges::check()?;
     if args.reset {
-        return reset::reset(
-            &args.options.datapath,
-            &args.options.state_dir,
-            &args.socket.socket,
-        )
-        .await;
+        return reset::reset(&args).await;
+    }
+    if args.prepare {
+        let password = password::password(args.options.password_file.as_deref())?;
+        return password.map_or(Ok(()), |password| KeyCache::of(&args).key(&password).map(drop));
     }
     let shutdown = Shutdown::new();
     let daemon = start::start(&args, &shutdown).await?;
@@ -95,12 +95,7 @@ async fn run(args: WeavedArgs) -> anyhow::Result<()> {
     })
     .await;
     if shutdown.ending() == Ending::Reset {
-        reset::reset(
-            &args.options.datapath,
-            &args.options.state_dir,
-            &args.socket.socket,
-        )
-        .await?;
+        reset::reset(&args).await?;
     }
     log::info!("stopped");
     Ok(())

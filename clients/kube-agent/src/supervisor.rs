@@ -6,6 +6,7 @@
 //!                                       └─ it does worse than the older pod's ─► given back, until that pod ends
 //! ```
 
+use std::convert::Infallible;
 use std::net::{IpAddr, UdpSocket};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
@@ -17,6 +18,7 @@ use anyhow::{Context as _, Result, ensure};
 use model::PeerName;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use service::handover::Offer;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -97,6 +99,9 @@ pub(crate) async fn reset(agent: &Agent) -> Result<()> {
 async fn supervise(agent: &Agent, api: &kube::Client, slot: &mut Option<Child>) -> Result<()> {
     let mut admission = admission::wait(agent, api).await;
     host::prepare();
+    prepare_start(agent, &admission).await;
+    // This is the TAP of the older pod, if there is one.
+    let mut held_tap = Offer::hold(&agent.settings.socket).ok();
     let turn = take_turn(agent).await?;
     agent.predecessor.send_replace(admission.predecessor.take());
     let deadline = Instant::now() + agent.settings.handover_timeout;
@@ -107,12 +112,17 @@ async fn supervise(agent: &Agent, api: &kube::Client, slot: &mut Option<Child>) 
         let started = Instant::now();
         let end = tokio::select! {
             status = child.wait() => End::Exited(status.context("cannot wait for weaved")?),
+            never = hold_tap(agent, &mut held_tap) => match never {},
             wanted = turn.wanted() => wanted.map(|()| End::Wanted)?,
             () = handover_is_late(agent, deadline) => End::Late,
             change = followed.outdated(agent) => End::Outdated(change),
             admission = readmission(agent, api, &mut admission) => End::Admitted(admission),
         };
         let is_on_trial = agent.predecessor.borrow().is_some();
+        if is_on_trial || matches!(end, End::Wanted | End::Late) {
+            // The weaved of the other pod may be too old to collect the TAP, and could then not open it.
+            held_tap = None;
+        }
         match end {
             End::Exited(status) if is_on_trial && !status.success() => {
                 give_back(agent, &turn, child, format!("weaved {}", describe(status))).await?;
@@ -149,6 +159,22 @@ async fn supervise(agent: &Agent, api: &kube::Client, slot: &mut Option<Child>) 
                 stop(child).await;
                 admission = other;
             }
+        }
+    }
+}
+
+/// Derives the key of the password while the weaved of an older pod still forwards
+async fn prepare_start(agent: &Agent, admission: &Admission) {
+    let _start_reports_faults = admitted_weaved(agent, admission).arg("--prepare").output().await;
+}
+
+/// Keeps the TAP open, so that frames of pods wait in it whenever weaved restarts
+async fn hold_tap(agent: &Agent, held: &mut Option<Offer>) -> Infallible {
+    loop {
+        sleep(LOOK).await;
+        if !held.as_ref().is_some_and(Offer::is_open) {
+            *held = None;
+            *held = tokio::task::block_in_place(|| Offer::hold(&agent.settings.socket).ok());
         }
     }
 }
@@ -289,9 +315,21 @@ fn weaved(agent: &Agent) -> Command {
     command
 }
 
-fn start(agent: &Agent, admission: &Admission, followed: &Followed) -> Result<Child> {
+/// Returns that command with the network and its password
+fn admitted_weaved(agent: &Agent, admission: &Admission) -> Command {
     let mut command = weaved(agent);
     command.env(NETWORK, admission.plan.network.as_str());
+    command.envs(
+        admission
+            .password
+            .as_ref()
+            .map(|password| (options::PASSWORD, password.as_str())),
+    );
+    command
+}
+
+fn start(agent: &Agent, admission: &Admission, followed: &Followed) -> Result<Child> {
+    let mut command = admitted_weaved(agent, admission);
     command.envs(admission.plan.range.map(|range| (RANGE, range.to_string())));
     if let Some(prefix) = admission.plan.ipv6_prefix {
         command.env(IPV6_PREFIX, prefix.to_string());
@@ -304,12 +342,7 @@ fn start(agent: &Agent, admission: &Admission, followed: &Followed) -> Result<Ch
             );
         }
     }
-    command.envs(
-        admission
-            .password
-            .as_ref()
-            .map(|password| (options::PASSWORD, password.as_str())),
-    );
+
     command.envs(followed.hosts.map(|count| (INIT, format!("consensus={count}"))));
     command.envs(
         followed

@@ -174,6 +174,9 @@ catalog! {
     IPV6_NOT_ROUTED = "ipv6_not_routed", Error, LocalNetwork, probe: false, "ipv6.md",
         "This host does not route IPv6 for its containers.",
         "Set the sysctl that the message names.";
+    IPV6_TRANSIT_DROPPED = "ipv6_transit_dropped", Warning, LocalNetwork, probe: false, "ipv6.md",
+        "weaved drops IPv6 packets that this host would route between its other networks.",
+        "If the host should route them, restart weaved with `--ipv6-forward-all`.";
     IPV6_OVERLAP = "ipv6_overlap", Error, LocalNetwork, probe: false, "ipv6.md",
         "A route of this host overlaps the IPv6 prefix.",
         "Give all hosts another `--ipv6-prefix`.";

@@ -291,7 +291,9 @@ impl ConfFile {
     fn flags<Program: clap::Args>(&mut self, text: &str, at: &Source) -> Result<(), String> {
         let flags = Layer::from_args::<Program>(env_file::split(text), at);
         let flags = flags.map_err(|error| format!("invalid flags: {}", error.kind()))?;
-        self.settings = flags.only(|name| name != "reset").over(&self.settings);
+        self.settings = flags
+            .only(|name| !matches!(name, "reset" | "prepare"))
+            .over(&self.settings);
         Ok(())
     }
 

@@ -60,7 +60,7 @@ pub fn variable_of(option: &str) -> String {
 }
 
 /// Commands in the form of options
-const ONLY_ON_COMMAND_LINE: [&str; 3] = ["help", "version", "reset"];
+const ONLY_ON_COMMAND_LINE: [&str; 4] = ["help", "version", "reset", "prepare"];
 
 fn without_empty_variables(command: Command) -> Command {
     let command = command.mut_args(|arg| {

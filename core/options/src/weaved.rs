@@ -58,6 +58,9 @@ pub struct WeavedArgs {
     /// Remove the datapath, all devices and the state, and exit
     #[arg(long, conflicts_with = "peers")]
     pub reset: bool,
+    /// Derive the key of the password for the next start, while another weaved still runs, and exit
+    #[arg(long, conflicts_with = "reset")]
+    pub prepare: bool,
 }
 
 /// Options of weaved that weavectl launch has as well
@@ -115,6 +118,9 @@ pub struct WeavedOptions {
     /// all hosts; auto for a unique local one
     #[arg(long, value_name = "PREFIX", default_value = "none")]
     pub ipv6_prefix: Ipv6Choice,
+    /// When turning IPv6 forwarding on, let the host also route between its other networks, and leave it on
+    #[arg(long, value_parser = FalseyValueParser::new())]
+    pub ipv6_forward_all: bool,
     /// Range of another pod network, whose connections to Services of this one are masqueraded [default: none]
     #[arg(long, value_name = "CIDR", value_parser = subnet)]
     pub masquerade_from: Option<Ipv4Network>,

@@ -19,6 +19,7 @@ use options::{DEFAULT_PORT, DEFAULT_RANGE, LOCAL_DNS};
 use serde::de::DeserializeOwned;
 
 use super::forward_chains::{self, DroppingChain};
+use super::ipv6_forwarding::Ipv6Forwarding;
 use super::remote::{self, DnsReply, Remote};
 use crate::daemon::{Daemon, PEERS_AT_ONCE};
 use crate::docker;
@@ -68,6 +69,7 @@ pub(super) struct Facts {
     /// IPsec protects packets in transport mode, and the kernel segments them after the encryption
     pub(super) has_esp_offload: bool,
     pub(super) ip_forward: Option<bool>,
+    pub(super) ipv6_forwarding: Ipv6Forwarding,
     pub(super) bridge_calls_iptables: Option<bool>,
     /// Packets that reverse path filters dropped since the start of the host
     pub(super) dropped_by_rp_filter: u64,
@@ -162,6 +164,7 @@ impl Facts {
                 .unwrap_or_default(),
             is_dns_port_taken: !is_running && is_taken(UdpSocket::bind(LOCAL_DNS)),
             overlapping_route: overlapping_route(status.as_ref()),
+            ipv6_forwarding: Ipv6Forwarding::read(device(status.as_ref())),
             forward_chains: forward_chains::read(device(status.as_ref())),
             docker: match &agent {
                 Some(agent) => agent.engine.clone(),
@@ -228,7 +231,7 @@ fn number(path: &str) -> Option<u64> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-fn flag(path: &str) -> Option<bool> {
+pub(super) fn flag(path: &str) -> Option<bool> {
     number(path).map(|value| value != 0)
 }
 

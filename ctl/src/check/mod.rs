@@ -7,6 +7,7 @@ mod containers;
 mod facts;
 mod forward_chains;
 mod host;
+mod ipv6_forwarding;
 mod joining;
 mod member;
 mod network;

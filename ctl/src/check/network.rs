@@ -37,6 +37,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         conntrack(facts),
         bridge_netfilter(facts),
     ];
+    checks.extend(facts.ipv6_forwarding.check());
     checks.extend(forward(facts));
     if let Some(status) = &facts.status {
         checks.extend([
@@ -65,9 +66,9 @@ fn ip_forward(facts: &Facts) -> Check {
     match (facts.ip_forward, is_exposed(facts)) {
         (Some(false), true) => Check::failed(
             id,
-            "this host is exposed, but forwards no packets: sysctl -w net.ipv4.ip_forward=1",
+            "this host is exposed, but forwards no IPv4 packets: sysctl -w net.ipv4.ip_forward=1",
         ),
-        (Some(true), _) => Check::ok(id, "this host forwards packets"),
+        (Some(true), _) => Check::ok(id, "this host forwards IPv4 packets"),
         (Some(false) | None, _) => Check::skipped(id, "only needed by weavectl expose"),
     }
 }

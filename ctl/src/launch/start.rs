@@ -99,20 +99,35 @@ pub(super) fn detached(program: &Path, flags: &[String], log: &Path, variables: 
     let errors = log.try_clone().context("cannot share the log")?;
     let mut command = Command::new("/proc/self/exe");
     command.args(["detached", "--"]).arg(program).args(flags);
+    set_environment(&mut command, variables);
+    command.stdout(log).stderr(errors);
+    command
+        .spawn()
+        .with_context(|| format!("cannot start {}", program.display()))
+}
+
+/// Has the next weaved do its slow work while the present one runs; returns false if it cannot, as up to release 0.4.0
+pub(super) fn prepare(settings: &Settings) -> bool {
+    let Ok(weaved) = process::weaved() else {
+        return false;
+    };
+    let mut command = Command::new(weaved);
+    set_environment(&mut command, &settings.variables());
+    command
+        .arg("--prepare")
+        .args(&settings.flags)
+        .output()
+        .is_ok_and(|output| output.status.success())
+}
+
+fn set_environment(command: &mut Command, variables: &Variables) {
     // Do not pass on the whole environment of the shell: it may contain secrets of other programs.
     let environment = ENVIRONMENT
         .iter()
         .filter_map(|name| Some((name, std::env::var_os(name)?)));
     command.env_clear().envs(environment);
     command.envs(variables.iter().cloned());
-    command
-        .current_dir("/")
-        .stdin(Stdio::null())
-        .stdout(log)
-        .stderr(errors);
-    command
-        .spawn()
-        .with_context(|| format!("cannot start {}", program.display()))
+    command.current_dir("/").stdin(Stdio::null());
 }
 
 /// Makes this process the leader of a new session without a terminal, and replaces it by `program`

@@ -413,6 +413,7 @@ impl Host {
     async fn with_control(links: Links, network: ControlClient) -> Self {
         let (sender, inputs) = mpsc::channel(16);
         let plan = DatapathConfig {
+            control_socket: None,
             name: "weave".parse().unwrap(),
             tap: "weave-sleeve".parse().unwrap(),
             tap_queues: 1,

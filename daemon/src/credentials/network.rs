@@ -47,9 +47,9 @@ pub(crate) struct Keys {
 /// Key derived from a password; wiped when dropped
 #[derive(Clone)]
 pub(crate) struct Key {
-    bytes: Zeroizing<[u8; 32]>,
+    pub(super) bytes: Zeroizing<[u8; 32]>,
     /// The password is easy to guess
-    is_weak: bool,
+    pub(super) is_weak: bool,
 }
 
 /// Compares only the bytes, in constant time
@@ -103,12 +103,8 @@ pub(crate) enum ChangeError {
 }
 
 impl Network {
-    /// Returns the network from the options, the password and the state
-    pub(crate) fn open(
-        options: &WeavedOptions,
-        store: &Store,
-        password: Option<&str>,
-    ) -> anyhow::Result<Self> {
+    /// Returns the network from the options, the key of the password and the state
+    pub(crate) fn open(options: &WeavedOptions, store: &Store, given: Option<Key>) -> anyhow::Result<Self> {
         let name = options.network;
         let remembered = store.value::<Remembered>(Slot::NETWORK)?;
         let with_password = remembered
@@ -117,23 +113,23 @@ impl Network {
             .unwrap_or_default();
         let had_password = with_password.contains(&name);
         anyhow::ensure!(
-            password.is_some() || !had_password || options.no_password,
+            given.is_some() || !had_password || options.no_password,
             "network {name} had a password when weaved last ran here, and none is given: set WEAVE_PASSWORD \
             (sudo drops the variable: use sudo --preserve-env=WEAVE_PASSWORD) or --password-file, or open the \
             network to everybody with --no-password"
         );
         anyhow::ensure!(
-            password.is_none() || !options.no_password,
+            given.is_none() || !options.no_password,
             "--no-password conflicts with the given password (WEAVE_PASSWORD, --password-file or a credential)"
         );
-        let given = password.map(|password| Key::derive(name, password)).transpose()?;
+        let has_password = given.is_some();
         let stored = Keys::load(store)?;
         let keys = Keys::start(given, stored);
         let network = Self { name, keys };
         let others = with_password.into_iter().filter(|other| *other != name);
         let remember = Remembered {
             name,
-            has_password: password.is_some(),
+            has_password,
             others: others.take(MAX_OTHERS).collect(),
         };
         if remembered.as_ref() != Some(&remember) {
@@ -249,6 +245,15 @@ impl Keys {
     /// Returns true if there is a password
     const fn is_some(&self) -> bool {
         self.current.is_some()
+    }
+
+    /// Returns a number that changes with the current key; it helps a guess no more than a recorded handshake does
+    pub(super) fn fingerprint(&self) -> Option<u32> {
+        let hash = blake3::derive_key(
+            "weaved fingerprint of a key",
+            self.current.as_ref()?.bytes.as_slice(),
+        );
+        hash.first_chunk().copied().map(u32::from_le_bytes)
     }
 
     /// Returns true if an accepted password is easy to guess
@@ -437,7 +442,9 @@ mod tests {
                 .options
         };
         let open = |flags: &[&str], password: Option<&str>| {
-            Network::open(&options(flags), &store, password).map(|network| network.keys.is_some())
+            let options = options(flags);
+            let key = password.map(|password| Key::derive(options.network, password).unwrap());
+            Network::open(&options, &store, key).map(|network| network.keys.is_some())
         };
         assert!(!open(&[], None).unwrap());
         assert!(open(&[], Some("secret")).unwrap());

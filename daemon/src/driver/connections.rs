@@ -45,6 +45,9 @@ const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for a closing connection to send its queue
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Time limit for the peers to close their ends when this weaved stops
+const FAREWELL_TIMEOUT: Duration = Duration::from_millis(400);
+
 /// Size of the queue to one peer, which is also part of the total
 #[derive(Debug)]
 struct Backlog {
@@ -146,10 +149,14 @@ impl Connections {
         let (open, closed) = oneshot::channel();
         let failure = WriteFailure::default();
         let reading = read(conn, reader, Arc::clone(&failure), self.inputs.clone());
-        let reading = tokio::spawn(reading).abort_handle();
-        let (reader, waiting) = (reading.clone(), Arc::clone(&backlog));
+        let reader = tokio::spawn(reading);
+        let reading = reader.abort_handle();
+        let waiting = Arc::clone(&backlog);
+        let all = self.tasks.clone();
         let writing = self.tasks.spawn(async move {
             match write(writer, queue, &waiting, closed).await {
+                // A peer sends frames to the sleeve until it has read the goodbye, so the sleeve has to run as long.
+                Ok(()) if all.is_closed() => drop(tokio::time::timeout(FAREWELL_TIMEOUT, reader).await),
                 Ok(()) => reader.abort(),
                 // The peer has closed the connection, or the read task has the cause.
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {}

@@ -19,6 +19,7 @@ use dataplane::{Change, Datapath, Event, Sleeve, TrafficTimer};
 use dns::Zone;
 use endpoints::ClosedNetworks;
 use gossip::{Departure, DialId, Disconnect};
+use model::PeerName;
 use path::mtu;
 use store::{Mark, Progress, Slot, Store, Written};
 use tokio::net::TcpStream;
@@ -27,6 +28,7 @@ use tokio::sync::{mpsc, watch};
 pub(crate) use self::accept::accept;
 pub(crate) use self::input::{Input, Read, Reply};
 pub(crate) use self::queues::Queues;
+use crate::credentials::admitted_tunnels;
 use crate::credentials::network::{self, Keys};
 use crate::driver::connections::Connections;
 use crate::driver::dial;
@@ -72,6 +74,8 @@ pub(crate) struct Control {
     pub(crate) networks: watch::Sender<ClosedNetworks>,
     /// Exposed addresses that another host owns and uses
     pub(crate) lost_addresses: watch::Sender<BTreeSet<Ipv4Addr>>,
+    /// Addresses of the neighbors that may use fastdp
+    pub(crate) tunnel_ends: watch::Sender<BTreeMap<PeerName, IpAddr>>,
     /// Replicated policies
     pub(crate) policies: watch::Sender<policy::Snapshot>,
     pub(crate) queues: Queues<Input, Event>,
@@ -135,7 +139,7 @@ impl Control {
         while let Some(command) = self.plane.poll_command(now) {
             if let Command::Send { conn, bytes } = command {
                 let _closing_anyway = self.connections.send(conn, bytes);
-            } else if let Command::Persist(change @ Persist::Nicknames(_)) = command {
+            } else if let Command::Persist(change @ (Persist::Nicknames(_) | Persist::Tunnels(_))) = command {
                 self.persist(change);
             }
         }
@@ -276,7 +280,13 @@ impl Control {
             Command::OpenNat(to) => self.sleeve.open_nat(to),
             Command::OpenSession(opener, session) => self.sleeve.open_session(opener, session),
             Command::CloseSession(session) => self.sleeve.close_session(session),
-            Command::SetFastdp(peer, fastdp) => self.datapath.apply(Change::Fastdp(peer, fastdp)),
+            Command::SetFastdp(peer, fastdp) => {
+                self.tunnel_ends.send_if_modified(|ends| match &fastdp {
+                    Some(fastdp) => ends.insert(peer, fastdp.remote) != Some(fastdp.remote),
+                    None => ends.remove(&peer).is_some(),
+                });
+                self.datapath.apply(Change::Fastdp(peer, fastdp));
+            }
             Command::SetPath(peer, path) => self.datapath.apply(Change::Path(peer, path)),
             Command::SetRoutes(routes) => self.datapath.apply(Change::Routes(routes)),
             Command::Forward(forwarding) => {
@@ -332,6 +342,9 @@ impl Control {
             }
             Persist::DirectPaths(paths) => self.store.put(Slot::DIRECT_PATHS, &paths),
             Persist::Nicknames(nicknames) => self.store.put(Slot::NICKNAMES, &nicknames),
+            Persist::Tunnels(tunnels) => {
+                admitted_tunnels::store(&self.store, tunnels, self.plane.config(), &self.keys)
+            }
             Persist::Pins(pins) => self.store.put(Slot::PINS, &pins),
             Persist::Bans(bans) => self.store.put(Slot::BANS, &bans),
             Persist::Networks(networks) => {

@@ -23,6 +23,9 @@ const MAX_ADDRESSES: usize = 64;
 /// Maximum number of failed attempts in a message
 const MAX_REPORTED: usize = 3;
 
+/// Length of the headers that the size of a segment leaves out
+const IPV6_AND_TCP_HEADERS: u32 = 60;
+
 /// Addresses whose last connection ended at once, the latest last; other addresses of their names come first
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ShortLived(VecDeque<SocketAddr>);
@@ -103,11 +106,11 @@ fn is_own(address: SocketAddr, own: SocketAddr) -> bool {
     address == own || address.port() == own.port() && own.ip().is_unspecified() && is_local()
 }
 
-/// Keeps the segments of a socket's connections within the smallest MTU of IPv6
+/// Keeps the segments of a socket's connections within 576 bytes, the narrowest path that the sleeve uses
 ///
 /// A narrow path whose routers send no ICMP errors drops longer ones, and the connection is what measures that path.
 pub(crate) fn limit_segments(socket: &TcpSocket) {
-    let _best_effort = socket2::SockRef::from(socket).set_tcp_mss(1220);
+    let _best_effort = socket2::SockRef::from(socket).set_tcp_mss(576 - IPV6_AND_TCP_HEADERS);
 }
 
 async fn connect(address: SocketAddr, from: IpAddr) -> Result<TcpStream, String> {

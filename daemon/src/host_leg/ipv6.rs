@@ -1,5 +1,7 @@
 //! The IPv6 addresses that are derived from those of this host, and their forwarding.
 
+use std::time::Instant;
+
 use api::catalog;
 use ipnetwork::IpNetwork;
 
@@ -13,41 +15,39 @@ impl HostLeg {
 
     /// Gives an exposed host its rules for IPv6, once the prefix is known
     pub(crate) async fn follow_prefix(&self) {
-        if self.0.dual_stack.prefix().is_none() {
-            return;
+        if self.0.dual_stack.prefix().is_some() {
+            let state = self.0.state.lock().await;
+            let _repeated = self.0.write_rules(&state.exposures, &state.to).await;
+            self.0.publish(&state);
         }
-        let state = self.0.state.lock().await;
-        let _repeated = self.0.write_rules(&state.exposures, &state.to).await;
-        self.0.publish(&state);
-        self.forward_ipv6();
+        self.follow_forwarding().await;
     }
 
-    /// Turns forwarding on if this host is a gateway: it masquerades its containers, or routes their IPv4
-    pub(crate) fn forward_ipv6(&self) {
+    /// Forwards IPv6 while this host is a gateway: it masquerades its containers, or routes their IPv4
+    pub(crate) async fn follow_forwarding(&self) {
+        let mut forwarding = self.0.forwarding.lock().await;
         let exposures = self.0.published.borrow().clone();
-        if self.0.dual_stack.prefix().is_none()
-            || !exposures
-                .iter()
-                .any(|exposure| exposure.masquerade || link::sysctl::forwards_ipv4())
-        {
-            return;
-        }
-        let outcome = link::sysctl::forward_ipv6();
-        if matches!(outcome, Ok(true)) {
-            log::info!(
-                "set net.ipv6.conf.all.forwarding=1, and accept_ra=2 on the devices that accept router \
-                 advertisements"
-            );
-        }
-        let problem = outcome.err().map(|error| {
-            format!(
-                "containers reach only this host and each other: {error}: {}; make that setting by hand, \
-                 and restart weaved",
-                error.source
-            )
-        });
+        let is_gateway = exposures
+            .iter()
+            .any(|exposure| exposure.masquerade || link::sysctl::forwards_ipv4());
+        let outcome = forwarding
+            .follow(is_gateway, self.0.dual_stack.prefix().is_some())
+            .await;
+        let problem = outcome.err().map(|error| format!("{error:#}"));
         self.0
             .repairs
             .report(catalog::IPV6_NOT_ROUTED, "IPv6 forwarding", problem);
+    }
+
+    /// Warns while packets of other networks are dropped
+    pub(crate) async fn audit_forwarding(&self) {
+        let has_dropped = self.0.forwarding.lock().await.has_dropped(Instant::now());
+        let text = "weaved has turned it on for its own network, and has dropped packets between other networks of \
+                    this host; if the host should route them, run weavectl restart --ipv6-forward-all";
+        self.0.repairs.report(
+            catalog::IPV6_TRANSIT_DROPPED,
+            "IPv6 forwarding",
+            has_dropped.then(|| text.to_owned()),
+        );
     }
 }

@@ -4,6 +4,7 @@
 //! [`Namespaces`] restores the addresses, and [`Tables`] the rules.
 
 mod alias;
+mod forwarding;
 mod ipv6;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ use store::{Slot, Store, Written};
 use tokio::sync::{Mutex, watch};
 
 pub(crate) use self::alias::Alias;
+pub(crate) use self::forwarding::Ipv6Forwarding;
 use crate::addresses::dns_addresses::ListenAddresses;
 use crate::dual_stack::DualStack;
 use crate::namespaces::{Failure, Namespaces};
@@ -41,6 +43,14 @@ pub(crate) struct Exposure {
     /// It is the gateway of a network that this host must not connect to others
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) apart: bool,
+}
+
+/// The way in which this host routes for its containers
+#[derive(Debug)]
+pub(crate) struct Routing {
+    pub(crate) translator: Translator,
+    pub(crate) service_clients: ServiceClients,
+    pub(crate) forwarding: Ipv6Forwarding,
 }
 
 /// Addresses of this host on the network
@@ -63,6 +73,7 @@ struct Inner {
     namespaces: Namespaces,
     /// Locked while an address is found or made that serves as a gateway
     gateway: Mutex<()>,
+    forwarding: Mutex<Ipv6Forwarding>,
     /// False after a reboot, until other hosts could tell whether the addresses are still those of this host
     is_confirmed: watch::Sender<bool>,
     /// Locked during a change
@@ -90,7 +101,7 @@ impl HostLeg {
         (range, dual_stack, namespaces): (Option<Ipv4Network>, DualStack, Namespaces),
         listen_addresses: ListenAddresses,
         repairs: Repairs,
-        (translator, service_clients): (Translator, ServiceClients),
+        routing: Routing,
     ) -> anyhow::Result<Self> {
         let kept: Vec<Exposure> = store.value(Slot::EXPOSURES)?.unwrap_or_default();
         let name = store.value(Slot::EXPOSED_NAME)?;
@@ -110,11 +121,12 @@ impl HostLeg {
             range,
             listen_addresses,
             repairs,
-            translator,
-            service_clients,
+            translator: routing.translator,
+            service_clients: routing.service_clients,
             dual_stack,
             namespaces,
             gateway: Mutex::default(),
+            forwarding: Mutex::new(routing.forwarding),
             is_confirmed,
             state: Mutex::new(State {
                 exposures: exposures.collect(),
@@ -264,7 +276,7 @@ impl HostLeg {
         inner.publish(&state);
         drop(state);
         inner.dual_stack.publish().await;
-        self.forward_ipv6();
+        self.follow_forwarding().await;
         let mut warnings = Vec::new();
         if let Err(error) = inner.announce(&inner.dual_stack.with_derived(addresses)).await {
             warnings.push(format!("the addresses were not announced: {error:#}"));
@@ -344,6 +356,7 @@ impl HostLeg {
         inner.publish(&state);
         let rules = inner.write_rules(&state.exposures, &state.to).await;
         drop(state);
+        self.follow_forwarding().await;
         // The addresses are removed whatever fails later, so each error states that.
         written.wait().await.map_err(|error| {
             let why = store::line(error);

@@ -83,6 +83,7 @@ impl Reconciler {
         };
         let mut interfaces = subscribed(self.links.watch_others().await, log::Level::Warn);
         let mut rules = subscribed(self.links.watch_rules_of_others().await, log::Level::Debug);
+        let mut exposures = self.host_leg.subscribe();
         let mut sources = self.namespaces.sources().clone();
         // The first check is complete, because containers may have changed while weaved was not running.
         let mut work = Work {
@@ -114,6 +115,8 @@ impl Reconciler {
                         work.has_new_prefix = true;
                         work.devices = Some(Scope::All);
                     }
+                    // The tunnels of a gateway have further filters.
+                    Ok(()) = exposures.changed() => { work.devices(); }
                     Ok(()) = sources.records.changed() => {}
                     Ok(()) = sources.networks.changed() => delay = Duration::ZERO,
                     () = self.namespaces.has_work() => {}

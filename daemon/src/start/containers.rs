@@ -25,7 +25,7 @@ use crate::attachments::{Admission, Attachments, Settings, Subscribers};
 use crate::driver::control_client::ControlClient;
 use crate::driver::port_guard::PortGuard;
 use crate::dual_stack::DualStack;
-use crate::host_leg::HostLeg;
+use crate::host_leg::{HostLeg, Ipv6Forwarding, Routing};
 use crate::namespaces::Namespaces;
 use crate::policies::Policies;
 use crate::watchers::container_side;
@@ -95,16 +95,17 @@ impl Containers {
             (range, dual_stack, namespaces.clone()),
             listen_addresses.clone(),
             repairs.clone(),
-            (
-                netfilter::masquerade::Translator {
+            Routing {
+                translator: netfilter::masquerade::Translator {
                     sees_replies: datapath.capabilities().passes_netfilter || options.kubernetes,
                     random_ports: options.kubernetes,
                 },
-                netfilter::masquerade::ServiceClients {
+                service_clients: netfilter::masquerade::ServiceClients {
                     own: options.kubernetes,
                     network: options.masquerade_from,
                 },
-            ),
+                forwarding: Ipv6Forwarding::open(options, &resources.socket, tables.clone()),
+            },
         )
         .await?;
         let side = container_side::read(links, &options.datapath, range).await?;

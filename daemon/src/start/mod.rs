@@ -34,6 +34,7 @@ use netfilter::tables::Tables;
 use options::{Ipv6Choice, Leases, NetworkPolicy, OnOff, WeavedArgs, WeavedOptions};
 use rand::SeedableRng as _;
 use rand::rngs::{StdRng, SysRng};
+use service::handover::Offer;
 use service::repairs::Repairs;
 use store::Slot;
 use tokio::sync::{mpsc, watch};
@@ -66,7 +67,13 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let is_restored = restored::correct(&resources, &options.datapath).await?;
     restored::adopt_exposures(&resources, options, is_restored).await?;
     crate::attachments::inherit_labels(&resources.store)?;
-    let kernel = Kernel::select(options.fastdp(), &options.datapath, &resources.links).await;
+    let kernel = Kernel::select_for(
+        has_clear_neighbors(options, &resources),
+        options.fastdp(),
+        &options.datapath,
+        &resources.links,
+    )
+    .await;
     let prepared = PreparedPlane::read(options, &resources, kernel.fastdp(), &mut rng).await?;
 
     let (inputs, input_queue) = mpsc::channel(INPUT_QUEUE);
@@ -102,6 +109,10 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
     let sockets = std::mem::take(&mut resources.listeners.sleeve);
     let sleeve = Sleeve::start(sockets, port, prepared.forwarding());
     let sleeve = sleeve.context("cannot start the threads of the sleeve")?;
+    let handover = Offer::of_running(&resources.socket, dataplane::tap_files(sleeve.tap()));
+    let handover = handover
+        .inspect_err(|error| log::info!("cannot offer the TAP to the next weaved: {error}"))
+        .ok();
     let overlay_mtu = prepared.config.overlay_mtu;
     log::info!(
         "peer {} on port {}, container MTU {overlay_mtu}, {}, {} sleeve threads each way",
@@ -307,6 +318,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         zone,
         networks,
         lost_addresses: watch::Sender::default(),
+        tunnel_ends: watch::Sender::default(),
         policies: snapshot,
         queues: Queues::new(request_queue, heartbeat_queue, input_queue),
         inputs_sender: inputs.clone(),
@@ -316,6 +328,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         control,
         app,
         server: resources.server,
+        handover,
         listeners: resources.listeners,
         links: resources.links,
         own_devices: resources.own_devices,
@@ -332,6 +345,11 @@ const fn vxlan_port(options: &WeavedOptions) -> u16 {
     options.port + 1
 }
 
+/// Returns true if frames to some neighbors may be unencrypted
+const fn has_clear_neighbors(options: &WeavedOptions, resources: &Resources) -> bool {
+    !resources.has_password || !options.trusted_subnets.0.is_empty()
+}
+
 /// Returns the configuration of the switch
 fn datapath_config(options: &WeavedOptions, resources: &Resources, config: &ControlConfig) -> DatapathConfig {
     DatapathConfig {
@@ -340,7 +358,8 @@ fn datapath_config(options: &WeavedOptions, resources: &Resources, config: &Cont
         tap_queues: resources.listeners.sleeve_threads,
         peer: config.name,
         vxlan_port: vxlan_port(options),
-        clear_neighbors: !resources.has_password || !options.trusted_subnets.0.is_empty(),
+        clear_neighbors: has_clear_neighbors(options, resources),
+        control_socket: Some(resources.socket.clone()),
         csum: options.vxlan_csum == OnOff::On,
         accelerator: options.accelerator == OnOff::On,
         short_leases: options.accelerator_leases == Leases::Short,

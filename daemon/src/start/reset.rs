@@ -1,14 +1,18 @@
 //! Removal of devices, flows and state from this host.
 
 use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use link::Links;
-use model::IfName;
+use netfilter::tables::Tables;
+use options::WeavedArgs;
+use service::handover;
+use service::repairs::Repairs;
 use store::{Directory, Store};
 
+use crate::credentials::key_cache::KeyCache;
+use crate::host_leg::Ipv6Forwarding;
 use crate::namespaces;
 use crate::start::TAP;
 
@@ -17,7 +21,10 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Removes the datapath or bridge with its ports, the TAP, the devices of containers, and the state
 ///
 /// Missing objects are no error, and a failure does not stop the removal of the rest.
-pub(crate) async fn reset(datapath: &IfName, state_dir: &Path, socket: &Path) -> anyhow::Result<()> {
+pub(crate) async fn reset(args: &WeavedArgs) -> anyhow::Result<()> {
+    let datapath = &args.options.datapath;
+    let state_dir = &args.options.state_dir;
+    let socket = &args.socket.socket;
     let links = Links::open()?;
     // A state that is in use or damaged does not open.
     if Directory::new(state_dir).files().iter().any(|file| file.exists())
@@ -29,7 +36,17 @@ pub(crate) async fn reset(datapath: &IfName, state_dir: &Path, socket: &Path) ->
     // Locked first, because a running daemon that uses this state must keep its devices.
     let mut directory = Directory::new(state_dir);
     directory.take_over()?;
+    // A supervisor would keep the TAP in use.
+    drop(handover::collect(socket));
     let mut failed = dataplane::remove(datapath, &TAP.parse()?, &links).await;
+    let tables = Tables::new(datapath.clone(), Repairs::default());
+    failed.extend(
+        Ipv6Forwarding::open(&args.options, socket, tables)
+            .undo()
+            .await
+            .err(),
+    );
+    KeyCache::of(args).remove();
     if let Err(error) = netfilter::filter::remove(datapath).await {
         failed.push(error);
     }
@@ -38,7 +55,12 @@ pub(crate) async fn reset(datapath: &IfName, state_dir: &Path, socket: &Path) ->
         state_dir.join(options::DOCKER_ADDRESSES),
         socket.to_owned(),
     ];
-    for path in directory.files().into_iter().chain(others) {
+    for path in directory
+        .files()
+        .into_iter()
+        .chain(others)
+        .chain(handover::sockets(socket))
+    {
         if let Err(error) = fs::remove_file(&path)
             && error.kind() != std::io::ErrorKind::NotFound
         {

@@ -1,5 +1,6 @@
 //! Files, sockets and secrets of weaved, opened before anything changes on the host.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context as _;
@@ -19,6 +20,7 @@ use super::restore::Host;
 use super::standing::Standing;
 use crate::addresses::address_pool::AddressPool;
 use crate::credentials::identity::{self, Machine};
+use crate::credentials::key_cache::KeyCache;
 use crate::credentials::network::Network;
 use crate::credentials::password::password;
 use crate::routes::server::Server;
@@ -35,6 +37,8 @@ pub(super) struct Resources {
     pub(super) has_password: bool,
     /// Server of the control socket
     pub(super) server: Server,
+    /// Path of that socket, beside which weaved has its other files in memory
+    pub(super) socket: PathBuf,
     pub(super) links: Links,
     /// Devices that do not lead to other hosts
     pub(super) own_devices: Vec<IfName>,
@@ -49,14 +53,24 @@ impl Resources {
         let options = &args.options;
         let password = password(options.password_file.as_deref())?;
         let store = Arc::new(Store::open(&options.state_dir)?);
-        let network = Network::open(options, &store, password.as_ref().map(|text| text.as_str()))?;
+        // This also creates the directory of the cache.
+        let server = Server::bind(&args.socket.socket).await?;
+        let cache = KeyCache::of(args);
+        let key = password
+            .as_ref()
+            .map(|password| cache.key(password))
+            .transpose()?;
+        let network = Network::open(options, &store, key)?;
+        if password.is_none() {
+            cache.remove();
+        }
         // Comes before all other reads, which must not see the values of a copied disk.
         let (identity, new_key) = identity::load_or_create(&store, Machine::this(), &mut UnwrapErr(SysRng))?;
         if let Some(written) = new_key {
             identity::warn_if_not_persisted(written).await;
         }
         let standing = Standing::load(&store)?;
-        let server = Server::bind(&args.socket.socket).await?;
+
         let links = Links::open()?;
         let tap: IfName = TAP.parse()?;
         let own_devices = vec![options.datapath.clone(), tap.clone()];
@@ -69,6 +83,7 @@ impl Resources {
             network,
             has_password: password.is_some(),
             server,
+            socket: args.socket.socket.clone(),
             links,
             own_devices,
             tap,

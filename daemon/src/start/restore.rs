@@ -160,6 +160,7 @@ pub(super) fn persisted(
         ipam,
         ipam_age,
         ipam_unix_ms,
+        ..Persisted::default()
     })
 }
 

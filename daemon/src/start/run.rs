@@ -9,6 +9,7 @@ use futures_util::FutureExt as _;
 use link::Links;
 use model::IfName;
 use netfilter::filter::FilterReconciler;
+use service::handover::Offer;
 use store::{Slot, Store};
 use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
@@ -36,6 +37,7 @@ pub(crate) struct Daemon {
     pub(super) app: App,
     /// Server of the control socket
     pub(super) server: Server,
+    pub(super) handover: Option<Offer>,
     pub(super) listeners: Listeners,
     pub(super) links: Links,
     /// Devices that do not lead to other hosts
@@ -53,6 +55,7 @@ pub(crate) struct Daemon {
 /// A running weaved
 pub(crate) struct Running {
     tasks: TaskTracker,
+    handover: Option<Offer>,
     sleeve: Sleeve,
     datapath: Datapath,
     store: Arc<Store>,
@@ -65,11 +68,12 @@ impl Daemon {
     }
 
     /// Starts all tasks
-    pub(crate) fn spawn(self, shutdown: &Shutdown) -> Running {
+    pub(crate) fn spawn(mut self, shutdown: &Shutdown) -> Running {
         let tasks = Tasks::default();
         let stop = shutdown.token();
         let running = Running {
             tasks: tasks.0.clone(),
+            handover: self.handover.take(),
             sleeve: self.control.sleeve.clone(),
             datapath: self.control.datapath.clone(),
             store: Arc::clone(&self.app.store),
@@ -99,6 +103,7 @@ impl Daemon {
             .clone()
             .replace_lost_exposures(self.control.lost_addresses.subscribe());
         tasks.spawn(stop.clone().run_until_cancelled_owned(exposures));
+        let tunnel_ends = self.control.tunnel_ends.subscribe();
         tasks.spawn(self.control.run(shutdown.clone()));
         tasks.spawn(control_task::accept(
             self.listeners.control,
@@ -133,6 +138,7 @@ impl Daemon {
         let foreign_rules = self
             .packet_filter
             .foreign_rules(self.links.clone())
+            .with_neighbors(tunnel_ends)
             .run(addresses);
         tasks.spawn(stop.clone().run_until_cancelled_owned(foreign_rules));
         let policies = self.app.reporter.policies.clone().run();
@@ -215,6 +221,7 @@ impl Running {
     /// Ends all tasks and threads; the kernel keeps forwarding
     pub(crate) async fn drain(self, ending: Ending) {
         self.tasks.wait().await;
+        drop(self.handover);
         let (sleeve, datapath, store) = (self.sleeve, self.datapath, self.store);
         store.put(Slot::ENDED_AT, &unix_ms()).later();
         if ending == Ending::Stop {

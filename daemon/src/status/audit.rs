@@ -28,6 +28,7 @@ impl Reporter {
             });
             let Ok(continued) = read_files.await else { return };
             histories = continued;
+            self.host_leg.audit_forwarding().await;
 
             let of_switch = self.datapath.status().await.map(|(_datapath, drops)| drops);
             let own = self.own_drops(of_switch.unwrap_or_default());

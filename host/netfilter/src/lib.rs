@@ -23,3 +23,4 @@ mod rule_changes;
 pub mod shortcuts;
 pub mod subprocess;
 pub mod tables;
+pub mod transit;

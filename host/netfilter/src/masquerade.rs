@@ -1,8 +1,7 @@
 //! Masquerading between containers and the outside.
 //!
 //! If the kernel filters bridges (br_netfilter), the rules also see frames that a bridge forwards, for example from a
-//! container to the outside through another exposed host. These leave through the device of the containers, and the
-//! other host masquerades them.
+//! container to the outside through another exposed host. These keep their addresses here.
 
 use std::collections::BTreeSet;
 
@@ -59,11 +58,7 @@ impl Masquerade {
 
     /// Like [`Self::apply`], and also masquerades these clients
     pub async fn apply_for(&self, clients: ServiceClients, tables: &Tables) -> Result<(), ApiError> {
-        let table = self
-            .has_rules()
-            .then(|| clients.add_to(self.table(Ip::V4, tables.device()), Ip::V4, tables.device()));
-        let outcome = tables.set_table(Purpose::Masquerade, table).await;
-        outcome.map_err(|error| explain(&error))
+        write(self.has_rules().then_some(self), Ip::V4, clients, tables).await
     }
 
     /// Writes the like of these rules for the addresses that a prefix derives, or removes them without one
@@ -75,9 +70,9 @@ impl Masquerade {
         clients: ServiceClients,
         tables: &Tables,
     ) -> Result<(), ApiError> {
-        let table = prefix.and_then(|prefix| {
+        let rules = prefix.map(|prefix| {
             let derived = |networks| BTreeSet::from_iter(prefix.derive(networks));
-            let rules = Self {
+            Self {
                 inside: derived(&self.inside),
                 masqueraded: if prefix.is_unique_local() {
                     derived(&self.masqueraded)
@@ -86,23 +81,21 @@ impl Masquerade {
                 },
                 apart: derived(&self.apart),
                 ..*self
-            };
-            let clients = ServiceClients {
-                network: None,
-                ..clients
-            };
-            (rules.has_rules() || clients.own)
-                .then(|| clients.add_to(rules.table(Ip::V6, tables.device()), Ip::V6, tables.device()))
+            }
         });
-        let outcome = tables.set_table(Purpose::Ipv6Masquerade, table).await;
-        outcome.map_err(|error| explain(&error))
+        let clients = ServiceClients {
+            network: None,
+            ..clients
+        };
+        let rules = rules.filter(|rules| rules.has_rules() || clients.own);
+        write(rules.as_ref(), Ip::V6, clients, tables).await
     }
 
     fn has_rules(&self) -> bool {
         !self.masqueraded.is_empty() || !self.apart.is_empty() || (self.publishes && !self.host.sees_replies)
     }
 
-    fn table(&self, ip: Ip, device: &IfName) -> Table {
+    fn table(&self, ip: Ip, device: &IfName, spares_bridged: bool) -> Table {
         let from = |set| ip.source().is_in(set);
         let to = |set| ip.destination().is_in(set);
         let inward = || OUTPUT_DEVICE.is(device);
@@ -144,8 +137,15 @@ impl Masquerade {
                 from("masqueraded"),
                 masquerade(self.host.random_ports),
             ],
-            vec![inward(), to("masqueraded"), masquerade(false)],
         ]);
+        if spares_bridged {
+            // Packets of IPVS look like bridged ones, but their client has asked for another address.
+            let is_direct = ip
+                .of_connection(Tuple::Original, End::Destination)
+                .is_in("masqueraded");
+            rules.push([rule::is_bridged_by(device), vec![is_direct, RETURN]].concat());
+        }
+        rules.push(vec![inward(), to("masqueraded"), masquerade(false)]);
         let mut table = Table::default()
             .with_set("inside", Set::networks(ip, &self.inside))
             .with_set("masqueraded", Set::networks(ip, &self.masqueraded))
@@ -202,6 +202,26 @@ impl ServiceClients {
         }
         table
     }
+}
+
+/// Writes or removes the table of one IP version
+async fn write(
+    rules: Option<&Masquerade>,
+    ip: Ip,
+    clients: ServiceClients,
+    tables: &Tables,
+) -> Result<(), ApiError> {
+    let purpose = ip.either(Purpose::Masquerade, Purpose::Ipv6Masquerade);
+    let device = tables.device();
+    let table = |spares_bridged| {
+        rules.map(|rules| clients.add_to(rules.table(ip, device, spares_bridged), ip, device))
+    };
+    let outcome = match tables.set_table(purpose, table(true)).await {
+        // Only that rule needs the module nft_fib, and containers need the others more.
+        Err(TableError::Unsupported(_)) => tables.set_table(purpose, table(false)).await,
+        outcome => outcome,
+    };
+    outcome.map_err(|error| explain(&error))
 }
 
 fn explain(error: &TableError) -> ApiError {

@@ -6,6 +6,7 @@
 
 mod conf;
 mod descriptors;
+pub mod handover;
 mod kept_files;
 mod log_file;
 mod log_targets;

@@ -144,6 +144,7 @@ fn prints_every_option_as_an_argument() {
         "--ipalloc-lease=0",
         "--ipalloc-range=10.48.0.0/16",
         "--ipalloc-strict",
+        "--ipv6-forward-all",
         "--ipv6-prefix=fd00:77::/96",
         "--kubernetes",
         "--masquerade-from=10.244.0.0/16",
@@ -186,7 +187,7 @@ fn prints_every_option_as_an_argument() {
     };
     for arg in WeavedArgs::command().get_arguments() {
         let name = arg.get_long().unwrap_or("reset");
-        assert!(name == "reset" || is_listed(name), "{name}");
+        assert!(matches!(name, "reset" | "prepare") || is_listed(name), "{name}");
     }
 }
 

@@ -103,7 +103,7 @@ impl App {
             addresses = exposed.addresses;
         }
         // A reload of the sysctls may have turned it off since; the plugin sees to that of IPv4.
-        self.host_leg.forward_ipv6();
+        self.host_leg.follow_forwarding().await;
         let gateway = ipv4_addresses(&addresses)
             .first()
             .copied()

@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipnetwork::{IpNetwork, Ipv4Network};
 use link::{LinkState, RouteState};
-use model::IfName;
+use model::{IfName, Mac};
 
 use self::bridges::is_for_containers;
 
@@ -20,6 +20,8 @@ use self::bridges::is_for_containers;
 pub struct ContainerSide {
     /// Device of the network
     pub own: Option<IfName>,
+    /// MAC address of that device
+    pub mac: Option<Mac>,
     /// Bridges for other containers
     pub bridges: BTreeSet<IfName>,
     /// Indexes of all these devices
@@ -38,6 +40,10 @@ impl ContainerSide {
     pub fn of(own: &IfName, range: Option<Ipv4Network>, links: &[LinkState], routes: &[RouteState]) -> Self {
         let mut container_side = Self {
             own: Some(own.clone()),
+            mac: links
+                .iter()
+                .find(|link| link.name == *own)
+                .and_then(|link| link.mac),
             networks: range.map(IpNetwork::from).into_iter().collect(),
             ..Self::default()
         };

@@ -6,6 +6,7 @@
 
 mod dropping_rules;
 mod foreign;
+mod icmp;
 mod in_force;
 mod iptables;
 pub(crate) mod legacy;

@@ -4,7 +4,7 @@ use api::PortProtocol::{Tcp, Udp};
 
 use super::policy::{self, Clause, Device, Each, HostState, Traffic, Verdict};
 use super::ports::{DOMAIN_PORT, Ports};
-use super::{TunnelGuard, TunnelSources};
+use super::{TunnelGuard, TunnelSources, icmp};
 use crate::tables::rule::{
     self, ACCEPT, DROP, INPUT_DEVICE, Ip, OUTPUT_DEVICE, Rule, State, TCP_FLAGS, to_port,
 };
@@ -48,6 +48,7 @@ pub(super) fn of(
             .into_iter()
             .map(|port| [port, vec![jump.clone()]].concat()),
     );
+    input.extend(icmp::from_loopback(ports.vxlan));
     let mut rules = |clause| rules(&mut table, clause, ports);
     let [by_device, by_address @ ..] = policy::input_clauses(host).map(|Clause(each, rule)| {
         let traffic = Traffic::All;
@@ -56,7 +57,15 @@ pub(super) fn of(
     let to_ports = [by_device, unproved, by_address.concat()].concat();
     // With Open vSwitch, requests to Services take the way between containers. An accept ends only this table.
     let forward = policy::forward_clauses(host, true).into_iter().flat_map(rules);
-    let forward: Vec<Rule> = forward.collect();
+    let mut forward: Vec<Rule> = forward.collect();
+    if let Some(mac) = host.container_side.mac.filter(|_mac| tunnels.is_some()) {
+        // The first rule accepts the frames between containers, which are most packets.
+        forward.splice(1..1, icmp::forward(host.device, mac));
+    }
+    let output = icmp::output(host, ports.vxlan, is_bridge);
+    if !output.is_empty() {
+        table = table.with_chain(ChainKind::Filter, Hook::Output, PRIORITY, output);
+    }
     table
         .chains
         .insert(PORTS_CHAIN.to_owned(), Chain::regular(to_ports));

@@ -67,6 +67,11 @@ impl TunnelGuard {
         self.dropped.packets(Purpose::Filter, bridge)
     }
 
+    /// Returns true if the packet filter for this bridge has the rules of a guard, perhaps of an earlier run
+    pub fn is_in_kernel(&self, bridge: &IfName) -> bool {
+        self.dropped.exists(Purpose::Filter, bridge)
+    }
+
     /// Returns the sources that the packet filter accepts
     pub fn accepted(&self) -> watch::Receiver<Accepted> {
         self.accepted.subscribe()

@@ -34,6 +34,15 @@ impl Counter {
         self.lock().total
     }
 
+    /// Returns true if the kernel's table has this counter
+    pub(crate) fn exists(&self, purpose: Purpose, device: &IfName) -> bool {
+        let place = purpose.place(device);
+        matches!(
+            place.open().and_then(|table| table.packets(self.name)),
+            Ok(Some(_))
+        )
+    }
+
     /// Adds the packets since the last reading to the total
     pub(super) fn sample(&self, place: &Place) {
         let mut packets = self.lock();

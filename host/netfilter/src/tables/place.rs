@@ -18,6 +18,7 @@ pub(crate) enum Purpose {
     Filter,
     Masquerade,
     Ipv6Masquerade,
+    Ipv6Transit,
     NoNat,
     NoTrack,
     Ipv6,
@@ -25,13 +26,14 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::Policy,
         Self::Ipv6Policy,
         Self::Ports,
         Self::Filter,
         Self::Masquerade,
         Self::Ipv6Masquerade,
+        Self::Ipv6Transit,
         Self::NoNat,
         Self::NoTrack,
         Self::Ipv6,
@@ -47,6 +49,7 @@ impl Purpose {
             Self::Filter | Self::Masquerade | Self::Ipv6Masquerade => "",
             Self::Policy | Self::Ipv6Policy => "-policy",
             Self::Ports => "-ports",
+            Self::Ipv6Transit => "-transit",
             Self::NoNat => "-nonat",
             Self::NoTrack => "-notrack",
             Self::Ipv6 => "-ipv6",
@@ -70,7 +73,7 @@ impl Purpose {
             Self::Policy | Self::Ipv6Policy | Self::Ports | Self::Filter | Self::NoTrack => true,
             // These also keep networks apart.
             Self::Masquerade | Self::Ipv6Masquerade => true,
-            Self::NoNat | Self::Ipv6 | Self::Trace => false,
+            Self::NoNat | Self::Ipv6 | Self::Ipv6Transit | Self::Trace => false,
         }
     }
 
@@ -85,7 +88,7 @@ impl Purpose {
                 Self::Masquerade | Self::Policy => Family::Ipv4,
                 Self::Ports => Family::Bridge,
                 // Each chain costs time for all packets of its family.
-                Self::Ipv6 | Self::Ipv6Masquerade | Self::Ipv6Policy => Family::Ipv6,
+                Self::Ipv6 | Self::Ipv6Masquerade | Self::Ipv6Transit | Self::Ipv6Policy => Family::Ipv6,
                 Self::Filter | Self::NoNat | Self::NoTrack | Self::Trace => Family::Inet,
             },
             name: self.table(device),

@@ -35,6 +35,8 @@ pub(crate) const TARGET: Field<IpAddr> = Field::of(Source::Target);
 pub(crate) const TARGET_SUFFIX: Field<IpAddr> = Field::of(Source::TargetSuffix);
 /// Network identifier of a UDP datagram that is known to be VXLAN
 pub(crate) const VNI: Field<Vni> = Field::of(Source::Vni);
+/// First four bytes of the payload of a UDP datagram, where VXLAN has its flags
+pub(crate) const VXLAN_FLAGS: Field<u32> = Field::of(Source::VxlanFlags);
 pub(crate) const CONNECTION_PROTOCOL: Field<u8> = Field::of(Source::ConnectionProtocol);
 /// Port on which the server of a connection listens, after any translation
 pub(crate) const SERVER_PORT: Field<u16> = Field::of(Source::ServerPort);
@@ -98,8 +100,15 @@ pub(crate) enum Source {
     /// A port of the protocol with this number
     Port(End, u8),
     TcpFlags,
+    IcmpType,
     Icmpv6Type,
     HopLimit,
+    TimeToLive,
+    /// Protocol of the packet that an ICMP error quotes
+    QuotedProtocol(Ip),
+    /// Destination port of that packet, if it has no options or extension headers
+    QuotedPort(Ip),
+    VxlanFlags,
     Target,
     TargetSuffix,
     Vni,
@@ -212,6 +221,24 @@ impl Ip {
 
     pub(crate) const fn destination(self) -> Field<IpAddr> {
         Field::of(Source::Address(End::Destination, self))
+    }
+
+    /// Returns the type of ICMP or ICMPv6
+    pub(crate) fn icmp_type(self) -> Field<u8> {
+        Field::of(self.either(Source::IcmpType, Source::Icmpv6Type))
+    }
+
+    /// Returns the TTL or the hop limit
+    pub(crate) fn hop_limit(self) -> Field<u8> {
+        Field::of(self.either(Source::TimeToLive, Source::HopLimit))
+    }
+
+    /// Passes if a packet that is known to be an ICMP error is about a datagram to this port
+    pub(crate) fn quotes_datagram_to(self, port: u16) -> Rule {
+        vec![
+            Field::of(Source::QuotedProtocol(self)).is(&(PortProtocol::Udp as u8)),
+            Field::of(Source::QuotedPort(self)).is(&port),
+        ]
     }
 
     /// Returns an address of a tracked connection
@@ -396,6 +423,17 @@ pub(crate) fn has_no_input_device() -> Statement {
     Field::of(Source::InputIndex).is(&HostOrder(0))
 }
 
+/// Passes the frames that a bridge forwards without a translation, in the hook for postrouting
+pub(crate) fn is_bridged_by(bridge: &IfName) -> Rule {
+    // In this hook, only routed packets have an input device.
+    vec![
+        OUTPUT_DEVICE.is(bridge),
+        has_no_input_device(),
+        is_not_translated(),
+        End::Source.is_not_local(),
+    ]
+}
+
 pub(crate) fn jump(chain: &str) -> Statement {
     Statement::Verdict(Verdict::Jump(chain.to_owned()))
 }
@@ -422,6 +460,12 @@ impl Constant for u8 {
 }
 
 impl Constant for u16 {
+    fn bytes(&self) -> Vec<u8> {
+        self.to_be_bytes().into()
+    }
+}
+
+impl Constant for u32 {
     fn bytes(&self) -> Vec<u8> {
         self.to_be_bytes().into()
     }

@@ -1,5 +1,6 @@
 //! Tables of nftables that exist because of the rules of others.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -11,8 +12,8 @@ use super::probe::STATION;
 use crate::tables::ChainKind::{Filter, Nat};
 use crate::tables::Hook::{Output, Postrouting, Prerouting};
 use crate::tables::rule::{
-    self, ACCEPT, DESTINATION_MAC, End, ICMPV6_TYPE, INPUT_DEVICE, Ip, OUTPUT_DEVICE, SOURCE_MAC, Statement,
-    to_port,
+    self, ACCEPT, DESTINATION_MAC, End, Field, ICMPV6_TYPE, INPUT_DEVICE, Ip, SOURCE_MAC, Statement,
+    VXLAN_FLAGS, to_port,
 };
 use crate::tables::{Purpose, Set, Table};
 
@@ -22,6 +23,9 @@ const FIRST: i32 = -1000;
 const RAW: i32 = -300;
 /// Earliest priority that the kernel permits for NAT
 const FIRST_NAT: i32 = -199;
+
+/// The flags of a VXLAN header (RFC 7348)
+const HAS_VNI: u32 = 0x0800_0000;
 
 /// Returns rules that keep NAT of others from frames between ports of the bridge, whose own address is `mac`
 ///
@@ -36,14 +40,11 @@ pub(super) fn no_nat(device: &IfName, mac: Mac) -> Table {
         ]
     });
     let leaving = Ip::ALL.map(|ip| {
-        vec![
-            OUTPUT_DEVICE.is(device),
-            // In this hook, only routed packets have an input device.
-            rule::has_no_input_device(),
-            rule::is_not_translated(),
-            End::Source.is_not_local(),
-            Statement::KeepAddress(End::Source, ip),
+        [
+            rule::is_bridged_by(device),
+            vec![Statement::KeepAddress(End::Source, ip)],
         ]
+        .concat()
     });
     Table::default()
         .with_chain(Nat, Prerouting, FIRST_NAT, arriving)
@@ -53,18 +54,29 @@ pub(super) fn no_nat(device: &IfName, mac: Mac) -> Table {
 /// Returns rules that keep this host's VXLAN packets out of the connection table: each flow has another source port
 ///
 /// Packets to the addresses in `own` are spared the lookup of a route.
-pub(super) fn no_track(port: u16, own: &[IpAddr]) -> Table {
-    let to = |address: &IpAddr| Ip::of(*address).destination().is(address);
-    let local = own.iter().map(to).chain([End::Destination.is_local()]);
-    let arriving = local.map(|local| vec![to_port(Udp, port), local, Statement::Notrack, ACCEPT]);
-    Table::default()
-        .with_chain(Filter, Prerouting, RAW, arriving.collect::<Vec<_>>())
-        .with_chain(
-            Filter,
-            Output,
-            RAW,
-            [vec![to_port(Udp, port), Statement::Notrack]],
-        )
+pub(super) fn no_track(port: u16, own: &[IpAddr], neighbors: &BTreeSet<IpAddr>) -> Table {
+    let mut table = Table::default();
+    let mut arriving = Vec::new();
+    let mut leaving = Vec::new();
+    for ip in Ip::ALL {
+        let set = ip.set_name("neighbors");
+        // Masquerading may give a client this port, and its server may run on a neighbor. Its replies need conntrack.
+        let is_vxlan = |neighbor: Field<IpAddr>| {
+            vec![to_port(Udp, port), VXLAN_FLAGS.is(&HAS_VNI), neighbor.is_in(&set)]
+        };
+        let own = own.iter().filter(|address| Ip::of(**address) == ip);
+        for is_local in own
+            .map(|address| ip.destination().is(address))
+            .chain([End::Destination.is_local()])
+        {
+            arriving.push([is_vxlan(ip.source()), vec![is_local, Statement::Notrack, ACCEPT]].concat());
+        }
+        leaving.push([is_vxlan(ip.destination()), vec![Statement::Notrack, ACCEPT]].concat());
+        table = table.with_set(&set, Set::addresses(ip, neighbors));
+    }
+    table
+        .with_chain(Filter, Prerouting, RAW, arriving)
+        .with_chain(Filter, Output, RAW, leaving)
 }
 
 /// Returns rules that record some sources of IPv6 traffic, but not the announcements that every interface sends
@@ -127,8 +139,8 @@ mod tests {
                 ),
                 (
                     Purpose::NoTrack,
-                    no_track(6784, &["192.0.2.1".parse().unwrap()]),
-                    "192.0.2.1 notrack accept\n\t\tudp dport 6784 fib daddr type local notrack",
+                    no_track(6784, &["192.0.2.1".parse().unwrap()], &BTreeSet::new()),
+                    "ip saddr @neighbors4 ip daddr 192.0.2.1 notrack accept",
                 ),
                 (
                     Purpose::Ipv6,

@@ -12,14 +12,17 @@ mod exemptions;
 mod probe;
 mod survey;
 
+use std::collections::BTreeMap;
 use std::io;
-use std::net::Ipv6Addr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
 use api::catalog;
 use ipnetwork::IpNetwork;
 use link::{Links, RulesetWatch};
+use model::PeerName;
 use service::repairs::Repairs;
+use tokio::sync::watch;
 
 use self::probe::{Prober, Sources};
 use self::survey::Survey;
@@ -61,6 +64,8 @@ pub(super) struct Host {
 pub struct ForeignRules {
     host: Host,
     survey: Survey,
+    /// Addresses of the neighbors that may use fastdp
+    neighbors: watch::Receiver<BTreeMap<PeerName, IpAddr>>,
     next_survey: Instant,
     /// Time to which a change of rules moves the next survey
     earliest_survey: Instant,
@@ -88,6 +93,7 @@ impl ForeignRules {
         Self {
             host,
             survey: Survey::default(),
+            neighbors: watch::Sender::default().subscribe(),
             next_survey: now,
             earliest_survey: now,
             legacy: String::new(),
@@ -102,12 +108,19 @@ impl ForeignRules {
         }
     }
 
+    /// Exempts the VXLAN packets of these neighbors from connection tracking
+    #[must_use]
+    pub fn with_neighbors(self, neighbors: watch::Receiver<BTreeMap<PeerName, IpAddr>>) -> Self {
+        Self { neighbors, ..self }
+    }
+
     /// Runs until it is dropped; `addresses` returns those of this host's containers
     pub async fn run(mut self, addresses: impl Fn() -> Vec<IpNetwork>) {
         let own = Purpose::Filter.table(self.host.tables.device());
-        let of_policies = [Purpose::Policy, Purpose::Ports].map(|it| it.table(self.host.tables.device()));
+        let changing =
+            [Purpose::Policy, Purpose::Ports, Purpose::NoTrack].map(|it| it.table(self.host.tables.device()));
         // A change of a neighbor, or of a container under policies, is no reason for a survey.
-        let watch = || Ok(RulesetWatch::of_all_except(&own, SOURCE_CHAIN)?.without_contents_of(&of_policies));
+        let watch = || Ok(RulesetWatch::of_all_except(&own, SOURCE_CHAIN)?.without_contents_of(&changing));
         let mut changes = RuleChanges::new(watch);
         loop {
             let legacy = Family::ALL.map(Family::legacy_tables).concat();
@@ -127,10 +140,12 @@ impl ForeignRules {
                 }
             }
             let pause = INTERVAL.min(self.next_survey.saturating_duration_since(Instant::now()));
-            if tokio::time::timeout(pause, changes.changed()).await.is_ok() {
-                self.rules_changed();
-                tokio::time::sleep(BURST_DELAY).await;
+            tokio::select! {
+                () = tokio::time::sleep(pause) => continue,
+                () = changes.changed() => self.rules_changed(),
+                Ok(()) = self.neighbors.changed() => {}
             }
+            tokio::time::sleep(BURST_DELAY).await;
         }
     }
 
@@ -232,7 +247,8 @@ impl ForeignRules {
                 .unwrap_or_default();
             let own = outward.iter().flat_map(|device| device.addresses.first());
             let own: Vec<_> = own.take(OWN_ADDRESSES).map(IpNetwork::ip).collect();
-            no_track = Some(exemptions::no_track(*vxlan, &own));
+            let neighbors = self.neighbors.borrow().values().copied().collect();
+            no_track = Some(exemptions::no_track(*vxlan, &own, &neighbors));
         }
         let ipv6 = self.is_at_risk(Family::V6).then(|| exemptions::ipv6_use(device));
         // The table stays as it is while the bridge cannot be read.

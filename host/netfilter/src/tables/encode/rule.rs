@@ -288,6 +288,8 @@ fn header_of(source: Source, family: Family) -> Option<(Source, Vec<u8>)> {
         Source::ArpSenderMac | Source::ArpSenderAddress => Some(ether_type(libc::ETH_P_ARP)),
         Source::Port(_, number) => Some(protocol(number.into())),
         Source::TcpFlags => Some(protocol(libc::IPPROTO_TCP)),
+        Source::IcmpType => Some(protocol(libc::IPPROTO_ICMP)),
+        Source::TimeToLive => header_of(Source::Address(End::Source, Ip::V4), family),
         Source::HopLimit => header_of(Source::Address(End::Source, Ip::V6), family),
         Source::Icmpv6Type | Source::Target | Source::TargetSuffix => Some(protocol(libc::IPPROTO_ICMPV6)),
         Source::Mark
@@ -301,6 +303,9 @@ fn header_of(source: Source, family: Family) -> Option<(Source, Vec<u8>)> {
         | Source::EtherType
         | Source::Address(..)
         | Source::Vni
+        | Source::VxlanFlags
+        | Source::QuotedProtocol(_)
+        | Source::QuotedPort(_)
         | Source::RouteType(_)
         | Source::ConnectionState
         | Source::ConnectionStatus
@@ -333,7 +338,12 @@ fn load_of(source: Source, family: Family) -> Load {
         Source::Address(end, Ip::V6) => network(either(end, 8, 24)),
         Source::Port(end, _) => transport(either(end, 0, 2)),
         Source::TcpFlags => transport(13),
-        Source::Icmpv6Type => transport(0),
+        Source::IcmpType | Source::Icmpv6Type => transport(0),
+        // The quoted packet follows the eight bytes of ICMP.
+        Source::QuotedProtocol(ip) => transport(8 + ip.either(9, 6)),
+        Source::QuotedPort(ip) => transport(8 + ip.either(20, 40) + 2),
+        Source::TimeToLive => network(8),
+        Source::VxlanFlags => transport(8),
         Source::HopLimit => network(7),
         Source::Target => transport(8),
         Source::TargetSuffix => transport(20),
@@ -360,10 +370,17 @@ fn length_of(source: Source) -> usize {
         | Source::Protocol
         | Source::TcpFlags
         | Source::HopLimit
+        | Source::TimeToLive
+        | Source::IcmpType
+        | Source::QuotedProtocol(_)
         | Source::Icmpv6Type
         | Source::ConnectionDirection
         | Source::ConnectionProtocol => 1,
-        Source::InputType | Source::EtherType | Source::Port(..) | Source::ServerPort => 2,
+        Source::InputType
+        | Source::EtherType
+        | Source::Port(..)
+        | Source::QuotedPort(_)
+        | Source::ServerPort => 2,
         Source::Vni => 3,
         Source::Mark
         | Source::InputIndex
@@ -371,6 +388,7 @@ fn length_of(source: Source) -> usize {
         | Source::RouteType(_)
         | Source::ConnectionState
         | Source::TargetSuffix
+        | Source::VxlanFlags
         | Source::ConnectionStatus => 4,
         Source::Target => 16,
         Source::Mac(_) | Source::ArpSenderMac => 6,
