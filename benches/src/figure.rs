@@ -72,6 +72,8 @@ pub enum Measure {
     Ipv6,
     /// Projects that move from a failed host
     Failover,
+    /// A small flow over the sleeve, beside restarts and overload
+    Stress,
 }
 
 impl Figure {
@@ -96,7 +98,7 @@ impl Figure {
 
 impl Measure {
     /// All, in order of execution
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Stream,
         Self::PacedStream,
         Self::Streams,
@@ -115,6 +117,7 @@ impl Measure {
         Self::Policies,
         Self::Ipv6,
         Self::Failover,
+        Self::Stress,
     ];
 
     /// Returns the text for progress reports
@@ -138,6 +141,7 @@ impl Measure {
             Self::Policies => "network policies",
             Self::Ipv6 => "IPv6",
             Self::Failover => "loss of a host",
+            Self::Stress => "restarts and overload",
         }
     }
 
@@ -156,6 +160,7 @@ impl Measure {
                 | Self::Policies
                 | Self::Ipv6
                 | Self::Failover
+                | Self::Stress
         )
     }
 }

@@ -18,6 +18,7 @@
 //! | [`names`] | DNS queries to a weaved |
 //! | [`containers`] | starts of Docker containers |
 //! | [`failover`] | projects that move from a failed host |
+//! | [`stress`] | a small flow beside restarts and overload |
 //! | [`scale`] | networks of many hosts |
 //! | [`report`], [`target`], [`plot`] | results: tables, verdicts, charts |
 //! | [`page`] | `docs/benchmarks.md` |
@@ -56,6 +57,7 @@ pub mod report;
 pub mod run;
 pub mod scale;
 pub mod series;
+pub mod stress;
 mod summary;
 pub mod table;
 pub mod target;

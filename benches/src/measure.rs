@@ -62,7 +62,8 @@ impl Lengths {
             | Measure::Pods
             | Measure::Policies
             | Measure::Ipv6
-            | Measure::Failover => Duration::ZERO,
+            | Measure::Failover
+            | Measure::Stress => Duration::ZERO,
         }
     }
 }
@@ -147,7 +148,8 @@ pub fn measure_path(measure: Measure, path: &Path, lengths: &Lengths) -> Result<
         | Measure::Pods
         | Measure::Policies
         | Measure::Ipv6
-        | Measure::Failover => Vec::new(),
+        | Measure::Failover
+        | Measure::Stress => Vec::new(),
     };
     Ok(figures)
 }

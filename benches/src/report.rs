@@ -21,7 +21,7 @@ use crate::scale::{self, Scale};
 use crate::series::Series;
 use crate::table::Table;
 use crate::traffic::{self, ShapeCosts};
-use crate::{control, failover};
+use crate::{control, failover, stress};
 
 /// All results of one run
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -60,6 +60,9 @@ pub struct Report {
     /// Projects that move from a failed host, one sample per round, if measured
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failovers: Vec<failover::Failover>,
+    /// A small flow beside restarts and overload, one sample per round, if measured
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stress: Vec<stress::Stress>,
     /// A weaved beside many routes or containers, if measured
     #[serde(default)]
     pub growth: Option<Growth>,
@@ -95,6 +98,7 @@ pub(crate) enum Part {
     Names,
     Containers,
     Failover,
+    Stress,
     Pods,
     Policies,
     Ipv6,
@@ -103,7 +107,7 @@ pub(crate) enum Part {
 }
 
 /// All parts with their headings, in the order of the text
-pub(crate) const PARTS: [(Part, &str); 14] = [
+pub(crate) const PARTS: [(Part, &str); 15] = [
     (Part::Traffic, "Traffic of applications"),
     (Part::Paths, "Paths"),
     (Part::Newcomers, "New containers"),
@@ -113,6 +117,7 @@ pub(crate) const PARTS: [(Part, &str); 14] = [
     (Part::Names, "DNS"),
     (Part::Containers, "Docker"),
     (Part::Failover, "Loss of a host"),
+    (Part::Stress, "Restarts and overload"),
     (Part::Pods, "Kubernetes"),
     (Part::Policies, "Network policies"),
     (Part::Ipv6, "IPv6"),
@@ -234,6 +239,7 @@ impl Report {
                 .map(|docker| containers::table(docker, &self.containers))
                 .to_vec(),
             Part::Failover => vec![failover::table(&self.failovers)],
+            Part::Stress => vec![stress::table(&self.stress)],
             Part::Pods => self.pods.as_ref()?.tables(),
             Part::Policies => vec![
                 self.policy_costs.map(|it| it.table(self.has_open_vswitch)),
@@ -268,6 +274,7 @@ impl Report {
             Part::Names => (self.names, self.forwarding) = Default::default(),
             Part::Containers => self.containers.clear(),
             Part::Failover => self.failovers.clear(),
+            Part::Stress => self.stress.clear(),
             Part::Pods => self.pods = None,
             Part::Policies => (self.policies, self.policy_costs, self.policy_attaches) = (None, None, None),
             Part::Ipv6 => self.ipv6.clear(),

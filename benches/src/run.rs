@@ -105,29 +105,26 @@ pub fn run(plan: &Plan, mut log: impl FnMut(&str)) -> Result<Report> {
             Err(error) => log(&format!("  failed: {error:#}")),
         }
     }
-    if plan.wants(Measure::Ipv6) {
-        for round in 1..=plan.setups {
-            log(&format!("round {round} of {}, IPv6", plan.setups));
-            match pods::ipv6::measure(&mut Lab::new()?) {
-                Ok(costs) => report.ipv6.push(costs),
-                Err(error) => log(&format!("  failed: {error:#}")),
-            }
-        }
-    }
-    if plan.wants(Measure::Failover) && !report.machine.is_guest {
-        for round in 1..=plan.setups {
-            log(&format!(
-                "round {round} of {}, {}",
-                plan.setups,
-                Measure::Failover.label()
-            ));
-            match failover::measure() {
-                Ok(sample) => report.failovers.push(sample),
-                Err(error) => log(&format!("  failed: {error:#}")),
-            }
-        }
+    report.ipv6 = rounds(plan, Measure::Ipv6, &mut log, || {
+        pods::ipv6::measure(&mut Lab::new()?)
+    });
+    if !report.machine.is_guest {
+        report.failovers = rounds(plan, Measure::Failover, &mut log, failover::measure);
+        report.stress = rounds(plan, Measure::Stress, &mut log, crate::stress::measure);
     }
     Ok(report)
+}
+
+/// Returns a sample of each round that succeeds; none unless the plan has the measurement
+fn rounds<T>(plan: &Plan, measure: Measure, log: &mut impl FnMut(&str), sample: fn() -> Result<T>) -> Vec<T> {
+    let wanted = (1..=plan.setups).filter(|_round| plan.wants(measure));
+    let samples = wanted.filter_map(|round| {
+        log(&format!("round {round} of {}, {}", plan.setups, measure.label()));
+        sample()
+            .inspect_err(|error| log(&format!("  failed: {error:#}")))
+            .ok()
+    });
+    samples.collect()
 }
 
 /// A path, and its failed measurements

@@ -20,6 +20,7 @@ use crate::path::Way::{
 };
 use crate::report::Report;
 use crate::series::Series;
+use crate::stress::Stress;
 use crate::traffic::shapes;
 
 pub(super) fn targets() -> impl Iterator<Item = Target> {
@@ -28,6 +29,7 @@ pub(super) fn targets() -> impl Iterator<Item = Target> {
         .chain(others())
         .chain(policies())
         .chain(docker_commands())
+        .chain(stress())
 }
 
 /// Returns the bounds of the shapes; the aim beyond them is that none costs more than flannel's layout
@@ -345,6 +347,31 @@ fn docker_commands() -> [Target; 3] {
             "compose up of the projects of a failed host, relative to a healthy network",
             (Native, AtMost(1.5), "×"),
             |report| Some(report.failovers.iter().map(Failover::ratio).collect()),
+        ),
+    ]
+}
+
+fn stress() -> [Target; 4] {
+    [
+        target(
+            "pause at a restart with a password, relative to the clear sleeve",
+            (Native, AtMost(1.3), "×"),
+            |report| Some(report.stress.iter().map(Stress::pause_ratio).collect()),
+        ),
+        target(
+            "pause at an upgrade with a password, relative to the clear sleeve",
+            (Native, AtMost(1.3), "×"),
+            |report| Some(report.stress.iter().map(Stress::upgrade_ratio).collect()),
+        ),
+        target(
+            "longest silence of two containers on an overloaded link, relative to their hosts",
+            (Native, AtMost(3.0), "×"),
+            |report| Some(report.stress.iter().map(Stress::silence_ratio).collect()),
+        ),
+        target(
+            "round trip beside eight streams with a tenth of a core, relative to the release before",
+            (Native, AtMost(0.3), "×"),
+            |report| Some(report.stress.iter().map(Stress::round_trip_ratio).collect()),
         ),
     ]
 }

@@ -3,6 +3,9 @@
 //! They are at the top of the hierarchy. Nothing here enters the cgroups of others: labs beside this one remove theirs
 //! at any time.
 
+use std::fs;
+use std::path::{Path, PathBuf};
+
 use anyhow::Result;
 
 use crate::command::run_here;
@@ -36,4 +39,36 @@ fn at_the_top(script: &str, prefix: &str) -> Result<String> {
     let script = format!("{ENTER}\n{script}");
     let unshare = ["unshare", "--mount", "--propagation", "private"];
     run_here(&[&unshare[..], &["sh", "-c", &script, "sh", NAMED, prefix]].concat())?.ok()
+}
+
+/// A limit on the CPU time of a process, until it is dropped
+#[derive(Debug)]
+pub struct CpuLimit {
+    group: PathBuf,
+    pid: i32,
+}
+
+impl CpuLimit {
+    /// Limits a process to this share of a core, with the usual period of 100 ms
+    pub fn new(pid: i32, percent: u32) -> Result<Self> {
+        let (top, file) = match Path::new("/sys/fs/cgroup/cpu/cpu.cfs_quota_us").exists() {
+            true => ("/sys/fs/cgroup/cpu", "cpu.cfs_quota_us"),
+            false => ("/sys/fs/cgroup", "cpu.max"),
+        };
+        let group = Path::new(top).join(format!("weave-lab-limit-{pid}"));
+        fs::create_dir(&group)?;
+        let limit = Self { group, pid };
+        fs::write(limit.group.join(file), (percent * 1000).to_string())?;
+        fs::write(limit.group.join("cgroup.procs"), pid.to_string())?;
+        Ok(limit)
+    }
+}
+
+impl Drop for CpuLimit {
+    fn drop(&mut self) {
+        let _has_ended = fs::write(self.group.with_file_name("cgroup.procs"), self.pid.to_string());
+        if let Err(error) = fs::remove_dir(&self.group) {
+            eprintln!("cannot remove {}: {error}", self.group.display());
+        }
+    }
 }

@@ -59,6 +59,7 @@ mod three_hosts;
 mod traffic;
 mod trust;
 mod underlay;
+mod underlays;
 mod upcalls;
 mod upgrade;
 mod waits;

@@ -151,8 +151,6 @@ const MEASURES_IN_GUEST: [&str; 2] = [
 
 const BORINGTUN: &str = "boringtun";
 
-const PACKAGES: &[Needed] = &[("wg", "wireguard-tools", "configures WireGuard, for comparison")];
-
 const TRAFFIC_PACKAGES: &[Needed] = &[
     (
         "conntrack",
@@ -180,7 +178,7 @@ pub(crate) fn bench(args: &Args) -> Result<()> {
         return run(&mut publish);
     }
     let is_traffic = args.traffic || args.instructions;
-    let packages = if is_traffic { TRAFFIC_PACKAGES } else { PACKAGES };
+    let packages = if is_traffic { TRAFFIC_PACKAGES } else { &[] };
     stages.run("setup", || setup_with(packages))?;
     let is_special = is_traffic || args.scale.is_some();
     let is_whole = args.measure.is_empty() && !args.quick && !is_special;
@@ -313,6 +311,12 @@ impl Driver {
             }
             format!("--boringtun={}", root.join("bin/boringtun-cli").display())
         });
+        let measures_all = args.measure.is_empty() && args.only.is_empty() && !args.quick;
+        if measures_all || args.measure.iter().any(|measure| measure == "stress") {
+            stages.run("the release before", || {
+                previous::optimized(&self.releases(), args.programs.is_none())
+            })?;
+        }
         let (mut names, mut runs) = (Vec::new(), Vec::new());
         for kernel in args.kernels() {
             let Some(mut words) = args.words(kernel) else {

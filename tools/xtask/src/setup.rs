@@ -31,6 +31,8 @@ const NEEDED: &[Needed] = &[
     ("nft", "nftables", "masquerades, and lists packet filter rules"),
     ("ping", "iputils-ping", "measures packet loss"),
     ("iperf3", "iperf3", "measures throughput"),
+    ("wg", "wireguard-tools", "configures WireGuard"),
+    ("socat", "socat", "joins two TUN devices like a VPN"),
     ("ethtool", "ethtool", "shows a device's offloads"),
     ("setpriv", "util-linux", "ends programs together with the lab"),
     ("mount", "mount", "the guest's file systems"),

@@ -42,7 +42,15 @@ pub struct SmallDisk {
 impl SmallDisk {
     /// Creates an empty file system
     pub fn mount(host: &Host) -> Result<Self> {
-        let mounted = host.state_dir();
+        Self::mount_at(host.state_dir(), "4m")
+    }
+
+    /// Puts all files of a host into memory, as `/run` is on a real one
+    pub fn mount_for_all(host: &Host) -> Result<Self> {
+        Self::mount_at(host.files().to_owned(), "64m")
+    }
+
+    fn mount_at(mounted: PathBuf, size: &str) -> Result<Self> {
         fs::create_dir_all(&mounted)?;
         let path = mounted.to_string_lossy().into_owned();
         run_here(&[
@@ -50,7 +58,7 @@ impl SmallDisk {
             "-t",
             "tmpfs",
             "-o",
-            "size=4m,mode=0700",
+            &format!("size={size},mode=0700"),
             "weave-lab",
             &path,
         ])?

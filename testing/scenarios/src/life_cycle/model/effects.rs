@@ -147,10 +147,7 @@ impl Model {
 
     fn start_weaved(&mut self, host: HostId) {
         self.host(host).runs_weaved = true;
-        // A new weaved knows only the peers that it meets.
-        for other in host.others() {
-            self.links.insert(sim::link(host, other), Link::Unknown);
-        }
+
         self.host(host).labels.clear();
     }
 

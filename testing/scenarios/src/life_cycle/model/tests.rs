@@ -74,9 +74,12 @@ fn without_weaved_open_vswitch_forwards_only_for_known_and_local_pairs() {
 
 #[test]
 fn stopped_host_is_kept_only_by_peers_that_saw_it_stop_and_only_for_a_while() {
-    for steps in ["restart-weaved host1", "cut-off host1; reconnect host1"] {
+    for (steps, expected) in [
+        ("restart-weaved host1", Reaches),
+        ("cut-off host1; reconnect host1", Unspecified),
+    ] {
         let steps = format!("{PAIR}; stop-weaved host2; {steps}");
-        assert_eq!(promise(&steps, Bridge), Unspecified, "{steps}");
+        assert_eq!(promise(&steps, Bridge), expected, "{steps}");
     }
     let mut model = after(&format!("{PAIR}; stop-weaved host2"));
     model.end_stop_grace();
