@@ -49,6 +49,7 @@ mod session;
 #[cfg(test)]
 mod sim;
 mod status;
+mod target_wait;
 #[cfg(test)]
 mod tests;
 mod topics;

@@ -70,7 +70,14 @@ impl ControlPlane {
             return true;
         }
         if let Some(ipam) = self.ipam.as_mut().filter(|ipam| ipam.state.lineage().is_none()) {
-            ipam.state.set_misses_targets(self.mesh.misses_targets(), now);
+            let misses_targets = self.target_wait.goes_on(
+                !self.mesh.misses_targets(),
+                !self
+                    .mesh
+                    .misses_targets_among(|peer| ipam.state.has_heard_from(peer)),
+                now,
+            );
+            ipam.state.set_misses_targets(misses_targets, now);
         }
         if let Some(output) = self.ipam.as_mut().and_then(|ipam| ipam.state.poll_output()) {
             self.follow_lost_addresses();

@@ -35,6 +35,7 @@ use crate::replicated::{ADDRESSES, NAMES, Replicated};
 use crate::restart::RestartTimers;
 use crate::routes::{DirectPeers, TopologyRoutes};
 use crate::session::{Session, canonical};
+use crate::target_wait::TargetWait;
 use crate::tunnels::TunnelMemory;
 
 /// Interval of the check for MAC addresses without recent frames, on a bridge
@@ -86,6 +87,7 @@ pub struct ControlPlane {
     pub(crate) direct_peers: DirectPeers,
     pub(crate) hops: Hops,
     pub(crate) tunnels: TunnelMemory,
+    pub(crate) target_wait: TargetWait,
     pub(crate) reconnects: Reconnects,
     pub(crate) absent_hosts: AbsentHosts,
     /// Next check for silent MAC addresses, if the sleeve keeps their table
@@ -204,6 +206,7 @@ impl ControlPlane {
             restart_timers: RestartTimers::new(neighbors.into_iter().collect(), config.restart_grace, now),
             direct_peers: DirectPeers::default(),
             hops: Hops::default(),
+            target_wait: TargetWait::default(),
             tunnels: TunnelMemory::new(persisted.tunnels, config.restart_grace, now),
             reconnects: Reconnects::default(),
             absent_hosts: AbsentHosts::default(),

@@ -513,8 +513,14 @@ impl Mesh {
 
     /// Returns true if the operator has named other hosts, and none of them is reachable
     pub fn misses_targets(&self) -> bool {
-        self.targets
-            .misses_all_named(|peer| self.neighbors.is_up(peer) || self.topology.peers.contains_key(&peer))
+        self.misses_targets_among(|_peer| true)
+    }
+
+    /// Like [`Self::misses_targets`], but only the peers that pass a test count as reached
+    pub fn misses_targets_among(&self, counts: impl Fn(PeerName) -> bool) -> bool {
+        self.targets.misses_all_named(|peer| {
+            (self.neighbors.is_up(peer) || self.topology.peers.contains_key(&peer)) && counts(peer)
+        })
     }
 
     /// Returns the counters since the start

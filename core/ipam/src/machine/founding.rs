@@ -58,6 +58,13 @@ impl Ipam {
         }
     }
 
+    /// Returns true if [`Self::abstention`] knows whether that peer has an allocation
+    pub fn has_heard_from(&self, peer: PeerName) -> bool {
+        let owner = self.cluster.records().latest(peer);
+        owner.is_some_and(|owner| self.cluster.reaches(owner))
+            || self.other_ranges().any(|(other, _range)| other == peer)
+    }
+
     /// Returns the reason for which this peer only joins an allocation; none once it has one
     pub fn abstention(&self) -> Option<Abstention> {
         let cluster = &self.cluster;
