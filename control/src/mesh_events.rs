@@ -106,6 +106,10 @@ impl ControlPlane {
         let peer = neighbor.name;
         let is_on_demand = params.is_on_demand;
         self.neighbors.up(neighbor, params, resumed, now);
+        if self.neighbors.path(peer).is_some() {
+            // The mesh awaits a report about each path of the previous run, and a restored one does not change.
+            self.mesh.path_established(peer, true, now);
+        }
         self.publish_hops(now);
         if is_on_demand {
             return;

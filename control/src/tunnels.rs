@@ -1,7 +1,7 @@
 //! The tunnels of the previous run, for neighbors whose weaved is stopped while this one restarts.
 //!
-//! Such a neighbor sends neither its record nor its parameters. The stored ones suffice to send echoes to its kernel,
-//! and these hold it as they did before the restart.
+//! A stopped neighbor sends neither its record nor its parameters. The stored ones suffice to send echoes to its
+//! kernel, and these hold it as they did before the restart.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -41,7 +41,7 @@ pub struct StoredTunnel {
 /// The stored tunnels, and the times to read and write them
 #[derive(Debug)]
 pub(crate) struct TunnelMemory {
-    /// Those of the previous run whose neighbors are late, and have not been given up
+    /// Tunnels of the previous run whose neighbors are late, and have not been given up
     earlier: StoredTunnels,
     persisted: StoredTunnels,
     restore_at: Option<Instant>,

@@ -22,7 +22,7 @@ const LONG_PATIENCE: Duration = Duration::from_secs(30);
 /// Time without a missed reply after which an overload is over
 const RECOVERY: Duration = Duration::from_secs(3);
 
-/// What is known about relays to a neighbor
+/// The knowledge about relays to a neighbor
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Detour {
     /// The records of other hosts have a way to the neighbor

@@ -82,7 +82,7 @@ pub(crate) enum Output {
     SleeveMoved(PeerName, SocketAddr),
     /// The neighbor has no connection, but frames still reach its containers
     StillForwards(PeerName),
-    /// Whether the link to the neighbor loses most packets, so that a silence does not mean that it is gone
+    /// True while the link to the neighbor loses most packets, so that a silence does not mean that it is gone
     Overloaded(PeerName, bool),
 }
 

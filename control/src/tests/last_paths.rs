@@ -74,6 +74,24 @@ fn echoes_hold_a_stopped_peer_through_a_restart() {
 }
 
 #[test]
+fn restored_peer_keeps_its_route_after_its_return() {
+    for absence in [500, 3000, 8000] {
+        let mut world = beside_a_stopped_peer();
+        world.run(ms(absence));
+        world.boot(1);
+        world.run(ms(20_000));
+        for (from, to) in [(0, 1), (1, 0)] {
+            let peer = world.hosts[to].name();
+            assert_eq!(
+                world.hosts[from].plane().routes().unicast(peer),
+                Some(peer),
+                "after {absence} ms"
+            );
+        }
+    }
+}
+
+#[test]
 fn stored_tunnel_is_not_used_without_an_echo() {
     let mut world = beside_a_stopped_peer();
     world.delete_datapath(1);

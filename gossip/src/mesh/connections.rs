@@ -298,7 +298,7 @@ impl Mesh {
 
     /// Reports whether a neighbor is heard through a link that loses most packets
     ///
-    /// Such a neighbor is held after the end of its connection, with or without a path. Each report of an overload
+    /// The neighbor is then held after the end of its connection, with or without a path. Each report of an overload
     /// counts as a sign of life.
     pub fn set_overloaded(&mut self, peer: PeerName, is_overloaded: bool, now: Instant) {
         self.neighbors.set_overloaded(peer, is_overloaded);

@@ -52,7 +52,12 @@ fn beside_a_stopped_peer(lab: &mut Lab) -> Result<()> {
 
     far.host.restart_with(&[])?;
     near.host.wait_path(&far.host, PathKind::Fastdp, MEETING)?;
-    ensure!(reaches(near, far)?, "the path has ended with the peer's return");
+    let pinging = near.pinging(far, INTERVAL)?;
+    pinging
+        .wait_answers(BEYOND_THE_GRACE, PATIENCE)
+        .context("after the peer's return")?;
+    pinging.finish()?.all_answered()?;
+    near.host.wait_path(&far.host, PathKind::Fastdp, MEETING)?;
     far.host.stop()?;
     near.host
         .restart_with(&["--password=another network", "--trusted-subnets=192.168.0.0/16"])?;
