@@ -13,6 +13,7 @@
 mod dry_run;
 mod echoes;
 mod faults;
+mod fixed_mtu;
 mod heartbeats;
 mod neighbors;
 mod oversize;

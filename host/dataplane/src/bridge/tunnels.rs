@@ -17,6 +17,7 @@ use overlay::FloodedTunnels;
 use tokio::sync::mpsc;
 
 pub(super) use self::check::Check;
+use super::fixed_mtu::FixedMtu;
 use super::heartbeats::HeartbeatReceiver;
 use super::neighbors::{PREFIX, Wanted};
 use super::oversize::{Fragmenter, Fragments};
@@ -53,6 +54,7 @@ pub(super) struct Tunnels {
     policies: SourcePolicies,
     heartbeat_drops: Arc<HeartbeatDrops>,
     fragments: Arc<Fragments>,
+    fixed_mtu: FixedMtu,
     own_frames: Arc<OwnFrames>,
     flooded: Arc<FloodedTunnels>,
 }
@@ -123,6 +125,7 @@ impl Tunnels {
                 .await
                 .context("cannot read xfrm policies")?,
             heartbeat_drops: Arc::default(),
+            fixed_mtu: FixedMtu::default(),
             fragments: Arc::default(),
             own_frames: Arc::default(),
             flooded,
@@ -233,7 +236,7 @@ impl Tunnels {
         // This also hands all events so far to the check.
         let devices = self.links.devices().await?;
         let bridge = devices.iter().find(|device| device.name == self.bridge);
-        let is_gateway = bridge.is_some_and(|bridge| !bridge.addresses.is_empty());
+        let exposed = bridge.map(|bridge| bridge.addresses.clone()).unwrap_or_default();
         let bridge = bridge
             .map(|bridge| bridge.index)
             .with_context(|| format!("device {} is gone", self.bridge))?;
@@ -274,9 +277,18 @@ impl Tunnels {
                 failed.insert(wanted.peer, error.context(device));
             }
         }
-        if is_gateway {
+        if !exposed.is_empty() {
             self.copy_mtu_errors(bridge).await;
         }
+        let is_narrow = self.devices.values().any(|device| {
+            device
+                .owner
+                .as_ref()
+                .is_some_and(|owner| owner.fragmenter.is_some())
+        });
+        self.fixed_mtu
+            .follow(&self.links, (&self.bridge, bridge), &exposed, is_narrow)
+            .await;
         Ok(failed)
     }
 

@@ -158,6 +158,7 @@ pub async fn remove(name: &IfName, tap: &IfName, links: &Links) -> Vec<anyhow::E
     let mut failed = Vec::new();
     failed.extend(ovs::remove(name).err());
     failed.extend(bridge::remove_tunnels(links).await.err());
+    failed.extend(links.free_mtu(name, &[]).await.err().map(anyhow::Error::from));
     release_tap();
     if let Err(error) = Tap::remove(tap) {
         failed.push(anyhow::Error::from(error).context(format!("cannot remove {tap}")));

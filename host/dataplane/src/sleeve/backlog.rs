@@ -3,7 +3,7 @@
 //! ```text
 //!            the kernel's queue has not been empty for 20 ms, and has several flows
 //!  ┌────────┐ ──────────────────────────────────────────────────────────────────► ┌──────────┐
-//!  │ Direct │                                                                     │ Queueing │
+//!  │ Direct │                                                                     │ Queuing │
 //!  └────────┘ ◄────────────────────────────────────────────────────────────────── └──────────┘
 //!                                   both queues are empty
 //! ```

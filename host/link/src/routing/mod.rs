@@ -1,5 +1,6 @@
 //! Routes and neighbors: the way of a packet out of this host.
 
+mod fixed_mtu;
 pub(crate) mod kernel_mtu;
 pub(crate) mod lookups;
 pub(crate) mod neighbor_table;

@@ -156,6 +156,7 @@ fn carries_all(lab: &mut Lab, underlay: &Underlay) -> Result<()> {
     };
     all_pass().context("at first")?;
     for (near, far) in directions {
+        fragments_pass(near, far).with_context(|| format!("fragments from {}", near.host))?;
         outside_request_passes(lab, near, far).with_context(|| format!("from outside of {}", near.host))?;
     }
     std::thread::sleep(MTU_EXPIRES);
@@ -168,7 +169,12 @@ fn carries_all(lab: &mut Lab, underlay: &Underlay) -> Result<()> {
 
     one.host.stop()?;
     other.host.stop()?;
-    all_pass().context("without weaved")
+    all_pass().context("without weaved")?;
+
+    other.host.ctl(&["reset", "--force"])?;
+    let rules = other.host.sh("ip rule")?;
+    ensure!(!rules.contains("iif"), "the reset has left rules: {rules}");
+    Ok(())
 }
 
 fn set_up(near: &Site, far: &Site, underlay: &Underlay) -> Result<Option<Background>> {
@@ -244,10 +250,34 @@ fn requests_pass(near: &Site, far: &Site) -> Result<()> {
                 forget_mtus(near)?;
                 request.by_tcp().with_context(|| format!("{what} by TCP"))?;
                 forget_mtus(near)?;
-                request.by_udp().with_context(|| format!("{what} by UDP"))?;
+                // The first length fits the container's interface and no path, and so leaves whole with "don't fragment".
+                request
+                    .by_udp(&[length.min(1410), length])
+                    .with_context(|| format!("{what} by UDP"))?;
             }
         }
     }
+    Ok(())
+}
+
+/// Sends a Service only fragments, from which the client learns no MTU, and its host does
+fn fragments_pass(near: &Site, far: &Site) -> Result<()> {
+    forget_mtus(near)?;
+    let request = Request {
+        client: near.container.namespace(),
+        far,
+        listen: (far.address, 0).into(),
+        target: SERVICE.into(),
+        bytes: pattern(3020),
+    };
+    let failures = || near.host.sh("nstat --ignore --noupdate --zeros IpFragFails");
+    let before = failures()?;
+    request.by_udp(&Vec::from_iter(3000..3020))?;
+    ensure!(
+        failures()? == before,
+        "the host has dropped datagrams: {}",
+        failures()?
+    );
     Ok(())
 }
 
@@ -307,7 +337,7 @@ impl Request<'_> {
     }
 
     /// As on any narrow path, the datagram from which the sender learns the MTU is lost
-    fn by_udp(&self) -> Result<()> {
+    fn by_udp(&self, lengths: &[usize]) -> Result<()> {
         let server = self
             .far
             .container
@@ -316,8 +346,7 @@ impl Request<'_> {
         server.set_read_timeout(Some(Duration::from_millis(30)))?;
         let any = model::unspecified_like(self.target);
         let client = self.client.enter(|| Ok(UdpSocket::bind((any, 0))?))?;
-        // The first length fits the container's interface and no path, and so leaves whole with "don't fragment".
-        for sent in [&self.bytes[..self.bytes.len().min(1410)], &self.bytes] {
+        for sent in lengths.iter().map(|length| &self.bytes[..*length]) {
             wait_until("the datagram arrives", PATIENCE, || {
                 client.send_to(sent, (self.target, server.local_addr()?.port()))?;
                 let mut arrived = [0; 8000];
