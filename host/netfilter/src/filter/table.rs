@@ -35,7 +35,11 @@ pub(super) fn of(
     let outside = || INPUT_DEVICE.is_not_in(policy::CONTAINER_DEVICES);
     if let Some((guard, sources)) = tunnels {
         let (from_neighbors, others) = guard.add_to(&mut table, ports.vxlan, sources);
-        input.extend(from_neighbors.map(|[port, lookup]| vec![port, outside(), lookup]));
+        input.extend(
+            from_neighbors
+                .into_iter()
+                .map(|rule| [vec![to_port(Udp, ports.vxlan), outside()], rule].concat()),
+        );
         unproved.push(others);
     } else if !is_bridge {
         // The flows of Open vSwitch accept only the addresses of neighbors.

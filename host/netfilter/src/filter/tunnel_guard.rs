@@ -10,7 +10,7 @@ use api::PortProtocol::Udp;
 use model::{IfName, Vni};
 use tokio::sync::watch;
 
-use crate::tables::rule::{ACCEPT, DROP, Ip, Rule, Statement, VNI, count, to_port};
+use crate::tables::rule::{ACCEPT, DROP, Ip, Rule, VNI, count, to_port};
 use crate::tables::{Chain, Counter, Purpose, Set, Table};
 
 /// Beginning of the name of the chain for an address
@@ -77,31 +77,37 @@ impl TunnelGuard {
         self.accepted.subscribe()
     }
 
-    /// Returns the rules that accept packets of neighbors, and the one that drops the rest; adds all that they refer to
+    /// Returns the rules for VXLAN that accept neighbors, and the one that drops the rest; adds all that they refer to
     ///
     /// Each address has a chain: nft can list sets of addresses with raw fields only from version 1.0.3.
-    pub(super) fn add_to(
-        &self,
-        table: &mut Table,
-        port: u16,
-        sources: &TunnelSources,
-    ) -> ([[Statement; 2]; 2], Rule) {
+    pub(super) fn add_to(&self, table: &mut Table, port: u16, sources: &TunnelSources) -> (Vec<Rule>, Rule) {
         let identifiers = by_address(sources);
         // In the syntax of nft, a name has no colon.
         let chain = |address: &IpAddr| format!("{SOURCE_CHAIN}{address}").replace(':', "_");
         for (address, identifiers) in &identifiers {
             let accepts = identifiers.iter().map(|vni| vec![VNI.is(vni), ACCEPT]);
-            table
-                .chains
-                .insert(chain(address), Chain::regular(accepts.collect()));
+            table.chains.insert(
+                chain(address),
+                Chain::regular(accepts.chain([vec![count(&self.dropped), DROP]]).collect()),
+            );
         }
-        let accepts = Ip::ALL.map(|ip| {
+        let lookups = Ip::ALL.map(|ip| {
             let name = ip.set_name("sources");
             let lookup = ip.source().selects_chain(&name);
             let chains = identifiers.keys().map(|address| (*address, chain(address)));
             table.sets.insert(name, Set::jumps(ip, chains));
-            [to_port(Udp, port), lookup]
+            vec![lookup]
         });
+        // When the table is replaced, the kernel empties its maps under packets that are still in the old rules. It
+        // leaves sets alone, and at all other times no packet of these addresses gets past its chain.
+        let addresses = BTreeSet::from_iter(identifiers.into_keys());
+        let during_replacement = Ip::ALL.map(|ip| {
+            let name = ip.set_name("neighbors");
+            let is_neighbor = ip.source().is_in(&name);
+            table.sets.insert(name, Set::addresses(ip, &addresses));
+            vec![is_neighbor, ACCEPT]
+        });
+        let accepts = [lookups, during_replacement].concat();
         table.counters.push(self.dropped.clone());
         (accepts, vec![to_port(Udp, port), count(&self.dropped), DROP])
     }

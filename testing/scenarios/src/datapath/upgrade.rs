@@ -76,7 +76,13 @@ fn there_and_back(lab: &mut Lab, released: Version) -> Result<()> {
             ping.wait_answers(20, PATIENCE)?;
             let result = ping.finish()?;
             println!("{version}: {} of {} pings are lost", result.lost(), result.sent);
-            if version != WITH_PAIRS {
+            if version == Version::This && !lab::backend::is_openvswitch() {
+                // The packet filter of the releases drops a packet that is inside it while it is replaced.
+                ensure!(
+                    result.lost() <= 1 && result.duplicates == 0,
+                    "on the way from {released}: {result:?}"
+                );
+            } else if version != WITH_PAIRS {
                 result
                     .all_answered()
                     .with_context(|| format!("on the way to {version}"))?;
