@@ -20,7 +20,7 @@ pub(super) struct Probe {
     interval: Duration,
 }
 
-/// What the client has seen
+/// The observations of the client
 pub(super) struct Echoes {
     pub(super) lost: usize,
     pub(super) longest_silence_ms: f64,

@@ -36,11 +36,11 @@ pub(crate) struct Ipv6Forwarding {
 #[derive(Debug, Serialize, Deserialize)]
 struct EarlierSettings {
     read_at: Mark,
-    /// Those with `accept_ra=2`
+    /// Devices with `accept_ra=2`
     accepting: Vec<String>,
-    /// Those with `forwarding=1`, which alone forwards nothing
+    /// Devices with `forwarding=1`, which alone forwards nothing
     routers: Vec<String>,
-    /// Those with `force_forwarding=1`, whose packets Linux 6.17 forwards without the switch
+    /// Devices with `force_forwarding=1`, whose packets Linux 6.17 forwards without the switch
     forced: Vec<String>,
 }
 

@@ -233,7 +233,17 @@ fn big_pings_are_answered(near: &Site, far: &Site, path_mtu: u32) -> Result<()> 
     let sizes = [1300, 1400, 1450, 4000];
     for size in sizes.into_iter().filter(|size| *size < longest).chain([longest]) {
         forget_mtus(near)?;
-        let pings = near.ping(far, |ping| ping.count(2).every(SHORT).whole_packets_of(size))?;
+        let send = |size| near.ping(far, |ping| ping.count(2).every(SHORT).whole_packets_of(size));
+        let mut pings = send(size)?;
+        if let Some(&of_route) = pings
+            .told_mtus
+            .last()
+            .filter(|mtu| (path_mtu + 1..size).contains(mtu))
+        {
+            // The kernel has answered too, like the first of two routers before narrower links.
+            forget_mtus(near)?;
+            pings = send(of_route)?;
+        }
         let told: Vec<u32> = pings.told_mtus.iter().copied().collect();
         let is_right = if size > path_mtu {
             pings.received == 0 && told == [path_mtu]

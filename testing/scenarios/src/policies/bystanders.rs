@@ -201,7 +201,12 @@ fn act(lab: &mut Lab) -> Result<()> {
         "{why}"
     );
     let audited = forged.replace("dropped", "audited");
-    wait_until(&audited, PATIENCE, || Ok(far_events.printed().contains(&audited))).map(drop)
+    wait_until(&audited, PATIENCE, || {
+        // The first datagram may have passed before the reader of events was connected again.
+        arrives(senders[0], db, db.address, OPEN_PORT)?;
+        Ok(far_events.printed().contains(&audited))
+    })
+    .map(drop)
 }
 
 /// Gives a container a floating address, and makes it the router between some clients and another namespace
