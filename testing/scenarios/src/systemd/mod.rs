@@ -200,8 +200,25 @@ fn password_by_credential(machine: &Machine) -> Result<()> {
         status.security
     );
     confined(machine, &Unit::of(machine)?)?;
+    package_derives_the_key(machine)?;
     machine.sh(REMOVE)?;
     machine.output(&["systemctl", "daemon-reload"])?;
+    Ok(())
+}
+
+/// The script of the packages finds the password of the unit, so an upgrade does not wait for its key
+fn package_derives_the_key(machine: &Machine) -> Result<()> {
+    const SCRIPT: &str = include_str!("../../../../packaging/configure-host.sh");
+    const KEY: &str = "/run/weave/weaved.sock.key";
+    machine.output(&["rm", KEY])?;
+    // Without the limits, which belong to the whole kernel
+    machine.output(&["sh", "-c", SCRIPT, "configure-host", "/dev/null"])?;
+    let prepared = machine.output(&["sha256sum", KEY])?;
+    machine.output(&["systemctl", "restart", "weaved"])?;
+    ensure!(
+        machine.output(&["sha256sum", KEY])? == prepared,
+        "weaved has derived the key again"
+    );
     Ok(())
 }
 
