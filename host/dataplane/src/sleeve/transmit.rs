@@ -58,19 +58,6 @@ pub(super) fn run(wire: &Wire, number: usize) {
             return outgoing.flush();
         }
 
-        /// Reads a frame with its vnet header; none if the queue is empty
-        fn next_frame<'a>(shared: &Shared, mut queue: &File, buffer: &'a mut [u8]) -> Option<&'a [u8]> {
-            match queue.read(buffer) {
-                Ok(len) => buffer.get(..len),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
-                Err(error) => {
-                    // The TAP is down or was deleted; weaved restores it.
-                    log::debug!("reading the TAP: {error}");
-                    shared.pause();
-                    None
-                }
-            }
-        }
         backlog.begin_turn(now);
         let mut frames = 0;
         let mut bytes = 0;
@@ -95,6 +82,20 @@ pub(super) fn run(wire: &Wire, number: usize) {
         shared.drops.add(Drop::SendFull, dropped);
         outgoing.release();
         outgoing.flush();
+    }
+}
+
+/// Reads a frame with its vnet header; none if the queue is empty
+fn next_frame<'a>(shared: &Shared, mut queue: &File, buffer: &'a mut [u8]) -> Option<&'a [u8]> {
+    match queue.read(buffer) {
+        Ok(len) => buffer.get(..len),
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
+        Err(error) => {
+            // The TAP is down or was deleted; weaved restores it.
+            log::debug!("reading the TAP: {error}");
+            shared.pause();
+            None
+        }
     }
 }
 
