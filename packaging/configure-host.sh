@@ -13,8 +13,9 @@ if [ -d /run/systemd/system ]; then
     systemctl --quiet is-active systemd-networkd.service && networkctl reload
     systemctl --quiet is-active NetworkManager.service && nmcli general reload conf
     # The running weaved forwards while the new one derives the key of the password, with the settings of the unit.
+    # The type makes systemd-run wait; --wait would need D-Bus.
     # shellcheck disable=SC2016 # systemd expands the variable
-    systemctl --quiet is-active weaved.service && systemd-run --quiet --wait --collect \
+    systemctl --quiet is-active weaved.service && systemd-run --quiet --service-type=oneshot --collect \
         --property=EnvironmentFile=-/etc/weave/weaved.env \
         --setenv=CREDENTIALS_DIRECTORY=/run/credentials/weaved.service /usr/bin/weaved --prepare '$WEAVED_FLAGS'
 fi
