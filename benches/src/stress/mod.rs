@@ -223,13 +223,7 @@ pub(crate) fn table(rounds: &[Stress]) -> Option<Table> {
             "round trip beside eight streams, a tenth of a core, ms",
             |round| round.throttled.round_trip,
         ),
-        ("the same with the release before, ms", |round| {
-            round.throttled_before.round_trip
-        }),
         ("these streams, Gbit/s", |round| round.throttled.gigabits),
-        ("the same with the release before, Gbit/s", |round| {
-            round.throttled_before.gigabits
-        }),
     ];
     Table::of_rounds("a small flow over the sleeve", rounds, lines)
 }

@@ -250,7 +250,7 @@ fn requests_pass(near: &Site, far: &Site) -> Result<()> {
                 forget_mtus(near)?;
                 request.by_tcp().with_context(|| format!("{what} by TCP"))?;
                 forget_mtus(near)?;
-                // The first length fits the container's interface and no path, and so leaves whole with "don't fragment".
+                // The first length fits the container's interface and no path, so it leaves whole with DF.
                 request
                     .by_udp(&[length.min(1410), length])
                     .with_context(|| format!("{what} by UDP"))?;
