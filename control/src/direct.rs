@@ -48,14 +48,11 @@ impl ControlPlane {
     /// Returns true if the routes have changed
     pub(crate) fn update_hops(&mut self, now: Instant) -> bool {
         let mut shortcuts = self.mesh.shortcuts();
-        // The mesh trusts the paths of the previous run.
-        shortcuts.retain(|peer| self.neighbors.path(*peer).is_some());
         // Gossip stalls on an overloaded link, so the last records of such a peer may deny a path that it has again.
-        shortcuts.extend(
-            self.neighbors
-                .overloaded()
-                .filter(|peer| self.topology.unicast(*peer).is_none()),
-        );
+        let lacks_route = |peer: &&PeerName| self.topology.unicast(**peer).is_none();
+        shortcuts.extend(self.hops.table().overloaded.iter().filter(lacks_route));
+        // The mesh trusts the paths of the previous run, and an overloaded neighbor may have none.
+        shortcuts.retain(|peer| self.neighbors.path(*peer).is_some());
         let bridged = self.neighbors.bridged();
         let bridged = bridged.map(|peer| (peer, self.mesh.is_on_demand(peer)));
         let mut unrecorded = self.tunnels.short_ids();

@@ -228,15 +228,6 @@ impl Neighbors {
         }
     }
 
-    /// Returns the neighbors whose paths are in use in spite of an overload
-    pub(crate) fn overloaded(&self) -> impl Iterator<Item = PeerName> {
-        let overloaded = self
-            .all
-            .iter()
-            .filter(|(_peer, neighbor)| neighbor.is_overloaded && neighbor.published().is_some());
-        overloaded.map(|(peer, _neighbor)| *peer)
-    }
-
     /// Lets the holds of all neighbors without a connection run out
     pub(crate) fn require_handshakes(&mut self) {
         for neighbor in self.all.values_mut() {

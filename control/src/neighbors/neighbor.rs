@@ -73,7 +73,7 @@ pub(super) struct Neighbor {
     last_path: LastPath,
     pub(super) detour: Detour,
     /// Overload of the link, as reported
-    pub(super) is_overloaded: bool,
+    is_overloaded: bool,
     /// Only its connection can show that the neighbor still belongs to the network, because the passwords have changed
     pub(super) needs_handshake: bool,
     /// MTU of fastdp in the previous run of this host; none once the neighbor has connected in this run
