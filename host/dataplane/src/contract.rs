@@ -100,7 +100,7 @@ async fn tunnel(host: Host) {
     );
 
     let kernel_mtu = host.send_heartbeat();
-    assert_eq!(kernel_mtu, can.kernel_pmtu.then_some(1500));
+    assert_eq!(kernel_mtu, Some(1500), "each back end reads the MTU of the route");
     until(r#"ip -n far -s -j link show tunnel | grep -E '"rx":\{"bytes":[0-9]{4}'"#).await;
     let is_counted = holds(r#"ip -s -j link show type vxlan | grep -E '"tx":\{"bytes":[0-9]{4}'"#);
     assert_eq!(is_counted.await, can.counts_heartbeats);
