@@ -18,6 +18,9 @@ pub trait Effects {
 
     /// Returns the labels by which policies select a pod; none if they need none
     fn labels_of_pod(&self, record: &Record) -> Option<Labels>;
+
+    /// Returns true if a policy is meant to isolate the pod with this namespace and name
+    fn should_isolate(&self, pod: &str) -> bool;
 }
 
 /// Returns a problem for each difference; one that a start or a stop explains is gone from the next list
@@ -41,9 +44,15 @@ pub fn differences(list: &RuntimeList, records: &Records, effects: &impl Effects
         };
         let is_foreign = has_pods && effects.range().is_some_and(|range| !range.contains(address));
         let fault = match by_address.get(&address) {
+            Some(record) if has_pods && record.pod.is_none() => {
+                Some("has an endpoint that weaved does not know as a pod, so policies miss it".to_owned())
+            }
             Some(record) => fault_of(container, address, record, effects),
             // Behind Multus, this may be a further network of the pod.
             None if is_foreign && pods.contains(&container.name) => None,
+            None if is_foreign && effects.should_isolate(&container.name) => Some(format!(
+                "has {address} from another network plugin, so weaved cannot enforce its policies"
+            )),
             None if is_foreign => {
                 let message = format!(
                     "has {address} from another network plugin; delete the pod if it belongs on this network"
@@ -136,6 +145,10 @@ mod tests {
         fn labels_of_pod(&self, _record: &Record) -> Option<Labels> {
             Some(Labels::new())
         }
+
+        fn should_isolate(&self, pod: &str) -> bool {
+            pod == "db"
+        }
     }
 
     fn codes(agent: Agent, change: fn(&mut RuntimeContainer, &mut Record)) -> String {
@@ -198,5 +211,19 @@ mod tests {
             record.pod = None;
         });
         assert_eq!(of_flannel, "foreign_pod");
+    }
+
+    #[test]
+    fn a_pod_that_escapes_policies_is_an_error() {
+        assert_eq!(
+            codes(Agent::WeaveKube, |_listed, record| record.pod = None),
+            "runtime_mismatch"
+        );
+        let selected = codes(Agent::WeaveKube, |listed, record| {
+            listed.name = "db".to_owned();
+            listed.address = "10.244.0.1".parse().ok();
+            record.pod = None;
+        });
+        assert_eq!(selected, "runtime_mismatch");
     }
 }

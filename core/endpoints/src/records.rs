@@ -63,7 +63,7 @@ impl Records {
             .unwrap_or(container)
     }
 
-    /// Replaces the ids that Docker's driver has made up with the names of their containers
+    /// Replaces the ids that Docker's driver or weaved has made up with the names of their containers
     pub fn with_names(&self, text: &str) -> String {
         let named = |word: &str| {
             let id = word.trim_end_matches([' ', ',', ';', ':', '.', ')']);
@@ -73,10 +73,26 @@ impl Records {
             let name = name.or_else(|| Some(api::short_id(record.docker_id.as_ref()?.as_str())))?;
             Some(word.replacen(id, name, 1))
         };
+        let text = self.with_titles(text);
         let words = text.split_inclusive([' ', '(']);
         words
             .map(|word| named(word).unwrap_or_else(|| word.to_owned()))
             .collect()
+    }
+
+    /// Names the pods and containers that a text calls by the [key](InterfaceId::key) of their interface
+    fn with_titles(&self, text: &str) -> String {
+        let mut text = text.to_owned();
+        for record in self.iter().filter(|record| record.id.other_name().is_some()) {
+            if text.contains(record.host_if.as_str()) {
+                let kind = if record.pod.is_some() { "pod" } else { "container" };
+                text = text.replace(
+                    &format!("container {}", record.host_if),
+                    &format!("{kind} {}", record.title()),
+                );
+            }
+        }
+        text
     }
 
     /// Adds or replaces a record
@@ -121,6 +137,21 @@ mod tests {
         assert_eq!(
             records.with_names("address:10.0.0.1, address:10.0.0.12 (endpoint:0123): address:10.0.0.1."),
             "shop-db-1, address:10.0.0.12 (abababababab): shop-db-1."
+        );
+    }
+
+    #[test]
+    fn texts_name_a_pod_and_keep_its_device() {
+        let mut record = Record::new(InterfaceId {
+            container: "c1".parse().unwrap(),
+            name: "eth0".parse().unwrap(),
+        });
+        record.pod = Some("shop/db".to_owned());
+        let key = record.id.key();
+        assert_eq!(
+            Records::from_iter([record])
+                .with_names(&format!("in use by container {key} here; {key} is down")),
+            format!("in use by pod shop/db here; {key} is down")
         );
     }
 }

@@ -22,6 +22,8 @@ pub struct Cluster {
     listed: Holders,
     /// The others of these
     hidden: BTreeSet<(Ipv4Addr, String)>,
+    /// Pods that the API server has dropped, the latest of each name last; one that was deleted by force still runs
+    deleted: BTreeMap<String, Vec<Pod>>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -29,6 +31,13 @@ struct Pod {
     uid: String,
     address: Option<Ipv4Addr>,
     workload: Arc<Workload>,
+}
+
+impl Pod {
+    /// Not every runtime tells the uid
+    fn may_have(&self, uid: Option<&str>) -> bool {
+        uid.is_none_or(|uid| uid == self.uid)
+    }
 }
 
 impl Cluster {
@@ -72,7 +81,13 @@ impl Cluster {
                     }),
                 )
             }
-            ("policy", None) => replace(&mut self.policies, policy_name(), None),
+            ("policy", None) => {
+                let is_change = replace(&mut self.policies, policy_name(), None);
+                if !self.has_policies() {
+                    self.deleted.clear();
+                }
+                is_change
+            }
             ("namespace", None) => replace(&mut self.namespaces, path.to_owned(), None),
             ("pod", None) => self.set_pod(path, None),
             (_unknown, _) => false,
@@ -83,13 +98,20 @@ impl Cluster {
         if self.pods.get(path) == pod.as_ref() {
             return false;
         }
-        if let Some(address) = self.pods.remove(path).and_then(|before| before.address)
+        let before = self.pods.remove(path);
+        if let Some(address) = before.as_ref().and_then(|before| before.address)
             && !self.hidden.remove(&(address, path.to_owned()))
         {
             let others = (address, String::new())..(address, path.to_owned());
             let next = self.hidden.range(others).next_back().cloned();
             let next = next.and_then(|next| self.pods.get(&self.hidden.take(&next)?.1));
             self.listed.set(address, next.map(|next| &next.workload));
+        }
+        if let Some(before) = before
+            && self.has_policies()
+            && pod.as_ref().is_none_or(|pod| pod.uid != before.uid)
+        {
+            self.deleted.entry(path.to_owned()).or_default().push(before);
         }
         let Some(pod) = pod else { return true };
         if let Some(address) = pod.address {
@@ -102,6 +124,29 @@ impl Cluster {
         }
         self.pods.insert(path.to_owned(), pod);
         true
+    }
+
+    /// Forgets the labels of the deleted pods for which no host reports an interface any more
+    pub fn forget_ended<'a>(&mut self, reports: impl IntoIterator<Item = &'a HostReport>) {
+        let mut unclaimed = std::mem::take(&mut self.deleted);
+        if unclaimed.is_empty() {
+            return;
+        }
+        for claim in reports.into_iter().flat_map(|report| &report.claims) {
+            if let Identity::Pod { pod, uid } = &claim.identity
+                && !self
+                    .pods
+                    .get(pod)
+                    .is_some_and(|known| known.may_have(uid.as_deref()))
+                && let Some(deleted) = unclaimed.get_mut(pod)
+                && let Some(index) = deleted.iter().rposition(|known| known.may_have(uid.as_deref()))
+            {
+                self.deleted
+                    .entry(pod.clone())
+                    .or_default()
+                    .insert(0, deleted.remove(index));
+            }
+        }
     }
 
     /// Returns the keys of all objects
@@ -120,13 +165,15 @@ impl Cluster {
 
     /// Returns true for a pod that is not known yet, in a namespace with a policy
     pub fn awaits(&self, identity: &Identity) -> bool {
-        let workload = self.workload(identity);
-        workload.origin == PolicyOrigin::Kubernetes
-            && workload.labels.is_none()
-            && self
-                .policies
-                .keys()
-                .any(|name| name.namespace == workload.namespace)
+        let Identity::Pod { pod, uid } = identity else {
+            return false;
+        };
+        let namespace = unknown_pod(pod).namespace;
+        !self
+            .pods
+            .get(pod)
+            .is_some_and(|known| known.may_have(uid.as_deref()))
+            && self.policies.keys().any(|name| name.namespace == namespace)
     }
 
     /// Returns the workload that an identity of this host stands for
@@ -136,10 +183,13 @@ impl Cluster {
                 Arc::new(Workload::of_container(container, labels.as_ref(), None))
             }
             Identity::Pod { pod, uid } => {
+                let deleted = self.deleted.get(pod).into_iter().flatten().rev();
                 let known = self
                     .pods
                     .get(pod)
-                    .filter(|known| uid.as_ref().is_none_or(|uid| *uid == known.uid));
+                    .into_iter()
+                    .chain(deleted)
+                    .find(|known| known.may_have(uid.as_deref()));
                 known.map_or_else(|| Arc::new(unknown_pod(pod)), |known| Arc::clone(&known.workload))
             }
         }
@@ -291,5 +341,26 @@ mod tests {
             [to("shop/new"), to("other/new")],
             [Ruling::Unlabeled, Ruling::Open]
         );
+    }
+
+    #[test]
+    fn deleted_pod_keeps_its_labels_as_long_as_its_interface() {
+        let successor = json!({"pod": {"uid": "next", "labels": {"app": "other"}}});
+        for (uid, next) in [
+            (Some("web"), Value::Null),
+            (None, Value::Null),
+            (Some("web"), successor),
+        ] {
+            let claim = json!({"addresses": ["10.0.0.1"], "pod": "shop/web", "uid": uid});
+            let report: HostReport = serde_json::from_value(json!({"claims": [claim]})).unwrap();
+            let identity = &report.claims[0].identity;
+            let mut cluster = cluster();
+            let before = cluster.workload(identity);
+            cluster.set("pod/shop/web", serde_json::from_value(next).unwrap());
+            cluster.forget_ended([&report]);
+            assert_eq!(cluster.workload(identity), before);
+            cluster.forget_ended([]);
+            assert_eq!(cluster.workload(identity).labels, None);
+        }
     }
 }

@@ -21,6 +21,7 @@ mod locks;
 mod naming;
 mod nested_subnets;
 mod podman_names;
+mod pods;
 mod record;
 mod repair;
 mod stale_connections;

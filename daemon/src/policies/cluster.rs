@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use api::{ApiError, ClusterObject, ClusterUpdate, ErrorKind};
-use policy::Cluster;
+use policy::{Cluster, Direction, Identity};
 use serde_json::value::{RawValue, to_raw_value};
 use store::{Slot, Store, StoreError, Written};
 
@@ -134,6 +134,18 @@ impl Policies {
                 .clone()
                 .unwrap_or_default()
         })
+    }
+
+    /// Returns true if this host enforces policies, and one of them selects the pod `NAMESPACE/NAME`
+    pub(crate) fn should_isolate(&self, pod: &str) -> bool {
+        let identity = Identity::Pod {
+            pod: pod.to_owned(),
+            uid: None,
+        };
+        let workload = lock(&self.0.cluster).objects.workload(&identity);
+        let world = &self.in_force().world;
+        self.0.parts.mode == api::PolicyMode::Enforce
+            && (world.isolates(&workload, Direction::Ingress) || world.isolates(&workload, Direction::Egress))
     }
 
     /// Takes changes of the cluster; returns when they are stored and in force

@@ -51,7 +51,7 @@ impl Inputs {
             claims: self.interfaces.iter().map(|it| it.claim.clone()).collect(),
             ..HostReport::default()
         };
-        let cluster = lock(&inner.cluster);
+        let mut cluster = lock(&inner.cluster);
         let endpoints = self.interfaces.iter().map(|it| Endpoint {
             device: it.device.clone(),
             mac: it.mac,
@@ -60,6 +60,7 @@ impl Inputs {
         });
         let endpoints: Vec<Endpoint> = endpoints.collect();
         let reports = self.others.iter().map(|report| &report.summary).chain([&own]);
+        cluster.objects.forget_ended(reports.clone());
         let world = Arc::new(cluster.objects.world(Arc::clone(&self.of_network), reports));
         drop(cluster);
 

@@ -106,7 +106,10 @@ fn router(app: App) -> Router {
             Ok(())
         },
         DISMISS_AGENT => |app, request| app.reporter.agents.dismiss(request.agent).await,
-        COMPARE_CONTAINERS => |app, list| app.reporter.compare_containers(list).await,
+        COMPARE_CONTAINERS => |app, list| {
+            app.attachments.recognize_pods(&list).await;
+            app.reporter.compare_containers(list).await
+        },
         FAILED_START => |app, failed| {
             app.note_failed_start(failed);
             Ok(())

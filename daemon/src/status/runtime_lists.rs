@@ -171,4 +171,8 @@ impl Effects for PresentEffects<'_> {
     fn labels_of_pod(&self, record: &Record) -> Option<Labels> {
         self.policies.labels_of_pod(record)
     }
+
+    fn should_isolate(&self, pod: &str) -> bool {
+        self.policies.should_isolate(pod)
+    }
 }
