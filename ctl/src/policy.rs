@@ -4,6 +4,7 @@ mod changes;
 mod effects;
 mod files;
 mod labels;
+mod listing;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,9 +14,9 @@ use api::{ContainerSpec, Labels, routes};
 use clap::{Args, Subcommand};
 
 pub(crate) use self::labels::{change_labels, label};
+use crate::completion;
 use crate::daemon::Daemon;
-use crate::print::{self, Format};
-use crate::{completion, text};
+use crate::print::Format;
 
 /// Time limit of a change, which waits for the disk and for other hosts
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -92,9 +93,7 @@ pub(crate) fn run(command: PolicyCommand, daemon: &Daemon) -> Result<()> {
     match command {
         PolicyCommand::Apply(args) if args.dry_run => changes::preview(&changes::to_apply(&args)?, daemon),
         PolicyCommand::Apply(args) => changes::apply(&changes::to_apply(&args)?, daemon),
-        PolicyCommand::List { format } => print::answer(&daemon.call(&routes::POLICIES)?, format, |all| {
-            text::Policies(all)
-        }),
+        PolicyCommand::List { format } => listing::print(&daemon.call(&routes::POLICIES)?, format),
         PolicyCommand::Delete(args) => changes::send(&changes::to_delete(&args)?, daemon),
         PolicyCommand::Label {
             container,

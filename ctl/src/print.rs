@@ -14,7 +14,7 @@ use clap::ValueEnum;
 pub(crate) use options::quoted;
 use serde::Serialize;
 
-use self::yaml::yaml;
+pub(crate) use self::yaml::yaml;
 use crate::exit::{clean, one_line};
 
 /// Moves the cursor to the upper left corner of a terminal, and clears the screen

@@ -201,23 +201,64 @@ fn refuses_aliases_and_depth_within_128_mb_and_a_second_of_cpu() {
         (aliases, "aliases of the file"),
         ("[\"]\",".repeat(100_000), "levels"),
     ] {
-        let dir = directory(&[("bomb.yaml", &text)]);
-        let mut command = Command::new("sh");
-        command.args([
-            "-c",
-            "ulimit -v 125000 && ulimit -t 1 && exec \"$0\" policy apply -f bomb.yaml",
-        ]);
-        command
-            .arg(env!("CARGO_BIN_EXE_weavectl"))
-            .current_dir(dir.path());
-        command
-            .env("WEAVE_SOCKET", dir.path().join("none.sock"))
-            .env("WEAVE_CONFIG", "/dev/null");
-
-        let (code, _, errors) = outcome(command.output().unwrap());
-
-        assert!(code == Some(1) && errors.contains(fault), "{code:?} {errors}");
+        assert_refused_within_128_mb(&text, fault, 1);
     }
+}
+
+#[test]
+fn refuses_more_than_a_network_holds_within_128_mb() {
+    let peers = "    - podSelector: {matchLabels: {app: web}}\r\n".repeat(3);
+    let small =
+        |number| HEAD.replace("db", &format!("p{number}")) + "  ingress:\n  - from:\n" + &peers + "---\n";
+    assert_refused_within_128_mb(&String::from_iter((0..120_000).map(small)), "4096 policies", 20);
+    assert_refused_within_128_mb(&large_listing(100).to_string(), "8 MiB", 20);
+    let item = format!("- {}\n", small(0).replace("---", "").replace('\n', "\n  "));
+    assert_refused_within_128_mb(
+        &format!("kind: List\nitems:\n{}", item.repeat(80_000)),
+        "keys and values",
+        60,
+    );
+}
+
+#[test]
+fn listing_of_any_size_can_be_applied_again() {
+    for count in [0, 6] {
+        let mock = weaved(&large_listing(count));
+        let (_, list, _) = run(&mock, Path::new("/"), "list -o yaml");
+        let (code, _, errors) = run(&mock, directory(&[("saved", &list)]).path(), "apply -f saved");
+        assert_eq!(code, Some(0), "{errors}");
+        assert!(count == 0 || changes(&mock).len() == count);
+    }
+}
+
+/// Returns a listing of policies with about 230 KB each
+fn large_listing(count: usize) -> Value {
+    let labels = Value::from_iter((0..1100).map(|key| (format!("k{key}"), "v".repeat(200))));
+    let entry = |number| {
+        let mut entry = listed("network", &json!({"podSelector": {"matchLabels": labels}}), 1);
+        entry["policy"]["name"] = format!("p{number}").into();
+        entry
+    };
+    (0..count).map(entry).collect()
+}
+
+fn assert_refused_within_128_mb(text: &str, fault: &str, cpu_seconds: u32) {
+    let dir = directory(&[("bomb.yaml", text)]);
+    let mut command = Command::new("sh");
+    command.args([
+        "-c",
+        &format!("ulimit -v 125000 && ulimit -t {cpu_seconds} && exec \"$0\" policy apply -f bomb.yaml"),
+    ]);
+    command
+        .arg(env!("CARGO_BIN_EXE_weavectl"))
+        .current_dir(dir.path());
+    command
+        .env("WEAVE_SOCKET", dir.path().join("none.sock"))
+        .env("WEAVE_CONFIG", "/dev/null");
+
+    let (code, _, errors) = outcome(command.output().unwrap());
+
+    assert!(code == Some(1) && errors.contains(fault), "{code:?} {errors}");
 }
 
 /// Returns a weaved that has these policies, and calls the first change of each request created

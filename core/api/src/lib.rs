@@ -110,6 +110,9 @@ pub const HOST_CONTAINER: &str = "weave:expose";
 /// Maximum size of a request body, in bytes
 pub const REQUEST_LIMIT: usize = 1 << 20;
 
+/// The same for a [`PoliciesRequest`], which can have all policies of a network with their names
+pub const POLICIES_REQUEST_LIMIT: usize = 10 << 20;
+
 /// Maximum number of peers in a request: the number of short ids
 pub const PEERS_LIMIT: usize = 4096;
 

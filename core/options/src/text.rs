@@ -8,18 +8,27 @@ pub(crate) const BOM: char = '\u{feff}';
 /// Invalid bytes become U+FFFD, so that they harm only the value that contains them.
 pub fn decode(bytes: &[u8]) -> String {
     let text = match bytes {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, _, 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, 0, ..] => utf16(bytes, u16::from_be_bytes),
-        _other => String::from_utf8_lossy(bytes).into_owned(),
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, _, 0, ..] => utf16(bytes, u16::from_le_bytes).into(),
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, 0, ..] => utf16(bytes, u16::from_be_bytes).into(),
+        _other => String::from_utf8_lossy(bytes),
     };
-    let text = text.trim_start_matches(BOM);
-    text.replace("\r\n", "\n").replace('\r', "\n")
+    // A file of policies can have many megabytes, so this makes only one copy.
+    let mut decoded = String::with_capacity(text.len());
+    for (index, part) in text.trim_start_matches(BOM).split('\r').enumerate() {
+        if index > 0 && !part.starts_with('\n') {
+            decoded.push('\n');
+        }
+        decoded.push_str(part);
+    }
+    decoded
 }
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
     let (pairs, odd) = bytes.as_chunks();
-    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-    String::from_utf16_lossy(&units) + &String::from_utf8_lossy(odd)
+    let characters = char::decode_utf16(pairs.iter().copied().map(unit));
+    let mut text = String::with_capacity(pairs.len());
+    text.extend(characters.map(|decoded| decoded.unwrap_or(char::REPLACEMENT_CHARACTER)));
+    text + &String::from_utf8_lossy(odd)
 }
 
 /// Returns the items of a list with commas or white space

@@ -11,6 +11,7 @@ mod documents;
 mod labels;
 mod lenient;
 mod node;
+mod packed;
 #[cfg(test)]
 mod tests;
 mod typed;
@@ -21,10 +22,14 @@ use std::marker::PhantomData;
 use api::{PolicyName, PolicyOrigin};
 
 use self::node::{Content, Fault, Fields, Node, shortened};
+pub use self::packed::{Packed, Room};
 use crate::spec::{SPEC_LIMIT, Spec, check_name, check_namespace, too_large};
 
 /// Maximum length of a file in bytes
 pub const LIMIT: usize = 32 << 20;
+
+/// Maximum number of warnings for a file, and of other kinds that are counted by their name
+const NOTES_LIMIT: usize = 1000;
 
 /// Settings for the reading of a file
 #[derive(Debug, Clone, Default)]
@@ -76,32 +81,50 @@ pub fn parse(text: &str) -> Result<Vec<(PolicyName, Spec)>, String> {
 
 /// Returns the contents of a text in YAML or JSON; an error has the line of the fault
 pub fn read(text: &str, options: &Options) -> Result<Contents, String> {
-    read_strictly(text, options)
-        .or_else(|fault| read_despite(&fault, text, options).ok_or_else(|| fault.to_string()))
+    let (policies, mut contents) = read_leniently(text, options, false)?;
+    contents.policies = policies.into_iter().map(Packed::unpack).collect();
+    Ok(contents)
 }
 
-/// Returns the contents of a faulty text that release 0.3.0 has accepted
-fn read_despite(fault: &Fault, text: &str, options: &Options) -> Option<Contents> {
-    let json = fault.is_tolerable().then(|| lenient::to_json(text))??;
-    let mut contents = read_strictly(&json, options).ok()?;
-    // The other warnings have the line of the JSON. They appear once this fault is corrected.
-    contents.warnings = vec![format!("{fault}; the file is read anyway, but correct it")];
-    Some(contents)
+/// Like [`read`], but returns the policies beside the other contents, and stops at the limits of a network
+pub fn read_packed(text: &str, options: &Options) -> Result<(Vec<Packed>, Contents), String> {
+    read_leniently(text, options, true)
 }
 
-fn read_strictly(text: &str, options: &Options) -> Result<Contents, Fault> {
+/// Also reads a faulty text that release 0.3.0 has accepted
+fn read_leniently(
+    text: &str,
+    options: &Options,
+    is_limited: bool,
+) -> Result<(Vec<Packed>, Contents), String> {
+    read_strictly(text, options, is_limited).or_else(|fault| {
+        let json = fault.is_tolerable().then(|| lenient::to_json(text)).flatten();
+        let read = json.and_then(|json| read_strictly(&json, options, is_limited).ok());
+        let (policies, mut contents) = read.ok_or_else(|| fault.to_string())?;
+        // The other warnings have the line of the JSON. They appear once this fault is corrected.
+        contents.warnings = vec![format!("{fault}; the file is read anyway, but correct it")];
+        Ok((policies, contents))
+    })
+}
+
+fn read_strictly(text: &str, options: &Options, is_limited: bool) -> Result<(Vec<Packed>, Contents), Fault> {
     let mut reader = Reader {
         options,
         contents: Contents::default(),
+        policies: Vec::new(),
+        room: is_limited.then(Room::default),
         lines: BTreeMap::new(),
     };
     documents::each(text, |document| reader.document(document))?;
-    Ok(reader.contents)
+    Ok((reader.policies, reader.contents))
 }
 
 struct Reader<'a> {
     options: &'a Options,
     contents: Contents,
+    policies: Vec<Packed>,
+    /// None if the policies need not fit into a network
+    room: Option<Room>,
     /// Line of each policy so far
     lines: BTreeMap<PolicyName, usize>,
 }
@@ -178,9 +201,12 @@ impl Reader<'_> {
             .ok_or_else(|| node.fault("the policy has no metadata"))?;
         let (name, line) = self.name(metadata)?;
         let spec = fields.get("spec").map(spec).transpose()?.unwrap_or_default();
-        if !self.options.any_labels {
+        let free = NOTES_LIMIT - self.contents.warnings.len();
+        if !self.options.any_labels && free > 0 {
             let faults = fields.get("spec").map(labels::faults).unwrap_or_default();
-            self.contents.warnings.extend(faults.iter().map(Fault::to_string));
+            self.contents
+                .warnings
+                .extend(faults.iter().take(free).map(Fault::to_string));
         }
         self.add(Entry { name, spec, line })
     }
@@ -225,7 +251,7 @@ impl Reader<'_> {
             name: fields.text("name")?.unwrap_or_default().to_owned(),
         };
         check_name(&name).map_err(|fault| at("name").fault(fault))?;
-        Ok((name, at("name").line))
+        Ok((name, at("name").line()))
     }
 
     fn add(&mut self, entry: Entry) -> Result<(), Fault> {
@@ -236,13 +262,20 @@ impl Reader<'_> {
             );
             return Err(Fault::new(message, entry.line));
         }
-        self.contents.policies.push(entry);
+        let policy = Packed::new(entry);
+        if let Some(room) = &mut self.room {
+            room.take(&policy)
+                .map_err(|message| Fault::new(message, policy.line))?;
+        }
+        self.policies.push(policy);
         Ok(())
     }
 
     fn skip(&mut self, kind: &str) {
-        let kind = shortened(kind, 63).to_owned();
-        *self.contents.other_kinds.entry(kind).or_default() += 1;
+        let counts = &mut self.contents.other_kinds;
+        let kind =
+            Some(shortened(kind, 63)).filter(|kind| counts.len() < NOTES_LIMIT || counts.contains_key(*kind));
+        *counts.entry(kind.unwrap_or("others").to_owned()).or_default() += 1;
     }
 }
 

@@ -18,9 +18,9 @@ use crate::host::HostReport;
 use crate::spec::{Spec, check_name};
 
 /// Maximum number of policies, and of the deleted ones that are remembered
-const MAX_POLICIES: usize = 4096;
+pub(crate) const MAX_POLICIES: usize = 4096;
 /// Maximum bytes of all policies
-const POLICY_BYTES: usize = 8 << 20;
+pub(crate) const POLICY_BYTES: usize = 8 << 20;
 /// Maximum bytes of one record
 const RECORD_BYTES: usize = 512 << 10;
 /// Maximum bytes of all reports

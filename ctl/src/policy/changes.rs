@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use api::{PoliciesRequest, PolicyChange, PolicyName, PolicyOutcome, routes};
-use policy::file::Options;
+use policy::file::{Options, Packed};
 
 use super::{ApplyArgs, DeleteArgs, TIMEOUT, effects, files};
 use crate::daemon::Daemon;
@@ -15,7 +15,7 @@ pub(super) fn to_apply(args: &ApplyArgs) -> Result<PoliciesRequest> {
     options.namespace.clone_from(&args.namespace);
     options.any_labels = args.any_labels;
     let entries = files::read(&args.files, args.recursive, &options)?;
-    request(entries.into_iter().map(|entry| {
+    Ok(request(entries.into_iter().map(Packed::unpack).map(|entry| {
         let spec = match args.whole_container {
             true => entry.spec.for_whole_container(),
             false => entry.spec,
@@ -24,7 +24,7 @@ pub(super) fn to_apply(args: &ApplyArgs) -> Result<PoliciesRequest> {
             policy: entry.name,
             spec: Some(spec.to_json()),
         }
-    }))
+    })))
 }
 
 /// Returns the request of `policy delete`
@@ -43,16 +43,20 @@ pub(super) fn to_delete(args: &DeleteArgs) -> Result<PoliciesRequest> {
         let entries = files::read(&args.files, args.recursive, &options)?;
         entries.into_iter().map(|entry| entry.name).collect()
     };
-    request(
+    Ok(request(
         names
             .into_iter()
             .map(|policy| PolicyChange { policy, spec: None }),
-    )
+    ))
 }
 
 /// Sends policies, and tells their effects on standard error
 pub(super) fn apply(request: &PoliciesRequest, daemon: &Daemon) -> Result<()> {
     let patient = daemon.with_timeout(TIMEOUT)?;
+    if request.changes.is_empty() {
+        print::notice("the listing has no policy to apply");
+        return Ok(());
+    }
     let before = patient.call(&routes::POLICIES)?;
     send(request, daemon)?;
     effects::warn_of_content(request, &before, patient.ipv6().is_some());
@@ -109,16 +113,10 @@ pub(super) fn send(request: &PoliciesRequest, daemon: &Daemon) -> Result<()> {
     print::text(&lines.collect::<String>())
 }
 
-fn request(changes: impl Iterator<Item = PolicyChange>) -> Result<PoliciesRequest> {
-    let request = PoliciesRequest {
+fn request(changes: impl Iterator<Item = PolicyChange>) -> PoliciesRequest {
+    PoliciesRequest {
         changes: changes.collect(),
-    };
-    let mib = api::REQUEST_LIMIT >> 20;
-    ensure!(
-        serde_json::to_vec(&request)?.len() <= api::REQUEST_LIMIT,
-        "these policies have more than {mib} MiB in JSON; split them between several commands"
-    );
-    Ok(request)
+    }
 }
 
 /// Parses NAME or NAMESPACE/NAME, with the namespace of `--namespace`

@@ -7,15 +7,17 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use api::PolicyName;
-use policy::file::{self, Contents, Entry, Options};
+use policy::file::{self, Contents, Options, Packed, Room};
 
 use crate::print;
 
 /// Endings of the files that are read in a directory, as in kubectl
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
-/// Returns the policies of files and directories in their order, at least one; tells what else they have
-pub(super) fn read(paths: &[PathBuf], recursive: bool, options: &Options) -> Result<Vec<Entry>> {
+/// Returns the policies of files and directories in their order; tells what else they have
+///
+/// Only a listing of `policy list` may have none.
+pub(super) fn read(paths: &[PathBuf], recursive: bool, options: &Options) -> Result<Vec<Packed>> {
     let mut files = Vec::new();
     for path in paths {
         if is_stdin(path) || !path.is_dir() {
@@ -25,9 +27,15 @@ pub(super) fn read(paths: &[PathBuf], recursive: bool, options: &Options) -> Res
         }
     }
     let mut all = Contents::default();
+    let mut policies: Vec<Packed> = Vec::new();
+    let mut room = Room::default();
+    let mut has_listing = false;
     let mut places: BTreeMap<PolicyName, (&Path, usize)> = BTreeMap::new();
     for path in &files {
-        let contents = read_file(path, options)?;
+        let text = read_text(path)?;
+        let (entries, contents) =
+            file::read_packed(&text, options).map_err(|fault| anyhow!("{}: {fault}", path.display()))?;
+        has_listing |= contents.of_kubernetes > 0 || text.trim() == "[]";
         for warning in &contents.warnings {
             print::warning(&format!("{}: {warning}", path.display()));
         }
@@ -35,20 +43,22 @@ pub(super) fn read(paths: &[PathBuf], recursive: bool, options: &Options) -> Res
         for (kind, count) in contents.other_kinds {
             *all.other_kinds.entry(kind).or_default() += count;
         }
-        for entry in contents.policies {
+        for entry in entries {
             match places.get(&entry.name) {
                 None => {
-                    places.insert(entry.name.clone(), (path, all.policies.len()));
-                    all.policies.push(entry);
+                    room.take(&entry)
+                        .map_err(|fault| anyhow!("{}: line {}: {fault}", path.display(), entry.line))?;
+                    places.insert(entry.name.clone(), (path, policies.len()));
+                    policies.push(entry);
                 }
                 // A file can be given twice, by itself and by its directory.
-                Some((_, index)) if all.policies[*index].spec == entry.spec => {}
+                Some((_, index)) if policies[*index].has_spec_of(&entry) => {}
                 Some((first, index)) => bail!(
                     "{}: line {}: the policy {} has another content at line {} of {}; rename one",
                     path.display(),
                     entry.line,
                     entry.name,
-                    all.policies[*index].line,
+                    policies[*index].line,
                     first.display()
                 ),
             }
@@ -57,11 +67,11 @@ pub(super) fn read(paths: &[PathBuf], recursive: bool, options: &Options) -> Res
     tell_skipped(&all);
     let given: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
     ensure!(
-        !all.policies.is_empty(),
+        has_listing || !policies.is_empty(),
         "there is no NetworkPolicy in {}",
         given.join(", ")
     );
-    Ok(all.policies)
+    Ok(policies)
 }
 
 /// Adds the files of a directory in the order of their names
@@ -86,12 +96,13 @@ fn list(directory: &Path, recursive: bool, files: &mut Vec<PathBuf>) -> Result<(
     Ok(())
 }
 
-fn read_file(path: &Path, options: &Options) -> Result<Contents> {
+fn read_text(path: &Path) -> Result<String> {
     let source: Box<dyn Read> = match is_stdin(path) {
         true => Box::new(io::stdin()),
         false => Box::new(File::open(path).with_context(|| unreadable(path))?),
     };
-    let mut bytes = Vec::new();
+    // Only the pages that are filled take memory, while a growing buffer would ask for twice the limit.
+    let mut bytes = Vec::with_capacity(file::LIMIT + 1);
     source
         .take(file::LIMIT as u64 + 1)
         .read_to_end(&mut bytes)
@@ -103,7 +114,7 @@ fn read_file(path: &Path, options: &Options) -> Result<Contents> {
         path.display(),
         file::LIMIT >> 20
     );
-    file::read(&options::decode(&bytes), options).map_err(|fault| anyhow!("{}: {fault}", path.display()))
+    Ok(options::decode(&bytes))
 }
 
 fn tell_skipped(all: &Contents) {

@@ -13,7 +13,7 @@ const RESERVED: [&str; 11] = [
 ];
 
 /// Returns a document with the fields of the JSON form, in their order
-pub(super) fn yaml(value: &impl Serialize) -> Result<String> {
+pub(crate) fn yaml(value: &impl Serialize) -> Result<String> {
     let json = serde_json::to_string(value).and_then(|json| serde_json::from_str(&json));
     let lines = lines(&json.context("cannot write YAML")?);
     Ok(lines.join("\n") + "\n")

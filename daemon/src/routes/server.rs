@@ -246,6 +246,12 @@ fn add(
         return router;
     };
     let only_reads = method == Method::GET || path == routes::LOOKUP.path;
+    let has_policies = [routes::CHANGE_POLICIES.path, routes::PREVIEW_POLICIES.path].contains(&path);
+    let limit = if has_policies {
+        api::POLICIES_REQUEST_LIMIT
+    } else {
+        REQUEST_LIMIT
+    };
     let respond = async move |app: App, query: Option<String>, body: Body| {
         if !only_reads && !client_disconnect::is_privileged() {
             return Err(ApiError::new(
@@ -256,7 +262,7 @@ fn add(
         let input = if in_query {
             query.unwrap_or_default().into()
         } else {
-            read_body(body).await?
+            read_body(body, limit).await?
         };
         let latencies = app.latencies.clone();
         let reporter = Arc::clone(&app.reporter);
@@ -280,8 +286,8 @@ fn add(
     router.route(path, on(filter, handle))
 }
 
-async fn read_body(body: Body) -> Result<Bytes, ApiError> {
-    let bytes = tokio::time::timeout(REQUEST_TIMEOUT, to_bytes(body, REQUEST_LIMIT))
+async fn read_body(body: Body, max_bytes: usize) -> Result<Bytes, ApiError> {
+    let bytes = tokio::time::timeout(REQUEST_TIMEOUT, to_bytes(body, max_bytes))
         .await
         .map_err(|_elapsed| {
             let limit = REQUEST_TIMEOUT.as_secs();

@@ -13,9 +13,12 @@ use super::LIMIT;
 use super::node::{Content, Fault, Node};
 
 /// Maximum number of levels of lists and maps; the schemas in install files have about 40
-const DEPTH_LIMIT: u16 = 128;
+const DEPTH_LIMIT: usize = 128;
 /// Maximum number of keys and values of one document, which are in memory together
 const NODE_LIMIT: usize = 1_000_000;
+
+/// Number of keys and values after which the objects of an array are read, and leave the memory
+const PART_NODES: usize = 10_000;
 /// Maximum length in bytes of all that the aliases of a file stand for
 const ALIAS_LIMIT: u32 = 2 << 20;
 /// Length of the quotes and separators of a value in JSON
@@ -24,6 +27,8 @@ const PUNCTUATION: u32 = 3;
 const BOM: char = '\u{feff}';
 
 /// Calls `visit` with each document: those of YAML, and values of JSON in a row
+///
+/// A long array of objects comes as several arrays.
 pub(super) fn each(text: &str, mut visit: impl FnMut(&Node<'_>) -> Result<(), Fault>) -> Result<(), Fault> {
     if text.len() > LIMIT {
         let line = 1 + line_breaks(&text.as_bytes()[..LIMIT]);
@@ -83,6 +88,7 @@ struct Collection<'text> {
     line: usize,
     anchor: usize,
     is_tagged: bool,
+    is_list: bool,
 }
 
 impl<'text> Builder<'text> {
@@ -93,8 +99,8 @@ impl<'text> Builder<'text> {
     ) -> Result<(), Fault> {
         let options = granit_parser::options! {
             emit_comments: false,
-            flow_nesting_limit: DEPTH_LIMIT.into(),
-            block_nesting_limit: DEPTH_LIMIT.into(),
+            flow_nesting_limit: DEPTH_LIMIT,
+            block_nesting_limit: DEPTH_LIMIT,
         };
         for parsed in Parser::new_from_str_with_options(text, options) {
             let (event, span) = parsed.map_err(|error| {
@@ -110,9 +116,13 @@ impl<'text> Builder<'text> {
             if let Some(parent) = self.open.last_mut() {
                 // An omitted value has no place of its own, so it takes that of its key or predecessor.
                 if span.is_empty() && node.is_null() {
-                    node.line = parent.children.last().map_or(parent.line, |before| before.line);
+                    let line = parent.children.last().map_or(parent.line, Node::line);
+                    node = Node::new(node.content, line, node.size);
                 }
                 parent.children.push(node);
+                if let Some(part) = self.take_part()? {
+                    visit(&part)?;
+                }
             } else {
                 self.anchors.clear();
                 self.nodes = 0;
@@ -120,6 +130,30 @@ impl<'text> Builder<'text> {
             }
         }
         Ok(())
+    }
+
+    /// Takes the objects that a long array has so far, if it is the whole document, as in a listing
+    fn take_part(&mut self) -> Result<Option<Node<'text>>, Fault> {
+        let [array] = self.open.as_slice() else {
+            return Ok(None);
+        };
+        let has_objects = array.is_list
+            && array
+                .children
+                .last()
+                .is_some_and(|item| matches!(item.content, Content::Map(_)));
+        // An anchor would keep its nodes in memory.
+        if self.nodes < PART_NODES || !has_objects || !self.anchors.is_empty() {
+            return Ok(None);
+        }
+        let rest = Collection {
+            children: Vec::new(),
+            ..*array
+        };
+        let (part, _anchor) = self.close(Content::List, rest.line)?;
+        self.open.push(rest);
+        self.nodes = 0;
+        Ok(Some(part))
     }
 
     /// Returns the node that ends with this event
@@ -133,6 +167,7 @@ impl<'text> Builder<'text> {
             let message = format!("the document has more than {NODE_LIMIT} keys and values; split it");
             return Err(Fault::new(message, line));
         }
+        let is_list = matches!(event, Event::SequenceStart(..));
         let (node, anchor) = match event {
             Event::Alias(anchor) => return self.alias(anchor, line).map(Some),
             Event::Scalar(text, style, anchor, tag) => {
@@ -143,23 +178,20 @@ impl<'text> Builder<'text> {
                     None if style != ScalarStyle::Plain => Content::Quoted(text),
                     Some(_) | None => Content::Plain(text),
                 };
-                (
-                    Node {
-                        content,
-                        line,
-                        size,
-                        height: 0,
-                    },
-                    anchor,
-                )
+                (Node::new(content, line, size), anchor)
             }
             Event::SequenceStart(_, anchor, tag) | Event::MappingStart(_, anchor, tag) => {
+                // The parser counts brackets and indentation apart.
+                if self.open.len() == DEPTH_LIMIT {
+                    return Err(too_deep(line));
+                }
                 let is_tagged = tag.as_deref().is_some_and(is_foreign);
                 self.open.push(Collection {
                     children: Vec::new(),
                     line,
                     anchor,
                     is_tagged,
+                    is_list,
                 });
                 return Ok(None);
             }
@@ -185,46 +217,39 @@ impl<'text> Builder<'text> {
             );
             return Err(Fault::new(message, line));
         }
+        // The parser does not see the levels that aliases add.
+        if self.open.len() + node.height() > DEPTH_LIMIT {
+            return Err(too_deep(line));
+        }
         Ok(node.clone())
     }
 
     /// Ends the innermost list or map; returns it with its anchor
     fn close(
         &mut self,
-        content: fn(Rc<Vec<Node<'text>>>) -> Content<'text>,
+        content: fn(Rc<[Node<'text>]>) -> Content<'text>,
         line: usize,
     ) -> Result<(Node<'text>, usize), Fault> {
         let unopened = || Fault::new("a list or map ends without a start", line);
         let Collection {
-            mut children,
+            children,
             line,
             anchor,
             is_tagged,
+            ..
         } = self.open.pop().ok_or_else(unopened)?;
-        // The parser does not see the levels that aliases add.
-        let height = 1 + children.iter().map(|child| child.height).max().unwrap_or(0);
-        if height > DEPTH_LIMIT {
-            return Err(too_deep(line));
-        }
+
         let size = children
             .iter()
             .map(|child| child.size)
             .fold(PUNCTUATION, u32::saturating_add);
-        children.shrink_to_fit();
+
         let content = if is_tagged {
             Content::Tagged
         } else {
-            content(Rc::new(children))
+            content(children.into())
         };
-        Ok((
-            Node {
-                content,
-                line,
-                size,
-                height,
-            },
-            anchor,
-        ))
+        Ok((Node::new(content, line, size), anchor))
     }
 }
 

@@ -26,7 +26,7 @@ fn faults_of_field(Field { key, value, .. }: Field<'_>) -> Vec<Fault> {
             .flat_map(|label| [check_key(label.key, label.line), check_value(label.value)])
             .collect(),
         // Only the items of matchExpressions have these two.
-        "key" => vec![value.text().and_then(|key| check_key(key, value.line))],
+        "key" => vec![value.text().and_then(|key| check_key(key, value.line()))],
         "values" => value.items().into_iter().flatten().map(check_value).collect(),
         _ => return faults(value),
     };

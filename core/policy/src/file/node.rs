@@ -9,11 +9,10 @@ use std::rc::Rc;
 #[derive(Debug, Clone)]
 pub(super) struct Node<'text> {
     pub(super) content: Content<'text>,
-    pub(super) line: usize,
+    /// Narrow, since a document can have a million nodes
+    line: u32,
     /// Estimate of its length in JSON, with all aliases expanded
     pub(super) size: u32,
-    /// Number of its levels of lists and maps, with all aliases expanded
-    pub(super) height: u16,
 }
 
 #[derive(Debug, Clone)]
@@ -21,9 +20,9 @@ pub(super) enum Content<'text> {
     /// A scalar without quotes, which may mean null, a number or a boolean
     Plain(Cow<'text, str>),
     Quoted(Cow<'text, str>),
-    List(Rc<Vec<Node<'text>>>),
+    List(Rc<[Node<'text>]>),
     /// Keys and values in turns
-    Map(Rc<Vec<Node<'text>>>),
+    Map(Rc<[Node<'text>]>),
     /// A value with a tag of another program, such as `!Ref`
     Tagged,
 }
@@ -50,6 +49,28 @@ pub(super) struct Fault {
 }
 
 impl<'a> Node<'a> {
+    pub(super) fn new(content: Content<'a>, line: usize, size: u32) -> Self {
+        Self {
+            content,
+            line: line.try_into().unwrap_or(u32::MAX),
+            size,
+        }
+    }
+
+    pub(super) const fn line(&self) -> usize {
+        self.line as usize
+    }
+
+    /// Returns the number of its levels of lists and maps, with all aliases expanded
+    pub(super) fn height(&self) -> usize {
+        match &self.content {
+            Content::List(children) | Content::Map(children) => {
+                1 + children.iter().map(Self::height).max().unwrap_or(0)
+            }
+            Content::Plain(_) | Content::Quoted(_) | Content::Tagged => 0,
+        }
+    }
+
     pub(super) fn is_null(&self) -> bool {
         matches!(&self.content, Content::Plain(text) if matches!(&**text, "" | "~" | "null" | "Null" | "NULL"))
     }
@@ -79,7 +100,7 @@ impl<'a> Node<'a> {
     /// Returns the fields of a map, also those that `<<` merges into it; null has none
     pub(super) fn fields(&'a self) -> Result<Fields<'a>, Fault> {
         let children = match &self.content {
-            Content::Map(children) => children.as_slice(),
+            Content::Map(children) => &children[..],
             Content::Plain(_) if self.is_null() => &[],
             Content::Plain(_) | Content::Quoted(_) | Content::List(_) | Content::Tagged => {
                 return Err(self.mismatch("a map"));
@@ -104,7 +125,7 @@ impl<'a> Node<'a> {
                 ("<<", Content::Plain(_), _) => merged = std::slice::from_ref(value),
                 (_, _, _) => fields.push(Field {
                     key,
-                    line: key_node.line,
+                    line: key_node.line(),
                     value,
                 }),
             }
@@ -117,7 +138,7 @@ impl<'a> Node<'a> {
     }
 
     pub(super) fn fault(&self, message: impl fmt::Display) -> Fault {
-        Fault::new(message, self.line)
+        Fault::new(message, self.line())
     }
 
     /// Returns the fault of a value that has another type than the expected one

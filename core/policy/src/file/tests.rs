@@ -332,6 +332,15 @@ fn refuses_depth_and_size() {
     assert_refused(&format!("[{}]", "a,".repeat(1_000_000)), "keys and values", 1);
 }
 
+#[test]
+fn reads_a_listing_with_more_values_than_fit_into_a_document() {
+    let values = "a,".repeat(50_000);
+    let of_cluster = format!("- {{origin: kubernetes, spec: [{values}]}}\n").repeat(21);
+    let text = of_cluster + "- {origin: network, policy: {name: db}, spec: {}}";
+    let (policies, contents) = read_packed(&text, &Options::default()).unwrap();
+    assert_eq!((policies[0].line, contents.of_kubernetes), (22, 21));
+}
+
 proptest! {
     #[test]
     fn any_text_is_read_or_refused_with_a_line(

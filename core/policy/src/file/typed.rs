@@ -127,5 +127,5 @@ impl<'de> MapAccess<'de> for Entries<'_> {
 
 /// Reads a node, and gives its line to a fault that has none
 pub(super) fn read<'de, S: DeserializeSeed<'de>>(seed: S, node: &Node<'_>) -> Result<S::Value, Fault> {
-    seed.deserialize(node).map_err(|fault| fault.or_at(node.line))
+    seed.deserialize(node).map_err(|fault| fault.or_at(node.line()))
 }
