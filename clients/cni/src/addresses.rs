@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use api::{ContainerRequest, InterfaceRef, ReserveRequest, routes};
-use cni::call::{Config, interface, is_pod};
+use cni::call::{Config, interface};
 use cni::{Code, Failure};
 use model::ContainerId;
 
@@ -34,7 +34,7 @@ fn add(config: &Config, weaved: &Weaved) -> Reply {
     let subnet = weaved.default_subnet(config.needs_default_subnet(&variable))?;
     let specs = config.addresses(&variable, subnet)?;
     release_noted(weaved)?;
-    let pod_netns = variable("CNI_NETNS").filter(|_netns| is_pod(&variable));
+    let pod_netns = variable("CNI_NETNS").filter(|_netns| config.identity(&variable).is_pod());
     let text = format!("{}\n{}", config.network()?, pod_netns.unwrap_or_default());
     let note = note(&weaved.socket().with_file_name(HELD), &holder, text.trim_end());
     note.map_err(|error| {

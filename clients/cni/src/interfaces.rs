@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use api::{InterfaceRef, InterfaceRequest, routes};
-use cni::call::{Config, interface, is_pod, title};
+use cni::call::{Config, interface};
+use cni::identity::Identity;
 use cni::outcome::Outcome;
 use cni::{Code, Failure};
 use serde_json::{Value, json};
 
 use crate::delegate::Plugin;
 use crate::weaved::Weaved;
-use crate::{Reply, host, status, variable, warn};
+use crate::{Reply, host, mounts, nomad, status, variable, warn};
 
 /// Runs a known command; `input` is the text of the configuration
 pub(crate) fn run(command: &str, config: &Config, input: &[u8], weaved: &Weaved) -> Reply {
@@ -20,9 +21,13 @@ pub(crate) fn run(command: &str, config: &Config, input: &[u8], weaved: &Weaved)
         config.delegate().map(run).transpose()
     };
     match command {
-        "ADD" => return add(config, weaved, &ipam).map(Some),
+        "ADD" => {
+            return add(config, weaved, &ipam)
+                .map(Some)
+                .inspect_err(|failure| report(failure, config, weaved));
+        }
         "DEL" => {
-            weaved.remove(&interface(&variable)?);
+            remove(&interface(&variable)?, weaved);
             // After the interface: until then the address is in use.
             ipam("DEL").unwrap_or_else(|failure| {
                 warn(&format_args!("the IPAM plugin may keep the address: {failure}"));
@@ -47,6 +52,24 @@ pub(crate) fn run(command: &str, config: &Config, input: &[u8], weaved: &Weaved)
     ipam(command).map(|_nothing| None)
 }
 
+/// Has the status show a failed ADD, of which weaved knows nothing, or which it takes for a mistake of the caller
+fn report(failure: &Failure, config: &Config, weaved: &Weaved) {
+    let identity = config.identity(&variable);
+    let is_problem = match failure.code == Code::UnknownContainer as u32 {
+        // A container may end during its start.
+        true => variable("CNI_NETNS").is_some_and(|netns| Path::new(&netns).exists()),
+        false => identity.is_scheduled(),
+    };
+    if is_problem {
+        weaved.report_failed_start(identity.title(&variable), failure);
+    }
+}
+
+fn remove(interface: &InterfaceRef, weaved: &Weaved) {
+    weaved.remove(interface);
+    mounts::remove(interface, weaved);
+}
+
 /// The runtime's list of the interfaces to keep
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum List {
@@ -60,6 +83,7 @@ enum List {
 fn collect(config: &Config, weaved: &Weaved) -> Result<List, Failure> {
     let network = config.network()?;
     let keeps = config.keeps();
+    mounts::remove_ended(weaved);
     let interfaces = weaved.get(&routes::INTERFACES)?;
     let exists = |netns: &String| Path::new(netns).exists();
     let pods: BTreeSet<_> = weaved
@@ -77,10 +101,11 @@ fn collect(config: &Config, weaved: &Weaved) -> Result<List, Failure> {
             list = List::OmitsPods;
             continue;
         }
-        weaved.remove(&InterfaceRef {
+        let stale = InterfaceRef {
             container: found.container,
             interface: found.interface,
-        });
+        };
+        remove(&stale, weaved);
     }
     Ok(list)
 }
@@ -94,7 +119,7 @@ fn add(config: &Config, weaved: &Weaved, ipam: Ipam<'_>) -> Result<Value, Failur
     let given = ipam("ADD").inspect_err(|failure| {
         // The codes below this one are those of bad input.
         if failure.code >= Code::TryAgain as u32 {
-            weaved.report_failed_start(title(&variable), failure);
+            weaved.report_failed_start(config.identity(&variable).title(&variable), failure);
         }
     });
     let Some(given) = given? else {
@@ -124,19 +149,19 @@ fn connect(
     request: &InterfaceRequest,
     given: Option<Outcome>,
 ) -> Result<Value, Failure> {
-    let is_pod = is_pod(&variable);
+    let identity = config.identity(&variable);
+    let is_pod = identity.is_pod();
     if request.gateway {
         host::forward();
     }
     if is_pod {
         host::filter_bridges();
     }
-    let added = weaved.add(request).inspect_err(|failure| {
-        // To weaved it is a wrong path, but it only lacks that mount.
-        if failure.code == Code::UnknownContainer as u32 && Path::new(&request.netns).exists() {
-            weaved.report_failed_start(title(&variable), failure);
-        }
-    })?;
+    let added = if let Identity::Group(group) = &identity {
+        nomad::add(group, request.clone(), weaved)?
+    } else {
+        mounts::add(request, weaved)?
+    };
     if is_pod
         && added
             .interface

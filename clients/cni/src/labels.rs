@@ -115,7 +115,7 @@ fn inspect<T: DeserializeOwned>(kind: &str, id: &str, field: &str) -> Result<T, 
         .map_err(|_no_answer| Code::Other.because(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
 }
 
-fn tell(weaved: &Weaved, container: &str, labels: Labels, ahead: bool) -> Result<(), Failure> {
+pub(crate) fn tell(weaved: &Weaved, container: &str, labels: Labels, ahead: bool) -> Result<(), Failure> {
     let request = LabelRequest {
         container: ContainerSpec::Name(container.to_owned()),
         labels,

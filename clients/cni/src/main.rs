@@ -21,6 +21,8 @@ mod host;
 mod interfaces;
 mod labels;
 mod loopback;
+mod mounts;
+mod nomad;
 mod podman;
 mod status;
 mod weaved;
@@ -111,7 +113,10 @@ fn run(command: &str, name: &str, version: &mut Version) -> Reply {
     if name == loopback::NAME {
         return loopback::run(command, *version);
     }
-    let weaved = weaved::Weaved::new(config.socket.as_deref())?;
+    let mut weaved = weaved::Weaved::new(config.socket.as_deref())?;
+    if command == "STATUS" {
+        weaved = weaved.with_timeout(status::TIMEOUT);
+    }
     match name == cni::call::IPAM {
         true => addresses::run(command, &config, &weaved),
         false => interfaces::run(command, &config, &input, &weaved),

@@ -16,6 +16,9 @@ use crate::weaved::Weaved;
 /// File beside the socket with the time of the last success; a reboot removes it, with all pods
 const LAST_SUCCESS: &str = "cni-status";
 
+/// Time limit of each request; kubelet waits for this command, and takes its runtime for dead after 30 s
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Fails unless weaved can make interfaces, and if asked allocate their addresses, or could within the grace period
 pub(crate) fn answer(config: &Config, weaved: &Weaved, allocates: bool) -> Result<(), Failure> {
     let found = ask(config, weaved, allocates).map_err(|failure| Code::Unavailable.because(failure.message));

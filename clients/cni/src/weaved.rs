@@ -43,6 +43,14 @@ impl Weaved {
         })
     }
 
+    /// Sets the time limit of each request
+    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
+        Self {
+            client: self.client.with_timeout(timeout),
+            ..self
+        }
+    }
+
     pub(crate) fn socket(&self) -> &Path {
         self.client.socket()
     }

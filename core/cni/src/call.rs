@@ -11,6 +11,7 @@ use model::{ContainerId, Mac};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use crate::identity::Identity;
 use crate::outcome::{Outcome, Route};
 use crate::{Code, Failure, Version, decode, or_empty};
 
@@ -32,6 +33,8 @@ pub struct Config {
     pub socket: Option<PathBuf>,
     /// Time after its last success for which STATUS reports no failure
     pub status_grace_seconds: Option<u64>,
+    /// The network is that of a cluster
+    kubernetes: Option<bool>,
     hairpin_mode: Option<bool>,
     is_gateway: Option<bool>,
     /// Source of the addresses
@@ -108,20 +111,9 @@ pub fn interface(variables: Variables<'_>) -> Result<InterfaceRef, Failure> {
     })
 }
 
-/// Returns true for a pod of Kubernetes; podman and nerdctl name no namespace
+/// Returns true for a pod of Kubernetes, as far as the variables tell; see [`Config::identity`]
 pub fn is_pod(variables: Variables<'_>) -> bool {
-    argument(variables, "K8S_POD_NAMESPACE").is_some() && argument(variables, "K8S_POD_UID").is_some()
-}
-
-/// Returns the namespace and name of the pod of a call, or else the short id of its container
-pub fn title(variables: Variables<'_>) -> String {
-    match (
-        argument(variables, "K8S_POD_NAMESPACE"),
-        argument(variables, "K8S_POD_NAME"),
-    ) {
-        (Some(namespace), Some(name)) => format!("{namespace}/{name}"),
-        (_, _) => api::short_id(&variables("CNI_CONTAINERID").unwrap_or_default()).to_owned(),
-    }
+    Identity::read(variables, false).is_pod()
 }
 
 /// Returns the value of a variable that the command needs
@@ -133,7 +125,7 @@ pub fn required<T: FromStr<Err: Display>>(variables: Variables<'_>, name: &str) 
 }
 
 /// Returns a value of `CNI_ARGS`
-fn argument(variables: Variables<'_>, name: &str) -> Option<String> {
+pub(crate) fn argument(variables: Variables<'_>, name: &str) -> Option<String> {
     let all = variables("CNI_ARGS")?;
     let value = all
         .split(';')
@@ -167,6 +159,11 @@ impl Config {
     /// Returns its version
     pub fn version(&self) -> Result<Version, Failure> {
         Version::named(&self.cni_version)
+    }
+
+    /// Returns who the container of a call is
+    pub fn identity(&self, variables: Variables<'_>) -> Identity {
+        Identity::read(variables, self.kubernetes == Some(true))
     }
 
     /// Returns the name of the network
@@ -313,13 +310,7 @@ impl Config {
             .into_iter()
             .flatten()
             .filter_map(|alias| Some(alias.as_str()?.to_owned()));
-        // Pods have the DNS of their cluster.
-        let name = argument(variables, "K8S_POD_NAME");
-        let (name, pod) = match argument(variables, "K8S_POD_NAMESPACE").filter(|_| is_pod(variables)) {
-            Some(namespace) => (None, name.map(|name| format!("{namespace}/{name}"))),
-            None => (name, None),
-        };
-        Ok(InterfaceRequest {
+        let mut request = InterfaceRequest {
             container,
             interface,
             netns: required(variables, "CNI_NETNS")?,
@@ -332,11 +323,14 @@ impl Config {
             gateway: false,
             hairpin: self.hairpin_mode != Some(false),
             multicast_route: false,
-            names: name.into_iter().chain(aliases).collect(),
-            pod_uid: argument(variables, "K8S_POD_UID").filter(|_uid| pod.is_some()),
-            pod,
+            names: Vec::new(),
+            pod: None,
+            pod_uid: None,
             awaits_labels: false,
-        })
+        };
+        self.identity(variables).describe(&mut request);
+        request.names.extend(aliases);
+        Ok(request)
     }
 }
 

@@ -3,6 +3,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`call`] | the variables and the configuration of a call, and the request to weaved that they mean |
+//! | [`identity`] | the pod, group of Nomad or other container that a call is about |
 //! | [`outcome`] | results in the forms of all versions |
 //! | [`list`] | the file with the plugins of a network, which other programs edit too |
 //! | [`netavark`] | the same for podman |
@@ -21,6 +22,7 @@
 
 pub mod call;
 mod failure;
+pub mod identity;
 pub mod list;
 pub mod netavark;
 pub mod outcome;

@@ -35,7 +35,7 @@ cni:
 # Further variables, such as WEAVE_MTU: "1376"
 env: {}
 
-# For runtimes that name a network namespace by a process, such as cri-dockerd
+# Lets weaved open network namespaces by a process, as cri-dockerd names them; without it, the plugin mounts them
 hostPID: false
 
 # For runtimes that deny containers /dev/net/tun, such as runc 1.2.0 to 1.2.3 and crun 1.5 to 1.19
