@@ -86,6 +86,7 @@ impl Nodes {
 pub(crate) async fn follow(api: kube::Client, nodes: &watch::Sender<Option<Arc<Nodes>>>) -> Infallible {
     let config = watcher::Config::default().labels(REAL_NODES);
     let config = config.page_size(PAGE).timeout(WATCH_TIMEOUT);
+    let api = crate::api_server::for_watching(&api, "/api/v1/nodes", || {});
     let mut events = pin!(watcher(Api::<v1::Node>::all(api), config).default_backoff());
     let (mut listed, mut is_failing) = (Nodes::default(), false);
     loop {

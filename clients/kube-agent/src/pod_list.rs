@@ -3,7 +3,6 @@
 //! Each comparison lists them anew, so it also shows a watch that has stopped without an error.
 
 use std::convert::Infallible;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use api::{RuntimeContainer, RuntimeList, routes};
@@ -69,7 +68,7 @@ fn describe(pod: ListedPod) -> RuntimeContainer {
         meta.namespace.unwrap_or_default(),
         meta.name.unwrap_or_default()
     );
-    container.address = running.and_then(|status| status.address.parse::<IpAddr>().ok());
+    container.address = running.and_then(|status| status.address());
     container.labels = Some(meta.labels.unwrap_or_default());
     container
 }

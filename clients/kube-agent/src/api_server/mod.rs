@@ -1,7 +1,9 @@
 //! The client of the API server. Each of its waits has a limit, and it takes compressed lists.
 
 mod trust;
+mod watches;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +21,7 @@ use tower::{BoxError, ServiceBuilder};
 use tower_http::decompression::DecompressionLayer;
 
 use self::trust::Authorities;
+pub(crate) use self::watches::for_watching;
 
 /// Seconds after which the server ends a watch; so even a quiet one shows regularly that it works
 pub(crate) const WATCH_TIMEOUT: u32 = 25;
@@ -29,7 +32,20 @@ pub(crate) const WATCH_TIMEOUT: u32 = 25;
 pub(crate) struct PodStatus {
     pub(crate) phase: String,
     #[serde(rename = "podIP")]
-    pub(crate) address: String,
+    address: String,
+    #[serde(rename = "podIPs")]
+    addresses: Vec<k8s_openapi::api::core::v1::PodIP>,
+}
+
+impl PodStatus {
+    /// Returns the IPv4 address, which is the second one in a cluster that prefers IPv6, or else the IPv6 address
+    pub(crate) fn address(&self) -> Option<IpAddr> {
+        let all = [&self.address]
+            .into_iter()
+            .chain(self.addresses.iter().map(|entry| &entry.ip));
+        all.filter_map(|text| text.parse().ok())
+            .min_by_key(IpAddr::is_ipv6)
+    }
 }
 
 /// Time limit for the next byte of a response
@@ -95,25 +111,6 @@ fn build(config: &kube::Config) -> Result<kube::Client> {
         .map_err(BoxError::from)
         .service(http);
     Ok(kube::Client::new(service, config.default_namespace.clone()))
-}
-
-/// Returns a client that calls `on_watch` whenever the server has accepted a watch, which has no event of its own
-pub(crate) fn noting_watches(api: &kube::Client, on_watch: Arc<dyn Fn() + Send + Sync>) -> kube::Client {
-    let inner = api.clone();
-    let send = move |request: http::Request<Body>| {
-        let inner = inner.clone();
-        let on_watch = Arc::clone(&on_watch);
-        let query = request.uri().query().unwrap_or_default();
-        let is_watch = query.split('&').any(|parameter| parameter == "watch=true");
-        async move {
-            let response = inner.send(request).await?;
-            if is_watch && response.status().is_success() {
-                on_watch();
-            }
-            Ok::<_, kube::Error>(response)
-        }
-    };
-    kube::Client::new(tower::service_fn(send), api.default_namespace())
 }
 
 /// Returns a random pause, so that this many nodes do not all ask a server that has just come back

@@ -7,7 +7,6 @@ mod objects;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -65,11 +64,11 @@ impl Follower<'_> {
     async fn follow(&self, kinds: &[Kind]) -> Infallible {
         let watch = |&kind: &Kind| {
             let failing = self.failing.clone();
-            let on_watch = Arc::new(move || {
+            let on_watch = move || {
                 failing.send_if_modified(|failing| failing.remove(&kind));
-            });
-            objects::watch(&api_server::noting_watches(&self.api, on_watch), kind)
-                .map(move |event| (kind, event))
+            };
+            let api = api_server::for_watching(&self.api, kind.collection(), on_watch);
+            objects::watch(&api, kind).map(move |event| (kind, event))
         };
         let mut events = stream::select_all(kinds.iter().map(watch));
         loop {

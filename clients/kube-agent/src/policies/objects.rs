@@ -1,6 +1,7 @@
 //! Watches of policies, namespaces and pods, whose objects are reduced to what policies need.
 
 use std::fmt::Debug;
+use std::net::IpAddr;
 
 use api::{ClusterObject, NamedPort, PortProtocol};
 use futures_util::stream::BoxStream;
@@ -35,6 +36,15 @@ impl Kind {
             Self::Policy => "policy/",
             Self::Namespace => "namespace/",
             Self::Pod => "pod/",
+        }
+    }
+
+    /// Returns the path at which the API server tells its version
+    pub(super) const fn collection(self) -> &'static str {
+        match self {
+            Self::Policy => "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies",
+            Self::Namespace => "/api/v1/namespaces",
+            Self::Pod => "/api/v1/namespaces/default/pods",
         }
     }
 }
@@ -153,7 +163,10 @@ fn pod(object: Object<PodSpec, PodStatus>) -> Option<ClusterObject> {
         uid: mirrored.or(meta.uid).unwrap_or_default(),
         labels: meta.labels.unwrap_or_default(),
         ports: ports.collect(),
-        address: status.address.parse().ok(),
+        address: match status.address() {
+            Some(IpAddr::V4(address)) => Some(address),
+            Some(IpAddr::V6(_)) | None => None,
+        },
     })
 }
 
@@ -195,5 +208,12 @@ mod tests {
                 Value::Null
             );
         }
+    }
+
+    #[test]
+    fn pod_has_its_ipv4_address_in_a_cluster_that_prefers_ipv6() {
+        let status = json!({"podIP": "fd00::5", "podIPs": [{"ip": "fd00::5"}, {"ip": "10.32.0.5"}]});
+        let pod = reduced(json!({"metadata": {}, "spec": {}, "status": status}));
+        assert_eq!(pod["pod"]["address"], "10.32.0.5");
     }
 }
