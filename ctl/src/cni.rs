@@ -36,6 +36,9 @@ pub(crate) enum CniCommand {
         /// Set a field of the plugin's configuration, such as hairpinMode=false; repeatable
         #[arg(long, value_name = "FIELD=JSON", value_parser = field)]
         set: Vec<(String, Value)>,
+        /// Offer no later version of CNI; behind Multus, containerd 1 needs 1.0.0
+        #[arg(long, value_name = "VERSION", default_value = cni::Version::NEWEST.name(), value_parser = list::VERSIONS)]
+        max_cni_version: String,
     },
     /// Remove what install has made; containers stay attached
     #[command(after_help = crate::examples::CNI_UNINSTALL)]
@@ -66,12 +69,23 @@ fn field(text: &str) -> Result<(String, Value)> {
 
 pub(crate) fn run(command: &CniCommand, socket: &Path) -> Result<()> {
     match command {
-        CniCommand::Install { places, copy, set } => install(places, *copy, set, socket),
+        CniCommand::Install {
+            places,
+            copy,
+            set,
+            max_cni_version,
+        } => install(places, *copy, set, cni::Version::named(max_cni_version)?, socket),
         CniCommand::Uninstall(places) => uninstall(places),
     }
 }
 
-fn install(places: &Places, copy: bool, fields: &[(String, Value)], socket: &Path) -> Result<()> {
+fn install(
+    places: &Places,
+    copy: bool,
+    fields: &[(String, Value)],
+    newest: cni::Version,
+    socket: &Path,
+) -> Result<()> {
     let plugin =
         find_program(NAMES[0])?.context("weave-cni is neither beside weavectl nor in PATH; install it")?;
     let socket = std::path::absolute(socket)?;
@@ -97,7 +111,7 @@ fn install(places: &Places, copy: bool, fields: &[(String, Value)], socket: &Pat
         fields
             .entry("socket")
             .or_insert(json!(socket.map(|socket| socket.to_string_lossy())));
-        configure(places, &fields, copy)?;
+        configure(places, &fields, newest, copy)?;
     }
     if find_program("podman")?.is_some() {
         replace(Path::new(DRIVER), |new| symlink(&plugin, new))?;
@@ -143,7 +157,12 @@ fn has_podman_network() -> bool {
 }
 
 /// Puts the plugin into the list of the network; writes the file only if that changes it
-fn configure(places: &Places, fields: &Map<String, Value>, is_in_container: bool) -> Result<()> {
+fn configure(
+    places: &Places,
+    fields: &Map<String, Value>,
+    newest: cni::Version,
+    is_in_container: bool,
+) -> Result<()> {
     let file = places.conf_dir.join(&places.conf_file);
     let bytes = match fs::read(&file) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
@@ -152,7 +171,7 @@ fn configure(places: &Places, fields: &Map<String, Value>, is_in_container: bool
     let present =
         list::parse(&bytes).map_err(|error| anyhow!("{}: {error}; correct or remove it", file.display()))?;
     let versions = |name: &str| versions_of(&places.bin_dir.join(name), is_in_container);
-    let installed = list::install(present.as_ref(), fields, &versions);
+    let installed = list::install_up_to(newest, present.as_ref(), fields, &versions);
     for name in installed.missing {
         let place = places.bin_dir.display();
         print::notice(&format!(

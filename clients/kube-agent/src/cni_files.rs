@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use cni::list;
+use cni::{Version, list};
 use tokio::process::Command;
 
 use crate::Agent;
@@ -33,13 +33,14 @@ enum List {
 
 /// The last installation, and the times of the last changes of the files after it
 #[derive(Debug, Default)]
-pub(crate) struct Installed(Option<(List, Vec<Option<SystemTime>>)>);
+pub(crate) struct Installed(Option<(List, Version, Vec<Option<SystemTime>>)>);
 
 impl Installed {
     /// Installs the files, and again after a change: another program may add a plugin, or remove our files
     pub(crate) async fn refresh(&mut self, agent: &Agent) -> Result<()> {
         let list = wanted(agent);
-        if self.0 == Some((list, changes())) {
+        let newest = newest_version(agent);
+        if self.0 == Some((list, newest, changes())) {
             return Ok(());
         }
         let grace = format!(
@@ -54,23 +55,29 @@ impl Installed {
             List::In(name) => format!("--conf-file={name}"),
             List::Absent | List::Untouched => "--no-conf".to_owned(),
         };
-        let mut line = vec!["install", "--copy", &grace, &file];
+        let mut line = vec!["install", "--copy", "--set=kubernetes=true", &grace, &file];
+        line.extend(["--max-cni-version", newest.name()]);
         line.extend(hairpin.as_deref());
         if list == List::In(MOVED_FILE) {
             inherit_list()?;
         }
         weavectl(&line).await?;
+        if let List::In(ours) = list
+            && let Err(error) = limit_copy(ours, newest)
+        {
+            log::warn!("{error:#}");
+        }
         if list == List::Absent && other_network_stands_alone() {
             remove_lists()?;
         }
         report(agent, list);
-        self.0 = Some((list, changes()));
+        self.0 = Some((list, newest, changes()));
         Ok(())
     }
 
     /// Fails if the runtime takes the file of another network although it should take ours
     pub(crate) fn check_precedence(&self) -> Result<()> {
-        let Some((List::In(ours), _changes)) = &self.0 else {
+        let Some((List::In(ours), ..)) = &self.0 else {
             return Ok(());
         };
         let Some(first) = winner(ours) else {
@@ -127,6 +134,58 @@ fn wanted(agent: &Agent) -> List {
         Some(_not_yet) => List::Absent,
         None => List::Untouched,
     }
+}
+
+/// Returns the newest version of CNI for our list
+fn newest_version(agent: &Agent) -> Version {
+    let nodes = agent.nodes.borrow().clone().unwrap_or_default();
+    if let Some(own) = nodes.0.get(&agent.settings.node) {
+        return own.runtime.as_deref().map_or(Version::NEWEST, version_of_runtime);
+    }
+    // While the API server is away, the last decision stands.
+    let present = OUR_FILES
+        .into_iter()
+        .find_map(read_configuration)
+        .unwrap_or_default();
+    let mut offered = present["cniVersions"].as_array().into_iter().flatten();
+    match offered.any(|version| version == Version::NEWEST.name()) {
+        true => Version::NEWEST,
+        false => Version::STABLE,
+    }
+}
+
+/// Returns the newest version of CNI whose results a runtime is known to read
+fn version_of_runtime(runtime: &str) -> Version {
+    let (name, release) = runtime.split_once("://").unwrap_or_default();
+    let numbers = release.trim_start_matches('v').split('.');
+    let release: Vec<u32> = numbers.map_while(|number| number.parse().ok()).collect();
+    match (name, release.as_slice()) {
+        ("containerd" | "cri-o", [(2..), ..]) | ("cri-o", [1, (31..), ..]) => Version::NEWEST,
+        (_, _) => Version::STABLE,
+    }
+}
+
+/// Takes later versions out of the copy that Multus has made of an earlier list
+fn limit_copy(ours: &str, newest: Version) -> Result<()> {
+    let Some(first) = list::first(other_files()).filter(|first| first.as_str() < ours) else {
+        return Ok(());
+    };
+    let mut theirs = read_configuration(&first).unwrap_or_default();
+    if !list::limit_copies(&mut theirs, newest) {
+        return Ok(());
+    }
+    let file = configuration(&first);
+    let new = file.with_extension("weave");
+    let newest = newest.name();
+    log::info!("limiting the copy of our list in {first} to CNI {newest}");
+    // A copy keeps the permissions.
+    let written = fs::copy(&file, &new).and_then(|_bytes| fs::write(&new, format!("{theirs:#}\n")));
+    let replaced = written.and_then(|()| fs::rename(&new, &file));
+    replaced.with_context(|| format!("cannot limit {first} to CNI {newest}; restart the pod of Multus"))
+}
+
+fn read_configuration(name: &str) -> Option<serde_json::Value> {
+    list::parse(&fs::read(configuration(name)).ok()?).ok()?
 }
 
 /// Returns the file that comes before ours and leads to another network, if there is one
@@ -193,4 +252,30 @@ async fn weavectl(command: &[&str]) -> Result<()> {
     ensure!(output.status.success(), "{}", complaints.trim());
     complaints.lines().for_each(|line| log::info!("{line}"));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_runtimes_that_have_the_newest_version_get_it() {
+        for runtime in [
+            "containerd://2.0.0-rc.1",
+            "containerd://v2.1.4-k3s1",
+            "cri-o://1.31.0",
+        ] {
+            assert_eq!(version_of_runtime(runtime), Version::NEWEST, "{runtime}");
+        }
+        for runtime in [
+            "containerd://1.6.20~ds1",
+            "containerd://1.7.27",
+            "containerd://Unknown",
+            "cri-o://1.30.9",
+            "docker://28.2.2",
+            "",
+        ] {
+            assert_eq!(version_of_runtime(runtime), Version::STABLE, "{runtime}");
+        }
+    }
 }

@@ -38,6 +38,8 @@ pub(crate) struct Node {
     pub(crate) uid: String,
     /// InternalIP, or else ExternalIP
     pub(crate) address: Option<IpAddr>,
+    /// Its container runtime, such as `containerd://2.1.0`
+    pub(crate) runtime: Option<String>,
     /// Its kubelet has stopped reporting
     pub(crate) is_silent: bool,
     /// Its weave-kube has set the condition NetworkUnavailable to False
@@ -151,6 +153,10 @@ fn reduce(node: v1::Node) -> (String, Node) {
     let reduced = Node {
         uid: node.metadata.uid.unwrap_or_default(),
         address: address("InternalIP").or_else(|| address("ExternalIP")),
+        runtime: status
+            .node_info
+            .as_ref()
+            .map(|info| info.container_runtime_version.clone()),
         is_silent: condition("Ready", "Unknown").is_some(),
         has_network: condition(conditions::UNAVAILABLE, "False")
             .is_some_and(|it| it.reason.as_deref() == Some(conditions::IS_UP)),

@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::Failure;
+use crate::{Failure, Version};
 
 /// Type of our plugin
 pub const PLUGIN: &str = "weave-cni";
@@ -51,6 +51,18 @@ pub fn parse(bytes: &[u8]) -> Result<Option<Value>, Failure> {
 
 /// Returns the list with our plugin, which gets these fields; a null removes a field
 pub fn install(present: Option<&Value>, fields: &Map<String, Value>, versions_of: Versions<'_>) -> Installed {
+    install_up_to(Version::NEWEST, present, fields, versions_of)
+}
+
+/// Like [`install`], for a runtime that has no version after `newest`
+///
+/// Multus takes the newest version that the list offers, and passes the result on to the runtime as it is.
+pub fn install_up_to(
+    newest: Version,
+    present: Option<&Value>,
+    fields: &Map<String, Value>,
+    versions_of: Versions<'_>,
+) -> Installed {
     let mut list = match present {
         Some(present) if entries(present).iter().any(is_ours) => present.clone(),
         Some(_) | None => new_list(present),
@@ -58,6 +70,7 @@ pub fn install(present: Option<&Value>, fields: &Map<String, Value>, versions_of
     let mut plugins = entries(&list).to_vec();
     let own = plugins.iter().position(is_ours).unwrap_or_default();
     let mut versions = Vec::from(VERSIONS);
+    versions.retain(|version| *version <= newest.name().max(VERSIONS[0]));
     for other in plugins.iter().filter(|plugin| !is_ours(plugin)) {
         if let Some(theirs) = other["type"].as_str().and_then(versions_of) {
             narrow(&mut versions, &theirs);
@@ -86,6 +99,32 @@ pub fn install(present: Option<&Value>, fields: &Map<String, Value>, versions_of
     list["plugins"] = plugins.into();
     set_versions(&mut list, &versions);
     Installed { list, missing }
+}
+
+/// Removes the versions after `newest` from the copies of our list in a configuration; returns true for a change
+///
+/// Multus makes its copy when it starts, and by default never again.
+pub fn limit_copies(configuration: &mut Value, newest: Version) -> bool {
+    if entries(configuration).iter().any(is_ours) {
+        let Some(versions) = configuration.get_mut("cniVersions").and_then(Value::as_array_mut) else {
+            return false;
+        };
+        let offered = versions.len();
+        versions.retain(|version| version.as_str() <= Some(newest.name()));
+        return versions.len() < offered;
+    }
+    let mut has_changed = false;
+    for field in ["plugins", "delegates"] {
+        for inner in configuration
+            .get_mut(field)
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten()
+        {
+            has_changed |= limit_copies(inner, newest);
+        }
+    }
+    has_changed
 }
 
 /// Returns the file of a directory that a runtime takes for its network
@@ -250,5 +289,18 @@ mod tests {
         ] {
             assert_eq!(leads_to_us(&configuration), expected, "{configuration}");
         }
+    }
+
+    #[test]
+    fn multus_finds_no_version_that_the_runtime_lacks() {
+        let earlier = beside(None, &[]);
+        let limited = install_up_to(Version::STABLE, Some(&earlier), &Map::new(), &|_name| None).list;
+        assert_eq!(limited["cniVersions"], json!(["0.3.1", "0.4.0", "1.0.0"]));
+        let foreign = json!({"cniVersions": VERSIONS, "plugins": [{"type": "macvlan"}]});
+        let multus = |ours| json!({"plugins": [{"type": "multus", "delegates": [ours, foreign]}]});
+        let mut copy = multus(&earlier);
+        assert!(limit_copies(&mut copy, Version::STABLE));
+        assert_eq!(copy, multus(&limited));
+        assert!(!limit_copies(&mut copy, Version::STABLE));
     }
 }

@@ -27,7 +27,8 @@ fn act(lab: &mut Lab) -> Result<()> {
     let caller = callers::tree()?.join("usr/bin/cni-caller");
     let caller = caller.display();
     let cluster = Cluster::start(lab, 2, 0, Proxy::Iptables)?;
-    let node = &cluster.nodes[0];
+    // Only the list of a node with containerd 2 offers the version that has GC.
+    let node = &cluster.nodes[1];
     // Runtimes call GC and STATUS only if all plugins are of 1.6 or later, which no frozen suite has.
     let plugins = callers::tree()?.join("usr/lib/cni");
     for node in &cluster.nodes {
@@ -37,7 +38,7 @@ fn act(lab: &mut Lab) -> Result<()> {
         ))?;
     }
     install(&cluster)?;
-    runtime_asks_for_status(&cluster.nodes[1])?;
+    runtime_asks_for_status(node)?;
     cluster.apply_all(&[sleeper("a", node), sleeper("b", node)])?;
     let client = cluster.pod("a")?;
     let server = cluster.pod("b")?;
