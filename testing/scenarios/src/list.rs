@@ -99,6 +99,8 @@ const DEFAULT: &[Scenario] = &[
     crate::cni::interfaces::SCENARIO,
     crate::cni::published::SCENARIO,
     crate::cni::lost_state::SCENARIO,
+    crate::cni::schedulers::NOMAD,
+    crate::cni::schedulers::PODS,
     crate::cni::hidden_gateway::SCENARIO,
     crate::kubernetes::replies::SCENARIO,
     crate::kubernetes::stray_segments::SCENARIO,
@@ -180,6 +182,8 @@ const CLUSTERS: &[Scenario] = &[
     crate::kubernetes::pools::SCENARIO,
     crate::kubernetes::kills::SCENARIO,
     crate::kubernetes::lost_endpoint::SCENARIO,
+    crate::kubernetes::restored_etcd::SCENARIO,
+    crate::kubernetes::runtimes::SCENARIO,
 ];
 
 const MANIFESTS: &[Scenario] = &[

@@ -7,6 +7,7 @@
 //! `cargo xtask` downloads the programs.
 
 mod api;
+mod etcd;
 mod guest;
 mod node;
 mod plugin_calls;
@@ -158,9 +159,7 @@ impl Cluster {
 
     /// Starts the control plane with an empty database, and this many nodes
     fn found(&mut self, running: usize) -> Result<()> {
-        let etcd = "--data-dir=/run/etcd --unsafe-no-fsync --listen-client-urls=http://127.0.0.1:2379 \
-                    --advertise-client-urls=http://127.0.0.1:2379";
-        self.others.push(self.serve("etcd", etcd)?);
+        self.start_etcd()?;
         self.start_api_server()?;
         let common = "--kubeconfig=@/kubeconfig --leader-elect=false --secure-port=0";
         let controllers = format!(

@@ -9,6 +9,7 @@ pub(crate) mod many;
 pub(crate) mod netavark;
 pub(crate) mod podman_networks;
 pub(crate) mod published;
+pub(crate) mod schedulers;
 
 use std::os::unix::fs::symlink;
 

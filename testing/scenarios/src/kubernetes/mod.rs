@@ -20,6 +20,8 @@ mod paths;
 pub(crate) mod pools;
 pub(crate) mod profiles;
 pub(crate) mod replies;
+pub(crate) mod restored_etcd;
+pub(crate) mod runtimes;
 pub(crate) mod stock_kernel;
 pub(crate) mod stray_segments;
 pub(crate) mod upgrade;
