@@ -8,7 +8,7 @@ use crate::topology::Host;
 const LAST: &str = "/opt/cni/bin/bandwidth";
 
 /// Puts a script that notes each command in the place of the plugin `$last`
-const RECORD: &str = r#"mkdir /run/recorded; cp "$last" /run/recorded/plugin; : >/run/recorded/calls
+const RECORD: &str = r#"mkdir -p /run/recorded; cp -f "$last" /run/recorded/plugin; : >/run/recorded/calls
 printf '%s\n' '#!/bin/sh' 'echo "$CNI_COMMAND" >>/run/recorded/calls' 'exec /run/recorded/plugin' >/run/recorded/script
 chmod +x /run/recorded/script
 mount --bind /run/recorded/script "$last""#;
