@@ -1,7 +1,7 @@
 //! Second mounts of the network namespaces that weaved cannot see, because it runs in a container.
 //!
 //! That container has the host's /run/netns. Unlike an open file that is passed to it, a mount there also serves each
-//! later weaved. It keeps the namespace alive, so a link beside the socket notes the runtime's path, with which it ends.
+//! later weaved. It keeps the namespace alive, so a link beside the socket ties it to the runtime's own path.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Who the container of a call is. Each runtime tells that by other keys of `CNI_ARGS`.
+//! The identity of the container of a call, which each runtime tells by other keys of `CNI_ARGS`.
 //!
 //! | runtime | keys |
 //! |---|---|
