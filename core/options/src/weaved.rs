@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::FalseyValueParser;
 use clap::{Args, Parser, ValueEnum};
-use ipnetwork::Ipv4Network;
+use ipnetwork::{Ipv4Network, Ipv6Network};
 use model::{Domain, IfName, NetworkName, NickName, PeerName, Target};
 use serde::Serialize;
 use serde_json::Value;
@@ -124,6 +124,9 @@ pub struct WeavedOptions {
     /// Range of another pod network, whose connections to Services of this one are masqueraded [default: none]
     #[arg(long, value_name = "CIDR", value_parser = subnet)]
     pub masquerade_from: Option<Ipv4Network>,
+    /// IPv6 range of that other pod network [default: none]
+    #[arg(long, value_name = "CIDR")]
+    pub masquerade_from_ipv6: Option<Ipv6Network>,
     /// Treatment of network policies on this host
     #[arg(long, value_name = "MODE", value_enum, default_value_t = NetworkPolicy::Enforce)]
     pub network_policy: NetworkPolicy,

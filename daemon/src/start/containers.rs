@@ -103,6 +103,7 @@ impl Containers {
                 service_clients: netfilter::masquerade::ServiceClients {
                     own: options.kubernetes,
                     network: options.masquerade_from,
+                    ipv6_network: options.masquerade_from_ipv6,
                 },
                 forwarding: Ipv6Forwarding::open(options, &resources.socket, tables.clone()),
             },

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use api::{ApiError, ErrorKind};
-use ipnetwork::{IpNetwork, Ipv4Network};
+use ipnetwork::{IpNetwork, Ipv4Network, Ipv6Network};
 use model::{IfName, Ipv6Prefix};
 
 use crate::tables::rule::{self, End, Ip, OUTPUT_DEVICE, RETURN, Statement, Tuple};
@@ -48,6 +48,8 @@ pub struct ServiceClients {
     pub own: bool,
     /// Pods of another network
     pub network: Option<Ipv4Network>,
+    /// The IPv6 addresses of these pods
+    pub ipv6_network: Option<Ipv6Network>,
 }
 
 impl Masquerade {
@@ -83,11 +85,8 @@ impl Masquerade {
                 ..*self
             }
         });
-        let clients = ServiceClients {
-            network: None,
-            ..clients
-        };
-        let rules = rules.filter(|rules| rules.has_rules() || clients.own);
+        let has_clients = clients.own || clients.ipv6_network.is_some();
+        let rules = rules.filter(|rules| rules.has_rules() || has_clients);
         write(rules.as_ref(), Ip::V6, clients, tables).await
     }
 
@@ -184,7 +183,11 @@ impl ServiceClients {
     fn add_to(self, mut table: Table, ip: Ip, device: &IfName) -> Table {
         let source = ip.source();
         let own = self.own.then(rule::has_no_input_device);
-        let others = self.network.map(|network| source.is_inside(network.into()));
+        let network = ip.either(
+            self.network.map(IpNetwork::V4),
+            self.ipv6_network.map(IpNetwork::V6),
+        );
+        let others = network.map(|network| source.is_inside(network));
         let masquerade = |client| {
             vec![
                 OUTPUT_DEVICE.is(device),

@@ -148,6 +148,7 @@ fn prints_every_option_as_an_argument() {
         "--ipv6-prefix=fd00:77::/96",
         "--kubernetes",
         "--masquerade-from=10.244.0.0/16",
+        "--masquerade-from-ipv6=fd00:244::/56",
         "--mesh=sparse",
         "--metrics-address=127.0.0.1:6782",
         "--mtu=1400",

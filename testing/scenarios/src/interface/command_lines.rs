@@ -89,6 +89,7 @@ const VALUES: &[(&[&str], &[&str])] = &[
         &["--masquerade-from"],
         &["10.244.0.0/16", "10.244.0.0/16,10.245.0.0/16", "none"],
     ),
+    (&["--masquerade-from-ipv6"], &["fd00:244::/56"]),
     (&["--ipalloc-join"], &["02:00:00:00:00:01,::2"]),
     (&["--policy-exempt"], &["router", "router,shop/gateway"]),
     (&["--conf-file"], &["10-weave.conflist"]),
