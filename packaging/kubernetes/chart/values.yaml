@@ -14,7 +14,8 @@ range: ""
 ipv6Prefix: ""
 
 move:
-  # Range of the pod network from which the cluster moves node by node, such as 10.244.0.0/16
+  # Range of the pod network from which the cluster moves node by node, such as 10.244.0.0/16. The IPv6 range of a
+  # dual-stack one can follow after a comma.
   from: ""
 
 # Secret and key with the password that admits nodes and encrypts their traffic
@@ -77,6 +78,9 @@ updateStrategy:
 annotations: {}
 podAnnotations: {}
 podLabels: {}
+
+# A ValidatingAdmissionPolicy limits each pod to the status of its own Node.
+admissionPolicy: true
 
 # For the Prometheus Operator
 podMonitor:

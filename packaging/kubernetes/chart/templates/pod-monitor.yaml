@@ -15,6 +15,11 @@ spec:
       interval: {{ $.Values.podMonitor.interval | default "30s" | quote }}
       relabelings:
         - {sourceLabels: [__meta_kubernetes_pod_ip], targetLabel: __address__, replacement: "$1:{{ $port }}"}
+        # An IPv6 address needs brackets.
+        - sourceLabels: [__meta_kubernetes_pod_ip]
+          regex: "(.*:.*)"
+          targetLabel: __address__
+          replacement: "[$1]:{{ $port }}"
         - {sourceLabels: [__meta_kubernetes_pod_node_name], targetLabel: node}
         # The alerts and the dashboard select the job weave.
         - {targetLabel: job, replacement: {{ eq $port 6782 | ternary "weave" "weave-policies" }}}

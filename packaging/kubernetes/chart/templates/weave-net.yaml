@@ -37,7 +37,6 @@ rules:
   - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [get, list, watch]}
   - {apiGroups: [""], resources: [services], verbs: [list]}
   - {apiGroups: [networking.k8s.io], resources: [servicecidrs], verbs: [list]}
-  - {apiGroups: [""], resources: [configmaps], resourceNames: [kube-proxy], verbs: [get]}
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list]}
   - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
   - {apiGroups: [events.k8s.io], resources: [events], verbs: [create, patch]}
@@ -59,6 +58,8 @@ metadata:
   labels: {name: weave-net}
 rules:
   - {apiGroups: [""], resources: [configmaps], resourceNames: [weave-net], verbs: [get, patch]}
+  # The pods create the record, so that no deployment tool owns it.
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [weave-net-record], verbs: [get, create, patch, delete]}
   - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weave-net], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -70,6 +71,60 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net}
 subjects:
   - {kind: ServiceAccount, name: weave-net, namespace: {{ .Release.Namespace }}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: weave-net-kube-proxy
+  namespace: kube-system
+  labels: {name: weave-net}
+rules:
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [kube-proxy], verbs: [get]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: weave-net-kube-proxy
+  namespace: kube-system
+  labels: {name: weave-net}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net-kube-proxy}
+subjects:
+  - {kind: ServiceAccount, name: weave-net, namespace: {{ .Release.Namespace }}}
+{{- if and (ne (toString .Values.admissionPolicy) "false") (semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version) }}
+---
+# A role cannot limit a pod to its own Node, and the addresses of the Nodes choose the peers.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: weave-net
+  labels: {name: weave-net}
+spec:
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [nodes/status], operations: [UPDATE]}
+  matchConditions:
+    - name: is-weave-net
+      expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:weave-net'
+  validations:
+    # Before Kubernetes 1.32, a feature gate can keep the name of the Node out of a pod's token.
+    - expression: >-
+        request.userInfo.?extra[?'authentication.kubernetes.io/node-name'].orValue([])
+        .all(node, node == object.metadata.name)
+      message: a pod of weave-net may change only its own Node
+    - expression: >-
+        object.status.?addresses.orValue([]) == oldObject.status.?addresses.orValue([]) &&
+        object.metadata.?labels.orValue({}) == oldObject.metadata.?labels.orValue({})
+      message: a pod of weave-net may change neither the addresses nor the labels of a Node
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: weave-net
+  labels: {name: weave-net}
+spec:
+  policyName: weave-net
+  validationActions: [Deny]
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: DaemonSet

@@ -20,7 +20,9 @@ render --set password.required=true,env.WEAVE_PASSWORD=,range=10.1.0.0/16,env.IP
 for wanted in 'optional: false' 10.1.0.0/16; do grep -F "$wanted" values.yaml; done
 
 render --set podMonitor.enabled=true | grep -F '"$1:6782"'
+render --set podMonitor.enabled=true | grep -F '"[$1]:6782"'
 render --set podMonitor.enabled=true | grep -F 'job, replacement: weave}'
+[ "$(render --set admissionPolicy=false | grep -c ValidatingAdmissionPolicy)" = 0 ]
 
 # With --reuse-values, a release of 0.3.0 has none of the later values.
 render --set move=null,podMonitor=null,tolerations=null,updateStrategy=null,priorityClassName=null >values.yaml
