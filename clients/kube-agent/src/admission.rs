@@ -7,12 +7,15 @@ use anyhow::{Context as _, Result, ensure};
 use zeroize::Zeroizing;
 
 use crate::handover::Predecessor;
+use crate::nodes::Nodes;
 use crate::notices::Reason;
 use crate::plan::{Plan, fixed};
 use crate::ranges::Surroundings;
+use crate::record::Record;
 use crate::settings::Password;
 use crate::state::State;
-use crate::{Agent, secret};
+use crate::survey::Survey;
+use crate::{Agent, agreement, secret};
 
 /// Time for which a node that has run before waits for the API server
 const API_TIMEOUT: Duration = Duration::from_secs(3);
@@ -74,15 +77,11 @@ async fn attempt(agent: &Agent, api: &kube::Client, waited: Duration) -> Result<
     let state = State::read(&settings.state_dir);
     let known = agent.known_cluster();
     let plan = match &known {
-        Some((survey, nodes)) => {
-            let wanted = settings.range.map_or(survey.registry.range, fixed);
-            let surroundings = Surroundings::find(settings, survey, nodes, wanted).await?;
-            Some(Plan::decide(settings, &state, (survey, nodes), &surroundings)?)
-        }
+        Some((survey, nodes)) => Some(decide(agent, &state, survey, nodes).await?),
         // A new node would take the whole range for itself.
         None => Plan::resume(settings, &state).filter(|_plan| waited > API_TIMEOUT),
     };
-    let Some(plan) = plan else {
+    let Some(mut plan) = plan else {
         return Ok(None);
     };
     let predecessor = Predecessor::find(&agent.weaved)
@@ -92,14 +91,14 @@ async fn attempt(agent: &Agent, api: &kube::Client, waited: Duration) -> Result<
         if known.is_none() && waited < API_TIMEOUT_IN_UPDATE {
             return Ok(None);
         }
-        predecessor.admits(&plan, has_password)?;
+        predecessor.pass_prefix_on(&mut plan.shared, settings.ipv6);
+        predecessor.admits(&plan.shared, has_password)?;
     }
-    if let Some((survey, _nodes)) = &known {
-        let is_agreed = survey.registry.propose(api, &plan).await;
-        if !is_agreed.context("cannot record the network")? {
-            let _never_closed = agent.survey.subscribe().changed().await;
-            return Ok(None);
-        }
+    if let Some((survey, nodes)) = &known
+        && !propose(api, &plan, survey, nodes).await?
+    {
+        let _never_closed = agent.survey.subscribe().changed().await;
+        return Ok(None);
     }
     Ok(Some(Admission {
         plan,
@@ -107,4 +106,39 @@ async fn attempt(agent: &Agent, api: &kube::Client, waited: Duration) -> Result<
         password,
         predecessor,
     }))
+}
+
+/// Decides again for a weaved that runs with this plan; returns none while the API server has to answer
+pub(crate) async fn review(agent: &Agent, api: &kube::Client, running: &Plan) -> Result<Option<Plan>> {
+    let Some((survey, nodes)) = agent.known_cluster() else {
+        return Ok(None);
+    };
+    let plan = decide(agent, &State::read(&agent.settings.state_dir), &survey, &nodes).await?;
+    let is_agreed = !plan.needs_restart_of(running) || propose(api, &plan, &survey, &nodes).await?;
+    Ok(is_agreed.then_some(plan))
+}
+
+async fn decide(agent: &Agent, state: &State, survey: &Survey, nodes: &Nodes) -> Result<Plan> {
+    let settings = &agent.settings;
+    let agreed = agreement::agreed(survey, nodes).and_then(|agreed| agreed.shared.range);
+    let surroundings =
+        Surroundings::find(settings, survey, nodes, settings.range.map_or(agreed, fixed)).await?;
+    Plan::decide(settings, state, (survey, nodes), &surroundings)
+}
+
+/// Tells the other nodes the settings of a new network; returns false if one of them may have been first
+async fn propose(api: &kube::Client, plan: &Plan, survey: &Survey, nodes: &Nodes) -> Result<bool> {
+    if !plan.is_proposal {
+        return Ok(true);
+    }
+    let proposal = Record {
+        cluster: survey.cluster.clone(),
+        shared: plan.shared,
+        is_founded: false,
+    };
+    survey
+        .stored
+        .write(api, &proposal, nodes)
+        .await
+        .context("cannot record the network")
 }

@@ -12,8 +12,9 @@ use model::Ipv6Prefix;
 use crate::handover::ALL_AT_ONCE;
 use crate::nodes::Nodes;
 use crate::notices::Reason;
-use crate::ranges::{Surroundings, ipv6_pod_range};
+use crate::ranges::{Surroundings, exceeded_parts, ipv6_pod_range};
 use crate::settings::Password;
+use crate::shared::{Shared, is_name_of_other_cluster};
 use crate::supervisor::Run;
 use crate::survey::Survey;
 use crate::{Agent, secret};
@@ -23,6 +24,9 @@ const INTERVAL: Duration = Duration::from_secs(30);
 const SOON: Duration = Duration::from_secs(1);
 
 const CHANGE_RANGE: &str = "change the range (docs/kubernetes-changes.md)";
+
+/// The default ranges of k3s and of flannel
+const USUAL_RANGES: [&str; 2] = ["10.42.0.0/16", "10.244.0.0/16"];
 
 pub(crate) async fn run(agent: &Agent) -> Infallible {
     loop {
@@ -56,13 +60,63 @@ async fn compare(agent: &Agent) -> Result<bool> {
         .notices
         .set(Reason::PasswordUnused, is_unused.then_some(unused));
 
+    let planned = *agent.planned.borrow();
+    compare_plan(agent, &planned, &survey);
     if let Ok(ipv6) = agent.weaved.call(&routes::IPV6).await {
         compare_ipv6(agent, &ipv6, &survey, &nodes);
     }
     if let Some(ipam) = status.ipam {
+        report_guess(agent, ipam.range, &survey, &nodes);
         compare_range(agent, ipam.range, &survey, &nodes).await?;
     }
     Ok(true)
+}
+
+fn compare_plan(agent: &Agent, planned: &Shared, survey: &Survey) {
+    let name = planned.network;
+    let is_copied = survey
+        .cluster
+        .as_ref()
+        .is_some_and(|cluster| is_name_of_other_cluster(name, cluster));
+    let text = format!(
+        "the name {name} of the network is not made of this cluster's uid; if it was copied from another cluster, the \
+         two can merge; set WEAVE_NETWORK to a name of its own, and {ALL_AT_ONCE}"
+    );
+    agent.notices.set(
+        Reason::NameOfOtherCluster,
+        (is_copied && agent.settings.network.is_none()).then_some(text),
+    );
+
+    let collision = planned
+        .prefix_collision()
+        .filter(|_text| agent.settings.move_from.is_some());
+    let text = collision
+        .map(|collision| format!("{collision}; set WEAVE_IPV6_PREFIX to another one, and {ALL_AT_ONCE}"));
+    agent.notices.set(Reason::PrefixCollides, text);
+
+    let goes_by_node = survey.proxy.is_some_and(|proxy| proxy.goes_by_node_range);
+    let text = "kube-proxy has detectLocalMode NodeCIDR, but pods do not keep to the podCIDR of their Node, so it \
+                masquerades the clients of Services, which policies then do not recognize; set it to ClusterCIDR";
+    agent
+        .notices
+        .set(Reason::ProxyGoesByNode, goes_by_node.then(|| text.to_owned()));
+}
+
+fn report_guess(agent: &Agent, range: Ipv4Network, survey: &Survey, nodes: &Nodes) {
+    let spanned = exceeded_parts(range, survey, nodes).filter(|_spanned| agent.settings.range.is_none());
+    let text = spanned.map(|spanned| {
+        format!(
+            "the range {range} of the pods is a guess from the podCIDRs of the Nodes, which span only {spanned}, and \
+             it hides any other host in it; set IPALLOC_RANGE to {range} if that is right, or {CHANGE_RANGE}"
+        )
+    });
+    let is_usual = USUAL_RANGES.contains(&range.to_string().as_str());
+    agent
+        .notices
+        .set(Reason::UsualRangeGuessed, text.clone().filter(|_text| is_usual));
+    agent
+        .notices
+        .set(Reason::RangeGuessed, text.filter(|_text| !is_usual));
 }
 
 fn compare_ipv6(agent: &Agent, ipv6: &api::Ipv6Status, survey: &Survey, nodes: &Nodes) {
@@ -81,7 +135,9 @@ fn compare_ipv6(agent: &Agent, ipv6: &api::Ipv6Status, survey: &Survey, nodes: &
         .prefix
         .zip(survey.proxy.and_then(|proxy| proxy.ipv6_pod_range));
     let text = both
-        .filter(|(prefix, theirs)| !theirs.is_supernet_of(prefix.whole()))
+        .filter(|(prefix, theirs)| {
+            !theirs.is_supernet_of(prefix.whole()) && agent.settings.move_from.is_none()
+        })
         .map(|(prefix, theirs)| differing_range(prefix.whole().into(), theirs.into()));
     agent.notices.set(Reason::Ipv6RangeDiffers, text);
 }

@@ -112,6 +112,13 @@ fn report(agent: &Agent, list: List) {
         .notices
         .set(Reason::NoHostPorts, lacks_portmap.then(|| text.to_owned()));
     let has_list = OUR_FILES.into_iter().map(configuration).any(|file| file.exists());
+    // The values of a cluster that moves may have been copied to a new one.
+    let has_no_network = list == List::Absent && !has_list && list::first(other_files()).is_none();
+    let text = "no pod can start, because MOVE_FROM leaves new pods to another network, and this node has none; give \
+                the Node the label weave.works/moved=true, or remove MOVE_FROM";
+    agent
+        .notices
+        .set(Reason::NoOtherNetwork, has_no_network.then(|| text.to_owned()));
     let is_default = has_list && winner(MOVED_FILE).is_none();
     agent
         .is_default_network

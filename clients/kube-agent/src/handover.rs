@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use api::{Connection, ConnectionState, routes};
-use ipnetwork::Ipv4Network;
 use model::PeerName;
+use options::Ipv6Choice;
 
-use crate::plan::Plan;
+use crate::shared::Shared;
 
 /// The cure for a change that a rolling update cannot make
 pub(crate) const ALL_AT_ONCE: &str = "delete all pods of the DaemonSet at once (docs/kubernetes-changes.md)";
@@ -15,8 +15,7 @@ pub(crate) const ALL_AT_ONCE: &str = "delete all pods of the DaemonSet at once (
 /// The weaved of an older pod
 #[derive(Debug, Clone)]
 pub(crate) struct Predecessor {
-    network: String,
-    range: Option<Ipv4Network>,
+    shared: Shared,
     has_password: bool,
     neighbors: BTreeSet<PeerName>,
 }
@@ -28,33 +27,54 @@ impl Predecessor {
         let connections = weaved.call(&routes::CONNECTIONS).await.ok()?;
         // One that has allocated nothing has no pods to lose.
         let ipam = status.ipam.filter(|ipam| !ipam.owners.is_empty());
+        // 0.3.0 lacks the route.
+        let ipv6 = weaved
+            .call(&routes::IPV6)
+            .await
+            .ok()
+            .filter(|_ipv6| ipam.is_some());
         Some(Self {
-            network: status.security.network,
-            range: ipam.map(|ipam| ipam.range),
+            shared: Shared {
+                network: status.security.network.parse().unwrap_or_default(),
+                range: ipam.map(|ipam| ipam.range),
+                ipv6_prefix: ipv6.and_then(|ipv6| ipv6.prefix),
+                moved_from: None,
+            },
             has_password: status.router.encryption,
             neighbors: neighbors(&connections),
         })
     }
 
-    /// Fails for a start that is sure to cut this node off, or to leave it without addresses
-    pub(crate) fn admits(&self, plan: &Plan, has_password: bool) -> Result<()> {
-        let refusal = |change: &str| {
-            format!("{change}, and this cannot change node by node; undo the update, or {ALL_AT_ONCE}")
+    /// Keeps a prefix that weaved has chosen by itself, which 0.4.0 has recorded nowhere
+    pub(crate) fn pass_prefix_on(&self, planned: &mut Shared, choice: Option<Ipv6Choice>) {
+        planned.ipv6_prefix = match choice {
+            Some(Ipv6Choice::Auto) => self.shared.ipv6_prefix.or(planned.ipv6_prefix),
+            None => planned.ipv6_prefix.or(self.shared.ipv6_prefix),
+            Some(Ipv6Choice::Off | Ipv6Choice::Prefix(_)) => return,
         };
-        if let Some((running, planned)) = self.range.zip(plan.range) {
-            let change = format!("the range is {running} and would be {planned}");
-            ensure!(running == planned, refusal(&change));
-        }
-        if self.neighbors.is_empty() {
-            return Ok(());
-        }
-        let change = format!("the network is {} and would be {}", self.network, plan.network);
-        ensure!(self.network == plan.network.as_str(), refusal(&change));
+    }
+
+    /// Fails for a start that is sure to cut this node off, or to take addresses from it or its pods
+    pub(crate) fn admits(&self, planned: &Shared, has_password: bool) -> Result<()> {
+        let is_alone = self.neighbors.is_empty();
+        // The name and the password matter only between peers.
+        let network = if is_alone {
+            planned.network
+        } else {
+            self.shared.network
+        };
+        ensure_harmless(
+            &Shared {
+                network,
+                ..self.shared
+            },
+            planned,
+        )?;
         let change = match has_password {
             true => "the network has no password and would get one",
             false => "the network has a password and would lose it",
         };
-        ensure!(self.has_password == has_password, refusal(change));
+        ensure!(is_alone || self.has_password == has_password, refusal(change));
         Ok(())
     }
 
@@ -69,6 +89,17 @@ impl Predecessor {
         );
         Ok(())
     }
+}
+
+/// Fails if the change of one node to the planned settings would harm pods
+pub(crate) fn ensure_harmless(running: &Shared, planned: &Shared) -> Result<()> {
+    running
+        .harmful_change(planned)
+        .map_or(Ok(()), |change| bail!(refusal(&change)))
+}
+
+fn refusal(change: &str) -> String {
+    format!("{change}, and this cannot change node by node; undo the update, or {ALL_AT_ONCE}")
 }
 
 /// Returns the peers to which a path is up, except those that are connected only for their traffic
@@ -109,10 +140,40 @@ mod tests {
 
     fn predecessor(peers: &[u8]) -> Predecessor {
         Predecessor {
-            network: "weave".to_owned(),
-            range: Some(range("10.32.0.0/12")),
+            shared: Shared {
+                range: Some(range("10.32.0.0/12")),
+                ..Shared::default()
+            },
             has_password: false,
             neighbors: neighbors(&established(peers)),
+        }
+    }
+
+    #[test]
+    fn prefix_may_come_node_by_node_but_neither_change_nor_go() {
+        for (running, variable, is_admitted) in [
+            ("", "fd00:1::/96", true),
+            ("fd00:1::/96", "fd00:1::/96", true),
+            ("fd00:1::/96", "auto", true),
+            ("fd00:1::/96", "", true),
+            ("fd00:1::/96", "fd00:2::/96", false),
+            ("fd00:1::/96", "none", false),
+        ] {
+            let mut older = predecessor(&[]);
+            older.shared.ipv6_prefix = running.parse().ok();
+            let mut planned = Shared {
+                ipv6_prefix: variable.parse().ok(),
+                ..older.shared
+            };
+            older.pass_prefix_on(
+                &mut planned,
+                (!variable.is_empty()).then(|| variable.parse().unwrap()),
+            );
+            assert_eq!(
+                older.admits(&planned, false).is_ok(),
+                is_admitted,
+                "{running} to {variable}"
+            );
         }
     }
 
@@ -138,11 +199,11 @@ mod tests {
             ("other", None, false, [true, false]),
             ("weave", None, true, [true, false]),
         ] {
-            let plan = Plan {
+            let plan = Shared {
                 network: network.parse().unwrap(),
                 range: pods.map(range),
                 ipv6_prefix: None,
-                sets_state_aside: false,
+                moved_from: None,
             };
             let is_admitted = |peers| predecessor(peers).admits(&plan, has_password).is_ok();
             assert_eq!(

@@ -2,20 +2,21 @@
 
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use api::{AddressSpec, ConnectRequest, ExposeRequest, HideRequest, IpamStatus, routes};
+use api::{AddressSpec, ConnectRequest, ExposeRequest, ExposeScope, HideRequest, IpamStatus, routes};
 use ipnetwork::IpNetwork;
 use model::Target;
+use options::Ipv6Choice;
 use tokio::time::sleep;
 
 use crate::cni_files::Installed;
-use crate::handover::{first_error, neighbors};
+use crate::handover::{ensure_harmless, first_error, neighbors};
 use crate::probe::Verdict;
 use crate::state::Mark;
 use crate::supervisor::Run;
-use crate::{Agent, rehearsal};
+use crate::{Agent, agreement, rehearsal};
 
 /// Intervals of the checks, before and after the node is ready
 const SOON: Duration = Duration::from_millis(500);
@@ -24,6 +25,9 @@ const LATER: Duration = Duration::from_secs(3);
 /// Time limit for the node's address; weaved itself gives up sooner, and tells why
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(45);
 
+/// Time in which an older pod has its peers again after a failed handover
+const RECONNECTION: Duration = Duration::from_secs(30);
+
 /// Settings that one run of weaved has got
 #[derive(Debug, Default)]
 struct Done {
@@ -31,6 +35,9 @@ struct Done {
     targets: Option<Vec<Target>>,
     is_exposed: bool,
     is_rehearsed: bool,
+    is_agreed: bool,
+    /// The last time at which weaved had a neighbor
+    had_peer: Option<Instant>,
     installed: Installed,
 }
 
@@ -43,9 +50,10 @@ pub(crate) async fn run(agent: &Agent) -> Infallible {
     loop {
         let run = *runs.borrow_and_update();
         let verdict = match run {
-            Run::Starting | Run::GivenBack => Err(agent.notices.obstacle().unwrap_or_else(|| {
-                "waiting for the API server's list of Nodes, or for an older pod".to_owned()
-            })),
+            Run::Starting | Run::GivenBack => Err(agent
+                .notices
+                .obstacle()
+                .unwrap_or_else(|| awaited(agent).to_owned())),
             // The update would otherwise go on to other nodes before the new pod has proved itself.
             Run::Lent if has_been_ready => Ok(()),
             Run::Lent => Err("another pod runs weaved".to_owned()),
@@ -53,6 +61,7 @@ pub(crate) async fn run(agent: &Agent) -> Infallible {
                 if done.pid != pid {
                     done = Done {
                         pid,
+                        had_peer: done.had_peer,
                         ..Done::default()
                     };
                 }
@@ -70,6 +79,14 @@ pub(crate) async fn run(agent: &Agent) -> Infallible {
             _other_run = runs.changed() => {}
             _other_nodes = async { tokio::join!(nodes.changed(), sleep(SOON)) } => {}
         }
+    }
+}
+
+/// Returns the reason for which weaved has not started, although nothing has failed
+fn awaited(agent: &Agent) -> &'static str {
+    match agent.known_cluster() {
+        Some(_known) => "waiting for an older pod to hand weaved over",
+        None => "waiting for the API server's first answers",
     }
 }
 
@@ -122,9 +139,10 @@ async fn set_up(agent: &Agent, done: &mut Done) -> Result<()> {
     }
     done.installed.refresh(agent).await?;
     agent.predecessor.send_replace(None);
+    join(agent, &ipam, done).await?;
     rehearse(agent, done).await?;
     done.installed.check_precedence()?;
-    has_a_peer(agent).await
+    has_a_peer(agent, done).await
 }
 
 fn targets(agent: &Agent) -> Option<Vec<Target>> {
@@ -165,11 +183,14 @@ async fn telling_refusals(agent: &Agent, request: impl Future<Output = Result<()
 /// Gives the node its address, and removes the one of an earlier range
 async fn expose(agent: &Agent, ipam: &IpamStatus) -> Result<()> {
     let settings = &agent.settings;
+    let former_ipv6 = agent
+        .moves_from_ipv6()
+        .map(|former| ExposeScope::Network(former.into()));
     let request = ExposeRequest {
         addresses: vec![settings.gateway].try_into()?,
         name: None,
         masquerade: true,
-        to: Some(settings.exposed_to.iter().copied().collect()),
+        to: Some(settings.exposed_to.iter().copied().chain(former_ipv6).collect()),
         force: false,
     };
     let weaved = agent.weaved.clone().with_timeout(ADDRESS_TIMEOUT);
@@ -195,6 +216,31 @@ async fn expose(agent: &Agent, ipam: &IpamStatus) -> Result<()> {
     Mark { gateway, ..mark }.write(&settings.state_dir)
 }
 
+/// Publishes the settings with which weaved runs, and fails until they fit those of most other nodes
+///
+/// That stops a harmful update at its first node even if no older pod was there to refuse it.
+async fn join(agent: &Agent, ipam: &IpamStatus, done: &mut Done) -> Result<()> {
+    let mut running = *agent.planned.borrow();
+    running.range = Some(ipam.range);
+    if agent.settings.ipv6 == Some(Ipv6Choice::Auto) {
+        running.ipv6_prefix = agent
+            .weaved
+            .call(&routes::IPV6)
+            .await?
+            .prefix
+            .or(running.ipv6_prefix);
+    }
+    agent.joined.send_replace(Some(running));
+    if !done.is_agreed
+        && let Some((survey, nodes)) = agent.known_cluster()
+        && let Some(binding) = agreement::binding(&agent.settings.node, &survey, &nodes)
+    {
+        ensure_harmless(&binding, &running).context("this node differs from the others")?;
+    }
+    done.is_agreed = true;
+    Ok(())
+}
+
 async fn rehearse(agent: &Agent, done: &mut Done) -> Result<()> {
     if !done.is_rehearsed {
         let rehearsed = telling_refusals(agent, rehearsal::run(&agent.settings.socket)).await;
@@ -205,18 +251,28 @@ async fn rehearse(agent: &Agent, done: &mut Done) -> Result<()> {
 }
 
 /// Fails if other Nodes have the network, and weaved reaches none
-async fn has_a_peer(agent: &Agent) -> Result<()> {
+async fn has_a_peer(agent: &Agent, done: &mut Done) -> Result<()> {
     let nodes = agent.nodes.borrow().clone().unwrap_or_default();
-    let mut others = nodes
+    let others = nodes
         .0
         .iter()
         .filter(|(name, _node)| **name != agent.settings.node);
-    if !others.any(|(_name, node)| node.has_network && !node.is_silent) {
+    let running = others
+        .filter(|(_name, node)| node.has_network && !node.is_silent)
+        .count();
+    if running == 0 {
         return Ok(());
     }
     let connections = agent.weaved.call(&routes::CONNECTIONS).await?;
+    if !neighbors(&connections).is_empty() {
+        done.had_peer = Some(Instant::now());
+        return Ok(());
+    }
+    // The only other node may be trying a wrong update. The DaemonSet replaces an unready pod at once, which would bring
+    // that update here too, with no older pod left to go on.
+    let longest_trial = agent.settings.handover_timeout + RECONNECTION;
     ensure!(
-        !neighbors(&connections).is_empty(),
+        running == 1 && done.had_peer.is_some_and(|time| time.elapsed() < longest_trial),
         "weaved reaches no other node{}; run weavectl check in this pod",
         first_error(&connections)
     );

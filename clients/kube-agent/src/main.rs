@@ -11,6 +11,7 @@
 
 mod admission;
 mod advice;
+mod agreement;
 mod api_server;
 mod cluster;
 mod cni_files;
@@ -24,11 +25,13 @@ mod pod_list;
 mod policies;
 mod probe;
 mod ranges;
+mod record;
 mod registry;
 mod rehearsal;
 mod secret;
 mod services;
 mod settings;
+mod shared;
 mod state;
 mod supervisor;
 mod survey;
@@ -42,6 +45,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use ipnetwork::Ipv6Network;
 use options::LogOptions;
 use tokio::sync::watch;
 
@@ -50,6 +54,7 @@ use crate::nodes::Nodes;
 use crate::notices::Notices;
 use crate::probe::Verdict;
 use crate::settings::Settings;
+use crate::shared::Shared;
 use crate::supervisor::Run;
 use crate::survey::Survey;
 
@@ -84,6 +89,10 @@ struct Agent {
     /// None until the API server has answered
     survey: watch::Sender<Option<Arc<Survey>>>,
     run: watch::Sender<Run>,
+    /// The settings with which weaved has last started
+    planned: watch::Sender<Shared>,
+    /// Those with which it runs; none until the node has its address, and a handover has succeeded
+    joined: watch::Sender<Option<Shared>>,
     /// The weaved that this pod has replaced, until it has proved to be as good
     predecessor: watch::Sender<Option<Predecessor>>,
     readiness: watch::Sender<Verdict>,
@@ -104,6 +113,14 @@ impl Agent {
         let survey = self.survey.borrow().clone()?;
         let nodes = self.nodes.borrow().clone()?;
         Some((survey, nodes))
+    }
+
+    /// Returns the IPv6 range of the other network while a dual-stack cluster moves
+    fn moves_from_ipv6(&self) -> Option<Ipv6Network> {
+        self.settings
+            .move_from
+            .and(self.planned.borrow().moved_from)?
+            .ipv6
     }
 
     /// Returns the pause before the next attempt at the API server
@@ -134,6 +151,8 @@ async fn run() -> Result<()> {
         nodes: watch::Sender::new(None),
         survey: watch::Sender::new(None),
         run: watch::Sender::new(Run::Starting),
+        planned: watch::Sender::default(),
+        joined: watch::Sender::new(None),
         predecessor: watch::Sender::new(None),
         readiness: watch::Sender::new(Err("weave-kube starts".to_owned())),
         is_default_network: watch::Sender::new(None),

@@ -14,6 +14,7 @@ use kube::Api;
 use kube::runtime::{WatchStreamExt as _, watcher};
 use tokio::sync::watch;
 
+use crate::agreement::Membership;
 use crate::api_server::WATCH_TIMEOUT;
 use crate::cluster::conditions;
 
@@ -52,6 +53,8 @@ pub(crate) struct Node {
     pub(crate) has_moved: bool,
     /// Its condition that confirms the label, if it has one
     pub(crate) confirms_move: Option<bool>,
+    /// What its own weave-kube has annotated
+    pub(crate) membership: Option<Membership>,
 }
 
 /// Nodes by name
@@ -151,6 +154,7 @@ fn reduce(node: v1::Node) -> (String, Node) {
         .as_ref()
         .and_then(|labels| labels.get(MOVED_LABEL));
     let reduced = Node {
+        membership: Membership::of_node(&node.metadata),
         uid: node.metadata.uid.unwrap_or_default(),
         address: address("InternalIP").or_else(|| address("ExternalIP")),
         runtime: status

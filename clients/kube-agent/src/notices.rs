@@ -22,6 +22,20 @@ pub(crate) enum Reason {
     /// The cluster has IPv6 for pods
     OnlyIpv4,
     Ipv6RangeDiffers,
+    /// kube-proxy has `detectLocalMode: NodeCIDR`
+    ProxyGoesByNode,
+    /// The range is larger than the podCIDRs from which it was guessed
+    RangeGuessed,
+    /// The same for a range that is the default of a common distribution, and so very likely right
+    UsualRangeGuessed,
+    /// The prefix overlaps the network from which the cluster moves
+    PrefixCollides,
+    /// An earlier release has taken the name from a copied ConfigMap
+    NameOfOtherCluster,
+    /// A move is declared, and the node has no network to move from
+    NoOtherNetwork,
+    /// The survey fails
+    ClusterUnread,
     /// The plugin portmap is missing
     NoHostPorts,
 }
@@ -32,9 +46,14 @@ impl Reason {
         match self {
             Self::NotStarted => Some("WeaveNotStarted"),
             Self::UpdateStopped => Some("WeaveUpdateStopped"),
-            Self::RangeCollides | Self::PasswordUnused => None,
+            Self::RangeCollides | Self::NoOtherNetwork | Self::PrefixCollides | Self::PasswordUnused => None,
             Self::RangeHidesRoute => Some("WeaveRangeHidesRoute"),
-            Self::PodRangeDiffers | Self::Ipv6RangeDiffers => Some("WeavePodRangeDiffers"),
+            Self::RangeGuessed | Self::UsualRangeGuessed => Some("WeaveRangeGuessed"),
+            Self::NameOfOtherCluster => Some("WeaveNameOfOtherCluster"),
+            Self::ClusterUnread => Some("WeaveCannotReadCluster"),
+            Self::PodRangeDiffers | Self::ProxyGoesByNode | Self::Ipv6RangeDiffers => {
+                Some("WeavePodRangeDiffers")
+            }
             Self::OnlyIpv4 => Some("WeaveOnlyIPv4"),
             Self::NoHostPorts => Some("WeaveNoHostPorts"),
         }
@@ -68,6 +87,7 @@ impl Notices {
         notices
             .get(&Reason::NotStarted)
             .or_else(|| notices.get(&Reason::UpdateStopped))
+            .or_else(|| notices.get(&Reason::ClusterUnread))
             .cloned()
     }
 

@@ -14,6 +14,9 @@ use crate::survey::Survey;
 /// Prefix length of a pod range of which only the parts of Nodes are known; the defaults of k3s and flannel have it
 const USUAL_PREFIX: u8 = 16;
 
+/// The same for IPv6, as in the examples of kubeadm and k3s
+const USUAL_IPV6_PREFIX: u8 = 56;
+
 /// The ranges that a range for pods has to fit
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Surroundings {
@@ -43,7 +46,7 @@ impl Surroundings {
         let pod_range = survey
             .proxy
             .and_then(|proxy| proxy.pod_range)
-            .or_else(|| around_parts(nodes));
+            .or_else(|| around_parts(nodes, USUAL_PREFIX));
         let ranges: Vec<_> = wanted
             .into_iter()
             .chain(pod_range)
@@ -64,7 +67,7 @@ impl Surroundings {
             surroundings.add(address.into(), "the API server".to_owned(), true);
         }
         if let Some(former) = settings.move_from {
-            surroundings.add(former, "the pods of the other network".to_owned(), true);
+            surroundings.add(former.ipv4, "the pods of the other network".to_owned(), true);
         }
         for (name, node) in &nodes.0 {
             if let Some(IpAddr::V4(address)) = node.address {
@@ -120,13 +123,33 @@ pub(crate) fn ipv6_pod_range(survey: &Survey, nodes: &Nodes) -> Option<Ipv6Netwo
     of_proxy.or_else(|| nodes.0.values().filter_map(|node| node.ipv6_part).min())
 }
 
-/// Returns the smallest range of the usual size or more that has the podCIDRs of all Nodes
-fn around_parts(nodes: &Nodes) -> Option<Ipv4Network> {
+/// Returns the IPv6 range of the network from which a dual-stack cluster moves
+pub(crate) fn former_ipv6_range(survey: &Survey, nodes: &Nodes) -> Option<Ipv6Network> {
+    let parts = || nodes.0.values().filter_map(|node| node.ipv6_part);
+    let has_all_parts = |range: &Ipv6Network| parts().all(|part| range.is_supernet_of(part));
+    // Near the end of a move, kube-proxy already has our prefix.
+    let of_proxy = survey.proxy.and_then(|proxy| proxy.ipv6_pod_range);
+    let around_first = (0..=USUAL_IPV6_PREFIX).rev().filter_map(|prefix| {
+        let start = Ipv6Network::new(parts().next()?.ip(), prefix).ok()?.network();
+        Ipv6Network::new(start, prefix).ok()
+    });
+    of_proxy.into_iter().chain(around_first).find(has_all_parts)
+}
+
+/// Returns the network that the podCIDRs span, if the range is a guess that goes beyond it
+pub(crate) fn exceeded_parts(range: Ipv4Network, survey: &Survey, nodes: &Nodes) -> Option<Ipv4Network> {
+    let is_told = survey.proxy.is_some_and(|proxy| proxy.pod_range.is_some());
+    let is_guessed = !is_told && around_parts(nodes, USUAL_PREFIX) == Some(range);
+    around_parts(nodes, u8::MAX).filter(|spanned| is_guessed && *spanned != range)
+}
+
+/// Returns the smallest range with at most this prefix length that has the podCIDRs of all Nodes
+fn around_parts(nodes: &Nodes, longest_prefix: u8) -> Option<Ipv4Network> {
     let parts = || nodes.0.values().filter_map(|node| node.pod_part);
     let first = parts().map(|part| part.network()).min()?;
     let last = parts().map(|part| part.broadcast()).max()?;
     let shared_bits = (first.to_bits() ^ last.to_bits()).leading_zeros();
-    let prefix = u8::try_from(shared_bits).ok()?.min(USUAL_PREFIX);
+    let prefix = u8::try_from(shared_bits).ok()?.min(longest_prefix);
     let start: Ipv4Addr = Ipv4Network::new(first, prefix).ok()?.network();
     Ipv4Network::new(start, prefix).ok()
 }
@@ -167,6 +190,24 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn finds_a_guess_that_exceeds_the_parts_of_the_nodes() {
+        for (second_part, pods, expected) in [
+            ("10.50.17.0/24", "10.50.0.0/16", Some("10.50.16.0/23")),
+            ("10.50.200.0/24", "10.50.0.0/16", None),
+            ("10.50.17.0/24", "10.32.0.0/12", None),
+        ] {
+            let mut nodes = cluster(2);
+            for (node, part) in nodes.0.values_mut().zip(["10.50.16.0/24", second_part]) {
+                node.pod_part = Some(range(part));
+            }
+            assert_eq!(
+                exceeded_parts(range(pods), &Survey::default(), &nodes),
+                expected.map(range)
+            );
+        }
+    }
+
+    #[test]
     fn derives_the_range_of_the_cluster_from_the_parts_of_its_nodes() {
         for (parts, expected) in [
             (&[][..], None),
@@ -177,7 +218,7 @@ pub(crate) mod tests {
             for (node, part) in nodes.0.values_mut().zip(parts) {
                 node.pod_part = Some(range(part));
             }
-            assert_eq!(around_parts(&nodes), expected.map(range));
+            assert_eq!(around_parts(&nodes, USUAL_PREFIX), expected.map(range));
         }
     }
 }

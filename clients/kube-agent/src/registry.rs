@@ -1,8 +1,8 @@
 //! The peers that Nodes have been, so that the addresses of a deleted Node return.
 //!
 //! The ConfigMap `weave-net` has an entry for each: the peer's name, and the name and uid of its Node. A peer without
-//! an entry is a host outside the cluster, and is never removed. Further keys have the name and the ranges of the
-//! network, for new nodes and for hosts that join from outside.
+//! an entry is a host outside the cluster, and is never removed. Further keys repeat the record, for hosts that join
+//! from outside, for earlier releases, and for clusters in which no record can be stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +16,13 @@ use model::{Ipv6Prefix, NetworkName, PeerName};
 use serde_json::{Value, json};
 
 use crate::nodes::Nodes;
-use crate::plan::Plan;
+use crate::record::Record;
+use crate::shared::{Shared, is_name_of_other_cluster, name_of};
 
 /// Name of the ConfigMap and of the DaemonSet
 pub(crate) const NAME: &str = "weave-net";
 
+const CLUSTER: &str = "cluster";
 const NETWORK: &str = "network";
 const RANGE: &str = "range";
 const IPV6_PREFIX: &str = "ipv6-prefix";
@@ -63,6 +65,8 @@ impl Entry {
 pub(crate) struct Registry {
     version: Option<String>,
     pub(crate) entries: Vec<Entry>,
+    /// The uid of the namespace kube-system; 0.4.0 does not write it
+    pub(crate) cluster: Option<String>,
     pub(crate) network: Option<NetworkName>,
     pub(crate) range: Option<Ipv4Network>,
     pub(crate) ipv6_prefix: Option<Ipv6Prefix>,
@@ -70,12 +74,16 @@ pub(crate) struct Registry {
 
 impl Registry {
     pub(crate) async fn read(api: &kube::Client) -> Result<Self> {
-        let map = Api::<ConfigMap>::default_namespaced(api.clone()).get(NAME).await;
-        let map = map.context("cannot read the ConfigMap weave-net")?;
+        let map = Api::<ConfigMap>::default_namespaced(api.clone())
+            .get_opt(NAME)
+            .await;
+        let map = map.context("cannot read the ConfigMap weave-net")?.context(
+"the ConfigMap weave-net is missing; apply the manifest or upgrade the chart, and the pods fill it again")?;
         let data = map.data.unwrap_or_default();
         Ok(Self {
             version: map.metadata.resource_version,
             entries: data.iter().filter_map(Entry::parse).collect(),
+            cluster: data.get(CLUSTER).cloned(),
             network: data.get(NETWORK).and_then(|text| text.trim().parse().ok()),
             ipv6_prefix: data.get(IPV6_PREFIX).and_then(|text| text.trim().parse().ok()),
             range: data.get(RANGE).and_then(|text| text.trim().parse().ok()),
@@ -85,7 +93,8 @@ impl Registry {
     /// Returns the peers of the oldest other Nodes that still exist
     pub(crate) fn oldest_peers(&self, own_node: &str, nodes: &Nodes) -> Vec<PeerName> {
         let is_other = |entry: &&Entry| entry.node != own_node && nodes.has_uid(&entry.node, &entry.uid);
-        let mut others = Vec::from_iter(self.entries.iter().filter(is_other));
+        let lost = self.lost_entries(nodes);
+        let mut others = Vec::from_iter(self.entries.iter().chain(&lost).filter(is_other));
         others.sort_by_cached_key(|entry| nodes.0.get(&entry.node).and_then(|node| node.created));
         others
             .into_iter()
@@ -94,30 +103,122 @@ impl Registry {
             .collect()
     }
 
-    /// Fills in the name and the range where they are missing, and sets the IPv6 prefix; returns false if another node
-    /// may have been first
-    pub(crate) async fn propose(&self, api: &kube::Client, plan: &Plan) -> kube::Result<bool> {
-        let network = self.network.or(Some(plan.network));
-        let range = self.range.or(plan.range);
-        let prefix = plan.ipv6_prefix;
-        if (network, range, prefix) == (self.network, self.range, self.ipv6_prefix) {
+    /// Returns the record for which its keys stand; none if it is empty, or a copy from another cluster
+    pub(crate) fn to_record(&self, cluster: Option<&str>, nodes: &Nodes) -> Option<Record> {
+        let is_founded = self.knows_a_node(nodes);
+        let network = match self.network {
+            _ if self.is_foreign(cluster, nodes) => return None,
+            Some(network) => network,
+            // 0.3.0 writes only entries.
+            None if is_founded => NetworkName::WEAVE,
+            // The operator has filled it in.
+            None if self.range.is_some() || self.ipv6_prefix.is_some() => cluster.and_then(name_of)?,
+            None => return None,
+        };
+        Some(Record {
+            cluster: cluster.map(str::to_owned),
+            shared: Shared {
+                network,
+                range: self.range,
+                ipv6_prefix: self.ipv6_prefix,
+                moved_from: None,
+            },
+            is_founded,
+        })
+    }
+
+    /// Returns true if its keys have these settings
+    pub(crate) fn has(&self, shared: &Shared) -> bool {
+        let Shared {
+            network,
+            range,
+            ipv6_prefix,
+            moved_from: _,
+        } = *shared;
+        self.network == Some(network) && self.range == range && self.ipv6_prefix == ipv6_prefix
+    }
+
+    /// Makes it repeat the record, and mends its entries; returns false if it has changed since it was read
+    pub(crate) async fn follow(&self, api: &kube::Client, record: &Record, nodes: &Nodes) -> Result<bool> {
+        let lost = self.lost_entries(nodes);
+        if self.cluster == record.cluster && self.has(&record.shared) && lost.is_empty() {
             return Ok(true);
         }
-        let if_unchanged = json!({"resourceVersion": self.version});
+        let Shared {
+            network,
+            range,
+            ipv6_prefix,
+            moved_from: _,
+        } = record.shared;
+        let mut data =
+            json!({CLUSTER: record.cluster, NETWORK: network, RANGE: range, IPV6_PREFIX: ipv6_prefix});
+        if self.is_foreign(record.cluster.as_deref(), nodes) {
+            for entry in gone(&self.entries, nodes, &BTreeSet::new()) {
+                data[entry.key()] = Value::Null;
+            }
+        }
+        for entry in lost {
+            data[entry.key()] = entry.value().into();
+        }
         match send(
             api,
-            json!({"metadata": if_unchanged, "data": {NETWORK: network, RANGE: range, IPV6_PREFIX: prefix}}),
+            json!({"metadata": {"resourceVersion": self.version}, "data": data}),
         )
         .await
         {
             Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
-            sent => sent.map(|()| true),
+            sent => sent
+                .map(|()| true)
+                .context("cannot change the ConfigMap weave-net"),
         }
     }
 
-    /// Records the name and the range of the running network
-    pub(crate) async fn record(api: &kube::Client, network: &str, range: Ipv4Network) -> Result<()> {
-        patch(api, json!({"data": {NETWORK: network, RANGE: range}})).await
+    fn is_foreign(&self, cluster: Option<&str>, nodes: &Nodes) -> bool {
+        let Some(cluster) = cluster else {
+            return false;
+        };
+        if let Some(written_in) = &self.cluster {
+            return written_in != cluster;
+        }
+        // Earlier releases name their cluster only by the uids of its Nodes, and by the name that they derive.
+        if self.knows_a_node(nodes) || self.network == name_of(cluster) {
+            return false;
+        }
+        !self.entries.is_empty()
+            || self
+                .network
+                .is_some_and(|name| is_name_of_other_cluster(name, cluster))
+    }
+
+    fn knows_a_node(&self, nodes: &Nodes) -> bool {
+        self.entries
+            .iter()
+            .any(|entry| nodes.has_uid(&entry.node, &entry.uid))
+    }
+
+    /// Returns the entries that it lacks after it was replaced or restored, as the annotations of the Nodes have them
+    fn lost_entries(&self, nodes: &Nodes) -> Vec<Entry> {
+        let registered = BTreeSet::from_iter(self.entries.iter().map(|entry| &entry.uid));
+        let unregistered = nodes
+            .0
+            .iter()
+            .filter(|(_name, node)| !registered.contains(&node.uid));
+        // A renamed machine has taken the entry of its peer along to its new Node.
+        let current = self
+            .entries
+            .iter()
+            .filter(|entry| nodes.has_uid(&entry.node, &entry.uid));
+        let taken = BTreeSet::from_iter(current.map(|entry| entry.peer));
+        unregistered
+            .filter_map(|(name, node)| {
+                Some(Entry {
+                    peer: node.membership.as_ref()?.peer,
+                    node: name.clone(),
+                    uid: node.uid.clone(),
+                })
+            })
+            .filter(|entry| !taken.contains(&entry.peer))
+            .collect()
     }
 
     /// Adds an entry, and marks those of a state that its Node has lost
@@ -152,7 +253,10 @@ impl Registry {
         weaved: &api_client::Client,
     ) -> Result<Vec<(Entry, u64)>> {
         let mut removed = Vec::new();
-        for entry in gone(&self.entries, nodes, &reachable(ipam)) {
+        let mut spared = reachable(ipam);
+        // A restored entry may name an earlier Node of a machine that is still a member.
+        spared.extend(self.lost_entries(nodes).iter().map(|entry| entry.peer));
+        for entry in gone(&self.entries, nodes, &spared) {
             // The watch may not have brought a new Node yet.
             let node = Api::<Node>::all(api.clone())
                 .get_metadata_opt(&entry.node)

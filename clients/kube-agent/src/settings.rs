@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::{AddressSpec, ExposeScope};
-use ipnetwork::Ipv4Network;
 use model::{IfName, NetworkName, Target};
 use options::{IpallocRange, Ipv6Choice};
+
+use crate::shared::FormerRanges;
 
 /// Variables of Weave Net that weaved has under another name
 const RENAMED: [(&str, &str); 3] = [
@@ -91,8 +92,8 @@ pub(crate) struct Settings {
     pub(crate) datapath: IfName,
     /// Address under which pods reach the API server, usually the first one of the Services
     pub(crate) api_server: Option<Ipv4Addr>,
-    /// Range of the pod network from which the cluster moves
-    pub(crate) move_from: Option<Ipv4Network>,
+    /// Ranges of the pod network from which the cluster moves
+    pub(crate) move_from: Option<FormerRanges>,
     /// The agent writes the list of CNI plugins
     pub(crate) writes_list: bool,
     pub(crate) hairpin: Option<bool>,
@@ -114,10 +115,14 @@ impl Settings {
         let node = pod
             .get("HOSTNAME")
             .context("HOSTNAME is not set; give it the field spec.nodeName of the pod")?;
-        let move_from = pod.parsed("MOVE_FROM")?;
+        let move_from = pod
+            .list("MOVE_FROM")?
+            .as_deref()
+            .map(FormerRanges::from_list)
+            .transpose()?;
         let mut exposed_to: Vec<ExposeScope> = pod.list("EXPOSE_TO")?.unwrap_or_default();
         exposed_to.push(ExposeScope::Published);
-        exposed_to.extend(move_from.map(|former: Ipv4Network| ExposeScope::Network(former.into())));
+        exposed_to.extend(move_from.map(|former| ExposeScope::Network(former.ipv4.into())));
         let range = pod.option("ipalloc-range").or_else(|| pod.get("IPALLOC_RANGE"));
         let datapath = pod.option("datapath").unwrap_or_else(|| "weave".to_owned());
         let settings = Self {
@@ -236,7 +241,7 @@ impl Variables<'_> {
     }
 
     /// Returns the variables that weaved needs, and the pod lacks
-    fn added(&self, node: &str, move_from: Option<Ipv4Network>) -> Vec<(&'static str, String)> {
+    fn added(&self, node: &str, move_from: Option<FormerRanges>) -> Vec<(&'static str, String)> {
         let renamed = RENAMED
             .into_iter()
             .filter_map(|(theirs, ours)| Some((ours, self.get(theirs)?)));
@@ -244,7 +249,7 @@ impl Variables<'_> {
         added.extend(DEFAULTS.map(|(name, value)| (name, value.to_owned())));
         added.push(("WEAVE_NICKNAME", node.to_owned()));
         if let Some(former) = move_from {
-            added.push(("WEAVE_MASQUERADE_FROM", former.to_string()));
+            added.push(("WEAVE_MASQUERADE_FROM", former.ipv4.to_string()));
             // Until a move ends, sources are translated, and policies would not recognize them.
             added.push(("WEAVE_NETWORK_POLICY", "audit".to_owned()));
         }

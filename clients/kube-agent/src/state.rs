@@ -6,9 +6,10 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result};
-use ipnetwork::{IpNetwork, Ipv4Network};
-use model::NetworkName;
+use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
+
+use crate::shared::Shared;
 
 const STATE: &str = "weaved.redb";
 const MARK: &str = "cluster.json";
@@ -31,10 +32,10 @@ pub(crate) enum State {
 pub(crate) struct Mark {
     /// The uid of the namespace kube-system
     pub(crate) cluster: Option<String>,
-    pub(crate) network: NetworkName,
-    pub(crate) range: Option<Ipv4Network>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) ipv6_prefix: Option<model::Ipv6Prefix>,
+    /// The uid of the Node
+    pub(crate) node: Option<String>,
+    #[serde(flatten)]
+    pub(crate) shared: Shared,
     /// Address of the node on the network
     pub(crate) gateway: Option<IpNetwork>,
 }
@@ -48,10 +49,28 @@ impl State {
             (None, Err(_absent)) => Self::Absent,
         }
     }
+
+    pub(crate) fn last_run(&self) -> Option<Shared> {
+        match self {
+            Self::Absent => None,
+            Self::Unmarked { .. } => Some(Shared::default()),
+            Self::Marked(mark) => Some(mark.shared),
+        }
+    }
+
+    /// Returns false while the settings of the last run are only a guess, because they have led to no address
+    pub(crate) const fn has_joined(&self) -> bool {
+        match self {
+            Self::Absent => false,
+            Self::Unmarked { .. } => true,
+            // A mark without a range refers to weaved's own state, and guesses nothing.
+            Self::Marked(mark) => mark.gateway.is_some() || mark.shared.range.is_none(),
+        }
+    }
 }
 
 impl Mark {
-    /// Returns none for a damaged mark too; the ConfigMap has the same values
+    /// Returns none for a damaged mark too; the record has the same values
     pub(crate) fn read(directory: &Path) -> Option<Self> {
         serde_json::from_slice(&fs::read(directory.join(MARK)).ok()?).ok()
     }

@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use ipnetwork::IpNetwork;
 use model::PeerName;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -24,6 +25,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::admission::{self, Admission};
 use crate::notices::Reason;
+use crate::plan::Plan;
 use crate::settings::{EXPOSE_IP, INIT, IPV6_PREFIX, NETWORK, RANGE};
 use crate::state::{self, Mark};
 use crate::turn::Turn;
@@ -65,8 +67,8 @@ enum End {
     /// The handover has taken too long
     Late,
     Outdated(&'static str),
-    /// The API server has answered at last
-    Admitted(Admission),
+    /// The cluster has other settings than this node has assumed
+    Corrected(Plan),
 }
 
 /// Runs weaved until a signal ends the pod
@@ -116,7 +118,7 @@ async fn supervise(agent: &Agent, api: &kube::Client, slot: &mut Option<Child>) 
             wanted = turn.wanted() => wanted.map(|()| End::Wanted)?,
             () = handover_is_late(agent, deadline) => End::Late,
             change = followed.outdated(agent) => End::Outdated(change),
-            admission = readmission(agent, api, &mut admission) => End::Admitted(admission),
+            plan = correction(agent, api, &mut admission) => End::Corrected(plan),
         };
         let is_on_trial = agent.predecessor.borrow().is_some();
         if is_on_trial || matches!(end, End::Wanted | End::Late) {
@@ -152,12 +154,13 @@ async fn supervise(agent: &Agent, api: &kube::Client, slot: &mut Option<Child>) 
                 log::info!("{change}; starting weaved again");
                 stop(child).await;
             }
-            End::Admitted(other) => {
+            End::Corrected(plan) => {
                 log::warn!(
-                    "the cluster has another network than the last run of this node; starting weaved again"
+                    "the cluster has another network than this node has assumed; starting weaved again"
                 );
                 stop(child).await;
-                admission = other;
+                admission.plan = plan;
+                admission.is_provisional = false;
             }
         }
     }
@@ -186,21 +189,27 @@ async fn handover_is_late(agent: &Agent, deadline: Instant) {
     }
 }
 
-/// Checks a provisional start once the API server answers; returns only if weaved needs another one
-async fn readmission(agent: &Agent, api: &kube::Client, admission: &mut Admission) -> Admission {
-    if admission.is_provisional {
-        drop(agent.survey.subscribe().wait_for(Option::is_some).await);
-        drop(agent.nodes.subscribe().wait_for(Option::is_some).await);
-        let checked = admission::wait(agent, api).await;
-        if checked.plan != admission.plan {
-            return checked;
+/// Checks a start that was provisional, or has led to no allocation yet; returns only if weaved needs another one
+async fn correction(agent: &Agent, api: &kube::Client, admission: &mut Admission) -> Plan {
+    loop {
+        sleep(LOOK).await;
+        if !admission.is_provisional && !agent.awaits_allocation.load(Ordering::Relaxed) {
+            agent.notices.set(Reason::NotStarted, None);
+            continue;
         }
-        admission.is_provisional = false;
-        if let Err(error) = prepare_state(agent, admission).await {
+        let reviewed = admission::review(agent, api, &admission.plan).await;
+        let refusal = reviewed.as_ref().err().map(|error| format!("{error:#}"));
+        agent.notices.set(Reason::NotStarted, refusal);
+        let Ok(Some(plan)) = reviewed else { continue };
+        if plan.needs_restart_of(&admission.plan) {
+            return plan;
+        }
+        if std::mem::take(&mut admission.is_provisional)
+            && let Err(error) = prepare_state(agent, admission).await
+        {
             log::warn!("{error:#}");
         }
     }
-    std::future::pending().await
 }
 
 /// Lets the older pod go on, and waits until that has ended; this pod is not ready meanwhile, so the update stops
@@ -227,7 +236,7 @@ async fn prepare_state(agent: &Agent, admission: &mut Admission) -> Result<()> {
     if std::mem::take(&mut admission.plan.sets_state_aside) {
         let aside = directory.join(state::ASIDE);
         log::warn!(
-            "the state of this node is that of another cluster; moving it to {}",
+            "the state of this node is that of another cluster or Node; moving it to {}",
             aside.display()
         );
         state::copy_aside(directory)?;
@@ -237,15 +246,15 @@ async fn prepare_state(agent: &Agent, admission: &mut Admission) -> Result<()> {
     if admission.is_provisional {
         return Ok(());
     }
+    let nodes = agent.nodes.borrow().clone().unwrap_or_default();
     let mark = Mark {
         cluster: agent
             .survey
             .borrow()
             .as_ref()
             .and_then(|survey| survey.cluster.clone()),
-        network: admission.plan.network,
-        range: admission.plan.range,
-        ipv6_prefix: admission.plan.ipv6_prefix,
+        node: nodes.0.get(&agent.settings.node).map(|own| own.uid.clone()),
+        shared: admission.plan.shared,
         gateway,
     };
     mark.write(directory)
@@ -286,7 +295,7 @@ impl Followed {
                 .predecessors
                 .iter()
                 .any(|peer| !now.predecessors.contains(peer));
-            if has_lost_one && agent.awaits_allocation.load(Ordering::Relaxed) && is_new(agent) {
+            if has_lost_one && agent.awaits_allocation.load(Ordering::Relaxed) && !changes_range(agent) {
                 return "a Node whose allocation this one waits for is gone";
             }
         }
@@ -296,13 +305,21 @@ impl Followed {
 fn predecessors(agent: &Agent) -> Vec<PeerName> {
     let known = agent.known_cluster().filter(|_known| agent.settings.counts_nodes);
     known
-        .map(|(survey, nodes)| survey.registry.oldest_peers(&agent.settings.node, &nodes))
+        .map(|(survey, nodes)| survey.stored.registry.oldest_peers(&agent.settings.node, &nodes))
         .unwrap_or_default()
 }
 
-/// Returns true unless this node has had an address; then it lacks an allocation only after a change of the range
-fn is_new(agent: &Agent) -> bool {
-    Mark::read(&agent.settings.state_dir).is_none_or(|mark| mark.gateway.is_none())
+/// Returns true if this node has had an address of another range; only then does it found without the other Nodes
+///
+/// An address of the same range proves nothing, because the state may be a copy, whose allocation weaved drops.
+fn changes_range(agent: &Agent) -> bool {
+    let mark = Mark::read(&agent.settings.state_dir);
+    match mark.and_then(|mark| mark.shared.range.zip(mark.gateway)) {
+        Some((range, IpNetwork::V4(gateway))) => {
+            !range.contains(gateway.ip()) || range.prefix() > gateway.prefix()
+        }
+        Some((_, IpNetwork::V6(_))) | None => false,
+    }
 }
 
 /// Returns the command of weaved with the settings of the pod
@@ -318,7 +335,7 @@ fn weaved(agent: &Agent) -> Command {
 /// Returns that command with the network and its password
 fn admitted_weaved(agent: &Agent, admission: &Admission) -> Command {
     let mut command = weaved(agent);
-    command.env(NETWORK, admission.plan.network.as_str());
+    command.env(NETWORK, admission.plan.shared.network.as_str());
     command.envs(
         admission
             .password
@@ -329,9 +346,22 @@ fn admitted_weaved(agent: &Agent, admission: &Admission) -> Command {
 }
 
 fn start(agent: &Agent, admission: &Admission, followed: &Followed) -> Result<Child> {
+    agent.planned.send_replace(admission.plan.shared);
+    agent.joined.send_replace(None);
     let mut command = admitted_weaved(agent, admission);
-    command.envs(admission.plan.range.map(|range| (RANGE, range.to_string())));
-    if let Some(prefix) = admission.plan.ipv6_prefix {
+    if let Some(former) = agent.moves_from_ipv6() {
+        command.env("WEAVE_MASQUERADE_FROM_IPV6", former.to_string());
+        // After a boot, weaved may be the first to turn forwarding on, and would drop the other network's packets.
+        command.env("WEAVE_IPV6_FORWARD_ALL", "1");
+    }
+    command.envs(
+        admission
+            .plan
+            .shared
+            .range
+            .map(|range| (RANGE, range.to_string())),
+    );
+    if let Some(prefix) = admission.plan.shared.ipv6_prefix {
         command.env(IPV6_PREFIX, prefix.to_string());
         // The default addresses for metrics then serve both versions.
         for (name, value) in &agent.settings.variables {
@@ -349,7 +379,7 @@ fn start(agent: &Agent, admission: &Admission, followed: &Followed) -> Result<Ch
             .address
             .map(|address| ("WEAVE_HOST", address.to_string())),
     );
-    if !followed.predecessors.is_empty() && is_new(agent) {
+    if !followed.predecessors.is_empty() && !changes_range(agent) {
         let names = Vec::from_iter(followed.predecessors.iter().map(ToString::to_string));
         command.env("WEAVE_IPALLOC_JOIN", names.join(","));
     }

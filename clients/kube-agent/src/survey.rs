@@ -15,7 +15,9 @@ use serde::Deserialize;
 use tokio::time::sleep;
 
 use crate::Agent;
-use crate::registry::{self, Registry};
+use crate::notices::Reason;
+use crate::record::Stored;
+use crate::registry;
 use crate::supervisor::Run;
 
 /// The namespace that lives as long as its cluster
@@ -29,7 +31,7 @@ const REFRESH: Duration = Duration::from_secs(600);
 pub(crate) struct Survey {
     /// The uid of the namespace kube-system
     pub(crate) cluster: Option<String>,
-    pub(crate) registry: Registry,
+    pub(crate) stored: Stored,
     /// Ranges of Services; Kubernetes tells them from 1.33 on
     pub(crate) services: Vec<Ipv4Network>,
     /// The ConfigMap of kube-proxy, which kubeadm makes
@@ -44,6 +46,8 @@ pub(crate) struct Proxy {
     /// It masquerades the clients of Services that are outside this range
     pub(crate) pod_range: Option<Ipv4Network>,
     pub(crate) ipv6_pod_range: Option<Ipv6Network>,
+    /// It takes only the podCIDR of its Node for pods, whatever these ranges are
+    pub(crate) goes_by_node_range: bool,
 }
 
 /// Keeps the survey current
@@ -53,15 +57,29 @@ pub(crate) async fn follow(agent: &Agent, api: kube::Client) -> Infallible {
         let surveyed = Instant::now();
         let survey = take(&api).await;
         let was_failing = std::mem::replace(&mut is_failing, survey.is_err());
-        match survey {
-            Ok(survey) => drop(agent.survey.send_replace(Some(Arc::new(survey)))),
-            Err(error) if !was_failing => log::warn!("{error:#}; trying again"),
-            Err(_again) => {}
+        // A single failure is usual while a node boots.
+        let failure = survey.as_ref().err().filter(|_error| was_failing);
+        agent.notices.set(Reason::ClusterUnread, failure.map(with_cure));
+        if let Ok(survey) = survey {
+            agent.survey.send_replace(Some(Arc::new(survey)));
         }
         sleep(agent.spread_pause()).await;
         while !is_failing && is_settled(agent) && surveyed.elapsed() < REFRESH {
             sleep(agent.spread_pause()).await;
         }
+    }
+}
+
+fn with_cure(error: &anyhow::Error) -> String {
+    match error.downcast_ref() {
+        Some(kube::Error::Api(status)) if status.code == 403 => {
+            format!("{error}: the API server forbids it; apply the whole manifest, which has the roles")
+        }
+        Some(kube::Error::Api(_)) | None => format!("{error:#}"),
+        Some(_transport) => format!(
+            "the API server does not answer ({}); check that it runs, and that kube-proxy runs on this node",
+            error.root_cause()
+        ),
     }
 }
 
@@ -71,16 +89,16 @@ fn is_settled(agent: &Agent) -> bool {
 }
 
 async fn take(api: &kube::Client) -> Result<Survey> {
-    let (cluster, registry, services, proxy, scheduled) = tokio::try_join!(
+    let (cluster, stored, services, proxy, scheduled) = tokio::try_join!(
         identity(api),
-        Registry::read(api),
+        Stored::read(api),
         service_ranges(api),
         proxy(api),
         scheduled(api)
     )?;
     Ok(Survey {
         cluster,
-        registry,
+        stored,
         services,
         proxy,
         scheduled,
@@ -131,7 +149,7 @@ async fn scheduled(api: &kube::Client) -> Result<Option<usize>> {
 }
 
 /// Returns none for what the cluster lacks, or the roles of an earlier manifest forbid
-fn if_offered<T>(response: kube::Result<T>) -> kube::Result<Option<T>> {
+pub(crate) fn if_offered<T>(response: kube::Result<T>) -> kube::Result<Option<T>> {
     match response {
         Err(kube::Error::Api(status)) if [403, 404].contains(&status.code) => Ok(None),
         response => response.map(Some),
@@ -145,10 +163,13 @@ impl Proxy {
         struct Configuration {
             #[serde(rename = "clusterCIDR")]
             ranges: String,
+            #[serde(rename = "detectLocalMode")]
+            detection: String,
         }
         let configuration: Configuration = yaml_serde::from_str(yaml).ok()?;
         let mut ranges = configuration.ranges.split(',');
         Some(Self {
+            goes_by_node_range: configuration.detection == "NodeCIDR",
             ipv6_pod_range: ranges.clone().find_map(|range| range.trim().parse().ok()),
             pod_range: ranges.find_map(|range| range.trim().parse().ok()),
         })
@@ -158,6 +179,14 @@ impl Proxy {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn notices_a_kube_proxy_that_goes_by_the_ranges_of_nodes() {
+        for (mode, expected) in [("NodeCIDR", true), ("ClusterCIDR", false), ("''", false)] {
+            let proxy = Proxy::parse(&format!("detectLocalMode: {mode}")).unwrap();
+            assert_eq!(proxy.goes_by_node_range, expected, "{mode}");
+        }
+    }
 
     #[test]
     fn finds_the_ipv4_range_in_the_configuration_of_kube_proxy() {

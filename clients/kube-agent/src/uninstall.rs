@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use crate::cluster::conditions;
-use crate::{Agent, cni_files, host, state, supervisor};
+use crate::{Agent, cni_files, host, record, state, supervisor};
 
 pub(crate) async fn run(agent: &Agent, api: kube::Client) -> Result<()> {
     let mut signals = service::Signals::new()?;
@@ -21,6 +21,7 @@ async fn remove(agent: &Agent, api: &kube::Client) -> Result<()> {
     state::remove_own_files(&agent.settings.state_dir)?;
     host::clean_up()?;
     conditions::remove_all(api, &agent.settings.node).await?;
+    record::delete(api).await;
     log::info!("the network is removed from this node");
     let _starting = agent.readiness.send_replace(Ok(()));
     turn.wanted().await?;

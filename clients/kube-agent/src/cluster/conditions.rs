@@ -1,4 +1,4 @@
-//! The conditions that this agent sets on its Node.
+//! The conditions and the annotation that this agent sets on its Node.
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1;
@@ -9,6 +9,7 @@ use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
 use crate::Agent;
+use crate::agreement::{ANNOTATION, Membership};
 use crate::nodes::Node;
 
 /// False, with the next reason, once the node has been ready
@@ -46,7 +47,20 @@ pub(super) async fn update(agent: &Agent, api: &kube::Client, own: &Node) -> Res
     patch(api, node, change).await
 }
 
+/// Sets or removes the annotation
+pub(super) async fn annotate(api: &kube::Client, node: &str, membership: Option<&Membership>) -> Result<()> {
+    let text = membership.map(serde_json::to_string).transpose()?;
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {ANNOTATION: text}}}));
+    // The status takes annotations too, so the role needs no right to change the spec of a Node.
+    let nodes = Api::<v1::Node>::all(api.clone());
+    let patched = nodes.patch_status(node, &PatchParams::default(), &patch).await;
+    patched
+        .map(drop)
+        .with_context(|| format!("cannot change the annotation {ANNOTATION} of Node {node}"))
+}
+
 pub(crate) async fn remove_all(api: &kube::Client, node: &str) -> Result<()> {
+    annotate(api, node, None).await?;
     patch(api, node, removal(UNAVAILABLE)).await?;
     patch(api, node, removal(MOVED)).await
 }

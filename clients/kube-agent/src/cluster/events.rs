@@ -79,8 +79,12 @@ impl Events {
             if let Some(name) = reason.of_event()
                 && !self.notices.contains_key(&reason)
             {
-                self.publish(node, (EventType::Warning, name), &text, &text)
-                    .await?;
+                let severity = if reason == Reason::UsualRangeGuessed {
+                    EventType::Normal
+                } else {
+                    EventType::Warning
+                };
+                self.publish(node, (severity, name), &text, &text).await?;
                 self.notices.insert(reason, text);
             }
         }

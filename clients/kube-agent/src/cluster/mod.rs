@@ -16,8 +16,11 @@ use model::PeerName;
 pub(crate) use self::events::recorder;
 use self::events::{Events, reference};
 use crate::Agent;
-use crate::nodes::Nodes;
+use crate::agreement::{self, Membership};
+use crate::nodes::{Node, Nodes};
+use crate::record::{Record, Stored};
 use crate::registry::{Entry, Registry, reachable};
+use crate::shared::Shared;
 use crate::supervisor::Run;
 
 const INTERVAL: Duration = Duration::from_secs(3);
@@ -31,11 +34,15 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Time after which all is done again: Events expire, and anyone can change the ConfigMap
 const REFRESH: Duration = Duration::from_secs(600);
 
+/// Time after which the leader looks whether a tool has replaced the record or the ConfigMap
+const RECORD_CHECK: Duration = Duration::from_secs(5);
+
 /// Work that need not be done again until its input changes
 #[derive(Debug, Default)]
 struct Done {
     registered: Option<Entry>,
-    is_recorded: bool,
+    /// The settings that this node has last compared with the record, and the time of that
+    recorded: Option<(Shared, Instant)>,
     /// Uids of the Nodes and reachable peers at the last search for deleted Nodes, and the number of owners
     reclaimed: Option<(Vec<String>, BTreeSet<PeerName>, usize)>,
 }
@@ -99,13 +106,14 @@ impl Cluster<'_> {
         // One that fails must not keep the others from their turn.
         let registered = self.register(&entry).await;
         agent.has_tried_to_register.store(true, Ordering::Relaxed);
+        let announced = announced.and(self.annotate(&entry, own).await);
         let reported = self.events.tell_problems(&node, &status.problems).await;
         let reported = reported.and(self.events.tell_notices(&node, agent.notices.all()).await);
         let Some(ipam) = &status.ipam else {
             return announced.and(registered).and(reported);
         };
         let is_leader = leader(&nodes, ipam) == Some(&entry.node);
-        let recorded = self.record(&status.security.network, ipam, is_leader).await;
+        let recorded = self.record(&nodes, is_leader).await;
         let reclaimed = match is_leader {
             true => self.reclaim(&nodes, ipam).await,
             false => Ok(()),
@@ -117,17 +125,47 @@ impl Cluster<'_> {
             .and(reclaimed)
     }
 
-    /// Lets the ConfigMap follow the running network; any node fills it, and only the leader changes it
-    async fn record(&mut self, network: &str, ipam: &IpamStatus, is_leader: bool) -> Result<()> {
-        if self.done.is_recorded || self.agent.readiness.borrow().is_err() {
+    /// Tells the other nodes with which settings this one runs
+    async fn annotate(&self, entry: &Entry, own: &Node) -> Result<()> {
+        let joined = *self.agent.joined.borrow();
+        let membership = joined.map(|shared| Membership {
+            uid: entry.uid.clone(),
+            peer: entry.peer,
+            shared,
+        });
+        if membership.is_some() && membership != own.membership {
+            conditions::annotate(&self.api, &entry.node, membership.as_ref()).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets the record and the ConfigMap follow the running network, if most nodes have the settings of this one
+    async fn record(&mut self, nodes: &Nodes, is_leader: bool) -> Result<()> {
+        let agent = self.agent;
+        let joined = agent
+            .joined
+            .borrow()
+            .filter(|_shared| agent.readiness.borrow().is_ok());
+        let Some((shared, survey)) = joined.zip(agent.survey.borrow().clone()) else {
+            return Ok(());
+        };
+        if let Some((recorded, time)) = self.done.recorded
+            && recorded == shared
+            && (!is_leader || time.elapsed() < RECORD_CHECK)
+        {
             return Ok(());
         }
-        let registry = Registry::read(&self.api).await?;
-        let differs = registry.range != Some(ipam.range) || registry.network != network.parse().ok();
-        if differs && (is_leader || registry.range.is_none()) {
-            Registry::record(&self.api, network, ipam.range).await?;
+        let stored = Stored::read(&self.api).await?;
+        let found = stored.of_cluster(survey.cluster.as_deref(), nodes);
+        let record = Record {
+            cluster: survey.cluster.clone(),
+            shared,
+            is_founded: true,
+        };
+        let prevails = agreement::prevails(&agent.settings.node, shared, found.as_ref(), nodes);
+        if !prevails || stored.write(&self.api, &record, nodes).await? {
+            self.done.recorded = Some((shared, Instant::now()));
         }
-        self.done.is_recorded = true;
         Ok(())
     }
 
