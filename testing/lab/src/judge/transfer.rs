@@ -99,7 +99,8 @@ fn send(from: &Namespace, far: SocketAddr, bytes: &[u8], patience: Duration) -> 
     Ok(())
 }
 
-pub(super) fn accept(listener: &TcpListener, patience: Duration) -> Result<TcpStream> {
+/// Waits for the next connection, for at most this long
+pub fn accept(listener: &TcpListener, patience: Duration) -> Result<TcpStream> {
     listener.set_nonblocking(true)?;
     let until = Instant::now() + patience;
     loop {

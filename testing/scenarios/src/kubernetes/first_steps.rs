@@ -109,6 +109,12 @@ fn act(lab: &mut Lab) -> Result<()> {
         Ok(!nodes[0].sh(TRACKED)?.contains(&translated))
     })?;
     uninstall(&cluster)?;
+    let objects =
+        cluster.sh("kubectl get configmaps,nodes --all-namespaces --output jsonpath={.items[*].metadata}")?;
+    ensure!(
+        !objects.contains("weave-net") && !objects.contains("weave.works"),
+        "the record or an annotation is left: {objects}"
+    );
     let conditions = cluster.sh("kubectl get nodes --output jsonpath={..conditions[*].type}")?;
     ensure!(
         !conditions.contains("NetworkUnavailable"),

@@ -18,7 +18,9 @@ mod page;
 pub(crate) mod passwords;
 mod paths;
 pub(crate) mod pools;
+pub(crate) mod prefix;
 pub(crate) mod profiles;
+pub(crate) mod record;
 pub(crate) mod replies;
 pub(crate) mod restored_etcd;
 pub(crate) mod runtimes;
@@ -26,14 +28,16 @@ pub(crate) mod stock_kernel;
 pub(crate) mod stray_segments;
 pub(crate) mod upgrade;
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use lab::cluster::{Cluster, PATIENCE, Pod, sleeper};
 use lab::judge::ping::{Ping, Pinging, Pings};
+use lab::judge::transfer::accept;
 use lab::topology::Host;
 use lab::wait::{Look, wait_for};
+use serde_json::{Value, json};
 
 /// Time limit of a scenario with a cluster
 pub(crate) const LIMIT: Duration = Duration::from_secs(900);
@@ -66,7 +70,11 @@ fn start_pings(from: &Pod, to: Ipv4Addr) -> Result<Pinging> {
 
 /// Waits until one pod answers another
 fn wait_reach(from: &Pod, to: &Pod) -> Result<()> {
-    let address = to.address.to_string();
+    wait_reach_address(from, to.address.into())
+}
+
+fn wait_reach_address(from: &Pod, address: IpAddr) -> Result<()> {
+    let address = address.to_string();
     let look = || {
         from.namespace
             .output(&["ping", "-c1", "-W1", &address])
@@ -136,6 +144,51 @@ fn recorded(cluster: &Cluster, key: &str) -> Result<String> {
         cluster,
         &format!("get configmap weave-net --output jsonpath={{.data.{key}}}"),
     )
+}
+
+/// Waits until the record and the ConfigMap both have this value
+fn wait_until_recorded(cluster: &Cluster, value: &str) -> Result<()> {
+    let script = format!(
+        "for map in weave-net weave-net-record; do
+             kubectl --namespace kube-system get configmap $map --output jsonpath={{.data}} | grep -F '{value}'
+         done"
+    );
+    cluster.wait(&script).map(drop)
+}
+
+/// Returns the IPv6 address that kubelet reports for a pod of a dual-stack cluster
+fn ipv6_of(cluster: &Cluster, pod: &str) -> Result<Ipv6Addr> {
+    let script = format!("kubectl get pod {pod} --output 'jsonpath={{.status.podIPs[1].ip}}' | grep :");
+    Ok(cluster.wait(&script)?.trim().parse()?)
+}
+
+/// Waits until a pod reaches a server through port 80 of this address, and the server sees the expected source
+fn wait_for_ipv6_source(client: &Pod, address: IpAddr, server: &Pod, expected: Ipv6Addr) -> Result<()> {
+    let look = || {
+        let listener = server
+            .namespace
+            .enter(|| Ok(TcpListener::bind((Ipv6Addr::UNSPECIFIED, 80))?))?;
+        let connect = || {
+            Ok(TcpStream::connect_timeout(
+                &(address, 80).into(),
+                Duration::from_secs(3),
+            )?)
+        };
+        let _open = client.namespace.enter(connect)?;
+        let source = accept(&listener, PATIENCE)?.peer_addr()?.ip();
+        ensure!(source == expected, "the server sees {source}");
+        Ok(Look::Done(()))
+    };
+    wait_for(&format!("{expected} reaches {address}"), PATIENCE, look).map(drop)
+}
+
+/// Returns a Service for port 80 of the pods with this label, at the address of this number in each version of IP
+fn web_service(cluster: &Cluster, app: &str, number: u8) -> Value {
+    let addresses = cluster.profile.addresses(cluster.profile.service(number));
+    let spec = json!({
+        "clusterIP": addresses[0], "clusterIPs": addresses, "ipFamilyPolicy": "PreferDualStack", "ports": [{"port": 80}],
+    });
+    paths::service(app, app, spec)
 }
 
 fn wait_for_old_pods(cluster: &Cluster) -> Result<()> {

@@ -11,7 +11,7 @@ use lab::weave::Launch;
 
 use super::{
     LIMIT, ensure_update_has_stopped, install, kubectl, page, recorded, start_pings, two_pods, undo_update,
-    wait_for_event, wait_for_old_pods, wait_for_status,
+    wait_for_event, wait_for_old_pods, wait_for_status, wait_until_recorded,
 };
 use crate::scenario::Scenario;
 
@@ -87,15 +87,18 @@ fn changes_range(cluster: &Cluster, [client, server]: &[Pod; 2]) -> Result<()> {
         ensure!(!routes.contains("10.32.0.0/12"), "{node} still has\n{routes}");
         wait_for_status(node, "ok: ")?;
     }
-    wait_until("new nodes would get the range", PATIENCE, || {
-        Ok(recorded(cluster, "range")? == NEW_RANGE)
-    })
-    .map(drop)
+    wait_until_recorded(cluster, NEW_RANGE)
 }
 
 fn sets_state_aside(cluster: &mut Cluster) -> Result<()> {
     let former_name = recorded(cluster, "network")?;
+    kubectl(
+        cluster,
+        "get configmaps weave-net weave-net-record --output yaml >backup.yaml",
+    )?;
     cluster.found_again()?;
+    // A tool restores the objects of the former cluster.
+    cluster.sh("grep -v -e ' uid:' -e ' resourceVersion:' backup.yaml | kubectl create --validate=false --filename -")?;
     install(cluster)?;
     let name = recorded(cluster, "network")?;
     ensure!(

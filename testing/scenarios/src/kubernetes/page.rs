@@ -4,11 +4,12 @@ use anyhow::{Result, bail};
 use lab::cluster::Cluster;
 use pages::{Execution, Page};
 
-const PAGES: [&str; 5] = [
+const PAGES: [&str; 6] = [
     include_str!("../../../../docs/kubernetes.md"),
     include_str!("../../../../docs/kubernetes-changes.md"),
     include_str!("../../../../docs/kubernetes-k3s.md"),
     include_str!("../../../../docs/kubernetes-move.md"),
+    include_str!("../../../../docs/kubernetes-record.md"),
     include_str!("../../../../docs/kubernetes-troubleshooting.md"),
 ];
 

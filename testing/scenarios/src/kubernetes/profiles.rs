@@ -43,6 +43,7 @@ fn k3s(lab: &mut Lab) -> Result<()> {
     let pods = kubectl(&cluster, "get pods --no-headers")?;
     ensure!(!pods.contains("1/1"), "a pod is ready with that range:\n{pods}");
     cluster.sh(&apply)?;
+    wait_for_event(&cluster, "WeaveRangeGuessed", "10.42.0.0/16 .* only 10.42.0.0/23")?;
     all_works(&cluster)
 }
 
