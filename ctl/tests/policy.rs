@@ -231,6 +231,12 @@ fn listing_of_any_size_can_be_applied_again() {
     }
 }
 
+#[test]
+fn refuses_countless_anchors() {
+    let lines = Vec::from_iter((0..1_000_000).map(|number| format!("- &a{number} x")));
+    assert_refused_within_128_mb(&lines.join("\n"), "anchors", 60);
+}
+
 /// Returns a listing of policies with about 230 KB each
 fn large_listing(count: usize) -> Value {
     let labels = Value::from_iter((0..1100).map(|key| (format!("k{key}"), "v".repeat(200))));

@@ -114,6 +114,12 @@ fn read_text(path: &Path) -> Result<String> {
         path.display(),
         file::LIMIT >> 20
     );
+    // Each invalid byte would take three in the text. Comments in Latin-1 or UTF-16 have far fewer.
+    ensure!(
+        bytes.utf8_chunks().nth(file::LIMIT / 8).is_none(),
+        "{} is not text; save it as UTF-8",
+        path.display()
+    );
     Ok(options::decode(&bytes))
 }
 

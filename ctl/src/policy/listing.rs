@@ -11,7 +11,7 @@ pub(super) fn print(policies: &[ListedPolicy], format: Format) -> Result<()> {
     let indented = match format {
         Format::Text | Format::Wide => return print::answer(&policies, format, |all| text::Policies(all)),
         Format::Yaml => print::yaml(&policies)?,
-        Format::Json => serde_json::to_string_pretty(policies)? + "\n",
+        Format::Json => as_yaml_too(&serde_json::to_string_pretty(policies)?) + "\n",
     };
     if indented.len() <= file::LIMIT {
         return print::text(&indented);
@@ -21,5 +21,27 @@ pub(super) fn print(policies: &[ListedPolicy], format: Format) -> Result<()> {
         .iter()
         .map(serde_json::to_string)
         .collect::<Result<_, _>>()?;
-    print::text(&format!("[\n{}\n]\n", lines.join(",\n")))
+    print::text(&format!("[\n{}\n]\n", as_yaml_too(&lines.join(",\n"))))
+}
+
+/// Escapes the characters that JSON allows in strings, and YAML does not
+fn as_yaml_too(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for character in json.chars() {
+        match character {
+            '\u{7f}'..='\u{9f}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
+                escaped += &format!("\\u{:04x}", u32::from(character))
+            }
+            other => escaped.push(other),
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn escapes_what_yaml_refuses() {
+        assert_eq!(super::as_yaml_too("\"a\u{7f}é\""), r#""a\u007fé""#);
+    }
 }

@@ -16,6 +16,8 @@ use super::node::{Content, Fault, Node};
 const DEPTH_LIMIT: usize = 128;
 /// Maximum number of keys and values of one document, which are in memory together
 const NODE_LIMIT: usize = 1_000_000;
+/// Number of anchors from which a document is refused; each takes several times the memory of a value
+const ANCHOR_LIMIT: usize = 100_000;
 
 /// Number of keys and values after which the objects of an array are read, and leave the memory
 const PART_NODES: usize = 10_000;
@@ -199,6 +201,12 @@ impl<'text> Builder<'text> {
             Event::MappingEnd => self.close(Content::Map, line)?,
             _ => return Ok(None),
         };
+        if self.anchors.len() >= ANCHOR_LIMIT {
+            return Err(Fault::new(
+                format!("the document has {ANCHOR_LIMIT} anchors or more; split it"),
+                line,
+            ));
+        }
         // The parser numbers anchors from 1.
         if anchor != 0 {
             self.anchors.insert(anchor, node.clone());
