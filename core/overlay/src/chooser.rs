@@ -254,6 +254,10 @@ impl fmt::Display for Reason {
             }
             Self::NoTunnel(fault) => write!(f, "fastdp: {fault}"),
             Self::NoHeartbeatYet { port } => write!(f, "fastdp: no heartbeat yet (UDP {port} blocked?)"),
+            // A path that has just been heard is new or recovering, and nothing blocks it.
+            Self::Silent { silent, .. } if silent.as_millis() < 100 => {
+                f.write_str("fastdp: heartbeats arrive; testing the path")
+            }
             Self::Silent { silent, port } => {
                 let silent = silent.as_secs_f64();
                 write!(f, "fastdp: no heartbeat for {silent:.1}s (UDP {port} blocked?)")
