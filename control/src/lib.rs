@@ -65,7 +65,7 @@ pub use kept::{KeepReason, KeptAddress};
 pub use neighbors::KernelFrames;
 pub use neighbors::{Fastdp, HEARTBEAT_ETHERTYPE, Path};
 pub use neighbors::{HeartbeatDrop, HeartbeatDrops, HeartbeatFilter};
-pub use networks::KnownNetworks;
+pub use networks::{Admission, KnownNetworks};
 pub use offload_probe::OffloadProbe;
 pub use persisted::{Persist, Persisted};
 pub use plane::{ControlPlane, PasswordStatus, Randomness};

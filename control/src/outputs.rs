@@ -81,11 +81,12 @@ impl ControlPlane {
         }
         if let Some(output) = self.ipam.as_mut().and_then(|ipam| ipam.state.poll_output()) {
             self.follow_lost_addresses();
+            self.marks.doubt_addresses();
             self.handle_ipam_output(output, now);
             return true;
         }
         // The step of the allocator may have changed the subnets without an output.
-        if self.exchange_subnets(now) {
+        if self.exchange_subnets(now) || self.exchange_marks() {
             return true;
         }
         if let Some((ticket, reply)) = self.durability.take_reply() {

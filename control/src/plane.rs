@@ -90,6 +90,7 @@ pub struct ControlPlane {
     pub(crate) target_wait: TargetWait,
     pub(crate) reconnects: Reconnects,
     pub(crate) absent_hosts: AbsentHosts,
+    pub(crate) marks: crate::networks::Marks,
     /// Next check for silent MAC addresses, if the sleeve keeps their table
     pub(crate) expire_at: Option<Instant>,
     pub(crate) commands: VecDeque<Command>,
@@ -210,6 +211,7 @@ impl ControlPlane {
             tunnels: TunnelMemory::new(persisted.tunnels, config.restart_grace, now),
             reconnects: Reconnects::default(),
             absent_hosts: AbsentHosts::default(),
+            marks: crate::networks::Marks::default(),
             expire_at: (!config.fastdp.capabilities().tags_sleeve).then(|| now + STATION_CHECK),
             commands: VecDeque::new(),
             persisted_neighbors: None,

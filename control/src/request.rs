@@ -190,6 +190,8 @@ pub enum NamesRequest {
     Remove(dns::Filter),
     /// Calls [`ControlPlane::set_ipv6`](crate::ControlPlane::set_ipv6): [`Response::Done`]
     SetIpv6(model::Ipv6Prefix, BTreeSet<Ipv4Addr>),
+    /// Replaces the health and the links of this host's containers: [`Response::Done`]
+    SetHints(dns::Hints),
     /// [`Response::Names`]
     List,
     /// [`Response::ContainerNames`]

@@ -24,8 +24,29 @@ impl Topic for HostSubnets {
     type Value = InUse;
 }
 
+/// The few addresses of a host's containers that other hosts have to treat differently
+pub(crate) struct MarkedAddresses;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Mark {
+    /// The address is inside the subnet of a network that its container is not on
+    pub(crate) outsider: bool,
+    /// Shared names leave the address out
+    pub(crate) unhealthy: bool,
+}
+
+impl Topic for MarkedAddresses {
+    const NAME: &'static str = "marks";
+    const LIFETIME: Lifetime = Lifetime::REACHABLE;
+    type Key = std::net::Ipv4Addr;
+    type Value = Mark;
+}
+
 pub(crate) fn table(config: &ControlConfig) -> Table {
-    Table::new(config.name, config.identity.clone(), config.epoch).with_topic::<HostSubnets>()
+    Table::new(config.name, config.identity.clone(), config.epoch)
+        .with_topic::<HostSubnets>()
+        .with_topic::<MarkedAddresses>()
 }
 
 impl ControlPlane {

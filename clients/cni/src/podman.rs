@@ -35,10 +35,19 @@ pub(crate) fn run(command: &str, arguments: &[&str]) -> Reply {
         return Ok(None);
     }
     weaved.wait_until_ready(patience());
-    // weaved may have missed the creation of the network.
-    let report = NetworksReport::one(Runtime::Podman, call.network().spec()?);
-    let _fails_again_below = weaved.call(&routes::REPORT_NETWORKS, &report);
     let request = call.request(netns, weaved.default_subnet(call.needs_default_subnet())?)?;
+    let name = request
+        .names
+        .first()
+        .cloned()
+        .unwrap_or_else(|| request.container.to_string());
+    // weaved may have missed the creation of the network, and then checks it now.
+    if let Some(refusal) =
+        weaved.report_network(&NetworksReport::one(Runtime::Podman, call.network().spec()?))
+    {
+        weaved.report_failed_start(name, &refusal);
+        return Err(refusal);
+    }
     host::forward();
     crate::labels::send_ahead(&request.container, &weaved);
     let added = weaved.add(&request)?;
@@ -47,11 +56,6 @@ pub(crate) fn run(command: &str, arguments: &[&str]) -> Reply {
     if let Err(failure) = publish("ADD", &call, netns, Some(result.to_json(Version::CHECK))) {
         tear_down(&call, netns, &weaved);
         let failure = Code::Other.because(format!("cannot publish ports: {failure}"));
-        let name = request
-            .names
-            .first()
-            .cloned()
-            .unwrap_or_else(|| request.container.to_string());
         weaved.report_failed_start(name, &failure);
         return Err(failure);
     }
@@ -65,8 +69,9 @@ fn create(input: &[u8]) -> Result<Value, Failure> {
     let network = netavark::Network::parse(input)?;
     let spec = network.spec()?;
     network.warnings().iter().for_each(warn);
+    network.option_warnings().iter().for_each(warn);
     // `weavectl cni install` creates this one, also while weaved is stopped.
-    if spec.name == DEFAULT_NETWORK && spec.subnets.is_empty() && !network.needs_ipv6() {
+    if spec.name == DEFAULT_NETWORK && spec.subnets.is_empty() && !network.needs_ipv6() && !spec.encrypted {
         return Ok(created);
     }
     let weaved = Weaved::new(network.socket().map(Path::new))?;
@@ -75,8 +80,14 @@ fn create(input: &[u8]) -> Result<Value, Failure> {
         warn(&"--ipv6 has no effect until weaved is launched with --ipv6-prefix");
     }
     let request = CreateNetworkRequest::new(Runtime::Podman, spec);
+    // The creation repeats a refusal.
+    weaved
+        .call(&routes::CHECK_NETWORK, &request)
+        .unwrap_or_default()
+        .iter()
+        .for_each(warn);
     let granted = match weaved.call(&routes::CREATE_NETWORK, &request) {
-        // The next start of weaved or of a container reports it, and the status then shows a conflict.
+        // The next start of weaved or of a container checks it.
         Err(failure) if failure.code == Code::TryAgain as u32 => {
             let mut network = request.network;
             network.closed = !network.subnets.is_empty();

@@ -122,6 +122,19 @@ impl Weaved {
         Ok(added)
     }
 
+    /// Reports a network; returns its refusal, and leaves other errors to the request for the interface
+    pub(crate) fn report_network(&self, report: &api::NetworksReport) -> Option<Failure> {
+        match self
+            .runtime
+            .block_on(self.client.call_with(&routes::REPORT_NETWORKS, report))
+        {
+            Err(ClientError::Refused(refusal)) if refusal.kind == api::ErrorKind::Conflict => {
+                Some(refusal.into())
+            }
+            Ok(()) | Err(_) => None,
+        }
+    }
+
     /// Has the status show a failed start that weaved cannot know of
     pub(crate) fn report_failed_start(&self, container: String, failure: &Failure) {
         let client = self.client.clone().with_timeout(REPORT_TIMEOUT);

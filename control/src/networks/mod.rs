@@ -7,7 +7,9 @@
 //! ```
 
 mod absent;
+mod admission;
 mod creation;
+mod marks;
 mod registry;
 mod requests;
 mod rules;
@@ -21,7 +23,9 @@ use ipnetwork::Ipv4Network;
 use model::PeerName;
 
 pub(crate) use self::absent::AbsentHosts;
+pub use self::admission::Admission;
 pub(crate) use self::creation::NewNetwork;
+pub(crate) use self::marks::Marks;
 use self::registry::Entry;
 pub use self::registry::KnownNetworks;
 pub(crate) use self::registry::Registry;
@@ -77,8 +81,9 @@ impl ControlPlane {
         let networks = all.iter().filter(|(_, how)| *how != Use::Addresses);
         let networks = networks.map(|(subnet, how)| (*subnet, matches!(how, Use::Named(_))));
         self.names.state.set_networks(networks.collect());
-        self.commands
-            .push_back(Command::PublishClosedSubnets(self.closed_subnets()));
+        let closed = self.closed_subnets();
+        self.marks.set_networks(closed.clone());
+        self.commands.push_back(Command::PublishClosedSubnets(closed));
         true
     }
 
@@ -213,12 +218,29 @@ impl ControlPlane {
         })
     }
 
-    /// Returns the problems of networks on which hosts disagree
+    /// Returns the problems of networks on which hosts disagree, or that are not encrypted as they ask
     pub(crate) fn network_problems(&self) -> Vec<CodedProblem> {
         let problem = |(network, message): (&NetworkSpec, String)| {
             catalog::NETWORK_CONFLICT.problem(network.name.clone(), message)
         };
-        self.network_conflicts().take(MAX_PROBLEMS).map(problem).collect()
+        let own = self
+            .auxiliary
+            .networks
+            .state
+            .own()
+            .iter()
+            .filter(|entry| !entry.removed);
+        let readable = own.filter_map(|Entry { network, .. }| {
+            Some(
+                catalog::NETWORK_NOT_ENCRYPTED
+                    .problem(network.name.clone(), self.lack_of_encryption(network)?),
+            )
+        });
+        self.network_conflicts()
+            .map(problem)
+            .chain(readable)
+            .take(MAX_PROBLEMS)
+            .collect()
     }
 
     /// Returns a line for each address of this host in a narrower subnet, and for each network that hosts disagree on

@@ -126,15 +126,17 @@ impl ControlPlane {
     }
 
     /// Sorts the subnets, and drops those that make it the default network under another name
-    fn normalize(&self, network: &mut NetworkSpec) {
-        let config = self.config.ipam.as_ref();
-        let is_shared =
-            |subnet: &_| config.is_some_and(|ipam| [ipam.range, ipam.default_subnet].contains(subnet));
-        network
-            .subnets
-            .retain(|subnet| !is_shared(subnet) && !self.widened_subnets.contains(subnet));
+    pub(super) fn normalize(&self, network: &mut NetworkSpec) {
+        network.subnets.retain(|subnet| !self.is_shared(*subnet));
         network.subnets.sort_unstable();
         network.closed &= !network.subnets.is_empty();
+    }
+
+    /// Returns true for the subnets that stand for the default network
+    pub(super) fn is_shared(&self, subnet: Ipv4Network) -> bool {
+        let config = self.config.ipam.as_ref();
+        config.is_some_and(|ipam| [ipam.range, ipam.default_subnet].contains(&subnet))
+            || self.widened_subnets.contains(&subnet)
     }
 
     /// Chooses the subnet of a network that no host has; none if it shares the default subnet

@@ -190,7 +190,7 @@ impl ControlPlane {
             Ok(IpamReply::Done) => Ok(Response::Done),
             Err(refusal) => Err(self
                 .contested(&refusal, now)
-                .unwrap_or_else(|| refused(&refusal, &self.directory()))),
+                .unwrap_or_else(|| refused(&refusal, &self.directory(), self.names.state.zone()))),
         };
         self.reply(RequestId(ticket.0), result);
     }
@@ -361,7 +361,7 @@ impl ControlPlane {
     }
 }
 
-fn refused(refusal: &Refusal, directory: &Directory) -> ApiError {
+fn refused(refusal: &Refusal, directory: &Directory, zone: &dns::Zone) -> ApiError {
     let kind = match refusal {
         Refusal::HostBits(_) | Refusal::TooSmall(_) | Refusal::OutOfBounds { .. } => ErrorKind::BadInput,
         Refusal::OwnedByPeer { .. }
@@ -372,10 +372,15 @@ fn refused(refusal: &Refusal, directory: &Directory) -> ApiError {
     };
     let text = match refusal {
         Refusal::OwnedByPeer { address, peer } => {
-            format!(
-                "{address} is owned by host {}: attach the container there, or choose another address",
-                directory.peer(*peer)
-            )
+            let host = directory.peer(*peer);
+            match zone.host(address.ip()) {
+                Some(name) => format!(
+                    "{address} is owned by host {host}, where {name} has it: stop that container, or choose another address"
+                ),
+                None => format!(
+                    "{address} is owned by host {host}: attach the container there, or choose another address"
+                ),
+            }
         }
         Refusal::HostBits(_)
         | Refusal::TooSmall(_)

@@ -25,6 +25,10 @@ impl ControlPlane {
                 self.set_ipv6(prefix, addresses);
                 Ok(Response::Done)
             }
+            NamesRequest::SetHints(hints) => {
+                self.marks.set_of_runtime(hints);
+                Ok(Response::Done)
+            }
             NamesRequest::List => {
                 let entry = |listed: dns::Listed<'_>| name_entry(&listed, &directory);
                 let entries = names.map(|names| names.entries().map(entry).collect());
@@ -48,7 +52,12 @@ impl ControlPlane {
                 .and_then(|names| {
                     let name = self.config.dns_domain.complete(&name);
                     let name = name.map_err(|error| invalid(&error))?;
-                    Ok(names.zone().addresses(name.as_str()).collect())
+                    let all = Vec::from_iter(names.zone().addresses(name.as_str()));
+                    Ok(names
+                        .zone()
+                        .hints()
+                        .only_healthy(&all, |address| address)
+                        .unwrap_or(all))
                 })
                 .map(Response::Addresses),
         };

@@ -115,7 +115,9 @@ pub enum AddressesError {
     #[error("address {0} is given twice")]
     Duplicate(IpAddr),
     /// One network contains the other
-    #[error("{0} overlaps {1}")]
+    #[error(
+        "{0} overlaps {1}: one interface cannot be in both subnets; give it one of them, or connect the container to both networks with Docker or podman"
+    )]
     Overlap(IpNetwork, IpNetwork),
     /// More than [`ADDRESSES_LIMIT`]
     #[error("{0} addresses are more than one container can have (64)")]

@@ -90,6 +90,9 @@ catalog! {
     INTERFACE_SETTING = "interface_setting", Error, Container, probe: false, "failures.md",
         "An address, route or sysctl of a container or of this host cannot be set.",
         "Remove the cause in the message; weaved tries again by itself.";
+    START_PENDING = "start_pending", Error, Container, probe: false, "docker.md",
+        "A container with a restart policy waits for the network, and weave-docker will start it.",
+        "Remove the cause in the message, or cancel the start with `docker stop` through the proxy.";
     START_FAILED = "start_failed", Error, Container, probe: false, "monitoring.md",
         "A container has not started, for a reason of the network.",
         "Remove the cause in the message, and start the container again.";
@@ -159,6 +162,9 @@ catalog! {
     NETWORK_CONFLICT = "network_conflict", Error, AddressConflict, probe: false, "networks.md",
         "Hosts disagree about the subnet of a network.",
         "Remove the network on all hosts of one side, and create it again.";
+    NETWORK_NOT_ENCRYPTED = "network_not_encrypted", Warning, Container, probe: false, "networks.md",
+        "A network has the option `encrypted`, but the hosts have no password.",
+        "Give all hosts a password, or create the network without the option.";
     LOCAL_NETWORK = "local_network", Error, LocalNetwork, probe: false, "addresses.md",
         "A network of this host overlaps the range.",
         "Give all hosts another `--ipalloc-range`.";

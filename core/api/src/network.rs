@@ -70,6 +70,12 @@ pub struct NetworkSpec {
     /// Only its own containers resolve its names; false for a network of an earlier release with a given subnet
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub closed: bool,
+    /// The MTU that its options ask for
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mtu: Option<u16>,
+    /// Its options ask for encryption between hosts
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub encrypted: bool,
 }
 
 impl NetworkSpec {

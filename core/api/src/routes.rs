@@ -141,6 +141,8 @@ routes! {
     PREPARE_ENDPOINT: POST "/v1/endpoints/prepare", EndpointRequest => ();
     /// Creates an interface that a container runtime moves into a container
     CREATE_ENDPOINT: POST "/v1/endpoints/create", EndpointRequest => Endpoint;
+    /// The same on a network with options
+    CREATE_NETWORK_ENDPOINT: POST "/v1/endpoints/create-on-network", crate::NetworkEndpointRequest => Endpoint;
     /// Hides the routes of a container that its runtime takes for conflicts with a further interface, until that joins
     MAKE_ROOM: POST "/v1/endpoints/make-room", MakeRoomRequest => ();
     /// Completes the setup of a moved interface: further addresses, routes, announcements to the neighbors
@@ -179,9 +181,13 @@ routes! {
     SET_NETWORKS: POST "/v1/ipam/networks", NetworksRequest => ();
     /// Networks of Docker and podman on all hosts
     NETWORKS: GET "/v1/networks", () => Vec<ListedNetwork>;
-    /// Adds a network of this host, and returns it with its subnets; returns a conflict if it contradicts another one
+    /// Returns the warnings about a new network, or a conflict if it would do harm; changes nothing
+    CHECK_NETWORK: POST "/v1/networks/check", CreateNetworkRequest => Vec<String>;
+    /// Adds a network of this host, and returns it with its subnets; a conflict if it harms or contradicts another one
     CREATE_NETWORK: POST "/v1/networks/create", CreateNetworkRequest => NetworkSpec;
     /// Takes networks that a runtime of this host has, whatever other hosts have
+    ///
+    /// A new one that would do harm is left out; unless the report is complete, that is a conflict.
     REPORT_NETWORKS: POST "/v1/networks/report", NetworksReport => ();
     /// Frees the subnets that the reachable hosts keep for a removed network
     FORGET_NETWORK: POST "/v1/networks/forget", NetworkRef => ();
@@ -239,6 +245,8 @@ routes! {
     SETTLE_IPV6: POST "/v1/ipv6/settle", () => Ipv6Status;
     /// Adds response times of calls between Docker and weave-docker to the metrics
     DOCKER_CALLS: POST "/v1/docker/calls", DockerCalls => ();
+    /// Takes the pending starts, the health and the links of Docker's containers
+    DOCKER_STATE: POST "/v1/docker/state", crate::DockerState => ();
     /// Takes a sign of life of weave-docker or weave-kube; 12 s without the next one are a problem
     AGENT_HEALTH: POST "/v1/agents/health", AgentHealth => ();
     /// Expects no sign of life of an agent any more, until it sends one

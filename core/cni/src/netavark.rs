@@ -50,7 +50,7 @@ struct Route {
     route_type: Option<String>,
 }
 
-/// The one option of a network: the control socket of weaved
+/// The option that only podman has: the control socket of weaved
 const SOCKET: &str = "socket";
 
 /// The option of the address driver that marks a network whose names only its own containers resolve
@@ -108,10 +108,23 @@ impl Network {
         spec.subnets.extend(self.subnet()?);
         spec.internal = Some(self.internal);
         spec.closed = self.ipam_options.contains_key(CLOSED);
+        self.apply_options(&mut spec);
         Ok(spec)
     }
 
-    /// Returns a warning for each option of a new network that has no effect
+    /// Returns a warning for each driver option that has no effect
+    pub fn option_warnings(&self) -> Vec<String> {
+        self.apply_options(&mut NetworkSpec::default())
+    }
+
+    fn apply_options(&self, spec: &mut NetworkSpec) -> Vec<String> {
+        let options = self.options.iter().filter(|(key, _value)| *key != SOCKET);
+        options
+            .filter_map(|(key, value)| spec.set_option(key, value))
+            .collect()
+    }
+
+    /// Returns a warning for each other setting of a new network that has no effect
     pub fn warnings(&self) -> Vec<&'static str> {
         let mut warnings = Vec::new();
         if self.subnets.iter().any(|subnet| subnet.gateway.is_some()) {
@@ -143,14 +156,11 @@ impl Network {
                 .as_deref()
                 .is_some_and(|kind| !["", "unicast"].contains(&kind))
         };
-        let fault = if let Some(option) = self.options.keys().find(|option| *option != SOCKET) {
-            &format!("the driver has no option {option:?}, only {SOCKET:?}")
-        } else if self.routes.iter().any(is_special) {
-            "the driver has only routes that deliver packets; leave out those of another type"
-        } else {
-            return Ok(());
-        };
-        Err(Code::Configuration.because(fault.to_owned()))
+        if self.routes.iter().any(is_special) {
+            let fault = "the driver has only routes that deliver packets; leave out those of another type";
+            return Err(Code::Configuration.because(fault.to_owned()));
+        }
+        Ok(())
     }
 
     fn subnet(&self) -> Result<Option<Ipv4Network>, Failure> {
@@ -354,10 +364,6 @@ mod tests {
             (&json!("7"), &json!("weave"))
         );
         for (network, text) in [
-            (
-                r#"{"name": "n", "options": {"mtu": "1400"}}"#,
-                "no option \"mtu\"",
-            ),
             (
                 r#"{"name": "n", "subnets": [{"subnet": "fd00::/64"}]}"#,
                 "one IPv4 subnet",

@@ -43,6 +43,7 @@ mod copies;
 mod entry;
 #[cfg(fuzzing)]
 pub mod fuzz;
+mod hints;
 mod message;
 mod names;
 mod peer_zone;
@@ -56,6 +57,7 @@ pub use answer::{Answer, Authority, Networks, Transport, refused, servfail};
 pub use budget::{Fill, MAX_ENTRIES, MAX_TEXT_BYTES, MAX_WAITING_BYTES, MAX_WEIGHT, MAX_ZONES, Refused};
 pub use copies::RETENTION;
 pub use entry::{Entry, Filter, Listed, OUTSIDE};
+pub use hints::Hints;
 // Release 0.1.0 had these in this crate.
 pub use model::{Domain, HostName, MAX_LABEL_BYTES, MAX_NAME_BYTES, NameError, NameProblem as Problem};
 pub use names::{AddError, Names};

@@ -240,6 +240,11 @@ impl Names {
         self.zone.set_networks(networks);
     }
 
+    /// Replaces the facts that decide among the addresses of a name
+    pub fn set_hints(&mut self, hints: crate::Hints) {
+        self.zone.set_hints(hints);
+    }
+
     /// Sets the prefix of IPv6 addresses, and counts hosts on which an address has got (1) or lost (-1) its derived one
     pub fn change_ipv6(
         &mut self,

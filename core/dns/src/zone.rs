@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use crate::Hints;
 use crate::answer::Networks;
 use crate::entry::Entry;
 use model::{Domain, HostName};
@@ -23,6 +24,7 @@ pub struct Zone {
     names: Shards<Arc<str>, Node>,
     addresses: Shards<Ipv4Addr, Hosts>,
     networks: Arc<Networks>,
+    hints: Arc<Hints>,
     dual_stack: ipv6::DualStack,
     version: u32,
 }
@@ -46,6 +48,7 @@ impl Zone {
             names: Shards::default(),
             addresses: Shards::default(),
             networks: Arc::default(),
+            hints: Arc::default(),
             dual_stack: ipv6::DualStack::default(),
             version: 1,
         }
@@ -64,6 +67,18 @@ impl Zone {
     pub(crate) fn set_networks(&mut self, networks: Networks) {
         if *self.networks != networks {
             self.networks = Arc::new(networks);
+            self.version = self.version.wrapping_add(1);
+        }
+    }
+
+    /// Returns the facts that decide among the addresses of a name
+    pub fn hints(&self) -> &Hints {
+        &self.hints
+    }
+
+    pub(crate) fn set_hints(&mut self, hints: Hints) {
+        if *self.hints != hints {
+            self.hints = Arc::new(hints);
             self.version = self.version.wrapping_add(1);
         }
     }

@@ -1,6 +1,7 @@
 //! The packets that an interface refuses, because they come from another network on the same Ethernet.
 
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use api::InterfaceRoute;
@@ -15,6 +16,7 @@ pub struct ClosedNetworks {
     subnets: Arc<BTreeSet<Ipv4Network>>,
     /// The allocation range and the subnets outside it, which change less often than those inside
     all_sources: Arc<BTreeSet<Ipv4Network>>,
+    outsiders: BTreeSet<Ipv4Addr>,
 }
 
 /// The sources that an interface refuses
@@ -25,6 +27,8 @@ pub struct Fence {
     pub device: IfName,
     /// Its closed subnets, which pass
     pub own: Vec<Ipv4Network>,
+    /// The addresses in these subnets that belong to containers of another network
+    pub outsiders: Vec<Ipv4Addr>,
     /// The subnets of other networks
     pub foreign: Arc<BTreeSet<Ipv4Network>>,
     /// The destinations of routes that its owner has added, as through a router; their unicast passes
@@ -44,7 +48,14 @@ impl ClosedNetworks {
         Self {
             subnets: Arc::new(subnets),
             all_sources: Arc::new(all_sources),
+            outsiders: BTreeSet::new(),
         }
+    }
+
+    /// Adds the addresses inside these subnets whose containers are not on their networks
+    #[must_use]
+    pub fn with_outsiders(self, outsiders: BTreeSet<Ipv4Addr>) -> Self {
+        Self { outsiders, ..self }
     }
 
     /// Returns true if no network keeps to itself
@@ -72,7 +83,11 @@ impl ClosedNetworks {
         };
         let avoids_host = |route: &&InterfaceRoute| host.iter().all(|own| Some(own.ip()) != route.gateway);
         let routes = record.routes.iter().filter(avoids_host);
+        let outsiders = own
+            .iter()
+            .flat_map(|subnet| self.outsiders.range(subnet.network()..=subnet.broadcast()));
         Some(Fence {
+            outsiders: outsiders.copied().collect(),
             device: record.container_if.clone(),
             routed: routes.map(|route| route.destination).collect(),
             own,
@@ -113,6 +128,7 @@ mod tests {
             (&["10.32.0.1/12", "10.33.0.1/22"], &[SHOP], [SHOP, FAR], true),
         ] {
             let expected = Fence {
+                outsiders: Vec::new(),
                 device: "ethwe".parse().unwrap(),
                 own: parsed(own),
                 routed: BTreeSet::new(),

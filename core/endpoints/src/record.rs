@@ -99,6 +99,9 @@ pub struct Record {
     /// A bridge may send frames back to the container
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hairpin: bool,
+    /// MTU of the end in the container, if its network has a smaller one than the host
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mtu: Option<u16>,
     /// Token bucket of the end on the host, as it was first seen
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bucket: Option<Vec<u8>>,
@@ -210,6 +213,7 @@ impl Record {
             docker_id: None,
             labels: LabelsByWriter::new(false),
             routes: Vec::new(),
+            mtu: None,
             hairpin: false,
             bucket: None,
             redirect: None,

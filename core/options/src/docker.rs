@@ -19,6 +19,9 @@ pub const DEFAULT_PLUGIN: &str = "/run/docker/plugins/weave.sock";
 /// Name of the file, in the state directory of weaved, in which weave-docker keeps the last addresses of containers
 pub const DOCKER_ADDRESSES: &str = "docker-addresses.json";
 
+/// Name of the file beside it with pending starts, and the facts that weave-docker needs while Docker starts
+pub const DOCKER_RECORDS: &str = "docker-records.json";
+
 const EXAMPLES: &str = "\
 Examples:
   weave-docker                                        with the default sockets

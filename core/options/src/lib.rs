@@ -48,7 +48,8 @@ mod weaved;
 pub use conf::{CONF_VARIABLE, ConfError, ConfFile, DEFAULT_CONF};
 pub use dns_address::{DnsAddress, LOCAL_DNS, RESOLV_CONF, site};
 pub use docker::{
-    DEFAULT_PLUGIN, DOCKER_ADDRESSES, DockerArgs, DockerOptions, TlsFiles, TlsOptions, TlsOptionsError,
+    DEFAULT_PLUGIN, DOCKER_ADDRESSES, DOCKER_RECORDS, DockerArgs, DockerOptions, TlsFiles, TlsOptions,
+    TlsOptionsError,
 };
 pub use environment::{parse, parse_command, try_parse_from, variable_of, with_variables};
 pub use given::Given;
@@ -68,3 +69,6 @@ pub use weaved::{
     DEFAULT_PORT, DnsOptions, Fastdp, IpallocOptions, Leases, Mesh, NetworkPolicy, OnOff, WeavedArgs,
     WeavedOptions,
 };
+
+/// Default of `--state-dir`
+pub const DEFAULT_STATE_DIR: &str = "/var/lib/weave";

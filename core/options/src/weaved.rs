@@ -181,7 +181,7 @@ pub struct WeavedOptions {
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = with_port)]
     pub http_addr: Option<SocketAddr>,
     /// Directory for the state: identity, targets, attached containers
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/weave", env = "WEAVE_STATE_DIR", value_parser = path)]
+    #[arg(long, value_name = "DIR", default_value = crate::DEFAULT_STATE_DIR, env = "WEAVE_STATE_DIR", value_parser = path)]
     pub state_dir: PathBuf,
     /// Address allocation
     #[command(flatten)]

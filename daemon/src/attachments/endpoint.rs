@@ -48,7 +48,11 @@ impl Attachments {
     }
 
     /// Creates an interface for a container that is about to start
-    pub(crate) async fn create_endpoint(&self, request: EndpointRequest) -> Result<Endpoint, ApiError> {
+    pub(crate) async fn create_endpoint(
+        &self,
+        request: EndpointRequest,
+        network: Option<&api::NetworkSpec>,
+    ) -> Result<Endpoint, ApiError> {
         let inner = &*self.0;
         let id = InterfaceId::of(request.container);
         if let Some(name) = &request.name {
@@ -62,6 +66,7 @@ impl Attachments {
             chosen: allocation.chosen.clone(),
             name: request.name,
             labels: LabelsByWriter::new(true),
+            mtu: self.mtu_on(network),
             ..Record::new(id.clone())
         };
         record.derive_ipv6(self.0.dual_stack.prefix());
@@ -83,7 +88,7 @@ impl Attachments {
             container: id.container,
             mac: record.mac,
             addresses: record.addresses,
-            mtu: inner.mtu,
+            mtu: record.mtu.unwrap_or(inner.mtu),
         })
     }
 

@@ -114,6 +114,7 @@ impl Attachments {
                 host_if: record.host_if.clone(),
                 pending_if: link::pending_end(&record.id.container, &record.id.name),
                 mtu: inner.mtu,
+                container_mtu: self.container_mtu(record),
                 master: inner.datapath.master(),
             };
             let created = pair.create(links).await?;
@@ -203,6 +204,7 @@ impl Attachments {
             container_if: record.container_if.clone(),
             mac: spec.mac,
             mtu: self.0.mtu,
+            container_mtu: self.container_mtu(record),
             addresses: spec.addresses,
             multicast_route: spec.multicast_route,
             routes: spec.routes,
@@ -210,6 +212,16 @@ impl Attachments {
             hairpin: record.hairpin,
             moved_in: false,
         })
+    }
+
+    /// Returns the MTU for a new interface on a network, if that has a usable one of its own
+    pub(super) fn mtu_on(&self, network: Option<&api::NetworkSpec>) -> Option<u16> {
+        network?.usable_mtu(self.0.mtu, self.0.dual_stack.is_enabled())
+    }
+
+    /// Returns the recorded MTU, unless weaved has been restarted with a smaller one
+    pub(super) fn container_mtu(&self, record: &Record) -> Option<u16> {
+        record.mtu.filter(|mtu| *mtu < self.0.mtu)
     }
 
     /// Connects the end on the host to the switch, or undoes the change

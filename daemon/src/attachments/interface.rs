@@ -36,6 +36,7 @@ impl Attachments {
         &self,
         request: InterfaceRequest,
         netns: link::NetnsId,
+        network: Option<&api::NetworkSpec>,
     ) -> Result<(Interface, Vec<String>), ApiError> {
         let id = InterfaceId {
             container: request.container,
@@ -59,6 +60,7 @@ impl Attachments {
             labels: LabelsByWriter::new(request.awaits_labels),
             routes: request.routes,
             hairpin: request.hairpin,
+            mtu: self.mtu_on(network),
             ..Record::new(id.clone())
         };
         record.derive_ipv6(self.0.dual_stack.prefix());
@@ -140,7 +142,7 @@ impl Attachments {
             interface: record.id.name.clone(),
             host_interface: record.host_if.clone(),
             mac: record.workload_mac(),
-            mtu: self.0.mtu,
+            mtu: self.container_mtu(record).unwrap_or(self.0.mtu),
             addresses: record.addresses.clone(),
             routes: record.routes.clone(),
         })

@@ -523,7 +523,7 @@ impl Host {
             addresses: asked(addresses),
             name: None,
         };
-        self.attachments.create_endpoint(request).await
+        self.attachments.create_endpoint(request, None).await
     }
 
     /// Moves the interface into a container, as a runtime does

@@ -122,6 +122,11 @@ impl ControlClient {
         self.call(IpamRequest::SetOwn(own)).await.map(|_done| ())
     }
 
+    /// Replaces the health and the links of this host's containers
+    pub(crate) async fn set_hints(&self, hints: dns::Hints) -> Result<(), ApiError> {
+        self.call(NamesRequest::SetHints(hints)).await.map(drop)
+    }
+
     /// Announces the stop of this host, and waits until the other hosts that vote have a quorum without it
     pub(crate) async fn prepare_stop(&self) {
         if tokio::time::timeout(HANDOVER_TIMEOUT, self.call(IpamRequest::PrepareStop))

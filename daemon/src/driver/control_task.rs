@@ -318,7 +318,7 @@ impl Control {
             Command::PublishLostAddresses(addresses) => drop(self.lost_addresses.send_replace(addresses)),
             Command::PublishClosedSubnets(subnets) => {
                 let range = self.plane.config().ipam.as_ref().map(|ipam| ipam.range);
-                let networks = ClosedNetworks::new(subnets, range);
+                let networks = ClosedNetworks::new(subnets, range).with_outsiders(self.plane.outsiders());
                 // The same value stays, since rules that share its subnets compare without a look at them.
                 if *self.networks.borrow() != networks {
                     self.networks.send_replace(networks);

@@ -3,6 +3,7 @@
 mod interface;
 mod lost_exposures;
 mod networks;
+mod new_networks;
 mod ping;
 mod starts;
 

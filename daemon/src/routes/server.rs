@@ -114,6 +114,7 @@ fn router(app: App) -> Router {
             app.note_failed_start(failed);
             Ok(())
         },
+        DOCKER_STATE => |app, state| app.reporter.set_docker_state(state).await,
         DOCKER_CALLS => |app, calls| {
             app.docker_called(&calls);
             Ok(())
@@ -144,7 +145,8 @@ fn router(app: App) -> Router {
         DETACH => |app, request| app.detach(request).await,
         FORGET_CONTAINER => |app, request| app.forget_container(request).await,
         PREPARE_ENDPOINT => |app, request| app.attachments.prepare_endpoint(request).await,
-        CREATE_ENDPOINT => |app, request| app.create_endpoint(request).await,
+        CREATE_ENDPOINT => |app, request| app.create_endpoint(request, None).await,
+        CREATE_NETWORK_ENDPOINT => |app, request| app.create_endpoint(request.endpoint, Some(&request.network)).await,
         MAKE_ROOM => |app, request| app.attachments.make_room(request).await,
         JOIN_ENDPOINT => |app, request| app.join_endpoint(request).await,
         ABANDON_ENDPOINT => |app, request| app.attachments.abandon(&request.container).await,
@@ -163,8 +165,9 @@ fn router(app: App) -> Router {
         CLAIM_SUBNET => |app, request| app.control.claim_subnet(request.name).await,
         SET_NETWORKS => |app, request| app.control.set_networks(request.networks).await,
         NETWORKS => |app, ()| app.control.networks().await,
-        CREATE_NETWORK => |app, request| app.control.create_network(request).await,
-        REPORT_NETWORKS => |app, report| app.control.report_networks(report).await,
+        CREATE_NETWORK => |app, request| app.create_network(request).await,
+        CHECK_NETWORK => |app, request| app.check_network(request).await,
+        REPORT_NETWORKS => |app, report| app.report_networks(report).await,
         FORGET_NETWORK => |app, network| app.forget_network(network.name).await,
         RELEASE_ADDRESS => |app, request| app.release_address(request).await,
 

@@ -57,7 +57,7 @@ use crate::process::shutdown::Shutdown;
 use crate::reconcile::big_tcp::PacketSizer;
 use crate::routes::app::App;
 use crate::routes::latency::Latencies;
-use crate::status::{Agents, Reporter, RuntimeLists, Starts};
+use crate::status::{Agents, DockerStarts, Reporter, RuntimeLists, Starts};
 
 /// Binds, opens and restores everything that weaved needs
 pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Result<Daemon> {
@@ -262,6 +262,7 @@ pub(crate) async fn start(args: &WeavedArgs, shutdown: &Shutdown) -> anyhow::Res
         store: Arc::clone(&resources.store),
         agents: Agents::open(Arc::clone(&resources.store), containers.repairs.clone())?,
         starts: Starts::default(),
+        docker_starts: DockerStarts::default(),
         runtime_lists: RuntimeLists::open(Arc::clone(&resources.store))?,
         queue_drops: tokio::sync::Mutex::default(),
         kernel_share: std::sync::Mutex::default(),

@@ -53,6 +53,7 @@ pub(crate) async fn reset(args: &WeavedArgs) -> anyhow::Result<()> {
     let others = [
         state_dir.join(options::LAUNCH_RECORD),
         state_dir.join(options::DOCKER_ADDRESSES),
+        state_dir.join(options::DOCKER_RECORDS),
         socket.to_owned(),
     ];
     for path in directory

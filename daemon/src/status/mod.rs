@@ -3,6 +3,7 @@
 mod agents;
 mod audit;
 mod conntrack_table;
+mod docker_state;
 mod for_diagnosis;
 mod neighbor_tables;
 mod path_audit;
@@ -38,6 +39,7 @@ use store::Store;
 use tokio::sync::watch;
 
 pub(crate) use self::agents::Agents;
+pub(crate) use self::docker_state::DockerStarts;
 use self::queue_drops::QueueDrops;
 pub(crate) use self::queue_drops::Totals;
 pub(crate) use self::runtime_lists::RuntimeLists;
@@ -77,6 +79,7 @@ pub(crate) struct Reporter {
     pub(crate) store: Arc<Store>,
     pub(crate) agents: Agents,
     pub(crate) starts: Starts,
+    pub(crate) docker_starts: DockerStarts,
     pub(crate) runtime_lists: RuntimeLists,
     pub(crate) queue_drops: tokio::sync::Mutex<QueueDrops>,
     pub(crate) kernel_share: Mutex<KernelShare>,
@@ -116,6 +119,7 @@ impl Reporter {
         found.extend(control.found);
         // Symptoms come after all causes.
         found.extend(self.starts.problems(Instant::now()));
+        self.docker_starts.add_problems(&mut found);
         found.extend(self.runtime_lists.problems(Instant::now()));
         let report = StatusReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),

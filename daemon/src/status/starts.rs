@@ -96,6 +96,12 @@ impl Starts {
         }
     }
 
+    /// Ends the failures of the containers whose names fulfill a condition
+    pub(super) fn forget(&self, is_meant: impl Fn(&str) -> bool) {
+        self.lock()
+            .retain(|failure| !failure.start.container.as_deref().is_some_and(&is_meant));
+    }
+
     /// Ends the failures of the same container, and of those that have asked for the same
     pub(crate) fn succeeded(&self, start: &Start) {
         let is_alike = |earlier: &Start| {
@@ -139,7 +145,7 @@ impl Start {
     }
 }
 
-fn shortened(text: &str) -> String {
+pub(super) fn shortened(text: &str) -> String {
     text[..text.floor_char_boundary(MAX_TEXT_BYTES)].to_owned()
 }
 

@@ -30,6 +30,7 @@
 //!     routes: Vec::new(),
 //!     hairpin: false,
 //!     moved_in: false,
+//!     container_mtu: None,
 //! };
 //! let attached = attach.plan(&links).await?.apply(&links).await?;
 //! // ... make attached.host_if a port of the datapath, then

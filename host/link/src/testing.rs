@@ -222,6 +222,7 @@ pub(crate) fn attach(netns: NetnsRef, addresses: &[&str]) -> Attach {
         routes: Vec::new(),
         hairpin: false,
         moved_in: false,
+        container_mtu: None,
     }
 }
 

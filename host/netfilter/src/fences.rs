@@ -121,8 +121,13 @@ fn refusals(table: &mut Table, fence: &Fence, prefix: Option<Ipv6Prefix>) -> Vec
             .is_none()
             .then(|| source.is_not(&Ipv4Addr::UNSPECIFIED.into())),
     );
-    vec![
+    let mut rules = vec![
         [is_stranger.clone(), vec![is_to_group], has_address].concat(),
         [is_stranger, vec![is_foreign, has_no_route]].concat(),
-    ]
+    ];
+    if !fence.outsiders.is_empty() {
+        let outsiders = fence.outsiders.iter().map(|address| network(&(*address).into()));
+        rules.push(vec![source.is_in(&add_set("outsiders", &outsiders.collect()))]);
+    }
+    rules
 }

@@ -11,8 +11,10 @@
 //! | address of any other single label | NXDOMAIN, or no records if it may be a top-level domain: see `docs/decisions/014-names.md` |
 //! | `PTR` of an address with a name | the first of its names |
 //! | `PTR` of any other address in the local networks | NXDOMAIN, with an SOA: no other server knows more |
+//! | for a container: `NAME.NETWORK`, an alias with dots on its project's network, or a link | as for the name |
 //! | anything else | reply of an upstream server |
 
+mod docker_names;
 mod order;
 mod query;
 mod reply;
@@ -79,7 +81,7 @@ impl Authority {
         zone: &Zone,
         rng: &mut impl Rng,
     ) -> Answer {
-        self.answer_within(&Networks::new(), (query, transport), subnets, zone, rng)
+        self.answer_for(Client::Host, (query, transport), subnets, zone, rng)
     }
 
     /// Same as [`Self::answer`] for a container, which gets no addresses of networks that it is not on
@@ -91,12 +93,12 @@ impl Authority {
         zone: &Zone,
         rng: &mut impl Rng,
     ) -> Answer {
-        self.answer_within(zone.networks(), (query, transport), subnets, zone, rng)
+        self.answer_for(Client::Container, (query, transport), subnets, zone, rng)
     }
 
-    fn answer_within(
+    fn answer_for(
         &self,
-        networks: &Networks,
+        client: Client,
         (query, transport): (&[u8], Transport),
         subnets: Option<&[Ipv4Network]>,
         zone: &Zone,
@@ -116,28 +118,29 @@ impl Authority {
         {
             return Answer::Reply(reply.finish(ResponseCode::Refused));
         }
-        let visible: Vec<(Ipv4Addr, u32)>;
         let mut decision = self.decide(&question, zone);
-        if let (Decision::Found(Data::Addresses(all), authority), false) = (&decision, networks.is_empty()) {
-            let Some(subnets) = subnets else {
-                return Answer::NeedsSubnets;
-            };
-            let scope = Scope::new(networks, &self.networks, subnets);
-            // Otherwise any container on the shared network could take the name of a project's database.
-            let has_own = all.iter().any(|(address, _)| scope.is_on_own_network(*address));
-            visible = all
-                .iter()
-                .filter(|(address, _)| match has_own {
-                    true => scope.is_on_own_network(*address),
-                    false => scope.has(*address),
-                })
-                .copied()
-                .collect();
-            decision = match (visible.is_empty(), *authority) {
-                (false, authority) => Decision::Found(Data::Addresses(&visible), authority),
-                (true, None) => unknown_label(&question.key),
-                (true, authority) => Decision::NoName(authority),
-            };
+        let narrowed = match client {
+            Client::Host => Narrowed::Unchanged,
+            Client::Container => self.narrow(&question, &decision, subnets, zone),
+        };
+        let mut meant = None;
+        match &narrowed {
+            Narrowed::Unchanged => {}
+            Narrowed::NeedsSubnets => return Answer::NeedsSubnets,
+            Narrowed::Hidden(None) => decision = unknown_label(&question.key),
+            Narrowed::Hidden(authority) => decision = Decision::NoName(*authority),
+            Narrowed::Visible(addresses, authority) => {
+                decision = Decision::Found(Data::Addresses(addresses), *authority)
+            }
+            Narrowed::OtherName(name, addresses) => {
+                meant = Some(name);
+                decision = Decision::Found(Data::Addresses(addresses), None);
+            }
+        }
+        let healthy;
+        if let Decision::Found(Data::Addresses(all), _authority) = &mut decision {
+            healthy = zone.hints().only_healthy(all, |(address, _entries)| address);
+            *all = healthy.as_deref().unwrap_or(all);
         }
         let (code, authority) = match decision {
             Decision::Forward => return Answer::Forward,
@@ -154,7 +157,8 @@ impl Authority {
                         reply.addresses(&drawn, addresses.len());
                     }
                     Data::Addresses(addresses) if question.kind == RecordType::AAAA => {
-                        if add_ipv6(&mut reply, &question, addresses, subnets, zone, rng).is_none() {
+                        let name = meant.map_or_else(|| whole_name(&question, zone.domain()), Cow::from);
+                        if add_ipv6(&mut reply, &name, addresses, subnets, zone, rng).is_none() {
                             return Answer::NeedsSubnets;
                         }
                     }
@@ -177,6 +181,37 @@ impl Authority {
             reply.soa(Section::Authority, authority, zone);
         }
         Answer::Reply(reply.finish(code))
+    }
+
+    /// Applies the view of a container to the decision for the host
+    fn narrow(
+        &self,
+        question: &Question,
+        decision: &Decision<'_>,
+        subnets: Option<&[Ipv4Network]>,
+        zone: &Zone,
+    ) -> Narrowed {
+        // Other records of a public name, such as its mail servers, stay public.
+        let meanings = is_host_lookup(question.kind).then(|| docker_names::meanings(&question.key, zone));
+        for meaning in meanings.into_iter().flatten() {
+            let Some(subnets) = subnets else {
+                return Narrowed::NeedsSubnets;
+            };
+            let addresses = meaning.addresses_for(subnets, &Scope::new(zone, &self.networks, subnets));
+            if !addresses.is_empty() {
+                return Narrowed::OtherName(meaning.name, addresses);
+            }
+        }
+        let (Decision::Found(Data::Addresses(all), authority), false) =
+            (decision, zone.networks().is_empty())
+        else {
+            return Narrowed::Unchanged;
+        };
+        match subnets.map(|subnets| Scope::new(zone, &self.networks, subnets).visible(all)) {
+            None => Narrowed::NeedsSubnets,
+            Some(visible) if visible.is_empty() => Narrowed::Hidden(*authority),
+            Some(visible) => Narrowed::Visible(visible, *authority),
+        }
     }
 
     fn decide<'a>(&self, question: &Question, zone: &'a Zone) -> Decision<'a> {
@@ -256,6 +291,22 @@ enum Decision<'a> {
     NoName(Option<usize>),
 }
 
+#[derive(Clone, Copy)]
+enum Client {
+    Host,
+    Container,
+}
+
+/// The difference between the answer to a container and that to the host; `usize` is as in [`Decision`]
+enum Narrowed {
+    Unchanged,
+    NeedsSubnets,
+    Hidden(Option<usize>),
+    Visible(Vec<(Ipv4Addr, u32)>, Option<usize>),
+    /// The container means this name of the zone
+    OtherName(String, Vec<(Ipv4Addr, u32)>),
+}
+
 enum Data<'a> {
     Addresses(&'a [(Ipv4Addr, u32)]),
     Host(&'a HostName),
@@ -266,14 +317,14 @@ enum Data<'a> {
 /// Writes the IPv6 addresses of a name with these IPv4 addresses; none if their order needs the client's subnets
 fn add_ipv6(
     reply: &mut Reply<'_>,
-    question: &Question,
+    name: &str,
     addresses: &[(Ipv4Addr, u32)],
     subnets: Option<&[Ipv4Network]>,
     zone: &Zone,
     rng: &mut impl Rng,
 ) -> Option<()> {
     if let Some(prefix) = zone.ipv6_prefix() {
-        let addresses = zone.with_ipv6(&whole_name(question, zone.domain()), addresses);
+        let addresses = zone.with_ipv6(name, addresses);
         let subnets = if addresses.len() > 1 { subnets? } else { &[] };
         let drawn = order::draw(&addresses, subnets, reply.ipv6_room(), rng);
         reply.ipv6_addresses(prefix, &drawn, addresses.len());

@@ -1,10 +1,12 @@
 //! The addresses that a container may learn: names on a network of Docker hold on that network.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use ipnetwork::Ipv4Network;
 use smallvec::SmallVec;
+
+use crate::Zone;
 
 /// Subnets of Docker's networks, each with true if weaved chose it, so that it has no containers of other networks
 pub type Networks = BTreeMap<Ipv4Network, bool>;
@@ -14,6 +16,7 @@ pub(super) struct Scope<'a> {
     networks: &'a Networks,
     /// Networks from which addresses are allocated
     ranges: &'a [Ipv4Network],
+    outsiders: &'a BTreeSet<Ipv4Addr>,
     own: SmallVec<[Ipv4Network; 3]>,
 }
 
@@ -22,30 +25,48 @@ fn subnet(address: Ipv4Addr, prefix: u8) -> Option<Ipv4Network> {
 }
 
 impl<'a> Scope<'a> {
-    pub(super) fn new(networks: &'a Networks, ranges: &'a [Ipv4Network], addresses: &[Ipv4Network]) -> Self {
+    pub(super) fn new(zone: &'a Zone, ranges: &'a [Ipv4Network], addresses: &[Ipv4Network]) -> Self {
         let own = addresses
             .iter()
             .filter_map(|address| subnet(address.ip(), address.prefix()));
         Self {
-            networks,
+            networks: zone.networks(),
+            outsiders: &zone.hints().outsiders,
             ranges,
             own: own.collect(),
         }
     }
 
+    /// Returns the addresses of a name that the container may learn
+    pub(super) fn visible(&self, all: &[(Ipv4Addr, u32)]) -> Vec<(Ipv4Addr, u32)> {
+        // Otherwise any container on the shared network could take the name of a project's database.
+        let has_own = all.iter().any(|(address, _)| self.is_on_own_network(*address));
+        let is_visible = |(address, _): &(Ipv4Addr, u32)| match has_own {
+            true => self.is_on_own_network(*address),
+            false => self.has(*address),
+        };
+        all.iter().copied().filter(is_visible).collect()
+    }
+
     /// Returns true for an address on one of the container's networks whose names hold only there
-    pub(super) fn is_on_own_network(&self, address: Ipv4Addr) -> bool {
-        let is_closed = |own: &Ipv4Network| self.networks.get(own).is_some_and(|is_closed| *is_closed);
-        self.own.iter().any(|own| own.contains(address) && is_closed(own))
+    fn is_on_own_network(&self, address: Ipv4Addr) -> bool {
+        self.common_subnet(address)
+            .is_some_and(|subnet| self.networks.get(&subnet) == Some(&true))
+    }
+
+    /// Returns the subnet of the network that has both the container and this address, unless that is the shared one
+    pub(super) fn common_subnet(&self, address: Ipv4Addr) -> Option<Ipv4Network> {
+        let is_common = |own: &Ipv4Network| own.contains(address) && self.networks.contains_key(own);
+        self.own
+            .iter()
+            .copied()
+            .find(is_common)
+            .filter(|_subnet| !self.outsiders.contains(&address))
     }
 
     pub(super) fn has(&self, address: Ipv4Addr) -> bool {
         let is_network = |subnet: &Ipv4Network| self.networks.contains_key(subnet);
-        if self
-            .own
-            .iter()
-            .any(|own| own.contains(address) && is_network(own))
-        {
+        if self.common_subnet(address).is_some() {
             return true;
         }
         let mut around = (1..=30).filter_map(|prefix| self.networks.get(&subnet(address, prefix)?));
@@ -54,7 +75,7 @@ impl<'a> Scope<'a> {
             // Only addresses outside weaved's networks are left.
             around.next().is_none() && !self.ranges.iter().any(|range| range.contains(address))
         } else {
-            !around.any(|is_chosen| *is_chosen)
+            self.outsiders.contains(&address) || !around.any(|is_chosen| *is_chosen)
         }
     }
 }
@@ -74,6 +95,8 @@ mod tests {
         let networks = networks
             .map(|(subnet, is_chosen)| (net(subnet), is_chosen))
             .into();
+        let mut zone = Zone::new(model::Domain::default());
+        zone.set_networks(networks);
         let ranges = [net("10.32.0.0/12")];
         let addresses = ["10.33.0.9", "10.34.0.9", "10.3.0.9", "10.32.0.9", "192.0.2.9"];
         for (own, expected) in [
@@ -88,7 +111,7 @@ mod tests {
             (&["10.32.0.1/16", "10.34.0.1/22"], [false, true, true, true, true]),
         ] {
             let subnets: Vec<_> = own.iter().map(|text| net(text)).collect();
-            let scope = Scope::new(&networks, &ranges, &subnets);
+            let scope = Scope::new(&zone, &ranges, &subnets);
             assert_eq!(
                 addresses.map(|it| scope.has(it.parse().unwrap())),
                 expected,

@@ -1,5 +1,6 @@
 mod each_kind;
 mod ipv6;
+mod of_containers;
 
 use hickory_proto::op::{Edns, Message, OpCode, Query};
 use hickory_proto::rr::{Name, RData, Record};

@@ -234,6 +234,14 @@ impl Ipam {
         })
     }
 
+    /// Returns the hosts that own addresses of a subnet, each at least once
+    pub fn owners_of(&self, subnet: Ipv4Network) -> impl Iterator<Item = PeerName> {
+        self.cluster
+            .space()
+            .within(Span::of(subnet))
+            .map(|piece| piece.register.owner.name)
+    }
+
     /// Requests [`Output::Primed`] once [`Ipam::reaches_owners_of`] rests on a fresh answer of each owner, or its lack
     pub fn check_owners_of(&mut self, ticket: Ticket, subnet: Ipv4Network, now: Instant) {
         self.react_soon(now);

@@ -35,7 +35,18 @@ impl App {
                 IpNetwork::V6(_) => derived.map(Into::into),
             };
         }
-        let (interface, of_names) = self.attachments.add_interface(request, netns).await?;
+        let network = match request.network.as_str().strip_prefix(PODMAN_PREFIX) {
+            Some(name) => self
+                .podman_networks()
+                .await?
+                .into_iter()
+                .find(|network| network.name == name),
+            None => None,
+        };
+        let (interface, of_names) = self
+            .attachments
+            .add_interface(request, netns, network.as_ref())
+            .await?;
         warnings.extend(of_names);
         let serves_dns = gateway.is_some_and(|gateway| self.reporter.listen_addresses.has(gateway));
         Ok(AddedInterface {

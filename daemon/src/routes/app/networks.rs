@@ -98,9 +98,12 @@ impl App {
         for network in of_files.into_iter().chain(of_interfaces) {
             if known.insert(network.name.clone()) {
                 log::info!("adopting the network {} of podman", network.name);
-                self.control
+                if let Err(error) = self
                     .report_networks(NetworksReport::one(Runtime::Podman, network))
-                    .await?;
+                    .await
+                {
+                    log::warn!("no container will start on that network: {}", error.message);
+                }
             }
         }
         Ok(())

@@ -62,7 +62,11 @@ impl App {
         self.observe(start, self.reserve_address(request).await)
     }
 
-    pub(crate) async fn create_endpoint(&self, request: EndpointRequest) -> Result<Endpoint, ApiError> {
+    pub(crate) async fn create_endpoint(
+        &self,
+        request: EndpointRequest,
+        network: Option<&api::NetworkSpec>,
+    ) -> Result<Endpoint, ApiError> {
         // An id that the driver has made up means nothing to people.
         let is_known = request.name.is_some() || !api::is_driver_id(request.container.as_str());
         let container = is_known.then(|| title(request.name.as_ref(), &request.container));
@@ -77,7 +81,7 @@ impl App {
             container,
             addresses,
         };
-        self.observe(start, self.attachments.create_endpoint(request).await)
+        self.observe(start, self.attachments.create_endpoint(request, network).await)
     }
 
     pub(crate) async fn join_endpoint(&self, request: JoinRequest) -> Result<Attached, ApiError> {

@@ -44,6 +44,7 @@ pub(super) async fn join(parts: &Parts, address: Ipv4Addr) -> anyhow::Result<Net
         master: parts.datapath.master(),
         hairpin: false,
         moved_in: false,
+        container_mtu: None,
     };
     let attached = attach.clone().plan(links).await?.apply(links).await?;
     if let Some(size) = parts.host.packet_size() {

@@ -160,7 +160,8 @@ impl Execution<'_> {
             Step::CreatePair => self.create_pair().await?,
             Step::SetMtu(mtu) => {
                 self.set_mtu(End::Host, mtu).await?;
-                self.set_mtu(End::Container, mtu).await?;
+                self.set_mtu(End::Container, self.attach.container_mtu.unwrap_or(mtu))
+                    .await?;
             }
             Step::SetHostMtu(mtu) => self.set_mtu(End::Host, mtu).await?,
             Step::SetSysctls => self.set_sysctls().await?,
@@ -196,7 +197,7 @@ impl Execution<'_> {
         let mtu = u32::from(attach.mtu);
         let mut peer = LinkUnspec::new_with_name(attach.container_if.as_str())
             .setns_by_fd(self.netns.as_fd().as_raw_fd())
-            .mtu(mtu);
+            .mtu(attach.container_mtu.map_or(mtu, u32::from));
         if let Some(mac) = attach.mac {
             peer = peer.address(mac.octets().to_vec());
         }

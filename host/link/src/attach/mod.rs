@@ -52,6 +52,8 @@ pub struct Attach {
     pub mac: Option<Mac>,
     /// MTU of both ends
     pub mtu: u16,
+    /// A smaller MTU for the end in the container; that on the host would lower the MTU of its bridge
+    pub container_mtu: Option<u16>,
     /// Required addresses; other addresses of the interface are kept
     pub addresses: Vec<IpNetwork>,
     /// Add a route for 224.0.0.0/4, which sends multicast over this interface

@@ -23,6 +23,8 @@ pub struct PendingPair {
     pub pending_if: IfName,
     /// MTU of both ends
     pub mtu: u16,
+    /// A smaller MTU for the end that will be moved
+    pub container_mtu: Option<u16>,
     /// Bridge of the host's end; `None` if the caller connects it to the overlay
     pub master: Option<u32>,
 }
@@ -103,7 +105,8 @@ impl PendingPair {
 
     async fn add(&self, links: &Links) -> Result<(), NetlinkError> {
         let mtu = u32::from(self.mtu);
-        let pending = LinkUnspec::new_with_name(self.pending_if.as_str()).mtu(mtu);
+        let pending = LinkUnspec::new_with_name(self.pending_if.as_str())
+            .mtu(self.container_mtu.map_or(mtu, u32::from));
         let pair = LinkVeth::new(self.host_if.as_str(), self.pending_if.as_str())
             .mtu(mtu)
             .set_info_data(InfoData::Veth(InfoVeth::Peer(pending.build())));

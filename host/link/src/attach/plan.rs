@@ -144,7 +144,7 @@ impl Attach {
         }
         let addresses = missing_addresses(&self.addresses, &container.addresses)?;
         let mut steps = Vec::new();
-        if [host.mtu, container.mtu] != [u32::from(self.mtu); 2] {
+        if [host.mtu, container.mtu] != [self.mtu, self.container_mtu.unwrap_or(self.mtu)].map(u32::from) {
             steps.push(Step::SetMtu(self.mtu));
         }
         // Activation is the last step for a new pair that is always executed. If it is missing, the previous

@@ -1,0 +1,25 @@
+//! The facts about Docker's containers that change without a call of its network driver.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::ContainerId;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The label by which a container leaves its shared DNS names while it is unhealthy or paused
+pub const HEALTHY_ONLY_LABEL: &str = "works.weave.dns-healthy-only";
+
+/// The state of Docker's containers; each report replaces the one before
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct DockerState {
+    /// The names of the containers that weave-docker will start, each with the error of its last start
+    pub pending_starts: BTreeMap<String, String>,
+    /// The same for containers with a restart policy that the network has refused for good
+    pub failed_starts: BTreeMap<String, String>,
+    /// The ids of the containers that shared names leave out
+    pub unhealthy: BTreeSet<ContainerId>,
+    /// By the id of a container, the aliases of its links with the names for which they stand
+    pub links: BTreeMap<String, BTreeMap<String, String>>,
+}
