@@ -155,9 +155,12 @@ pub(crate) fn restart(given: Layer, daemon: &Daemon) -> Result<()> {
     if by_systemd && (!settings.restart || last.given.has("no-restart")) {
         systemd::set_start_on_boot(settings.restart);
     }
-    if settings.docker.is_some() {
-        docker::stop(daemon.socket())?;
-    } else if by_systemd && !given.has("no-docker") {
+    let _held_sockets = settings
+        .docker
+        .as_ref()
+        .map(|_docker| docker::stop(daemon.socket()))
+        .transpose()?;
+    if settings.docker.is_none() && by_systemd && !given.has("no-docker") {
         systemd::restart_running_docker()?;
     }
     finish(&settings, Some(&last), by_systemd, daemon)

@@ -25,6 +25,8 @@ pub(crate) struct Container {
     #[serde(deserialize_with = "or_empty")]
     host_config: HostConfig,
     #[serde(deserialize_with = "or_empty")]
+    state: State,
+    #[serde(deserialize_with = "or_empty")]
     network_settings: Settings,
 }
 
@@ -46,6 +48,48 @@ struct HostConfig {
     restart_policy: RestartPolicy,
     #[serde(deserialize_with = "or_empty")]
     auto_remove: bool,
+    #[serde(deserialize_with = "or_empty")]
+    network_mode: String,
+    #[serde(deserialize_with = "or_empty")]
+    pid_mode: String,
+    #[serde(deserialize_with = "or_empty")]
+    ipc_mode: String,
+    #[serde(deserialize_with = "or_empty")]
+    links: Vec<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct State {
+    running: bool,
+    paused: bool,
+    restarting: bool,
+    /// Error of the last start, if it has failed
+    error: String,
+    started_at: String,
+    health: Option<Health>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Health {
+    status: String,
+    #[serde(deserialize_with = "or_empty")]
+    log: Vec<HealthCheck>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct HealthCheck {
+    exit_code: i64,
+}
+
+impl Health {
+    fn is_failing(&self) -> bool {
+        // A restart does not make an unhealthy container healthy; its log outlasts that.
+        let has_failed_last = self.log.last().is_some_and(|check| check.exit_code != 0);
+        self.status == "unhealthy" || (self.status == "starting" && has_failed_last)
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -78,6 +122,65 @@ impl Container {
     /// Returns true if Docker may start the container by itself
     pub(crate) fn has_restart_policy(&self) -> bool {
         !matches!(self.host_config.restart_policy.name.as_str(), "" | "no")
+    }
+
+    /// Returns the error of its last start, if that has failed although the container has a restart policy
+    pub(crate) fn start_error(&self) -> Option<&str> {
+        let has_failed = self.has_restart_policy() && !self.state.running && !self.state.error.is_empty();
+        has_failed.then_some(&self.state.error)
+    }
+
+    /// Returns the error of its last start; empty if that has succeeded
+    pub(crate) fn last_error(&self) -> &str {
+        &self.state.error
+    }
+
+    /// Returns true in the moment between a failed automatic restart and Docker's note that the container has stopped
+    pub(crate) const fn is_about_to_fail(&self) -> bool {
+        self.state.restarting && !self.state.error.is_empty()
+    }
+
+    pub(crate) fn restarts_always(&self) -> bool {
+        self.host_config.restart_policy.name == "always"
+    }
+
+    /// Returns the time of its last successful start, as Docker writes it
+    pub(crate) fn started_at(&self) -> &str {
+        &self.state.started_at
+    }
+
+    /// Returns the names or ids of the containers without which Docker does not start it
+    pub(crate) fn dependencies(&self) -> impl Iterator<Item = &str> {
+        let host = &self.host_config;
+        let modes = [&host.network_mode, &host.pid_mode, &host.ipc_mode].into_iter();
+        let linked = host.links.iter().filter_map(|link| link.split(':').next());
+        modes
+            .filter_map(|mode| mode.strip_prefix("container:"))
+            .chain(linked)
+    }
+
+    /// Returns true if its label asks shared names to leave it out in its present state
+    pub(crate) fn leaves_shared_names(&self) -> bool {
+        let label = self.config.labels.get(api::HEALTHY_ONLY_LABEL);
+        let is_unhealthy = self.state.health.as_ref().is_some_and(Health::is_failing);
+        label.is_some_and(|value| !api::is_switched_off(value))
+            && self.state.running
+            && (self.state.paused || is_unhealthy)
+    }
+
+    /// Returns true if it is connected to a network, whether or not it runs
+    pub(crate) fn is_on(&self, network: &docker::connected::Network) -> bool {
+        self.network_settings
+            .networks
+            .keys()
+            .any(|reference| network.is_called(reference))
+    }
+
+    /// Returns the id that the proxy has written into its options, or into those from which they were copied
+    pub(crate) fn id_in_options(&self) -> Option<&str> {
+        self.connected()
+            .find_map(Connected::request_of_proxy)
+            .map(|(id, _addresses)| id)
     }
 
     /// Returns true if Docker removes the container when it stops

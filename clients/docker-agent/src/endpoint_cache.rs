@@ -11,12 +11,18 @@ use std::time::{Duration, Instant};
 use api::InterfaceNaming;
 use api_client::ClientError;
 use model::ContainerId;
+use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
+pub(crate) use self::multicast::MulticastChoice;
 use self::multicast::MulticastInterfaces;
 use crate::container::Container;
+use crate::docker_state::ObservedState;
+use crate::failed_starts::Refusals;
 use crate::last_addresses::LastAddresses;
 use crate::network_list::NetworkList;
+use crate::owners::Owners;
+use crate::records::Records;
 use crate::removals::MissedRemovals;
 
 /// Time from a request to start a container until Docker calls the driver, at most
@@ -31,6 +37,10 @@ pub(crate) struct EndpointCache {
     pub(crate) last_addresses: LastAddresses,
     pub(crate) network_list: NetworkList,
     pub(crate) missed_removals: MissedRemovals,
+    pub(crate) records: Records,
+    pub(crate) owners: Owners,
+    pub(crate) refusals: Refusals,
+    pub(crate) docker_state: ObservedState,
     /// Notified when a start or a removal may have failed for lack of weaved or of this program
     recovery: Notify,
 }
@@ -48,13 +58,12 @@ struct State {
     failed_waits: BTreeMap<ContainerId, (Instant, ClientError)>,
     /// The last inspections of containers that use the driver without the proxy, by Docker's names of them
     inspected: BTreeMap<String, Arc<Container>>,
-    /// Networks that are not usual, by their ids
-    networks: BTreeMap<String, NetworkTraits>,
 }
 
 /// Settings of a network that Docker does not repeat for its endpoints
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NetworkTraits {
+    pub(crate) mtu: Option<u16>,
     pub(crate) has_multicast: bool,
     pub(crate) is_internal: bool,
 }
@@ -62,6 +71,7 @@ pub(crate) struct NetworkTraits {
 impl NetworkTraits {
     /// Settings of a network without options
     pub(crate) const USUAL: Self = Self {
+        mtu: None,
         has_multicast: true,
         is_internal: false,
     };
@@ -123,16 +133,31 @@ impl EndpointCache {
 
     /// Stores the inspection of a container for its next start, during which Docker answers none
     pub(crate) fn remember_inspection(&self, container: &Arc<Container>) {
-        self.forget_inspection(container.id());
+        self.owners.observe(container, &self.records);
+        self.docker_state.observe(container);
+        if let Some(networks) = self.network_list.last() {
+            let choice =
+                MulticastChoice::of(container, networks.iter().chain(self.network_list.lans().iter()));
+            self.records
+                .set(|stored| &mut stored.multicast, container.id(), choice);
+        }
+        self.lock()
+            .inspected
+            .retain(|_name, known| known.id() != container.id());
         if container.may_use_driver_directly() {
             let name = container.name().to_owned();
             self.lock().inspected.insert(name, Arc::clone(container));
         }
     }
 
-    /// Forgets the inspection of the container with this id
-    pub(crate) fn forget_inspection(&self, id: &str) {
-        self.lock().inspected.retain(|_name, known| known.id() != id);
+    /// Forgets what the inspections have told about the containers whose ids fulfill a condition
+    pub(crate) fn forget_containers(&self, is_removed: impl Fn(&str) -> bool) {
+        self.lock()
+            .inspected
+            .retain(|_name, known| !is_removed(known.id()));
+        self.owners.forget(&is_removed);
+        self.records.forget(&is_removed);
+        self.docker_state.forget(&is_removed);
     }
 
     /// Returns the last inspection of the container with this name
@@ -226,16 +251,28 @@ impl EndpointCache {
         self.lock().renamed.get(container).cloned()
     }
 
-    /// Adds an interface of a container; returns true if it is the first one, which gets the multicast route
+    /// Adds an interface of a container; returns true if it gets the multicast route now
     ///
     /// Docker refuses a second route.
-    pub(crate) fn add_multicast_interface(&self, id: &str, netns: &str) -> bool {
+    pub(crate) fn add_multicast_interface(
+        &self,
+        id: &str,
+        netns: &str,
+        network: &str,
+        choice: Option<&MulticastChoice>,
+    ) -> bool {
+        let is_preferred = match choice.map(|choice| choice.network.as_deref()) {
+            None => true,
+            Some(Some(preferred)) => preferred == network,
+            // The container is on a LAN, so this interface is no successor either.
+            Some(None) => return false,
+        };
         let mut state = self.lock();
         let State {
             endpoints, multicast, ..
         } = &mut *state;
         multicast.retain(|endpoint| endpoints.contains_key(endpoint));
-        multicast.add(netns, id)
+        multicast.add(netns, id, is_preferred)
     }
 
     /// Removes an interface, and returns the container's next one, which takes over the multicast route
@@ -256,16 +293,14 @@ impl EndpointCache {
 
     /// Stores the settings of a network
     pub(crate) fn set_network(&self, id: &str, network: NetworkTraits) {
-        let networks = &mut self.lock().networks;
-        match network == NetworkTraits::USUAL {
-            true => networks.remove(id),
-            false => networks.insert(id.to_owned(), network),
-        };
+        let unusual = (network != NetworkTraits::USUAL).then_some(network);
+        self.records.set(|stored| &mut stored.networks, id, unusual);
     }
 
     /// Returns the settings of a network; the usual ones for an unknown network
     pub(crate) fn network(&self, id: &str) -> NetworkTraits {
-        self.lock()
+        self.records
+            .get()
             .networks
             .get(id)
             .copied()
@@ -319,13 +354,16 @@ mod tests {
             cache.insert(id, endpoint(key));
         }
         assert!(
-            cache.add_multicast_interface("e1", "/netns/a")
-                && cache.add_multicast_interface("e2", "/netns/b")
+            cache.add_multicast_interface("e1", "/netns/a", "n1", None)
+                && cache.add_multicast_interface("e2", "/netns/b", "n1", None)
         );
-        assert!(!cache.add_multicast_interface("e3", "/netns/a"));
-        assert!(cache.add_multicast_interface("e1", "/netns/a"), "repeated call");
+        assert!(!cache.add_multicast_interface("e3", "/netns/a", "n1", None));
+        assert!(
+            cache.add_multicast_interface("e1", "/netns/a", "n1", None),
+            "repeated call"
+        );
         cache.remove("e1");
-        assert!(cache.add_multicast_interface("e3", "/netns/a"));
+        assert!(cache.add_multicast_interface("e3", "/netns/a", "n1", None));
     }
 
     #[test]

@@ -5,18 +5,20 @@
 
 mod addresses;
 mod comparison;
+mod endpoints;
 mod internal;
 mod names;
 mod orphans;
 mod restarts;
+mod states;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ContainerRequest, InterfaceNaming, routes};
+use api::{ContainerRequest, routes};
 use api_client::Client;
-use docker::connected::{Connected, Networks};
+use docker::connected::{LAN_DRIVERS, Networks};
 use docker::network::is_driver;
 use model::ContainerId;
 use serde::Deserialize;
@@ -26,7 +28,7 @@ use tokio::time::Instant;
 use crate::body::error_line;
 use crate::container::Container;
 use crate::dockerd::{DockerError, Dockerd, Event, Events};
-use crate::endpoint_cache::{Endpoint, EndpointCache, NetworkTraits};
+use crate::endpoint_cache::{EndpointCache, NetworkTraits};
 use crate::images::Images;
 use crate::network::{self, DRIVER};
 use crate::network_list::ReportError;
@@ -42,8 +44,10 @@ const MAX_RESTORE_DELAY: Duration = Duration::from_secs(30);
 /// Number of further attempts to inspect a container after a timeout
 const INSPECT_RETRIES: u32 = 5;
 /// Event filters
-const FILTERS: &str =
-    r#"{"type":["container","network"],"event":["create","destroy","connect","rename","prune"]}"#;
+const FILTERS: &str = concat!(
+    r#"{"type":["container","network"],"event":["create","destroy","connect","rename","prune","#,
+    r#""disconnect","start","stop","update","pause","unpause","health_status"]}"#
+);
 
 /// Synchronizes names and containers with Docker
 #[derive(Debug)]
@@ -74,6 +78,9 @@ impl DockerWatcher {
         let mut last_error = None;
         loop {
             let ended = self.synchronize().await;
+            if self.cache.last_addresses.is_docker_ready() {
+                self.cache.owners.on_docker_stopped();
+            }
             self.cache.last_addresses.set_docker_ready(false);
             match ended {
                 Ok(()) => {
@@ -162,6 +169,7 @@ impl DockerWatcher {
             ("container", "rename") => {
                 let name = attribute("name").trim_start_matches('/');
                 self.cache.last_addresses.rename(&event.actor.id, name);
+                self.cache.records.rename_start(&event.actor.id, name);
                 if let Err(error) = self
                     .on_container_renamed(&event.actor.id, attribute("oldName"))
                     .await
@@ -173,6 +181,13 @@ impl DockerWatcher {
                         error_line(&error)
                     );
                 }
+            }
+            ("container", _) => self.on_state_changed(event).await,
+            ("network", "create" | "destroy") if LAN_DRIVERS.contains(&attribute("type")) => {
+                self.on_networks_changed().await
+            }
+            ("network", "connect" | "disconnect") if LAN_DRIVERS.contains(&attribute("type")) => {
+                self.on_lans_changed(attribute("container")).await
             }
             ("network", "destroy") if attribute("name") == self.network => {
                 *restore_at = Some(Instant::now() + RESTORE_DELAY);
@@ -201,7 +216,8 @@ impl DockerWatcher {
 
     /// Releases the addresses that are held for a removed container
     async fn on_container_removed(&self, id: &str) {
-        self.cache.forget_inspection(id);
+        self.cache.forget_containers(|other| other == id);
+        self.cache.docker_state.report_soon();
         self.cache
             .last_addresses
             .forget(&self.weaved, |other| other == id)
@@ -232,11 +248,14 @@ impl DockerWatcher {
             let key = match self.cache.get(&connected.endpoint_id) {
                 Some(endpoint) => Some(endpoint.container),
                 // The endpoint is from before the start of this program.
-                None => key(connected, &self.networks().await?),
+                None => self.key(&container, connected, &self.networks().await?),
             };
             let Some(key) = key else { continue };
             self.send_labels(&key, &container).await;
             self.name_joined(&key, &container, connected).await;
+            self.complete_multicast(&container, connected);
+            // Only now does weaved know which endpoint has the links of this container.
+            self.cache.docker_state.report_soon();
         }
         Ok(())
     }
@@ -290,6 +309,7 @@ impl DockerWatcher {
         let all = self.cache.network_list.read(&self.docker).await?;
         for network in all.iter() {
             let traits = NetworkTraits {
+                mtu: network.spec().mtu,
                 has_multicast: network.has_multicast(),
                 is_internal: network.is_internal(),
             };
@@ -322,6 +342,7 @@ impl DockerWatcher {
         let networks = self.networks().await?;
         let containers: Vec<ListedContainer> = self.docker.get("/containers/json?all=1").await?;
         let is_removed = |id: &str| containers.iter().all(|listed| listed.id != id);
+        self.cache.forget_containers(is_removed);
         self.cache.last_addresses.forget(&self.weaved, is_removed).await;
         let domain = self.names_domain().await;
         for ListedContainer { id } in containers {
@@ -340,7 +361,7 @@ impl DockerWatcher {
                 }
             }
             for connected in container.connected() {
-                let Some(key) = key(connected, &networks) else {
+                let Some(key) = self.key_in_weaved(&container, connected, &networks).await else {
                     continue;
                 };
                 if let Some(domain) = &domain {
@@ -354,8 +375,7 @@ impl DockerWatcher {
                 self.send_labels(&key, &container).await;
                 self.serve_internal(&container, connected, &key).await;
                 if !container.netns().is_empty() && self.cache.network(&connected.network_id).has_multicast {
-                    self.cache
-                        .add_multicast_interface(&connected.endpoint_id, container.netns());
+                    self.add_multicast_interface(&container, connected);
                 }
                 if let Some(domain) = &domain {
                     self.add_aliases(&key, &container, connected, domain).await;
@@ -364,26 +384,6 @@ impl DockerWatcher {
         }
         Ok(())
     }
-
-    fn store(&self, connected: &Connected, key: &ContainerId) {
-        let endpoint = Endpoint {
-            container: key.clone(),
-            interface: None,
-            by_proxy: connected.is_by_proxy(),
-            multicast: self.cache.network(&connected.network_id).has_multicast,
-            address: connected.address().map(|address| address.ip().into()),
-            naming: InterfaceNaming::Unchanged,
-            dns_server: None,
-            narrowed: None,
-            early_names: None,
-        };
-        self.cache.insert_if_absent(&connected.endpoint_id, endpoint);
-    }
-}
-
-/// Returns the id of a container in weaved
-fn key(connected: &Connected, networks: &Networks) -> Option<ContainerId> {
-    connected.container_key(networks)?.parse().ok()
 }
 
 #[derive(Deserialize)]

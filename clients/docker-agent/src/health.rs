@@ -1,5 +1,6 @@
 //! Signs of life for weaved, with the state of Docker.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Agent, AgentHealth, DockerHost, routes};
@@ -8,6 +9,7 @@ use tokio::sync::watch;
 
 use crate::body::error_line;
 use crate::dockerd::Dockerd;
+use crate::endpoint_cache::EndpointCache;
 
 /// Time limit for Docker's response, which a busy host keeps too
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,7 +27,7 @@ pub(crate) async fn report(weaved: &Client, fault: Option<String>) {
 }
 
 /// Reports until it is dropped; a Docker that hangs delays no report
-pub(crate) async fn keep_reporting(weaved: Client, docker: Dockerd) {
+pub(crate) async fn keep_reporting(weaved: Client, docker: Dockerd, cache: Arc<EndpointCache>) {
     let (fault, mut faults) = watch::channel(None);
     let reports = async {
         loop {
@@ -34,13 +36,13 @@ pub(crate) async fn keep_reporting(weaved: Client, docker: Dockerd) {
             report(&weaved, fault).await;
         }
     };
-    tokio::join!(reports, watch_docker(&docker, &fault));
+    tokio::join!(reports, watch_docker(&docker, &cache, &fault));
 }
 
-async fn watch_docker(docker: &Dockerd, fault: &watch::Sender<Option<String>>) {
+async fn watch_docker(docker: &Dockerd, cache: &EndpointCache, fault: &watch::Sender<Option<String>>) {
     let mut failures: u32 = 0;
     loop {
-        let found = fault_of(docker).await;
+        let found = fault_of(docker, cache.last_addresses.is_docker_ready()).await;
         failures = if found.is_some() {
             failures.saturating_add(1)
         } else {
@@ -69,7 +71,7 @@ fn is_installed(address: &DockerHost) -> bool {
 }
 
 /// Returns the reason for which Docker does not work, with the remedy
-async fn fault_of(docker: &Dockerd) -> Option<String> {
+async fn fault_of(docker: &Dockerd, has_started: bool) -> Option<String> {
     let address = docker.host();
     if !is_installed(address) {
         return None;
@@ -83,6 +85,10 @@ async fn fault_of(docker: &Dockerd) -> Option<String> {
         Ok(Err(error)) => Some(format!(
             "{}; start it with: systemctl start docker",
             error_line(&error)
+        )),
+        // Docker accepts connections before it restores its containers, and a restart would only begin that again.
+        Err(_elapsed) if !has_started => Some(format!(
+            "does not respond at {address} yet; if its start takes minutes, see: journalctl -u docker"
         )),
         Err(_elapsed) => Some(format!(
             "not reachable at {address}: no response within {} s; restart it with: systemctl restart docker",

@@ -68,7 +68,7 @@ pub(crate) async fn send_before_start(
     }
     let labeled = async {
         images
-            .for_policies(docker, of_joining(docker, join).await?)
+            .for_policies(docker, of_joining(docker, join).await?.1)
             .await
             .ok()
     };
@@ -114,7 +114,8 @@ pub(crate) async fn joining(docker: &Dockerd, join: &Join) -> Option<Joining> {
     })
 }
 
-async fn of_joining(docker: &Dockerd, join: &Join) -> Option<Labeled> {
+/// Returns Docker's name of the container that joins, and the container
+pub(crate) async fn of_joining(docker: &Dockerd, join: &Join) -> Option<(String, Labeled)> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Listed {
@@ -129,7 +130,7 @@ async fn of_joining(docker: &Dockerd, join: &Join) -> Option<Labeled> {
         .get(&format!("/containers/json?all=1&filters={filters}"))
         .await
         .ok()?;
-    let name = format!("/{name}");
-    let found = listed.into_iter().find(|it| it.names.contains(&name))?;
-    Some(found.container)
+    let path = format!("/{name}");
+    let found = listed.into_iter().find(|it| it.names.contains(&path))?;
+    Some((name, found.container))
 }

@@ -24,6 +24,7 @@ use model::ContainerId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
+pub(crate) use self::starting::only_starting;
 pub(crate) use self::turns::Turn;
 use self::turns::Turns;
 use crate::dockerd::Dockerd;
@@ -233,6 +234,11 @@ impl LastAddresses {
         self.lock().contains_key(&address)
     }
 
+    /// Returns the id of the container that has had an address last
+    pub(crate) fn container_with(&self, address: Ipv4Addr) -> Option<String> {
+        Some(self.lock().get(&address)?.container.clone())
+    }
+
     /// Stores whether Docker serves its API
     pub(crate) fn set_docker_ready(&self, is_ready: bool) {
         self.is_docker_ready.store(is_ready, Ordering::Relaxed);
@@ -249,7 +255,7 @@ impl LastAddresses {
 }
 
 /// Returns true if Docker serves its API, which this program may not have noticed yet
-async fn answers(docker: &Dockerd) -> bool {
+pub(crate) async fn answers(docker: &Dockerd) -> bool {
     matches!(tokio::time::timeout(PING_TIMEOUT, docker.ping()).await, Ok(Ok(_)))
 }
 

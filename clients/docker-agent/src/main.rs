@@ -17,9 +17,11 @@ mod addresses;
 mod body;
 mod call_times;
 mod container;
+mod docker_state;
 mod dockerd;
 mod endpoint_cache;
 mod events;
+mod failed_starts;
 mod health;
 mod images;
 mod labels;
@@ -27,11 +29,14 @@ mod last_addresses;
 mod listen;
 mod network;
 mod network_list;
+mod owners;
 mod plugin;
 mod policy;
 mod proxy;
+mod records;
 mod removals;
 mod restart_failed;
+mod state_file;
 mod stream;
 #[cfg(test)]
 mod testing;
@@ -72,6 +77,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     let docker = Dockerd::new(options.docker());
     let weaved = weaved::client(&args.socket.socket);
     let cache = Arc::new(EndpointCache::default());
+    cache.records.open().await;
     let images = Arc::new(Images::new(ImageLabels::ignored_if(options.ignore_image_labels)));
     let settings = settings(&args)?;
     let plugin_socket = Socket::bind(&options.docker_plugin).await?;
@@ -82,6 +88,7 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     let proxy_socket = Path::new(api::DEFAULT_DOCKER_SOCKET);
     listen::unlink_former_socket(proxy_socket, &options.docker_proxy);
     let listeners = listen(options, tls.as_ref()).await?;
+    let _offer = listen::offer_sockets(&listeners);
     let _link = listen::link_former_socket(proxy_socket, &options.docker_proxy);
     let _address_file = write_addresses(&listeners);
 
@@ -99,21 +106,8 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
         network,
     });
     tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&watcher).run()));
-    let retrier = FailedStartRetrier {
-        docker: docker.clone(),
-        weaved: weaved.clone(),
-        cache: Arc::clone(&cache),
-    };
-    tasks.spawn(stop.clone().run_until_cancelled_owned(retrier.run()));
-    let persisting = {
-        let (cache, weaved) = (Arc::clone(&cache), weaved.clone());
-        async move { cache.last_addresses.persist(&weaved).await }
-    };
-    tasks.spawn(stop.clone().run_until_cancelled_owned(persisting));
-    let reporting = docker.times().clone().report(weaved.clone());
-    tasks.spawn(stop.clone().run_until_cancelled_owned(reporting));
-    let signs_of_life = health::keep_reporting(weaved.clone(), docker.clone());
-    tasks.spawn(stop.clone().run_until_cancelled_owned(signs_of_life));
+    let background = background(docker.clone(), weaved.clone(), Arc::clone(&cache));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(background));
     let driver = Driver::new(
         weaved,
         docker.clone(),
@@ -155,6 +149,23 @@ async fn run(args: DockerArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Repeats failed starts, writes the files, and reports to weaved, until it is dropped
+async fn background(docker: Dockerd, weaved: api_client::Client, cache: Arc<EndpointCache>) {
+    let retrier = FailedStartRetrier {
+        docker: docker.clone(),
+        weaved: weaved.clone(),
+        cache: Arc::clone(&cache),
+    };
+    tokio::join!(
+        retrier.run(),
+        cache.last_addresses.persist(&weaved),
+        cache.records.persist(&weaved),
+        docker.times().clone().report(weaved.clone()),
+        docker_state::keep_reporting(Arc::clone(&cache), weaved.clone()),
+        health::keep_reporting(weaved.clone(), docker.clone(), Arc::clone(&cache)),
+    );
+}
+
 /// Listens on all addresses of the proxy
 async fn listen(options: &DockerOptions, tls: Option<&Arc<Tls>>) -> anyhow::Result<Vec<Listener>> {
     let docker = options.docker();
@@ -162,9 +173,10 @@ async fn listen(options: &DockerOptions, tls: Option<&Arc<Tls>>) -> anyhow::Resu
         DockerHost::Unix(path) => Some(path.as_path()),
         DockerHost::Tcp { .. } => None,
     };
+    let mut kept = listen::KeptSockets::collect(&options.docker_proxy);
     let mut listeners = Vec::new();
     for host in &options.docker_proxy {
-        listeners.push(Listener::bind(host, docker, tls).await?);
+        listeners.push(Listener::bind(host, docker, tls, kept.take(host)).await?);
     }
     Ok(listeners)
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use api::{CreateNetworkRequest, ErrorKind, NetworkSpec, NetworksReport, Runtime, SubnetRequest, routes};
 use api_client::{Client, ClientError};
-use docker::connected::Network;
+use docker::connected::{LAN_DRIVERS, Network};
 use ipnetwork::IpNetwork;
 
 use crate::dockerd::{DockerError, Dockerd, percent_encoded};
@@ -17,6 +17,10 @@ pub(crate) struct NetworkList {
     last: Mutex<Option<Arc<[Network]>>>,
     /// Locked during a report, so that an older list never follows a newer one
     reporting: tokio::sync::Mutex<()>,
+    /// The networks of other drivers that put containers on a LAN
+    lans: Mutex<Arc<[Network]>>,
+    /// Read-locked while the proxy creates a network, which it has had checked with its name
+    pub(crate) created_by_proxy: tokio::sync::RwLock<()>,
 }
 
 /// Failure of a report
@@ -34,6 +38,10 @@ impl NetworkList {
         self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    pub(crate) fn lans(&self) -> Arc<[Network]> {
+        Arc::clone(&self.lans.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
     /// Returns a network of the last list
     pub(crate) fn get(&self, id: &str) -> Option<Network> {
         self.last()?.iter().find(|network| network.id() == id).cloned()
@@ -41,8 +49,13 @@ impl NetworkList {
 
     /// Asks Docker for the list
     pub(crate) async fn read(&self, docker: &Dockerd) -> Result<Arc<[Network]>, DockerError> {
-        let filters = percent_encoded(&format!(r#"{{"driver":["{DRIVER}","{DRIVER}mesh"]}}"#));
-        let all: Vec<Network> = docker.get(&format!("/networks?filters={filters}")).await?;
+        let drivers = [[DRIVER, &format!("{DRIVER}mesh")], LAN_DRIVERS];
+        let filters = percent_encoded(&serde_json::json!({"driver": drivers.concat()}).to_string());
+        let mut all: Vec<Network> = docker.get(&format!("/networks?filters={filters}")).await?;
+        *self.lans.lock().unwrap_or_else(PoisonError::into_inner) = all
+            .extract_if(.., |network| network.is_on_lan())
+            .filter(|lan| !lan.is_internal())
+            .collect();
         let all: Arc<[Network]> = all.into();
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&all));
         Ok(all)
@@ -73,6 +86,20 @@ impl NetworkList {
             Err(error) if error.is_not_found() => claim_of_earlier_release(weaved, request.network).await,
             result => result,
         }
+    }
+}
+
+/// Returns weaved's warnings about a new network, or its refusal; without an answer, the first start repeats the check
+pub(crate) async fn check(weaved: &Client, network: NetworkSpec) -> Result<Vec<String>, String> {
+    match weaved
+        .call_with(
+            &routes::CHECK_NETWORK,
+            &CreateNetworkRequest::new(Runtime::Docker, network),
+        )
+        .await
+    {
+        Err(ClientError::Refused(error)) if error.kind == ErrorKind::Conflict => Err(error.message),
+        checked => Ok(checked.unwrap_or_default()),
     }
 }
 

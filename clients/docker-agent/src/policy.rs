@@ -6,7 +6,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use api::{DnsStatus, StatusReport, routes};
 use api_client::{Client, ClientError};
-use docker::create::{Dns, HostnamePolicy, InvalidAddresses, Policy, Rewrite, rewrite};
+use docker::connected::Network;
+use docker::create::{Dns, HostnamePolicy, InvalidAddresses, OnOwnNetworks, Policy, Rewrite, rewrite};
 use docker::files::resolv_conf::Site;
 use hyper::StatusCode;
 
@@ -121,17 +122,44 @@ impl Policies {
         if without_dns == Rewrite::Unchanged || !self.settings.dns {
             return Ok(without_dns);
         }
-        let dns = self.dns_settings().await?.and_then(|settings| {
-            let server = settings.server?;
-            Some(Dns {
-                server,
-                domain: settings.domain,
-            })
-        });
-        match dns {
+        match self.dns().await? {
             Some(dns) => Ok(rewrite(body, name, &self.policy(Some(dns)))?),
             None => Ok(without_dns),
         }
+    }
+
+    /// Returns the request for a container on these networks of the driver with weaved as its name server, if it has one
+    pub(crate) async fn with_name_servers(
+        &self,
+        request: OnOwnNetworks<'_>,
+        networks: &[&Network],
+    ) -> Option<Vec<u8>> {
+        // Such a container can be created without weaved.
+        let dns = self.dns().await.inspect_err(|error| {
+            log::warn!(
+                "a new container will not resolve the names of other hosts until it is created again: {}",
+                user_message(error)
+            )
+        });
+        request.with_servers(networks, &self.policy(dns.ok()?))
+    }
+
+    /// Returns the full DNS name of a container with this Docker name, if it has one
+    pub(crate) async fn full_name(&self, container: &str) -> Option<String> {
+        self.name_in(container, &self.names_domain().await?)
+    }
+
+    async fn dns(&self) -> Result<Option<Dns>, ClientError> {
+        if !self.settings.dns {
+            return Ok(None);
+        }
+        let settings = self.dns_settings().await?;
+        Ok(settings.and_then(|settings| {
+            Some(Dns {
+                server: settings.server?,
+                domain: settings.domain,
+            })
+        }))
     }
 
     fn policy(&self, dns: Option<Dns>) -> Policy {

@@ -21,6 +21,9 @@ const NO_ADDRESSES: &str = "null";
 /// Length of the part of a container's id that Docker adds as an alias
 const SHORT_ID: usize = 12;
 
+/// The drivers of Docker that put containers directly on a network of the host
+pub const LAN_DRIVERS: [&str; 2] = ["macvlan", "ipvlan"];
+
 /// Returns the id of a container in weaved, from the data that Docker sends to the network driver
 ///
 /// `options` are the driver options, `endpoint` is Docker's endpoint id, and `address` the address that was allocated
@@ -68,6 +71,8 @@ pub struct Network {
     #[serde(rename = "IPAM", deserialize_with = "or_empty")]
     ipam: Ipam,
     #[serde(deserialize_with = "or_empty")]
+    labels: Map<String, Value>,
+    #[serde(deserialize_with = "or_empty")]
     options: Map<String, Value>,
 }
 
@@ -84,10 +89,11 @@ impl Network {
 
     /// Returns the network as all hosts know it
     pub fn spec(&self) -> api::NetworkSpec {
-        let given = text(&self.ipam.options, NAME_OPTION);
+        let given = crate::network::given_name(&self.ipam.options, &self.name);
         let mut spec = api::NetworkSpec::new(given.unwrap_or(&self.name));
         spec.internal = Some(self.internal);
-        spec.closed = given.is_some();
+        spec.closed = text(&self.ipam.options, NAME_OPTION).is_some();
+        crate::network::apply_options(&mut spec, &self.options);
         match self.ipam.driver == NO_ADDRESSES {
             true => spec,
             false => with_config(spec, &self.ipam.config),
@@ -118,6 +124,24 @@ impl Network {
     /// Returns true if containers on the network get a multicast route
     pub fn has_multicast(&self) -> bool {
         multicast(&self.options)
+    }
+
+    pub(crate) fn asks_for_multicast(&self) -> bool {
+        crate::multicast::setting(&self.options) == Some(true)
+    }
+
+    /// Returns true if its driver puts containers directly on a network of the host
+    pub fn is_on_lan(&self) -> bool {
+        LAN_DRIVERS.contains(&self.driver.as_str())
+    }
+
+    /// Returns true if a client means it by this name, id, or short id
+    pub fn is_called(&self, reference: &str) -> bool {
+        self.name == reference || (reference.len() >= SHORT_ID && self.id.starts_with(reference))
+    }
+
+    pub(crate) fn label(&self, key: &str) -> Option<&str> {
+        text(&self.labels, key)
     }
 }
 
@@ -169,12 +193,35 @@ pub struct Connected {
     driver_opts: Map<String, Value>,
     #[serde(deserialize_with = "or_empty")]
     aliases: Vec<String>,
+    #[serde(deserialize_with = "or_empty")]
+    links: Vec<String>,
+    #[serde(deserialize_with = "or_empty")]
+    mac_address: String,
 }
 
 impl Connected {
     /// Returns the address on the network; none while there is no endpoint
     pub fn address(&self) -> Option<ipnetwork::Ipv4Network> {
         ipnetwork::Ipv4Network::new(self.address.parse().ok()?, self.prefix).ok()
+    }
+
+    /// Returns the MAC address on the network, if any
+    pub fn mac_address(&self) -> &str {
+        &self.mac_address
+    }
+
+    /// Returns the alias and the target of each link whose alias is another name
+    pub fn links(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.links.iter().filter_map(|link| {
+            // Both parts are paths if the link was copied from the settings of a container.
+            let (target, alias) = link.split_once(':')?;
+            let target = target.trim_start_matches('/');
+            alias
+                .rsplit('/')
+                .next()
+                .filter(|alias| *alias != target)
+                .zip(Some(target))
+        })
     }
 
     /// Returns true if the proxy connected the container

@@ -2,14 +2,18 @@
 
 mod addresses;
 mod connect;
+mod copy;
 mod hostname;
+mod resolver;
 mod rewrite;
 
 use std::net::Ipv4Addr;
 
 pub use addresses::InvalidAddresses;
 pub use connect::{Connect, INTERFACE, option};
+pub use copy::Copied;
 pub use hostname::{HostnamePolicy, PatternError};
+pub use resolver::OnOwnNetworks;
 pub use rewrite::{addresses, rewrite};
 
 use crate::files::resolv_conf::Site;

@@ -17,6 +17,9 @@ const DEFAULT: &str = "default";
 /// Option of the IPAM driver with the name of the network on all hosts
 pub const NAME_OPTION: &str = "works.weave.network";
 
+/// Option with Docker's name of the network for which the proxy has written [`NAME_OPTION`]
+const DOCKER_NAME_OPTION: &str = crate::create::option::DOCKER_NAME;
+
 /// Returns true if `name` is this driver, or its name in networks of Weave Net
 pub fn is_driver(name: &str, driver: &str) -> bool {
     name.strip_suffix("mesh").unwrap_or(name) == driver
@@ -29,6 +32,12 @@ pub fn rewrite(body: &[u8], driver: &str) -> Option<Vec<u8>> {
     if !is_driver(&network.read::<String>("Driver")?, driver) {
         return None;
     }
+    // Docker refuses any IPAM setting beside a configuration from another network.
+    network
+        .object("ConfigFrom")?
+        .read::<String>("Network")?
+        .is_empty()
+        .then_some(())?;
     let mut ipam = network.object("IPAM")?;
     if !["", DEFAULT].contains(&ipam.read::<String>("Driver")?.as_str()) {
         return None;
@@ -45,6 +54,7 @@ pub struct NewNetwork<'a> {
     pub spec: NetworkSpec,
     /// The entries of its IPAM configuration, unless one of them is for IPv4
     ipv6_config: Option<Vec<Value>>,
+    is_named_by_client: bool,
     network: Object,
     ipam: Object,
     options: Object,
@@ -57,10 +67,10 @@ impl<'a> NewNetwork<'a> {
         let (network, rest) = Object::first(str::from_utf8(body).ok()?)?;
         let ipam = network.object("IPAM")?;
         let options = ipam.object("Options")?;
-        let name = match options.entry(NAME_OPTION) {
-            Some(name) => serde_json::from_str(name).ok()?,
-            None => network.read::<String>("Name")?,
-        };
+        let docker_name: String = network.read("Name")?;
+        let given = given_name(&ipam.read("Options")?, &docker_name).map(str::to_owned);
+        let is_named_by_client = given.is_some();
+        let name = given.unwrap_or(docker_name);
         let is_ours = is_driver(&ipam.read::<String>("Driver")?, driver)
             && network
                 .object("ConfigFrom")?
@@ -72,6 +82,7 @@ impl<'a> NewNetwork<'a> {
         let config: Vec<Map<String, Value>> = ipam.read("Config")?;
         let mut spec = with_config(NetworkSpec::new(name), &config);
         spec.internal = network.read("Internal");
+        apply_options(&mut spec, &network.read("Options")?);
         let lacks_ipv4 = config
             .iter()
             .all(|entry| text(entry, "Subnet").is_some_and(|subnet| subnet.contains(':')));
@@ -79,6 +90,7 @@ impl<'a> NewNetwork<'a> {
         let is_understood = lacks_ipv4 || !spec.subnets.is_empty();
         is_understood.then_some(Self {
             spec,
+            is_named_by_client,
             ipv6_config: lacks_ipv4.then(|| config.into_iter().map(Value::Object).collect()),
             network,
             ipam,
@@ -92,6 +104,9 @@ impl<'a> NewNetwork<'a> {
         // Docker keeps the option, which marks the network for all later reports.
         if granted.closed {
             self.options.insert(NAME_OPTION, json(&granted.name));
+            if !self.is_named_by_client {
+                self.options.insert(DOCKER_NAME_OPTION, json(&granted.name));
+            }
             self.ipam.set("Options", self.options.to_string());
         }
         if let Some(of_ipv6) = self.ipv6_config
@@ -106,6 +121,38 @@ impl<'a> NewNetwork<'a> {
         self.network.set("IPAM", self.ipam.to_string());
         format!("{}{}", self.network, self.rest).into_bytes()
     }
+}
+
+/// Returns the network in a request for one of this driver, with a warning for each option that has no effect
+///
+/// Unlike [`NewNetwork`], it may have any IPAM driver.
+pub fn requested(body: &[u8], driver: &str) -> Option<(NetworkSpec, Vec<String>)> {
+    let (request, _rest) = Object::first(str::from_utf8(body).ok()?)?;
+    is_driver(&request.read::<String>("Driver")?, driver).then_some(())?;
+    let mut spec = match NewNetwork::parse(body, driver) {
+        Some(network) => network.spec,
+        None => NetworkSpec::new(request.read::<String>("Name")?),
+    };
+    let warnings = apply_options(&mut spec, &request.read("Options")?);
+    Some((spec, warnings))
+}
+
+/// Returns the name in the options of the IPAM driver, unless a tool has copied it from a network of another name
+pub(crate) fn given_name<'a>(options: &'a Map<String, Value>, docker_name: &str) -> Option<&'a str> {
+    let name = text(options, NAME_OPTION)?;
+    let is_copied = text(options, DOCKER_NAME_OPTION) == Some(name) && name != docker_name;
+    (!is_copied).then_some(name)
+}
+
+/// Sets the driver options of a network; returns a warning for each one that has no effect
+pub(crate) fn apply_options(network: &mut NetworkSpec, options: &Map<String, Value>) -> Vec<String> {
+    // Docker adds options for the IP versions by itself.
+    let is_handled =
+        |key: &str| key == crate::multicast::MULTICAST || key.starts_with("com.docker.network.enable_ipv");
+    let others = options.iter().filter(|(key, _value)| !is_handled(key));
+    others
+        .filter_map(|(key, value)| network.set_option(key, value.as_str().unwrap_or_default()))
+        .collect()
 }
 
 /// Adds the IPv4 subnets of an IPAM configuration to a network, with their ranges and reserved addresses

@@ -71,6 +71,11 @@ impl Object {
         self.set_at(at, key, value);
     }
 
+    /// Removes a map's value
+    pub(crate) fn remove(&mut self, key: &str) {
+        self.members.retain(|member| member.name != key);
+    }
+
     /// Returns the keys of a map
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
         self.members.iter().map(|member| member.name.as_str())

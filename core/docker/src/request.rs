@@ -23,6 +23,11 @@ pub enum Request {
         /// Id, beginning of an id, or name of the container
         container: String,
     },
+    /// Stop a container
+    Stop {
+        /// Id, beginning of an id, or name of the container
+        container: String,
+    },
     /// Create a network
     CreateNetwork,
     /// Other requests, forwarded unchanged
@@ -52,11 +57,22 @@ pub fn classify(method: &str, path_and_query: &str) -> Request {
         ("POST", ["containers", container @ .., "restart"]) if !container.is_empty() => Request::Restart {
             container: container.join("/"),
         },
+        ("POST", ["containers", container @ .., "stop"]) if !container.is_empty() => Request::Stop {
+            container: container.join("/"),
+        },
         ("GET", ["containers", container @ .., "json"]) if !container.is_empty() => Request::Inspect {
             container: container.join("/"),
         },
         _ => Request::Other,
     }
+}
+
+/// Returns true if the API version in a path allows only one network in the creation of a container
+pub fn creates_on_one_network(path: &str) -> bool {
+    let minor = path
+        .strip_prefix("/v1.")
+        .and_then(|rest| rest.split('/').next()?.parse::<u16>().ok());
+    minor.is_some_and(|minor| minor < 44)
 }
 
 /// Part of a URL, which determines the encoding

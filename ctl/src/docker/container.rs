@@ -258,8 +258,10 @@ impl Inspected {
         }
         let is_attached = |id: &ContainerId| attached.iter().any(|one| one.container == *id);
         // The container's own id comes first: the others change with each start.
+        // That in the proxy's options may belong to a container from which they were copied.
         let by_networks = self
             .connected()
+            .filter(|one| !one.is_by_proxy())
             .filter_map(|one| one.container_key(networks)?.parse().ok());
         let mut ids: Vec<ContainerId> = Vec::new();
         for id in std::iter::once(self.id.clone()).chain(by_networks) {

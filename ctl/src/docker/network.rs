@@ -10,6 +10,11 @@ pub(crate) fn remove() {
             let format = "--format={{range .Containers}}{{.Name}} {{end}}";
             let users = docker(&["network", "inspect", format, &name]).unwrap_or_default();
             print::notice(&remaining(&name, &users, &reason));
+            if !users.trim().is_empty() {
+                print::notice(
+                    "those containers may resolve no names now, and cannot restart; create them again without the proxy and that network, or run weavectl launch and restart them",
+                );
+            }
         }
     }
 }

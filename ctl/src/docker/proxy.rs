@@ -60,6 +60,10 @@ impl Proxy {
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
                 bail!("permission denied for {host}: run as root, or join the group of the socket")
             }
+            // These causes add nothing, and would read as a part of the remedy.
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => {
+                Err(anyhow::Error::msg(NoProxy(host.clone())))
+            }
             Err(error) => Err(anyhow::Error::from(error).context(NoProxy(host.clone()))),
         }
     }

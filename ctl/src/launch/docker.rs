@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use api::DockerHost;
 use options::{DockerArgs, Layer, Source};
+use service::handover::Offer;
 
 use super::docker_settings::Docker;
 use super::files::Replaced;
@@ -58,9 +59,7 @@ impl Docker {
             Some(_) => "weave-docker was restarted with the flags of this launch",
             None => "weave-docker is running",
         };
-        if let Some(running) = running {
-            running.end(LIMIT)?;
-        }
+        let _held_sockets = running.as_ref().map(end_for_restart).transpose()?;
         let environment = environment(DOCKER_FLAGS, &self.flags, &self.variables);
         if by_systemd && systemd::has_docker() {
             // The unit uses the group docker, which the package of Docker creates.
@@ -155,9 +154,7 @@ pub(super) fn stop_for_no_docker(socket: &Path) -> Result<Option<String>> {
     }
     let weave_docker = running_for(socket);
     WEAVE_DOCKER.remove(socket)?;
-    if let Some(weave_docker) = weave_docker {
-        weave_docker.end(LIMIT)?;
-    }
+    end_for_good(weave_docker.as_ref())?;
     Ok(Some(
         "weave-docker from an earlier launch was stopped because of --no-docker".to_owned(),
     ))
@@ -172,12 +169,36 @@ pub(crate) fn end(socket: &Path) -> Result<()> {
         crate::docker::report_networks();
     }
     WEAVE_DOCKER.remove(socket)?;
-    weave_docker.map_or(Ok(()), |weave_docker| weave_docker.end(LIMIT))
+    end_for_good(weave_docker.as_ref())
 }
 
-/// Stops the weave-docker of the weaved behind this socket for a restart
-pub(super) fn stop(socket: &Path) -> Result<()> {
-    running_for(socket).map_or(Ok(()), |weave_docker| weave_docker.end(LIMIT))
+/// Stops the weave-docker of the weaved behind this socket for a restart; the result holds its sockets
+pub(super) fn stop(socket: &Path) -> Result<Option<Offer>> {
+    running_for(socket).as_ref().map_or(Ok(None), end_for_restart)
+}
+
+/// Holds the proxy's sockets for the next weave-docker, since containers may have mounted them
+fn end_for_restart(weave_docker: &Process) -> Result<Option<Offer>> {
+    let held = Offer::hold(Path::new(api::DEFAULT_DOCKER_SOCKET)).ok();
+    weave_docker.end(LIMIT)?;
+    Ok(held)
+}
+
+/// Also removes the proxy's socket, which a unit leaves for a restart
+fn end_for_good(weave_docker: Option<&Process>) -> Result<()> {
+    weave_docker.map_or(Ok(()), |weave_docker| weave_docker.end(LIMIT))?;
+    let proxy = Path::new(api::DEFAULT_DOCKER_SOCKET);
+    for socket in service::handover::sockets(proxy)
+        .into_iter()
+        .chain([proxy.to_owned()])
+    {
+        if UnixStream::connect(&socket)
+            .is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+        {
+            let _ends_with_the_next_boot = std::fs::remove_file(socket);
+        }
+    }
+    Ok(())
 }
 
 /// Returns the weave-docker that uses the weaved behind this socket

@@ -20,7 +20,10 @@ pub(super) fn ensure_in_force(settings: &Settings, last: Option<&Record>, daemon
     if let Some(status) = &status {
         warn_of_changed_file(status);
         if settings.has_password() && status.security.password == PasswordState::Open {
-            remedies.push("a password: run weavectl restart with it".to_owned());
+            remedies.push(
+                "a password: run weavectl restart --password-file FILE, or with WEAVE_PASSWORD set"
+                    .to_owned(),
+            );
         }
     }
     if let Some(last) = last {

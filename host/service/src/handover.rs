@@ -3,7 +3,8 @@
 //! ```text
 //!  weaved ── SOCKET.files ──► weave-kube or weavectl ── SOCKET.held ──► next weaved
 //! ```
-//! Each connection carries one message: the names, separated by colons, with the files.
+//! Each connection carries one message: the names, separated by colons, with the files. weave-docker passes the
+//! sockets of its proxy in the same way.
 
 use std::fs::{self, Permissions};
 use std::io::{self, IoSlice};

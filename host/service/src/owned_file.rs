@@ -21,6 +21,11 @@ impl OwnedFile {
         }
     }
 
+    /// Gives up the file without removing it
+    pub(crate) fn leave(mut self) {
+        self.identity = None;
+    }
+
     /// Returns the path of the file
     pub fn path(&self) -> &Path {
         &self.path

@@ -75,12 +75,40 @@ impl Socket {
             Err(_absent) => {}
         }
         let (listener, file) = listen(path).map_err(error)?;
-        Ok(Self {
+        Ok(Self::new(listener, file))
+    }
+
+    /// Goes on with a socket of the previous run if `path` still leads to it; otherwise like [`Self::bind`]
+    pub async fn adopt_or_bind(
+        path: &Path,
+        kept: Option<std::os::unix::net::UnixListener>,
+    ) -> Result<Self, BindError> {
+        let adopted = async {
+            let kept = kept?;
+            kept.set_nonblocking(true).ok()?;
+            // Clients see the process that has called `listen` last as their peer.
+            nix::sys::socket::listen(&kept, nix::sys::socket::Backlog::MAXCONN).ok()?;
+            let peer = UnixStream::connect(path).await.ok()?.peer_cred().ok()?.pid()?;
+            (u32::try_from(peer) == Ok(std::process::id())).then(|| UnixListener::from_std(kept).ok())?
+        };
+        match adopted.await {
+            Some(listener) => Ok(Self::new(listener, OwnedFile::at(path))),
+            None => Self::bind(path).await,
+        }
+    }
+
+    fn new(listener: UnixListener, file: OwnedFile) -> Self {
+        Self {
             listener,
             file,
             owner: Owner::Process,
             reserve: Reserve::default(),
-        })
+        }
+    }
+
+    /// Closes this descriptor of the socket, but leaves its file for the next run
+    pub fn leave_file(self) {
+        self.file.leave();
     }
 
     /// Gives the socket the owner and group of another file, if this process is permitted to
@@ -166,6 +194,12 @@ impl Socket {
                 }
             }
         }
+    }
+}
+
+impl std::os::fd::AsFd for Socket {
+    fn as_fd(&self) -> std::os::fd::BorrowedFd<'_> {
+        self.listener.as_fd()
     }
 }
 

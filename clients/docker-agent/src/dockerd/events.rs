@@ -23,6 +23,8 @@ pub(crate) struct Event {
     /// The object
     #[serde(rename = "Actor", default)]
     pub(crate) actor: Actor,
+    #[serde(rename = "timeNano", default)]
+    pub(crate) unix_ns: u64,
 }
 
 /// Object of an event

@@ -1,40 +1,82 @@
 //! Choice of the interface with a container's multicast route.
 //!
-//! Docker refuses a second route: the first interface has it, and after its removal the next one.
+//! Docker refuses a second route. The first interface that may have it gets it, and after its removal the next one.
 
 use std::collections::BTreeMap;
 
-/// Interfaces that permit multicast, in the order of their creation, by the path of the container's network namespace
+use docker::connected::Network;
+use serde::{Deserialize, Serialize};
+
+use crate::container::Container;
+
+/// The network through which a container sends multicast from its next start on
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MulticastChoice {
+    /// Docker's id of the network; none for a LAN, which needs no route of ours
+    pub(crate) network: Option<String>,
+}
+
+impl MulticastChoice {
+    /// Returns nothing for a container that has no choice; `networks` are those of this driver and of LANs
+    pub(crate) fn of<'a>(container: &Container, networks: impl Iterator<Item = &'a Network>) -> Option<Self> {
+        let mut joined = Vec::from_iter(networks.filter(|network| container.is_on(network)));
+        // Multicast reaches a LAN by the default route, which a bridge of the container may have instead.
+        let has_bridge = container.connected().count() > joined.len();
+        joined.retain(|network| network.has_multicast() && !(has_bridge && network.is_on_lan()));
+        let has_choice = joined.len() > 1 || joined.iter().any(|network| network.is_on_lan());
+        let preferred = docker::multicast::preferred(joined.into_iter());
+        has_choice.then(|| Self {
+            network: preferred.map(|network| network.id().to_owned()),
+        })
+    }
+}
+
+/// Interfaces that permit multicast, by the path of the container's network namespace
 #[derive(Debug, Default)]
-pub(super) struct MulticastInterfaces(BTreeMap<String, Vec<String>>);
+pub(super) struct MulticastInterfaces(BTreeMap<String, OfContainer>);
+
+#[derive(Debug, Default)]
+struct OfContainer {
+    /// In the order of their creation
+    endpoints: Vec<String>,
+    with_route: Option<String>,
+}
 
 impl MulticastInterfaces {
-    /// Adds an interface; returns true if it gets the route
-    pub(super) fn add(&mut self, netns: &str, endpoint: &str) -> bool {
-        let all = self.0.entry(netns.to_owned()).or_default();
-        if !all.iter().any(|known| known == endpoint) {
-            all.push(endpoint.to_owned());
+    /// Adds an interface; returns true if it gets the route now
+    pub(super) fn add(&mut self, netns: &str, endpoint: &str, is_preferred: bool) -> bool {
+        let container = self.0.entry(netns.to_owned()).or_default();
+        if !container.endpoints.iter().any(|known| known == endpoint) {
+            container.endpoints.push(endpoint.to_owned());
         }
-        all.first().is_some_and(|first| first == endpoint)
+        let gets_route = is_preferred && container.with_route.is_none();
+        if gets_route {
+            container.with_route = Some(endpoint.to_owned());
+        }
+        gets_route
     }
 
     /// Removes an interface; returns its namespace, and the interface that has the route from now on
     pub(super) fn remove(&mut self, endpoint: &str) -> Option<(String, String)> {
-        let (netns, all) = self
+        let mut containers = self.0.iter();
+        let netns = containers
+            .find(|(_netns, container)| container.endpoints.iter().any(|known| known == endpoint))?
             .0
-            .iter_mut()
-            .find(|(_netns, all)| all.iter().any(|known| known == endpoint))?;
-        all.retain(|known| known != endpoint);
-        let next = all.first().map(|next| (netns.clone(), next.clone()));
-        self.0.retain(|_netns, all| !all.is_empty());
-        next
+            .clone();
+        self.retain(|known| known != endpoint);
+        let container = self.0.get_mut(&netns)?;
+        let next = container
+            .with_route
+            .get_or_insert(container.endpoints.first()?.clone());
+        Some((netns, next.clone()))
     }
 
     /// Removes the interfaces for which `is_present` returns false
     pub(super) fn retain(&mut self, is_present: impl Fn(&str) -> bool) {
-        self.0.retain(|_netns, all| {
-            all.retain(|endpoint| is_present(endpoint));
-            !all.is_empty()
+        self.0.retain(|_netns, container| {
+            container.endpoints.retain(|endpoint| is_present(endpoint));
+            container.with_route.take_if(|endpoint| !is_present(endpoint));
+            !container.endpoints.is_empty()
         });
     }
 }
@@ -44,31 +86,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn route_moves_to_the_next_interface() {
+    fn one_interface_of_each_container_has_the_route() {
         let mut interfaces = MulticastInterfaces::default();
-        let has_route = ["e1", "e2", "e1", "e3"].map(|endpoint| interfaces.add("/n", endpoint));
-        assert_eq!(has_route, [true, false, true, false]);
-        assert!(interfaces.add("/other", "e4"));
-        let successor = |endpoint: &str| Some(("/n".to_owned(), endpoint.to_owned()));
-        assert_eq!(interfaces.remove("e1"), successor("e2"));
-        assert_eq!(interfaces.remove("e1"), None, "removed before");
-        assert!(!interfaces.add("/n", "e1"), "added again");
-        // The state from before the start of this program may differ: each removal returns the first interface.
-        assert_eq!(interfaces.remove("e3"), successor("e2"));
-        assert_eq!(interfaces.remove("e2"), successor("e1"));
-        assert_eq!(interfaces.remove("e1"), None);
-        assert_eq!(interfaces.remove("e4"), None);
-        assert!(interfaces.0.is_empty());
-    }
-
-    #[test]
-    fn retain_removes_stale_interfaces() {
-        let mut interfaces = MulticastInterfaces::default();
-        assert!(interfaces.add("/n", "e1"));
-        assert!(!interfaces.add("/n", "e2"));
-        interfaces.retain(|endpoint| endpoint != "e1");
-        assert!(interfaces.add("/n", "e2"));
-        interfaces.retain(|_| false);
+        assert!(!interfaces.add("web", "shared", false));
+        assert!(interfaces.add("web", "back", true));
+        assert!(interfaces.add("db", "other", true));
+        assert!(!interfaces.add("web", "front", true));
+        let next = |endpoint: &str| Some(("web".to_owned(), endpoint.to_owned()));
+        assert_eq!(interfaces.remove("front"), next("back"));
+        assert_eq!(interfaces.remove("back"), next("shared"));
+        assert!(
+            !interfaces.add("web", "back again", true),
+            "Docker refuses a second route"
+        );
+        assert_eq!(interfaces.remove("other"), None);
+        interfaces.retain(|_endpoint| false);
         assert!(interfaces.0.is_empty());
     }
 }

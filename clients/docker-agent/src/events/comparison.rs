@@ -8,7 +8,7 @@ use api::{Agent, RuntimeContainer, RuntimeList, routes};
 use docker::connected::Networks;
 use serde::Deserialize;
 
-use super::{DockerWatcher, key};
+use super::DockerWatcher;
 use crate::container::Container;
 
 /// Pause between two lists without a difference
@@ -22,6 +22,7 @@ type Described = BTreeMap<Listed, Vec<RuntimeContainer>>;
 #[serde(rename_all = "PascalCase", default)]
 struct Listed {
     id: String,
+    state: String,
     names: Option<Vec<String>>,
     network_settings: Option<ListedNetworks>,
 }
@@ -57,6 +58,10 @@ impl DockerWatcher {
         let domain = self.policies.try_names_domain().await?;
         let mut earlier = std::mem::take(described);
         for listed in running {
+            // It has been started without the proxy since its start was canceled.
+            if listed.state == "running" && earlier.contains_key(&listed) {
+                self.cache.records.start_anew(&listed.id);
+            }
             let description = match earlier.remove(&listed) {
                 Some(description) => description,
                 None => match Container::inspect(&self.docker, &listed.id).await {
@@ -90,7 +95,10 @@ impl DockerWatcher {
         plain.docker_id = container.id().parse().ok();
         let mut all = vec![plain.clone()];
         for connected in container.connected() {
-            if !container.runs() || connected.endpoint_id.is_empty() || key(connected, networks).is_none() {
+            if !container.runs()
+                || connected.endpoint_id.is_empty()
+                || connected.container_key(networks).is_none()
+            {
                 continue;
             }
             let mut on_network = plain.clone();

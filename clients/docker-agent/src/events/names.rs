@@ -7,7 +7,7 @@ use docker::names::alias_in_domain;
 use docker::plugin::Join;
 use model::ContainerId;
 
-use super::{DockerWatcher, key};
+use super::DockerWatcher;
 use crate::container::Container;
 use crate::dockerd::DockerError;
 use crate::endpoint_cache::DockerNames;
@@ -39,7 +39,7 @@ impl DockerWatcher {
         };
         let networks = self.networks().await?;
         for connected in container.connected() {
-            if let Some(key) = key(connected, &networks) {
+            if let Some(key) = self.key(&container, connected, &networks) {
                 self.update_name(&key, &container, connected, &domain).await;
                 if !connected.endpoint_id.is_empty() {
                     // An alias may equal the previous name.

@@ -9,7 +9,7 @@ use api_client::ClientError;
 use docker::connected::{Connected, is_endpoint_key};
 use model::{ContainerId, Mac};
 
-use super::{DockerWatcher, ListedContainer, key};
+use super::{DockerWatcher, ListedContainer};
 
 /// Minimum time for which an interface is unknown to Docker: Docker shows an endpoint only after the container's start
 const GRACE: Duration = Duration::from_secs(10);
@@ -102,8 +102,9 @@ impl DockerWatcher {
                 continue;
             }
             orphans.retain(|orphan| !is_its(orphan));
-            for known in container.connected().filter_map(|one| key(one, &networks)) {
-                orphans.retain(|orphan| orphan.container != known);
+            for connected in container.connected() {
+                let known = self.key_in_weaved(&container, connected, &networks).await;
+                orphans.retain(|orphan| Some(&orphan.container) != known.as_ref());
             }
         }
         Ok(orphans.into_iter().collect())

@@ -42,6 +42,7 @@ fn docker(path: &str) -> Value {
         ]),
         "/containers/json" => json!([{"Id": "c1"}, {"Id": "c2"}]),
         "/containers/c1/json" => json!({
+            "Id": "c1",
             "Config": {"Labels": {"app": "web"}},
             "Name": "/a1", "NetworkSettings": {"Networks": {
                 "bridge": {"NetworkID": "n0", "EndpointID": "e0", "DriverOpts": null},
@@ -62,6 +63,7 @@ fn event(kind: &str, action: &str, id: &str, attributes: &[(&str, &str)]) -> Eve
     let attributes = attributes.iter();
     Event {
         kind: kind.to_owned(),
+        unix_ns: 0,
         action: action.to_owned(),
         actor: Actor {
             id: id.to_owned(),
@@ -205,7 +207,7 @@ async fn names_follow_a_start_only_if_the_early_ones_have_failed_or_changed() {
 /// Replies of a Docker that renamed containers: two with a name from Docker, and one whose client chose the DNS name
 fn renaming(path: &str) -> Value {
     let by_proxy = |options: Value, endpoint: &str| {
-        json!({"Name": "/new", "NetworkSettings": {"Networks": {
+        json!({"Id": options["works.weave.container"], "Name": "/new", "NetworkSettings": {"Networks": {
             "weave": {"NetworkID": "n1", "EndpointID": endpoint, "DriverOpts": options, "Aliases": ["a1"]},
         }}})
     };

@@ -4,17 +4,13 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use api::routes;
 use api_client::Client;
 use tokio::fs;
 use tokio::io::AsyncWriteExt as _;
 
 use super::{LastAddress, LastAddresses};
-
-/// Polling interval while weaved is unavailable
-const PAUSE: Duration = Duration::from_millis(250);
+use crate::state_file;
 
 impl LastAddresses {
     /// Reads the file in the state directory of weaved, and then writes each change
@@ -59,31 +55,16 @@ impl LastAddresses {
 
     pub(super) async fn write(&self, path: &Path) -> io::Result<()> {
         let text = serde_json::to_vec(&Vec::from_iter(self.lock().values()))?;
-        let new = path.with_extension("new");
-        let mut file = fs::OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&new)
-            .await?;
-        file.write_all(&text).await?;
-        // Only a flush reports an error of the write.
-        file.flush().await?;
-        file.sync_all().await?;
-        fs::rename(new, path).await
+        state_file::replace(path, &text).await
     }
 }
 
 /// Waits for weaved, and returns the path beside its state file; none if it reports no such file
 async fn path(weaved: &Client) -> Option<PathBuf> {
     loop {
-        match weaved.call(&routes::STATUS).await {
-            Ok(status) => {
-                let path = Path::new(&status.store?.path).with_file_name(options::DOCKER_ADDRESSES);
-                return path.is_absolute().then_some(path);
-            }
-            Err(_unavailable) => tokio::time::sleep(PAUSE).await,
+        match state_file::locate(weaved, options::DOCKER_ADDRESSES).await {
+            Ok(path) => return path,
+            Err(_unavailable) => tokio::time::sleep(state_file::PAUSE).await,
         }
     }
 }

@@ -43,6 +43,16 @@ pub(super) async fn find<'a>(docker: &Dockerd, candidates: &'a [LastAddress]) ->
     locked_rivals.is_empty().then_some(found)
 }
 
+/// Returns the one of these stopped containers that Docker is starting, unless there are several
+pub(crate) async fn only_starting(docker: &Dockerd, ids: &[String]) -> Option<String> {
+    let containers = Vec::from_iter(ids.iter().map(|id| Listed {
+        id: id.clone(),
+        network_settings: None,
+    }));
+    let mut starting = locked(docker, containers.iter().collect(), LAST_SILENCE).await;
+    starting.pop_first().filter(|_id| starting.is_empty())
+}
+
 /// Returns the ids of the containers that Docker does not inspect in time
 async fn locked(docker: &Dockerd, containers: Vec<&Listed>, last_silence: Duration) -> BTreeSet<String> {
     let mut silent: BTreeSet<String> = containers.iter().map(|one| one.id.clone()).collect();

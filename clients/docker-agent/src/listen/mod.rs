@@ -2,6 +2,7 @@
 
 mod address_file;
 mod former_socket;
+mod kept;
 mod tcp;
 mod tls;
 
@@ -13,6 +14,7 @@ use service::{BindError, Socket};
 
 pub(crate) use self::address_file::AddressFile;
 pub(crate) use self::former_socket::{link_former_driver, link_former_socket, unlink_former_socket};
+pub(crate) use self::kept::{KeptSockets, offer_sockets};
 pub(crate) use self::tcp::{Port, TcpError};
 pub(crate) use self::tls::Tls;
 
@@ -31,10 +33,11 @@ impl Listener {
         host: &DockerHost,
         docker: Option<&Path>,
         tls: Option<&Arc<Tls>>,
+        kept: Option<std::os::unix::net::UnixListener>,
     ) -> Result<Self, ListenError> {
         match host {
             DockerHost::Unix(path) => {
-                let socket = Socket::bind(path).await?;
+                let socket = Socket::adopt_or_bind(path, kept).await?;
                 Ok(Self::Unix(match docker {
                     Some(docker) => socket.owned_like(docker),
                     None => socket,
@@ -44,6 +47,15 @@ impl Listener {
                 let port = Port::bind(host, *port, tls.map(Arc::clone)).await?;
                 Ok(Self::Tcp(port))
             }
+        }
+    }
+
+    /// Stops listening; a socket that waits for the next weave-docker keeps its file
+    pub(crate) fn close(self) {
+        if let Self::Unix(socket) = self
+            && kept::is_held()
+        {
+            socket.leave_file();
         }
     }
 

@@ -17,8 +17,9 @@ use tokio_util::task::TaskTracker;
 
 use super::complete_join::{MovedInterface, complete};
 use super::ipv6::{LatestAddresses, check_pair, prefix_among};
-use super::multicast_failover::move_multicast_route;
+use super::multicast::move_multicast_route;
 use super::networks::NewNetworks;
+use super::ownership::Guesses;
 use super::pending_joins::PendingJoins;
 use super::{ipam_error, network_error, reply};
 use crate::addresses::specs;
@@ -26,10 +27,12 @@ use crate::body::{Body, error_line};
 use crate::dockerd::Dockerd;
 use crate::endpoint_cache::{Endpoint, EndpointCache};
 use crate::events::DockerWatcher;
+use crate::failed_starts::Phase;
 use crate::images::Images;
 use crate::last_addresses::{Deferred, LastAddress, exactly};
+use crate::owners::LiveEndpoint;
 use crate::removals::Removal;
-use crate::weaved::{is_temporary, user_message, with_address_timeout};
+use crate::weaved::{is_temporary, user_message};
 
 /// Options of the driver
 #[derive(Debug, Clone, Copy)]
@@ -56,7 +59,8 @@ pub(crate) struct Driver {
     /// Docker has removed an endpoint from before the start of this program, and may release its address next
     pub(super) has_missed_endpoint: AtomicBool,
     /// Knows the names of containers
-    names: Option<Arc<DockerWatcher>>,
+    pub(super) names: Option<Arc<DockerWatcher>>,
+    pub(super) guesses: Guesses,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -131,6 +135,7 @@ impl Driver {
             new_networks: NewNetworks::default(),
             latest_addresses: LatestAddresses::default(),
             has_missed_endpoint: AtomicBool::new(false),
+            guesses: Guesses::default(),
             names: None,
             tasks,
             stop,
@@ -149,15 +154,19 @@ impl Driver {
     pub(super) async fn answer(&self, call: Call, body: &[u8]) -> Response<Body> {
         log::debug!("{} {}", call.path(), String::from_utf8_lossy(body));
         if matches!(call, Call::CreateEndpoint | Call::RequestAddress) {
+            self.cache.records.follow(&self.weaved).await;
             self.cache
                 .last_addresses
                 .renew_while_docker_starts(&self.weaved)
                 .await;
         }
+        let is_deferred =
+            matches!(call, Call::CreateEndpoint | Call::RequestAddress) && self.may_start_canceled().await;
         let result = match call {
+            _ if is_deferred => Err(Deferred.into()),
             Call::Activate => Ok(reply(&Activated::NETWORK_AND_IPAM)),
             Call::GetCapabilities => Ok(reply(&Capabilities::default())),
-            Call::CreateNetwork => self.create_network(body),
+            Call::CreateNetwork => self.create_network(body).await,
             Call::DeleteNetwork => self.delete_network(body),
             Call::CreateEndpoint => self.create_endpoint(body).await,
             Call::Join => self.join(body).await,
@@ -179,7 +188,19 @@ impl Driver {
         };
         result.unwrap_or_else(|error| {
             log::warn!("{}: {}", call.path(), error_line(&error));
-            if matches!(error, CallError::Temporary(_)) {
+            let is_temporary = matches!(error, CallError::Temporary(_));
+            let is_of_start = matches!(call, Call::RequestAddress | Call::CreateEndpoint | Call::Join);
+            if is_of_start {
+                self.cache.refusals.add(
+                    error_line(&error),
+                    if is_temporary {
+                        Phase::Pending
+                    } else {
+                        Phase::Failed
+                    },
+                );
+            }
+            if is_temporary || is_of_start {
                 self.cache.request_recovery();
             }
             match call.path().starts_with("/IpamDriver.") {
@@ -192,7 +213,8 @@ impl Driver {
     async fn create_endpoint(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: CreateEndpoint = parse_request(body)?;
         check_pair(&call.interface)?;
-        let wanted = RequestedEndpoint::from(&call);
+        let mut wanted = RequestedEndpoint::from(&call);
+        let is_guessed = self.choose_owner(&call, &mut wanted).await?;
         let addresses = specs(&wanted.addresses).map_err(|source| CallError::Addresses {
             text: wanted.addresses.clone(),
             source,
@@ -205,18 +227,19 @@ impl Driver {
         };
         self.cache.repeat_removals(&self.weaved).await?;
         self.check_network(&call, &request.container).await?;
-        let weaved = with_address_timeout(&self.weaved);
+        self.refuse_copied_mac(&call, &request.container).await?;
         let created = match self.cache.take_failed_wait(&request.container) {
             Some(error) => Err(error),
             None if wanted.by_proxy || !wanted.addresses.is_empty() => {
-                weaved.call_with(&routes::CREATE_ENDPOINT, &request).await
+                self.create_on(&call.network_id, &request).await
             }
             None => match self.create_with_last_address(&request, &call.network_id).await? {
                 Some(created) => Ok(created),
-                None => weaved.call_with(&routes::CREATE_ENDPOINT, &request).await,
+                None => self.create_on(&call.network_id, &request).await,
             },
         };
         let created = created?;
+        self.note_created(&call, &request, &created, is_guessed);
         let v4 = created.addresses.iter().find(|address| address.is_ipv4());
         let narrowed = match v4 {
             Some(IpNetwork::V4(address)) if call.interface.address.is_empty() => {
@@ -273,6 +296,25 @@ impl Driver {
         }))
     }
 
+    fn note_created(
+        &self,
+        call: &CreateEndpoint,
+        request: &EndpointRequest,
+        created: &api::Endpoint,
+        is_guessed: bool,
+    ) {
+        let given_mac = Some(call.interface.mac_address.clone()).filter(|mac| !mac.is_empty());
+        let live = LiveEndpoint {
+            key: request.container.to_string(),
+            network: call.network_id.clone(),
+            mac: given_mac.unwrap_or_else(|| created.mac.to_string()),
+        };
+        self.cache.owners.insert(&call.endpoint_id, live);
+        if is_guessed {
+            self.guesses.add(call, request, created);
+        }
+    }
+
     /// Creates an endpoint on a network without an IPAM driver, if its container can have its last address again
     async fn create_with_last_address(
         &self,
@@ -285,7 +327,7 @@ impl Driver {
             .claim(&self.weaved, &self.docker, None, fits)
             .await?
         {
-            Some(address) => Ok(self.create_with(request, address).await),
+            Some(address) => Ok(self.create_with(request, network, address).await),
             None => Ok(None),
         }
     }
@@ -293,6 +335,7 @@ impl Driver {
     async fn create_with(
         &self,
         request: &EndpointRequest,
+        network: &str,
         address: std::net::Ipv4Addr,
     ) -> Option<api::Endpoint> {
         // The default subnet may have changed since.
@@ -304,12 +347,12 @@ impl Driver {
             addresses: exactly(address),
             ..request.clone()
         };
-        let weaved = with_address_timeout(&self.weaved);
-        weaved.call_with(&routes::CREATE_ENDPOINT, &request).await.ok()
+        self.create_on(network, &request).await.ok()
     }
 
     async fn join(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: Join = parse_request(body)?;
+        self.confirm_owner(&call).await?;
         let Some(endpoint) = self.cache.get(&call.endpoint_id) else {
             return Err(CallError::Unknown(call.endpoint_id));
         };
@@ -332,10 +375,7 @@ impl Driver {
             .cache
             .hosts_path(&endpoint.container)
             .filter(|_| self.settings.rewrite_hosts);
-        let multicast = endpoint.multicast
-            && self
-                .cache
-                .add_multicast_interface(&call.endpoint_id, &call.sandbox_key);
+        let multicast = endpoint.multicast && self.takes_multicast_route(&endpoint, &call).await;
         // Before Linux 6.2 a rename takes the interface down, and Docker's route with it.
         let adds_route_later = endpoint.naming == InterfaceNaming::Primary;
         let interface_to_complete = MovedInterface {
@@ -402,6 +442,8 @@ impl Driver {
 
     async fn delete_endpoint(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: EndpointRef = parse_request(body)?;
+        self.guesses.lock().remove(&call.endpoint_id);
+        self.cache.owners.remove(&call.endpoint_id);
         // After a restart of the container, its previous endpoint is unknown as well.
         let Some(endpoint) = self.cache.remove(&call.endpoint_id) else {
             log::debug!("unknown interface {}", call.endpoint_id.escape_debug());

@@ -9,9 +9,10 @@ mod complete_join;
 mod hosts;
 mod ipam;
 mod ipv6;
-mod multicast_failover;
+mod multicast;
 mod nesting;
 mod networks;
+mod ownership;
 mod pending_joins;
 mod poll_interval;
 #[cfg(test)]
@@ -35,6 +36,7 @@ use tokio_util::task::TaskTracker;
 
 pub(crate) use self::calls::{Driver, DriverSettings};
 pub(crate) use self::hosts::path as hosts_path;
+pub(crate) use self::multicast::move_multicast_route;
 use crate::body::{Body, error_line, failure, full, read_all};
 use crate::call_times::CallTimes;
 

@@ -3,15 +3,16 @@
 //! ```text
 //!   RequestPool ──► RequestAddress (gateway, auxiliary addresses) ──► CreateNetwork ──► DeleteNetwork, ReleasePool
 //! ```
-//! Docker tells no name in these calls. Unless an option has it, the network is checked at its first container.
+//! Docker tells no name in these calls. So a network is compared with the others at its first container.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use api::{ErrorKind, NetworkSpec, routes};
+use api::{EndpointRequest, ErrorKind, NetworkEndpointRequest, NetworkSpec, NetworksReport, Runtime, routes};
 use api_client::ClientError;
+use docker::connected::Network;
 use docker::multicast::multicast;
 use docker::network::NAME_OPTION;
 use docker::plugin::{
@@ -26,6 +27,8 @@ use super::calls::{CallError, Driver};
 use super::reply;
 use crate::body::Body;
 use crate::endpoint_cache::NetworkTraits;
+use crate::network_list;
+use crate::weaved::with_address_timeout;
 
 /// Time from the request for a subnet to the creation of its network, at most
 const CREATION: Duration = Duration::from_secs(30);
@@ -47,13 +50,17 @@ struct State {
     pools: BTreeMap<Ipv4Network, NewPool>,
     /// Ids of the networks that weaved has not checked
     unchecked: BTreeSet<String>,
+    /// Ids of the networks that weaved has taken since the start of this program
+    admitted: BTreeSet<String>,
 }
 
 #[derive(Debug)]
 struct NewPool {
     since: Instant,
     requests: u32,
-    is_checked: bool,
+    is_refused: bool,
+    /// weaved knows it already by the name in an option
+    is_claimed: bool,
     /// The name of its network, if an option tells it
     name: Option<String>,
 }
@@ -78,12 +85,13 @@ impl NewNetworks {
     }
 
     /// Returns the number of requests for the subnet
-    fn add_request(&self, subnet: Ipv4Network, name: Option<&String>, is_checked: bool) -> u32 {
+    fn add_request(&self, subnet: Ipv4Network, name: Option<&String>, is_claimed: bool) -> u32 {
         let mut state = self.lock();
         let pool = state.pools.entry(subnet).or_insert_with(|| NewPool {
             since: Instant::now(),
             requests: 0,
-            is_checked,
+            is_refused: false,
+            is_claimed,
             name: name.cloned(),
         });
         pool.requests += 1;
@@ -111,6 +119,16 @@ impl Driver {
         // A network may have several subnets, which come one at a time: those that are given are checked later.
         let name = call.options.get(NAME_OPTION);
         if is_open {
+            // The proxy sends a subnet with this option, so a tool has copied it, along with the name of another network.
+            if call
+                .options
+                .get(docker::create::option::DOCKER_NAME)
+                .is_some_and(|original| Some(original) == name)
+            {
+                return Err(CallError::Refused(format!(
+                    "the option {NAME_OPTION} was copied from another network; give this one a subnet, or create it through the proxy: eval $(weavectl env)"
+                )));
+            }
             pool = Pool::of(&call, self.choose_subnet(name).await?)?;
         }
         let requests = self
@@ -152,33 +170,121 @@ impl Driver {
     pub(super) fn release_pool(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: PoolReleased = parse_request(body)?;
         let pool = call.pool_id.parse::<Pool>().ok();
-        if pool.is_some_and(|pool| self.new_networks.lock().pools.remove(&pool.subnet).is_some()) {
+        if let Some(pool) = pool.and_then(|pool| self.new_networks.lock().pools.remove(&pool.subnet)) {
             let (cache, docker, weaved) = (Arc::clone(&self.cache), self.docker.clone(), self.weaved.clone());
-            self.spawn(async move { drop(cache.network_list.report(&docker, &weaved).await) });
+            self.spawn(async move {
+                drop(cache.network_list.report(&docker, &weaved).await);
+                // As a kept network, it would pass the same check at the next attempt.
+                if let Some(name) = pool.name.filter(|_name| pool.is_refused && pool.is_claimed) {
+                    let _another_host_has_it = weaved
+                        .call_with(&routes::FORGET_NETWORK, &api::NetworkRef::new(name))
+                        .await;
+                }
+            });
         }
         Ok(reply(&Done {}))
     }
 
-    pub(super) fn create_network(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
+    pub(super) async fn create_network(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: CreateNetwork = parse_request(body)?;
+        let (spec, warnings) = call.spec();
+        let is_by_proxy = self.cache.network_list.created_by_proxy.try_write().is_err();
+        if !is_by_proxy {
+            let mut unknown = spec.clone();
+            // The claim of a moment ago must not make it a known network, which would only get warnings.
+            unknown.subnets.retain(|subnet| {
+                !self
+                    .new_networks
+                    .lock()
+                    .pools
+                    .get(subnet)
+                    .is_some_and(|pool| pool.is_claimed)
+            });
+            let of_weaved = network_list::check(&self.weaved, unknown)
+                .await
+                .map_err(|refusal| {
+                    for (subnet, pool) in &mut self.new_networks.lock().pools {
+                        pool.is_refused |= spec.subnets.contains(subnet);
+                    }
+                    CallError::Refused(refusal)
+                })?;
+            for warning in warnings.iter().chain(&of_weaved) {
+                log::warn!("network {}: {warning}", api::short_id(&call.network_id));
+            }
+        }
         let network = NetworkTraits {
+            mtu: spec.mtu,
             has_multicast: multicast(&call.options),
             is_internal: call.is_internal(),
         };
         self.cache.set_network(&call.network_id, network);
         let mut state = self.new_networks.lock();
-        // The subnet of a network without an IPAM driver is that of all addresses.
-        for subnet in call.subnets().filter(|subnet| subnet.prefix() > 0) {
-            if !state.pools.remove(&subnet).is_some_and(|pool| pool.is_checked) {
-                state.unchecked.insert(call.network_id.clone());
-            }
+        for subnet in &spec.subnets {
+            state.pools.remove(subnet);
+            state.unchecked.insert(call.network_id.clone());
         }
         Ok(reply(&Done {}))
+    }
+
+    /// Creates an endpoint with the options of its network
+    pub(super) async fn create_on(
+        &self,
+        network_id: &str,
+        request: &EndpointRequest,
+    ) -> Result<api::Endpoint, ClientError> {
+        let weaved = with_address_timeout(&self.weaved);
+        if let Some(mtu) = self.cache.network(network_id).mtu {
+            // While Docker starts, it lists no networks.
+            let mut network = self
+                .cache
+                .network_list
+                .get(network_id)
+                .map(|network| network.spec())
+                .unwrap_or_default();
+            network.mtu = Some(mtu);
+            match weaved
+                .call_with(
+                    &routes::CREATE_NETWORK_ENDPOINT,
+                    &NetworkEndpointRequest::new(request.clone(), network),
+                )
+                .await
+            {
+                // A weaved up to release 0.4.0 has one MTU for all.
+                Err(error) if error.is_not_found() => {}
+                created => return created,
+            }
+        }
+        weaved.call_with(&routes::CREATE_ENDPOINT, request).await
+    }
+
+    /// Has weaved take a network that Docker may have created while weaved or this program was away
+    async fn admit(&self, network: &Network) -> Result<(), CallError> {
+        let spec = network.spec();
+        let is_harmless = spec.subnets.is_empty() && !spec.encrypted;
+        if is_harmless || self.new_networks.lock().admitted.contains(network.id()) {
+            return Ok(());
+        }
+        match self
+            .weaved
+            .call_with(
+                &routes::REPORT_NETWORKS,
+                &NetworksReport::one(Runtime::Docker, spec),
+            )
+            .await
+        {
+            Err(ClientError::Refused(error)) if error.kind == ErrorKind::Conflict => {
+                return Err(CallError::Refused(error.message));
+            }
+            Err(_fails_again_with_the_endpoint) => {}
+            Ok(()) => drop(self.new_networks.lock().admitted.insert(network.id().to_owned())),
+        }
+        Ok(())
     }
 
     pub(super) fn delete_network(&self, body: &[u8]) -> Result<Response<Body>, CallError> {
         let call: DeleteNetwork = parse_request(body)?;
         self.cache.set_network(&call.network_id, NetworkTraits::USUAL);
+        self.new_networks.lock().admitted.remove(&call.network_id);
         self.new_networks.lock().unchecked.remove(&call.network_id);
         Ok(reply(&Done {}))
     }
@@ -191,13 +297,16 @@ impl Driver {
     ) -> Result<(), CallError> {
         let list = &self.cache.network_list;
         let is_unchecked = self.new_networks.lock().unchecked.contains(&call.network_id);
-        if is_unchecked && list.get(&call.network_id).is_none() {
+        if (is_unchecked || self.cache.last_addresses.is_docker_ready())
+            && list.get(&call.network_id).is_none()
+        {
             let _unchecked_otherwise =
                 tokio::time::timeout(crate::labels::TIMEOUT, list.read(&self.docker)).await;
         }
         let Some(network) = list.get(&call.network_id) else {
             return Ok(());
         };
+        self.admit(&network).await?;
         if is_unchecked {
             match list.claim(&self.docker, &self.weaved, network.spec()).await {
                 Ok(_granted) => drop(self.new_networks.lock().unchecked.remove(&call.network_id)),
@@ -210,6 +319,7 @@ impl Driver {
                 Err(error) => return Err(error.into()),
             }
         }
+
         let address = call.interface.address.parse::<Ipv4Network>().ok();
         match address.filter(|_| network.has_local_addresses()) {
             Some(address) => self.check_address(address.ip(), key).await,

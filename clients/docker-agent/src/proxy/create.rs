@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use docker::create::{Connect, Rewrite};
+use docker::create::{Connect, Copied, OnOwnNetworks, Rewrite};
 use hyper::body::{Bytes, Incoming};
 use hyper::{Method, Request, Response, StatusCode};
 use serde::Deserialize;
@@ -32,14 +32,24 @@ pub(super) async fn answer(
         Ok(body) => body,
         Err(error) => return Ok(unreadable(&error)),
     };
+    let is_derived = |hostname: &str| shared.cache.owners.has_derived_hostname(hostname);
+    let (body, endpoint) = match Copied::parse(&body, shared.policies.network(), is_derived) {
+        Some(copied) => (Bytes::from(copied.body), copied.endpoint),
+        None => (body, None),
+    };
     let rewrite = match shared.policies.rewrite(&body, name).await {
         Ok(rewrite) => rewrite,
         Err(refusal) => return Ok(failure(refusal.status(), &error_line(&refusal))),
     };
     let (body, connect) = match rewrite {
-        Rewrite::Unchanged => (body, None),
-        Rewrite::Joined { body, connect } => {
-            if let Err(error) = specs(&connect.addresses) {
+        Rewrite::Unchanged => (
+            with_name_servers(shared, head.uri.path(), &body)
+                .await
+                .unwrap_or(body),
+            None,
+        ),
+        Rewrite::Joined { body, mut connect } => {
+            if let Err(error) = resolve_addresses(shared, &mut connect).await {
                 let message = format!("WEAVE_CIDR={}: {error}", connect.addresses);
                 return Ok(failure(StatusCode::BAD_REQUEST, &message));
             }
@@ -62,7 +72,7 @@ pub(super) async fn answer(
                     docker: shared.docker.host().clone(),
                     source,
                 })?;
-        let container = connect_or_remove(&shared, &body, connect).await?;
+        let container = connect_or_remove(&shared, &body, connect, endpoint).await?;
         Ok((body, container))
     });
     match connecting.await {
@@ -79,6 +89,45 @@ pub(super) async fn answer(
     }
 }
 
+/// Returns the request with name servers, if its client has chosen a network of this driver and no servers
+async fn with_name_servers(shared: &Shared, path: &str, body: &[u8]) -> Option<Bytes> {
+    let request = OnOwnNetworks::parse(body, docker::request::creates_on_one_network(path))?;
+    let list = &shared.cache.network_list;
+    let networks = match list
+        .last()
+        .filter(|networks| networks.iter().any(|network| request.joins(network)))
+    {
+        Some(networks) => networks,
+        // The event of a network that was created without the proxy may be on its way.
+        None => list.read(&shared.docker).await.ok()?,
+    };
+    let joined = Vec::from_iter(networks.iter().filter(|network| request.joins(network)));
+    if joined.is_empty() {
+        return None;
+    }
+    shared
+        .policies
+        .with_name_servers(request, &joined)
+        .await
+        .map(Bytes::from)
+}
+
+/// Replaces the names of networks among the requested addresses with their subnets, and checks all of them
+async fn resolve_addresses(shared: &Shared, connect: &mut Connect) -> Result<(), String> {
+    let words = connect.addresses.split_whitespace();
+    if words.clone().any(|word| api::named_network(word).is_some()) {
+        let networks = shared.policies.weaved().call(&api::routes::NETWORKS).await;
+        let networks = networks.map_err(|error| crate::weaved::user_message(&error))?;
+        let resolved: Result<Vec<_>, _> = words
+            .map(|word| api::with_subnet_of_network(word, &networks))
+            .collect();
+        connect.addresses = resolved?.join(" ");
+    }
+    specs(&connect.addresses)
+        .map(drop)
+        .map_err(|error| error.to_string())
+}
+
 /// Relevant part of Docker's response
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -91,12 +140,13 @@ async fn connect_or_remove(
     shared: &Shared,
     response: &[u8],
     connect: Connect,
+    endpoint: Option<String>,
 ) -> Result<Result<(), String>, DockerError> {
     let Created { id } = serde_json::from_slice(response).map_err(|source| DockerError::Malformed {
         path: "/containers/create".to_owned(),
         source,
     })?;
-    let Err(error) = connect_container(shared, &id, connect).await else {
+    let Err(error) = connect_container(shared, &id, connect, endpoint).await else {
         return Ok(Ok(()));
     };
     let mut message = format!(
@@ -113,7 +163,13 @@ async fn connect_or_remove(
     Ok(Err(message))
 }
 
-async fn connect_container(shared: &Shared, id: &str, mut connect: Connect) -> Result<(), DockerError> {
+/// `endpoint` has the settings that were taken out of a copied request
+async fn connect_container(
+    shared: &Shared,
+    id: &str,
+    mut connect: Connect,
+    endpoint: Option<String>,
+) -> Result<(), DockerError> {
     if connect.name.is_none()
         && let Some(domain) = shared.policies.names_domain().await
     {
@@ -127,6 +183,7 @@ async fn connect_container(shared: &Shared, id: &str, mut connect: Connect) -> R
         let path = format!("/networks/{network}/disconnect");
         docker.request(Method::POST, &path, Some(body)).await?;
     }
+    connect.reconnect = endpoint.or(connect.reconnect);
     let path = format!("/networks/{network}/connect");
     match docker.request(Method::POST, &path, Some(connect.body(id))).await {
         Err(error) if error.is_not_found() => {

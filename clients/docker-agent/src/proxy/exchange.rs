@@ -12,7 +12,6 @@ use hyper::{Request, Response, StatusCode};
 use tokio::sync::{Mutex, mpsc};
 
 use super::client_disconnect::{ClientDisconnect, UntilDisconnect};
-use super::create;
 use super::host;
 use super::inspect;
 use super::network;
@@ -21,6 +20,7 @@ use super::shared::Shared;
 use super::splice::{Takeover, takes_over};
 use super::start;
 use super::status;
+use super::{create, stop};
 use crate::body::{Body, empty, error_line, failure, read_all, stream};
 use crate::dockerd::{DockerConnection, DockerError};
 use crate::stream::Stream;
@@ -107,6 +107,7 @@ impl Exchange {
             RequestKind::Restart { container } => {
                 restart::answer(&self.shared, self, request, &container).await
             }
+            RequestKind::Stop { container } => stop::answer(&self.shared, self, request, &container).await,
             RequestKind::CreateNetwork => network::answer(&self.shared, self, request).await,
             RequestKind::Inspect { .. } if self.shared.rewrite_inspect => {
                 inspect::answer(&self.shared, self, request).await

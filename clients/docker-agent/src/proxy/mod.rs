@@ -25,6 +25,7 @@ mod shared;
 mod splice;
 mod start;
 mod status;
+mod stop;
 #[cfg(test)]
 mod tests;
 
@@ -49,6 +50,7 @@ pub(crate) async fn serve(listeners: Vec<Listener>, shared: Arc<Shared>, stop: C
         tokio::spawn(async move {
             let accepting = accept(&mut listener, &shared, &open, &stop);
             stop.run_until_cancelled(accepting).await;
+            listener.close();
         })
     });
     for accepting in accepting.collect::<Vec<_>>() {

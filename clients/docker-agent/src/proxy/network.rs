@@ -5,6 +5,7 @@ use api_client::ClientError;
 use docker::network::NewNetwork;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
+use serde_json::{Map, Value};
 
 use super::exchange::Exchange;
 use super::shared::Shared;
@@ -29,6 +30,17 @@ pub(super) async fn answer(
     };
     let body = docker::network::rewrite(&body, DRIVER).map_or(body, Into::into);
     let (list, weaved) = (&shared.cache.network_list, shared.policies.weaved());
+    let mut warnings = Vec::new();
+    if let Some((spec, of_options)) = docker::network::requested(&body, DRIVER) {
+        if spec.internal != Some(true) {
+            crate::network::create_gateway_bridge_before(&shared.docker, &spec.subnets).await;
+        }
+        match crate::network_list::check(weaved, spec).await {
+            Ok(of_weaved) => warnings = [of_options, of_weaved].concat(),
+            Err(refusal) => return Ok(failure(StatusCode::FORBIDDEN, &refusal)),
+        }
+    }
+    let _checked = list.created_by_proxy.read().await;
     // Docker tells its drivers no name, and asks for ever if a route of the host overlaps a subnet that they chose.
     let network = NewNetwork::parse(&body, DRIVER).filter(|it| it.spec.name != shared.policies.network());
     let is_claimed = network.is_some();
@@ -47,7 +59,37 @@ pub(super) async fn answer(
         // This withdraws the claim if Docker has refused.
         let _at_the_next_change = list.report(&shared.docker, weaved).await;
     }
-    Ok(exchange.streamed(response?))
+    let response = response?;
+    if warnings.is_empty() || response.status() != StatusCode::CREATED {
+        return Ok(exchange.streamed(response));
+    }
+    Ok(with_warnings(response, warnings).await)
+}
+
+/// Adds warnings to Docker's response, and logs them, since most clients do not show them
+async fn with_warnings(response: Response<Incoming>, mut warnings: Vec<String>) -> Response<Body> {
+    let (mut head, body) = response.into_parts();
+    let mut created: Map<String, Value> = match read_all(body, LIMIT).await {
+        Ok(body) => serde_json::from_slice(&body).unwrap_or_default(),
+        Err(error) => return failure(StatusCode::BAD_GATEWAY, &error_line(&error)),
+    };
+    let field = |name| {
+        created
+            .get(name)
+            .and_then(Value::as_str)
+            .filter(|text| !text.is_empty())
+    };
+    for warning in &warnings {
+        log::warn!(
+            "network {}: {warning}",
+            api::short_id(field("Id").unwrap_or_default())
+        );
+    }
+    warnings.extend(field("Warning").map(str::to_owned));
+    created.insert("Warning".to_owned(), warnings.join("\n").into());
+    let body = Value::from(created).to_string();
+    set_content_length(&mut head.headers, body.len());
+    Response::from_parts(head, full(body))
 }
 
 fn status_of(error: &ClientError) -> StatusCode {

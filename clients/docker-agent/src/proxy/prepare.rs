@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use api::{EndpointRequest, routes};
 use api_client::ClientError;
-use docker::connected::Connected;
 
 use super::shared::Shared;
 use crate::addresses::specs;
@@ -29,10 +28,22 @@ pub(super) async fn prepare(shared: &Shared, container: &str) -> Option<Arc<Cont
     let stopped = inspected
         .connected()
         .filter(|connected| connected.endpoint_id.is_empty());
-    for (id, addresses) in stopped.filter_map(Connected::request_of_proxy) {
-        let (Ok(container), Ok(addresses)) = (id.parse(), specs(addresses)) else {
+    for connected in stopped {
+        // The id in the options may be that of a container from which they were copied.
+        let addresses = connected
+            .request_of_proxy()
+            .map(|(_id, addresses)| specs(addresses));
+        let (Ok(container), Some(Ok(addresses))) = (inspected.id().parse(), addresses) else {
             continue;
         };
+        if connected
+            .docker_name()
+            .is_some_and(|name| name != inspected.name())
+        {
+            shared
+                .cache
+                .set_renamed(&container, shared.policies.full_name(inspected.name()).await);
+        }
         // Otherwise they follow after the start.
         if let Ok(labeled) = shared
             .images

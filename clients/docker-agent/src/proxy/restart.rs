@@ -18,6 +18,7 @@ pub(super) async fn answer(
     request: Request<Incoming>,
     container: &str,
 ) -> Result<Response<Body>, DockerError> {
+    shared.cache.records.start_anew(container);
     let inspected = match shared.cache.last_addresses.is_empty() {
         true => None,
         false => Container::inspect(&shared.docker, &percent_encoded(container))

@@ -19,11 +19,15 @@ pub(super) async fn answer(
     request: Request<Incoming>,
     container: &str,
 ) -> Result<Response<Body>, DockerError> {
+    shared.cache.records.start_anew(container);
     let inspected = super::prepare::prepare(shared, container).await;
     let _turn = match &inspected {
         Some(inspected) => shared.cache.last_addresses.take_turn(inspected.id()).await,
         None => None,
     };
+    let _announced = inspected
+        .as_ref()
+        .and_then(|inspected| shared.cache.owners.announce(inspected));
     if request.body().is_end_stream() {
         let response = exchange.forward(request.map(stream)).await?;
         return Ok(exchange.streamed(response));

@@ -40,6 +40,7 @@ pub fn rewrite(body: &[u8], name: Option<&str>, policy: &Policy) -> Result<Rewri
             None => return Ok(Rewrite::Unchanged),
         },
     };
+
     let uses_docker_name = creation.uses_docker_name(policy);
     let dns_server = dns.and_then(|dns| creation.set_servers(dns, policy));
     let dns_name = dns.and_then(|dns| creation.set_dns(name, dns, policy));
@@ -119,9 +120,6 @@ impl Creation {
 
     /// Sets the container's DNS servers, unless it has its own; returns the one that weaved has to provide
     fn set_servers(&mut self, dns: &Dns, policy: &Policy) -> Option<Ipv4Addr> {
-        if !self.is_unset("Dns") {
-            return None;
-        }
         let mut servers = vec![dns.server];
         // Without a route, the first one fails at once; it serves if the container gets another network.
         if self.mode == Mode::None && !policy.has_other_server {
@@ -130,6 +128,10 @@ impl Creation {
                 .filter(|it| !it.is_loopback())
                 .chain([INTERNAL_DNS])
                 .collect();
+        }
+        // A copy of one of the proxy's containers has these servers already, and needs them as much as the original.
+        if !self.is_unset("Dns") && self.host.read("Dns").as_ref() != Some(&servers) {
+            return None;
         }
         self.host.set("Dns", json(&servers));
         servers.pop().filter(|_| !policy.has_other_server)

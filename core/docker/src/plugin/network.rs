@@ -76,6 +76,20 @@ impl CreateNetwork {
     pub fn is_internal(&self) -> bool {
         self.options.get("com.docker.network.internal") == Some(&Value::Bool(true))
     }
+
+    /// Returns the network without a name, which Docker does not tell, and a warning for each option without effect
+    pub fn spec(&self) -> (api::NetworkSpec, Vec<String>) {
+        let mut spec = api::NetworkSpec::default();
+        // The subnet of a network without an IPAM driver is that of all addresses.
+        spec.subnets
+            .extend(self.subnets().filter(|subnet| subnet.prefix() > 0));
+        let options = self
+            .options
+            .get(crate::multicast::GENERIC)
+            .and_then(Value::as_object);
+        let warnings = options.map(|options| crate::network::apply_options(&mut spec, options));
+        (spec, warnings.unwrap_or_default())
+    }
 }
 
 /// Removal of a network

@@ -57,9 +57,9 @@ impl Setup {
         };
         let docker = docker.then(|| UnixListener::bind(&path).unwrap());
         let host = DockerHost::Unix(directory.path().join("proxy.sock"));
-        let socket = Listener::bind(&host, None, None).await.unwrap();
+        let socket = Listener::bind(&host, None, None, None).await.unwrap();
         let any = DockerHost::parse("127.0.0.1:0", 0).unwrap();
-        let port = Listener::bind(&any, None, None).await.unwrap();
+        let port = Listener::bind(&any, None, None, None).await.unwrap();
         let served = port.listen_address();
         let stop = CancellationToken::new();
         let serving = tokio::spawn(serve(vec![socket, port], Arc::new(shared), stop.clone()));

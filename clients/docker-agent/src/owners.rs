@@ -1,0 +1,224 @@
+//! The containers to which endpoints belong.
+//!
+//! The proxy writes the id of a container into its driver options, since Docker names none when it asks for an
+//! endpoint. Tools copy these options to other containers, so the id is only a hint. Unless this program has forwarded
+//! the start itself, the driver [asks Docker](crate::plugin) before the interface moves.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::container::Container;
+use crate::records::Records;
+
+#[derive(Debug, Default)]
+pub(crate) struct Owners(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// The endpoints of Docker's present run, by their ids
+    live: BTreeMap<String, LiveEndpoint>,
+    /// The containers that have their own ids in their options
+    originals: BTreeSet<String>,
+    /// By the ids of containers, the hostnames that the proxy has made of names in Docker
+    derived_hostnames: BTreeMap<String, String>,
+    /// The containers whose starts this program has sent to Docker
+    announced: BTreeSet<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct LiveEndpoint {
+    /// Its id in weaved
+    pub(crate) key: String,
+    pub(crate) network: String,
+    pub(crate) mac: String,
+}
+
+/// The container for which Docker requests an endpoint
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Owner {
+    Announced(String),
+    /// The one known container with these options that does not run
+    Only(String),
+    /// Any of these, or a new copy
+    Unclear(Vec<String>),
+}
+
+/// A start that is under way, until it is dropped
+#[derive(Debug)]
+pub(crate) struct Announcement<'a> {
+    owners: &'a Owners,
+    id: String,
+}
+
+impl Owners {
+    /// Notes whose options a container has
+    pub(crate) fn observe(&self, container: &Container, records: &Records) {
+        let set = |id, original: Option<&str>| {
+            records.set(
+                |stored| &mut stored.ids_in_options,
+                id,
+                original.map(str::to_owned),
+            )
+        };
+        let id = container.id();
+        let mut state = self.lock();
+        state.originals.remove(id);
+        state.derived_hostnames.extend(
+            container
+                .derived_hostname()
+                .map(|hostname| (id.to_owned(), hostname.to_owned())),
+        );
+        match container.id_in_options() {
+            None => set(id, None),
+            Some(original) if original == id => {
+                state.originals.insert(id.to_owned());
+                let has_copy = records
+                    .get()
+                    .ids_in_options
+                    .iter()
+                    .any(|(other, original)| original == id && other != id);
+                set(id, has_copy.then_some(id));
+            }
+            Some(original) => {
+                set(id, Some(original));
+                if state.originals.contains(original) {
+                    set(original, Some(original));
+                }
+            }
+        }
+    }
+
+    pub(crate) fn forget(&self, is_removed: impl Fn(&str) -> bool) {
+        let mut state = self.lock();
+        state.originals.retain(|id| !is_removed(id));
+        state.derived_hostnames.retain(|id, _hostname| !is_removed(id));
+    }
+
+    pub(crate) fn has_derived_hostname(&self, hostname: &str) -> bool {
+        self.lock()
+            .derived_hostnames
+            .values()
+            .any(|derived| derived == hostname)
+    }
+
+    /// Tells the driver that this container is about to start, unless it runs
+    pub(crate) fn announce(&self, container: &Container) -> Option<Announcement<'_>> {
+        let id = container.id().to_owned();
+        let mut state = self.lock();
+        if container.runs() || !state.announced.insert(id.clone()) {
+            return None;
+        }
+        state.live.retain(|_id, endpoint| endpoint.key != id);
+        Some(Announcement { owners: self, id })
+    }
+
+    /// Returns the container that asks with this id in its options
+    pub(crate) fn guess(&self, id_in_options: &str, records: &Records) -> Owner {
+        let state = self.lock();
+        let stored = records.get();
+        let sharing = stored
+            .ids_in_options
+            .iter()
+            .filter(|(_id, original)| *original == id_in_options);
+        let mut candidates = Vec::from_iter(sharing.map(|(id, _original)| id.as_str()));
+        if candidates.is_empty() {
+            candidates.push(id_in_options);
+        }
+        // A new endpoint with the id of a running container would replace its interface.
+        candidates.retain(|id| state.live.values().all(|endpoint| endpoint.key != *id));
+        let announced = Vec::from_iter(
+            candidates
+                .iter()
+                .copied()
+                .filter(|id| state.announced.contains(*id)),
+        );
+        match (&announced[..], &candidates[..]) {
+            ([id], _) => Owner::Announced((*id).to_owned()),
+            (_, [id]) => Owner::Only((*id).to_owned()),
+            _ => Owner::Unclear(candidates.into_iter().map(str::to_owned).collect()),
+        }
+    }
+
+    pub(crate) fn insert(&self, id: &str, endpoint: LiveEndpoint) {
+        let live = &mut self.lock().live;
+        live.retain(|_id, other| other.key != endpoint.key);
+        live.insert(id.to_owned(), endpoint);
+    }
+
+    pub(crate) fn remove(&self, id: &str) -> Option<LiveEndpoint> {
+        self.lock().live.remove(id)
+    }
+
+    /// Returns the ids in weaved of the endpoints that have this MAC address on a network
+    pub(crate) fn with_mac(&self, network: &str, mac: &str) -> Vec<String> {
+        let state = self.lock();
+        let same = state
+            .live
+            .values()
+            .filter(|endpoint| endpoint.network == network && endpoint.mac.eq_ignore_ascii_case(mac));
+        same.map(|endpoint| endpoint.key.clone()).collect()
+    }
+
+    /// Forgets all endpoints, of which a killed Docker has removed none
+    pub(crate) fn on_docker_stopped(&self) {
+        self.lock().live.clear();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Announcement<'_> {
+    fn drop(&mut self) {
+        self.owners.lock().announced.remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn with_options_of_web(id: &str) -> Container {
+        let networks = json!({"weave": {"DriverOpts": {"works.weave.container": "web"}}});
+        serde_json::from_value(json!({"Id": id, "NetworkSettings": {"Networks": networks}})).unwrap()
+    }
+
+    #[test]
+    fn a_copy_never_gets_the_id_of_a_running_container() {
+        let owners = Owners::default();
+        let records = Records::default();
+        let guess = || owners.guess("web", &records);
+        owners.observe(&with_options_of_web("web"), &records);
+        assert_eq!(guess(), Owner::Only("web".to_owned()));
+        owners.insert(
+            "e1",
+            LiveEndpoint {
+                key: "web".to_owned(),
+                network: String::new(),
+                mac: String::new(),
+            },
+        );
+        assert_eq!(guess(), Owner::Unclear(Vec::new()));
+
+        let copy = with_options_of_web("copy");
+        owners.observe(&copy, &records);
+        assert_eq!(guess(), Owner::Only("copy".to_owned()));
+        owners.remove("e1");
+        let either = Owner::Unclear(vec!["copy".to_owned(), "web".to_owned()]);
+        assert_eq!(guess(), either);
+        let announced = owners.announce(&copy);
+        assert_eq!(guess(), Owner::Announced("copy".to_owned()));
+        drop(announced);
+
+        // At a boot, only the records are left.
+        assert_eq!(Owners::default().guess("web", &records), either);
+        records.forget(|id| id == "web");
+        assert_eq!(
+            Owners::default().guess("web", &records),
+            Owner::Only("copy".to_owned())
+        );
+    }
+}
