@@ -28,8 +28,9 @@ use crate::{docker, print, text};
 #[derive(Debug, Default, Args)]
 #[command(override_usage = "weavectl attach [OPTIONS] [ADDRESS]... <CONTAINER>")]
 pub(crate) struct AttachArgs {
-    /// Addresses: 10.32.1.1/24 for a specific address, net:10.2.1.0/24 for one of a subnet, net:default (or none) for
-    /// one of the default subnet; then the container: a process id, the path of a network namespace, a name from
+    /// Addresses: 10.32.1.1/24 for a specific address, net:10.2.1.0/24 for one of a subnet, net:NAME for one of a
+    /// network, net:default (or none) for one of the default subnet;
+    /// then the container: a process id, the path of a network namespace, a name from
     /// `ip netns`, or the name or id of a Docker container
     #[arg(value_name = "ADDRESS|CONTAINER", required = true, add = completion::containers_and_subnets())]
     pub(crate) args: Vec<String>,
@@ -111,7 +112,7 @@ pub(crate) fn attach(args: &AttachArgs, daemon: &Daemon) -> Result<()> {
 
 /// Attaches a container; returns the addresses that it got
 pub(crate) fn attach_one(args: &AttachArgs, daemon: &Daemon) -> Result<Vec<IpNetwork>> {
-    let (addresses, container) = split(&args.args).map_err(wrong_usage)?;
+    let (addresses, container) = addresses_and_container(&args.args, daemon)?;
     let found = find_docker_container(&container, daemon)?;
     if found.is_none() && (args.rewrite_hosts || !args.hosts.is_empty()) {
         bail!("{container} is not a Docker container; --rewrite-hosts and --add-host need one");
@@ -200,7 +201,7 @@ fn not_found(container: &ContainerSpec, error: ClientError) -> anyhow::Error {
 }
 
 pub(crate) fn detach(args: &DetachArgs, daemon: &Daemon) -> Result<()> {
-    let (addresses, container) = split(&args.args).map_err(wrong_usage)?;
+    let (addresses, container) = addresses_and_container(&args.args, daemon)?;
     print_addresses(&detach_addresses(addresses, container, daemon)?)
 }
 
@@ -424,6 +425,12 @@ pub(crate) fn find_docker_container(
     daemon: &Daemon,
 ) -> Result<Option<DockerContainer>> {
     docker::find(container, || Ok(daemon.call(&routes::CONTAINERS)?))
+}
+
+/// Like [`split`], for addresses that may name networks
+fn addresses_and_container(args: &[String], daemon: &Daemon) -> Result<(AddressSpecs, ContainerSpec)> {
+    let (addresses, container) = args.split_at(args.len().saturating_sub(1));
+    split(&[&crate::addresses::with_subnets(addresses, daemon)?, container].concat()).map_err(wrong_usage)
 }
 
 /// Splits `[ADDRESS]... CONTAINER`

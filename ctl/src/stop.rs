@@ -100,7 +100,12 @@ pub(crate) fn has_remains() -> bool {
             .or_else(of_file)
             .unwrap_or_else(|| default.to_owned())
     };
-    let state = PathBuf::from(setting("WEAVE_STATE_DIR", "state-dir", "/var/lib/weave")).join("weaved.redb");
+    let state = PathBuf::from(setting(
+        "WEAVE_STATE_DIR",
+        "state-dir",
+        options::DEFAULT_STATE_DIR,
+    ))
+    .join("weaved.redb");
     state.try_exists().unwrap_or(true)
         || crate::net_devices::mac(&setting("WEAVE_DATAPATH", "datapath", "weave")).is_some()
 }

@@ -33,7 +33,14 @@
  * @property {Record<string, string>} relayed
  */
 
-/** @typedef {{name: string, encrypted: boolean, trusted_subnets: string[], range: string | null}} Settings */
+/**
+ * @typedef {object} Settings
+ * @property {string} name
+ * @property {boolean} encrypted
+ * @property {string[]} trusted_subnets
+ * @property {string | null} range
+ * @property {Record<string, string[]>} networks The subnets of each network of Docker and podman
+ */
 
 /**
  * Returns the URL of a request, with the token of this page

@@ -40,9 +40,10 @@ export function warningsOf(hosts) {
  */
 export function showOverview(settings, hosts) {
   const facts = {
-    Network: settings?.name,
+    Mesh: settings?.name,
     Encryption: settings && encryption(settings),
     "Address range": settings && (settings.range ? use(settings.range, hosts) : "no allocation"),
+    Networks: settings && networks(settings),
     Versions: versions(hosts),
   };
   const shown = Object.entries(facts).filter(([, text]) => text);
@@ -57,6 +58,14 @@ export function showOverview(settings, hosts) {
 /** @param {number | null} age Time since the last answer of weaved, in milliseconds */
 export function showUpdated(age) {
   if (age != null) byId("updated").textContent = `updated ${new Date(Date.now() - age).toLocaleTimeString()}`;
+}
+
+/** @param {Settings} settings */
+function networks(settings) {
+  const most = 6;
+  const all = Object.entries(settings.networks).map(([name, subnets]) => `${name} (${subnets.join(", ")})`);
+  const more = all.length > most ? ` and ${all.length - most} more` : "";
+  return all.slice(0, most).join(", ") + more;
 }
 
 /** @param {Settings} settings */

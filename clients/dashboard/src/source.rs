@@ -1,5 +1,7 @@
 //! Source of the state of the network.
 
+use std::collections::BTreeMap;
+
 use api::{Attachment, Ipv6Probe, NameEntry, Peer, PeerQuery, PeerStatus, Trace, TraceRequest, routes};
 use api_client::{Client, ClientError};
 use ipnetwork::{IpNetwork, Ipv4Network};
@@ -49,6 +51,8 @@ pub struct Settings {
     pub trusted_subnets: Vec<IpNetwork>,
     /// Range of the address allocation; absent if it is disabled
     pub range: Option<Ipv4Network>,
+    /// The networks of Docker and podman with subnets of their own, by their names
+    pub networks: BTreeMap<String, Vec<Ipv4Network>>,
 }
 
 impl Source for Client {
@@ -85,7 +89,15 @@ impl Source for Client {
 
     async fn settings(&self) -> Option<Settings> {
         let status = self.call(&routes::STATUS).await.ok()?;
+        let listed = self.call(&routes::NETWORKS).await.unwrap_or_default();
+        let present = listed
+            .into_iter()
+            .flat_map(|listed| listed.hosts)
+            .filter(|host| !host.removed && !host.network.subnets.is_empty());
         Some(Settings {
+            networks: present
+                .map(|host| (host.network.name, host.network.subnets))
+                .collect(),
             name: status.security.network,
             encrypted: status.router.encryption,
             trusted_subnets: status.router.trusted_subnets,

@@ -143,7 +143,7 @@ impl Facts {
         let connections = list(responding, &routes::CONNECTIONS);
         let agent = find_agent(daemon.socket());
         let dns = status.as_ref().and_then(|status| status.dns.as_ref());
-        let disk = file_system(state.as_deref().unwrap_or("/var/lib/weave"));
+        let disk = file_system(state.as_deref().unwrap_or(options::DEFAULT_STATE_DIR));
         Self {
             problems,
             no_status,

@@ -112,6 +112,8 @@ fn options(host: &NetworkOnHost) -> String {
     let network = &host.network;
     let options = [
         (network.internal == Some(true)).then(|| "internal".to_owned()),
+        network.encrypted.then(|| "encrypted".to_owned()),
+        network.mtu.map(|mtu| format!("mtu={mtu}")),
         (!network.ranges.is_empty()).then(|| format!("ip-range={}", joined(&network.ranges))),
         (!network.reserved.is_empty()).then(|| format!("reserved={}", joined(&network.reserved))),
     ];

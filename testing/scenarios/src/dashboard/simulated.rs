@@ -134,6 +134,7 @@ impl Source for Simulated {
             name: "simulated".to_owned(),
             encrypted: false,
             trusted_subnets: Vec::new(),
+            networks: [("shop_back".to_owned(), Vec::from_iter("10.40.180.0/22".parse()))].into(),
             range: "10.32.0.0/12".parse().ok(),
         })
     }
