@@ -155,6 +155,8 @@ const WITH_DOCKER: &[Scenario] = &[
     docker::closed::SCENARIO,
     docker::networks::SCENARIO,
     docker::without_weaved::SCENARIO,
+    docker::copies::SCENARIO,
+    docker::pending_starts::SCENARIO,
     docker::documentation::SCENARIO,
 ];
 
@@ -232,12 +234,17 @@ const NEWEST_DOCKER: &[Scenario] = &[
     docker::router::SCENARIO,
     docker::recovery::SCENARIO,
     docker::renamed::SCENARIO,
+    docker::new_networks::SCENARIO,
+    docker::plain_compose::SCENARIO,
 ];
 
 /// Scenarios with the installed Docker; all but the first two run with the newest one too
 const INSTALLED_DOCKER: &[Scenario] = &[
     docker::adopted::SCENARIO,
     docker::power_cut::SCENARIO,
+    docker::copies::SCENARIO,
+    docker::pending_starts::SCENARIO,
+    docker::plain_compose::SCENARIO,
     docker::run::SCENARIO,
     docker::starts::SCENARIO,
     docker::restarts::SCENARIO,

@@ -84,13 +84,17 @@ impl Docker {
             dockerd: None,
             agent: None,
         };
-        // Docker waits for the network driver of the containers that it restores.
-        docker.spawn_dockerd()?;
-        docker.start_agent(&[])?;
+        docker.start_both()?;
         if is_new {
             docker.import()?;
         }
         Ok(docker)
+    }
+
+    /// Starts dockerd and weave-docker at once, since Docker waits for the driver of the containers that it restores
+    pub fn start_both(&mut self) -> Result<()> {
+        self.spawn_dockerd()?;
+        self.start_agent(&[])
     }
 
     /// Loads the image into dockerd; needed again only after a loss of its state

@@ -33,7 +33,7 @@ const SERVER: &str = "--cap-add NET_RAW --rootfs /run/root /busybox httpd -f -h 
 fn act(lab: &mut Lab) -> Result<()> {
     let (host, _with_own_mounts) = host_with_podman(lab, &Launch::plain())?;
     for network in ["prod", "stage"] {
-        host.sh(&format!("podman network create -d weave {network}"))?;
+        host.sh(&format!("podman network create -d weave -o mtu=1300 {network}"))?;
         host.sh(&format!(
             "podman run -d --name {network}-db --network {network} --network-alias db {SERVER}"
         ))?;
@@ -58,10 +58,19 @@ fn act(lab: &mut Lab) -> Result<()> {
     let refused =
         create("--subnet $(podman network inspect -f '{{(index .Subnets 0).Subnet}}' prod)")?.refused()?;
     ensure!(refused.contains("of the network prod"), "{refused}");
+    for (options, cause) in [
+        ("--subnet 10.32.0.0/24", "holds containers of another network"),
+        ("-o encrypted=true", "no password"),
+    ] {
+        let refused = create(options)?.refused()?;
+        ensure!(refused.contains(cause), "{refused}");
+    }
+    let mtu = host.sh("podman exec prod-app /busybox cat /sys/class/net/eth0/mtu")?;
+    ensure!(mtu.trim() == "1300", "the MTU is {mtu}");
     let created =
-        create("--subnet 10.99.0.0/24 --gateway 10.99.0.1 --ip-range 10.99.0.0/25 --dns 192.0.2.1")?;
+        create("--subnet 10.99.0.0/24 --gateway 10.99.0.1 --ip-range 10.99.0.0/25 --dns 192.0.2.1 -o x=1")?;
     ensure!(
-        created.status.success() && created.stderr.matches(" is ignored").count() == 3,
+        created.status.success() && created.stderr.matches(" is ignored").count() == 4,
         "{created}"
     );
 

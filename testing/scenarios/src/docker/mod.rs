@@ -8,6 +8,7 @@ pub(crate) mod attach_by_pid;
 pub(crate) mod by_hand;
 pub(crate) mod closed;
 pub(crate) mod combinations;
+pub(crate) mod copies;
 pub(crate) mod dns;
 pub(crate) mod docker_py;
 pub(crate) mod documentation;
@@ -26,6 +27,9 @@ pub(crate) mod layout;
 pub(crate) mod names;
 pub(crate) mod network_rules;
 pub(crate) mod networks;
+pub(crate) mod new_networks;
+pub(crate) mod pending_starts;
+pub(crate) mod plain_compose;
 pub(crate) mod power_cut;
 pub(crate) mod projects;
 pub(crate) mod quick_start;
@@ -140,4 +144,19 @@ pub(crate) fn wait_name(
         Ok(Look::Done(()))
     })?;
     Ok(took)
+}
+
+/// Waits until exactly these containers run
+fn wait_running(docker: &Docker, wanted: &[&str]) -> Result<()> {
+    let look = || {
+        let running = docker
+            .direct()
+            .output(&["ps", "--filter=status=running", "--format={{.Names}}"])?;
+        ensure!(
+            BTreeSet::from_iter(running.lines()) == wanted.iter().copied().collect(),
+            "these run: {running}"
+        );
+        Ok(Look::Done(()))
+    };
+    wait_for(&format!("{wanted:?} run"), 3 * PATIENCE, look).map(drop)
 }

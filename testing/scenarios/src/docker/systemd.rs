@@ -63,6 +63,7 @@ fn act(lab: &mut Lab) -> Result<()> {
     let container = Kept::create(&host1, &host2, &machine)?;
     logs_are_selected(&machine)?;
     peer_sees_stopped_agent(&machine, &host2, AGENT)?;
+    mounted_socket_outlasts_restarts(&machine)?;
     killed(&machine)?;
     let line = [
         "docker", "-H", PROXY, "run", "--rm", IMAGE, "ip", "link", "show", "ethwe0",
@@ -166,6 +167,22 @@ fn confined(machine: &Machine) -> Result<()> {
         "weave-docker complains: {log}"
     );
     Ok(())
+}
+
+/// A mount of the proxy's socket, as a container has it, leads to each later weave-docker
+fn mounted_socket_outlasts_restarts(machine: &Machine) -> Result<()> {
+    machine.sh("touch /run/mounted.sock; mount --bind /run/weave/docker.sock /run/mounted.sock")?;
+    for restart in [
+        "weavectl restart",
+        "systemctl try-restart weave-docker",
+        "systemctl kill -s KILL weave-docker; sleep 1",
+    ] {
+        machine.sh(restart)?;
+        machine
+            .sh("docker -H unix:///run/mounted.sock ps")
+            .map_err(|error| error.context(restart))?;
+    }
+    machine.sh("umount /run/mounted.sock").map(drop)
 }
 
 /// systemd restarts weave-docker

@@ -45,7 +45,26 @@ fn act(lab: &mut Lab) -> Result<()> {
     let told = first.wait(promised(GIVES_UP))?.refused()?;
     ensure!(told.contains("weaved is unavailable"), "{told}");
 
+    client
+        .run(&[
+            "run",
+            "--detach",
+            "--restart=always",
+            "--name=given-up",
+            IMAGE,
+            "sleep",
+            "1000000",
+        ])?
+        .refused()?;
+    crate::faults::reports::has_code(
+        &host,
+        api::catalog::START_PENDING,
+        "given-up: waits for its start",
+    )?;
+    client.output(&["stop", "given-up"])?;
+    wait_until("no start waits", PATIENCE, || Ok(host.ipam()?.pending.is_empty()))?;
     let second = waiting()?;
     absent.launch(&Launch::plain().peer(host.address()?))?;
-    second.wait(MEETING)?.ok().map(drop)
+    second.wait(MEETING)?.ok()?;
+    super::wait_running(&docker, &["c1"])
 }

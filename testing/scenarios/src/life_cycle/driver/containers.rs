@@ -189,6 +189,17 @@ impl Driver<'_> {
         let machine = &self.machines[&spec.host];
         let create = format!("POST /containers/create?name={container}");
         machine.call_docker(socket_for(spec), &create, Some(&config))?;
+        // Half of the proxy's containers go through all later steps as copies, as after an update by a tool.
+        if spec.way == Way::Proxy && container.to_string().ends_with(['1', '3', '5', '7', '9']) {
+            let mut original =
+                machine.call_docker(DOCKERD, &format!("GET /containers/{container}/json"), None)?;
+            machine.call_docker(DOCKERD, &format!("DELETE /containers/{container}"), None)?;
+            original["Config"]["HostConfig"] = original["HostConfig"].take();
+            machine.call_docker(DOCKERD, &create, Some(&original["Config"]))?;
+            let endpoint = &original["NetworkSettings"]["Networks"]["weave"];
+            let connection = json!({"Container": container.to_string(), "EndpointConfig": endpoint});
+            machine.call_docker(DOCKERD, "POST /networks/weave/connect", Some(&connection))?;
+        }
         let start = format!("POST /containers/{container}/start");
         machine.call_docker(socket_for(spec), &start, None).map(drop)
     }
