@@ -67,7 +67,7 @@ impl Announcer {
 /// Returns true unless the choice will change soon by itself
 const fn has_settled(choice: &Choice) -> bool {
     match (choice.path, choice.reason) {
-        (None, _) | (Some(_), Some(Reason::NoHeartbeatYet { .. })) => false,
+        (None, _) | (Some(_), Some(Reason::NoHeartbeatYet { .. } | Reason::Silent { .. })) => false,
         (Some(_), _) => true,
     }
 }
