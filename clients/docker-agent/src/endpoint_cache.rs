@@ -251,7 +251,7 @@ impl EndpointCache {
         self.lock().renamed.get(container).cloned()
     }
 
-    /// Adds an interface of a container; returns true if it gets the multicast route now
+    /// Adds an interface of a container; returns true if it has the multicast route
     ///
     /// Docker refuses a second route.
     pub(crate) fn add_multicast_interface(
@@ -273,6 +273,11 @@ impl EndpointCache {
         } = &mut *state;
         multicast.retain(|endpoint| endpoints.contains_key(endpoint));
         multicast.add(netns, id, is_preferred)
+    }
+
+    /// Returns true if an interface of the container in this namespace has the multicast route
+    pub(crate) fn has_multicast_route(&self, netns: &str) -> bool {
+        self.lock().multicast.has_route(netns)
     }
 
     /// Removes an interface, and returns the container's next one, which takes over the multicast route

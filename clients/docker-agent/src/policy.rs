@@ -128,7 +128,7 @@ impl Policies {
         }
     }
 
-    /// Returns the request for a container on these networks of the driver with weaved as its name server, if it has one
+    /// Returns the request for a container on these networks of the driver, with weaved as its name server
     pub(crate) async fn with_name_servers(
         &self,
         request: OnOwnNetworks<'_>,

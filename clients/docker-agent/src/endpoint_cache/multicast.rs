@@ -43,17 +43,22 @@ struct OfContainer {
 }
 
 impl MulticastInterfaces {
-    /// Adds an interface; returns true if it gets the route now
+    /// Adds an interface; returns true if it has the route
     pub(super) fn add(&mut self, netns: &str, endpoint: &str, is_preferred: bool) -> bool {
         let container = self.0.entry(netns.to_owned()).or_default();
         if !container.endpoints.iter().any(|known| known == endpoint) {
             container.endpoints.push(endpoint.to_owned());
         }
-        let gets_route = is_preferred && container.with_route.is_none();
-        if gets_route {
-            container.with_route = Some(endpoint.to_owned());
+        if is_preferred {
+            container.with_route.get_or_insert_with(|| endpoint.to_owned());
         }
-        gets_route
+        container.with_route.as_deref() == Some(endpoint)
+    }
+
+    pub(super) fn has_route(&self, netns: &str) -> bool {
+        self.0
+            .get(netns)
+            .is_some_and(|container| container.with_route.is_some())
     }
 
     /// Removes an interface; returns its namespace, and the interface that has the route from now on

@@ -74,7 +74,7 @@ impl DockerWatcher {
         self.cache.owners.insert(&connected.endpoint_id, live);
     }
 
-    /// Returns true if the interface gets the multicast route of its container now
+    /// Returns true if the interface has the multicast route of its container
     pub(super) fn add_multicast_interface(&self, container: &Container, connected: &Connected) -> bool {
         let choice = self.cache.records.get().multicast.get(container.id()).cloned();
         self.cache.add_multicast_interface(
@@ -99,6 +99,7 @@ impl DockerWatcher {
         let endpoint = self.cache.get(&connected.endpoint_id);
         if let Some(endpoint) =
             endpoint.filter(|endpoint| endpoint.multicast && !container.netns().is_empty())
+            && !self.cache.has_multicast_route(container.netns())
             && self.add_multicast_interface(container, connected)
         {
             let successor = MulticastSuccessor {

@@ -119,7 +119,8 @@ impl Driver {
         // A network may have several subnets, which come one at a time: those that are given are checked later.
         let name = call.options.get(NAME_OPTION);
         if is_open {
-            // The proxy sends a subnet with this option, so a tool has copied it, along with the name of another network.
+            // The proxy sends a subnet with this option, so a tool has copied it, along with the name of another
+            // network.
             if call
                 .options
                 .get(docker::create::option::DOCKER_NAME)
