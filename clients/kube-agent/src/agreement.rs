@@ -1,4 +1,4 @@
-//! What the cluster has decided. Tools replace, copy and restore stored objects, so the running nodes outrank those.
+//! The cluster's decision. Tools replace, copy and restore stored objects, so the running nodes outrank those.
 
 use std::cmp::Reverse;
 

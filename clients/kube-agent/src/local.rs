@@ -268,8 +268,8 @@ async fn has_a_peer(agent: &Agent, done: &mut Done) -> Result<()> {
         done.had_peer = Some(Instant::now());
         return Ok(());
     }
-    // The only other node may be trying a wrong update. The DaemonSet replaces an unready pod at once, which would bring
-    // that update here too, with no older pod left to go on.
+    // The only other node may be trying a wrong update. The DaemonSet replaces an unready pod at once, which would
+    // bring that update here too, with no older pod left to go on.
     let longest_trial = agent.settings.handover_timeout + RECONNECTION;
     ensure!(
         running == 1 && done.had_peer.is_some_and(|time| time.elapsed() < longest_trial),

@@ -91,7 +91,7 @@ struct Agent {
     run: watch::Sender<Run>,
     /// The settings with which weaved has last started
     planned: watch::Sender<Shared>,
-    /// Those with which it runs; none until the node has its address, and a handover has succeeded
+    /// The settings with which it runs; none until the node has its address, and a handover has succeeded
     joined: watch::Sender<Option<Shared>>,
     /// The weaved that this pod has replaced, until it has proved to be as good
     predecessor: watch::Sender<Option<Predecessor>>,

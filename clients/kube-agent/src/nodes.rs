@@ -53,7 +53,7 @@ pub(crate) struct Node {
     pub(crate) has_moved: bool,
     /// Its condition that confirms the label, if it has one
     pub(crate) confirms_move: Option<bool>,
-    /// What its own weave-kube has annotated
+    /// The annotation of its own weave-kube
     pub(crate) membership: Option<Membership>,
 }
 

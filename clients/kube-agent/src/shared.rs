@@ -1,7 +1,7 @@
 //! The settings that all nodes share.
 //!
-//! The record, the mark of a node, its annotation and its plan all hold this one type. Code that treats the settings one
-//! by one takes it apart without `..`, so that it does not compile before it has dealt with a new setting.
+//! The record, the mark of a node, its annotation and its plan all hold this one type. Code that treats the settings
+//! one by one takes it apart without `..`, so that it does not compile before it has dealt with a new setting.
 
 use std::fmt::Display;
 

@@ -161,7 +161,7 @@ impl Admission {
                         self.warnings.push(warning);
                     }
                 } else {
-                    let name = container.pod.as_ref().or(container.names.first());
+                    let name = container.pod.as_ref().or_else(|| container.names.first());
                     let name =
                         name.map_or_else(|| api::short_id(container.container.as_str()), String::as_str);
                     self.occupant

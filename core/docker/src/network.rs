@@ -248,7 +248,7 @@ mod tests {
             let body = WithoutSubnet::parse(body.as_bytes(), "weave")?.with("10.33.0.0/22".parse().unwrap());
             Some(String::from_utf8(body).unwrap())
         };
-        let after = r#"{"Name":"n1","IPAM":{"Driver":"weave","Options":{"works.weave.network":"n1"},"Config":[{"Subnet":"10.33.0.0/22"}]}}"#;
+        let after = r#"{"Name":"n1","IPAM":{"Driver":"weave","Options":{"works.weave.network":"n1","works.weave.called":"n1"},"Config":[{"Subnet":"10.33.0.0/22"}]}}"#;
         assert_eq!(
             completed(r#"{"Name":"n1","IPAM":{"Driver":"weave"}}"#).as_deref(),
             Some(after)
@@ -256,7 +256,10 @@ mod tests {
         let named = completed(
             r#"{"Name":"n1","IPAM":{"Driver":"weave","Options":{"works.weave.network":"x"},"Config":[]}}"#,
         );
-        assert_eq!(named, Some(after.replace(r#"network":"n1""#, r#"network":"x""#)));
+        assert_eq!(
+            named,
+            Some(after.replace(r#"network":"n1","works.weave.called":"n1""#, r#"network":"x""#))
+        );
         for body in [
             after,
             r#"{"Name":"n1"}"#,
@@ -281,7 +284,10 @@ mod tests {
         });
         assert_eq!(serde_json::json!(granted), expected);
         granted.closed = true;
-        let named = body.replace("]}}", r#"],"Options":{"works.weave.network":"n1"}}}"#);
+        let named = body.replace(
+            "]}}",
+            r#"],"Options":{"works.weave.network":"n1","works.weave.called":"n1"}}}"#,
+        );
         assert_eq!(String::from_utf8(request.completed(&granted)).unwrap(), named);
     }
 

@@ -230,7 +230,7 @@ mod tests {
             ("POST", "/v1.41/services/create?name=c1"),
             ("POST", "/v1.41/containers/start"),
             ("POST", "/v1.41/exec/c1/start"),
-            ("POST", "/v1.41/containers/c1/stop"),
+            ("POST", "/v1.41/containers/c1/pause"),
             ("POST", "/v1.41/containers/c1/exec"),
             ("GET", "/v1.41/containers/json"),
             ("GET", "/v1.41/containers//json"),

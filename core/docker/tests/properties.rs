@@ -61,12 +61,12 @@ proptest! {
             let again = rewrite(&body, name.as_deref(), &policy());
             match connect.reconnect {
                 None => {
-                    // The first rewrite set the hostname and the name server, which then count as the client's choice.
+                    // The first rewrite set the hostname, which then counts as the client's choice.
                     let docker_name = match &again {
                         Ok(Rewrite::Joined { connect, .. }) => connect.docker_name.clone(),
                         Ok(Rewrite::Unchanged) | Err(_) => None,
                     };
-                    prop_assert_eq!(again, Ok(Rewrite::Joined { body, connect: Connect { docker_name, dns_server: None, ..connect } }));
+                    prop_assert_eq!(again, Ok(Rewrite::Joined { body, connect: Connect { docker_name, ..connect } }));
                 }
                 Some(_) => prop_assert_eq!(again, Ok(Rewrite::Unchanged)),
             }

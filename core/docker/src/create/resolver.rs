@@ -1,6 +1,6 @@
 //! The name servers of a container that its client has put on networks of this driver, as Compose does.
 //!
-//! Such a container asks Docker's resolver, which answers for the containers of its host, and forwards other names to
+//! The container asks Docker's resolver, which answers for the containers of its host, and forwards other names to
 //! the servers that are set here.
 
 use serde::de::IgnoredAny;

@@ -182,7 +182,7 @@ fn refusals(lab: &mut Lab, host: &Host) -> Result<()> {
             "net:10.99.5.0/24",
             "subnet 10.99.5.0/24 is not inside 10.32.0.0/12",
         ),
-        ("net:everywhere", "invalid address \"everywhere\""),
+        ("net:everywhere", "no host has such a network"),
         ("10.40.7.0/24", "10.40.7.0/24 is not a host address"),
     ] {
         let refused = host.weavectl(&["attach", wanted, name])?;

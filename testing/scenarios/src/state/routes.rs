@@ -69,6 +69,7 @@ fn rows() -> Vec<Row> {
         row(routes::DELETE_ENDPOINT.path, |_| Ok(json!({"container": "e"}))),
         row(routes::FORGET_CONTAINER.path, Stage::end_container),
         row(routes::ABANDON_ENDPOINT.path, |it| it.create_endpoint("10.9.2.1/24")),
+        row(routes::CREATE_NETWORK_ENDPOINT.path, |_| Ok(json!({"endpoint": {"container": "g", "addresses": ["10.9.4.1/24"]}, "network": {"name": "n", "mtu": 1300}}))),
         row(routes::ADD_INTERFACE.path, |it| Ok(json!({"container": "p", "interface": "eth1", "netns": it.netns(), "network": "n", "addresses": ["10.9.3.1/24"], "names": ["pod"]}))),
         row(routes::REMOVE_INTERFACE.path, |_| Ok(json!({"container": "p", "interface": "eth1"}))),
         row(routes::CONNECT.path, |it| Ok(json!({"peers": [it.peer.host.address()?, "192.0.2.9"]}))),
@@ -190,7 +191,7 @@ mod tests {
     use super::*;
 
     /// Routes with the method POST that leave nothing to compare
-    fn without_rows() -> [&'static str; 17] {
+    fn without_rows() -> [&'static str; 19] {
         [
             routes::LOOKUP.path,
             routes::TRACE.path,
@@ -211,6 +212,9 @@ mod tests {
             // Symptoms are observed anew in each run.
             routes::COMPARE_CONTAINERS.path,
             routes::FAILED_START.path,
+            routes::DOCKER_STATE.path,
+            // It only reads.
+            routes::CHECK_NETWORK.path,
             // The scenario `docker-agent-health` shows what lasts of these.
             routes::AGENT_HEALTH.path,
             routes::DISMISS_AGENT.path,
