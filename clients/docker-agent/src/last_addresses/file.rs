@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use api_client::Client;
 use tokio::fs;
-use tokio::io::AsyncWriteExt as _;
 
 use super::{LastAddress, LastAddresses};
 use crate::state_file;
