@@ -35,10 +35,13 @@ pub(crate) const WITH_DIRECT_PATHS: u8 = 8;
 /// First protocol version whose sleeve accepts partial checksums in sealed frames
 pub(crate) const WITH_PARTIAL_CHECKSUMS: u8 = 8;
 
+/// First protocol version whose exchanges know hashes of single changes
+pub(crate) const WITH_TREES: u8 = 9;
+
 /// Supported protocol versions
 pub(crate) const VERSIONS: Versions = Versions {
     min: VERSION,
-    max: WITH_DIRECT_PATHS,
+    max: WITH_TREES,
 };
 
 /// Range of protocol versions
@@ -208,7 +211,7 @@ mod tests {
         let head = [
             b'w', b'e', b'a', b'v', b'e', // magic
             0x05, // oldest version
-            0x08, // newest version
+            0x09, // newest version
         ];
         let plain = [&head[..], &[
             0x01, // flags: has a password
@@ -244,7 +247,7 @@ mod tests {
             assert_eq!(
                 reject.text(true),
                 format!(
-                    "remote version range {range} is incompatible with ours [5,8]; update the older host (docs/upgrading.md)"
+                    "remote version range {range} is incompatible with ours [5,9]; update the older host (docs/upgrading.md)"
                 )
             );
         }

@@ -13,6 +13,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use model::{PeerName, ShortId};
+use replica::Delivery;
 
 use crate::graph::Graph;
 use crate::records::PeerRecord;
@@ -31,6 +32,8 @@ pub struct Topology {
     /// Children in the broadcast tree of each source; computed on demand, because few sources are needed in a
     /// full mesh
     broadcasts: Vec<OnceLock<Box<[PeerName]>>>,
+    /// For each source, the child of this peer through which its tree reaches each other peer
+    branches: Vec<OnceLock<Vec<Option<u16>>>>,
     relayed_over: OnceLock<BTreeMap<PeerName, PeerName>>,
     /// Peer with each short id
     short_ids: Vec<Option<u16>>,
@@ -60,7 +63,8 @@ impl Topology {
             peers: peers.collect(),
             short_ids: short_ids(&graph, us, reached, before),
             broadcasts: vec![OnceLock::new(); graph.len()],
-            next_hops: next_hops(&graph, &stopped, us),
+            branches: vec![OnceLock::new(); graph.len()],
+            next_hops: next_hops(&graph, &stopped, us, us),
             relayed_over: OnceLock::new(),
             us,
             stopped,
@@ -104,6 +108,39 @@ impl Topology {
         match self.graph.find(source) {
             Some(source) => self.broadcasts[source].get_or_init(|| self.children(source)),
             None => &[],
+        }
+    }
+
+    /// Returns the neighbor through which this peer passes flooded frames of `source` on to `peer`, if it does
+    pub fn branch(&self, source: PeerName, peer: PeerName) -> Option<PeerName> {
+        let source = self.graph.find(source)?;
+        let hops =
+            self.branches[source].get_or_init(|| next_hops(&self.graph, &self.stopped, source, self.us));
+        Some(self.graph.names()[usize::from(hops[self.graph.find(peer)?]?)])
+    }
+
+    /// Returns true if a neighbor of a peer reports that its weaved is stopped
+    pub fn is_stopped(&self, peer: PeerName) -> bool {
+        self.graph.find(peer).is_some_and(|peer| self.stopped[peer])
+    }
+
+    /// Returns the way on which a neighbor gets the replicated changes of `origin`
+    pub fn delivery(&self, origin: PeerName, neighbor: PeerName) -> Delivery {
+        // When a connection ends, one side may report it before the other.
+        let names = |one: PeerName, other| {
+            self.peers
+                .get(&one)
+                .is_some_and(|record| record.connections.contains(other))
+        };
+        if names(origin, neighbor) && names(neighbor, origin) {
+            return Delivery::FromOrigin;
+        }
+        // The trees are those of frames, but gossip also has to reach peers without a data path.
+        let is_in_tree = self.unicast(origin).is_some() && self.unicast(neighbor).is_some();
+        if is_in_tree && !self.broadcast(origin).contains(&neighbor) {
+            Delivery::FromOther
+        } else {
+            Delivery::FromHere
         }
     }
 
@@ -246,10 +283,10 @@ fn short_ids<I: Iterator<Item = usize>>(
     owners
 }
 
-/// Returns for each peer the next hop from `us`
-fn next_hops(graph: &Graph, stopped: &[bool], us: usize) -> Vec<Option<u16>> {
+/// Returns for each peer the next hop from `us` in the tree of `root`
+fn next_hops(graph: &Graph, stopped: &[bool], root: usize, us: usize) -> Vec<Option<u16>> {
     let mut hops: Vec<Option<u16>> = vec![None; graph.len()];
-    search(graph, stopped, us, |parent, child| {
+    search(graph, stopped, root, |parent, child| {
         hops[child] = if parent == us {
             Some(child as u16)
         } else {

@@ -1,9 +1,9 @@
 //! Copies of other peers' zones, within a memory limit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use model::PeerName;
+use model::{PeerName, later};
 
 use crate::budget::{MAX_WEIGHT, MAX_ZONES};
 use crate::peer_zone::{AppliedChanges, PeerZone, Step};
@@ -25,6 +25,10 @@ pub(crate) struct ZoneCopy {
     pub(crate) proof: Proof,
     /// Time since which the peer is unreachable and its names must not resolve
     pub(crate) unreachable_since: Option<Instant>,
+    /// Time until which the names of a returned peer stay hidden, unless its present version arrives
+    pub(crate) doubted_until: Option<Instant>,
+    /// Time at which the copy last proved to be the present version
+    pub(crate) confirmed_at: Instant,
     /// True until the peer is reachable for the first time
     pub(crate) is_early: bool,
     /// True while the lookup index contains these entries
@@ -34,6 +38,11 @@ pub(crate) struct ZoneCopy {
 }
 
 impl ZoneCopy {
+    /// Returns true if its names belong in the lookup index
+    pub(crate) const fn resolves(&self) -> bool {
+        self.unreachable_since.is_none() && self.doubted_until.is_none()
+    }
+
     /// Returns the time to remove the copy of an unreachable peer
     fn expiry(&self) -> Option<Instant> {
         let kept = if self.is_early { EARLY } else { RETENTION };
@@ -53,6 +62,10 @@ pub(crate) struct Copies {
     weight: usize,
     /// Time for the next removal, or earlier
     expiry: Option<Instant>,
+    /// See [`Names::with_return_delay`](crate::Names::with_return_delay)
+    pub(crate) return_delay: Duration,
+    /// The peers that have returned, each with the end of that delay, in order
+    returned: VecDeque<(Instant, PeerName)>,
 }
 
 impl Copies {
@@ -64,12 +77,22 @@ impl Copies {
     pub(crate) fn set_reachable(&mut self, peers: &BTreeSet<PeerName>, now: Instant) -> Vec<PeerName> {
         let mut changed = Vec::new();
         for (origin, copy) in &mut self.all {
+            // The zone often arrives just ahead of the route.
+            let is_outdated =
+                |since| copy.confirmed_at <= since || later(copy.confirmed_at, self.return_delay) < now;
+            let has_returned =
+                peers.contains(origin) && !copy.is_early && copy.unreachable_since.is_some_and(is_outdated);
+            if has_returned && !self.return_delay.is_zero() {
+                let end = later(now, self.return_delay);
+                copy.doubted_until = Some(end);
+                self.returned.push_back((end, *origin));
+            }
             copy.unreachable_since = match peers.contains(origin) {
                 true => None,
                 false => copy.unreachable_since.or(Some(now)),
             };
             copy.is_early &= copy.unreachable_since.is_some();
-            if copy.is_indexed == copy.unreachable_since.is_some() {
+            if copy.is_indexed != copy.resolves() {
                 changed.push(*origin);
             }
         }
@@ -231,14 +254,32 @@ impl Copies {
         self.all.values().filter_map(ZoneCopy::expiry).min()
     }
 
-    /// Returns the time of the next call of [`Copies::handle_timeout`]
-    pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
-        self.expiry
+    /// Returns the time of the next call of [`Copies::handle_timeout`] and [`Copies::end_doubts`]
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        let doubt_end = self.returned.front().map(|(end, _origin)| *end);
+        self.expiry.into_iter().chain(doubt_end).min()
+    }
+
+    /// Returns the peers whose names resolve again because no other version has arrived
+    pub(crate) fn end_doubts(&mut self, now: Instant) -> Vec<PeerName> {
+        let mut ended = Vec::new();
+        while let Some(&(end, origin)) = self.returned.front()
+            && end <= now
+        {
+            self.returned.pop_front();
+            if let Some(copy) = self.all.get_mut(&origin)
+                && copy.doubted_until == Some(end)
+            {
+                copy.doubted_until = None;
+                ended.push(origin);
+            }
+        }
+        ended
     }
 
     /// Returns the copies of reachable peers
     pub(crate) fn reachable(&self) -> impl Iterator<Item = (PeerName, &ZoneCopy)> {
-        self.shared().filter(|(_, copy)| !copy.is_early)
+        self.shared().filter(|(_, copy)| copy.resolves())
     }
 
     /// Returns the copies that neighbors get: those of reachable peers, and of new ones. With those of lost peers,

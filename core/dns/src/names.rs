@@ -7,7 +7,7 @@ mod tests;
 use std::collections::btree_map::Entry as Slot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use model::{ContainerId, Domain, NameError, PeerName, bump};
 use replica::Identity;
@@ -48,6 +48,8 @@ pub struct Names {
     unreachable_origins: BTreeSet<PeerName>,
     /// True if some neighbors may have entries that are missing here, or lack a snapshot that was received in pieces
     needs_sync: bool,
+    /// True if a delta has come without the one before it
+    has_gap: bool,
     refused: BTreeMap<Refused, u64>,
     zone: Zone,
     taken: Option<u32>,
@@ -75,12 +77,22 @@ impl Names {
             reachable: BTreeSet::new(),
             unreachable_origins: BTreeSet::new(),
             needs_sync: false,
+            has_gap: false,
             refused: BTreeMap::new(),
             taken: None,
             stale: BTreeSet::new(),
             stale_at: None,
             steps: 0,
         }
+    }
+
+    /// Hides the names of a returning peer for up to this time, until its present version has arrived
+    ///
+    /// The route to a peer can be known before the changes that it has made while it was unreachable.
+    #[must_use]
+    pub const fn with_return_delay(mut self, delay: Duration) -> Self {
+        self.others.return_delay = delay;
+        self
     }
 
     /// Returns true if this host has reached the limit of its own names
@@ -194,7 +206,7 @@ impl Names {
             let Some(copy) = self.others.get_mut(origin) else {
                 continue;
             };
-            let is_indexed = copy.unreachable_since.is_none();
+            let is_indexed = copy.resolves();
             if std::mem::replace(&mut copy.is_indexed, is_indexed) != is_indexed {
                 let changed = copy.zone.entries();
                 entries = entries.saturating_add(changed.len());
@@ -220,7 +232,8 @@ impl Names {
             self.remove_from_index(&forgotten);
         }
         self.assemblies.handle_timeout(now);
-        if self.stale_at.is_some() {
+        self.stale.extend(self.others.end_doubts(now));
+        if !self.stale.is_empty() {
             self.update_index(now);
         }
     }

@@ -151,6 +151,7 @@ impl PeerZone {
     }
 
     /// Returns the sequence up to which removals are forgotten
+    #[cfg(test)]
     pub(crate) const fn floor(&self) -> u64 {
         self.floor
     }

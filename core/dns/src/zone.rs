@@ -1,6 +1,6 @@
 //! Index for lookups of names and of addresses.
 //!
-//! Every query reads the table of up to 10,000 names, which changes one entry at a time while servers still hold
+//! Every query reads the table of 100,000 names or more, which changes one entry at a time while servers still hold
 //! the previous version. So it is split into [`SHARDS`] behind reference counts: a clone copies one pointer, and a
 //! change copies only its shard, if another clone exists.
 
@@ -326,29 +326,36 @@ where
     }
 }
 
-/// Number of shards: each has about 40 of 10,000 names
-const SHARDS: usize = 256;
+/// Number of groups of shards, and of shards in a group; a change copies the pointers of both levels
+const FANOUT: usize = 32;
+
+/// Number of shards: each has about 100 of 100,000 names
+const SHARDS: usize = FANOUT * FANOUT;
+
+type Level<T> = Arc<[T; FANOUT]>;
 
 /// Map in shards; clones share the unchanged ones
 #[derive(Debug, Clone)]
-struct Shards<K, V>(Arc<[Arc<BTreeMap<K, V>>]>);
+struct Shards<K, V>(Level<Level<Arc<BTreeMap<K, V>>>>);
 
 impl<K: Ord + Clone, V: Clone> Shards<K, V> {
     fn get<Q: Ord + ?Sized>(&self, hash: usize, key: &Q) -> Option<&V>
     where
         K: std::borrow::Borrow<Q>,
     {
-        self.0[hash].get(key)
+        self.0[hash / FANOUT][hash % FANOUT].get(key)
     }
 
     fn shard(&mut self, hash: usize) -> &mut BTreeMap<K, V> {
-        Arc::make_mut(&mut Arc::make_mut(&mut self.0)[hash])
+        let group = &mut Arc::make_mut(&mut self.0)[hash / FANOUT];
+        Arc::make_mut(&mut Arc::make_mut(group)[hash % FANOUT])
     }
 }
 
 impl<K, V> Default for Shards<K, V> {
     fn default() -> Self {
-        Self((0..SHARDS).map(|_| Arc::default()).collect())
+        let group = Level::default();
+        Self(Arc::new(std::array::from_fn(|_group| Arc::clone(&group))))
     }
 }
 

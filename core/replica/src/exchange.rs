@@ -1,7 +1,8 @@
 //! The protocol that keeps the copies of neighbors equal.
 //!
-//! - A local change is sent to every neighbor at once. A receiver forwards it only to those of its neighbors
-//!   that are not connected to its origin, so nothing is forwarded in a full mesh.
+//! - A local change is sent to every neighbor at once, so nothing is forwarded in a full mesh. Other peers get it
+//!   along the tree of its origin; see [`trees`].
+//! - A peer that cannot apply a change, because it has missed an earlier one, sends its summary to the sender.
 //! - A new neighbor gets a hash of the whole state, and every neighbor every 30 s. If its own hash differs,
 //!   it replies with a summary, and receives the missing parts.
 //! - A peer that gets many neighbors at once compares its state with a few of them first, then with twice as many,
@@ -13,6 +14,8 @@
 //! Messages are encoded as bincode of [`Message`]; see `docs/wire/gossip.md`.
 
 mod difference;
+mod recent;
+mod trees;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -22,6 +25,9 @@ use model::{PeerName, Rate, bump, later};
 use serde::{Deserialize, Serialize};
 
 use self::difference::Difference;
+use self::recent::ChangeId;
+pub use self::trees::Delivery;
+use self::trees::Trees;
 use crate::identity::Keys;
 use crate::rate_limiter::{MAX_REPLY_DELAY, RateLimiter};
 use crate::{MAX_MESSAGE_BYTES, encoding};
@@ -32,6 +38,9 @@ pub const COMPARE: Duration = Duration::from_secs(30);
 /// Delay before the comparison with neighbors that may have missed something: connections that end together
 /// are reported one by one
 const COMPARE_DELAY: Duration = Duration::from_millis(100);
+
+/// Minimum time between two requests for missed changes: the answer to the first one may have them all
+const ASK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Number of new neighbors that are compared with at once
 const FIRST_COMPARISONS: u32 = 4;
@@ -51,6 +60,9 @@ const REPLIES: Rate = Rate {
 
 /// Minimum cost of a reply: comparing a small state takes time, too
 const MIN_REPLY_COST: usize = 128 * 1024;
+
+/// Length after which a reply ends: those about names and labels have to fit into the queue of a connection together
+const MAX_REPLY_BYTES: usize = 12 << 20;
 
 /// Cost of a hash that equals the local one
 const EQUAL_HASH_COST: usize = 16 * 1024;
@@ -97,6 +109,11 @@ pub trait Replica {
         keys: &dyn Keys,
         now: Instant,
     ) -> Result<Option<Vec<u8>>, Malformed>;
+
+    /// Returns true, once, after [`Replica::merge`] has ignored a part because an earlier one is missing here
+    fn take_gap(&mut self) -> bool {
+        false
+    }
 }
 
 /// Malformed bytes
@@ -123,6 +140,12 @@ enum Message {
     },
     /// Part that the receiver lacks, by its summary
     Missing(#[serde(with = "serde_bytes")] Vec<u8>),
+    /// Changes that the sender has, and that the receiver should get from its parent
+    Have(Vec<ChangeId>),
+    /// Changes of a [`Message::Have`] that have not come
+    Want(Vec<ChangeId>),
+    /// While true, the sender needs [`Message::Have`] only for trees that are in doubt
+    Mute(bool),
 }
 
 /// Protocol that keeps the copies of neighbors equal to one state
@@ -146,6 +169,14 @@ pub struct Exchange {
     sends: VecDeque<(PeerName, Arc<Vec<u8>>)>,
     malformed: u64,
     differences: BTreeMap<PeerName, Difference>,
+    trees: Trees,
+    /// Neighbors that have changes which were missed here, and the earliest time to ask them
+    ahead: BTreeSet<PeerName>,
+    ask_from: Option<Instant>,
+    /// Number of regular comparisons so far
+    turn: usize,
+    /// Number of parts in all replies so far
+    sent_parts: usize,
 }
 
 impl Exchange {
@@ -164,12 +195,29 @@ impl Exchange {
             sends: VecDeque::new(),
             malformed: 0,
             differences: BTreeMap::new(),
+            trees: Trees::new(),
+            ahead: BTreeSet::new(),
+            ask_from: None,
+            turn: 0,
+            sent_parts: 0,
         }
     }
 
     /// Adds a connected neighbor, or its new connection
     pub fn up(&mut self, neighbor: PeerName, state: &impl Replica, now: Instant) {
+        self.add_neighbor(neighbor, false, state, now);
+    }
+
+    /// Like [`Exchange::up`]; a neighbor that `follows_trees` knows hashes of changes, and so needs only one parent
+    pub fn add_neighbor(
+        &mut self,
+        neighbor: PeerName,
+        follows_trees: bool,
+        state: &impl Replica,
+        now: Instant,
+    ) {
         self.neighbors.insert(neighbor);
+        self.set_partner(neighbor, follows_trees);
         self.compare_at.get_or_insert_with(|| later(now, COMPARE));
         let delay = self.delay_of_arrival(now);
         if delay.is_zero() {
@@ -196,6 +244,8 @@ impl Exchange {
     pub fn down(&mut self, neighbor: PeerName) {
         self.neighbors.remove(&neighbor);
         self.deferred.remove(&neighbor);
+        self.ahead.remove(&neighbor);
+        self.set_partner(neighbor, false);
         self.differences.remove(&neighbor);
         if self.neighbors.is_empty() {
             self.compare_at = None;
@@ -218,6 +268,16 @@ impl Exchange {
         }
     }
 
+    /// Schedules a request for all that a neighbor has beyond this copy
+    fn ask_soon(&mut self, neighbor: PeerName, now: Instant) {
+        if self.neighbors.contains(&neighbor) {
+            if self.ahead.is_empty() {
+                self.ask_from = self.ask_from.max(Some(later(now, COMPARE_DELAY)));
+            }
+            self.ahead.insert(neighbor);
+        }
+    }
+
     /// Handles a message from a neighbor; `reaches(a, b)` returns true if peer `a` is a neighbor of `b`
     ///
     /// # Errors
@@ -232,7 +292,34 @@ impl Exchange {
         reaches: impl Fn(PeerName, PeerName) -> bool,
         now: Instant,
     ) -> Result<(), Malformed> {
-        let result = parse(bytes).and_then(|message| self.handle(from, message, state, keys, reaches, now));
+        let delivery = |origin, neighbor| {
+            if reaches(origin, neighbor) {
+                Delivery::FromOrigin
+            } else {
+                Delivery::FromHere
+            }
+        };
+        self.receive(from, bytes, state, keys, delivery, now)
+    }
+
+    /// Like [`Exchange::handle_message`]; `delivery(origin, neighbor)` describes the trees
+    ///
+    /// # Errors
+    ///
+    /// If the message is malformed; it is counted, and changes nothing.
+    pub fn receive(
+        &mut self,
+        from: PeerName,
+        bytes: &[u8],
+        state: &mut impl Replica,
+        keys: &dyn Keys,
+        delivery: impl Fn(PeerName, PeerName) -> Delivery,
+        now: Instant,
+    ) -> Result<(), Malformed> {
+        let result = parse(bytes).and_then(|message| self.handle(from, message, state, keys, delivery, now));
+        if state.take_gap() {
+            self.ask_soon(from, now);
+        }
         if result.is_err() {
             bump(&mut self.malformed);
         }
@@ -245,15 +332,12 @@ impl Exchange {
         message: Message,
         state: &mut impl Replica,
         keys: &dyn Keys,
-        reaches: impl Fn(PeerName, PeerName) -> bool,
+        delivery: impl Fn(PeerName, PeerName) -> Delivery,
         now: Instant,
     ) -> Result<(), Malformed> {
         match message {
             Message::Hash(_) | Message::Summary { .. } if !self.replies.allows(from, now) => {
-                if self.neighbors.contains(&from) {
-                    let at = self.replies.ready_at(from, 2 * MIN_REPLY_COST, now);
-                    self.deferred.entry(from).or_insert(at);
-                }
+                self.compare_when_allowed(from, now);
             }
             // This peer is about to ask that neighbor itself.
             Message::Hash(_) if self.deferred.contains_key(&from) => {}
@@ -285,24 +369,52 @@ impl Exchange {
                     let (answer, summary) = (false, state.summary());
                     sent = self.send(from, &Message::Summary { answer, summary });
                 }
-                for part in parts {
-                    sent = sent.saturating_add(self.send(from, &Message::Missing(part)));
-                }
-                self.replies.charge(from, sent.max(MIN_REPLY_COST), now);
+                self.send_missing(from, parts, sent, now);
             }
             Message::Change { origin, part } => {
-                if let Some(part) = state.merge(from, &part, keys, now)? {
-                    self.forward(origin, from, part, reaches, now);
-                }
+                let news = state.merge(from, &part, keys, now)?;
+                self.forward_change([origin, from], part, news, delivery, now);
             }
             Message::Missing(part) => {
-                if let Some(part) = state.merge(from, &part, keys, now)? {
-                    // The sender compares its state with its own neighbors.
-                    self.forward(from, from, part, reaches, now);
+                if let Some(news) = state.merge(from, &part, keys, now)? {
+                    self.forward_missing(from, news, delivery, now);
                 }
             }
+            Message::Have(ids) => self.handle_have(from, ids, now),
+            Message::Want(ids) => self.handle_want(from, &ids, now),
+            Message::Mute(is_muted) => self.handle_mute(from, is_muted),
         }
         Ok(())
+    }
+
+    /// Completes a reply of which `sent` bytes are queued; a further comparison finds the parts that do not fit
+    fn send_missing(&mut self, neighbor: PeerName, mut parts: Vec<Vec<u8>>, mut sent: usize, now: Instant) {
+        // A neighbor of an earlier release gets no labels from the table, so its replies fit as they always have.
+        let is_cut =
+            self.trees.is_partner(neighbor) && parts.iter().map(Vec::len).sum::<usize>() > MAX_REPLY_BYTES;
+        if is_cut {
+            // Parts that the neighbor refuses must not fill each reply.
+            let first = self.sent_parts.checked_rem(parts.len()).unwrap_or(0);
+            parts.rotate_left(first);
+        }
+        for part in parts {
+            sent = sent.saturating_add(self.send(neighbor, &Message::Missing(part)));
+            self.sent_parts = self.sent_parts.wrapping_add(1);
+            if is_cut && sent >= MAX_REPLY_BYTES {
+                break;
+            }
+        }
+        self.replies.charge(neighbor, sent.max(MIN_REPLY_COST), now);
+        if is_cut {
+            self.compare_when_allowed(neighbor, now);
+        }
+    }
+
+    fn compare_when_allowed(&mut self, neighbor: PeerName, now: Instant) {
+        if self.neighbors.contains(&neighbor) {
+            let at = self.replies.ready_at(neighbor, 2 * MIN_REPLY_COST, now);
+            self.deferred.entry(neighbor).or_insert(at);
+        }
     }
 
     /// Sends local changes to all neighbors
@@ -318,30 +430,19 @@ impl Exchange {
         }
     }
 
-    fn forward(
-        &mut self,
-        origin: PeerName,
-        sender: PeerName,
-        part: Vec<u8>,
-        reaches: impl Fn(PeerName, PeerName) -> bool,
-        now: Instant,
-    ) {
-        let lacks = |neighbor: &&PeerName| {
-            **neighbor != sender && **neighbor != origin && !reaches(origin, **neighbor)
-        };
-        let recipients: Vec<PeerName> = self.neighbors.iter().filter(lacks).copied().collect();
-        let bytes = Arc::new(emit(&Message::Change { origin, part }));
-        let copies = bytes.len().saturating_mul(recipients.len());
-        if self.forwarded.take(sender, copies, now) {
-            let copies = recipients
-                .into_iter()
-                .map(|recipient| (recipient, Arc::clone(&bytes)));
-            self.sends.extend(copies);
-        }
-    }
-
     /// Sends the hash of the state to the neighbors that are due
     pub fn handle_timeout(&mut self, state: &impl Replica, now: Instant) {
+        self.repair_trees(now);
+        if self.ask_at().is_some_and(|due| due <= now) {
+            self.ask_from = Some(later(now, ASK_INTERVAL));
+            let request = Message::Summary {
+                answer: false,
+                summary: state.summary(),
+            };
+            for neighbor in std::mem::take(&mut self.ahead) {
+                self.send(neighbor, &request);
+            }
+        }
         let is_due = |at: &mut Instant| *at <= now;
         let all = self.compare_at.take_if(is_due).is_some();
         let some = self.outdated_at.take_if(is_due).is_some();
@@ -359,21 +460,48 @@ impl Exchange {
         });
         if all {
             self.compare_at = Some(later(now, COMPARE));
-        } else if outdated.is_empty() {
+            outdated.extend(self.next_regular_comparisons(now));
+        }
+        if outdated.is_empty() {
             return;
         }
         let message = Arc::new(emit(&Message::Hash(hash(&state.summary()))));
         for neighbor in &self.neighbors {
-            if all || outdated.contains(neighbor) {
+            if outdated.contains(neighbor) {
                 self.sends.push_back((*neighbor, Arc::clone(&message)));
             }
         }
     }
 
+    /// Returns the neighbors to compare with
+    fn next_regular_comparisons(&mut self, now: Instant) -> Vec<PeerName> {
+        let mut neighbors = self.neighbors.iter().copied();
+        if !self.trees.has_changes_in_flight(now) {
+            return neighbors.collect();
+        }
+        // Each comparison would find these changes, at the cost of two summaries, so the neighbors take turns.
+        self.turn = self.turn.wrapping_add(1);
+        let next = self
+            .turn
+            .checked_rem(neighbors.len())
+            .and_then(|turn| neighbors.nth(turn));
+        self.differing().chain(next).collect()
+    }
+
+    fn ask_at(&self) -> Option<Instant> {
+        self.ask_from.filter(|_from| !self.ahead.is_empty())
+    }
+
     /// Returns the time for the next call of [`Exchange::handle_timeout`]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let deferred = self.deferred.values().min().copied();
-        let times = [self.compare_at, self.outdated_at, deferred];
+        let times = [
+            self.compare_at,
+            self.outdated_at,
+            deferred,
+            self.ask_at(),
+            self.trees.poll_timeout(),
+        ];
         times.into_iter().flatten().min()
     }
 
@@ -441,3 +569,5 @@ pub mod hostile {
 pub(crate) mod greatest;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tree_tests;

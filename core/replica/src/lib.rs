@@ -34,7 +34,7 @@ pub mod table;
 
 #[cfg(feature = "hostile")]
 pub use exchange::hostile;
-pub use exchange::{COMPARE, Exchange, MAX_PART_BYTES, Malformed, Replica};
+pub use exchange::{COMPARE, Delivery, Exchange, MAX_PART_BYTES, Malformed, Replica};
 pub use host_lists::{HostLists, ListContent};
 pub use identity::{Binding, DerivedKeys, Identity, IdentityKey, Keys, Purpose, Signature};
 pub use rate_limiter::{MAX_BUCKETS, MAX_REPLY_DELAY, RateLimiter};

@@ -17,9 +17,6 @@ use crate::peer_zone::{AppliedChanges, PeerZone};
 use crate::proof::Proof;
 use crate::version::Version;
 
-/// Number of past changes to send again with new ones, for peers that missed a message on a broken path
-const RESEND_COUNT: u64 = 16;
-
 impl Names {
     /// Outbids a version of the own zone that is later than the current one: an earlier run of this peer, which it
     /// does not remember, had a greater epoch
@@ -72,6 +69,22 @@ impl Names {
         Ok(true)
     }
 
+    /// Notes the present version of a zone; if the copy has it, the names of a returned peer resolve again
+    fn confirm(&mut self, header: &Header, now: Instant) {
+        let Some(copy) = self
+            .others
+            .get_mut(header.origin)
+            .filter(|copy| copy.zone.version == header.version)
+        else {
+            return;
+        };
+        copy.confirmed_at = now;
+        if copy.doubted_until.take().is_some() {
+            self.stale.insert(header.origin);
+            self.update_index(now);
+        }
+    }
+
     fn merge_delta(
         &mut self,
         sender: PeerName,
@@ -90,12 +103,17 @@ impl Names {
                 zone, needs_snapshot, ..
             }) if zone.version.epoch == version.epoch && !(*needs_snapshot && delta.from == 0) => {
                 if zone.version.sequence < delta.from {
+                    self.has_gap = true;
                     return Ok(false);
                 }
                 zone
             }
             Some(_) | None if delta.from == 0 => &fresh,
-            Some(_) | None => return Ok(false),
+            Some(_) | None => {
+                // A zone for which there was no room would come whole after each of its changes, and in vain.
+                self.has_gap = !self.refused.contains_key(&Refused::NoRoom);
+                return Ok(false);
+            }
         };
         let is_fresh = std::ptr::eq(base, &raw const fresh);
         let step = match base.step(delta.parse()?) {
@@ -189,6 +207,8 @@ impl Names {
             introducer,
             proof,
             unreachable_since,
+            doubted_until: None,
+            confirmed_at: now,
             is_early,
             is_indexed: unreachable_since.is_none(),
             needs_snapshot: false,
@@ -239,18 +259,12 @@ impl Replica for Names {
         let Version { epoch, sequence } = self.own.version;
         match self.announced.replace(sequence) {
             Some(announced) if announced == sequence => Vec::new(),
-            Some(announced) => {
-                let from = announced
-                    .saturating_sub(RESEND_COUNT)
-                    .max(self.own.floor().min(announced));
-                let known = Version {
-                    epoch,
-                    sequence: from,
-                };
-                self.own_updates(Some(known))
-            }
-            None => self.own_updates(None),
+            announced => self.own_updates(announced.map(|sequence| Version { epoch, sequence })),
         }
+    }
+
+    fn take_gap(&mut self) -> bool {
+        std::mem::take(&mut self.has_gap)
     }
 
     fn summary(&self) -> Vec<u8> {
@@ -296,7 +310,13 @@ impl Replica for Names {
             }
         };
         match merged {
-            Ok(is_news) => Ok(is_news.then(|| message.to_vec())),
+            Ok(is_news) => {
+                // Another sender of the known version may be just as outdated as this peer.
+                if is_news || sender == header.origin {
+                    self.confirm(&header, now);
+                }
+                Ok(is_news.then(|| message.to_vec()))
+            }
             Err(Problem::Malformed(malformed)) => Err(malformed),
             Err(Problem::Refused(refused)) => {
                 self.refuse(refused);

@@ -97,16 +97,13 @@ fn change_is_forwarded_once() {
 }
 
 #[test]
-fn recent_changes_are_sent_again_with_new_ones() {
-    let (mut here, mut there) = (peer(1), peer(2));
-    there.set_reachable(&[name(1)].into(), now());
-    for n in 0..5 {
+fn a_new_name_travels_without_the_earlier_ones() {
+    let mut here = peer(1);
+    let sizes = Vec::from_iter((10..40).map(|n| {
         here.add(&format!("c{n}"), id("a"), ip(n)).unwrap();
-        let _lost = here.take_changes();
-    }
-    here.add("c5", id("a"), ip(5)).unwrap();
-    send(&mut here, &mut there);
-    assert_eq!(there.count(), 6);
+        here.take_changes().concat().len()
+    }));
+    assert_eq!(sizes, [sizes[0]; 30]);
 }
 
 #[test]
@@ -124,8 +121,10 @@ fn delta_after_gap_is_ignored_until_sync() {
         assert_eq!(there.merge(relay(), &part, &DerivedKeys, now()), Ok(None));
     }
     assert_eq!(there.count(), 1);
+    assert!(there.take_gap());
     sync(&here, &mut there);
     assert_eq!(there.count(), 22);
+    assert!(!there.take_gap());
 }
 
 #[test]
@@ -207,6 +206,33 @@ fn names_of_unreachable_peer_do_not_resolve_and_expire() {
     assert_eq!(there.count(), 0);
     sync(&here, &mut there);
     assert!(there.zone().addresses("c1.weave.local").eq([ip(1)]));
+}
+
+#[test]
+fn names_of_returned_peer_wait_for_its_changes_or_for_the_delay() {
+    let delay = Duration::from_secs(1);
+    for has_changed in [true, false] {
+        let mut here = peer(1);
+        let mut there = peer(2).with_return_delay(delay);
+        there.set_reachable(&[name(1)].into(), now());
+        here.add("old", id("a"), ip(1)).unwrap();
+        sync(&here, &mut there);
+        there.set_reachable(&[].into(), now());
+        let returned_at = now();
+        there.set_reachable(&[name(1)].into(), returned_at);
+        assert_eq!(there.zone().find("old.weave.local"), Found::Nothing);
+        if has_changed {
+            here.remove(&Filter::default()).unwrap();
+            here.add("new", id("b"), ip(2)).unwrap();
+            sync(&here, &mut there);
+        } else {
+            assert_eq!(there.poll_timeout(), Some(returned_at + delay));
+            there.handle_timeout(returned_at + delay);
+        }
+        let resolves = |name| there.zone().find(name) != Found::Nothing;
+        assert_eq!(resolves("new.weave.local"), has_changed);
+        assert_eq!(resolves("old.weave.local"), !has_changed);
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use super::greatest::Greatest;
 use super::*;
 use crate::identity::DerivedKeys;
 
-fn name(n: u16) -> PeerName {
+pub(super) fn name(n: u16) -> PeerName {
     PeerName::from(Mac::from_bits(0x0200_0000_0000 | u64::from(n)))
 }
 

@@ -1,6 +1,7 @@
 //! The exchange of the table with neighbors.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
 use model::PeerName;
@@ -18,7 +19,7 @@ impl Replica for Table {
         let unsent = std::mem::take(&mut self.unsent).into_iter();
         unsent
             .filter_map(|(topic, earlier)| {
-                Some(self.section(self.name, &topic)?.update_from(earlier.as_ref()))
+                Some(self.section(self.name, &topic)?.update_from(earlier.as_deref()))
             })
             .collect()
     }
@@ -48,12 +49,17 @@ impl Replica for Table {
     ) -> Result<Option<Vec<u8>>, Malformed> {
         Ok(self.accept(Update::parse(part)?, keys))
     }
+
+    fn take_gap(&mut self) -> bool {
+        std::mem::take(&mut self.has_gap)
+    }
 }
 
 impl Table {
     fn replicated(&self) -> impl Iterator<Item = &Section> {
         self.sections
             .values()
+            .map(Arc::as_ref)
             .filter(|section| self.is_replicated(&section.head))
     }
 
@@ -73,8 +79,8 @@ impl Table {
         }
         let known = self.section(head.author, &head.topic);
         let Some(section) = update.apply(known) else {
-            // An earlier change is missing here.
-            self.needs_sync = true;
+            // An earlier change is missing here. If it has found no room, the whole section would find none either.
+            self.has_gap = !self.crowded_out.contains(&head.author);
             return None;
         };
         if !self.has_room(&section, known) {

@@ -13,6 +13,7 @@ mod tests;
 mod topic;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Instant;
 
 use model::{PeerName, later};
@@ -50,23 +51,26 @@ pub struct Table {
     epoch: u64,
     /// The topics of this version
     known: BTreeMap<&'static str, Lifetime>,
-    sections: BTreeMap<SectionId, Section>,
+    sections: BTreeMap<SectionId, Arc<Section>>,
     bytes: usize,
     reachable: BTreeSet<PeerName>,
     members: BTreeSet<PeerName>,
     /// End of the grace of sections whose author is away
     expiries: BTreeMap<SectionId, Instant>,
     /// Changed topics of this host, each with the version that its neighbors have
-    unsent: BTreeMap<String, Option<Section>>,
+    unsent: BTreeMap<String, Option<Arc<Section>>>,
     unstored: BTreeSet<SectionId>,
     /// Known topics with other entries than their readers have last seen
     changed: BTreeSet<&'static str>,
+    /// For the topics that are read by section, the authors whose section their reader has not seen
+    unread: BTreeMap<&'static str, BTreeSet<PeerName>>,
     /// Authors whose last section has found no room
     crowded_out: BTreeSet<PeerName>,
     outbids: usize,
     /// A section has arrived before this host knew its author
     was_early: bool,
     needs_sync: bool,
+    has_gap: bool,
 }
 
 /// A write that has changed nothing
@@ -97,10 +101,12 @@ impl Table {
             unsent: BTreeMap::new(),
             unstored: BTreeSet::new(),
             changed: BTreeSet::new(),
+            unread: BTreeMap::new(),
             crowded_out: BTreeSet::new(),
             outbids: 0,
             was_early: false,
             needs_sync: false,
+            has_gap: false,
         }
     }
 
@@ -139,6 +145,9 @@ impl Table {
         {
             return Ok(());
         }
+        if section::weight(&entries) > T::MAX_BYTES {
+            return Err(WriteError::OverBudget);
+        }
         self.write(T::NAME, T::LIFETIME, entries, 0)
     }
 
@@ -158,6 +167,23 @@ impl Table {
     /// Returns true, once, after the entries of a declared topic have changed
     pub fn take_change<T: Topic>(&mut self) -> bool {
         self.changed.remove(T::NAME)
+    }
+
+    /// Returns the sections of a topic that have changed or ended since the last call, and all at the first one
+    pub fn take_sections<T: Topic>(&mut self) -> Vec<(PeerName, Option<Arc<Section>>)> {
+        let unread = self.unread.insert(T::NAME, BTreeSet::new());
+        let authors = unread.unwrap_or_else(|| {
+            self.of_topic(T::NAME)
+                .map(|section| section.head.author)
+                .collect()
+        });
+        let with_section = |author| (author, self.sections.get(&(author, T::NAME.to_owned())).cloned());
+        authors.into_iter().map(with_section).collect()
+    }
+
+    /// Returns true if this copy has a section that a host has signed in the run with this epoch
+    pub fn takes_part<T: Topic>(&self, host: PeerName, epoch: u64) -> bool {
+        self.has_written(host, T::NAME, epoch)
     }
 
     /// Returns each declared topic with entries in which some hosts take no part, with these hosts
@@ -246,12 +272,13 @@ impl Table {
     }
 
     fn section(&self, author: PeerName, topic: &str) -> Option<&Section> {
-        self.sections.get(&(author, topic.to_owned()))
+        self.sections.get(&(author, topic.to_owned())).map(Arc::as_ref)
     }
 
     fn of_topic(&self, topic: &str) -> impl Iterator<Item = &Section> {
         self.sections
             .values()
+            .map(Arc::as_ref)
             .filter(move |section| section.head.topic == topic)
     }
 
@@ -329,7 +356,7 @@ impl Table {
         let from_author = self
             .sections
             .range((*author, String::new())..)
-            .map(|(_id, other)| other);
+            .map(|(_id, other)| other.as_ref());
         let others = from_author
             .take_while(|other| other.head.author == *author)
             .filter(|other| other.head.topic != *topic);
@@ -337,14 +364,14 @@ impl Table {
             && others.chain([section]).map(Section::weight).sum::<usize>() <= AUTHOR_BYTES
     }
 
-    fn insert(&mut self, section: Section) -> Option<Section> {
+    fn insert(&mut self, section: Section) -> Option<Arc<Section>> {
         self.replace((section.head.author, section.head.topic.clone()), Some(section))
     }
 
     /// Makes each change of the sections, and returns the earlier one
-    fn replace(&mut self, id: SectionId, section: Option<Section>) -> Option<Section> {
+    fn replace(&mut self, id: SectionId, section: Option<Section>) -> Option<Arc<Section>> {
         let earlier = self.sections.remove(&id);
-        let both = [earlier.as_ref(), section.as_ref()];
+        let both = [earlier.as_deref(), section.as_ref()];
         let [freed, taken] = both.map(|section| section.map_or(0, Section::weight));
         self.bytes = self.bytes.saturating_sub(freed).saturating_add(taken);
         let [before, after] = both.map(|section| section.into_iter().flat_map(|section| &section.entries));
@@ -360,8 +387,12 @@ impl Table {
         {
             self.unstored.insert(id.clone());
         }
+        if let Some(unread) = self.unread.get_mut(id.1.as_str()) {
+            unread.insert(id.0);
+        }
         self.expiries.remove(&id);
-        self.sections.extend(section.map(|section| (id, section)));
+        self.sections
+            .extend(section.map(|section| (id, Arc::new(section))));
         earlier
     }
 }

@@ -74,26 +74,46 @@ impl Section {
         Self { head, entries }
     }
 
+    /// Returns its version, which grows with each change
+    pub const fn version(&self) -> u64 {
+        self.head.version
+    }
+
+    /// Returns the value of a key in JSON
+    pub fn value(&self, key: &str) -> Option<&str> {
+        self.entries.get(key).map(String::as_str)
+    }
+
+    /// Returns the keys that differ from an earlier version, or from none, each with its value here
+    pub fn changes_from<'a>(&'a self, earlier: Option<&'a Self>) -> Vec<(&'a str, Option<&'a str>)> {
+        let mut before = earlier
+            .into_iter()
+            .flat_map(|earlier| &earlier.entries)
+            .peekable();
+        let mut changes = Vec::new();
+        for (key, value) in &self.entries {
+            while let Some((deleted, _value)) = before.next_if(|(other, _value)| *other < key) {
+                changes.push((deleted.as_str(), None));
+            }
+            if before.next_if(|(other, _value)| *other == key) != Some((key, value)) {
+                changes.push((key.as_str(), Some(value.as_str())));
+            }
+        }
+        changes.extend(before.map(|(deleted, _value)| (deleted.as_str(), None)));
+        changes
+    }
+
     /// Returns the bytes that it counts in the budgets
     pub(super) fn weight(&self) -> usize {
-        let sizes = self
-            .entries
-            .iter()
-            .flat_map(|(key, value)| [key.len(), value.len(), ENTRY_OVERHEAD]);
-        sizes.fold(SECTION_OVERHEAD, usize::saturating_add)
+        weight(&self.entries)
     }
 
     /// Returns the part that leads to this section from an earlier version, or from none
     pub(super) fn update_from(&self, earlier: Option<&Self>) -> Vec<u8> {
-        let none = Entries::new();
-        let before = earlier.map_or(&none, |earlier| &earlier.entries);
-        let deleted = before.keys().filter(|key| !self.entries.contains_key(*key));
-        let mut changes = Vec::from_iter(deleted.map(|key| (key.clone(), None)));
-        let written = self
-            .entries
-            .iter()
-            .filter(|(key, value)| before.get(*key) != Some(value));
-        changes.extend(written.map(|(key, value)| (key.clone(), Some(value.clone()))));
+        let changes = self.changes_from(earlier).into_iter();
+        let changes = changes
+            .map(|(key, value)| (key.to_owned(), value.map(str::to_owned)))
+            .collect();
         encode(&Update {
             head: self.head.clone(),
             is_whole: earlier.is_none(),
@@ -156,4 +176,11 @@ impl Update {
 
 fn digest(entries: &Entries) -> [u8; 32] {
     *blake3::hash(&encode(entries)).as_bytes()
+}
+
+pub(super) fn weight(entries: &Entries) -> usize {
+    let sizes = entries
+        .iter()
+        .flat_map(|(key, value)| [key.len(), value.len(), ENTRY_OVERHEAD]);
+    sizes.fold(SECTION_OVERHEAD, usize::saturating_add)
 }

@@ -63,7 +63,7 @@ fn a_change_costs_its_keys_and_a_missed_one_is_noticed() {
     assert!(lost.concat().len() < 200);
     author.publish::<Lasting>(notes(2..1002)).unwrap();
     assert!(merge(&mut reader, &author.take_changes()).is_empty());
-    assert!(reader.take_sync_request());
+    assert!(reader.take_gap());
     assert!(
         sync(&author, &mut reader).concat().len() < 250,
         "only the difference is passed on"

@@ -13,6 +13,8 @@ pub trait Topic {
     const NAME: &'static str;
     /// The time for which entries outlast the absence of their author
     const LIFETIME: Lifetime;
+    /// The part of its budget that a host spends on this topic at most
+    const MAX_BYTES: usize = super::AUTHOR_BYTES;
     /// It travels as text
     type Key: Display + FromStr;
     /// It travels as JSON, so later versions can add fields
