@@ -91,8 +91,10 @@ pub(crate) struct DeleteArgs {
 
 pub(crate) fn run(command: PolicyCommand, daemon: &Daemon) -> Result<()> {
     match command {
-        PolicyCommand::Apply(args) if args.dry_run => changes::preview(&changes::to_apply(&args)?, daemon),
-        PolicyCommand::Apply(args) => changes::apply(&changes::to_apply(&args)?, daemon),
+        PolicyCommand::Apply(args) if args.dry_run => {
+            changes::preview(&changes::to_apply(&args, daemon)?, daemon)
+        }
+        PolicyCommand::Apply(args) => changes::apply(&changes::to_apply(&args, daemon)?, daemon),
         PolicyCommand::List { format } => listing::print(&daemon.call(&routes::POLICIES)?, format),
         PolicyCommand::Delete(args) => changes::send(&changes::to_delete(&args)?, daemon),
         PolicyCommand::Label {

@@ -191,6 +191,26 @@ fn listing_can_be_applied_again() {
 }
 
 #[test]
+fn policy_that_was_listed_without_its_rules_neither_opens_nor_replaces_anything() {
+    let mut entry = listed("network", &whole(), 1);
+    entry["fault"] = "unknown field".into();
+    let listing = json!([entry]);
+    let dir = directory(&[("saved", &listing.to_string())]);
+
+    let has_it = weaved(&listing);
+    let (code, _, errors) = run(&has_it, dir.path(), "apply -f saved");
+    assert_eq!(code, Some(0), "{errors}");
+    assert!(errors.contains("keeps its present version"), "{errors}");
+    assert!(has_it.requests().iter().all(|request| request.starts_with("GET")));
+
+    let lacks_it = weaved(&json!([]));
+    let (code, _, errors) = run(&lacks_it, dir.path(), "apply -f saved");
+    assert_eq!(code, Some(0), "{errors}");
+    assert!(errors.contains("allows nothing"), "{errors}");
+    assert_eq!(changes(&lacks_it)[0]["spec"], whole());
+}
+
+#[test]
 fn refuses_aliases_and_depth_within_128_mb_and_a_second_of_cpu() {
     let peer = |values: &str| {
         format!("{{podSelector: {{matchExpressions: [{{key: a, operator: In, values: {values}}}]}}}}")

@@ -16,7 +16,7 @@ mod packed;
 mod tests;
 mod typed;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 
 use api::{PolicyName, PolicyOrigin};
@@ -39,6 +39,8 @@ pub struct Options {
     pub namespace: Option<String>,
     /// Keys and values of selectors that Kubernetes refuses cause no warning
     pub any_labels: bool,
+    /// An entry of a listing with a `fault` is not refused, but named in [`Contents::without_rules`]
+    pub accepts_faults: bool,
 }
 
 /// The policies of a file, and the numbers of its other objects
@@ -51,6 +53,8 @@ pub struct Contents {
     pub other_kinds: BTreeMap<String, usize>,
     /// Number of policies in the output of `weavectl policy list` that belong to the API server
     pub of_kubernetes: usize,
+    /// The policies in that output that its host has not understood, and so has listed without their rules
+    pub without_rules: BTreeSet<PolicyName>,
     /// Likely mistakes that do not keep the policies from being read, each with its line
     pub warnings: Vec<String>,
 }
@@ -217,11 +221,6 @@ impl Reader<'_> {
             self.contents.of_kubernetes += 1;
             return Ok(());
         }
-        if let Some(fault) = fields.get("fault") {
-            return Err(
-                fault.fault("the host that listed this policy has not understood it; remove the entry")
-            );
-        }
         let required = |key| {
             fields
                 .get(key)
@@ -229,6 +228,14 @@ impl Reader<'_> {
         };
         let (name, line) = self.name(required("policy")?)?;
         let spec = spec(required("spec")?)?;
+        if let Some(fault) = fields.get("fault") {
+            if !self.options.accepts_faults {
+                return Err(
+                    fault.fault("the host that listed this policy has not understood it; remove the entry")
+                );
+            }
+            self.contents.without_rules.insert(name.clone());
+        }
         self.add(Entry { name, spec, line })
     }
 

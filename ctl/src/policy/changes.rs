@@ -1,7 +1,9 @@
 //! `policy apply` and `policy delete`: their requests, and the line for each policy.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, ensure};
-use api::{PoliciesRequest, PolicyChange, PolicyName, PolicyOutcome, routes};
+use api::{PoliciesRequest, PolicyChange, PolicyName, PolicyOrigin, PolicyOutcome, routes};
 use policy::file::{Options, Packed};
 
 use super::{ApplyArgs, DeleteArgs, TIMEOUT, effects, files};
@@ -9,13 +11,17 @@ use crate::daemon::Daemon;
 use crate::exit::one_line;
 use crate::{print, text};
 
-/// Reads the files of `policy apply`, and returns its request; weaved is not asked
-pub(super) fn to_apply(args: &ApplyArgs) -> Result<PoliciesRequest> {
+/// Reads the files of `policy apply`, and returns its request
+pub(super) fn to_apply(args: &ApplyArgs, daemon: &Daemon) -> Result<PoliciesRequest> {
     let mut options = Options::default();
     options.namespace.clone_from(&args.namespace);
     options.any_labels = args.any_labels;
-    let entries = files::read(&args.files, args.recursive, &options)?;
-    Ok(request(entries.into_iter().map(Packed::unpack).map(|entry| {
+    options.accepts_faults = true;
+    let found = files::read(&args.files, args.recursive, &options)?;
+    let spared = spare_complete_originals(found.without_rules, daemon)?;
+    let entries = found.policies.into_iter().map(Packed::unpack);
+    let entries = entries.filter(|entry| !spared.contains(&entry.name));
+    Ok(request(entries.map(|entry| {
         let spec = match args.whole_container {
             true => entry.spec.for_whole_container(),
             false => entry.spec,
@@ -25,6 +31,32 @@ pub(super) fn to_apply(args: &ApplyArgs) -> Result<PoliciesRequest> {
             spec: Some(spec.to_json()),
         }
     })))
+}
+
+/// Warns of policies that were listed without their rules; returns those that the network still has
+///
+/// Applying one of these would erase its rules. Leaving out any other would open its containers.
+fn spare_complete_originals(
+    incomplete: BTreeSet<PolicyName>,
+    daemon: &Daemon,
+) -> Result<BTreeSet<PolicyName>> {
+    if incomplete.is_empty() {
+        return Ok(incomplete);
+    }
+    let listed = daemon.with_timeout(TIMEOUT)?.call(&routes::POLICIES)?;
+    let spared: BTreeSet<PolicyName> = listed
+        .into_iter()
+        .filter(|listed| listed.origin == PolicyOrigin::Network && incomplete.contains(&listed.policy))
+        .map(|listed| listed.policy)
+        .collect();
+    for name in &incomplete {
+        let effect = match spared.contains(name) {
+            true => "the network keeps its present version",
+            false => "it allows nothing; apply its original file on an upgraded host",
+        };
+        print::warning(&format!("the listing lacks the rules of {name}, so {effect}"));
+    }
+    Ok(spared)
 }
 
 /// Returns the request of `policy delete`
@@ -40,8 +72,9 @@ pub(super) fn to_delete(args: &DeleteArgs) -> Result<PoliciesRequest> {
         options.namespace.clone_from(&args.namespace);
         // Only the names matter.
         options.any_labels = true;
-        let entries = files::read(&args.files, args.recursive, &options)?;
-        entries.into_iter().map(|entry| entry.name).collect()
+        options.accepts_faults = true;
+        let found = files::read(&args.files, args.recursive, &options)?;
+        found.policies.into_iter().map(|entry| entry.name).collect()
     };
     Ok(request(
         names

@@ -1,6 +1,6 @@
 //! The files and directories of `--filename`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirEntry, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -14,10 +14,18 @@ use crate::print;
 /// Endings of the files that are read in a directory, as in kubectl
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
-/// Returns the policies of files and directories in their order; tells what else they have
+/// The policies of some files
+pub(super) struct Found {
+    /// In their order
+    pub(super) policies: Vec<Packed>,
+    /// See [`Contents::without_rules`]
+    pub(super) without_rules: BTreeSet<PolicyName>,
+}
+
+/// Returns the policies of files and directories; tells what else they have
 ///
 /// Only a listing of `policy list` may have none.
-pub(super) fn read(paths: &[PathBuf], recursive: bool, options: &Options) -> Result<Vec<Packed>> {
+pub(super) fn read(paths: &[PathBuf], recursive: bool, options: &Options) -> Result<Found> {
     let mut files = Vec::new();
     for path in paths {
         if is_stdin(path) || !path.is_dir() {
@@ -40,6 +48,7 @@ pub(super) fn read(paths: &[PathBuf], recursive: bool, options: &Options) -> Res
             print::warning(&format!("{}: {warning}", path.display()));
         }
         all.of_kubernetes += contents.of_kubernetes;
+        all.without_rules.extend(contents.without_rules);
         for (kind, count) in contents.other_kinds {
             *all.other_kinds.entry(kind).or_default() += count;
         }
@@ -71,7 +80,10 @@ pub(super) fn read(paths: &[PathBuf], recursive: bool, options: &Options) -> Res
         "there is no NetworkPolicy in {}",
         given.join(", ")
     );
-    Ok(policies)
+    Ok(Found {
+        policies,
+        without_rules: all.without_rules,
+    })
 }
 
 /// Adds the files of a directory in the order of their names

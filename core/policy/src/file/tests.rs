@@ -143,6 +143,13 @@ fn reads_the_listing_with_any_labels_and_its_scope() {
     assert_eq!(parse(&text).unwrap(), [(name.clone(), spec.clone())]);
     let faulty = json!([listed(PolicyOrigin::Network, Some("unknown field".to_owned()))]);
     assert_refused(&faulty.to_string(), "not understood", 1);
+    let lenient = Options {
+        accepts_faults: true,
+        ..Options::default()
+    };
+    let contents = read(&faulty.to_string(), &lenient).unwrap();
+    assert_eq!(contents.without_rules, [name].into());
+    assert_eq!(contents.policies.len(), 1);
 }
 
 #[test]
