@@ -24,6 +24,8 @@ pub struct Cluster {
     hidden: BTreeSet<(Ipv4Addr, String)>,
     /// Pods that the API server has dropped, the latest of each name last; one that was deleted by force still runs
     deleted: BTreeMap<String, Vec<Pod>>,
+    /// The pods that have changed since a roster has last asked; none while no roster follows them
+    changed_pods: Option<BTreeSet<String>>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -84,7 +86,10 @@ impl Cluster {
             ("policy", None) => {
                 let is_change = replace(&mut self.policies, policy_name(), None);
                 if !self.has_policies() {
-                    self.deleted.clear();
+                    let deleted = std::mem::take(&mut self.deleted);
+                    if let Some(changed) = &mut self.changed_pods {
+                        changed.extend(deleted.into_keys());
+                    }
                 }
                 is_change
             }
@@ -97,6 +102,9 @@ impl Cluster {
     fn set_pod(&mut self, path: &str, pod: Option<Pod>) -> bool {
         if self.pods.get(path) == pod.as_ref() {
             return false;
+        }
+        if let Some(changed) = &mut self.changed_pods {
+            changed.insert(path.to_owned());
         }
         let before = self.pods.remove(path);
         if let Some(address) = before.as_ref().and_then(|before| before.address)
@@ -147,6 +155,21 @@ impl Cluster {
                     .insert(0, deleted.remove(index));
             }
         }
+    }
+
+    /// Returns the pods that have changed since the last call
+    pub(crate) fn take_changed_pods(&mut self) -> BTreeSet<String> {
+        self.changed_pods.replace(BTreeSet::new()).unwrap_or_default()
+    }
+
+    /// Stops noting changes for a [`Roster`](crate::Roster) that has been dropped
+    pub fn forget_roster(&mut self) {
+        self.changed_pods = None;
+    }
+
+    /// Returns the names that [`Self::forget_ended`] looks for
+    pub(crate) fn deleted_pods(&self) -> impl Iterator<Item = &String> {
+        self.deleted.keys()
     }
 
     /// Returns the keys of all objects

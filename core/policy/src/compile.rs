@@ -9,8 +9,10 @@ use api::{PolicyOrigin, PortProtocol};
 use model::Mac;
 use serde::Serialize;
 
+use crate::member_sets::MemberSets;
 use crate::plan::{Allow, Guard, Members, Peers, Plan, PortRange, merge_ranges};
 use crate::spec::{Block, Direction, Peer, Policy, Rule};
+use crate::trie::TrieSet;
 use crate::world::{Workload, World};
 
 /// An interface of this host
@@ -65,8 +67,8 @@ struct Selection {
     port: Option<(PortProtocol, String)>,
 }
 
-/// Addresses by the number of the named port, or all under 0
-type Selected = BTreeMap<u16, Members>;
+/// Addresses by the number of the named port, or all under 0; guards get only the name of each set
+type Selected = BTreeMap<u16, (Members, TrieSet<Ipv4Addr>)>;
 
 /// Stands for a [`Selection`], which is slow to compare
 type SetId = u64;
@@ -88,7 +90,8 @@ struct Rules<'a> {
 impl Compiler {
     /// Returns the rules for these interfaces
     pub fn compile(&mut self, world: Arc<World>, endpoints: &[Endpoint], audits: bool) -> Plan {
-        let (plan, _none) = self.compile_with(world, endpoints, &BTreeSet::new());
+        let (mut plan, _none) = self.compile_with(world, endpoints, &BTreeSet::new());
+        self.member_sets().move_into(&mut plan);
         Plan { audits, ..plan }
     }
 
@@ -147,6 +150,20 @@ impl Compiler {
         (plan, remote)
     }
 
+    /// Returns the members of the selectors in the last plan
+    pub(crate) fn member_sets(&self) -> MemberSets {
+        let mut sets = MemberSets::default();
+        for (members, addresses) in self
+            .sets
+            .selected
+            .values()
+            .flat_map(|(_id, selected)| selected.values())
+        {
+            sets.insert(members.name.clone(), addresses.clone());
+        }
+        sets
+    }
+
     /// Like [`World::covers_whole`] for ingress and for egress, for an interface of the last plan
     pub(crate) fn covers_whole(&self, device: &str) -> [bool; 2] {
         self.compiled
@@ -190,7 +207,7 @@ impl Isolation {
     }
 }
 
-fn changed_addresses(before: &World, after: &World) -> BTreeSet<Ipv4Addr> {
+fn changed_addresses(before: &World, after: &World) -> Vec<Ipv4Addr> {
     let mut changed = before.workloads.differences(&after.workloads);
     if before.namespaces != after.namespaces {
         let has_changed = |namespace| before.namespaces.get(namespace) != after.namespaces.get(namespace);
@@ -238,38 +255,41 @@ impl Selection {
         selected
     }
 
-    /// Returns true if the members change
+    /// Returns true if a number of the named port has come or gone, which changes rules
     fn update(&self, selected: &mut Selected, world: &World, address: Ipv4Addr) -> bool {
         let workload = world.workloads.get(&address);
         let wanted = workload.and_then(|workload| self.key_of(world, address, workload));
-        let mut has_changed = false;
-        selected.retain(|key, members| {
-            if Some(*key) != wanted && members.addresses.contains(&address) {
-                Arc::make_mut(&mut members.addresses).remove(&address);
-                has_changed = true;
+        let numbers = selected.len();
+        selected.retain(|key, (_members, addresses)| {
+            if Some(*key) != wanted {
+                addresses.set(address, None);
             }
-            self.port.is_none() || !members.addresses.is_empty()
+            self.port.is_none() || !addresses.is_empty()
         });
-        wanted.is_some_and(|key| self.insert(selected, key, address)) || has_changed
+        let remaining = selected.len();
+        if let Some(key) = wanted {
+            self.insert(selected, key, address);
+        }
+        remaining != numbers || remaining != selected.len()
     }
 
-    /// Returns true if the address is new
-    fn insert(&self, selected: &mut Selected, key: u16, address: Ipv4Addr) -> bool {
-        let members = selected.entry(key).or_insert_with(|| self.empty(key));
-        !members.addresses.contains(&address) && Arc::make_mut(&mut members.addresses).insert(address)
+    fn insert(&self, selected: &mut Selected, key: u16, address: Ipv4Addr) {
+        let (_members, addresses) = selected.entry(key).or_insert_with(|| self.empty(key));
+        addresses.set(address, Some(()));
     }
 
-    fn empty(&self, key: u16) -> Members {
+    fn empty(&self, key: u16) -> (Members, TrieSet<Ipv4Addr>) {
         let hash = blake3::hash(&serde_json::to_vec(&(self, key)).unwrap_or_default());
-        Members {
+        let members = Members {
             name: hash.to_hex()[..24].to_owned(),
             addresses: Arc::default(),
-        }
+        };
+        (members, TrieSet::default())
     }
 }
 
 impl Sets {
-    /// Updates the members; returns the sets that have changed
+    /// Updates the members; returns the sets whose guards have to be made again
     fn follow(&mut self, before: &World, after: &World) -> BTreeSet<SetId> {
         let addresses = changed_addresses(before, after);
         let mut changed = BTreeSet::new();
@@ -364,7 +384,7 @@ impl Rules<'_> {
                         .chain(rule.peers.is_empty().then_some(None))
                     {
                         let selected = self.get(Selection::new(home, peer, Some((protocol, name))));
-                        rules.extend(selected.iter().map(|(number, members)| Allow {
+                        rules.extend(selected.iter().map(|(number, (members, _addresses))| Allow {
                             peers: Some(vec![Peers::Set(members.clone())]),
                             ports: Some(vec![range((*number, *number))]),
                         }));
@@ -385,7 +405,11 @@ impl Rules<'_> {
         let mut all = Vec::from_iter((!ranges.is_empty()).then_some(Peers::Ranges(ranges)));
         for peer in peers.iter().filter(|peer| peer.ip_block.is_none()) {
             let selected = self.get(Selection::new(home, Some(peer), None));
-            all.extend(selected.values().cloned().map(Peers::Set));
+            all.extend(
+                selected
+                    .values()
+                    .map(|(members, _addresses)| Peers::Set(members.clone())),
+            );
         }
         all
     }

@@ -1,6 +1,6 @@
 //! The parts of a host's report that release 0.3.0 neither writes nor reads.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
@@ -30,6 +30,9 @@ pub struct FullReport {
 pub struct Details {
     /// MAC addresses of its containers, and of itself
     pub macs: Vec<Mac>,
+    /// The one of them that belongs to each container's address, so that both travel in one entry of the table
+    #[serde(skip)]
+    pub mac_of: BTreeMap<Ipv4Addr, Mac>,
     /// Addresses of its isolated containers
     pub isolated: Vec<Ipv4Addr>,
     /// One of its containers may use foreign sources, so it has to know the isolated containers of others
@@ -134,6 +137,7 @@ impl Given {
             addresses: shared(addresses, &before.addresses),
             isolated: shared(isolated, &before.isolated),
             macs,
+            ..Self::default()
         }
     }
 }

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 
 use api::Attempt;
 
+use crate::member_sets::MemberSets;
 use crate::plan::{Allow, Guard};
 
 /// Lowest port that Linux picks for a client; no verdict depends on it
@@ -24,9 +25,19 @@ pub struct FlowVerdict {
 
 /// Judges a connection by the guards of those ends that are on this host
 pub fn judge(client: Option<&Guard>, server: Option<&Guard>, attempt: Attempt) -> FlowVerdict {
+    judge_in(&MemberSets::default(), client, server, attempt)
+}
+
+/// Like [`judge`], for guards that have the members of their selectors beside them
+pub fn judge_in(
+    sets: &MemberSets,
+    client: Option<&Guard>,
+    server: Option<&Guard>,
+    attempt: Attempt,
+) -> FlowVerdict {
     let mut alike = (0, u16::MAX);
     let mut allows = |rules: Option<&Vec<Allow>>, peer| {
-        rules.is_none_or(|rules| attempt.from == attempt.to || narrow(rules, peer, attempt, &mut alike))
+        rules.is_none_or(|rules| attempt.from == attempt.to || narrow(sets, rules, peer, attempt, &mut alike))
     };
     let egress = allows(client.and_then(|it| it.egress.as_ref()), attempt.to);
     let ingress = allows(server.and_then(|it| it.ingress.as_ref()), attempt.from);
@@ -41,9 +52,15 @@ pub fn judge(client: Option<&Guard>, server: Option<&Guard>, attempt: Attempt) -
 }
 
 /// Returns true if a rule allows the connection; removes from `alike` the ports that some rule treats otherwise
-fn narrow(rules: &[Allow], peer: Ipv4Addr, attempt: Attempt, alike: &mut (u16, u16)) -> bool {
+fn narrow(
+    sets: &MemberSets,
+    rules: &[Allow],
+    peer: Ipv4Addr,
+    attempt: Attempt,
+    alike: &mut (u16, u16),
+) -> bool {
     let mut allows = false;
-    for rule in rules.iter().filter(|rule| rule.has_peer(peer)) {
+    for rule in rules.iter().filter(|rule| rule.has_peer_in(sets, peer)) {
         allows |= rule.ports.is_none();
         let ranges = rule.ports.iter().flatten();
         for range in ranges.filter(|range| range.protocol as u8 == attempt.protocol) {

@@ -16,7 +16,9 @@ use api::{Attempt, PortProtocol};
 use model::Mac;
 
 use crate::ipv6::Ipv6Attempt;
+use crate::member_sets::MemberSets;
 use crate::plan::{Allow, Guard};
+use crate::trie::TrieSet;
 
 /// The addresses that weaved has given to the containers and hosts of a network
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -28,6 +30,20 @@ pub struct Given {
     pub isolated: Arc<BTreeSet<Ipv4Addr>>,
     /// All MAC addresses; none while a host does not tell its own, so that no container may use a foreign one
     pub macs: Option<BTreeSet<Mac>>,
+    /// A [`Roster`](crate::Roster) has the addresses here instead, and leaves the sets above empty
+    pub(crate) shared: GivenSets,
+}
+
+/// The sets of [`Given`], in a form whose copies and comparisons are cheap
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GivenSets {
+    /// All IPv4 addresses
+    pub addresses: TrieSet<Ipv4Addr>,
+    /// The addresses of isolated containers among them
+    pub isolated: TrieSet<Ipv4Addr>,
+    /// All MAC addresses; empty while [`Given::macs`] is none
+    pub macs: TrieSet<Mac>,
 }
 
 /// The sources that a container may use
@@ -94,9 +110,34 @@ pub enum Notice {
 }
 
 impl Given {
+    /// Returns all its addresses
+    pub fn sets(&self) -> GivenSets {
+        GivenSets {
+            addresses: self.shared.addresses.with(&self.addresses),
+            isolated: self.shared.isolated.with(&self.isolated),
+            macs: self
+                .macs
+                .as_ref()
+                .map(|macs| self.shared.macs.with(macs))
+                .unwrap_or_default(),
+        }
+    }
+
+    /// Returns true for the address of a container or a host
+    pub fn has(&self, address: Ipv4Addr) -> bool {
+        self.shared.addresses.contains(&address) || self.addresses.contains(&address)
+    }
+
+    /// Returns true for the address of an isolated container
+    pub fn isolates(&self, address: Ipv4Addr) -> bool {
+        self.shared.isolated.contains(&address) || self.isolated.contains(&address)
+    }
+
     /// Returns true if a container with foreign sources may use a MAC address that is not its own
     pub fn spares_mac(&self, mac: Mac) -> bool {
-        self.macs.as_ref().is_some_and(|macs| !macs.contains(&mac))
+        self.macs
+            .as_ref()
+            .is_some_and(|macs| !macs.contains(&mac) && !self.shared.macs.contains(&mac))
     }
 
     /// Returns true if such a container may send a packet from an address that is not its own
@@ -104,9 +145,7 @@ impl Given {
     /// A router passes packets between two containers. With any other destination, a host could translate the packet,
     /// and lead it to an isolated container.
     pub fn spares_packet(&self, from: Ipv4Addr, to: Ipv4Addr) -> bool {
-        !self.isolated.contains(&from)
-            && !self.isolated.contains(&to)
-            && (!self.addresses.contains(&from) || self.addresses.contains(&to))
+        !self.isolates(from) && !self.isolates(to) && (!self.has(from) || self.has(to))
     }
 }
 
@@ -166,7 +205,12 @@ fn write_forged<A: fmt::Display>(f: &mut fmt::Formatter<'_>, from: &A, to: Optio
 impl Guard {
     /// Returns true if it may send this multicast or broadcast
     pub fn sends_to_group(&self, packet: Attempt) -> bool {
-        let allows = |rule: &Allow| rule.has_peer(packet.to) && rule.has_service_of_group(packet);
+        self.sends_to_group_in(&MemberSets::default(), packet)
+    }
+
+    /// Like [`Self::sends_to_group`], with the members of its selectors beside it
+    pub fn sends_to_group_in(&self, sets: &MemberSets, packet: Attempt) -> bool {
+        let allows = |rule: &Allow| rule.has_peer_in(sets, packet.to) && rule.has_service_of_group(packet);
         self.egress.as_ref().is_none_or(|rules| rules.iter().any(allows))
     }
 
@@ -174,10 +218,15 @@ impl Guard {
     ///
     /// The sender's host cannot tell whom the packet reaches, so a foreign source is refused here.
     pub fn hears_group(&self, packet: Attempt, given: &Given) -> bool {
+        self.hears_group_in(&MemberSets::default(), packet, given)
+    }
+
+    /// Like [`Self::hears_group`], with the members of its selectors beside it
+    pub fn hears_group_in(&self, sets: &MemberSets, packet: Attempt, given: &Given) -> bool {
         let allows = |rule: &Allow| {
-            rule.has_peer(packet.from)
+            rule.has_peer_in(sets, packet.from)
                 && rule.has_service_of_group(packet)
-                && (!rule.has_blocks() || given.addresses.contains(&packet.from))
+                && (!rule.has_blocks() || given.has(packet.from))
         };
         self.ingress.as_ref().is_none_or(|rules| rules.iter().any(allows))
     }

@@ -1,65 +1,59 @@
-//! The workloads by their address. Copies share pages, so a change costs no pass over all workloads.
+//! The workloads by their address. Copies share their nodes, so a change costs no pass over all workloads.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use crate::trie::Trie;
 use crate::world::Workload;
-
-type Page = BTreeMap<Ipv4Addr, Arc<Workload>>;
 
 /// The holder of each address
 #[derive(Debug, Clone, Default)]
-pub struct Holders {
-    /// By the first 24 bits of their addresses
-    pages: BTreeMap<u32, Arc<Page>>,
+pub struct Holders(Trie<Ipv4Addr, Holder>);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Holder {
+    pub(crate) workload: Arc<Workload>,
+    /// The name of a container that shares its workload with others
+    pub(crate) name: Option<Arc<str>>,
 }
 
-const fn page_of(address: Ipv4Addr) -> u32 {
-    address.to_bits() >> 8
+impl Holder {
+    pub(crate) fn of(workload: &Arc<Workload>) -> Self {
+        Self {
+            workload: Arc::clone(workload),
+            name: None,
+        }
+    }
 }
 
 impl Holders {
-    /// Returns the holder of an address
+    /// Returns the holder of an address; in the world of a [`Roster`](crate::Roster), only [`Self::name_of`] names it
     pub fn get(&self, address: &Ipv4Addr) -> Option<&Arc<Workload>> {
-        self.pages.get(&page_of(*address))?.get(address)
+        self.0.get(address).map(|holder| &holder.workload)
+    }
+
+    /// Returns the name for people of the holder of an address
+    pub fn name_of(&self, address: Ipv4Addr) -> Option<&str> {
+        let holder = self.0.get(&address)?;
+        Some(holder.name.as_deref().unwrap_or(&holder.workload.name))
     }
 
     /// Returns all addresses in ascending order, with their holders
     pub fn iter(&self) -> impl Iterator<Item = (&Ipv4Addr, &Arc<Workload>)> {
-        self.pages.values().flat_map(|page| page.iter())
+        self.0.iter().map(|(address, holder)| (address, &holder.workload))
     }
 
     /// Sets or removes the holder of an address
-    pub(crate) fn set(&mut self, address: Ipv4Addr, holder: Option<&Arc<Workload>>) {
-        if self.get(&address) == holder {
-            return;
-        }
-        let page = Arc::make_mut(self.pages.entry(page_of(address)).or_default());
-        match holder {
-            Some(holder) => page.insert(address, Arc::clone(holder)),
-            None => page.remove(&address),
-        };
-        if page.is_empty() {
-            self.pages.remove(&page_of(address));
-        }
+    pub(crate) fn set(&mut self, address: Ipv4Addr, workload: Option<&Arc<Workload>>) {
+        self.set_holder(address, workload.map(Holder::of));
+    }
+
+    pub(crate) fn set_holder(&mut self, address: Ipv4Addr, holder: Option<Holder>) {
+        self.0.set(address, holder);
     }
 
     /// Returns the addresses that have another holder there, or only one here or there
-    pub(crate) fn differences(&self, other: &Self) -> BTreeSet<Ipv4Addr> {
-        let mut found = BTreeSet::new();
-        for (here, there) in [(self, other), (other, self)] {
-            let is_own = |(key, page): &(&u32, &Arc<Page>)| {
-                there.pages.get(key).is_none_or(|it| !Arc::ptr_eq(it, page))
-            };
-            let holders = here
-                .pages
-                .iter()
-                .filter(is_own)
-                .flat_map(|(_key, page)| page.iter());
-            let differing = holders.filter(|(address, holder)| there.get(address) != Some(holder));
-            found.extend(differing.map(|(address, _holder)| *address));
-        }
-        found
+    pub(crate) fn differences(&self, other: &Self) -> Vec<Ipv4Addr> {
+        self.0.differences(&other.0)
     }
 }

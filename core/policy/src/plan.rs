@@ -8,6 +8,7 @@ use api::PortProtocol;
 use model::Mac;
 
 use crate::Direction;
+use crate::member_sets::MemberSets;
 
 /// The rules of a host while there are policies
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -54,7 +55,7 @@ pub enum Peers {
 pub struct Members {
     /// Hexadecimal digits that stand for the selector
     pub name: String,
-    /// Its members
+    /// Its members, unless the plan has [`MemberSets`] beside it
     pub addresses: Arc<BTreeSet<Ipv4Addr>>,
 }
 
@@ -137,8 +138,12 @@ impl Guard {
 impl Allow {
     /// Returns true if an address is one of its peers
     pub fn has_peer(&self, address: Ipv4Addr) -> bool {
+        self.has_peer_in(&MemberSets::default(), address)
+    }
+
+    pub(crate) fn has_peer_in(&self, sets: &MemberSets, address: Ipv4Addr) -> bool {
         let has = |peers: &Peers| match peers {
-            Peers::Set(members) => members.addresses.contains(&address),
+            Peers::Set(members) => sets.contains(members, address),
             Peers::Ranges(ranges) => {
                 let next = ranges.get(ranges.partition_point(|(_first, last)| *last < address));
                 next.is_some_and(|(first, _last)| *first <= address)

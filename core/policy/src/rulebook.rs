@@ -9,6 +9,7 @@ use api::{PolicyOrigin, PortProtocol};
 use crate::compile::{Compiler, Endpoint};
 use crate::frames::{Given, Sources};
 use crate::ipv6::{Ipv6Rules, Twins};
+use crate::member_sets::MemberSets;
 use crate::plan::{Allow, Guard, Peers, Plan, PortRange};
 use crate::spec::Direction;
 use crate::stand_in;
@@ -23,6 +24,8 @@ pub const MULTICAST: (Ipv4Addr, Ipv4Addr) = (Ipv4Addr::new(224, 0, 0, 0), Ipv4Ad
 pub struct Rulebook {
     /// The rules for connections on this network
     pub plan: Arc<Plan>,
+    /// The members of the selectors that the plan only names
+    pub members: MemberSets,
     /// The containers that may use other sources than their own, by the name of their end on the host
     pub sources: BTreeMap<String, Sources>,
     /// A further MAC address that counts as a container's own, by the name of its end on the host
@@ -94,7 +97,7 @@ impl Rulebook {
         self.sources.values().any(|sources| *sources == Sources::Foreign)
     }
 
-    /// Returns true if a rule reads [`Self::given`], which takes a pass over all containers of the network
+    /// Returns true if a rule reads [`Self::given`], which has all containers of the network
     pub fn needs_given(&self) -> bool {
         let of_ipv6 = self.ipv6.iter().flat_map(|ipv6| ipv6.plan.guards.values());
         let guards = self.plan.guards.values().chain(of_ipv6);
@@ -106,11 +109,24 @@ impl Rulebook {
 impl Compiler {
     /// Returns all rules for these interfaces; the caller adds [`Rulebook::given`]
     pub fn rulebook(&mut self, world: Arc<World>, endpoints: &[Endpoint], host: &Circumstances) -> Rulebook {
+        let mut rulebook = self.rulebook_with_sets(world, endpoints, host);
+        rulebook.members.move_into(Arc::make_mut(&mut rulebook.plan));
+        rulebook
+    }
+
+    /// Like [`Self::rulebook`], but leaves the members in [`Rulebook::members`], and so makes no pass over them
+    pub fn rulebook_with_sets(
+        &mut self,
+        world: Arc<World>,
+        endpoints: &[Endpoint],
+        host: &Circumstances,
+    ) -> Rulebook {
         let remote = host.outdated.values().flatten().copied().collect();
         let (mut plan, remote) = self.compile_with(world, endpoints, &remote);
         plan.audits = host.audits;
         let mut rulebook = Rulebook {
             passes_multicast: host.passes_multicast,
+            members: self.member_sets(),
             ..Rulebook::default()
         };
         for endpoint in endpoints {
@@ -144,7 +160,7 @@ impl Compiler {
             }
             let outdated = endpoint.addresses.iter().filter_map(|own| host.outdated.get(own));
             let outdated = outdated.flatten().filter_map(|address| remote.get(address));
-            stand_in::restrict(guard, outdated);
+            stand_in::restrict(guard, &mut rulebook.members, outdated);
             let sources = match endpoint.workload.origin {
                 _ if guard.is_isolated() => continue,
                 _ if host.exempt.contains(&endpoint.device) => Sources::Any,

@@ -26,7 +26,7 @@ const RECORD_BYTES: usize = 512 << 10;
 /// Maximum bytes of all reports
 const REPORT_BYTES: usize = 32 << 20;
 /// Time for which the report of an unreachable host counts: its kernel may still forward
-const KEPT: Duration = Duration::from_secs(600);
+pub(crate) const KEPT: Duration = Duration::from_secs(600);
 /// Number of reports of earlier runs that one run outbids: a copy of this host would do the same forever
 const MAX_OUTBIDS: u8 = 8;
 
@@ -77,6 +77,8 @@ pub struct Shared {
     unsent: BTreeSet<Subject>,
     outbids: u8,
     has_changed: bool,
+    /// Snapshots follow the reachable hosts even without a record
+    tells_reachable: bool,
     /// A report arrived before the mesh reached its host
     was_early: bool,
     needs_sync: bool,
@@ -119,10 +121,24 @@ impl Usage {
 /// Version of a record, and a number that decides between equal ones
 type Rank = (u64, u64);
 
+impl Snapshot {
+    /// Returns the record with the whole report of a host, unless that has none or has withdrawn it
+    pub fn report_of(&self, host: PeerName) -> Option<&Arc<Record>> {
+        self.records
+            .get(&Subject::Host(host))
+            .filter(|record| !record.body.is_empty())
+    }
+}
+
 impl Record {
     /// Returns true if one host has signed both records
     pub fn has_author_of(&self, other: &Self) -> bool {
         self.key == other.key
+    }
+
+    /// Returns true if this key has signed it
+    pub fn is_signed_by(&self, key: &IdentityKey) -> bool {
+        self.key == *key
     }
 
     fn message(&self) -> Vec<u8> {
@@ -153,6 +169,7 @@ impl Shared {
             unsent: BTreeSet::new(),
             outbids: 0,
             has_changed: false,
+            tells_reachable: false,
             was_early: false,
             needs_sync: false,
         }
@@ -167,6 +184,11 @@ impl Shared {
     /// Returns true if no host has written anything
     pub fn is_empty(&self) -> bool {
         self.state.records.is_empty()
+    }
+
+    /// Returns the present state
+    pub const fn state(&self) -> &Snapshot {
+        &self.state
     }
 
     /// Changes policies, all or none; returns the effect and the record of each change
@@ -256,12 +278,17 @@ impl Shared {
         Ok(self.state.records.get(&subject).cloned())
     }
 
+    /// Has snapshots follow the reachable hosts even without a record, as for policies of Kubernetes
+    pub const fn tell_reachable(&mut self) {
+        self.has_changed |= !std::mem::replace(&mut self.tells_reachable, true);
+    }
+
     /// Updates the peers that the mesh reaches
     pub fn set_reachable(&mut self, peers: &BTreeSet<PeerName>, now: Instant) {
         if self.was_early && !peers.is_subset(&self.state.reachable) {
             (self.was_early, self.needs_sync) = (false, true);
         }
-        self.has_changed |= self.state.reachable != *peers && !self.is_empty();
+        self.has_changed |= self.state.reachable != *peers && (self.tells_reachable || !self.is_empty());
         self.state.reachable.clone_from(peers);
         self.absent.retain(|peer, _since| !peers.contains(peer));
         for subject in self.state.records.keys() {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use crate::member_sets::MemberSets;
 use crate::plan::{Allow, Guard, Members, Peers, PortRange};
 use crate::spec::Direction;
 
@@ -14,7 +15,11 @@ use crate::spec::Direction;
 type Ports = Option<Vec<PortRange>>;
 
 /// Removes from a guard the connections that the guards of some other containers forbid
-pub(crate) fn restrict<'a>(guard: &mut Arc<Guard>, others: impl Iterator<Item = &'a Guard> + Clone) {
+pub(crate) fn restrict<'a>(
+    guard: &mut Arc<Guard>,
+    sets: &mut MemberSets,
+    others: impl Iterator<Item = &'a Guard> + Clone,
+) {
     for direction in [Direction::Ingress, Direction::Egress] {
         let mut limits = BTreeMap::new();
         for other in others.clone() {
@@ -22,7 +27,7 @@ pub(crate) fn restrict<'a>(guard: &mut Arc<Guard>, others: impl Iterator<Item = 
                 Direction::Ingress => &other.egress,
                 Direction::Egress => &other.ingress,
             };
-            let ports = opposite.as_ref().and_then(|rules| ports_for(guard, rules));
+            let ports = opposite.as_ref().and_then(|rules| ports_for(guard, sets, rules));
             limits.extend(other.addresses.first().copied().zip(ports));
         }
         if limits.is_empty() {
@@ -40,14 +45,24 @@ pub(crate) fn restrict<'a>(guard: &mut Arc<Guard>, others: impl Iterator<Item = 
             }]
         };
         let before = rules.take().unwrap_or_else(everything);
-        *rules = Some(before.iter().flat_map(|rule| limited(rule, &limits)).collect());
+        *rules = Some(
+            before
+                .iter()
+                .flat_map(|rule| limited(rule, sets, &limits))
+                .collect(),
+        );
     }
 }
 
 /// Returns the ports that rules allow to a guard; none if earlier holders of its addresses cannot have had more
-fn ports_for(guard: &Guard, rules: &[Allow]) -> Option<Vec<Ports>> {
+fn ports_for(guard: &Guard, sets: &MemberSets, rules: &[Allow]) -> Option<Vec<Ports>> {
     // The guard has one list of rules for all its addresses.
-    let allows = |rule: &&Allow| guard.addresses.iter().all(|address| rule.has_peer(*address));
+    let allows = |rule: &&Allow| {
+        guard
+            .addresses
+            .iter()
+            .all(|address| rule.has_peer_in(sets, *address))
+    };
     let has_selector = |rule: &Allow| rule.peers.iter().flatten().any(|it| matches!(it, Peers::Set(_)));
     let may_be_outdated = rules.iter().any(|rule| has_selector(rule) && !allows(&rule));
     may_be_outdated.then(|| {
@@ -60,14 +75,17 @@ fn ports_for(guard: &Guard, rules: &[Allow]) -> Option<Vec<Ports>> {
 }
 
 /// Returns rules that allow the same, but for some peers only within their limits
-fn limited(rule: &Allow, limits: &BTreeMap<Ipv4Addr, Vec<Ports>>) -> Vec<Allow> {
+fn limited(rule: &Allow, sets: &mut MemberSets, limits: &BTreeMap<Ipv4Addr, Vec<Ports>>) -> Vec<Allow> {
     let all = [Peers::Ranges(vec![(Ipv4Addr::UNSPECIFIED, Ipv4Addr::BROADCAST)])];
     let peers = rule.peers.as_deref().unwrap_or(&all).iter();
     let mut rules = vec![Allow {
-        peers: Some(peers.filter_map(|peers| without(peers, limits)).collect()),
+        peers: Some(peers.filter_map(|peers| without(peers, sets, limits)).collect()),
         ports: rule.ports.clone(),
     }];
-    for (address, allowed) in limits.iter().filter(|(address, _)| rule.has_peer(**address)) {
+    for (address, allowed) in limits
+        .iter()
+        .filter(|(address, _)| rule.has_peer_in(sets, **address))
+    {
         let ports = allowed.iter().map(|ports| common(&rule.ports, ports));
         let ports = ports.filter(|ports| ports.as_ref().is_none_or(|ranges| !ranges.is_empty()));
         rules.extend(ports.map(|ports| Allow {
@@ -79,21 +97,24 @@ fn limited(rule: &Allow, limits: &BTreeMap<Ipv4Addr, Vec<Ports>>) -> Vec<Allow> 
 }
 
 /// Returns peers without some addresses; none if no range is left
-fn without<T>(peers: &Peers, addresses: &BTreeMap<Ipv4Addr, T>) -> Option<Peers> {
+fn without<T>(peers: &Peers, sets: &mut MemberSets, addresses: &BTreeMap<Ipv4Addr, T>) -> Option<Peers> {
     match peers {
-        Peers::Set(members) if !addresses.keys().any(|it| members.addresses.contains(it)) => {
+        Peers::Set(members) if !addresses.keys().any(|address| sets.contains(members, *address)) => {
             Some(peers.clone())
         }
         Peers::Set(members) => {
             let mut name = blake3::Hasher::new();
             name.update(members.name.as_bytes());
+            let mut rest = sets.of(members);
             for address in addresses.keys() {
                 name.update(&address.octets());
+                rest.set(*address, None);
             }
-            let rest = members.addresses.iter().filter(|it| !addresses.contains_key(it));
+            let name = name.finalize().to_hex()[..24].to_owned();
+            sets.insert(name.clone(), rest);
             Some(Peers::Set(Members {
-                name: name.finalize().to_hex()[..24].to_owned(),
-                addresses: Arc::new(rest.copied().collect()),
+                name,
+                addresses: Arc::default(),
             }))
         }
         Peers::Ranges(ranges) => {

@@ -108,7 +108,10 @@ impl World {
             let workload = self.workloads.get(&own);
             let ruling = workload.filter(|_| own != peer);
             EndVerdict {
-                name: workload.map_or_else(|| own.to_string(), |it| it.name.clone()),
+                name: self
+                    .workloads
+                    .name_of(own)
+                    .map_or_else(|| own.to_string(), str::to_owned),
                 ruling: ruling.map_or(Ruling::Open, |it| {
                     self.ruling(it, self.isolating(it, direction), (direction, peer), attempt)
                 }),

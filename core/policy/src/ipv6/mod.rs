@@ -15,6 +15,8 @@ use ipnetwork::IpNetwork;
 use model::{Ipv6Prefix, Mac};
 
 pub use self::twins::Twins;
+use crate::member_sets::MemberSets;
+use crate::trie::TrieSet;
 use crate::{Allow, Circumstances, Compiler, Endpoint, FullReport, Guard, Plan, Policies, Rulebook, World};
 
 /// The number of the protocol ICMPv6
@@ -66,6 +68,10 @@ pub struct Ipv6Rules {
     pub plan: Arc<Plan>,
     /// The only stations from which IPv6 is accepted, while some host would let its containers forge it
     pub checked_senders: Option<Arc<BTreeSet<Mac>>>,
+    /// Further such stations, in a form that a change does not copy
+    pub more_senders: TrieSet<Mac>,
+    /// The members of the selectors that the plan only names
+    pub members: MemberSets,
 }
 
 /// A world whose addresses are twins
@@ -204,12 +210,22 @@ impl Ipv6Compiler {
 
     /// Completes a rulebook that was made of the last world, and of these arguments
     pub fn add_to(&mut self, rulebook: &mut Rulebook, endpoints: &[Endpoint], host: &Circumstances) {
+        self.add_with_sets(rulebook, endpoints, host);
+        if let Some(rules) = &mut rulebook.ipv6 {
+            rules.members.move_into(Arc::make_mut(&mut rules.plan));
+        }
+    }
+
+    /// Like [`Self::add_to`], for a rulebook of [`Compiler::rulebook_with_sets`]
+    pub fn add_with_sets(&mut self, rulebook: &mut Rulebook, endpoints: &[Endpoint], host: &Circumstances) {
         let Some((ipv4, Ipv6World { twins, world })) = &self.last else {
             return;
         };
         let mut ipv6 = match ipv4.has_policies_of(world) {
             true => rulebook.clone(),
-            false => self.compiler.rulebook(Arc::clone(world), endpoints, host),
+            false => self
+                .compiler
+                .rulebook_with_sets(Arc::clone(world), endpoints, host),
         };
         // The rules of a silent host may restrict a container in only one version.
         if !host.outdated.is_empty() {
@@ -224,6 +240,8 @@ impl Ipv6Compiler {
             twins: Arc::clone(twins),
             plan: ipv6.plan,
             checked_senders: None,
+            more_senders: TrieSet::default(),
+            members: ipv6.members,
         });
     }
 }
